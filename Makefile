@@ -65,6 +65,7 @@ unit: $(CONSOLE)/dist/index.html.gz
 system: build deb $(VENV)/ready $(NODE)/ready
 	@sh .ci/packages test
 	$(FITS)
+	python3 cluster/tests/compat/check.py --gamay $(GAMAY)
 	$(VENV)/bin/python perf/test_bench.py
 	$(VENV)/bin/python cluster/tests/system/run.py --gamay $(GAMAY) --sample-data perf/data/nycflights13 --node-modules $(NODE) \
 	    --debian $(TARGET)/debian
