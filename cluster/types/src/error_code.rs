@@ -48,65 +48,65 @@ macro_rules! codes {
 
 codes! {
     JsonParsing = 100, "JSON_PARSING", "JsonParsingError", 400,
-        "The request's body is not what it should be, for example without `sql`. Send `{\"sql\": \"...\"}`.";
+        "The request body is invalid, for example it has no `sql` field. Send `{\"sql\": \"...\"}`.";
     SqlParsing = 150, "SQL_PARSING", "SQLParsingError", 400,
-        "The text is not SQL. The message has the line and the column where it stops being it.";
+        "The query has a syntax error. The message gives the line and column.";
     TimeseriesParsing = 155, "TIMESERIES_PARSING", "TimeseriesParsingError", 400,
-        "A time series query cannot be read. This node takes SQL only.";
+        "A time series query could not be parsed. Gamay accepts only SQL.";
     SqlRuntime = 160, "SQL_RUNTIME", "SQLRuntimeError", 500,
-        "The query failed in a way that has no code of its own. The message says more.";
+        "The query failed at run time and no more specific code applies. See the message.";
     AccessDenied = 180, "ACCESS_DENIED", "AccessDenied", 403,
-        "Whoever asked may not read the table.";
+        "The client is not allowed to read the table.";
     TableDoesNotExist = 190, "TABLE_DOES_NOT_EXIST", "TableDoesNotExistError", 404,
-        "No table has this name. `SHOW TABLES` lists them; the message has one that is spelt like it.";
+        "The table does not exist. `SHOW TABLES` lists the tables, and the message suggests a similar name.";
     TableIsDisabled = 191, "TABLE_IS_DISABLED", "TableIsDisabledError", 404,
-        "The table was switched off. `PUT /tables/{name}/state?state=enable` switches it on.";
+        "The table is disabled. Enable it with `PUT /tables/{name}/state?state=enable`.";
     QueryExecution = 200, "QUERY_EXECUTION", "QueryExecutionError", 500,
-        "The data does not allow it: a division by zero, an overflow, a text that is no number. The message names the expression.";
+        "An expression failed on the data: division by zero, overflow or an invalid cast. The message names the expression.";
     ServerShuttingDown = 210, "SERVER_SHUTTING_DOWN", "ServerShuttingDown", 503,
-        "The node stops. Ask another one, or this one again in a moment.";
+        "The node is shutting down. Retry on another node, or after it restarts.";
     ServerOutOfCapacity = 211, "SERVER_OUT_OF_CAPACITY", "ServerOutOfCapacity", 503,
-        "All places for queries are taken, or the process is near its memory limit. Ask again later; `--queries-max` and `--memory-mib` change the limits.";
+        "All query slots are in use, or the process is near its memory limit. Retry later, or raise `--queries-max` or `--memory-mib`.";
     ServerTableMissing = 230, "SERVER_TABLE_MISSING", "ServerTableMissing", 404,
-        "The table was dropped while the query was on its way. Ask again.";
+        "The table was dropped while the query was running. Retry the query.";
     ServerSegmentMissing = 235, "SERVER_SEGMENT_MISSING", "ServerSegmentMissing", 404,
-        "A segment was dropped while the query was on its way. Ask again.";
+        "A segment was dropped while the query was running. Retry the query.";
     QuerySchedulingTimeout = 240, "QUERY_SCHEDULING_TIMEOUT", "QuerySchedulingTimeoutError", 408,
-        "The query waited for its whole time. Raise `timeoutMs`, or ask when less is going on.";
+        "The query timed out in the queue. Raise `timeoutMs`, or retry under lower load.";
     ServerResourceLimitExceeded = 245, "SERVER_RESOURCE_LIMIT_EXCEEDED", "ServerResourceLimitExceededError", 503,
-        "The query needs more memory than one may have, and more disk than there is for it. Filter or group less, or raise `--query-memory-mib` or `--spill-mib`.";
+        "The query exceeded its memory limit and the spill space. Use a more selective filter or fewer groups, or raise `--query-memory-mib` or `--spill-mib`.";
     QueryScanLimitExceeded = 246, "QUERY_SCAN_LIMIT_EXCEEDED", "QueryScanLimitExceededError", 503,
-        "The query reads more than it may. Filter more.";
+        "The query exceeded its scan limit. Use a more selective filter.";
     ExecutionTimeout = 250, "EXECUTION_TIMEOUT", "ExecutionTimeoutError", 408,
-        "The query ran for its whole time. Raise `timeoutMs`, or look at `EXPLAIN ANALYZE` for what takes long.";
+        "The query timed out during execution. Raise `timeoutMs`, or find the slow operator with `EXPLAIN ANALYZE`.";
     BrokerSegmentUnavailable = 305, "BROKER_SEGMENT_UNAVAILABLE", "", 503,
-        "The answer is not complete: the segments that the message names cannot be read. `gamay status` says why.";
+        "The result is incomplete because the segments named in the message are unavailable. `gamay status` reports the cause.";
     BrokerTimeout = 400, "BROKER_TIMEOUT", "BrokerTimeoutError", 408,
-        "Planning, or a part that does not answer, took the whole time. Put long lists into a table and join it.";
+        "The query timed out during planning or while waiting for a stage. Replace long IN lists with a join to a table.";
     BrokerResourceMissing = 410, "BROKER_RESOURCE_MISSING", "BrokerResourceMissingError", 503,
         "No broker serves the table.";
     BrokerInstanceMissing = 420, "BROKER_INSTANCE_MISSING", "BrokerInstanceMissingError", 503,
-        "No broker is there.";
+        "No broker is available.";
     BrokerRequestSend = 425, "BROKER_REQUEST_SEND", "BrokerRequestSend", 503,
         "The broker cannot reach a server.";
     ServerNotResponding = 427, "SERVER_NOT_RESPONDING", "ServerNotResponding", 503,
-        "A server does not answer.";
+        "A server is not responding.";
     TooManyRequests = 429, "TOO_MANY_REQUESTS", "TooManyRequests", 429,
-        "More queries came than a quota allows. This node has none yet.";
+        "The query rate exceeds a quota. Gamay does not enforce quotas yet.";
     Internal = 450, "INTERNAL", "InternalError", 500,
-        "A fault of Gamay. Please report it with the query.";
+        "An internal error in Gamay. Please report it with the query.";
     MergeResponse = 500, "MERGE_RESPONSE", "MergeResponseError", 500,
-        "Answers of several servers do not fit together. Please report it with the query.";
+        "Results from several servers could not be merged. Please report it with the query.";
     QueryCancellation = 503, "QUERY_CANCELLATION", "QueryCancellationError", 503,
-        "Somebody cancelled the query, or its client went away.";
+        "The query was cancelled, or its client disconnected.";
     QueryValidation = 700, "QUERY_VALIDATION", "QueryValidationError", 400,
-        "The SQL is well formed and cannot be meant, for example a comparison of a number with an array. The message says what fits.";
+        "The query parses but fails validation, for example it compares a number with an array. The message states what is expected.";
     UnknownColumn = 710, "UNKNOWN_COLUMN", "UnknownColumnError", 400,
-        "No table of the query has this column. `DESCRIBE table` lists them; the message has one that is spelt like it.";
+        "The column does not exist in any table of the query. `DESCRIBE table` lists the columns, and the message suggests a similar name.";
     QueryPlanning = 720, "QUERY_PLANNING", "QueryPlanningError", 400,
-        "The query cannot be planned. The message names what is not supported.";
+        "The query cannot be planned. The message names the unsupported feature.";
     Unknown = 1000, "UNKNOWN", "UnknownError", 500,
-        "A code that this version does not know.";
+        "An error code that this version does not recognise.";
 }
 
 impl ErrorCode {
