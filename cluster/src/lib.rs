@@ -13,37 +13,10 @@
 
 #![forbid(unsafe_code)]
 
-pub mod api;
-pub mod broker;
 pub mod cli;
-pub mod controller;
-pub mod crash_point;
-pub mod data_dir;
-pub mod deepstore;
-pub mod doors;
-pub mod file_push;
-pub mod metrics;
-pub mod net;
 pub mod node;
 pub mod options;
+mod reexports;
 pub mod runtimes;
-pub mod segment_value;
-pub mod server;
-pub mod system;
-pub mod transforms;
 
-/// An error and what caused it, on one line.
-pub fn error_chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        let cause_text = cause.to_string();
-        // Some libraries repeat the cause in their own message.
-        if !text.ends_with(&cause_text) {
-            text.push_str(": ");
-            text.push_str(&cause_text);
-        }
-        source = cause.source();
-    }
-    text
-}
+pub use reexports::*;

@@ -6,7 +6,7 @@
 use crate::api::app::{App, AppState, BodyLimits};
 use crate::api::router;
 use crate::broker::request::QueryRequest;
-use crate::broker::{Broker, BrokerOptions};
+use crate::broker::{Broker, BrokerOptions, functions};
 use crate::controller::Controller;
 use crate::data_dir::{self, DataDir};
 use crate::deepstore::DeepStore;
@@ -25,7 +25,6 @@ use cluster_types::ClusterId;
 use hwprofiles::{NodeLimits, Profile};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use shard::{Advice, Executor, Residency, ShardOptions, Shards, SpillSpace};
-use shard_plan::Registry;
 use std::fs::File;
 use std::io::{self, Read};
 use std::net::{IpAddr, SocketAddr, TcpListener};
@@ -322,14 +321,6 @@ fn open_door(role: &'static str, listen: IpAddr, port: DoorPort) -> Result<Optio
             }
         },
     }
-}
-
-/// All functions that plans may name.
-pub(crate) fn functions() -> Registry {
-    let mut registry = Registry::empty();
-    shard_plan::scalar_functions::register_all(&mut registry);
-    shard_plan::aggregate::register_all(&mut registry);
-    registry
 }
 
 fn io_error(action: &'static str) -> impl FnOnce(io::Error) -> Error {

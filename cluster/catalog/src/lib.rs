@@ -16,6 +16,7 @@
 pub mod apply;
 mod catalog;
 mod check;
+mod client;
 pub mod command;
 mod error;
 pub mod log;
@@ -23,6 +24,7 @@ pub mod snapshot;
 pub mod state;
 
 pub use catalog::{Applied, Catalog, ClusterInit, Options, Recovery, Subscription};
+pub use client::CatalogClient;
 pub use command::{Body, Command, NewSegment, Outcome, PushMode, Rejection, SegmentPartition};
 pub use error::{Error, Result};
 pub use state::{Segment, State, Table, Tombstone};

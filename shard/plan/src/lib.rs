@@ -30,6 +30,7 @@ pub mod reduce;
 pub mod reduce_exec;
 pub mod scalar;
 pub mod scalar_functions;
+pub mod scan_error;
 pub mod sort;
 pub mod spill;
 pub mod types;

@@ -1,0 +1,8 @@
+//! Process infrastructure that every role uses: the data directory, TCP listeners, metrics and crash injection.
+
+#![forbid(unsafe_code)]
+
+pub mod crash_point;
+pub mod data_dir;
+pub mod metrics;
+pub mod net;

@@ -1,0 +1,143 @@
+//! The broker: a query in, an answer out.
+//!
+//! ```text
+//!   request -> plan (cache) -> slot -> leaves (shards) -> reduce, or DataFusion above the leaves -> answer
+//! ```
+//!
+//! A query has one view of the tables, one deadline, one budget and one cancel flag from its first step to its last.
+
+#![forbid(unsafe_code)]
+
+pub mod answer;
+pub mod budget;
+pub mod cursors;
+pub mod encode;
+pub mod leaf_runner;
+mod leaf_service;
+pub mod query;
+pub mod request;
+pub mod running;
+pub mod slots;
+pub mod statistics;
+pub mod system;
+pub mod transforms;
+pub mod turns;
+pub mod view;
+
+pub use leaf_service::LeafService;
+
+use crate::system::{Node, NodeFacts};
+use crate::view::View;
+use answer::Answer;
+use cluster_base::metrics::Metrics;
+use cluster_sql::{Planner, SpillDisk};
+use cursors::Cursors;
+use running::RunningQueries;
+use shard::SpillSpace;
+use shard_plan::Registry;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use tokio::sync::Semaphore;
+use turns::Turns;
+
+#[derive(Debug, Clone)]
+pub struct BrokerOptions {
+    /// `Broker_<host>_<port>`.
+    pub id: String,
+    pub address: SocketAddr,
+    /// Time of a query that says none, and whose tables say none.
+    pub timeout: Duration,
+    /// Queries at once.
+    pub queries_max: usize,
+    /// Bytes that one query may use.
+    pub query_memory_bytes: u64,
+    /// Where groups go that do not fit there.
+    pub spill: Arc<SpillSpace>,
+    /// Where joins and sorts do.
+    pub sort_spill: SpillDisk,
+    /// Bytes that the process may use; near it queries wait.
+    pub memory_bytes: u64,
+    /// Bytes of results that are kept for cursors.
+    pub cursor_bytes_max: usize,
+    /// Every leaf goes through the wire's encoding (E-5).
+    pub loopback_codec: bool,
+}
+
+/// Queries that are planned at once, with those whose clients have gone: planning cannot be stopped halfway.
+const PLANNING_MAX: usize = 8;
+
+/// Any thread; the edge runtime calls it.
+pub struct Broker {
+    options: BrokerOptions,
+    planner: Arc<Planner>,
+    /// Threads that plan at once.
+    planning: Arc<Semaphore>,
+    /// Many clients that begin at once send statements that one plan will do for.
+    turns: Arc<Turns>,
+    registry: Arc<Registry>,
+    server: Arc<dyn LeafService>,
+    /// What system tables show; it has the list of the queries that run.
+    node: Arc<Node>,
+    cursors: Cursors,
+    metrics: Arc<Metrics>,
+    /// Run what takes long, a query each.
+    threads: tokio::runtime::Handle,
+    /// All that the process may use; edge threads have parts of them.
+    cpus: Arc<[usize]>,
+}
+
+impl Broker {
+    /// Called by a thread that may run on every CPU.
+    pub fn new(
+        options: BrokerOptions,
+        facts: NodeFacts,
+        registry: Arc<Registry>,
+        server: Arc<impl LeafService>,
+        metrics: Arc<Metrics>,
+        threads: tokio::runtime::Handle,
+    ) -> Broker {
+        // Ids of two runs of a process differ, so that a late cancel never meets another query.
+        let base = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs() * 1_000_000);
+        let running = RunningQueries::new(options.queries_max, base);
+        let planner = Arc::new(Planner::new(registry.clone()));
+        let planning = Arc::new(Semaphore::new(PLANNING_MAX));
+        let cursors = Cursors::new(options.address, options.cursor_bytes_max);
+        let node = Arc::new(Node { facts, running });
+        let (turns, cpus) = (Turns::new(), shard::usable_cpus().into());
+        Broker { options, planner, planning, turns, registry, server, node, cursors, metrics, threads, cpus }
+    }
+
+    pub fn running(&self) -> &Arc<RunningQueries> {
+        &self.node.running
+    }
+
+    /// The tables as a query sees them that begins now.
+    pub fn view(&self) -> Arc<View> {
+        self.server.view()
+    }
+
+    /// Every function that a query may name.
+    pub fn registry(&self) -> &Registry {
+        &self.registry
+    }
+
+    pub fn cursors(&self) -> &Cursors {
+        &self.cursors
+    }
+
+    /// Completes an answer to a request that never became a query.
+    pub fn refuse(&self, mut answer: Answer) -> Answer {
+        answer.response.broker_id.clone_from(&self.options.id);
+        answer.response.request_id = self.running().next_id().to_string();
+        answer
+    }
+}
+
+/// All functions that plans may name.
+pub fn functions() -> Registry {
+    let mut registry = Registry::empty();
+    shard_plan::scalar_functions::register_all(&mut registry);
+    shard_plan::aggregate::register_all(&mut registry);
+    registry
+}

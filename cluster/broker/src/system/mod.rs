@@ -1,0 +1,69 @@
+//! Tables that the node makes of what it knows: `system.*` to look around, `information_schema.*` for tools that do so in
+//! standard SQL.
+//!
+//! Their rows are made when a query reads them, from the view that the query has, and are scanned like those of any other
+//! source (E-7): whatever SQL can do with a table it can do with these.
+
+mod catalog;
+mod node;
+mod rows;
+mod standard;
+
+pub use node::{Node, NodeFacts};
+
+use crate::view::View;
+use cluster_sql::{SqlError, TableInfo};
+use rows::Rows;
+use shard::{BatchSource, SegmentHandle, SegmentKey, Shards, TableSnapshot};
+use shard_plan::Type;
+use std::sync::{Arc, LazyLock};
+
+/// What rows are made of.
+pub struct Known<'a> {
+    pub view: &'a View,
+    pub shards: &'a Shards,
+    pub node: &'a Node,
+}
+
+/// A table of the node's own.
+pub struct SystemTable {
+    info: Arc<TableInfo>,
+    fill: fn(&Known<'_>, &mut Rows),
+}
+
+/// Name, columns, and what fills them.
+type Definition = (&'static str, &'static [(&'static str, Type)], fn(&Known<'_>, &mut Rows));
+
+static TABLES: LazyLock<Vec<SystemTable>> = LazyLock::new(|| {
+    let all = [catalog::TABLES, node::TABLES, standard::TABLES].concat();
+    let table =
+        |(name, columns, fill): Definition| SystemTable { info: Arc::new(TableInfo::system(name, columns)), fill };
+    all.into_iter().map(table).collect()
+});
+
+/// The table of that name, in any case.
+pub fn find(name: &str) -> Option<&'static SystemTable> {
+    // Nearly every name has no schema, and this is asked for each query.
+    name.contains('.').then(|| TABLES.iter().find(|table| table.info.name.eq_ignore_ascii_case(name)))?
+}
+
+pub fn all() -> impl Iterator<Item = &'static SystemTable> {
+    TABLES.iter()
+}
+
+impl SystemTable {
+    pub fn info(&self) -> &Arc<TableInfo> {
+        &self.info
+    }
+
+    /// The rows of this moment.
+    pub fn snapshot(&self, known: &Known<'_>) -> Result<Arc<TableSnapshot>, SqlError> {
+        const ROWS_PER_BLOCK: u32 = 64 << 10;
+        let mut rows = Rows::new(&self.info.columns);
+        (self.fill)(known, &mut rows);
+        let source = BatchSource::new(&*self.info.name, ROWS_PER_BLOCK, rows.finish())
+            .map_err(|e| SqlError::execution(format!("{}: {e}", self.info.name)))?;
+        let key = SegmentKey { table_incarnation: 0, ordinal: 0, generation: 0 };
+        Ok(TableSnapshot::new(vec![SegmentHandle::over(source.shared(), key)]))
+    }
+}

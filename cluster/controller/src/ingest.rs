@@ -1,0 +1,198 @@
+//! Files that are sent to the controller: built into segments here and pushed.
+
+use super::push::{Pushed, SegmentFile};
+use super::{Controller, Error, Result};
+use cluster_catalog::{PushMode, Table};
+use cluster_ingest::file_push;
+use cluster_ingest::{
+    Cancel, Format, InferOptions, IngestJob, IngestOptions, ReadOptions, SegmentNames, Source, infer_schema,
+};
+use cluster_types::Schema;
+use segfmt::Identity;
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// Pinot's `batchConfigMapStr`: how a file is to be read.
+#[derive(Debug, Clone, Default)]
+pub struct BatchConfig(BTreeMap<String, String>);
+
+/// The keys that are understood. Others are Pinot's for its own readers and file systems; they are let pass.
+const FORMAT: &str = "inputFormat";
+const POSTFIX: &str = "segmentNameGenerator.configs.segment.name.postfix";
+/// In front of what the format's reader is told.
+const READER: &str = "recordReader.prop.";
+const IGNORE_UNKNOWN: &str = "ignoreUnknownColumns";
+
+impl BatchConfig {
+    /// Reads a JSON object of strings.
+    pub fn from_json(text: &str) -> Result<BatchConfig> {
+        let value: serde_json::Value =
+            serde_json::from_str(text).map_err(|e| Error::Invalid(format!("batchConfigMapStr is not JSON: {e}")))?;
+        let serde_json::Value::Object(map) = value else {
+            return Err(Error::Invalid("batchConfigMapStr is not a JSON object".to_owned()));
+        };
+        let plain = |value: serde_json::Value| match value {
+            serde_json::Value::String(text) => text,
+            other => other.to_string(),
+        };
+        Ok(BatchConfig(map.into_iter().map(|(key, value)| (key, plain(value))).collect()))
+    }
+
+    fn get(&self, key: &str) -> Option<&str> {
+        self.0.get(key).map(String::as_str).filter(|value| !value.is_empty())
+    }
+
+    fn format(&self) -> Result<Option<Format>> {
+        let Some(name) = self.get(FORMAT) else { return Ok(None) };
+        Format::from_name(name).map(Some).ok_or_else(|| {
+            Error::Unsupported(format!("inputFormat `{name}` is none of csv, tsv, json, jsonl, parquet, avro, orc"))
+        })
+    }
+
+    fn read_options(&self) -> Result<ReadOptions> {
+        let of_reader = |(key, value): (&String, &String)| Some((key.strip_prefix(READER)?.to_owned(), value.clone()));
+        let properties = self.0.iter().filter_map(of_reader).collect();
+        ReadOptions::from_properties(&properties).map_err(|e| Error::Invalid(format!("{READER}{e}")))
+    }
+}
+
+/// Pinot's cluster config that lets `/ingestFromURI` read files of the controller's host; false where nothing is set, because
+/// whoever reaches the controller would read with its rights.
+pub const ALLOW_LOCAL_FILES: &str = "controller.ingestFromURI.allowLocalFileSystem";
+
+impl Controller {
+    /// The file that `/ingestFromURI` may read: a regular one of this host, of `limit` bytes at most.
+    pub fn local_source(&self, uri: &str, limit: u64) -> Result<PathBuf> {
+        let (scheme, rest) = uri.split_once("://").unwrap_or(("", uri));
+        if !scheme.eq_ignore_ascii_case("file") {
+            return Err(Error::Unsupported(format!(
+                "sourceURIStr `{uri}` does not begin with file://, the one scheme that is read"
+            )));
+        }
+        let allowed = self.state().configs().any(|(key, value)| key == ALLOW_LOCAL_FILES && value == "true");
+        if !allowed {
+            return Err(Error::Forbidden(format!(
+                "files of the controller's host are not read, because the cluster config `{ALLOW_LOCAL_FILES}` is not true; set it \
+                 with POST /cluster/configs, or send the file to /ingestFromFile"
+            )));
+        }
+        // file:///x and file://localhost/x are the same file; any other host is not this one.
+        let path = rest.strip_prefix("localhost").unwrap_or(rest);
+        if !path.starts_with('/') {
+            return Err(Error::Invalid(format!("sourceURIStr `{uri}` is not file:///PATH")));
+        }
+        let path = PathBuf::from(path);
+        let metadata = fs::metadata(&path).map_err(|e| Error::Invalid(format!("read {}: {e}", path.display())))?;
+        if !metadata.is_file() {
+            return Err(Error::Invalid(format!("{} is not a regular file", path.display())));
+        }
+        if metadata.len() > limit {
+            return Err(Error::TooLarge { what: path.display().to_string(), limit });
+        }
+        Ok(path)
+    }
+
+    /// The schema that a table called `table` would need for a file, which is read as `config` says.
+    pub fn infer_schema(
+        &self,
+        table: &str,
+        file: &Path,
+        name: Option<&str>,
+        config: &BatchConfig,
+        options: InferOptions,
+        cancel: &Cancel,
+    ) -> Result<Schema> {
+        let source = Source::named(file, name.unwrap_or("the request's body"), config.format()?)?;
+        let options = InferOptions { read: config.read_options()?, ..options };
+        Ok(infer_schema(table, &[source], &options, &|_| {}, cancel)?.schema)
+    }
+
+    /// Builds segments of a file in `folder` and makes them visible. A segment of the same name (the same file under the
+    /// same postfix) is replaced. `cancel` ends it until the segments are built.
+    pub fn ingest_file(
+        &self,
+        table: &Table,
+        file: &Path,
+        name: Option<&str>,
+        config: &BatchConfig,
+        folder: &Path,
+        cancel: &Cancel,
+    ) -> Result<Pushed> {
+        let schema = self.schema_of(table)?;
+        let format = config.format()?;
+        let name = name.unwrap_or("the request's body");
+        let source = Source::named(file, name, format)?;
+        let sources = vec![source];
+        let fingerprint = file_push::fingerprint(&sources, cancel).map_err(Error::io("read", file))?;
+        let raw = table.raw_name();
+        let mut names = SegmentNames::of_table(&raw);
+        match config.get(POSTFIX) {
+            Some(postfix) => names.postfix = Some(postfix.to_owned()),
+            None => names.prefix = file_push::name_prefix(&raw, &fingerprint),
+        }
+        let reserved = self.reserve(table, file_push::names(&names, file_push::segments_at_most(&sources, None)))?;
+        let (ordinal, generation) = reserved[0];
+        let mut options = IngestOptions::new(&raw, folder.join("segments"), folder.join("spill"));
+        options.read = config.read_options()?;
+        options.ignore_unknown = config.get(IGNORE_UNKNOWN) == Some("true");
+        options.names = names;
+        options.identity = Identity {
+            cluster_id: self.state().cluster().0,
+            table_incarnation: table.incarnation.0,
+            ordinal: ordinal.0,
+            generation: generation.0,
+            schema_version: u32::try_from(self.schema(&table.schema)?.version).unwrap_or(u32::MAX),
+            index_version: u32::try_from(table.config_version).unwrap_or(u32::MAX),
+            ..Identity::default()
+        };
+        let table_config = table.config()?.clone();
+        if config.get(POSTFIX).is_none() {
+            // The very same file replaces its segments; the same rows in another one would be there twice.
+            let others = table.segments().filter(|segment| !segment.name.starts_with(&options.names.prefix));
+            let loaded = others.flat_map(|segment| {
+                let place = format!("table `{raw}` (segment {})", segment.name);
+                segment
+                    .inputs
+                    .iter()
+                    .filter_map(move |digest| Some((u64::from_str_radix(digest, 16).ok()?, place.clone())))
+            });
+            options.loaded = Some(loaded.collect());
+        }
+        options.transforms =
+            self.transforms.plan(&schema, &table_config, &sources, &options.read, cancel).map_err(Error::Invalid)?;
+        let job = IngestJob { sources, schema, table_config, options };
+        let report = job.run(&|_| {}, cancel).map_err(|error| match error {
+            cluster_ingest::Error::Repeated { .. } => {
+                Error::Invalid(format!("{error}; with a `{POSTFIX}` in batchConfigMapStr they are added once more"))
+            }
+            other => other.into(),
+        })?;
+        if report.segments.is_empty() {
+            return Ok(Pushed { segments: 0, rows: 0, bytes: 0, replaced: 0 });
+        }
+        let files =
+            report.segments.into_iter().map(|built| SegmentFile { name: built.name, path: built.path, checked: false });
+        let inputs = file_push::input_names(&report.contents);
+        self.push(table, files.collect(), inputs, PushMode::ReplaceByName)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_keys_of_pinot() {
+        let config = BatchConfig::from_json(
+            r#"{"inputFormat":"CSV","recordReader.prop.delimiter":"|","segmentNameGenerator.configs.segment.name.postfix":"7_0","x":3}"#,
+        )
+        .unwrap();
+        assert_eq!(config.format().unwrap(), Some(Format::CSV));
+        assert_eq!(config.read_options().unwrap().delimiter, Some(b'|'));
+        assert_eq!(config.get(POSTFIX), Some("7_0"));
+        assert!(BatchConfig::from_json("[]").is_err());
+        let thrift = BatchConfig::from_json(r#"{"inputFormat":"thrift","recordReader.prop.delimiter":"||"}"#).unwrap();
+        assert!(thrift.format().is_err() && thrift.read_options().is_err());
+    }
+}

@@ -1,0 +1,45 @@
+//! Arrow Flight SQL: record batches from the broker to the client as they are, without text in between.
+
+mod answer;
+mod handle;
+mod limited;
+mod metadata;
+mod service;
+
+use arrow_flight::flight_service_server::FlightServiceServer;
+use cluster_base::net::serve::stopped;
+use cluster_broker::Broker;
+use limited::accepted;
+use service::FlightSql;
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// The longest message that is read: a statement with the values of its parameters.
+const MESSAGE_MAX: usize = 4 * 1024 * 1024;
+
+/// Requests of one connection at once.
+const STREAMS_MAX: u32 = 128;
+
+/// Time that requests in flight get to end after a stop.
+const DRAIN: Duration = Duration::from_secs(10);
+
+/// Serves until `stop` turns true, then lets requests in flight end.
+pub async fn serve(broker: Arc<Broker>, listener: TcpListener, stop: watch::Receiver<bool>) -> std::io::Result<()> {
+    let listener = tokio::net::TcpListener::from_std(listener)?;
+    let service = FlightServiceServer::new(FlightSql::new(broker)).max_decoding_message_size(MESSAGE_MAX);
+    let (mut asked, mut drained) = (stop.clone(), stop);
+    let serving = tonic::transport::Server::builder()
+        .max_concurrent_streams(STREAMS_MAX)
+        .http2_keepalive_interval(Some(Duration::from_secs(60)))
+        .add_service(service)
+        .serve_with_incoming_shutdown(accepted(listener), async move { stopped(&mut asked).await });
+    tokio::select! {
+        ended = serving => ended.map_err(std::io::Error::other),
+        () = async {
+            stopped(&mut drained).await;
+            tokio::time::sleep(DRAIN).await;
+        } => Ok(()),
+    }
+}

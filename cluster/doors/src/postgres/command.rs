@@ -1,0 +1,314 @@
+//! What a statement asks for: rows of tables, rows of the catalog, or something of the connection.
+
+use super::error::PgError;
+use crate::statement::Prepared;
+use cluster_pgcatalog::CatalogQuery;
+use cluster_sql::TableCatalog;
+use cluster_statement::lexer::{Kind, Token, tokens};
+use std::ops::Range;
+use std::sync::Arc;
+
+#[derive(Debug, Clone)]
+pub enum Command {
+    Empty,
+    Query(Arc<Prepared>),
+    Catalog(Arc<Prepared>, CatalogQuery),
+    Set {
+        name: String,
+        value: String,
+    },
+    Reset(Option<String>),
+    /// All of them without a name.
+    Show(Option<String>),
+    Begin,
+    Commit,
+    Rollback,
+    /// Within a transaction that has nothing to keep or to undo.
+    Savepoint(&'static str),
+    /// DISCARD, DEALLOCATE: with a name, or all.
+    Deallocate(&'static str, Option<String>),
+    Declare {
+        name: String,
+        query: Box<Command>,
+    },
+    Fetch {
+        name: String,
+        count: usize,
+        moves: bool,
+    },
+    Close(Option<String>),
+    /// Asks for nothing that this door has, and needs no answer but its name.
+    Ignored(&'static str),
+}
+
+/// The statements of a text, without the semicolons between them.
+pub fn split(sql: &str) -> Result<Vec<Range<usize>>, PgError> {
+    let found = tokens(sql)?;
+    let parts = found.split(|token| token.is_mark(b';'));
+    Ok(parts.filter_map(|part| Some(part.first()?.start..part.last()?.end)).collect())
+}
+
+/// Words and values of a statement of the connection.
+struct Words<'s> {
+    sql: &'s str,
+    found: Vec<Token>,
+    at: usize,
+}
+
+impl Words<'_> {
+    fn peek(&self) -> String {
+        self.found.get(self.at).map(|token| token.text(self.sql).to_ascii_uppercase()).unwrap_or_default()
+    }
+
+    /// Goes on where one of the words is next.
+    fn skip(&mut self, words: &[&str]) -> bool {
+        let is = words.contains(&self.peek().as_str());
+        self.at += usize::from(is);
+        is
+    }
+
+    /// A name, as it is meant.
+    fn name(&mut self) -> Result<String, PgError> {
+        let token =
+            self.found.get(self.at).filter(|token| matches!(token.kind, Kind::Word | Kind::Quoted | Kind::Text));
+        let token = token.ok_or_else(|| self.wrong())?;
+        self.at += 1;
+        let mut name = plain(token, self.sql);
+        while self.skip(&["."]) {
+            let part = self.found.get(self.at).ok_or_else(|| self.wrong())?;
+            self.at += 1;
+            name = format!("{name}.{}", plain(part, self.sql));
+        }
+        Ok(name)
+    }
+
+    /// What is left, its quotes taken off.
+    fn rest(&mut self) -> String {
+        let mut values: Vec<String> = Vec::new();
+        for token in &self.found[self.at..] {
+            match (token.kind, values.last_mut()) {
+                (Kind::Mark(b','), _) => {}
+                // The number that a minus belongs to.
+                (Kind::Number, Some(last)) if last == "-" => last.push_str(token.text(self.sql)),
+                _ => values.push(plain(token, self.sql)),
+            }
+        }
+        self.at = self.found.len();
+        values.join(", ")
+    }
+
+    fn wrong(&self) -> PgError {
+        let mut error = PgError::new("42601", "syntax error at the end of the statement");
+        if let Some(token) = self.found.get(self.at) {
+            error.message = format!("syntax error at or near \"{}\"", token.text(self.sql));
+            error.offset = Some(token.start);
+        }
+        error
+    }
+
+    fn end(&self, command: Command) -> Result<Command, PgError> {
+        if self.at < self.found.len() { Err(self.wrong()) } else { Ok(command) }
+    }
+}
+
+fn plain(token: &Token, sql: &str) -> String {
+    let text = token.text(sql);
+    match token.kind {
+        Kind::Text => text[1..text.len() - 1].replace("''", "'"),
+        Kind::Quoted => text[1..text.len() - 1].replace("\"\"", "\""),
+        _ => text.to_owned(),
+    }
+}
+
+impl Command {
+    pub fn parse(sql: &str, settings: impl Fn(&str) -> bool, tables: &dyn TableCatalog) -> Result<Command, PgError> {
+        let mut words = Words { sql, found: tokens(sql)?, at: 0 };
+        let verb = words.peek();
+        if verb.is_empty() {
+            return Ok(Command::Empty);
+        }
+        words.at = 1;
+        match verb.as_str() {
+            "SET" => set(words),
+            "RESET" => {
+                let name = if words.skip(&["ALL"]) { None } else { Some(words.name()?) };
+                words.end(Command::Reset(name))
+            }
+            "SHOW" => {
+                if words.skip(&["ALL"]) {
+                    return words.end(Command::Show(None));
+                }
+                let name = match (words.skip(&["TRANSACTION"]), words.skip(&["TIME"])) {
+                    (true, _) => "transaction_isolation".to_owned(),
+                    (_, true) => "TimeZone".to_owned(),
+                    _ => words.name()?,
+                };
+                // SHOW TABLES and its like are Gamay's.
+                if settings(&name) { Ok(Command::Show(Some(name))) } else { query(sql, tables) }
+            }
+            "BEGIN" | "START" => Ok(Command::Begin),
+            "COMMIT" | "END" => Ok(Command::Commit),
+            "ROLLBACK" | "ABORT" => {
+                words.skip(&["WORK", "TRANSACTION"]);
+                Ok(if words.peek() == "TO" { Command::Savepoint("ROLLBACK") } else { Command::Rollback })
+            }
+            "SAVEPOINT" => Ok(Command::Savepoint("SAVEPOINT")),
+            "RELEASE" => Ok(Command::Savepoint("RELEASE")),
+            "DISCARD" => Ok(Command::Deallocate("DISCARD ALL", None)),
+            "DEALLOCATE" => {
+                words.skip(&["PREPARE"]);
+                let name = if words.skip(&["ALL"]) { None } else { Some(words.name()?) };
+                words.end(Command::Deallocate("DEALLOCATE", name))
+            }
+            "CLOSE" => {
+                let name = if words.skip(&["ALL"]) { None } else { Some(words.name()?) };
+                words.end(Command::Close(name))
+            }
+            "UNLISTEN" => Ok(Command::Ignored("UNLISTEN")),
+            "DECLARE" => {
+                let name = words.name()?;
+                while words.at < words.found.len() && !words.skip(&["FOR"]) {
+                    words.at += 1;
+                }
+                let start = words.found.get(words.at).map_or(sql.len(), |token| token.start);
+                // Places in its errors are those of the whole text.
+                let text = format!("{}{}", " ".repeat(start), &sql[start..]);
+                Ok(Command::Declare { name, query: Box::new(query(&text, tables)?) })
+            }
+            "FETCH" | "MOVE" => {
+                words.skip(&["FORWARD", "NEXT"]);
+                let count = match words.peek().parse::<usize>() {
+                    Ok(count) => {
+                        words.at += 1;
+                        count
+                    }
+                    Err(_) if words.skip(&["ALL"]) => usize::MAX,
+                    Err(_) => 1,
+                };
+                words.skip(&["FROM", "IN"]);
+                let name = words.name()?;
+                words.end(Command::Fetch { name, count, moves: verb == "MOVE" })
+            }
+            "INSERT" | "UPDATE" | "DELETE" | "MERGE" | "TRUNCATE" | "CREATE" | "ALTER" | "DROP" | "GRANT"
+            | "REVOKE" | "COMMENT" | "VACUUM" | "ANALYZE" | "REINDEX" | "CLUSTER" | "REFRESH" | "LOCK" | "CALL"
+            | "DO" => Err(PgError::new("25006", format!("cannot execute {verb}: this connection only reads"))
+                .hint("load data with `gamay ingest`, and change tables over the controller's REST API")),
+            "COPY" | "PREPARE" | "EXECUTE" | "LISTEN" | "NOTIFY" => {
+                Err(PgError::new("0A000", format!("{verb} is not supported")))
+            }
+            _ => query(sql, tables),
+        }
+    }
+
+    /// What names it when it is done.
+    pub fn tag(&self) -> &'static str {
+        match self {
+            Command::Set { .. } => "SET",
+            Command::Reset(_) => "RESET",
+            Command::Show(_) => "SHOW",
+            Command::Begin => "BEGIN",
+            Command::Commit => "COMMIT",
+            Command::Rollback => "ROLLBACK",
+            Command::Savepoint(tag) | Command::Ignored(tag) | Command::Deallocate(tag, _) => tag,
+            Command::Declare { .. } => "DECLARE CURSOR",
+            Command::Fetch { moves: true, .. } => "MOVE",
+            Command::Fetch { .. } => "FETCH",
+            Command::Close(_) => "CLOSE CURSOR",
+            Command::Empty | Command::Query(_) | Command::Catalog(..) => "SELECT",
+        }
+    }
+}
+
+fn query(sql: &str, tables: &dyn TableCatalog) -> Result<Command, PgError> {
+    let prepared = Arc::new(Prepared::new(sql, tables)?);
+    Ok(match CatalogQuery::parse(sql) {
+        Some(query) => Command::Catalog(prepared, query),
+        None => Command::Query(prepared),
+    })
+}
+
+fn set(mut words: Words<'_>) -> Result<Command, PgError> {
+    words.skip(&["SESSION", "LOCAL"]);
+    // Whether a transaction may write changes nothing.
+    if matches!(words.peek().as_str(), "TRANSACTION" | "CHARACTERISTICS" | "CONSTRAINTS" | "AUTHORIZATION") {
+        return Ok(Command::Ignored("SET"));
+    }
+    let name = match (words.skip(&["TIME"]), words.skip(&["NAMES"])) {
+        (true, _) => {
+            words.skip(&["ZONE"]);
+            "TimeZone".to_owned()
+        }
+        (_, true) => "client_encoding".to_owned(),
+        _ => {
+            let name = words.name()?;
+            if !words.skip(&["=", "TO"]) && !name.eq_ignore_ascii_case("role") {
+                return Err(words.wrong());
+            }
+            name
+        }
+    };
+    if words.peek() == "DEFAULT" {
+        return Ok(Command::Reset(Some(name)));
+    }
+    Ok(Command::Set { name, value: words.rest() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cluster_sql::{SqlError, TableInfo};
+
+    struct None_;
+
+    impl TableCatalog for None_ {
+        fn table(&self, _name: &str) -> Result<Option<Arc<TableInfo>>, SqlError> {
+            Ok(None)
+        }
+
+        fn table_names(&self) -> Vec<String> {
+            Vec::new()
+        }
+    }
+
+    fn parsed(sql: &str) -> String {
+        match Command::parse(sql, |name| name.eq_ignore_ascii_case("timezone"), &None_) {
+            Ok(Command::Query(_)) => "query".to_owned(),
+            Ok(Command::Catalog(..)) => "catalog".to_owned(),
+            Ok(command) => format!("{command:?}"),
+            Err(error) => error.state,
+        }
+    }
+
+    #[test]
+    fn statements_that_clients_send_at_the_start() {
+        for (sql, expected) in [
+            ("SET extra_float_digits = 3", "Set { name: \"extra_float_digits\", value: \"3\" }"),
+            ("SET SESSION search_path TO 'a', public", "Set { name: \"search_path\", value: \"a, public\" }"),
+            ("set time zone 'UTC'", "Set { name: \"TimeZone\", value: \"UTC\" }"),
+            ("SET x = -5", "Set { name: \"x\", value: \"-5\" }"),
+            ("SET SESSION CHARACTERISTICS AS TRANSACTION READ ONLY", "Ignored(\"SET\")"),
+            ("SET client_min_messages TO DEFAULT", "Reset(Some(\"client_min_messages\"))"),
+            ("SHOW TimeZone", "Show(Some(\"TimeZone\"))"),
+            ("SHOW TABLES", "query"),
+            ("SELECT 1", "query"),
+            ("SELECT version()", "catalog"),
+            ("SELECT * FROM pg_catalog.pg_class", "catalog"),
+            ("SELECT a FROM t", "query"),
+            ("SELECT current_user, a FROM t", "query"),
+            ("FETCH FORWARD 10 FROM \"a b\"", "Fetch { name: \"a b\", count: 10, moves: false }"),
+            ("FETCH ALL c", "Fetch { name: \"c\", count: 18446744073709551615, moves: false }"),
+            ("DROP TABLE t", "25006"),
+            ("RESET", "42601"),
+            ("-- nothing", "Empty"),
+        ] {
+            assert_eq!(parsed(sql), expected, "{sql}");
+        }
+    }
+
+    #[test]
+    fn semicolons_in_texts_split_nothing() {
+        let sql = " SELECT ';' ; ;SELECT 2 -- ;\n;";
+        let parts: Vec<&str> = split(sql).unwrap().into_iter().map(|part| &sql[part]).collect();
+        assert_eq!(parts, ["SELECT ';'", "SELECT 2"]);
+    }
+}

@@ -1,0 +1,223 @@
+//! The extended protocol: statements that are prepared, given values, described and run, each by a message of its own.
+
+use super::Waiting;
+use super::command::{Command, split};
+use super::decode::parameter;
+use super::error::{PgError, no_portal, no_room, no_statement};
+use super::rows::{Column, Formats, Rows, description};
+use super::session::Session;
+use super::wire::Fault;
+use crate::statement::Prepared;
+use cluster_pgcatalog::Ty;
+use pgwire::messages::PgWireBackendMessage as Out;
+use pgwire::messages::data::{NoData, ParameterDescription};
+use pgwire::messages::extendedquery::{
+    Bind, BindComplete, Close, CloseComplete, Describe, Execute, Parse, ParseComplete, PortalSuspended,
+    TARGET_TYPE_BYTE_STATEMENT,
+};
+use pgwire::messages::response::EmptyQueryResponse;
+use shard_plan::Scalar;
+use std::sync::Arc;
+
+/// Prepared statements and open cursors of one connection at most, and the bytes of their texts and values.
+const NAMED_MAX: usize = 1_000;
+const NAMED_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// A prepared statement.
+pub(super) struct Statement {
+    pub(super) command: Command,
+    types: Vec<Ty>,
+    pub(super) bytes: usize,
+    /// The columns that the client was told before there were values.
+    pub(super) told: Option<Arc<[Column]>>,
+}
+
+/// A statement with its values, and rows once it runs.
+pub(super) struct Portal {
+    pub(super) command: Command,
+    pub(super) values: Vec<Scalar>,
+    pub(super) formats: Formats,
+    pub(super) told: Option<Arc<[Column]>>,
+    pub(super) bytes: usize,
+    pub(super) rows: Option<(Rows, Option<Waiting>)>,
+    /// Made by DECLARE: Sync leaves it open.
+    pub(super) cursor: bool,
+}
+
+impl Session {
+    pub(super) fn parse(&mut self, parse: Parse) -> Result<(), Fault> {
+        let parts = split(&parse.query)?;
+        if parts.len() > 1 {
+            return Err(PgError::new("42601", "cannot insert multiple commands into a prepared statement").into());
+        }
+        // Places in errors are those of the whole text.
+        let end = parts.first().map_or(0, |part| part.end);
+        let command = self.command(&parse.query[..end])?;
+        let mut types = prepared(&command).map(Prepared::known_types).unwrap_or_default();
+        for (ty, oid) in types.iter_mut().zip(&parse.type_oids) {
+            // 0 and `unknown` leave it to us.
+            let declared = Ty(*oid);
+            if declared != Ty::UNKNOWN && (declared.info().is_some() || declared.element().is_some()) {
+                *ty = declared;
+            }
+        }
+        let name = parse.name.unwrap_or_default();
+        if !name.is_empty() && self.statements.contains_key(&name) {
+            return Err(PgError::new("42P05", format!("prepared statement \"{name}\" already exists")).into());
+        }
+        let held = self.statements.values().map(|statement| statement.bytes).sum::<usize>();
+        if self.statements.len() >= NAMED_MAX || held + parse.query.len() > NAMED_BYTES_MAX {
+            return Err(PgError::new("53400", "the connection has too many prepared statements")
+                .hint("close some")
+                .into());
+        }
+        self.statements.insert(name, Statement { command, types, bytes: parse.query.len(), told: None });
+        Ok(self.wire.put(Out::ParseComplete(ParseComplete::new()))?)
+    }
+
+    pub(super) fn bind(&mut self, bind: Bind) -> Result<(), Fault> {
+        let name = bind.statement_name.unwrap_or_default();
+        let statement = self.statements.get(&name).ok_or_else(|| no_statement(&name))?;
+        if bind.parameters.len() != statement.types.len() {
+            let message = format!(
+                "bind message supplies {} parameters, but prepared statement \"{name}\" requires {}",
+                bind.parameters.len(),
+                statement.types.len()
+            );
+            return Err(PgError::new("08P01", message).into());
+        }
+        let formats = Formats::new(bind.parameter_format_codes);
+        let values = bind.parameters.iter().zip(&statement.types).enumerate();
+        let values = values.map(|(n, (value, ty))| parameter(value.as_deref(), *ty, formats.is_binary(n)));
+        let bytes = bind.parameters.iter().flatten().map(|value| value.len()).sum();
+        let portal = Portal {
+            command: statement.command.clone(),
+            values: values.collect::<Result<_, _>>()?,
+            formats: Formats::new(bind.result_column_format_codes),
+            told: statement.told.clone(),
+            bytes,
+            rows: None,
+            cursor: false,
+        };
+        self.open(bind.portal_name.unwrap_or_default(), portal)?;
+        Ok(self.wire.put(Out::BindComplete(BindComplete::new()))?)
+    }
+
+    pub(super) fn open(&mut self, name: String, portal: Portal) -> Result<(), PgError> {
+        if !name.is_empty() && self.portals.contains_key(&name) {
+            return Err(PgError::new("42P03", format!("cursor \"{name}\" already exists")));
+        }
+        let held = self.portals.values().map(|portal| portal.bytes).sum::<usize>();
+        if self.portals.len() >= NAMED_MAX || held + portal.bytes > NAMED_BYTES_MAX {
+            return Err(PgError::new("53400", "the connection has too many open cursors").hint("close some"));
+        }
+        self.portals.insert(name, portal);
+        Ok(())
+    }
+
+    pub(super) async fn describe(&mut self, describe: Describe, text: &mut String) -> Result<(), Fault> {
+        let name = describe.name.unwrap_or_default();
+        if describe.target_type == TARGET_TYPE_BYTE_STATEMENT {
+            let statement = self.statements.get(&name).ok_or_else(|| no_statement(&name))?;
+            let (command, types) = (statement.command.clone(), statement.types.clone());
+            note(&command, text);
+            self.wire
+                .put(Out::ParameterDescription(ParameterDescription::new(types.iter().map(|ty| ty.0).collect())))?;
+            let columns = self.columns(&command, &types, None).await?;
+            if let Some(statement) = self.statements.get_mut(&name) {
+                statement.told.clone_from(&columns);
+            }
+            return self.tell_columns(columns, &Formats::default());
+        }
+        let portal = self.portals.get(&name).ok_or_else(|| no_portal(&name))?;
+        let formats = portal.formats.clone();
+        let known = portal.rows.as_ref().map(|(rows, _)| rows.columns.clone()).or_else(|| portal.told.clone());
+        let columns = match known {
+            Some(columns) => Some(columns),
+            None => {
+                let (command, values) = (portal.command.clone(), portal.values.clone());
+                note(&command, text);
+                let columns = self.columns(&command, &[], Some(&values)).await?;
+                if let Some(portal) = self.portals.get_mut(&name) {
+                    portal.told.clone_from(&columns);
+                }
+                columns
+            }
+        };
+        self.tell_columns(columns, &formats)
+    }
+
+    pub(super) fn tell_columns(&mut self, columns: Option<Arc<[Column]>>, formats: &Formats) -> Result<(), Fault> {
+        Ok(self.wire.put(match columns {
+            Some(columns) => Out::RowDescription(description(&columns, formats)),
+            None => Out::NoData(NoData::new()),
+        })?)
+    }
+
+    pub(super) async fn execute(&mut self, execute: Execute, text: &mut String) -> Result<(), Fault> {
+        let name = execute.name.unwrap_or_default();
+        let mut portal = self.portals.remove(&name).ok_or_else(|| no_portal(&name))?;
+        note(&portal.command, text);
+        if matches!(portal.command, Command::Empty) {
+            self.portals.insert(name, portal);
+            return Ok(self.wire.put(Out::EmptyQueryResponse(EmptyQueryResponse::new()))?);
+        }
+        if portal.rows.is_none() {
+            let Some(rows) = self.start(&portal.command, &portal.values).await? else {
+                return self.complete(&portal.command, None);
+            };
+            let rows = match &portal.told {
+                Some(told) => rows.conform(told)?,
+                None => rows,
+            };
+            portal.rows = Some((rows, None));
+        }
+        let most = match usize::try_from(execute.max_rows) {
+            Ok(most @ 1..) => most,
+            _ => usize::MAX,
+        };
+        let Some((rows, waiting)) = &mut portal.rows else { return Ok(()) };
+        let mut next = rows.take(most);
+        let (count, left) = (next.len(), rows.len());
+        if left > 0 && waiting.is_none() {
+            *waiting = Some(self.door.wait(rows.bytes()).ok_or_else(no_room)?);
+        }
+        let formats = portal.formats.clone();
+        self.send(&mut next, &formats).await?;
+        if left > 0 {
+            self.wire.put(Out::PortalSuspended(PortalSuspended::new()))?;
+        } else {
+            self.complete(&portal.command, Some(count))?;
+        }
+        self.portals.insert(name, portal);
+        Ok(())
+    }
+
+    pub(super) fn close(&mut self, close: &Close) -> Result<(), Fault> {
+        let name = close.name.clone().unwrap_or_default();
+        if close.target_type == TARGET_TYPE_BYTE_STATEMENT {
+            self.statements.remove(&name);
+        } else {
+            self.portals.remove(&name);
+        }
+        Ok(self.wire.put(Out::CloseComplete(CloseComplete::new()))?)
+    }
+}
+
+fn prepared(command: &Command) -> Option<&Prepared> {
+    match command {
+        Command::Query(prepared) | Command::Catalog(prepared, _) => Some(prepared),
+        Command::Declare { query, .. } => match query.as_ref() {
+            Command::Query(prepared) | Command::Catalog(prepared, _) => Some(prepared),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+/// The text that places in errors are counted in.
+fn note(command: &Command, text: &mut String) {
+    if let Some(prepared) = prepared(command) {
+        prepared.sql.as_ref().clone_into(text);
+    }
+}

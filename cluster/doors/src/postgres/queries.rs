@@ -1,0 +1,204 @@
+//! Runs the commands of a connection: queries by the broker, those over the catalog beside it, the rest here.
+
+use super::catalog::database;
+use super::command::Command;
+use super::decode::catalog_value;
+use super::error::{PgError, cancelled, no_portal, no_room, no_statement, warning};
+use super::prepared::Portal;
+use super::rows::{Column, Formats, Rows};
+use super::session::Session;
+use super::wire::Fault;
+use crate::statement::{Bound, Prepared};
+use crate::types::ty_of;
+use cluster_broker::request::QueryRequest;
+use cluster_pgcatalog::{CatalogQuery, Ty, Value};
+use cluster_sql::{NOW_IS_TIMESTAMP, Profile, SqlError};
+use pgwire::messages::PgWireBackendMessage as Out;
+use pgwire::messages::response::TransactionStatus;
+use pgwire::messages::startup::ParameterStatus;
+use shard_plan::Scalar;
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+impl Session {
+    /// Columns of an answer before there is one; with the values of the parameters, where they are known.
+    pub(super) async fn columns(
+        &mut self,
+        command: &Command,
+        types: &[Ty],
+        values: Option<&[Scalar]>,
+    ) -> Result<Option<Arc<[Column]>>, Fault> {
+        Ok(match command {
+            Command::Query(prepared) => {
+                let bound = match values {
+                    Some(values) => prepared.bind(values)?,
+                    None => prepared.bind_samples(types)?,
+                };
+                let (broker, request) = (self.door.broker.clone(), self.request(&bound));
+                let planned =
+                    self.unless_stopped(async move { broker.columns_of(request, Profile::Mse).await }).await?;
+                let columns = planned.map_err(|error| PgError::of_query(&error, Some(&bound)))?;
+                Some(columns.into_iter().map(|column| Column { name: column.name, ty: ty_of(column.ty) }).collect())
+            }
+            Command::Catalog(prepared, query) => {
+                let nulls;
+                let values = match values {
+                    Some(values) => values,
+                    None => {
+                        nulls = types.iter().map(|ty| Scalar::Null(crate::types::type_of(*ty))).collect::<Vec<_>>();
+                        &nulls
+                    }
+                };
+                Some(self.of_catalog(prepared, query, values).await?.columns)
+            }
+            Command::Show(name) => Some(self.shown(name.as_deref()).columns),
+            Command::Fetch { name, moves: false, .. } => {
+                let portal = self.portals.get(name).ok_or_else(|| no_portal(name))?;
+                portal.rows.as_ref().map(|(rows, _)| rows.columns.clone())
+            }
+            _ => None,
+        })
+    }
+
+    /// Runs a command; rows where it has some.
+    pub(super) async fn start(&mut self, command: &Command, values: &[Scalar]) -> Result<Option<Rows>, Fault> {
+        match command {
+            Command::Query(prepared) => return Ok(Some(self.of_tables(prepared, values).await?)),
+            Command::Catalog(prepared, query) => return Ok(Some(self.of_catalog(prepared, query, values).await?)),
+            Command::Show(name) => return Ok(Some(self.shown(name.as_deref()))),
+            Command::Set { name, value } => {
+                self.settings.set(name, value)?;
+                self.tell_setting(name)?;
+            }
+            Command::Reset(name) => {
+                self.settings.reset(name.as_deref());
+                name.iter().try_for_each(|name| self.tell_setting(name))?;
+            }
+            Command::Begin => self.status = TransactionStatus::Transaction,
+            Command::Commit | Command::Rollback => {
+                self.status = TransactionStatus::Idle;
+                self.portals.clear();
+            }
+            Command::Savepoint(tag) => {
+                if *tag == "ROLLBACK" && self.status == TransactionStatus::Error {
+                    self.status = TransactionStatus::Transaction;
+                }
+            }
+            Command::Deallocate("DISCARD ALL", _) => {
+                self.settings.reset(None);
+                self.statements.clear();
+                self.portals.clear();
+            }
+            Command::Deallocate(_, None) => self.statements.clear(),
+            Command::Deallocate(_, Some(name)) => {
+                self.statements.remove(name).ok_or_else(|| no_statement(name))?;
+            }
+            Command::Declare { name, query } => {
+                let rows = match query.as_ref() {
+                    Command::Query(prepared) => self.of_tables(prepared, values).await?,
+                    Command::Catalog(prepared, query) => self.of_catalog(prepared, query, values).await?,
+                    _ => return Err(PgError::new("42601", "DECLARE CURSOR needs a query").into()),
+                };
+                let waiting = Some(self.door.wait(rows.bytes()).ok_or_else(no_room)?);
+                let portal = Portal {
+                    command: Command::clone(query),
+                    values: Vec::new(),
+                    formats: Formats::default(),
+                    told: None,
+                    bytes: 0,
+                    rows: Some((rows, waiting)),
+                    cursor: true,
+                };
+                self.open(name.clone(), portal)?;
+            }
+            Command::Fetch { name, count, moves } => {
+                let rows = self.portals.get_mut(name).and_then(|portal| portal.rows.as_mut());
+                let next = rows.ok_or_else(|| no_portal(name))?.0.take(*count);
+                return Ok((!moves).then_some(next));
+            }
+            Command::Close(None) => self.portals.clear(),
+            Command::Close(Some(name)) => {
+                self.portals.remove(name).ok_or_else(|| no_portal(name))?;
+            }
+            Command::Empty | Command::Ignored(_) => {}
+        }
+        Ok(None)
+    }
+
+    pub(super) fn tell_setting(&mut self, name: &str) -> Result<(), PgError> {
+        let told = self.settings.told().find(|(known, _)| known.eq_ignore_ascii_case(name));
+        match told {
+            Some((name, value)) => {
+                self.wire.put(Out::ParameterStatus(ParameterStatus::new(name.clone(), value.clone())))
+            }
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn shown(&self, name: Option<&str>) -> Rows {
+        let text = |text: &str| Value::from(text);
+        match name.map(|name| (name, self.settings.get(name))) {
+            Some((_, Some((name, value)))) => Rows::of_catalog(vec![(name.clone(), Ty::TEXT)], vec![vec![text(value)]]),
+            _ => {
+                let columns = ["name", "setting"].map(|name| (name.to_owned(), Ty::TEXT));
+                let rows = self.settings.all().iter().map(|(name, value)| vec![text(name), text(value)]);
+                Rows::of_catalog(columns.into(), rows.collect())
+            }
+        }
+    }
+
+    pub(super) fn request(&self, bound: &Bound) -> QueryRequest {
+        let mut options = self.settings.options();
+        // To these clients now() is a time.
+        options.set(NOW_IS_TIMESTAMP, "true");
+        QueryRequest { sql: bound.sql.as_str().into(), options, trace: false }
+    }
+
+    pub(super) async fn of_tables(&mut self, prepared: &Prepared, values: &[Scalar]) -> Result<Rows, Fault> {
+        let bound = prepared.bind(values)?;
+        let (broker, request) = (self.door.broker.clone(), self.request(&bound));
+        let answer = self.unless_stopped(async move { broker.answer(request, Profile::Mse, None, None).await }).await?;
+        if let Some(error) = &answer.error {
+            return Err(PgError::of_query(error, Some(&bound)).into());
+        }
+        for exception in &answer.response.exceptions {
+            self.wire.put(Out::NoticeResponse(warning(&exception.message)))?;
+        }
+        let rows = answer.rows.ok_or_else(|| PgError::new("XX000", "the answer has neither rows nor an error"))?;
+        Ok(Rows::of_answer(rows))
+    }
+
+    pub(super) async fn of_catalog(
+        &mut self,
+        prepared: &Prepared,
+        query: &CatalogQuery,
+        values: &[Scalar],
+    ) -> Result<Rows, Fault> {
+        let database = database(&self.door.broker, &self.settings, &self.user);
+        let (query, values) = (query.clone(), values.iter().map(catalog_value).collect::<Vec<_>>());
+        let work = move |stop: &(dyn Fn() -> Result<(), SqlError> + Sync)| {
+            let stop = || stop().map_err(|error| cluster_pgcatalog::Error::new("57014", error.message));
+            query.run(&database, &values, &stop)
+        };
+        let (broker, sql) = (self.door.broker.clone(), prepared.sql.clone());
+        let timeout = self.settings.timeout_ms().map(Duration::from_millis);
+        let answer = self.unless_stopped(async move { broker.run_aside(sql, timeout, work).await }).await?;
+        let answer = answer.map_err(PgError::from)?.map_err(|error| PgError::of_catalog(&error, &prepared.sql))?;
+        Ok(Rows::of_catalog(answer.columns, answer.rows))
+    }
+
+    /// Waits for work, which is dropped when the client cancels it or goes away.
+    pub(super) async fn unless_stopped<T>(&mut self, work: impl Future<Output = T>) -> Result<T, Fault> {
+        let cancel = self.entry.cancel.clone();
+        let mut told = std::pin::pin!(cancel.told.notified());
+        // A request that comes while the work takes its first step counts.
+        told.as_mut().enable();
+        tokio::select! {
+            biased;
+            done = work => Ok(done),
+            () = told => Err(cancelled().into()),
+            gone = self.wire.gone() => Err(gone.into()),
+        }
+    }
+}

@@ -1,0 +1,251 @@
+//! One connection from its first message to its last.
+
+use super::command::{Command, split};
+use super::error::{PgError, cancelled};
+use super::prepared::{Portal, Statement};
+use super::rows::{Formats, Rows, description};
+use super::settings::Settings;
+use super::startup::begin;
+use super::wire::{Fault, Wire};
+use super::{Entry, Postgres};
+use cluster_base::net::serve::stopped;
+use pgwire::messages::response::{CommandComplete, EmptyQueryResponse, ReadyForQuery, TransactionStatus};
+use pgwire::messages::startup::{
+    Authentication, BackendKeyData, NegotiateProtocolVersion, ParameterStatus, SecretKey, Startup,
+};
+use pgwire::messages::{PgWireBackendMessage as Out, PgWireFrontendMessage as In};
+use std::collections::HashMap;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+
+/// Time for the messages before the first query.
+const STARTUP: Duration = Duration::from_secs(30);
+
+pub(super) struct Session {
+    pub(super) door: Arc<Postgres>,
+    pub(super) wire: Wire,
+    pub(super) entry: Entry,
+    pub(super) user: String,
+    pub(super) settings: Settings,
+    pub(super) status: TransactionStatus,
+    pub(super) statements: HashMap<String, Statement>,
+    pub(super) portals: HashMap<String, Portal>,
+    /// An error has been told: what follows is skipped until Sync.
+    skipping: bool,
+}
+
+pub async fn run(stream: TcpStream, door: Arc<Postgres>, mut stop: watch::Receiver<bool>) -> io::Result<()> {
+    stream.set_nodelay(true)?;
+    let mut wire = Wire::new(stream);
+    let begun = tokio::select! {
+        begun = tokio::time::timeout(STARTUP, begin(&mut wire, &door)) => begun,
+        () = stopped(&mut stop) => return Ok(()),
+    };
+    let startup = match begun {
+        Ok(Ok(Some(startup))) => startup,
+        Ok(Err(fault)) => return end(wire, fault).await,
+        // The client is gone, wanted to cancel, or said nothing.
+        Ok(Ok(None)) | Err(_) => return Ok(()),
+    };
+    let user = startup.parameters.get("user").cloned().unwrap_or_else(|| "gamay".to_owned());
+    let entry = door.enter();
+    let mut session = Session {
+        settings: Settings::new(&user),
+        door,
+        wire,
+        entry,
+        user,
+        status: TransactionStatus::Idle,
+        statements: HashMap::new(),
+        portals: HashMap::new(),
+        skipping: false,
+    };
+    let ended = async {
+        session.greet(&startup).await?;
+        loop {
+            let message = tokio::select! {
+                biased;
+                message = session.wire.receive() => message?,
+                () = stopped(&mut stop) => return Err(PgError::fatal("57P01", "the node is stopping").into()),
+            };
+            match message {
+                None | Some(In::Terminate(_)) => return Ok(()),
+                Some(message) => session.take(message).await?,
+            }
+        }
+    };
+    let ended = ended.await;
+    match ended {
+        Ok(()) => Ok(()),
+        Err(fault) => end(session.wire, fault).await,
+    }
+}
+
+async fn end(mut wire: Wire, fault: Fault) -> io::Result<()> {
+    match fault {
+        Fault::Io(error) => Err(error),
+        Fault::Told(error) => {
+            let _ = wire.put(Out::ErrorResponse(PgError { fatal: true, ..error }.response("", 0)));
+            wire.close().await;
+            Ok(())
+        }
+    }
+}
+
+impl Session {
+    async fn greet(&mut self, startup: &Startup) -> Result<(), Fault> {
+        let later: Vec<String> = startup.parameters.keys().filter(|name| name.starts_with("_pq_.")).cloned().collect();
+        if startup.protocol_number_minor > 0 || !later.is_empty() {
+            self.wire.put(Out::NegotiateProtocolVersion(NegotiateProtocolVersion::new(0, later)))?;
+        }
+        self.wire.put(Out::Authentication(Authentication::Ok))?;
+        for (name, value) in &startup.parameters {
+            match name.as_str() {
+                "user" | "database" | "replication" => {}
+                // `-c name=value` for each setting.
+                "options" => {
+                    for option in value.split("-c").filter_map(|option| option.trim().split_once('=')) {
+                        self.settings.set(option.0.trim(), option.1.trim())?;
+                    }
+                }
+                name if name.starts_with("_pq_.") => {}
+                name => self.settings.set(name, value)?,
+            }
+        }
+        self.settings.begin();
+        for (name, value) in self.settings.told() {
+            self.wire.put(Out::ParameterStatus(ParameterStatus::new(name.clone(), value.clone())))?;
+        }
+        let (pid, secret) = self.entry.key;
+        self.wire.put(Out::BackendKeyData(BackendKeyData::new(pid, SecretKey::I32(secret))))?;
+        self.ready().await
+    }
+
+    async fn ready(&mut self) -> Result<(), Fault> {
+        self.wire.put(Out::ReadyForQuery(ReadyForQuery::new(self.status)))?;
+        Ok(self.wire.flush().await?)
+    }
+
+    /// Handles one message. What goes wrong with a query is told, and the connection goes on.
+    async fn take(&mut self, message: In) -> Result<(), Fault> {
+        match message {
+            In::Query(query) => {
+                self.skipping = false;
+                self.drop_portals();
+                self.simple(&query.query).await?;
+                return self.ready().await;
+            }
+            In::Sync(_) => {
+                self.skipping = false;
+                self.drop_portals();
+                return self.ready().await;
+            }
+            In::Flush(_) => return Ok(self.wire.flush().await?),
+            _ if self.skipping => return Ok(()),
+            _ => {}
+        }
+        let mut text = String::new();
+        let done = match message {
+            In::Parse(parse) => {
+                text.clone_from(&parse.query);
+                self.parse(parse)
+            }
+            In::Bind(bind) => self.bind(bind),
+            In::Describe(describe) => self.describe(describe, &mut text).await,
+            In::Execute(execute) => self.execute(execute, &mut text).await,
+            In::Close(close) => self.close(&close),
+            _ => Err(PgError::fatal("08P01", "this message is not expected here").into()),
+        };
+        if let Err(fault) = done {
+            self.skipping = true;
+            self.tell(fault, &text, 0)?;
+        }
+        Ok(())
+    }
+
+    fn tell(&mut self, fault: Fault, sql: &str, start: usize) -> Result<(), Fault> {
+        match fault {
+            Fault::Told(error) if !error.fatal => {
+                if self.status == TransactionStatus::Transaction {
+                    self.status = TransactionStatus::Error;
+                }
+                Ok(self.wire.put(Out::ErrorResponse(error.response(sql, start)))?)
+            }
+            fault => Err(fault),
+        }
+    }
+
+    /// Outside of a transaction cursors live until the next Sync, unless DECLARE made them.
+    fn drop_portals(&mut self) {
+        if self.status == TransactionStatus::Idle {
+            self.portals.retain(|_, portal| portal.cursor);
+        }
+    }
+
+    /// The simple protocol: statements one after the other, until one fails.
+    async fn simple(&mut self, sql: &str) -> Result<(), Fault> {
+        let parts = match split(sql) {
+            Ok(parts) => parts,
+            Err(error) => return self.tell(error.into(), sql, 0),
+        };
+        if parts.is_empty() {
+            return Ok(self.wire.put(Out::EmptyQueryResponse(EmptyQueryResponse::new()))?);
+        }
+        for part in parts {
+            let start = part.start;
+            if let Err(fault) = self.simple_statement(&sql[part]).await {
+                return self.tell(fault, sql, start);
+            }
+        }
+        Ok(())
+    }
+
+    async fn simple_statement(&mut self, sql: &str) -> Result<(), Fault> {
+        let command = self.command(sql)?;
+        let formats = Formats::default();
+        if let Some(mut rows) = self.start(&command, &[]).await? {
+            self.wire.put(Out::RowDescription(description(&rows.columns, &formats)))?;
+            let count = rows.len();
+            self.send(&mut rows, &formats).await?;
+            return self.complete(&command, Some(count));
+        }
+        self.complete(&command, None)
+    }
+
+    pub(super) fn command(&self, sql: &str) -> Result<Command, PgError> {
+        let view = self.door.broker.view();
+        let command = Command::parse(sql, |name| self.settings.get(name).is_some(), &*view)?;
+        let ends = matches!(command, Command::Commit | Command::Rollback | Command::Savepoint("ROLLBACK"));
+        if self.status == TransactionStatus::Error && !ends {
+            let message = "current transaction is aborted, commands ignored until end of transaction block";
+            return Err(PgError::new("25P02", message));
+        }
+        Ok(command)
+    }
+
+    pub(super) fn complete(&mut self, command: &Command, rows: Option<usize>) -> Result<(), Fault> {
+        let tag = match rows {
+            Some(rows) if !matches!(command, Command::Show(_)) => format!("{} {rows}", command.tag()),
+            _ => command.tag().to_owned(),
+        };
+        Ok(self.wire.put(Out::CommandComplete(CommandComplete::new(tag)))?)
+    }
+
+    pub(super) async fn send(&mut self, rows: &mut Rows, formats: &Formats) -> Result<(), Fault> {
+        let asked = self.entry.cancel.asked.load(Ordering::SeqCst);
+        while rows.len() > 0 {
+            rows.write(formats, &mut self.wire.output)?;
+            if rows.len() > 0 {
+                self.wire.flush().await?;
+                if self.entry.cancel.asked.load(Ordering::SeqCst) != asked {
+                    return Err(cancelled().into());
+                }
+            }
+        }
+        Ok(())
+    }
+}
