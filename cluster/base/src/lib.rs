@@ -6,3 +6,4 @@ pub mod crash_point;
 pub mod data_dir;
 pub mod metrics;
 pub mod net;
+pub mod rpc;

@@ -3,5 +3,7 @@
 #![forbid(unsafe_code)]
 
 mod served;
+mod source;
 
 pub use served::{ServedTable, ServedTables, Unavailable};
+pub use source::SegmentSource;

@@ -1,0 +1,21 @@
+//! How the leaf service finds a server's segments.
+
+use cluster_types::{Generation, SegmentOrdinal, TableIncarnation};
+use shard::SegmentHandle;
+use std::sync::Arc;
+
+/// The segment replicas that a server has loaded.
+pub trait SegmentSource: Send + Sync {
+    fn handle(
+        &self,
+        table: TableIncarnation,
+        ordinal: SegmentOrdinal,
+        generation: Generation,
+    ) -> Option<Arc<SegmentHandle>>;
+
+    /// Changes whenever a segment is loaded or unloaded. Caches of handles must be checked again then.
+    fn epoch(&self) -> u64;
+
+    /// Takes a scan's error; if it names a damaged copy, that copy is unloaded and downloaded again.
+    fn report_corrupt(&self, error: &shard::Error);
+}
