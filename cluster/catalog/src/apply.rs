@@ -96,6 +96,9 @@ impl State {
             Body::DropSegments(body) => self.drop_segments(body),
             Body::PurgeTombstones(body) => self.purge(body),
             Body::SetConfig(body) => self.set_config(body),
+            Body::Topology(change) => self.change_topology(change),
+            Body::Fenced(fenced) => self.check_fence(fenced).and_then(|()| self.dispatch(&fenced.body)),
+            Body::PutRecord(body) => self.put_record(body),
             Body::Finalize(body) => self.finalize(body),
             Body::StateDigest(body) => Ok(self.compared(body)),
             Body::ExpireSegments(body) => self.expire(body),
@@ -453,6 +456,7 @@ impl State {
 
     fn purge(&mut self, body: &PurgeTombstones) -> Applied {
         check_count("the number of tombstones", body.ids.len(), ROWS_MAX)?;
+        self.forget_assignments(&body.ids);
         for id in &body.ids {
             let tombstone = self.tombstones.get(id).ok_or(Rejection::NoTombstone { id: *id })?;
             let remaining_ms = tombstone.delete_after_ms.saturating_sub(self.log_time_ms);

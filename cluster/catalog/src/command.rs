@@ -7,10 +7,12 @@
 
 use std::fmt;
 
-use cluster_types::{Generation, OperationId, SegmentOrdinal, TableIncarnation, TableVersion};
+use cluster_types::{Generation, NodeId, OperationId, SegmentOrdinal, TableIncarnation, TableVersion};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
+pub use crate::records::PutRecord;
+use crate::topology::{Fenced, TopologyChange as Topology};
 use crate::{Error, Result};
 
 /// The largest encoded command.
@@ -29,7 +31,8 @@ pub struct Command {
     pub body: Body,
 }
 
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub enum Body {
     PutSchema(PutSchema),
     DropSchema(DropSchema),
@@ -43,6 +46,9 @@ pub enum Body {
     DropSegments(DropSegments),
     PurgeTombstones(PurgeTombstones),
     SetConfig(SetConfig),
+    Topology(Topology),
+    Fenced(Fenced),
+    PutRecord(PutRecord),
     Finalize(Finalize),
     StateDigest(StateDigest),
     ExpireSegments(ExpireSegments),
@@ -314,6 +320,12 @@ pub enum Rejection {
     TombstoneYoung { id: u64, remaining_ms: i64 },
     #[error("the feature level is {found} and cannot become {asked}; this version supports up to {supported}")]
     Level { found: u32, asked: u32, supported: u32 },
+    #[error("there is no node {node}; `gamay cluster status` lists the nodes")]
+    NoNode { node: NodeId },
+    #[error("node {node} was removed from the cluster; join again with an empty data directory")]
+    NodeRemoved { node: NodeId },
+    #[error("{what} is at version {found}, not {expected}; another request changed it")]
+    Conflict { what: String, expected: u64, found: u64 },
     #[error("{what}: {reason}")]
     Invalid { what: String, reason: String },
     #[error("{what} would be {count}, and {limit} is the most")]
@@ -384,6 +396,9 @@ bodies! {
     DropSegments = "dropSegments";
     PurgeTombstones = "purgeTombstones";
     SetConfig = "setConfig";
+    Topology = "topology";
+    Fenced = "fenced";
+    PutRecord = "putRecord";
     Finalize = "finalize";
     StateDigest = "stateDigest";
     ExpireSegments = "expireSegments";

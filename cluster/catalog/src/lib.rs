@@ -20,8 +20,10 @@ mod client;
 pub mod command;
 mod error;
 pub mod log;
+pub mod records;
 pub mod snapshot;
 pub mod state;
+pub mod topology;
 
 pub use catalog::{Applied, Catalog, ClusterInit, Options, Recovery, Subscription};
 pub use client::CatalogClient;

@@ -23,7 +23,7 @@ pub const VERSION: u32 = 1;
 pub const CHUNK_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Rows of one chunk; the largest row that the state machine lets in keeps the chunk under its limit.
-const CHUNK_ROWS: usize = 1_000;
+pub(crate) const CHUNK_ROWS: usize = 1_000;
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -41,6 +41,8 @@ enum Chunk {
     Staged(StagedDump),
     /// Rows of the staged push before it.
     StagedSegments(Vec<NewSegment>),
+    Topology(crate::topology::snapshot::Chunk),
+    Records(crate::records::Chunk),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -202,6 +204,8 @@ impl State {
             .chain(tables)
             .chain(tombstones)
             .chain(dropped.flatten())
+            .chain(self.topology.chunks().map(Chunk::Topology))
+            .chain(self.record_chunks().map(Chunk::Records))
     }
 
     /// The state of a list of chunks. The error says what does not fit.
@@ -212,7 +216,7 @@ impl State {
     }
 }
 
-fn batches<'a, T: 'a, R>(
+pub(crate) fn batches<'a, T: 'a, R>(
     rows: impl Iterator<Item = T> + 'a,
     size: usize,
     map: impl Fn(T) -> R + 'a,
@@ -221,7 +225,7 @@ fn batches<'a, T: 'a, R>(
 }
 
 /// Batches of rows of which some count as several.
-fn batches_by<'a, T: 'a, R>(
+pub(crate) fn batches_by<'a, T: 'a, R>(
     rows: impl Iterator<Item = T> + 'a,
     size: usize,
     weight: impl Fn(&T) -> usize + 'a,
@@ -351,6 +355,8 @@ impl Decoder {
                 self.state()?.schemas.insert(row.name, Arc::new(value));
             }
             Chunk::Configs(rows) => self.state()?.configs.extend(rows),
+            Chunk::Topology(chunk) => self.state()?.topology.add_chunk(chunk),
+            Chunk::Records(chunk) => self.state()?.add_record_chunk(chunk),
             Chunk::Operations(rows) => {
                 let state = self.state()?;
                 for row in rows {

@@ -34,6 +34,8 @@ pub struct State {
     /// Every deep-store key that a segment, a push in parts or a tombstone holds.
     pub(crate) keys: OrdSet<Arc<str>>,
     pub(crate) configs: OrdMap<String, String>,
+    pub(crate) topology: crate::topology::Topology,
+    pub(crate) records: crate::records::Records,
     pub(crate) operations: OrdMap<OperationId, Arc<OperationRow>>,
     /// Operations by the time at which they are forgotten.
     pub(crate) operation_times: OrdSet<(i64, OperationId)>,
@@ -329,6 +331,8 @@ impl State {
             tombstones: OrdMap::new(),
             keys: OrdSet::new(),
             configs: OrdMap::new(),
+            topology: Default::default(),
+            records: OrdMap::new(),
             operations: OrdMap::new(),
             operation_times: OrdSet::new(),
             checkpoint: None,

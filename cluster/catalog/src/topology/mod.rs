@@ -1,0 +1,95 @@
+//! The nodes of a cluster, the servers assigned to each segment, and the lead controllers.
+
+mod apply;
+mod assignment;
+mod change;
+mod node;
+pub(crate) mod snapshot;
+
+use std::sync::Arc;
+
+use cluster_types::{NodeId, NodeRole, SegmentOrdinal, TableIncarnation};
+use imbl::{OrdMap, OrdSet};
+use serde::{Deserialize, Serialize};
+
+pub use assignment::{SlotId, TableAssignment, Target};
+pub use change::{Assign, Fenced, TopologyChange};
+pub use node::{ControllerMode, DEFAULT_TENANT, DEFAULT_WEIGHT, Node, NodeSpec};
+
+use crate::State;
+
+pub const NODES_MAX: usize = 20_000;
+pub const TAGS_MAX: usize = 100;
+pub const WEIGHT_MAX: u32 = 100_000;
+/// The most servers that one segment can be assigned to, including replicas that are being replaced.
+pub const REPLICAS_MAX: usize = 128;
+/// Tables are hashed into this many partitions, each led by one controller.
+pub const LEAD_PARTITIONS: u32 = 24;
+
+/// The controller that runs the periodic tasks of a lead partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Lead {
+    pub node: NodeId,
+    /// Grows whenever the partition moves. See [`Fenced`].
+    pub epoch: u64,
+}
+
+#[derive(Debug, Clone, Default)]
+pub struct Topology {
+    nodes: OrdMap<NodeId, Arc<Node>>,
+    removed: OrdSet<NodeId>,
+    leads: OrdMap<u32, Lead>,
+    tables: OrdMap<TableIncarnation, TableAssignment>,
+}
+
+impl State {
+    pub fn topology(&self) -> &Topology {
+        &self.topology
+    }
+}
+
+impl Topology {
+    /// Ordered by id.
+    pub fn nodes(&self) -> impl ExactSizeIterator<Item = &Node> {
+        self.nodes.values().map(|node| &**node)
+    }
+
+    pub fn nodes_with(&self, role: NodeRole) -> impl Iterator<Item = &Node> {
+        self.nodes().filter(move |node| node.roles.contains(role))
+    }
+
+    pub fn node(&self, id: NodeId) -> Option<&Node> {
+        self.nodes.get(&id).map(|node| &**node)
+    }
+
+    /// A removed id can never register again.
+    pub fn is_removed(&self, id: NodeId) -> bool {
+        self.removed.contains(&id)
+    }
+
+    pub fn lead(&self, partition: u32) -> Option<Lead> {
+        self.leads.get(&partition).copied()
+    }
+
+    /// Kept until the table's tombstone is purged.
+    pub fn assignment(&self, table: TableIncarnation) -> Option<&TableAssignment> {
+        self.tables.get(&table)
+    }
+
+    /// The servers that should hold a staged, visible or tombstoned segment, in replica-group order. Replicas that are
+    /// being replaced come last. A removed node stays listed until it is replaced.
+    pub fn replicas(&self, table: TableIncarnation, ordinal: SegmentOrdinal) -> &[NodeId] {
+        self.assignment(table).map(|assignment| assignment.replicas(ordinal)).unwrap_or_default()
+    }
+
+    /// Whether the segment was taken off this server, which allows the server to delete its copy.
+    pub fn released(&self, table: TableIncarnation, ordinal: SegmentOrdinal, node: NodeId) -> bool {
+        self.released_at(table, ordinal, node).is_some()
+    }
+
+    /// The log time of the release.
+    pub fn released_at(&self, table: TableIncarnation, ordinal: SegmentOrdinal, node: NodeId) -> Option<i64> {
+        self.assignment(table)?.released.get(&(ordinal, node)).copied()
+    }
+}
