@@ -7,7 +7,7 @@ use std::time::Duration;
 /// How shards run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
 pub enum ExecutorChoice {
-    /// Plain threads, unless the hardware profile asks for glommio
+    /// io_uring if available, otherwise threads; a hardware profile can specify either
     #[default]
     Auto,
     Glommio,
@@ -17,9 +17,9 @@ pub enum ExecutorChoice {
 /// How segments are held in memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum ResidencyChoice {
-    /// In memory of the process
+    /// Loaded into process memory
     Resident,
-    /// Mapped files
+    /// Memory-mapped files
     Mapped,
     /// Read from the disk block by block
     Streamed,

@@ -23,19 +23,19 @@ use std::path::{Path, PathBuf};
 const MANIFEST: &str = "backup.json";
 const VERSION: u32 = 1;
 
-/// Copy tables of a running node into a folder
+/// Back up the tables of a running node to a directory
 ///
-/// Each table is copied as it is at one moment, and goes on answering and taking rows meanwhile. A second backup into the same
-/// folder copies only new segments and removes those that are gone.
+/// Each table is copied from a consistent snapshot while queries and loads continue. A later backup to the same
+/// directory copies only new segments and removes obsolete ones.
 #[derive(Debug, clap::Args)]
 pub struct BackupArgs {
-    /// The folder; made when it is missing
+    /// Backup directory; created if missing
     #[arg(value_name = "DIR")]
     folder: PathBuf,
     /// Only these tables
     #[arg(long, short, value_delimiter = ',', value_name = "TABLE,...")]
     table: Vec<String>,
-    /// Say what would be copied, and copy nothing
+    /// Report what would be copied, without changing anything
     #[arg(long)]
     dry_run: bool,
     /// Address of the controller; GAMAY_CONTROLLER sets the default
@@ -51,19 +51,19 @@ pub struct BackupArgs {
 
 /// Load the tables of a backup into a running node
 ///
-/// All segments of a table become visible at once. A table that is there is left alone unless --replace is given.
+/// Each table is restored atomically. An existing table is left unchanged unless --replace is given.
 #[derive(Debug, clap::Args)]
 pub struct RestoreArgs {
-    /// A folder that `gamay backup` has written
+    /// A directory written by `gamay backup`
     #[arg(value_name = "DIR")]
     folder: PathBuf,
     /// Only these tables
     #[arg(long, short, value_delimiter = ',', value_name = "TABLE,...")]
     table: Vec<String>,
-    /// Replace the rows of tables that are there
+    /// Replace the rows of existing tables
     #[arg(long)]
     replace: bool,
-    /// Say what would be restored, and change nothing
+    /// Report what would be restored, without changing anything
     #[arg(long)]
     dry_run: bool,
     /// Address of the controller; GAMAY_CONTROLLER sets the default

@@ -4,7 +4,7 @@ use super::client::{self, Client};
 use anyhow::{Result, bail};
 use serde_json::json;
 
-/// Say whether a node serves; exit code 1 if it does not
+/// Check that a node is serving; exit code 1 if it is not
 #[derive(Debug, clap::Args)]
 pub struct HealthArgs {
     /// Address of the controller; GAMAY_CONTROLLER sets the default

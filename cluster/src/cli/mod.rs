@@ -27,9 +27,9 @@ use clap::{Parser, Subcommand};
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
-/// A real-time analytics store that speaks Apache Pinot's API
+/// A columnar OLAP database that implements Apache Pinot's API
 ///
-/// Exit codes: 0 done, 1 failed, 2 the command line is wrong.
+/// Exit codes: 0 success, 1 failure, 2 usage error.
 #[derive(Debug, Parser)]
 #[command(name = "gamay", version, max_term_width = 100)]
 struct Cli {

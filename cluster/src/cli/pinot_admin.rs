@@ -19,7 +19,7 @@ pub enum Verb {
     /// Add a table, with its schema if that is given
     #[command(name = "AddTable", hide = true)]
     AddTable(AddTableArgs),
-    /// Switch a table on or off, or drop it
+    /// Enable, disable or drop a table
     #[command(name = "ChangeTableState", hide = true)]
     ChangeTableState(ChangeTableStateArgs),
     /// Drop a table
@@ -40,7 +40,7 @@ pub enum Verb {
     /// Run a batch job spec
     #[command(name = "LaunchDataIngestionJob", hide = true)]
     LaunchJob(LaunchJobArgs),
-    /// Ask a broker
+    /// Send a query to a broker
     #[command(name = "PostQuery", hide = true)]
     PostQuery(PostQueryArgs),
 }
@@ -48,21 +48,21 @@ pub enum Verb {
 /// Where the controller is, and who asks.
 #[derive(Debug, clap::Args)]
 struct ControllerArgs {
-    /// Without host and port the address is that of the other commands: GAMAY_CONTROLLER, else Pinot's port on this host
+    /// Controller host (default: from GAMAY_CONTROLLER, otherwise this host)
     #[arg(long = "controllerHost")]
     host: Option<String>,
     #[arg(long = "controllerPort")]
     port: Option<u16>,
     #[arg(long = "controllerProtocol", default_value = "http")]
     protocol: String,
-    /// Taken and not looked at: there is no login yet
+    /// Ignored, because there is no authentication yet
     #[arg(long = "user")]
     _user: Option<String>,
     #[arg(long = "password")]
     _password: Option<String>,
     #[arg(long = "authToken")]
     _token: Option<String>,
-    /// Do it; without it the command only says what it would do
+    /// Apply the change; otherwise only report it
     #[arg(long = "exec")]
     exec: bool,
 }
@@ -81,7 +81,7 @@ impl ControllerArgs {
 pub struct AddSchemaArgs {
     #[arg(long = "schemaFile")]
     schema: PathBuf,
-    /// Taken and not needed: a schema that is there is changed, if its tables allow it
+    /// Not needed: an existing schema is updated if its tables allow it
     #[arg(long = "override", visible_alias = "force")]
     _override: bool,
     #[command(flatten)]
@@ -118,7 +118,7 @@ pub struct AddTableArgs {
     config: PathBuf,
     #[arg(long = "schemaFile")]
     schema: Option<PathBuf>,
-    /// Change the table if it is there
+    /// Update the table if it exists
     #[arg(long = "update")]
     update: bool,
     #[command(flatten)]
@@ -129,7 +129,7 @@ pub struct AddTableArgs {
 pub struct DeleteTableArgs {
     #[arg(long = "tableName")]
     table: String,
-    /// OFFLINE or REALTIME; both where it is left out
+    /// OFFLINE or REALTIME (default: both)
     #[arg(long = "type")]
     table_type: Option<String>,
     #[arg(long = "retention")]
@@ -156,12 +156,12 @@ pub struct CreateSegmentArgs {
     config: PathBuf,
     #[arg(long = "schemaFile")]
     schema: PathBuf,
-    /// Only files of this format; all that can be read where it is left out
+    /// Read only files of this format (default: all supported formats)
     #[arg(long = "format", value_parser = data_format)]
     format: Option<Format>,
     #[arg(long = "overwrite")]
     _overwrite: bool,
-    /// Taken and not needed, as the two below: all cores build, and a segment is checked before it gets its name
+    /// Not needed, like the next two options: builds use all cores and always verify the segment
     #[arg(long = "numThreads")]
     _threads: Option<u32>,
     #[arg(long = "postCreationVerification")]
@@ -186,7 +186,7 @@ pub struct UploadSegmentArgs {
 pub struct LaunchJobArgs {
     #[arg(long = "jobSpecFile", visible_alias = "jobSpec")]
     job: String,
-    /// What stands in the place of ${NAME} in the job spec
+    /// Value for ${NAME} in the job spec; other variables come from the environment
     #[arg(long = "values", num_args = 1.., value_name = "NAME=VALUE")]
     values: Vec<String>,
     /// A file with a NAME=VALUE in each line

@@ -19,7 +19,7 @@ pub struct QuickstartArgs {
     /// Folder with flights.parquet, airlines.parquet, airports.parquet, planes.parquet, weather.parquet
     #[arg(long, value_name = "DIR")]
     sample_data: PathBuf,
-    /// Folder that holds everything; made when it is missing
+    /// Data directory; created if missing
     #[arg(long, default_value = "gamay-quickstart", value_name = "DIR")]
     data_dir: PathBuf,
     #[command(flatten)]

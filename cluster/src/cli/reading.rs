@@ -5,28 +5,28 @@ use cluster_ingest::{Encoding, ReadOptions, encoding_named};
 
 #[derive(Debug, Clone, Default, PartialEq, clap::Args)]
 pub struct ReadArgs {
-    /// A text that means NULL in CSV, beside the empty cell; may be repeated
+    /// A CSV value to read as NULL, in addition to the empty field; may be repeated
     #[arg(long, value_name = "TEXT")]
     null_token: Vec<String>,
-    /// What separates the cells of a CSV: one character, or \t for a tab; found in the file where it is left out
+    /// CSV field delimiter: one character, or \t for a tab (default: detected)
     #[arg(long, value_name = "CHARACTER", value_parser = one_byte)]
     delimiter: Option<u8>,
-    /// What stands around cells that hold a delimiter; a double quote where it is left out
+    /// CSV quote character (default: a double quote)
     #[arg(long, value_name = "CHARACTER", value_parser = one_byte)]
     quote: Option<u8>,
-    /// What stands before a quote or a delimiter that is data, for example a backslash; without it quotes are doubled
+    /// CSV escape character, for example a backslash (default: quotes are escaped by doubling)
     #[arg(long, value_name = "CHARACTER", value_parser = one_byte)]
     escape: Option<u8>,
-    /// Leave out lines of a CSV that begin with this, for example #
+    /// Skip CSV lines that start with this character, for example #
     #[arg(long, value_name = "CHARACTER", value_parser = one_byte)]
     comment: Option<u8>,
-    /// The names of a CSV's columns, where it has no line with them
+    /// Column names for a CSV file without a header line
     #[arg(long, value_delimiter = ',', value_name = "NAME,...")]
     header: Option<Vec<String>>,
-    /// Lines of a CSV that stand above its header, such as a title
+    /// Number of lines to skip before the CSV header
     #[arg(long, value_name = "N")]
     skip_lines: Option<u64>,
-    /// How the text of CSV and JSON is encoded, for example windows-1252; needed for what is neither UTF-8 nor UTF-16
+    /// Character encoding of CSV and JSON input other than UTF-8 or UTF-16, for example windows-1252
     #[arg(long, value_name = "NAME", value_parser = encoding_named)]
     encoding: Option<&'static Encoding>,
 }

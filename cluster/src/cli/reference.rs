@@ -6,10 +6,10 @@ use cluster_types::ErrorCode;
 use std::fmt::Write;
 use std::path::PathBuf;
 
-/// Write the pages of the documentation that are made from the program
+/// Write the generated documentation pages
 #[derive(Debug, clap::Args)]
 pub struct ReferenceArgs {
-    /// Folder for the pages
+    /// Output directory
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
 }
@@ -23,11 +23,11 @@ pub fn run(args: ReferenceArgs) -> Result<()> {
 }
 
 fn errors() -> String {
-    let mut page = "# Errors of queries\n\n\
-        A query that fails is answered with HTTP 200 and `exceptions: [{\"errorCode\", \"message\"}]`, as Pinot's clients expect. With \
-        the header\n`Pinot-Use-Http-Status-For-Errors: true` the status is the one below. Every answer has the code in \
-        `X-Pinot-Error-Code`, -1 for none.\nThis page is made by `make docs`.\n\n\
-        | code | name | status | when, and what to do |\n|---|---|---|---|\n"
+    let mut page = "# Query errors\n\n\
+        A failed query returns HTTP 200 with `exceptions: [{\"errorCode\", \"message\"}]`, as Pinot's clients expect. With \
+        the header\n`Pinot-Use-Http-Status-For-Errors: true` it returns the status below. Every response carries the code in \
+        `X-Pinot-Error-Code`, or -1 on success.\n`make docs` generates this page.\n\n\
+        | Code | Name | Status | Cause and remedy |\n|---|---|---|---|\n"
         .to_owned();
     for code in ErrorCode::ALL {
         let _ = writeln!(page, "| {} | {} | {} | {} |", code.code(), code.name(), code.http_status(), code.help());
@@ -37,8 +37,8 @@ fn errors() -> String {
 
 fn commands() -> String {
     let mut page = "# Commands\n\n\
-        Exit codes: 0 done, 1 failed, 2 the command line is wrong. Data goes to stdout, everything else to stderr. This page is made\n\
-        by `make docs`; `gamay COMMAND --help` says the same.\n"
+        Exit codes: 0 success, 1 failure, 2 usage error. Data goes to stdout and diagnostics to stderr.\n\
+        `make docs` generates this page from the text of `gamay COMMAND --help`.\n"
         .to_owned();
     for command in super::Cli::command().get_subcommands() {
         describe(&mut page, "gamay", command);
@@ -56,7 +56,7 @@ fn describe(page: &mut String, before: &str, command: &Command) {
     let _ = write!(page, "\n## {name}{places}\n\n{about}\n");
     let options: Vec<&Arg> = command.get_opts().filter(|arg| !arg.is_hide_set()).collect();
     if !options.is_empty() {
-        page.push_str("\n| option | what | default |\n|---|---|---|\n");
+        page.push_str("\n| Option | Description | Default |\n|---|---|---|\n");
     }
     for option in options {
         let short = option.get_short().map_or_else(String::new, |short| format!("`-{short}`, "));

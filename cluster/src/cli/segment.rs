@@ -19,7 +19,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Build, look into and check segment files
+/// Build, inspect and verify segments
 #[derive(Debug, clap::Args)]
 pub struct SegmentArgs {
     #[command(subcommand)]
@@ -28,33 +28,33 @@ pub struct SegmentArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum SegmentCommand {
-    /// Build segment files from files of rows
+    /// Build segment files from data files
     Build(BuildArgs),
     /// List the segments of a node
     List(ListArgs),
     /// Show how the columns of a node's segment are stored
     Show(ShowArgs),
-    /// Show what a segment file holds
+    /// Describe the contents of a segment file
     Inspect(InspectArgs),
-    /// Read every byte of segment files and check it; exit code 1 if one is damaged
+    /// Verify every byte of segment files; exit code 1 if any is corrupt
     Verify(VerifyArgs),
 }
 
 #[derive(Debug, clap::Args)]
 struct BuildArgs {
-    /// Files of rows: paths, folders, patterns, http(s):// and s3:// addresses
+    /// Input files: paths, directories, glob patterns, http(s):// or s3:// URLs
     #[arg(required = true, value_name = "FILE")]
     files: Vec<String>,
-    /// The table that the segments are for
+    /// Target table
     #[arg(long, short = 't')]
     table: String,
-    /// Folder for the segment files; made when it is missing
+    /// Output directory; created if missing
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
-    /// Schema (Pinot's JSON) instead of one made from the files
+    /// Pinot schema in JSON (default: inferred from the input)
     #[arg(long, value_name = "FILE")]
     schema: Option<PathBuf>,
-    /// Table config (Pinot's JSON)
+    /// Pinot table config in JSON
     #[arg(long, value_name = "FILE")]
     table_config: Option<PathBuf>,
     /// Columns to sort the rows by
@@ -62,17 +62,17 @@ struct BuildArgs {
     sort: Vec<String>,
     #[command(flatten)]
     reading: ReadArgs,
-    /// Rows of a segment
+    /// Rows per segment (default: chosen to keep the number of segments low)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..4_294_967_295))]
     rows_per_segment: Option<u64>,
-    /// Print the outcome as JSON
+    /// Print the result as JSON
     #[arg(long)]
     json: bool,
 }
 
 #[derive(Debug, clap::Args)]
 struct ListArgs {
-    /// Only of this table
+    /// List only this table's segments
     table: Option<String>,
     /// Address of the broker; GAMAY_BROKER sets the default
     #[arg(long, default_value_t = client::broker_address())]

@@ -6,7 +6,7 @@ use clap_complete::Shell;
 use std::io;
 use std::path::PathBuf;
 
-/// Print the completions of a shell
+/// Print a shell completion script
 ///
 /// For bash: `gamay completions bash > ~/.local/share/bash-completion/completions/gamay`.
 #[derive(Debug, clap::Args)]
@@ -17,7 +17,7 @@ pub struct CompletionsArgs {
 /// Write manual pages, one for each command
 #[derive(Debug, clap::Args)]
 pub struct ManArgs {
-    /// Folder for the pages; made when it is missing
+    /// Output directory; created if missing
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
 }

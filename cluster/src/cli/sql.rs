@@ -18,20 +18,20 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::runtime::Runtime;
 use unicode_width::UnicodeWidthStr;
 
-/// Ask a question in SQL; without one, open a prompt
+/// Run a SQL query, or open an interactive prompt if none is given
 ///
-/// A file can stand where a table does: `gamay sql "SELECT * FROM 'trips.parquet' LIMIT 5"` needs no node.
+/// A file path can be used as a table, without a node: `gamay sql "SELECT * FROM 'trips.parquet' LIMIT 5"`.
 #[derive(Debug, clap::Args)]
 pub struct SqlArgs {
     /// The query; `-` reads it from standard input
     query: Option<String>,
-    /// Print the broker's whole answer as JSON
+    /// Print the broker's full response as JSON
     #[arg(long, conflicts_with = "csv")]
     json: bool,
     /// Print rows as CSV with a header
     #[arg(long)]
     csv: bool,
-    /// Print a line for each column of a row; few rows that are wider than the terminal are shown so by themselves
+    /// Print one line per column; automatic for short results that are wider than the terminal
     #[arg(long, short = 'x', conflicts_with_all = ["json", "csv"])]
     records: bool,
     /// Write the rows to a file instead: .csv, .json (an array of objects), .jsonl or .parquet

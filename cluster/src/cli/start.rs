@@ -13,7 +13,7 @@ use std::time::Duration;
 /// Start a node and serve until Ctrl-C or SIGTERM
 #[derive(Debug, clap::Args)]
 pub struct StartArgs {
-    /// Folder that holds everything; made when it is missing
+    /// Data directory; created if missing
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
     #[command(flatten)]
@@ -23,53 +23,53 @@ pub struct StartArgs {
 /// What `start` and `quickstart` share.
 #[derive(Debug, clap::Args)]
 pub struct NodeArgs {
-    /// Address to listen on; only a loopback address, since there is no TLS and no login yet
+    /// Address to listen on; must be a loopback address, because there is no TLS or authentication yet
     #[arg(long, default_value = "127.0.0.1", value_name = "ADDRESS")]
     listen: IpAddr,
-    /// Port of the controller; 0 takes a free one
+    /// Controller port; 0 picks a free port
     #[arg(long, default_value_t = 9000, value_name = "PORT")]
     controller_port: u16,
-    /// Port of the broker; 0 takes a free one
+    /// Broker port; 0 picks a free port
     #[arg(long, default_value_t = 8099, value_name = "PORT")]
     broker_port: u16,
-    /// Port for clients of PostgreSQL; 0 takes a free one, left out it is 5432 unless that is taken
+    /// PostgreSQL protocol port; 0 picks a free port (default: 5432, if it is free)
     #[arg(long, value_name = "PORT")]
     postgres_port: Option<u16>,
-    /// Port for clients of Arrow Flight SQL; 0 takes a free one, left out it is 8815 unless that is taken
+    /// Arrow Flight SQL port; 0 picks a free port (default: 8815, if it is free)
     #[arg(long, value_name = "PORT")]
     flight_port: Option<u16>,
-    /// Shards; one for each usable core where it is left out
+    /// Number of shards (default: one per usable core)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1024))]
     shards: Option<u32>,
-    /// How shards run
+    /// Shard executor
     #[arg(long, value_enum, default_value_t)]
     executor: ExecutorChoice,
-    /// How segments are held; as the hardware profile says where it is left out
+    /// How segments are accessed (default: from the hardware profile)
     #[arg(long, value_enum)]
     residency: Option<ResidencyChoice>,
-    /// Memory that the process may use, in MiB; the limit of the cgroup or the machine where it is left out
+    /// Process memory limit in MiB (default: the cgroup's limit or the machine's memory)
     #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u64).range(64..))]
     memory_mib: Option<u64>,
-    /// Memory that one query may use, in MiB; a quarter of the process's where it is left out
+    /// Memory limit per query in MiB (default: a quarter of the process limit)
     #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u64).range(1..))]
     query_memory_mib: Option<u64>,
-    /// Disk that queries may use for what does not fit their memory, in MiB, half of it for groups and half for joins and sorts;
-    /// twice the process's memory where it is left out, 0 is none
+    /// Spill space in MiB, half for aggregations and half for joins and sorts; 0 disables spilling (default: twice the
+    /// process memory limit)
     #[arg(long, value_name = "MIB")]
     spill_mib: Option<u64>,
-    /// Disk that stays free, in MiB: a load that would take it is refused before it begins
+    /// Disk space to keep free, in MiB; a load that would use it is refused before it starts
     #[arg(long, value_name = "MIB", default_value_t = 256)]
     disk_reserve_mib: u64,
-    /// Time that a query has where it says nothing itself, in milliseconds
+    /// Default query timeout in milliseconds
     #[arg(long, default_value_t = 10_000, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..))]
     query_timeout_ms: u64,
-    /// Queries that run at once; more wait
+    /// Maximum number of concurrent queries; further queries wait
     #[arg(long, default_value_t = 64, value_name = "N")]
     queries_max: usize,
-    /// Microseconds that a connection's thread works on a small query itself before shards take it over; 0 is never
+    /// Microseconds for which a network thread runs a query before handing it to the shards; 0 always hands it over
     #[arg(long, value_name = "MICROS", value_parser = clap::value_parser!(u64).range(..=10_000))]
     caller_micros: Option<u64>,
-    /// Hardware profile (TOML); the built-in one that fits best where it is left out
+    /// Hardware profile in TOML (default: the best-matching built-in profile)
     #[arg(long, value_name = "FILE")]
     profile: Option<PathBuf>,
     /// Encode and decode what brokers and servers say to each other, as between two nodes (a test aid)

@@ -6,7 +6,7 @@ use super::sql::counted;
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
-/// Say what a node is, what it has, and what is degraded
+/// Show a node's configuration, data and problems
 #[derive(Debug, clap::Args)]
 pub struct StatusArgs {
     /// Address of the broker; GAMAY_BROKER sets the default

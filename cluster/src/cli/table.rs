@@ -48,10 +48,10 @@ struct ShowArgs {
 #[derive(Debug, clap::Args)]
 struct DropArgs {
     table: String,
-    /// Do not ask
+    /// Skip the confirmation prompt
     #[arg(long, short)]
     yes: bool,
-    /// Say what would be dropped, and change nothing
+    /// Report what would be dropped, without changing anything
     #[arg(long)]
     dry_run: bool,
     /// Address of the controller; GAMAY_CONTROLLER sets the default

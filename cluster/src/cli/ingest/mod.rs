@@ -27,31 +27,31 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-/// Load files into a table: CSV, JSON, Parquet, Avro or ORC, the text ones also packed with gzip or zstd
+/// Load CSV, JSON, Parquet, Avro or ORC files into a table; text formats may be compressed with gzip or zstd
 ///
-/// Without --schema the columns' types are found by reading all of the files. The table is made when it is missing. A bad
-/// row fails the whole push, and nothing of it becomes visible.
+/// Without --schema, column types are inferred from all input. The table is created if missing. By default a bad row
+/// fails the whole load, and no rows become visible.
 #[derive(Debug, Clone, clap::Args)]
 pub struct IngestArgs {
-    /// Files to load, as one push: paths, folders, patterns, http(s):// and s3:// addresses, or - for standard input
+    /// Files to load atomically: paths, directories, glob patterns, http(s):// or s3:// URLs, or - for standard input
     #[arg(required_unless_present = "job", value_name = "FILE")]
     files: Vec<String>,
-    /// Pinot's batch job spec (YAML), which says files, table and names of segments
+    /// Pinot batch job spec (YAML) that specifies the input files, table and segment names
     #[arg(long, value_name = "FILE", conflicts_with_all = ["files", "table", "schema", "table_config", "append", "replace"])]
     job: Option<PathBuf>,
-    /// What stands in the place of ${NAME} in the job spec; the environment says the others
+    /// Value for ${NAME} in the job spec; other variables come from the environment
     #[arg(long = "value", value_name = "NAME=VALUE", requires = "job", value_parser = job::parse_value)]
     values: Vec<(String, String)>,
-    /// The files' format, where their names do not tell it
+    /// Input format (default: from the file extension)
     #[arg(long, value_name = "csv|tsv|json|jsonl|parquet|avro|orc", value_parser = parse_format)]
     format: Option<Format>,
     /// The table
     #[arg(long, short = 't', required_unless_present = "job", default_value_if("job", ArgPredicate::IsPresent, ""))]
     pub table: String,
-    /// Schema (Pinot's JSON) instead of one made from the files
+    /// Pinot schema in JSON (default: inferred from the input)
     #[arg(long, value_name = "FILE")]
     pub schema: Option<PathBuf>,
-    /// Table config (Pinot's JSON) instead of the default one
+    /// Pinot table config in JSON
     #[arg(long, value_name = "FILE")]
     pub table_config: Option<PathBuf>,
     /// Columns to sort the rows by
@@ -60,13 +60,13 @@ pub struct IngestArgs {
     /// The table's time column
     #[arg(long, value_name = "COLUMN")]
     pub time_column: Option<String>,
-    /// What the time column's values mean, as a Pinot schema says it: 1:SECONDS:EPOCH, 1:DAYS:SIMPLE_DATE_FORMAT:yyyyMMdd;
-    /// needed where the values do not tell it
+    /// Format of the time column in Pinot's syntax, such as 1:SECONDS:EPOCH or 1:DAYS:SIMPLE_DATE_FORMAT:yyyyMMdd
+    /// (default: inferred)
     #[arg(long, value_name = "FORMAT", requires = "time_column", conflicts_with = "schema")]
     pub time_format: Option<String>,
     #[command(flatten)]
     pub reading: ReadArgs,
-    /// Rows of a segment; as few segments as are reasonable where it is left out
+    /// Rows per segment (default: chosen to keep the number of segments low)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..4_294_967_295))]
     pub rows_per_segment: Option<u64>,
     /// Add the rows even if the same files have been loaded before
@@ -75,20 +75,20 @@ pub struct IngestArgs {
     /// Replace all rows of the table
     #[arg(long)]
     pub replace: bool,
-    /// What happens to a bad row: `fail` the push, or `reject` it into a file (reject=FILE), which can be loaded once it is
-    /// repaired; FILE.reasons says what is wrong with each
+    /// On a bad row, `fail` the load or `reject` the row to a file (reject=FILE) that can be repaired and loaded;
+    /// FILE.reasons lists the errors
     #[arg(long, default_value = "fail", value_name = "fail|reject[=FILE]")]
     on_error: String,
-    /// Leave columns out that the schema does not have, instead of failing
+    /// Ignore input columns that are not in the schema, instead of failing
     #[arg(long)]
     pub ignore_unknown_columns: bool,
     /// Address of the controller; GAMAY_CONTROLLER sets the default
     #[arg(long, default_value_t = client::controller_address())]
     pub controller: String,
-    /// Build the segments and say what would be pushed, without changing the node
+    /// Build the segments and report what would be pushed, without changing the node
     #[arg(long)]
     pub dry_run: bool,
-    /// Print the outcome as JSON
+    /// Print the result as JSON
     #[arg(long)]
     json: bool,
 }
