@@ -21,9 +21,9 @@ import sys
 import tempfile
 
 # Modules with loops over rows.
-LOOPS = re.compile(r"\b(shard::kernels|segfmt::encoding|shard::exec::(%s))\b" % "|".join((
-    "id_groups", "id_rows", "id_aggregates", "selection", "masked", "masks", "filter", "keys", "valid", "pairs", "pair_log", "pair_set", "loads",
-    "sums", "small_sums", "group_runs", "group_codes", "table_ids", "decode", "frames")))
+LOOPS = re.compile(r"\b(shard::kernels|segfmt::encoding|shard::exec::\w+::(%s))\b" % "|".join((
+    "id_groups", "id_rows", "id_aggregates", "selection", "masked", "masks", "filter", "keys", "valid", "pairs", "pair_log", "loads",
+    "sums", "small_sums", "group_runs", "group_codes", "table_ids", "decode", "frames", "id_test", "nulls", "numbers", "runs")))
 # What ran less often than this tells nothing, and would make the file several times larger.
 LEAST = 1000
 # Of fewer functions of a crate all may have been inlined.

@@ -66,10 +66,11 @@ def test_a_profile_has_what_runs_often_and_no_loop_over_rows():
 
     keeps = make_profile.worth_keeping
     assert keeps(record("_ZN7cluster3api5query7respond17he789cf82876ab9e6E", 3, 5000))
-    assert keeps(record("_ZN5shard4exec6worker6Worker3run17he789cf82876ab9e6E", 5000) + "\n# Num Value Kinds:\n1\n99999")
-    assert not keeps(record("_ZN5shard4exec6worker6Worker3run17he789cf82876ab9e6E", 7) + "\n# Num Value Kinds:\n1\n99999")
-    assert not keeps(record("_ZN5shard4exec9id_groups8IdGroups3add17he789cf82876ab9e6E", 5000))
-    assert not keeps(record("_ZN97_$LT$shard..exec..sums..Sums$u20$as$u20$core..clone..Clone$GT$5clone17he789cf82876ab9e6E", 5000))
+    assert keeps(record("_ZN5shard4exec6driver6worker6Worker3run17he789cf82876ab9e6E", 5000) + "\n# Num Value Kinds:\n1\n99999")
+    assert not keeps(record("_ZN5shard4exec6driver6worker6Worker3run17he789cf82876ab9e6E", 7) + "\n# Num Value Kinds:\n1\n99999")
+    assert not keeps(record("_ZN5shard4exec8group_by9id_groups8IdGroups3add17he789cf82876ab9e6E", 5000))
+    assert keeps(record("_ZN5shard4exec6filter9predicate7Builder5build17he789cf82876ab9e6E", 5000))
+    assert not keeps(record("_ZN97_$LT$shard..exec..aggregate..sums..Sums$u20$as$u20$core..clone..Clone$GT$5clone17he789cf82876ab9e6E", 5000))
 
 
 def test_medians_and_ratios():

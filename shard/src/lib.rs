@@ -16,6 +16,8 @@ pub mod memory;
 pub mod rt;
 pub mod source;
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
 pub use error::{Error, Result};
 pub use exec::explain::explain;
 pub use exec::request::{CancelToken, LeafAnswer, LeafRequest, LeafStats, OperatorProfile, TableSnapshot};
@@ -23,3 +25,8 @@ pub use io::{Advice, Residency, SpillSpace};
 pub use memory::{GamayAllocator, process_bytes};
 pub use rt::{Executor, ShardOptions, Shards, run_on, usable_cpus, yield_to_edge};
 pub use source::{BatchSource, RowSource, SegmentHandle, SegmentKey};
+
+/// Locks a mutex whose data is whole between any two statements, so that a panic elsewhere does not matter.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

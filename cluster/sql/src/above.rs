@@ -1,12 +1,12 @@
 //! Plans above the leaves: DataFusion's optimizer, then every maximal part over one table becomes a leaf.
 
 use crate::catalog::{TableCatalog, TableInfo};
-use crate::eager::Eager;
 use crate::error::{Result, from_datafusion};
-use crate::extract::Extractor;
-use crate::leaf_table::LeafTable;
-use crate::optimize::exactly_optimized;
+use crate::execution::leaf_table::LeafTable;
+use crate::optimizer::eager::Eager;
+use crate::optimizer::optimize::exactly_optimized;
 use crate::plan::LeafQuery;
+use crate::pushdown::extract::Extractor;
 use cluster_types::ErrorCode;
 use datafusion::arrow::datatypes::{DataType, Schema};
 use datafusion::common::config::ConfigOptions;
@@ -29,7 +29,7 @@ pub fn over_leaves(
     leaves: &mut Vec<Arc<LeafQuery>>,
 ) -> Result<LogicalPlan> {
     let failed = |e| from_datafusion(e, ErrorCode::QueryPlanning);
-    let plan = crate::correlate::joined(plan).map_err(failed)?;
+    let plan = crate::analyzer::correlate::joined(plan).map_err(failed)?;
     // Our analyzer typed the expressions; this adds what only DataFusion knows: window frames and the like.
     let plan = TypeCoercion::new().analyze(plan, &ConfigOptions::default()).map_err(failed)?;
     let plan = exactly_optimized(plan, registry).map_err(failed)?;
@@ -41,7 +41,7 @@ pub fn over_leaves(
     };
     let plan = plan.transform_up_with_subqueries(each_key_once).map_err(failed)?.data;
     let plan = plan.transform_down_with_subqueries(|node| leaf_of(node, nulls, options, leaves)).map_err(failed)?.data;
-    let plan = plan.transform_up_with_subqueries(crate::elements::taken_apart).map_err(failed)?.data;
+    let plan = plan.transform_up_with_subqueries(crate::analyzer::elements::taken_apart).map_err(failed)?.data;
     plan.transform_up_with_subqueries(whole_order).map(|t| t.data).map_err(failed)
 }
 

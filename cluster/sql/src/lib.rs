@@ -10,61 +10,37 @@
 //! **Invariants:** this is the only crate that knows DataFusion. Below the analyzer there is no profile, null mode or
 //! session zone: they are casts, types, limits and names in the plan (E-2). A function means the same above and below a
 //! leaf, because both run `shard-plan`'s (E-1).
+//!
+//! The folders are layers. Each imports only the shared types (`error`, `catalog`, `plan`, `stats`, `typing`, `spill`,
+//! `context`) and the folders before it: `functions`, `syntax`, `analyzer`, `pushdown`, `optimizer`, `execution`.
+//! `above` and `planner` drive them.
 
 mod above;
-mod aggregates;
-mod analyze;
-mod calls;
+mod analyzer;
 pub mod catalog;
-mod coerce;
-mod commands;
-mod convert;
-mod correlate;
-pub mod dialect;
-mod eager;
-mod elements;
+mod context;
 pub mod error;
-pub mod execute;
-pub mod explain;
-mod extract;
-mod frames;
-mod join;
-mod leaf_table;
-mod leaves;
-mod lists;
-mod lower;
-pub mod names;
-mod narrow;
-pub mod operators;
-mod optimize;
-mod orders;
-mod places;
+mod execution;
+mod functions;
+mod optimizer;
 pub mod plan;
 pub mod planner;
-mod pool;
-mod provider;
-mod rewrite;
-mod run_above;
-mod scope;
-mod session;
+mod pushdown;
 mod spill;
 pub mod stats;
-mod subqueries;
+mod syntax;
 pub mod typing;
-mod watch;
-
-/// Names of the functions that need OVER.
-pub fn window_functions() -> impl Iterator<Item = &'static str> {
-    rewrite::WINDOW_FUNCTIONS.iter().map(|(_, name)| *name)
-}
 
 pub use catalog::{ColumnFacts, ColumnInfo, TableCatalog, TableInfo};
 pub use cluster_statement::QueryOptions;
 pub use dialect::Explain;
 pub use error::{Position, SqlError};
-pub use execute::{ExecuteContext, LeafAnswer, LeafFuture, LeafRunner, Portion, QueryResult, execute};
+pub use execution::execute::{ExecuteContext, LeafAnswer, LeafFuture, LeafRunner, Portion, QueryResult, execute};
+pub use execution::{execute, explain, operators};
 pub use operators::Operator;
 pub use plan::{Body, LeafQuery, Plan, Profile, ResultColumn, SqlRequest};
 pub use planner::{Begun, NOW_IS_TIMESTAMP, Planned, Planner, PlannerOptions, Unplanned};
 pub use spill::SpillDisk;
 pub use stats::{LeafStats, Step};
+pub use syntax::rewrite::window_functions;
+pub use syntax::{dialect, names};

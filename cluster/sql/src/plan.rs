@@ -4,7 +4,7 @@ use crate::catalog::TableInfo;
 use cluster_statement::{ParamSlot, QueryOptions};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::ExecutionPlan;
-use shard_plan::{LeafPlan, ReducePlan, Type};
+use shard_plan::{LeafPlan, ReducePlan, Scalar, Type};
 use std::sync::{Arc, OnceLock};
 
 /// The two readings of one SQL (E-2).
@@ -87,4 +87,30 @@ impl Plan {
             Body::Above { leaves, .. } => leaves.iter().map(|l| l.leaf.as_ref()).collect(),
         }
     }
+}
+
+/// What EXPLAIN asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Explain {
+    /// The plan.
+    Plan,
+    /// Run it, and the plan with times, rows and bytes.
+    Analyze,
+}
+
+/// A plan and the values of one query.
+#[derive(Debug, Clone)]
+pub struct Planned {
+    pub plan: Arc<Plan>,
+    /// By index of `Expr::Param`.
+    pub params: Arc<[Scalar]>,
+    /// Request and text merged.
+    pub options: QueryOptions,
+    pub explain: Option<Explain>,
+    /// The statement without what was cut off, for EXPLAIN.
+    pub sql: Arc<str>,
+    /// The plan came from the cache.
+    pub cached: bool,
+    /// The next query like this one finds the plan.
+    pub kept: bool,
 }

@@ -1,17 +1,17 @@
 //! From a request to a plan with its parameters bound.
 
-use crate::analyze::{analyze, in_zone};
+use crate::analyzer::analyze::{analyze, in_zone};
+use crate::analyzer::provider::Provider;
+use crate::analyzer::session::Session;
 use crate::catalog::{TableCatalog, TableInfo};
-use crate::commands;
-use crate::convert::Params;
-use crate::dialect::{Explain, parse};
 use crate::error::{Result, SqlError, from_datafusion};
-use crate::extract::{Extractor, Leaf};
-use crate::places;
-use crate::plan::{Body, First, LeafQuery, Plan, Profile, ResultColumn, SqlRequest};
-use crate::provider::Provider;
-use crate::rewrite::{OutputName, Rewriter};
-use crate::session::Session;
+use crate::plan::{Body, Explain, First, LeafQuery, Plan, Profile, ResultColumn, SqlRequest};
+use crate::pushdown::convert::Params;
+use crate::pushdown::extract::{Extractor, Leaf};
+use crate::syntax::commands;
+use crate::syntax::dialect::parse;
+use crate::syntax::places;
+use crate::syntax::rewrite::{OutputName, Rewriter};
 use crate::typing::type_of;
 use cluster_statement::params::CLOCK;
 use cluster_statement::{PlanCache, QueryOptions, Shape, Statement, params, shape, split};
@@ -22,11 +22,13 @@ use datafusion::optimizer::AnalyzerRule;
 use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingFunction;
 use datafusion::sql::planner::{NullOrdering, ParserOptions, SqlToRel};
 use datafusion::sql::sqlparser::ast;
-use shard_plan::{LeafOptions, Registry, Scalar, Type};
+use shard_plan::{LeafOptions, Registry, Type};
 use std::any::Any;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::time::{SystemTime, UNIX_EPOCH};
+
+pub use crate::plan::Planned;
 
 /// The query option of doors whose clients take `now()` for a time.
 pub const NOW_IS_TIMESTAMP: &str = "nowIsTimestamp";
@@ -59,23 +61,6 @@ pub struct Planner {
     registry: Arc<Registry>,
     options: PlannerOptions,
     cache: PlanCache<Plan>,
-}
-
-/// A plan and the values of one query.
-#[derive(Debug, Clone)]
-pub struct Planned {
-    pub plan: Arc<Plan>,
-    /// By index of `Expr::Param`.
-    pub params: Arc<[Scalar]>,
-    /// Request and text merged.
-    pub options: QueryOptions,
-    pub explain: Option<Explain>,
-    /// The statement without what was cut off, for EXPLAIN.
-    pub sql: Arc<str>,
-    /// The plan came from the cache.
-    pub cached: bool,
-    /// The next query like this one finds the plan.
-    pub kept: bool,
 }
 
 /// What [`Planner::begin`] found.

@@ -1,0 +1,121 @@
+//! What the analyzer writes into a plan besides types (E-2): profile, null mode and time zone.
+
+use crate::analyzer::provider::RawTable;
+use crate::catalog::TableInfo;
+use crate::error::Result;
+use crate::plan::Profile;
+use cluster_statement::QueryOptions;
+use datafusion::common::Result as DfResult;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::logical_expr::LogicalPlan;
+use shard_plan::datetime::{Zone, parse_timestamp_in};
+use shard_plan::eval::scalar_text;
+use shard_plan::{Expr as Ir, Registry, Scalar, Type, cast_scalar};
+use std::sync::Arc;
+
+/// One query's reading of SQL.
+#[derive(Debug, Clone)]
+pub struct Session {
+    pub registry: Arc<Registry>,
+    pub profile: Profile,
+    /// `enableNullHandling`, when the query says it.
+    null_handling: Option<bool>,
+    /// Where neither query nor table says it.
+    null_default: bool,
+    /// `timeZone`, when it is not UTC.
+    zone: Option<Zone>,
+}
+
+impl Session {
+    pub fn new(
+        registry: &Arc<Registry>,
+        profile: Profile,
+        options: &QueryOptions,
+        null_default: bool,
+    ) -> Result<Session> {
+        Ok(Session {
+            registry: registry.clone(),
+            profile,
+            null_handling: options.boolean("enableNullHandling"),
+            null_default,
+            zone: options.get("timeZone").map(Zone::parse).transpose()?.filter(|zone| *zone != Zone::Utc),
+        })
+    }
+
+    /// Whether NULL is NULL in the table; otherwise it is the column's default value.
+    pub fn standard_nulls(&self, table: &TableInfo) -> bool {
+        self.null_handling.or(table.null_handling).unwrap_or(self.null_default)
+    }
+
+    /// Whether an aggregate over the plan's rows may be NULL. Where nulls are off for every table it never is.
+    pub fn aggregates_may_be_null(&self, plan: &LogicalPlan) -> DfResult<bool> {
+        let (mut tables, mut standard) = (false, false);
+        plan.apply_with_subqueries(|node| {
+            if let LogicalPlan::TableScan(scan) = node
+                && let Some(table) = scan.source.downcast_ref::<RawTable>()
+            {
+                tables = true;
+                standard |= self.standard_nulls(&table.info);
+            }
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+        Ok(if tables { standard } else { self.null_handling.unwrap_or(self.null_default) })
+    }
+
+    pub fn is_utc(&self) -> bool {
+        self.zone.is_none()
+    }
+
+    /// The zone's name, when it is not UTC.
+    pub fn zone_name(&self) -> Option<Scalar> {
+        self.zone.as_ref().map(|zone| Scalar::String(zone.name().into()))
+    }
+
+    /// A literal's value in another type; the text of a time is local.
+    pub fn literal(&self, value: &Scalar, ty: Type) -> Result<Scalar> {
+        if value.is_null() {
+            return Ok(Scalar::Null(ty));
+        }
+        if value.ty() == ty {
+            return Ok(value.clone());
+        }
+        let local = match (&self.zone, value, ty) {
+            (Some(zone), Scalar::String(text), Type::TIMESTAMP) => {
+                parse_timestamp_in(text, zone).map(Scalar::Timestamp)
+            }
+            (Some(zone), Scalar::Timestamp(ms), Type::STRING | Type::JSON) => {
+                Some(cast_scalar(&Scalar::Timestamp(zone.to_local(*ms)), ty)?)
+            }
+            _ => None,
+        };
+        let text = || format!("CAST({} AS {ty})", scalar_text(value));
+        match local {
+            Some(value) => Ok(value),
+            None => cast_scalar(value, ty).map_err(|e| e.in_expression(text).into()),
+        }
+    }
+
+    /// A conversion; the text of a time is local.
+    pub fn cast(&self, expr: Ir, to: Type, lenient: bool) -> Ir {
+        let cast = |expr: Ir| Ir::Cast { expr: Box::new(expr), to, lenient };
+        let Some(zone) = self.zone_name() else { return cast(expr) };
+        match (expr.ty(), to) {
+            (Type::TIMESTAMP, Type::STRING | Type::JSON) => cast(self.local(expr, zone)),
+            (Type::STRING | Type::JSON, Type::TIMESTAMP) => {
+                let lenient = Ir::Literal(Scalar::Boolean(lenient));
+                self.call("timestampoftext", vec![expr, Ir::Literal(zone), lenient])
+            }
+            _ => cast(expr),
+        }
+    }
+
+    /// The TIMESTAMP whose text in UTC is the text of `expr` in the zone.
+    pub fn local(&self, expr: Ir, zone: Scalar) -> Ir {
+        self.call("tolocaltimestamp", vec![expr, Ir::Literal(zone)])
+    }
+
+    fn call(&self, function: &str, args: Vec<Ir>) -> Ir {
+        let version = self.registry.scalar(function).map_or(0, |f| f.version());
+        Ir::Call { function: function.to_owned(), version, args, ty: Type::TIMESTAMP }
+    }
+}

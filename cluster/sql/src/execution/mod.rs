@@ -1,0 +1,25 @@
+//! Query execution: runs the leaf plans, then the final reduce step or DataFusion's physical plan.
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | `execute` | The entry point, the `LeafRunner` trait and single-table queries |
+//! | `leaves` | Leaf calls and their statistics for one query |
+//! | `leaf_table` | A leaf plan as a DataFusion table and scan operator |
+//! | `run_above` | Physical planning and execution |
+//! | `join` | Adaptive choice of join algorithm and build side |
+//! | `narrow` | Runtime filters: build-side keys pushed into the probe-side scan |
+//! | `orders` | Suppression of unsound sort-order equivalences |
+//! | `pool` | DataFusion's memory pool, backed by the query's budget |
+//! | `operators` | Row counts and times per operator |
+//! | `explain` | EXPLAIN and EXPLAIN ANALYZE |
+
+pub mod execute;
+pub mod explain;
+mod join;
+pub(crate) mod leaf_table;
+mod leaves;
+mod narrow;
+pub mod operators;
+mod orders;
+mod pool;
+mod run_above;

@@ -1,0 +1,13 @@
+//! Adapters that run the scalar and aggregate functions of `shard-plan` inside DataFusion plans.
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | `calls` | Scalar functions, unresolved and bound |
+//! | `aggregates` | Aggregate functions and their accumulators |
+//! | `coerce` | Implicit type coercion |
+//! | `watch` | Cancellation and deadline checks inside running operators |
+
+pub(crate) mod aggregates;
+pub(crate) mod calls;
+pub(crate) mod coerce;
+pub(crate) mod watch;

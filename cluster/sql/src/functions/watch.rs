@@ -1,0 +1,250 @@
+//! Ends a query above the leaves from inside of DataFusion's loops (E-16, E-17).
+//!
+//! An operator there hands out a batch when it has one. A join whose condition is never true goes through all pairs first, and
+//! until then neither a cancelled task nor another one of its thread gets a turn. So a query has a thread of its own, whose turns
+//! the kernel gives out, and what such a loop calls looks at the flag and the deadline: inputs, keys and conditions of joins,
+//! aggregates.
+
+use crate::context::ExecuteContext;
+use crate::error::{Result, SqlError, external};
+use cluster_types::ErrorCode;
+use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::datatypes::{FieldRef, Schema};
+use datafusion::common::Result as DfResult;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::ColumnarValue;
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::joins::utils::JoinFilter;
+use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, NestedLoopJoinExecBuilder};
+use datafusion::physical_plan::metrics::MetricsSet;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{
+    ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, ReplaceChildrenOptions,
+};
+use futures::StreamExt;
+use futures::future::{AbortHandle, Abortable};
+use std::cell::RefCell;
+use std::fmt;
+use std::future::Future;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+thread_local! {
+    /// The query that this thread runs.
+    static QUERY: RefCell<Option<Query>> = const { RefCell::new(None) };
+}
+
+struct Query {
+    context: ExecuteContext,
+    /// Aborted when nobody waits for the answer any more.
+    asked: AbortHandle,
+}
+
+/// An error when the query of this thread has to end.
+pub fn check() -> Result<()> {
+    QUERY.with_borrow(|query| match query {
+        Some(query) if query.asked.is_aborted() => Err(abandoned()),
+        Some(query) => query.context.check(),
+        None => Ok(()),
+    })
+}
+
+fn abandoned() -> SqlError {
+    SqlError::new(ErrorCode::QueryCancellation, "nobody waits for the query's answer any more")
+}
+
+/// Runs `work` on this thread, with every task that DataFusion starts for it, until it ends or `asked` is aborted.
+pub fn run<T>(
+    context: ExecuteContext,
+    asked: AbortHandle,
+    work: Abortable<impl Future<Output = Result<T>>>,
+) -> Result<T> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+    let runtime = runtime.map_err(|e| SqlError::new(ErrorCode::Internal, format!("start a query's runtime: {e}")))?;
+    QUERY.set(Some(Query { context, asked }));
+    let _turn = Turn;
+    runtime.block_on(work).unwrap_or_else(|_| Err(abandoned()))
+}
+
+/// The thread goes back to its pool, after a panic too.
+struct Turn;
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        QUERY.set(None);
+    }
+}
+
+/// Puts the checks into a plan. The last rule: the others look for operators by their type.
+#[derive(Debug)]
+pub struct WatchPlan;
+
+impl PhysicalOptimizerRule for WatchPlan {
+    fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _config: &ConfigOptions) -> DfResult<Arc<dyn ExecutionPlan>> {
+        plan.transform_up(|node| {
+            let plan: Arc<dyn ExecutionPlan> = if let Some(join) = node.downcast_ref::<HashJoinExec>() {
+                Arc::new(hash_join(join)?)
+            } else if let Some(join) = node.downcast_ref::<NestedLoopJoinExec>() {
+                let filter = join.filter().map(condition);
+                Arc::new(NestedLoopJoinExecBuilder::from(join).with_filter(filter).build()?)
+            } else {
+                node
+            };
+            Ok(Transformed::yes(Arc::new(Watched { plan }) as Arc<dyn ExecutionPlan>))
+        })
+        .map(|t| t.data)
+    }
+
+    fn name(&self) -> &str {
+        "watch_plan"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+/// The join with checks while it hashes, looks up and filters.
+pub fn hash_join(join: &HashJoinExec) -> DfResult<HashJoinExec> {
+    let on = join.on().iter().map(|(left, right)| (WatchedExpr::over(left), WatchedExpr::over(right)));
+    join.builder().with_on(on.collect()).with_filter(join.filter().map(condition)).build()
+}
+
+/// The expression with a check at each batch, which nobody looks into any more.
+pub fn expression(expr: &Arc<dyn PhysicalExpr>) -> Arc<dyn PhysicalExpr> {
+    WatchedExpr::over(expr)
+}
+
+fn condition(filter: &JoinFilter) -> JoinFilter {
+    let expression = WatchedExpr::over(filter.expression());
+    JoinFilter::new(expression, filter.column_indices().to_vec(), filter.schema().clone())
+}
+
+/// The stream with a check at each batch.
+pub fn stream(batches: SendableRecordBatchStream) -> SendableRecordBatchStream {
+    let schema = batches.schema();
+    let checked = batches.map(|batch| {
+        check().map_err(external)?;
+        batch
+    });
+    Box::pin(RecordBatchStreamAdapter::new(schema, checked))
+}
+
+/// An operator whose batches are checked; else, and in EXPLAIN, the operator itself.
+#[derive(Debug)]
+struct Watched {
+    plan: Arc<dyn ExecutionPlan>,
+}
+
+impl DisplayAs for Watched {
+    fn fmt_as(&self, t: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.plan.fmt_as(t, f)
+    }
+}
+
+impl ExecutionPlan for Watched {
+    fn name(&self) -> &str {
+        self.plan.name()
+    }
+
+    fn downcast_delegate(&self) -> Option<&dyn ExecutionPlan> {
+        Some(self.plan.as_ref())
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.plan.properties()
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        self.plan.children()
+    }
+
+    fn apply_expressions(
+        &self,
+        f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> DfResult<TreeNodeRecursion>,
+    ) -> DfResult<TreeNodeRecursion> {
+        self.plan.apply_expressions(f)
+    }
+
+    fn with_new_children(self: Arc<Self>, children: Vec<Arc<dyn ExecutionPlan>>) -> DfResult<Arc<dyn ExecutionPlan>> {
+        self.replace_children(children, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute))
+    }
+
+    fn replace_children(
+        self: Arc<Self>,
+        children: Vec<Arc<dyn ExecutionPlan>>,
+        options: ReplaceChildrenOptions,
+    ) -> DfResult<Arc<dyn ExecutionPlan>> {
+        Ok(Arc::new(Watched { plan: self.plan.clone().replace_children(children, options)? }))
+    }
+
+    fn reset_state(self: Arc<Self>) -> DfResult<Arc<dyn ExecutionPlan>> {
+        Ok(Arc::new(Watched { plan: self.plan.clone().reset_state()? }))
+    }
+
+    fn metrics(&self) -> Option<MetricsSet> {
+        self.plan.metrics()
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
+        self.plan.execute(partition, context).map(stream)
+    }
+}
+
+/// An expression with a check at each batch.
+#[derive(Debug)]
+struct WatchedExpr {
+    expr: Arc<dyn PhysicalExpr>,
+}
+
+impl WatchedExpr {
+    fn over(expr: &Arc<dyn PhysicalExpr>) -> Arc<dyn PhysicalExpr> {
+        Arc::new(WatchedExpr { expr: expr.clone() })
+    }
+}
+
+impl PartialEq for WatchedExpr {
+    fn eq(&self, other: &Self) -> bool {
+        self.expr.as_ref() == other.expr.as_ref()
+    }
+}
+
+impl Eq for WatchedExpr {}
+
+impl Hash for WatchedExpr {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.expr.hash(state);
+    }
+}
+
+impl fmt::Display for WatchedExpr {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.expr.fmt(f)
+    }
+}
+
+impl PhysicalExpr for WatchedExpr {
+    fn evaluate(&self, batch: &RecordBatch) -> DfResult<ColumnarValue> {
+        check().map_err(external)?;
+        self.expr.evaluate(batch)
+    }
+
+    fn return_field(&self, schema: &Schema) -> DfResult<FieldRef> {
+        self.expr.return_field(schema)
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn PhysicalExpr>> {
+        vec![&self.expr]
+    }
+
+    fn with_new_children(self: Arc<Self>, children: Vec<Arc<dyn PhysicalExpr>>) -> DfResult<Arc<dyn PhysicalExpr>> {
+        Ok(children.first().map_or(self.clone(), WatchedExpr::over))
+    }
+
+    fn fmt_sql(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.expr.fmt_sql(f)
+    }
+}

@@ -1,0 +1,84 @@
+//! What may be computed of rows that a join would leave out: values that cannot fail, and how large they get.
+
+use crate::functions::calls::BoundCall;
+use crate::typing::scalar_of;
+use datafusion::common::Column;
+use datafusion::common::tree_node::TreeNode;
+use datafusion::logical_expr::Expr;
+use shard_plan::{Expr as Ir, Scalar, Type};
+
+/// Functions that have a value for any argument. (Of integers only one that is too large has none.)
+#[rustfmt::skip]
+const NEVER_FAIL: &[&str] = &[
+    "plus", "minus", "times", "negate", "abs", "coalesce", "greatest", "least", "upper", "lower", "length", "substr", "substring",
+    "left", "right", "concat", "trim", "ltrim", "rtrim", "datetrunc", "year", "quarter", "month", "week", "dayofyear", "day",
+    "dayofweek", "hour", "minute", "second",
+];
+
+/// Whether a value may be an error, as that of a cast: a row without a partner must not cause one.
+pub fn may_fail(expr: &Expr) -> bool {
+    let fails = |e: &Expr| match e {
+        Expr::ScalarFunction(call) => call.func.inner().downcast_ref::<BoundCall>().is_none_or(|call| {
+            let mut fails = false;
+            call.template.walk(&mut |part| {
+                fails |= match part {
+                    Ir::Cast { expr, to, lenient } => !lenient && !widens(expr.ty(), *to),
+                    Ir::Call { function, .. } => !NEVER_FAIL.contains(&function.as_str()),
+                    _ => false,
+                }
+            });
+            fails
+        }),
+        Expr::Cast(_) => true,
+        _ => false,
+    };
+    expr.exists(|e| Ok(fails(e))).unwrap_or(true)
+}
+
+fn widens(from: Type, to: Type) -> bool {
+    let fits = match to {
+        Type::STRING => !from.multi,
+        Type::DOUBLE => from.is_integer() || from == Type::FLOAT,
+        Type::LONG => from.is_integer() || from == Type::TIMESTAMP,
+        _ => false,
+    };
+    from == to || fits
+}
+
+/// The number that is farthest from zero among an integer expression's values, as far as those of its columns are known.
+pub fn largest(expr: &Expr, column: &dyn Fn(&Column) -> Option<f64>) -> Option<f64> {
+    match expr {
+        Expr::Column(name) => column(name),
+        Expr::Literal(value, _) => of_literal(&scalar_of(value)?),
+        Expr::ScalarFunction(call) => {
+            let args = call.args.iter().map(|arg| largest(arg, column)).collect::<Option<Vec<_>>>()?;
+            of_template(&call.func.inner().downcast_ref::<BoundCall>()?.template, &args)
+        }
+        _ => None,
+    }
+}
+
+fn of_literal(value: &Scalar) -> Option<f64> {
+    match value {
+        Scalar::Int(v) => Some(f64::from(*v).abs()),
+        Scalar::Long(v) => Some((*v as f64).abs()),
+        _ => None,
+    }
+}
+
+fn of_template(template: &Ir, args: &[f64]) -> Option<f64> {
+    match template {
+        Ir::Column { index, .. } => args.get(*index as usize).copied(),
+        Ir::Literal(value) => of_literal(value),
+        Ir::Cast { expr, to: Type::LONG, .. } => of_template(expr, args),
+        Ir::Call { function, args: parts, .. } => {
+            let parts = parts.iter().map(|part| of_template(part, args)).collect::<Option<Vec<_>>>()?;
+            match function.as_str() {
+                "plus" | "minus" => Some(parts.iter().sum()),
+                "times" => Some(parts.iter().product()),
+                _ => None,
+            }
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,137 @@
+//! AND and OR over IN lists, kept from DataFusion's simplifier.
+//!
+//! It makes one list of two lists of a column, where `x = 1 OR x = 2` is a list too, as if the column were never NULL and the
+//! elements were literals: NULL becomes false, or true of `x NOT IN (1) OR x NOT IN (2)`. A condition takes NULL for false anyway;
+//! elsewhere, as under NOT, the answer would change. Of two lists joined by AND it loses elements that both have, so that no
+//! condition keeps two of them.
+
+use crate::functions::calls::BoundCall;
+use crate::pushdown::convert::{Converter, map_columns};
+use crate::typing::type_of;
+use datafusion::arrow::datatypes::FieldRef;
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::{Column, DFSchema, Result as DfResult};
+use datafusion::logical_expr::expr::ScalarFunction;
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::utils::merge_schema;
+use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};
+use shard_plan::{Expr as Ir, Registry, Type};
+use std::sync::Arc;
+
+/// Turns what DataFusion would get wrong into calls of ours.
+pub fn lists_as_calls(node: LogicalPlan, registry: &Arc<Registry>) -> DfResult<Transformed<LogicalPlan>> {
+    let is_condition = matches!(node, LogicalPlan::Filter(_) | LogicalPlan::Join(_));
+    let schema = merge_schema(&node.inputs());
+    let names = NamePreserver::new(&node);
+    let exact = |expr: Expr| {
+        expr.transform_down(|e| {
+            let wrong = (is_junction(&e) && count(&e, is_list)? > 1) || has_open_list(&e);
+            match if wrong { called(&e, &schema, registry)? } else { None } {
+                Some(call) => Ok(Transformed::new(call, true, TreeNodeRecursion::Jump)),
+                None => Ok(Transformed::no(e)),
+            }
+        })
+    };
+    node.map_expressions(|expr| {
+        let name = names.save(&expr);
+        let written = if is_condition {
+            let has_negated = count(&expr, is_negated_list)? > 1;
+            let several = count(&expr, is_list)? > 1;
+            expr.transform_down(|e| {
+                if several
+                    && is_value_list(&e)
+                    && !is_equality(&e)
+                    && let Some(call) = called(&e, &schema, registry)?
+                {
+                    return Ok(Transformed::new(call, true, TreeNodeRecursion::Jump));
+                }
+                let becomes_true = has_negated && is_or(&e) && count(&e, is_negated_list)? > 1;
+                if is_junction(&e) && !becomes_true {
+                    return Ok(Transformed::no(e));
+                }
+                exact(e).map(|t| Transformed::new(t.data, t.transformed, TreeNodeRecursion::Jump))
+            })?
+        } else {
+            exact(expr)?
+        };
+        Ok(written.update_data(|e| name.restore(e)))
+    })
+}
+
+fn is_junction(expr: &Expr) -> bool {
+    is_or(expr) || matches!(expr, Expr::BinaryExpr(BinaryExpr { op: Operator::And, .. }))
+}
+
+fn is_or(expr: &Expr) -> bool {
+    matches!(expr, Expr::BinaryExpr(BinaryExpr { op: Operator::Or, .. }))
+}
+
+/// Whether it is a list, or can become a part of one.
+fn is_list(expr: &Expr) -> bool {
+    matches!(expr, Expr::InList(_) | Expr::BinaryExpr(BinaryExpr { op: Operator::Eq, .. }))
+}
+
+fn is_equality(expr: &Expr) -> bool {
+    matches!(expr, Expr::BinaryExpr(BinaryExpr { op: Operator::Eq, .. }))
+}
+
+/// `x IN (1, 2)`, `x = 1`, `x = 1 OR x = 2`
+fn is_value_list(expr: &Expr) -> bool {
+    let is_value = |e: &Expr| e.column_refs().is_empty();
+    match expr {
+        Expr::InList(_) => true,
+        Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) => is_value(left) || is_value(right),
+        Expr::BinaryExpr(BinaryExpr { left, op: Operator::Or, right }) => is_value_list(left) && is_value_list(right),
+        _ => false,
+    }
+}
+
+fn is_negated_list(expr: &Expr) -> bool {
+    matches!(expr, Expr::InList(list) if list.negated)
+}
+
+fn count(expr: &Expr, wanted: impl Fn(&Expr) -> bool) -> DfResult<usize> {
+    let mut found = 0;
+    expr.apply(|e| {
+        found += usize::from(wanted(e));
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(found)
+}
+
+/// A list of more than literals. One with a single element is an equality, by which tables are joined.
+fn has_open_list(expr: &Expr) -> bool {
+    matches!(expr, Expr::InList(list) if list.list.len() > 1 && list.list.iter().any(Expr::any_column_refs))
+}
+
+/// The expression as one call over its columns; `None` when only DataFusion can evaluate it.
+fn called(expr: &Expr, schema: &DFSchema, registry: &Arc<Registry>) -> DfResult<Option<Expr>> {
+    if expr.is_volatile() {
+        return Ok(None);
+    }
+    let typed = |(index, field): (u32, &FieldRef)| {
+        // Another form is found out below, if the column is used.
+        let ty = type_of(field).ok().flatten().unwrap_or(Type::STRING);
+        Ir::Column { index, ty }
+    };
+    let outputs: Vec<Ir> = (0..).zip(schema.fields()).map(typed).collect();
+    let Some(ir) = (Converter { schema, outputs: &outputs, params: None }).convert(expr) else { return Ok(None) };
+    let mut args: Vec<Expr> = Vec::new();
+    let template = map_columns(&ir, &mut |index, ty| {
+        let (qualifier, field) = schema.qualified_field(index as usize);
+        if *field.data_type() != ty.arrow() {
+            return None;
+        }
+        let column = Expr::Column(Column::from((qualifier, field)));
+        let at = args.iter().position(|arg| *arg == column).unwrap_or_else(|| {
+            args.push(column);
+            args.len() - 1
+        });
+        Some(Ir::Column { index: u32::try_from(at).ok()?, ty })
+    });
+    let call = |template| {
+        let udf = BoundCall::udf("condition", template, true, registry);
+        Expr::ScalarFunction(ScalarFunction::new_udf(udf, args))
+    };
+    Ok(template.map(call))
+}

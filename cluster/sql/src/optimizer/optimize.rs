@@ -1,0 +1,115 @@
+//! DataFusion's optimizer, kept from what would change an answer.
+
+use crate::optimizer::lists::lists_as_calls;
+use datafusion::common::Result as DfResult;
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::logical_expr::expr::InList;
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::{Aggregate, Expr, Filter, LogicalPlan};
+use datafusion::optimizer::extract_equijoin_predicate::ExtractEquijoinPredicate;
+use datafusion::optimizer::push_down_filter::PushDownFilter;
+use datafusion::optimizer::{ApplyOrder, Optimizer, OptimizerConfig, OptimizerContext, OptimizerRule};
+use datafusion::scalar::ScalarValue;
+use shard_plan::Registry;
+use std::sync::Arc;
+
+/// Optimizes a typed plan.
+pub fn exactly_optimized(plan: LogicalPlan, registry: &Arc<Registry>) -> DfResult<LogicalPlan> {
+    let plan = plan.transform_up_with_subqueries(lists_without_null)?.data;
+    let plan = plan.transform_up_with_subqueries(|node| lists_as_calls(node, registry))?.data;
+    let context = OptimizerContext::new().with_skip_failing_rules(false).with_max_passes(4);
+    let mut optimizer = Optimizer::new();
+    for rule in &mut optimizer.rules {
+        if rule.name() == ExtractEquijoinPredicate.name() {
+            *rule = Arc::new(EqualKeys::default());
+        } else if rule.name() == PushDownFilter::new().name() {
+            *rule = Arc::new(Filters(PushDownFilter::new()));
+        }
+    }
+    let plan = optimizer.optimize(plan, &context, |_, _| {})?;
+    let keys = ExtractEquijoinPredicate;
+    plan.transform_up_with_subqueries(|node| keys.rewrite(node, &context)).map(|t| t.data)
+}
+
+/// `x IN (1, NULL)` as `x IN (1) OR NULL`: lists of one column are joined to one, and the NULL in them would be lost.
+fn lists_without_null(node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
+    let names = NamePreserver::new(&node);
+    node.map_expressions(|expr| {
+        let name = names.save(&expr);
+        let written = expr.transform_up(|e| {
+            let Expr::InList(InList { expr, list, negated }) = e else { return Ok(Transformed::no(e)) };
+            let is_null = |e: &Expr| matches!(e, Expr::Literal(value, _) if value.is_null());
+            if !list.iter().any(is_null) {
+                return Ok(Transformed::no(Expr::InList(InList { expr, list, negated })));
+            }
+            let unknown = Expr::Literal(ScalarValue::Boolean(None), None);
+            let known: Vec<Expr> = list.into_iter().filter(|e| !is_null(e)).collect();
+            if known.is_empty() {
+                return Ok(Transformed::yes(unknown));
+            }
+            let known = Expr::InList(InList { expr, list: known, negated });
+            Ok(Transformed::yes(if negated { known.and(unknown) } else { known.or(unknown) }))
+        })?;
+        Ok(written.update_data(|e| name.restore(e)))
+    })
+}
+
+/// DataFusion's rule that finds the keys of a join, without those of IS NOT DISTINCT FROM: other rules would add keys of `=` to
+/// them, which NULL would then equal too. They are found when no other rule follows.
+#[derive(Debug, Default)]
+struct EqualKeys(ExtractEquijoinPredicate);
+
+impl OptimizerRule for EqualKeys {
+    fn name(&self) -> &str {
+        self.0.name()
+    }
+
+    fn apply_order(&self) -> Option<ApplyOrder> {
+        self.0.apply_order()
+    }
+
+    fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> DfResult<Transformed<LogicalPlan>> {
+        let LogicalPlan::Join(join) = &plan else { return Ok(Transformed::no(plan)) };
+        let before = join.clone();
+        let found = self.0.rewrite(plan, config)?;
+        match &found.data {
+            LogicalPlan::Join(join) if join.null_equality != before.null_equality => {
+                Ok(Transformed::no(LogicalPlan::Join(before)))
+            }
+            _ => Ok(found),
+        }
+    }
+}
+
+/// DataFusion's rule that moves conditions down, but not below an aggregation that has a row without any input: a condition that
+/// reads no column of it would leave that row in the answer, one on the keys of a ROLLUP would change its totals.
+#[derive(Debug)]
+struct Filters(PushDownFilter);
+
+impl OptimizerRule for Filters {
+    fn name(&self) -> &str {
+        self.0.name()
+    }
+
+    fn apply_order(&self) -> Option<ApplyOrder> {
+        self.0.apply_order()
+    }
+
+    fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> DfResult<Transformed<LogicalPlan>> {
+        let LogicalPlan::Filter(filter) = &plan else { return self.0.rewrite(plan, config) };
+        match filter.input.as_ref() {
+            LogicalPlan::Aggregate(aggregate) if has_row_without_input(aggregate) => Ok(Transformed::no(plan)),
+            // DataFusion's rule would make one filter of the two as well, and move that down at once.
+            LogicalPlan::Filter(below) => {
+                let both = below.predicate.clone().and(filter.predicate.clone());
+                let one = Filter::try_new(both, Arc::clone(&below.input))?;
+                Ok(Transformed::yes(self.rewrite(LogicalPlan::Filter(one), config)?.data))
+            }
+            _ => self.0.rewrite(plan, config),
+        }
+    }
+}
+
+fn has_row_without_input(aggregate: &Aggregate) -> bool {
+    aggregate.group_expr.is_empty() || matches!(aggregate.group_expr[..], [Expr::GroupingSet(_)])
+}

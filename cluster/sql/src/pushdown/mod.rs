@@ -1,0 +1,9 @@
+//! Operator pushdown: turns single-table parts of a logical plan into leaf plans that run on the shards.
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | `extract` | Pushdown of filter, projection, aggregation, sort and limit |
+//! | `convert` | Translation of DataFusion expressions to leaf expressions |
+
+pub(crate) mod convert;
+pub(crate) mod extract;

@@ -1,0 +1,17 @@
+//! Parsing and name resolution: from SQL text to a normalized syntax tree.
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | `dialect` | The Pinot dialect, the parser entry point and nesting limits |
+//! | `commands` | SHOW and DESCRIBE as queries on system tables |
+//! | `names` | Default names of output columns |
+//! | `scope` | Scopes for name resolution |
+//! | `places` | Source positions of calls, for error messages |
+//! | `rewrite` | Name resolution, desugaring and parameterization of literals |
+
+pub(crate) mod commands;
+pub mod dialect;
+pub mod names;
+pub(crate) mod places;
+pub(crate) mod rewrite;
+mod scope;

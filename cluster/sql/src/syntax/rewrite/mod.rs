@@ -1,0 +1,152 @@
+//! The pass over the syntax tree before planning (E-4): names are resolved and quoted, `*` written out, Pinot's and
+//! SQL's special forms turned into calls, literals that may be parameters marked.
+//!
+//! After it every name is the catalog's own spelling in double quotes, and the planner needs no rule of its own.
+
+mod calls;
+mod chain;
+mod dates;
+mod expr;
+mod from;
+mod quantified;
+mod query;
+mod set_all;
+mod sets;
+mod syntax;
+mod ties;
+
+pub use query::OutputName;
+
+use crate::catalog::{TableCatalog, TableInfo, find_table};
+use crate::error::Result;
+use crate::functions::calls::{CAST, DAY, DECIMAL, PARAM, TRY_CAST};
+use crate::plan::Profile;
+use crate::syntax::scope::{Column, Scope};
+use datafusion::sql::sqlparser::ast::{Ident, ObjectName, ObjectNamePart, Query, Spanned, visit_relations};
+use shard_plan::Registry;
+use std::collections::{HashMap, HashSet};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+/// How deep an expression may nest once AND and OR are flat.
+pub const MAX_EXPRESSION_DEPTH: usize = 256;
+
+/// Deepest nesting of subqueries inside of expressions: DataFusion checks each of them again for every one around it, so
+/// that the time to plan doubles with each level (0.1 s at this depth).
+const MAX_SUBQUERY_DEPTH: usize = 16;
+/// How many queries a set operation may join on one side.
+pub const MAX_SET_DEPTH: usize = 500;
+
+/// Names of the functions that need OVER.
+pub fn window_functions() -> impl Iterator<Item = &'static str> {
+    calls::WINDOW_FUNCTIONS.iter().map(|(_, name)| *name)
+}
+
+/// A query that WITH names.
+#[derive(Debug, Clone)]
+pub(crate) struct Cte {
+    pub name: String,
+    /// As the planner knows it.
+    pub internal: String,
+    pub columns: Vec<Column>,
+}
+
+/// What the pass knows and finds.
+pub struct Rewriter<'a> {
+    pub(crate) registry: &'a Registry,
+    catalog: &'a dyn TableCatalog,
+    pub(crate) profile: Profile,
+    /// Milliseconds since 1970 that `now()` stands for.
+    pub(crate) now_ms: i64,
+    /// `now()` is a TIMESTAMP, as it is to PostgreSQL, and no LONG.
+    pub now_is_time: bool,
+    /// Position of a literal in the text to its ordinal in the statement's shape.
+    pub(crate) literals: &'a HashMap<(u64, u64), u32>,
+    pub(crate) scopes: Vec<Scope>,
+    /// CTEs in sight, inner ones last.
+    pub(crate) ctes: Vec<Cte>,
+    /// Tables of the query, by the name that the planner knows.
+    pub tables: Vec<Arc<TableInfo>>,
+    /// Names of columns that no relation is called by: the planner would take `g.id` for a field of the column `g`.
+    pub(crate) columns: HashSet<String>,
+    /// The next query is the client's own, not one inside of it.
+    pub(crate) outermost: bool,
+    /// The plan depends on more than the text: it must not be cached.
+    pub volatile: bool,
+    /// The clock may be a parameter of the plan, which then outlives the moment.
+    pub clock_is_param: bool,
+    /// Uses of the clock that are marked as one: how many milliseconds from it.
+    pub clocks: Vec<i64>,
+    /// The WHERE of a SELECT is being rewritten.
+    pub(crate) in_filter: bool,
+    pub(crate) depth: usize,
+    /// Subqueries inside of expressions that are open now.
+    pub(crate) subqueries: usize,
+}
+
+impl<'a> Rewriter<'a> {
+    pub fn new(
+        registry: &'a Registry,
+        catalog: &'a dyn TableCatalog,
+        profile: Profile,
+        now_ms: i64,
+        literals: &'a HashMap<(u64, u64), u32>,
+    ) -> Rewriter<'a> {
+        Rewriter {
+            registry,
+            catalog,
+            profile,
+            now_ms,
+            now_is_time: false,
+            literals,
+            scopes: Vec::new(),
+            ctes: Vec::new(),
+            tables: Vec::new(),
+            columns: HashSet::new(),
+            outermost: true,
+            volatile: false,
+            clock_is_param: false,
+            clocks: Vec::new(),
+            in_filter: false,
+            depth: 0,
+            subqueries: 0,
+        }
+    }
+
+    /// Rewrites the whole query; returns its output columns.
+    pub fn run(&mut self, query: &mut Query) -> Result<Vec<OutputName>> {
+        let ties = ties::keeps_ties(query);
+        let _ = visit_relations(query, |name| {
+            // What is missing here is missed where it stands.
+            if let Ok(Some(table)) = self.catalog.table(&written_name(name)) {
+                self.columns.extend(table.columns.iter().map(|column| column.name.clone()));
+            }
+            ControlFlow::<()>::Continue(())
+        });
+        let names = self.query(query)?;
+        if self.profile == Profile::Sse && !ties {
+            syntax::default_limit(query);
+        }
+        Ok(names)
+    }
+
+    /// The table with this name, remembered as one of the query's.
+    fn table(&mut self, name: &ObjectName) -> Result<Arc<TableInfo>> {
+        let written = written_name(name);
+        let place = name.span().start;
+        let table = find_table(self.catalog, &written).map_err(|e| e.at(place.line, place.column))?;
+        if !self.tables.iter().any(|t| t.name == table.name) {
+            self.tables.push(table.clone());
+        }
+        Ok(table)
+    }
+}
+
+fn written_name(name: &ObjectName) -> String {
+    let parts: Vec<&str> = name.0.iter().filter_map(ObjectNamePart::as_ident).map(|i| i.value.as_str()).collect();
+    parts.join(".")
+}
+
+pub(crate) fn name_of(ident: Ident) -> ObjectName {
+    ObjectName(vec![ObjectNamePart::Identifier(ident)])
+}

@@ -1,0 +1,493 @@
+//! Queries, FROM clauses and output columns.
+
+use super::set_all::{derived, parsed};
+use super::{Cte, MAX_SET_DEPTH, MAX_SUBQUERY_DEPTH, Rewriter};
+use crate::error::{Result, SqlError};
+use crate::plan::Profile;
+use crate::syntax::names::output_name;
+use crate::syntax::scope::{Aliases, Column, Relation, Scope, quoted};
+use datafusion::sql::sqlparser::ast::{
+    Expr, GroupByExpr, Ident, LimitClause, NamedWindowDefinition, NamedWindowExpr, ObjectName, ObjectNamePart, OrderBy,
+    OrderByKind, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, SetOperator, SetQuantifier,
+    Spanned, Value, Values, Visit, WildcardAdditionalOptions, visit_expressions, visit_expressions_mut,
+};
+use std::ops::ControlFlow;
+
+/// A column of a query's output.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OutputName {
+    /// As clients see it; may repeat.
+    pub visible: String,
+    /// As the planner knows it; unique.
+    pub internal: String,
+}
+
+impl Rewriter<'_> {
+    /// A subquery inside of an expression.
+    pub(crate) fn subquery(&mut self, query: &mut Query) -> Result<Vec<OutputName>> {
+        if self.subqueries == MAX_SUBQUERY_DEPTH {
+            return Err(SqlError::validation(format!(
+                "subqueries inside of expressions are nested more than {MAX_SUBQUERY_DEPTH} deep; write joins or WITH"
+            )));
+        }
+        if matches!(query.body.as_ref(), SetExpr::Values(_)) {
+            // `x IN (VALUES (1), (2))`: the planner wants a SELECT there.
+            let mut selected = parsed("SELECT * FROM (SELECT 1) AS \"gamay_values\"")?;
+            if let Some(values) = derived(&mut selected) {
+                std::mem::swap(values, query);
+                *query = *selected;
+            }
+        }
+        self.subqueries += 1;
+        let outputs = self.query(query);
+        self.subqueries -= 1;
+        outputs
+    }
+
+    pub(crate) fn query(&mut self, query: &mut Query) -> Result<Vec<OutputName>> {
+        self.enter()?;
+        let outermost = std::mem::take(&mut self.outermost);
+        let ctes = self.ctes.len();
+        if let Some(with) = &mut query.with {
+            if with.recursive {
+                return Err(SqlError::validation("WITH RECURSIVE is not supported"));
+            }
+            for cte in &mut with.cte_tables {
+                let outputs = self.query(&mut cte.query)?;
+                let columns = self.alias_columns(Some(&mut cte.alias), outputs)?;
+                let name = cte.alias.name.value.clone();
+                // The planner knows no name twice: the inner one gets a number, which no name that is written ends with.
+                let is_known = self.ctes[..ctes].iter().any(|cte| cte.name.eq_ignore_ascii_case(&name));
+                let internal = if is_known { format!("{name} #{}", self.ctes.len()) } else { name.clone() };
+                cte.alias.name = quoted(&internal, &cte.alias.name);
+                self.ctes.push(Cte { name, internal, columns });
+            }
+        }
+        if let Some(pipe) = query.pipe_operators.first() {
+            return Err(SqlError::validation(format!("|> {pipe} is not supported")));
+        }
+        super::ties::as_rank(query)?;
+        super::ties::distinct_on(query)?;
+        let order_by = query.order_by.as_mut();
+        let outputs = match query.body.as_mut() {
+            SetExpr::Select(select) => self.select(select, order_by, outermost)?,
+            body => {
+                let outputs = self.set_expr(body, 0)?;
+                if let Some(order_by) = order_by {
+                    let columns = outputs.iter().map(|o| Column::new(o.internal.clone())).collect();
+                    let relation = Relation { name: String::new(), also: Vec::new(), columns };
+                    let aliases = outputs.iter().map(|o| (o.visible.clone(), o.internal.clone())).collect();
+                    self.scopes.push(Scope { relations: vec![relation], aliases, ..Scope::default() });
+                    let done = self.order_by(order_by, None);
+                    self.scopes.pop();
+                    done?;
+                }
+                outputs
+            }
+        };
+        if let Some(fetch) = query.fetch.take() {
+            super::syntax::fetch_as_limit(query, &fetch)?;
+        }
+        if let Some(LimitClause::LimitOffset { limit_by, .. }) = &query.limit_clause
+            && !limit_by.is_empty()
+        {
+            return Err(SqlError::validation("LIMIT BY is not supported"));
+        }
+        self.ctes.truncate(ctes);
+        self.leave();
+        Ok(outputs)
+    }
+
+    fn set_expr(&mut self, body: &mut SetExpr, depth: usize) -> Result<Vec<OutputName>> {
+        if depth > MAX_SET_DEPTH {
+            return Err(SqlError::parsing(format!("syntax error: more than {MAX_SET_DEPTH} set operations in a row")));
+        }
+        match body {
+            SetExpr::Select(select) => self.select(select, None, false),
+            SetExpr::Query(query) => self.query(query),
+            SetExpr::SetOperation { op, set_quantifier, left, right } => {
+                let outputs = self.set_expr(left, depth + 1)?;
+                let others = self.set_expr(right, 0)?;
+                if outputs.len() != others.len() {
+                    return Err(SqlError::validation(format!(
+                        "a set operation joins {} columns with {}",
+                        outputs.len(),
+                        others.len()
+                    )));
+                }
+                if matches!(
+                    set_quantifier,
+                    SetQuantifier::ByName | SetQuantifier::AllByName | SetQuantifier::DistinctByName
+                ) {
+                    return Err(SqlError::validation("BY NAME is not supported; set operations go by position"));
+                }
+                if *op == SetOperator::Minus {
+                    *op = SetOperator::Except;
+                }
+                if *set_quantifier == SetQuantifier::All && *op != SetOperator::Union {
+                    let names = |outputs: &[OutputName]| outputs.iter().map(|o| o.internal.clone()).collect::<Vec<_>>();
+                    let empty =
+                        || SetExpr::Values(Values { explicit_row: false, value_keyword: false, rows: Vec::new() });
+                    let (l, r) =
+                        (std::mem::replace(left.as_mut(), empty()), std::mem::replace(right.as_mut(), empty()));
+                    *body = super::set_all::counted(*op, l, r, &names(&outputs), &names(&others))?;
+                }
+                Ok(outputs)
+            }
+            SetExpr::Values(values) => {
+                let width = values.rows.first().map_or(0, |r| r.content.len());
+                for row in &mut values.rows {
+                    for value in &mut row.content {
+                        self.expr(value, Aliases::None)?;
+                    }
+                }
+                Ok((1..=width)
+                    .map(|n| OutputName { visible: format!("column{n}"), internal: format!("column{n}") })
+                    .collect())
+            }
+            other => Err(SqlError::validation(format!("only queries can be run, not: {other}"))),
+        }
+    }
+
+    /// `outermost`: nothing but the client sees the names of its columns.
+    fn select(
+        &mut self,
+        select: &mut Select,
+        order_by: Option<&mut OrderBy>,
+        outermost: bool,
+    ) -> Result<Vec<OutputName>> {
+        super::syntax::check_select(select)?;
+        let mut scope = Scope::default();
+        for from in &mut select.from {
+            self.table_with_joins(from, &mut scope)?;
+        }
+        self.scopes.push(scope);
+        // Written out where they are used: the planner forgets the PARTITION BY of `(w ORDER BY x)`.
+        for NamedWindowDefinition(name, window) in std::mem::take(&mut select.named_window) {
+            let window = match window {
+                NamedWindowExpr::WindowSpec(spec) => self.whole_window(spec)?,
+                NamedWindowExpr::NamedWindow(other) => self.named_window(&other)?,
+            };
+            if let Some(scope) = self.scopes.last_mut() {
+                scope.windows.push((name.value.to_lowercase(), window));
+            }
+        }
+        if let Some(selection) = &mut select.selection {
+            let outer = std::mem::replace(&mut self.in_filter, true);
+            self.condition(selection, true)?;
+            self.in_filter = outer;
+        }
+        let read = if outermost { order_by.as_deref().map(read_by).unwrap_or_default() } else { Vec::new() };
+        let outputs = self.projection(&mut select.projection, &read)?;
+        match &mut select.group_by {
+            GroupByExpr::All(_) => {}
+            GroupByExpr::Expressions(exprs, modifiers) => {
+                super::sets::with_modifiers(exprs, std::mem::take(modifiers))?;
+                for expr in exprs {
+                    self.text_as_alias(expr);
+                    match self.aliased(expr, &select.projection) {
+                        // Pinot's first engine groups by an alias even where a column has its name.
+                        Some(aliased) if self.profile == Profile::Sse => *expr = aliased.clone(),
+                        _ => self.expr(expr, Aliases::AfterColumns)?,
+                    }
+                    super::sets::ordinals(expr, &select.projection);
+                    if matches!(expr, Expr::Value(_))
+                        && super::ties::selected(expr, &select.projection).is_some_and(|item| self.has_aggregate(item))
+                    {
+                        return Err(SqlError::validation(format!(
+                            "GROUP BY {expr} means column {expr} of the answer, which is an aggregate and cannot be grouped by"
+                        )));
+                    }
+                    super::sets::each_key_once(expr)?;
+                }
+            }
+        }
+        if let Some(mut having) = select.having.take() {
+            let groups = self.groups(select).unwrap_or_default();
+            let mut of_columns = having.clone();
+            self.expr(&mut of_columns, Aliases::AfterColumns)?;
+            // A column that is no key means the aggregate that has its name.
+            if self.is_of_groups(of_columns.clone(), &groups) {
+                having = of_columns;
+            } else {
+                self.expr(&mut having, Aliases::BeforeColumns)?;
+                // The planner would take them for the columns.
+                let _ = visit_expressions_mut(&mut having, |expr| {
+                    if let Expr::Identifier(_) = expr
+                        && let Some(selected) = super::ties::selected(expr, &select.projection)
+                    {
+                        *expr = selected.clone();
+                    }
+                    ControlFlow::<()>::Continue(())
+                });
+            }
+            select.having = Some(having);
+        }
+        if let Some(qualify) = &mut select.qualify {
+            self.expr(qualify, Aliases::AfterColumns)?;
+        }
+        if let Some(order_by) = order_by {
+            let groups = self.groups(select);
+            self.order_by(order_by, groups.as_deref())?;
+            if select.distinct.is_some() {
+                by_output(order_by, &select.projection);
+            }
+        }
+        self.scopes.pop();
+        Ok(outputs)
+    }
+
+    /// Writes `*` out, resolves the expressions, and gives every column a name. An alias that is one of the names
+    /// in `read` is another one to the planner, which would not tell it from the column.
+    fn projection(&mut self, items: &mut Vec<SelectItem>, read: &[String]) -> Result<Vec<OutputName>> {
+        let mut outputs: Vec<OutputName> = Vec::new();
+        let mut rewritten = Vec::with_capacity(items.len());
+        for item in std::mem::take(items) {
+            match item {
+                SelectItem::Wildcard(options) => {
+                    let scope = self.scopes.last().cloned().unwrap_or_default();
+                    if scope.relations.is_empty() {
+                        return Err(SqlError::validation("SELECT * needs a FROM clause"));
+                    }
+                    let excluded = excluded(&options)?;
+                    for relation in &scope.relations {
+                        expand(relation, false, &excluded, &mut rewritten, &mut outputs);
+                    }
+                }
+                SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), options) => {
+                    let written = last_part(&name);
+                    let scope = self.scopes.last().cloned().unwrap_or_default();
+                    let Some(relation) = scope.relations.iter().find(|r| {
+                        r.name.eq_ignore_ascii_case(&written) || r.also.iter().any(|n| n.eq_ignore_ascii_case(&written))
+                    }) else {
+                        let place = name.span().start;
+                        return Err(SqlError::validation(format!("{name}.* names no table of FROM"))
+                            .at(place.line, place.column));
+                    };
+                    let excluded = excluded(&options)?;
+                    expand(relation, true, &excluded, &mut rewritten, &mut outputs);
+                }
+                SelectItem::QualifiedWildcard(other, _) => {
+                    return Err(SqlError::validation(format!("{other}.* is not supported")));
+                }
+                SelectItem::UnnamedExpr(mut expr) => {
+                    let is_column = matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_));
+                    let mut visible = output_name(&expr);
+                    self.expr(&mut expr, Aliases::None)?;
+                    // A plain column is called what the schema calls it.
+                    match &expr {
+                        Expr::Identifier(ident) if is_column => visible = ident.value.clone(),
+                        Expr::CompoundIdentifier(parts) if is_column && let Some(last) = parts.last() => {
+                            visible = last.value.clone();
+                        }
+                        _ => {}
+                    }
+                    push(expr, visible, is_column, &mut rewritten, &mut outputs);
+                }
+                SelectItem::ExprWithAlias { mut expr, alias } => {
+                    self.expr(&mut expr, Aliases::None)?;
+                    push(expr, alias.value, false, &mut rewritten, &mut outputs);
+                    if let Some(output) = outputs.last_mut()
+                        && read.contains(&output.internal.to_lowercase())
+                        && let Some(SelectItem::ExprWithAlias { alias, .. }) = rewritten.last_mut()
+                    {
+                        output.internal.push('#');
+                        alias.value.clone_from(&output.internal);
+                    }
+                }
+                SelectItem::ExprWithAliases { expr, .. } => {
+                    return Err(SqlError::validation(format!("{expr} has several aliases; write one")));
+                }
+            }
+        }
+        *items = rewritten;
+        if let Some(scope) = self.scopes.last_mut() {
+            scope.aliases = outputs.iter().map(|o| (o.visible.clone(), o.internal.clone())).collect();
+        }
+        Ok(outputs)
+    }
+
+    /// Grafana quotes aliases like texts, and then groups and orders by them.
+    fn text_as_alias(&self, expr: &mut Expr) {
+        if let Expr::Value(value) = &*expr
+            && let Value::SingleQuotedString(text) = &value.value
+            && self.scopes.last().is_some_and(|s| s.aliases.iter().any(|(written, _)| written == text))
+        {
+            *expr = Expr::Identifier(Ident { value: text.clone(), quote_style: Some('"'), span: value.span });
+        }
+    }
+
+    /// What a row has under an alias, if `key` is one.
+    fn aliased<'s>(&self, key: &Expr, items: &'s [SelectItem]) -> Option<&'s Expr> {
+        let Expr::Identifier(name) = key else { return None };
+        let alias = self.scopes.last()?.alias(&name.value)?;
+        let selected = super::ties::selected(&Expr::Identifier(quoted(alias, name)), items)?;
+        let of_rows = !matches!(selected, Expr::Value(_)) && !self.has_aggregate(selected);
+        of_rows.then_some(selected)
+    }
+
+    /// The keys of the groups that a SELECT makes, written out; `None` where it makes none.
+    fn groups(&self, select: &Select) -> Option<Vec<Expr>> {
+        let keys: Vec<&Expr> = match &select.group_by {
+            GroupByExpr::Expressions(keys, _) => keys.iter().collect(),
+            GroupByExpr::All(_) => Vec::new(),
+        };
+        if keys.is_empty() && !select.projection.iter().any(|item| self.has_aggregate(item)) {
+            return None;
+        }
+        let each = keys.into_iter().flat_map(|key| match key {
+            Expr::Rollup(sets) | Expr::Cube(sets) | Expr::GroupingSets(sets) => {
+                sets.iter().flatten().collect::<Vec<&Expr>>()
+            }
+            key => vec![key],
+        });
+        Some(each.map(|key| super::ties::selected(key, &select.projection).unwrap_or(key).clone()).collect())
+    }
+
+    fn has_aggregate(&self, node: &impl Visit) -> bool {
+        let found = visit_expressions(node, |expr| match self.is_aggregate(expr) {
+            true => ControlFlow::Break(()),
+            false => ControlFlow::Continue(()),
+        });
+        found.is_break()
+    }
+
+    fn is_aggregate(&self, expr: &Expr) -> bool {
+        let Expr::Function(call) = expr else { return false };
+        call.over.is_none() && self.registry.aggregate(&last_part(&call.name)).is_some()
+    }
+
+    /// Whether an expression reads nothing but aggregates and keys.
+    fn is_of_groups(&self, mut expr: Expr, keys: &[Expr]) -> bool {
+        let _ = visit_expressions_mut(&mut expr, |expr| {
+            if keys.contains(expr) || self.is_aggregate(expr) {
+                *expr = Expr::value(Value::Null);
+            }
+            ControlFlow::<()>::Continue(())
+        });
+        let column = |expr: &Expr| match expr {
+            Expr::CompoundIdentifier(_) => ControlFlow::Break(()),
+            _ => ControlFlow::Continue(()),
+        };
+        visit_expressions(&expr, column).is_continue()
+    }
+
+    pub(crate) fn order_by(&mut self, order_by: &mut OrderBy, groups: Option<&[Expr]>) -> Result<()> {
+        match &mut order_by.kind {
+            OrderByKind::All(_) => Err(SqlError::validation("ORDER BY ALL is not supported; name the columns")),
+            OrderByKind::Expressions(exprs) => {
+                for item in exprs {
+                    self.text_as_alias(&mut item.expr);
+                    // A name alone is that of the answer; within an expression it is the column's, where there is a column left.
+                    let mut of_columns = item.expr.clone();
+                    let alone = matches!(item.expr, Expr::Identifier(_));
+                    self.expr(&mut of_columns, if alone { Aliases::BeforeColumns } else { Aliases::AfterColumns })?;
+                    if groups.is_none_or(|keys| alone || self.is_of_groups(of_columns.clone(), keys)) {
+                        item.expr = of_columns;
+                    } else {
+                        self.expr(&mut item.expr, Aliases::BeforeColumns)?;
+                    }
+                }
+                Ok(())
+            }
+        }
+    }
+}
+
+/// Lets an ORDER BY name what the SELECT has already: of distinct rows nothing else is left.
+fn by_output(order_by: &mut OrderBy, items: &[SelectItem]) {
+    let OrderByKind::Expressions(keys) = &mut order_by.kind else { return };
+    // A number is a place in the list, also where the list has the same number.
+    for key in keys.iter_mut().filter(|key| !matches!(key.expr, Expr::Value(_))) {
+        let alias = items.iter().find_map(|item| match item {
+            SelectItem::ExprWithAlias { expr, alias } if *expr == key.expr => Some(alias.clone()),
+            _ => None,
+        });
+        if let Some(alias) = alias {
+            key.expr = Expr::Identifier(alias);
+        }
+    }
+}
+
+/// The columns that an ORDER BY reads, with their tables or within expressions; in small letters.
+fn read_by(order_by: &OrderBy) -> Vec<String> {
+    let mut names = Vec::new();
+    let OrderByKind::Expressions(items) = &order_by.kind else { return names };
+    for item in items.iter().filter(|item| !matches!(item.expr, Expr::Identifier(_))) {
+        let _ = visit_expressions(&item.expr, |expr| {
+            match expr {
+                Expr::Identifier(name) => names.push(name.value.to_lowercase()),
+                Expr::CompoundIdentifier(parts) => names.extend(parts.last().map(|part| part.value.to_lowercase())),
+                _ => {}
+            }
+            ControlFlow::<()>::Continue(())
+        });
+    }
+    names
+}
+
+pub(super) fn last_part(name: &ObjectName) -> String {
+    name.0.last().and_then(ObjectNamePart::as_ident).map(|i| i.value.clone()).unwrap_or_default()
+}
+
+fn excluded(options: &WildcardAdditionalOptions) -> Result<Vec<String>> {
+    use datafusion::sql::sqlparser::ast::ExcludeSelectItem;
+    let mut names = Vec::new();
+    match &options.opt_exclude {
+        Some(ExcludeSelectItem::Single(name)) => names.push(name.to_string()),
+        Some(ExcludeSelectItem::Multiple(many)) => names.extend(many.iter().map(ToString::to_string)),
+        None => {}
+    }
+    if let Some(except) = &options.opt_except {
+        names.push(except.first_element.value.clone());
+        names.extend(except.additional_elements.iter().map(|i| i.value.clone()));
+    }
+    if options.opt_replace.is_some() || options.opt_rename.is_some() || options.opt_ilike.is_some() {
+        return Err(SqlError::validation("only EXCLUDE and EXCEPT may follow *"));
+    }
+    Ok(names.into_iter().map(|n| n.trim_matches('"').to_owned()).collect())
+}
+
+/// `alone`: `relation.*`, which has its own side of USING.
+fn expand(
+    relation: &Relation,
+    alone: bool,
+    excluded: &[String],
+    items: &mut Vec<SelectItem>,
+    outputs: &mut Vec<OutputName>,
+) {
+    for column in relation.columns.iter().filter(|c| !c.hidden || (alone && c.merged)) {
+        if excluded.iter().any(|e| e.eq_ignore_ascii_case(&column.name)) {
+            continue;
+        }
+        let expr = match &column.value {
+            Some(value) if !alone => value.clone(),
+            _ if relation.name.is_empty() => Expr::Identifier(Ident::with_quote('"', column.name.clone())),
+            _ => column.qualified(relation),
+        };
+        push(expr, column.name.clone(), true, items, outputs);
+    }
+}
+
+/// Adds an output column under a name of its own.
+fn push(expr: Expr, visible: String, is_column: bool, items: &mut Vec<SelectItem>, outputs: &mut Vec<OutputName>) {
+    let taken = |name: &str, outputs: &[OutputName]| outputs.iter().any(|o| o.internal.eq_ignore_ascii_case(name));
+    let mut internal = visible.clone();
+    let mut n = 1;
+    while internal.is_empty() || taken(&internal, outputs) {
+        n += 1;
+        internal = format!("{visible}#{n}");
+    }
+    let plain = is_column
+        && match &expr {
+            Expr::Identifier(ident) => ident.value == internal,
+            Expr::CompoundIdentifier(parts) => parts.last().is_some_and(|p| p.value == internal),
+            _ => false,
+        };
+    items.push(if plain {
+        SelectItem::UnnamedExpr(expr)
+    } else {
+        SelectItem::ExprWithAlias { expr, alias: Ident::with_quote('"', internal.clone()) }
+    });
+    outputs.push(OutputName { visible, internal });
+}

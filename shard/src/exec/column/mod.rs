@@ -1,0 +1,41 @@
+//! Column access: reads the selected rows of encoded pages as dictionary ids, plain vectors or Arrow arrays.
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | `selection` | Selection vectors and bitmasks |
+//! | `bound_column` | A plan column resolved against a segment |
+//! | `input` | The block that an operator reads |
+//! | `nulls` | Null positions within a selection |
+//! | `runs` | Run-length encoded group numbers |
+//! | `id_test` | Range and set predicates on dictionary ids |
+//! | `dictionary` | Dictionary lookup and decoding |
+//! | `dictionary_pages` | Demand paging of large dictionaries |
+//! | `chunks` | Cache of decompressed string chunks |
+//! | `frames` | Filtering and decoding of frame-of-reference integers |
+//! | `decode` | Materialization into Arrow arrays |
+//! | `loads` | Unpacking of ids and numbers into plain vectors |
+//! | `computed` | Vectorized integer arithmetic |
+//! | `room` | Scratch buffers for column comparisons |
+//! | `entry_values` | Lazy evaluation of a function once per dictionary entry |
+//! | `answers` | Cache of predicate and function results per dictionary |
+//! | `ranks` | Order-preserving integer sort keys |
+//! | `steps` | Fixed-width bucketing of integers |
+
+pub(crate) mod answers;
+pub(crate) mod bound_column;
+mod chunks;
+pub(crate) mod computed;
+pub(crate) mod decode;
+pub(crate) mod dictionary;
+pub(crate) mod dictionary_pages;
+pub(crate) mod entry_values;
+pub(crate) mod frames;
+pub(crate) mod id_test;
+pub(crate) mod input;
+pub(crate) mod loads;
+pub(crate) mod nulls;
+pub(crate) mod ranks;
+pub(crate) mod room;
+pub(crate) mod runs;
+pub mod selection;
+pub(crate) mod steps;

@@ -1,0 +1,330 @@
+//! The end of a worker: its result, and the merge of all results, by the last worker or, when they are many groups, by all.
+
+use crate::error::Result;
+use crate::exec::driver::id_answer::Answering;
+use crate::exec::driver::part_merge::{Gathered, Merged, PartMerge, Step};
+use crate::exec::driver::worker::{Partial, Sink, State, Worker};
+use crate::exec::group_by::groups::GroupMerge;
+use crate::exec::query::output::{BoundGroups, BoundOutput};
+use crate::exec::query::request::LeafAnswer;
+use crate::exec::top_n::late::Pass;
+use crate::lock;
+use crate::rt::task::{Progress, Slice};
+use arrow_array::{Array, RecordBatch};
+use std::sync::atomic::Ordering;
+
+impl Worker {
+    /// Brings what is in the sink to an end; true when the partial result has been handed over.
+    pub(super) fn flush(&mut self) -> Result<bool> {
+        let job = self.job.clone();
+        let partial = match &mut self.sink {
+            Sink::Rows { batches } => Partial::Rows(std::mem::take(batches)),
+            Sink::Top(_) => {
+                let Sink::Top(top) = std::mem::replace(&mut self.sink, Sink::Rows { batches: Vec::new() }) else {
+                    return Ok(true);
+                };
+                Partial::Top(top.finish()?)
+            }
+            Sink::Groups { merge, ids } => {
+                if let BoundOutput::Groups(bound) = job.output() {
+                    if let Some(groups) = ids {
+                        if !groups.leave_step(None) {
+                            return Ok(false);
+                        }
+                        groups.settle();
+                        if groups.is_of_table() && !groups.is_flushing() && merge.is_untouched() {
+                            // Whoever comes second takes the first one's groups over, so that all of them end up in one table.
+                            let mut partials = lock(&job.partials);
+                            let first = partials.iter().position(|p| matches!(p, Partial::Ids(_)));
+                            match first.map(|at| partials.swap_remove(at)) {
+                                Some(Partial::Ids(other)) if groups.is_like(&other) => {
+                                    self.state = State::Absorb(other, 0);
+                                    return Ok(false);
+                                }
+                                // These go by value, and the last worker brings both together.
+                                Some(other) => partials.push(other),
+                                None => {
+                                    self.helps = groups.may_need_help();
+                                    partials.extend(ids.take().map(Partial::Ids));
+                                    return Ok(true);
+                                }
+                            }
+                        }
+                        if !groups.is_flushing() {
+                            job.merged_by_value(groups);
+                            groups.begin_flush();
+                        }
+                        if groups.flush_step(bound, merge)? {
+                            *ids = None;
+                        } else {
+                            job.ask_for_help(groups);
+                        }
+                        return Ok(false);
+                    }
+                    if merge.is_untouched() {
+                        return Ok(true);
+                    }
+                    if !merge.settle_step(bound)? {
+                        return Ok(false);
+                    }
+                }
+                self.stats.num_groups_limit_reached |= merge.limit_reached();
+                self.state = State::Emit(Vec::new());
+                return Ok(false);
+            }
+        };
+        lock(&job.partials).push(partial);
+        Ok(true)
+    }
+
+    /// Takes the states out of the sink, part by part.
+    pub(super) fn emit(&mut self) -> Result<bool> {
+        let State::Emit(parts) = &mut self.state else { return Ok(true) };
+        if let Sink::Groups { merge, .. } = &mut self.sink
+            && let Some(part) = merge.emit()?
+        {
+            parts.push(part);
+            return Ok(false);
+        }
+        let gathered = Gathered { here: std::mem::take(parts), gone: std::mem::take(&mut self.leaving.gone) };
+        self.spread = !gathered.gone.is_empty() || gathered.here.iter().any(|(part, _, _)| part.is_some());
+        self.count_spilled(gathered.gone.iter().map(|(_, batch)| batch));
+        lock(&self.job.partials).push(Partial::Groups(gathered));
+        Ok(true)
+    }
+
+    pub(super) fn report(&mut self) {
+        lock(&self.job.stats).add(&std::mem::take(&mut self.stats));
+    }
+
+    pub(super) fn leave_failed(&mut self) -> Progress {
+        self.pieces.clear();
+        self.sink = Sink::Rows { batches: Vec::new() };
+        self.state = State::Done;
+        let merging = std::mem::replace(&mut self.left, true);
+        self.report();
+        if merging || self.job.leave() {
+            lock(&self.job.partials).clear();
+            self.job.answer(Ok(LeafAnswer::default()));
+        }
+        Progress::Done
+    }
+
+    /// Hands over to the last worker, which merges.
+    pub(super) fn leave(&mut self, slice: &Slice<'_>) -> Progress {
+        self.left = true;
+        self.report();
+        if !self.job.leave() {
+            if self.helps {
+                self.state = State::Help;
+                return Progress::Again;
+            }
+            if self.spread {
+                // Many groups: every worker takes parts of the last merge.
+                self.state = State::Await;
+                self.job.wait(slice.waker());
+                return if self.job.merge.get().is_some() { Progress::Again } else { Progress::Waiting };
+            }
+            self.state = State::Done;
+            return Progress::Done;
+        }
+        if self.job.has_failed() {
+            return self.leave_failed();
+        }
+        match self.begin_merge() {
+            Ok(progress) => progress,
+            Err(e) => {
+                self.job.fail(e);
+                self.leave_failed()
+            }
+        }
+    }
+
+    fn begin_merge(&mut self) -> Result<Progress> {
+        let job = self.job.clone();
+        let partials = std::mem::take(&mut *lock(&job.partials));
+        match job.output() {
+            BoundOutput::Groups(bound) => {
+                let mut results: Vec<Gathered> = Vec::with_capacity(partials.len());
+                let mut ids = None;
+                for partial in partials {
+                    match partial {
+                        Partial::Groups(gathered) => results.push(gathered),
+                        Partial::Ids(groups) => ids = Some(groups),
+                        Partial::Rows(_) | Partial::Top(_) => {}
+                    }
+                }
+                let spilled = results.iter().any(|result| !result.gone.is_empty());
+                if let Some(mut groups) = ids {
+                    if results.is_empty() {
+                        self.state = State::Answer(Answering::new(groups, &job));
+                        return Ok(Progress::Again);
+                    }
+                    if spilled {
+                        // Others are on disk: these go by value too, as if this worker had not come to its end.
+                        groups.begin_flush();
+                        self.sink = Sink::Groups { merge: GroupMerge::new(bound, None), ids: Some(groups) };
+                        lock(&job.partials).extend(results.into_iter().map(Partial::Groups));
+                        job.stay();
+                        (self.left, self.state) = (false, State::Flush);
+                        return Ok(Progress::Again);
+                    }
+                    let mut merge = GroupMerge::new(bound, job.request.plan.options.num_groups_limit);
+                    for (_, columns, rows) in results.into_iter().flat_map(|result| result.here) {
+                        merge.push(columns, rows);
+                    }
+                    self.state = State::Merge(merge, Some(groups));
+                    return Ok(Progress::Again);
+                }
+                if let ([result], false) = (results.as_mut_slice(), spilled) {
+                    // One worker: its parts are the answer.
+                    let batches = std::mem::take(&mut result.here)
+                        .into_iter()
+                        .filter(|(_, _, rows)| *rows > 0)
+                        .map(|(_, columns, rows)| job.prepared.batch(columns, rows))
+                        .collect::<Result<Vec<_>>>()?;
+                    self.answer_groups(bound, Merged { batches, spilled: Vec::new() });
+                    return Ok(Progress::Done);
+                }
+                if spilled || results.iter().flat_map(|result| &result.here).any(|(part, _, _)| part.is_some()) {
+                    // Whoever waits for this looks at it after it has registered for the wake-up.
+                    let _ = job.merge.set(PartMerge::new(results, bound.keys.len(), &job.budget)?);
+                    job.wake_all();
+                    self.state = State::Await;
+                    return Ok(Progress::Again);
+                }
+                let mut merge = GroupMerge::new(bound, job.request.plan.options.num_groups_limit);
+                for (_, columns, rows) in results.into_iter().flat_map(|result| result.here) {
+                    merge.push(columns, rows);
+                }
+                self.state = State::Merge(merge, None);
+                Ok(Progress::Again)
+            }
+            BoundOutput::Rows { .. } => {
+                let mut batches = Vec::new();
+                match job.output().top()? {
+                    Some(mut top) => {
+                        for partial in &partials {
+                            if let Partial::Top(Some(columns)) = partial {
+                                top.push(columns)?;
+                            }
+                        }
+                        batches.extend(top.finish()?.map(|mut columns| {
+                            let places = columns.pop();
+                            let rows = places.as_ref().map_or(0, |places| places.len());
+                            match job.pass {
+                                Pass::First => (places.into_iter().collect(), rows),
+                                _ => (columns, rows),
+                            }
+                        }));
+                    }
+                    None => {
+                        for partial in partials {
+                            if let Partial::Rows(rows) = partial {
+                                batches.extend(rows);
+                            }
+                        }
+                    }
+                }
+                let batches = batches
+                    .into_iter()
+                    .map(|(columns, rows)| job.prepared.batch(columns, rows))
+                    .collect::<Result<Vec<_>>>()?;
+                self.finish(Merged { batches, spilled: Vec::new() });
+                Ok(Progress::Done)
+            }
+        }
+    }
+
+    /// One step of the last merge of few groups; true when the answer is on its way.
+    pub(super) fn merge(&mut self) -> Result<bool> {
+        let job = self.job.clone();
+        let (State::Merge(merge, ids), BoundOutput::Groups(bound)) = (&mut self.state, job.output()) else {
+            return Ok(true);
+        };
+        if let Some(groups) = ids {
+            groups.begin_flush();
+            if groups.flush_step(bound, merge)? {
+                *ids = None;
+            } else {
+                job.ask_for_help(groups);
+            }
+            return Ok(false);
+        }
+        if !merge.settle_step(bound)? {
+            return Ok(false);
+        }
+        lock(&job.stats).num_groups_limit_reached |= merge.limit_reached();
+        let mut batches = Vec::new();
+        while let Some((_, columns, rows)) = merge.emit()? {
+            if rows > 0 {
+                batches.push(job.prepared.batch(columns, rows)?);
+            }
+        }
+        self.answer_groups(bound, Merged { batches, spilled: Vec::new() });
+        Ok(true)
+    }
+
+    /// One step of the last merge of many groups. `Some` ends the slice.
+    pub(super) fn merge_parts(&mut self, slice: &Slice<'_>) -> Result<Option<Progress>> {
+        let job = self.job.clone();
+        let (State::Parts(merging), BoundOutput::Groups(bound), Some(merge)) =
+            (&mut self.state, job.output(), job.merge.get())
+        else {
+            return Ok(Some(Progress::Done));
+        };
+        if merging.is_none() {
+            *merging = merge.take(bound)?.map(Box::new);
+        }
+        let Some(part) = merging else {
+            self.state = State::Done;
+            return Ok(Some(Progress::Done));
+        };
+        let step = part.step(merge, &job, slice)?;
+        if matches!(step, Step::More | Step::Waiting) {
+            return Ok(matches!(step, Step::Waiting).then_some(Progress::Waiting));
+        }
+        if let Some(part) = merging.take() {
+            self.count_spilled(part.spilled());
+        }
+        if let Step::Last(answer) = step {
+            self.answer_groups(bound, answer);
+            return Ok(Some(Progress::Done));
+        }
+        self.report();
+        Ok(None)
+    }
+
+    /// Answers from groups that are numbers.
+    pub(super) fn answer_ids(&mut self, batches: Vec<RecordBatch>) {
+        let job = self.job.clone();
+        if let BoundOutput::Groups(bound) = job.output() {
+            self.finished = job.request.whole;
+            self.answer_groups(bound, Merged { batches, spilled: Vec::new() });
+        }
+    }
+
+    fn answer_groups(&mut self, bound: &BoundGroups, mut answer: Merged) {
+        if let (Some(limit), true) = (bound.limit, bound.aggregates.is_empty()) {
+            let mut room = usize::try_from(limit).unwrap_or(usize::MAX);
+            for batch in &mut answer.batches {
+                *batch = batch.slice(0, batch.num_rows().min(room));
+                room -= batch.num_rows();
+            }
+            answer.batches.retain(|b| b.num_rows() > 0);
+        }
+        self.finish(answer);
+    }
+
+    fn finish(&mut self, answer: Merged) {
+        let mut stats = std::mem::take(&mut *lock(&self.job.stats));
+        stats.add(&self.stats);
+        stats.num_segments_matched =
+            self.job.segments.all().iter().filter(|s| s.matched.load(Ordering::Relaxed)).count() as u64;
+        let pruned = stats.num_segments_processed + stats.num_segments_pruned_by_value;
+        stats.num_segments_pruned_by_limit = stats.num_segments_queried.saturating_sub(pruned);
+        self.state = State::Done;
+        let (batches, spilled) = (answer.batches, answer.spilled);
+        self.job.answer(Ok(LeafAnswer { batches, spilled, finished: self.finished, stats }));
+    }
+}

@@ -1,0 +1,443 @@
+//! One query on its way through the shards: what its workers share.
+
+use crate::error::{Error, Result};
+use crate::exec::driver::helping::Helping;
+use crate::exec::driver::part_merge::PartMerge;
+use crate::exec::driver::slots::{SegmentSlot, Slot, Slots};
+use crate::exec::driver::worker::{Partial, Worker};
+use crate::exec::group_by::id_groups::IdGroups;
+use crate::exec::group_by::keys::{self, TableKeyPlanner, TableKeys};
+use crate::exec::query::bounds;
+use crate::exec::query::output::BoundOutput;
+use crate::exec::query::prepared::Prepared;
+use crate::exec::query::request::{LeafAnswer, LeafRequest, LeafStats};
+use crate::exec::top_n::best_first::BestFirst;
+use crate::exec::top_n::late::{self, Chosen, Pass};
+use crate::io::reads::Blocking;
+use crate::io::{ReadDone, ReadQueue, ReadRequest};
+use crate::lock;
+use crate::memory::Budget;
+use crate::rt::callers::Running;
+use crate::rt::task::{Class, Progress, Slice, Waker, Work};
+use crate::rt::{Inbox, Shards};
+use shard_plan::Registry;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, Instant};
+
+/// Rows below which one shard does the whole query: waking a second one costs more than it saves.
+const ONE_SHARD_ROWS: u64 = 200_000;
+/// Times in a row that a caller works on a query while others work on theirs, at the most.
+const CALLER_TURNS: u32 = 8;
+/// How long a caller works on its query while queries come one at a time: a shard in its place, and the caller itself at the end,
+/// would have to be woken up first.
+const CALLER_ALONE: Duration = Duration::from_millis(3);
+/// Most segments of a query that its caller starts on: binding each takes some microseconds.
+const CALLER_SEGMENTS: usize = 16;
+
+/// What the workers of one query share.
+pub(crate) struct Job {
+    pub request: LeafRequest,
+    pub registry: Arc<Registry>,
+    pub host: Arc<str>,
+    /// When the query began, by the clock of the pool of streamed pages.
+    pub since: u64,
+    pub prepared: Arc<Prepared>,
+    pub pass: Pass,
+    pub segments: Slots,
+    /// For an ordered LIMIT.
+    pub best_first: Option<BestFirst>,
+    pub budget: Arc<Budget>,
+    /// Group keys whose numbers hold for the whole table; `None` inside when there are none.
+    table_keys: OnceLock<Option<Arc<TableKeys>>>,
+    key_planner: Mutex<TableKeyPlanner>,
+    /// Nothing can change the answer any more, or it has failed.
+    pub stop: AtomicBool,
+    /// Rows or groups towards an unordered limit.
+    pub gathered: AtomicU64,
+    pub scanned: AtomicU64,
+    /// A star-tree has answered a segment: it will answer others that have one.
+    pub aggregated: AtomicBool,
+    /// So have statistics.
+    pub answered: AtomicBool,
+    failed: Mutex<Option<Error>>,
+    waiting: Mutex<Vec<Waker>>,
+    pub partials: Mutex<Vec<Partial>>,
+    /// What the last worker needs help with.
+    pub helping: Helping,
+    /// Many groups, on their way to being merged by all workers.
+    pub merge: OnceLock<PartMerge>,
+    pub stats: Mutex<LeafStats>,
+    /// Workers that have joined and not left.
+    remaining: AtomicUsize,
+    reply: flume::Sender<Result<LeafAnswer>>,
+    running: Running,
+}
+
+impl Job {
+    pub fn output(&self) -> &BoundOutput {
+        &self.prepared.output
+    }
+
+    pub fn fail(&self, error: Error) {
+        lock(&self.failed).get_or_insert(error);
+        self.stop.store(true, Ordering::Relaxed);
+        self.wake_all();
+    }
+
+    pub fn has_failed(&self) -> bool {
+        self.stop.load(Ordering::Relaxed) && lock(&self.failed).is_some()
+    }
+
+    pub fn stopped(&self) -> bool {
+        self.stop.load(Ordering::Relaxed)
+    }
+
+    /// Plans the group keys for the whole table, as far as the slice goes; true when that is done.
+    pub fn plan_keys(&self, slice: &Slice<'_>) -> Result<bool> {
+        while self.table_keys.get().is_none() {
+            // Another worker is at it.
+            let Ok(mut planner) = self.key_planner.try_lock() else { return Ok(false) };
+            if let keys::Step::Planned(keys) = planner.step(&self.request, &self.registry, &|| slice.expired())? {
+                let _ = self.table_keys.set(keys);
+            } else if slice.expired() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    pub fn table_keys(&self) -> Option<Arc<TableKeys>> {
+        self.table_keys.get().cloned().flatten()
+    }
+
+    /// Has the workers that have left do what they can of `groups`' next steps.
+    pub fn ask_for_help(&self, groups: &IdGroups) {
+        if self.helping.ask(groups.help()) {
+            self.wake_all();
+        }
+    }
+
+    /// Counts groups that were merged by value for want of numbers that hold for the table.
+    pub fn merged_by_value(&self, groups: &IdGroups) {
+        for (column, values) in groups.by_value() {
+            let name = &self.request.plan.columns[column].name;
+            self.request.snapshot.numberings.merged_by_value(name, values);
+        }
+    }
+
+    /// Everything that wants to wait for a binding that another worker does registers before it looks again.
+    pub fn wait(&self, waker: Waker) {
+        lock(&self.waiting).push(waker);
+    }
+
+    pub fn wake_all(&self) {
+        let waiting = std::mem::take(&mut *lock(&self.waiting));
+        waiting.iter().for_each(Waker::wake);
+    }
+
+    /// Few segments, all in memory: no step of the query can wait.
+    fn never_waits(&self) -> bool {
+        let segments = self.segments.all();
+        segments.len() <= CALLER_SEGMENTS
+            && segments.iter().all(|slot| self.request.snapshot.source(slot.number).in_memory())
+    }
+
+    /// Rows of the blocks that nobody has taken and that may pass, as far as is known.
+    fn rows_left(&self) -> u64 {
+        let left = |shared: &SegmentSlot| match &*lock(&shared.slot) {
+            Slot::New | Slot::Binding => {
+                let source = self.request.snapshot.source(shared.number);
+                let trees = self.aggregated.load(Ordering::Relaxed) && !source.star_trees().is_empty();
+                if trees || self.answered.load(Ordering::Relaxed) { 0 } else { source.rows() }
+            }
+            Slot::Bound(bound) => {
+                let blocks = bound.blocks.len().saturating_sub(shared.next.load(Ordering::Relaxed));
+                blocks as u64 * u64::from(bound.source.rows_per_block())
+            }
+            Slot::Done => 0,
+        };
+        self.segments.all().iter().map(left).sum()
+    }
+
+    /// Whether all sources could be read so far.
+    pub fn intact(&self) -> Result<()> {
+        self.segments.all().iter().try_for_each(|slot| self.request.snapshot.source(slot.number).intact())
+    }
+
+    /// Counts a worker in that gets to run; false when the others have done everything meanwhile. So no query waits for a shard that
+    /// waits for its core.
+    pub fn join(&self) -> bool {
+        let one_more = |workers| (workers > 0).then_some(workers + 1);
+        self.remaining.fetch_update(Ordering::AcqRel, Ordering::Acquire, one_more).is_ok()
+    }
+
+    /// The last worker has more to do before it ends again.
+    pub fn stay(&self) {
+        self.remaining.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Counts a worker out; true for the last one.
+    pub fn leave(&self) -> bool {
+        self.remaining.fetch_sub(1, Ordering::AcqRel) == 1
+    }
+
+    pub fn answer(&self, outcome: Result<LeafAnswer>) {
+        // It stays failed: whoever is still at work must see it, and answer the same.
+        let outcome = match &*lock(&self.failed) {
+            Some(error) => Err(error.clone()),
+            None => outcome,
+        };
+        // Errors may come of what a broken source gave, too.
+        let outcome = self.intact().and(outcome);
+        self.budget.hand_over();
+        self.running.end();
+        self.helping.end();
+        self.wake_all();
+        // The caller may have gone, or another worker's failure came first; then nobody needs this one.
+        let _ = self.reply.try_send(outcome);
+    }
+}
+
+/// What is known before a segment is looked at.
+fn stats_of(request: &LeafRequest, left: &[u32], pass: &Pass) -> LeafStats {
+    let snapshot = &request.snapshot;
+    let pruned = snapshot.segments.len() - left.len();
+    let mut stats = LeafStats {
+        total_docs: snapshot.rows(),
+        num_segments_queried: snapshot.segments.len() as u64,
+        num_segments_pruned_by_value: pruned as u64,
+        ..LeafStats::default()
+    };
+    if pruned > 0 {
+        let sources = || left.iter().map(|number| snapshot.source(*number as usize));
+        stats.num_blocks_pruned = snapshot.blocks() - sources().map(|s| u64::from(s.blocks())).sum::<u64>();
+        // What the first pass has left out is no news of the second.
+        if request.profile && pass.chosen().is_none() {
+            let rows = snapshot.rows() - sources().map(|s| s.rows()).sum::<u64>();
+            let line = format!("{pruned} segments: their bounds hold no value that passes the filter");
+            stats.operator("prune", &line, |o| o.rows_in += rows);
+        }
+    }
+    stats
+}
+
+/// What became of a new job.
+enum Started {
+    /// The caller's thread was enough.
+    Answered(Result<LeafAnswer>),
+    Running(flume::Receiver<Result<LeafAnswer>>, crate::exec::query::request::CancelToken),
+}
+
+impl Started {
+    /// Dropping the future cancels the query.
+    async fn answer(self) -> Result<LeafAnswer> {
+        let (answer, token) = match self {
+            Started::Answered(answer) => return answer,
+            Started::Running(answer, token) => (answer, token),
+        };
+        let mut guard = CancelOnDrop(Some(token));
+        let outcome = answer.recv_async().await.unwrap_or(Err(Error::Stopping));
+        guard.0 = None;
+        outcome
+    }
+
+    fn answer_blocking(self) -> Result<LeafAnswer> {
+        match self {
+            Started::Answered(answer) => answer,
+            Started::Running(answer, _) => answer.recv().unwrap_or(Err(Error::Stopping)),
+        }
+    }
+}
+
+/// Runs a job's worker on the calling thread for up to `time`, or until it has something to say. What is in memory has nothing to
+/// wait for but other workers; one that does wait is given to a shard, where it looks again before it sleeps. So it needs neither
+/// a shard's reads nor its inbox.
+fn run_here(worker: &mut Worker, time: Duration) -> Progress {
+    struct InMemory;
+    impl ReadQueue for InMemory {
+        fn read(&self, request: ReadRequest, done: ReadDone) {
+            done(Err(std::io::Error::other(format!("{request:?} of a segment in memory"))));
+        }
+
+        /// At once: a wake-up would reach nobody. So short a time hardly makes groups that have to leave the memory.
+        fn run(&self, work: Blocking) {
+            work();
+        }
+    }
+    let slice = Slice { shard: 0, until: Instant::now() + time, task: 0, inbox: Inbox::nowhere(), reads: &InMemory };
+    worker.run(&slice)
+}
+
+/// Cancels a query whose caller has gone.
+struct CancelOnDrop(Option<crate::exec::query::request::CancelToken>);
+
+impl Drop for CancelOnDrop {
+    fn drop(&mut self) {
+        if let Some(token) = &self.0 {
+            token.cancel();
+        }
+    }
+}
+
+impl Shards {
+    /// Runs a leaf plan. The future may be polled by any runtime; dropping it cancels the query.
+    pub fn run(&self, request: LeafRequest) -> impl Future<Output = Result<LeafAnswer>> + Send + 'static {
+        let first = late::first_pass(&request);
+        let (started, second) = match first {
+            Some(first) => (self.start_job(first, Pass::First), Some((self.clone(), request))),
+            None => (self.start_job(request, Pass::Only), None),
+        };
+        async move {
+            let answer = started?.answer().await?;
+            let Some((shards, request)) = second else { return Ok(answer) };
+            match Chosen::of(&answer) {
+                chosen if chosen.is_empty() => Ok(answer),
+                chosen => {
+                    let second = shards.start_job(request, Pass::Second(Arc::new(chosen)))?;
+                    late::both(answer, second.answer().await)
+                }
+            }
+        }
+    }
+
+    /// Runs a leaf plan and waits for it. For threads that may block.
+    pub fn run_blocking(&self, request: LeafRequest) -> Result<LeafAnswer> {
+        let Some(first) = late::first_pass(&request) else {
+            return self.start_job(request, Pass::Only)?.answer_blocking();
+        };
+        let answer = self.start_job(first, Pass::First)?.answer_blocking()?;
+        match Chosen::of(&answer) {
+            chosen if chosen.is_empty() => Ok(answer),
+            chosen => {
+                let second = self.start_job(request, Pass::Second(Arc::new(chosen)))?;
+                late::both(answer, second.answer_blocking())
+            }
+        }
+    }
+
+    /// Gives the job a worker on each shard but `first`, if there is enough to do for them.
+    fn enlist(&self, job: &Arc<Job>, first: usize) -> Result<bool> {
+        let shards = self.count();
+        if shards == 1 || job.rows_left() <= ONE_SHARD_ROWS {
+            return Ok(false);
+        }
+        let workers = (1..shards).map(|n| Worker::new(job.clone(), n, shards)).collect::<Result<Vec<_>>>()?;
+        for (worker, shard) in workers.into_iter().zip(first + 1..) {
+            self.submit_beside(shard, Class::Query, Box::new(worker));
+        }
+        Ok(true)
+    }
+
+    /// Works on a query with its caller's thread. Says whether other shards work on it too, and how far the thread came.
+    fn begin_here(&self, job: &Arc<Job>, worker: &mut Worker, first: usize) -> Result<(bool, Progress)> {
+        let inner = &self.inner;
+        let _at_work = inner.callers.work();
+        // How much there is to scan is known when all segments are bound.
+        worker.bind_first();
+        let (started, mut enlisted) = (Instant::now(), false);
+        loop {
+            let progress = run_here(worker, inner.caller_time);
+            if progress != Progress::Again {
+                return Ok((enlisted, progress));
+            }
+            let callers = inner.callers.at_work();
+            // One shard alone would be no quicker; and where callers keep every core busy, it would have to wait for one of them.
+            if !enlisted && callers < self.count() {
+                enlisted = self.enlist(job, first)?;
+            }
+            let alone = callers == 1 && self.count() > 1 && inner.callers.are_single();
+            let most = if alone { CALLER_ALONE } else { inner.caller_time * CALLER_TURNS };
+            if started.elapsed() >= most {
+                return Ok((enlisted, progress));
+            }
+        }
+    }
+
+    /// Looks for the answer of workers that are at their last pieces: waking up for it would take longer.
+    fn await_briefly(&self, answer: &flume::Receiver<Result<LeafAnswer>>) -> Option<Result<LeafAnswer>> {
+        let until = Instant::now() + self.inner.caller_time;
+        while Instant::now() < until && self.inner.callers.at_work() == 0 {
+            if let Ok(answer) = answer.try_recv() {
+                return Some(answer);
+            }
+            (0..32).for_each(|_| std::hint::spin_loop());
+        }
+        None
+    }
+
+    fn start_job(&self, request: LeafRequest, pass: Pass) -> Result<Started> {
+        request.check(0, Instant::now())?;
+        let inner = &self.inner;
+        let prepared = Prepared::of(&request, &inner.registry)?;
+        let mut left = match pass.chosen() {
+            Some(chosen) => chosen.segments(),
+            None => bounds::segments_left(&request, &inner.registry)?,
+        };
+        let best_first = BestFirst::new(&request)?;
+        if let Some(best_first) = &best_first {
+            best_first.sort(&mut left);
+        }
+        let (reply, answer) = flume::bounded(1);
+        let token = request.cancel.clone();
+        let stats = stats_of(&request, &left, &pass);
+        let job = Arc::new(Job {
+            budget: Budget::part(&request.budget),
+            request,
+            registry: inner.registry.clone(),
+            host: inner.host_name.clone(),
+            since: inner.pool.bytes_read(),
+            key_planner: Mutex::new(TableKeyPlanner::new(&prepared.output)),
+            prepared,
+            pass,
+            segments: Slots::new(&left),
+            best_first,
+            table_keys: OnceLock::new(),
+            stop: AtomicBool::new(false),
+            gathered: AtomicU64::new(0),
+            scanned: AtomicU64::new(0),
+            aggregated: AtomicBool::new(false),
+            answered: AtomicBool::new(false),
+            failed: Mutex::new(None),
+            waiting: Mutex::new(Vec::new()),
+            partials: Mutex::new(Vec::new()),
+            helping: Helping::default(),
+            merge: OnceLock::new(),
+            stats: Mutex::new(stats),
+            remaining: AtomicUsize::new(1),
+            reply,
+            running: inner.callers.query(),
+        });
+        let shards = self.count();
+        let begins_here = !inner.caller_time.is_zero() && job.never_waits();
+        let here = if begins_here { self.shard_here() } else { None };
+        let first = here.unwrap_or_else(|| self.next_shard());
+        let mut worker = Box::new(Worker::new(job.clone(), 0, shards)?);
+        let mut enlisted = false;
+        if begins_here {
+            let progress;
+            (enlisted, progress) = self.begin_here(&job, &mut worker, first)?;
+            if progress == Progress::Done {
+                // One that failed answers when it goes.
+                drop(worker);
+                return Ok(match enlisted {
+                    true => match self.await_briefly(&answer) {
+                        Some(answer) => Started::Answered(answer),
+                        None => Started::Running(answer, token),
+                    },
+                    false => Started::Answered(answer.try_recv().unwrap_or(Err(Error::Stopping))),
+                });
+            }
+        }
+        if !enlisted {
+            self.enlist(&job, first)?;
+        }
+        // A thread that is alone with its query has nothing else to do.
+        if inner.callers.at_work() == 0 && (begins_here || inner.callers.are_single()) {
+            self.submit_instead(first, Class::Query, worker);
+        } else {
+            self.submit(first, Class::Query, worker);
+        }
+        Ok(Started::Running(answer, token))
+    }
+}

@@ -1,0 +1,33 @@
+//! Morsel-driven execution: one cooperative worker per shard takes blocks, runs the operators and merges the results.
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | `job` | State shared by the workers of a query |
+//! | `worker` | The time-sliced state machine of one shard |
+//! | `bind` | Resumable binding of a plan to a segment |
+//! | `scan` | The vectorized pipeline from filter to sink |
+//! | `piece` | A morsel: one block and its pages |
+//! | `read_ahead` | Prefetching for streamed segments |
+//! | `slots` | Progress of each segment |
+//! | `cutoff` | Dynamic filter from the top-N threshold |
+//! | `overflow` | Spilling of groups that exceed the memory budget |
+//! | `finish` | Merge of the workers' results |
+//! | `helping` | Work sharing during finalization |
+//! | `id_answer` | Top-N selection and materialization of id groups |
+//! | `part_merge` | Parallel merge of hash partitions |
+//! | `explain` | EXPLAIN output for a leaf plan |
+
+mod bind;
+mod cutoff;
+pub mod explain;
+mod finish;
+mod helping;
+mod id_answer;
+mod job;
+mod overflow;
+mod part_merge;
+mod piece;
+mod read_ahead;
+mod scan;
+mod slots;
+mod worker;

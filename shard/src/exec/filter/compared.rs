@@ -1,0 +1,181 @@
+//! Comparisons of what rows hold themselves, on plain vectors: `arrival > departure + 30`, `ABS(a - b) > 60`, `buyer_city = seller_city`.
+
+use crate::error::Result;
+use crate::exec::column::bound_column::BoundColumn;
+use crate::exec::column::computed::{Bounded, Computed};
+use crate::exec::column::dictionary::Dict;
+use crate::exec::column::input::Input;
+use crate::exec::column::loads::{Integers, column_ids};
+use crate::exec::column::room::Room;
+use crate::exec::column::selection::{self, Mask, Vector, WORDS};
+use crate::kernels::{self, arithmetic};
+use segfmt::ScalarRef;
+use shard_plan::{CompareOp, Expr, Type};
+use std::sync::OnceLock;
+
+/// The most entries that are looked up in another dictionary, some 0.2 µs each.
+const FEW: u32 = 2048;
+
+/// Two integers of each row, and how one has to be to the other.
+#[derive(Debug)]
+pub(crate) struct Compared {
+    sides: [Side; 2],
+    /// The left one has to be less than the right one, or else equal; the other way around when `negated`.
+    less: bool,
+    negated: bool,
+}
+
+#[derive(Debug)]
+enum Side {
+    Arithmetic(Computed),
+    /// A column of texts, by the ids of its entries: entry `i` is `2 i + 1`.
+    Texts {
+        column: usize,
+    },
+    /// One that has few: the numbers of its entries among those of the column `other`, even ones where that does not have them.
+    /// Its first vector makes them.
+    FewTexts {
+        column: usize,
+        other: usize,
+        numbers: OnceLock<Vec<i64>>,
+    },
+}
+
+impl Side {
+    fn columns(&self) -> impl Iterator<Item = usize> {
+        let (computed, column) = match self {
+            Side::Arithmetic(computed) => (Some(computed.columns()), None),
+            Side::Texts { column } | Side::FewTexts { column, .. } => (None, Some(*column)),
+        };
+        computed.into_iter().flatten().chain(column)
+    }
+}
+
+impl Compared {
+    /// `None`: neither of plain integers nor of two columns of texts, one of which has few.
+    pub fn of(op: CompareOp, left: &Expr, right: &Expr, columns: &[BoundColumn]) -> Option<Compared> {
+        let sides = match [left, right].map(|side| Computed::side(side, columns)) {
+            [Some(left), Some(right)] => Some([left, right].map(Side::Arithmetic)),
+            _ => texts(left, right, columns),
+        };
+        let [left, right] = sides?;
+        let (less, negated, sides) = match op {
+            CompareOp::Eq => (false, false, [left, right]),
+            CompareOp::NotEq => (false, true, [left, right]),
+            CompareOp::Lt => (true, false, [left, right]),
+            CompareOp::GtEq => (true, true, [left, right]),
+            CompareOp::Gt => (true, false, [right, left]),
+            CompareOp::LtEq => (true, true, [right, left]),
+        };
+        Some(Compared { sides, less, negated })
+    }
+
+    /// Whether no row can make it fail.
+    pub fn is_sure(&self) -> bool {
+        self.sides.iter().all(|side| !matches!(side, Side::Arithmetic(computed) if !computed.is_plain()))
+    }
+
+    /// Clears the bits of the rows that do not pass, null rows among them. False: some result does not fit its type, which the general
+    /// evaluation tells about; the mask has lost null rows only.
+    pub fn apply(&self, input: &Input<'_>, vector: Vector, mask: &mut Mask, room: &mut Room) -> Result<bool> {
+        let first = (input.first_row as usize + vector.start) / 64;
+        for column in self.sides.iter().flat_map(Side::columns) {
+            let bound = &input.columns[column];
+            if bound.nulls.is_some() {
+                (0..vector.len.div_ceil(64)).for_each(|i| mask[i] &= !bound.null_word(first + i));
+            }
+        }
+        if selection::is_empty(mask) {
+            return Ok(true);
+        }
+        let Room { rows, ids, values, sides } = room;
+        rows.set(input.simd, vector, mask);
+        let len = rows.rows.len();
+        for (side, stack) in self.sides.iter().zip(&mut *sides) {
+            let load = |column: usize, out: &mut Bounded| {
+                Integers::load(input, column, rows, ids, values)?.write(&mut out.values);
+                // The column's own bounds include what null rows hold, with which hardly anything fits.
+                (out.low, out.high) = arithmetic::bounds(input.simd, &out.values);
+                Ok::<(), crate::Error>(())
+            };
+            match side {
+                Side::Arithmetic(computed) => {
+                    if computed.run(stack, len, true, load)?.is_none() {
+                        return Ok(false);
+                    }
+                }
+                Side::Texts { column } => {
+                    column_ids(*column, input, rows, ids);
+                    set(stack, ids.iter().map(|id| 2 * i64::from(*id) + 1));
+                }
+                Side::FewTexts { column, other, numbers } => {
+                    if numbers.get().is_none() {
+                        let made = numbers_in(input.columns[*column].dict()?, input.columns[*other].dict()?)?;
+                        numbers.get_or_init(|| made);
+                    }
+                    column_ids(*column, input, rows, ids);
+                    let numbers = numbers.get().map_or(&[][..], Vec::as_slice);
+                    set(stack, ids.iter().map(|id| numbers[*id as usize]));
+                }
+            }
+        }
+        let [left, right] = sides.each_ref().map(|stack| stack[0].values.as_slice());
+        let mut bits: Mask = [0; WORDS];
+        arithmetic::compare(input.simd, self.less, left, right, &mut bits);
+        if self.negated {
+            bits.iter_mut().for_each(|word| *word = !*word);
+        }
+        if len == vector.len {
+            mask.iter_mut().zip(bits).for_each(|(word, bits)| *word &= bits);
+            return Ok(true);
+        }
+        // The rows that pass are set one by one, or, where they are more, the others cleared.
+        let few = kernels::count_ones(&bits) * 2 < len;
+        if few {
+            *mask = [0; WORDS];
+        }
+        for (w, word) in bits.iter().enumerate().take(len.div_ceil(64)) {
+            let inside = u64::MAX >> (64 - (len - w * 64).min(64));
+            let mut rest = if few { *word } else { !*word } & inside;
+            while rest != 0 {
+                let at = rows.rows[w * 64 + rest.trailing_zeros() as usize] as usize - vector.start;
+                mask[at / 64] ^= 1 << (at % 64);
+                rest &= rest - 1;
+            }
+        }
+        Ok(true)
+    }
+}
+
+fn set(stack: &mut Vec<Bounded>, values: impl Iterator<Item = i64>) {
+    stack.resize_with(stack.len().max(1), Bounded::default);
+    stack[0].values.clear();
+    stack[0].values.extend(values);
+}
+
+/// Two columns of texts, one of which has few.
+fn texts(left: &Expr, right: &Expr, columns: &[BoundColumn]) -> Option<[Side; 2]> {
+    let column = |side: &Expr| match side {
+        Expr::Column { index, ty: Type::STRING } => {
+            let bound = &columns[*index as usize];
+            let dict = bound.single_dict().filter(|dict| dict.pages.is_none())?;
+            (!bound.nullable || bound.nulls.is_some()).then_some((*index as usize, dict.len()))
+        }
+        _ => None,
+    };
+    let ((left, in_left), (right, in_right)) = (column(left)?, column(right)?);
+    let few = |column, other| Side::FewTexts { column, other, numbers: OnceLock::new() };
+    match in_left <= in_right {
+        true if in_left <= FEW => Some([few(left, right), Side::Texts { column: right }]),
+        false if in_right <= FEW => Some([Side::Texts { column: left }, few(right, left)]),
+        _ => None,
+    }
+}
+
+fn numbers_in(few: &Dict, all: &Dict) -> Result<Vec<i64>> {
+    let mut numbers = Vec::with_capacity(few.len() as usize);
+    let place = |value: ScalarRef<'_>| Ok(i64::from(all.lower_bound(value)?) + i64::from(all.upper_bound(value)?));
+    let each = few.cell.borrow_dependent().for_each(0..few.len(), |_, value| numbers.push(place(value)));
+    each.map_err(|e| few.column.broken(0, e))?;
+    numbers.into_iter().collect()
+}

@@ -1,0 +1,28 @@
+//! Predicate evaluation: compiles a condition for one segment and turns each vector of encoded rows into a bitmask.
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | `filter` | The filter tree, its evaluation and zone map pruning |
+//! | `predicate` | Compilation of three-valued SQL predicates to id and range tests |
+//! | `dict_eval` | Predicate evaluation once per dictionary entry |
+//! | `term` | Trait for other kinds of filter node |
+//! | `masks` | Filter kernels by page encoding |
+//! | `bytes` | Predicates on raw strings and bytes |
+//! | `compared` | Column-to-column comparisons |
+//! | `indexes` | Choice between an index lookup and a scan |
+//! | `spans` | Row ranges from the sorted index |
+//! | `second` | Binary search on the second sort column |
+//! | `conditions` | Conditions of filtered aggregates (FILTER and CASE) |
+
+mod bytes;
+mod compared;
+pub(crate) mod conditions;
+pub(crate) mod dict_eval;
+#[allow(clippy::module_inception)]
+pub(crate) mod filter;
+pub(crate) mod indexes;
+pub(crate) mod masks;
+pub(crate) mod predicate;
+pub(crate) mod second;
+pub(crate) mod spans;
+mod term;

@@ -1,0 +1,436 @@
+//! Group keys as numbers: a dictionary id, or the number of an expression's value for that entry.
+//!
+//! Numbers hold for the whole table where its columns are numbered ([`crate::exec::query::table_ids`]); then groups go on from
+//! segment to segment. Otherwise they hold for one segment, whose groups are merged by value when it ends.
+
+use crate::error::{Error, Result};
+use crate::exec::aggregate::feed::{id_column, takes_steps};
+use crate::exec::column::bound_column::{BoundColumn, substitute};
+use crate::exec::column::decode::arrow;
+use crate::exec::column::input::Input;
+use crate::exec::column::loads::{column_ids, column_steps};
+use crate::exec::column::nulls::{may_be_null, null_places};
+use crate::exec::column::selection::Selection;
+use crate::exec::column::steps::Steps;
+use crate::exec::expr::{EVALUATED, at_column};
+use crate::exec::group_by::id_groups::possible;
+use crate::exec::query::numbers::Numbers;
+use crate::exec::query::output::BoundOutput;
+use crate::exec::query::request::LeafRequest;
+use crate::exec::query::table_ids::Numbered;
+use crate::kernels::Simd;
+use crate::kernels::lookup::lookup;
+use arrow_array::{ArrayRef, UInt32Array};
+use arrow_buffer::{BooleanBuffer, NullBuffer};
+use segfmt::{IdPage, IntPage, PageValues, Physical};
+use shard_plan::group::GroupTable;
+use shard_plan::{BoundExpr, ColumnRef, Error as PlanError, Expr, Output, Registry, Scalar};
+use std::ops::Range;
+use std::sync::Arc;
+
+/// An expression of a dictionary with more entries is evaluated row by row.
+const ENTRIES_MAX: u32 = 1 << 20;
+/// A function of a text with more entries is evaluated for those that groups have in the end: few, where few rows pass the filter.
+const ENTRIES_AT_ONCE: u32 = 1 << 13;
+/// Most steps of a column of integers that has a dictionary but no numbers of its own yet.
+const STEPS_FOR_NOW: u32 = 1 << 20;
+
+/// How a group key becomes a number.
+#[derive(Debug, Clone)]
+pub(crate) enum KeyPlan {
+    /// A dictionary column. The number after the last is NULL, when the column may be.
+    Ids {
+        column: usize,
+        numbers: Numbers,
+        nullable: bool,
+        /// What the key is of the column's value, if it is not the value itself: groups with equal keys are merged by value then.
+        function: Option<Arc<BoundExpr>>,
+    },
+    /// A deterministic expression of a dictionary column: its numbers map to those of the distinct results.
+    Mapped {
+        column: usize,
+        numbers: Numbers,
+        /// `None` where both are the same.
+        map: Option<Arc<[u32]>>,
+        values: ArrayRef,
+    },
+    Constant(Scalar),
+}
+
+impl KeyPlan {
+    /// Distinct numbers of the key.
+    pub fn radix(&self) -> u64 {
+        match self {
+            KeyPlan::Ids { numbers, nullable, .. } => u64::from(numbers.len()) + u64::from(*nullable),
+            KeyPlan::Mapped { values, .. } => values.len() as u64,
+            KeyPlan::Constant(_) => 1,
+        }
+        .max(1)
+    }
+
+    /// The key's number, where all rows of the block at hand have the same.
+    pub fn number_of_all(&self, segment: usize, input: &Input<'_>) -> Option<u32> {
+        let (KeyPlan::Ids { column, numbers, .. } | KeyPlan::Mapped { column, numbers, .. }) = self else {
+            return None;
+        };
+        let bound = &input.columns[*column];
+        let mut number = match (numbers, input.blocks[*column].page()?.values()) {
+            _ if may_be_null(input, bound) => return None,
+            (Numbers::Steps(steps), PageValues::Ids(IdPage::Constant { id, .. })) => {
+                [steps.of_one(bound.dict().ok()?.cell.borrow_dependent().get_i64(*id).ok()?)]
+            }
+            (Numbers::Steps(steps), PageValues::Ints(IntPage::Constant { value, .. })) => [steps.of_one(*value)],
+            (_, PageValues::Ids(IdPage::Constant { id, .. })) => {
+                let mut id = [*id];
+                numbers.apply(segment, &mut id);
+                id
+            }
+            _ => return None,
+        };
+        self.map(&mut number);
+        Some(number[0])
+    }
+
+    /// The key's number for each selected row. Where something is returned, they are ids, which it maps to numbers.
+    pub fn numbers(
+        &self,
+        segment: usize,
+        input: &Input<'_>,
+        selection: &Selection,
+        nulls: &mut Vec<u32>,
+        out: &mut Vec<u32>,
+    ) -> Option<&[u32]> {
+        let (column, numbers) = match self {
+            KeyPlan::Constant(_) => return None,
+            KeyPlan::Ids { column, numbers, .. } | KeyPlan::Mapped { column, numbers, .. } => (*column, numbers),
+        };
+        null_places(input, &[column], selection, nulls);
+        match numbers {
+            Numbers::Steps(steps) => column_steps(column, steps, input, selection, out),
+            Numbers::Table(table) => {
+                column_ids(column, input, selection, out);
+                if let (KeyPlan::Ids { .. }, true) = (self, nulls.is_empty()) {
+                    return table.map(segment);
+                }
+                numbers.apply(segment, out);
+            }
+            Numbers::Segment(_) => column_ids(column, input, selection, out),
+        }
+        // The number after the last is the null row's.
+        let null = numbers.len();
+        nulls.iter().for_each(|place| out[*place as usize] = null);
+        match self {
+            KeyPlan::Mapped { map, .. } => map.as_deref(),
+            _ => None,
+        }
+    }
+
+    /// Turns ids of the key's column in a segment, none of them null, into the key's numbers.
+    pub fn number_ids(&self, segment: usize, ids: &mut [u32]) {
+        if let KeyPlan::Ids { numbers, .. } | KeyPlan::Mapped { numbers, .. } = self {
+            numbers.apply(segment, ids);
+        }
+        self.map(ids);
+    }
+
+    /// From the numbers of the column to those of the key.
+    fn map(&self, numbers: &mut [u32]) {
+        if let KeyPlan::Mapped { map: Some(map), .. } = self {
+            lookup(Simd::get(), map, 0, numbers);
+        }
+    }
+
+    /// The key's values behind its numbers.
+    pub fn values(&self, columns: &[BoundColumn], ids: &[u32]) -> Result<ArrayRef> {
+        match self {
+            KeyPlan::Constant(value) => Ok(shard_plan::repeat(value, ids.len())?),
+            KeyPlan::Mapped { values, .. } => {
+                arrow_select::take::take(values, &UInt32Array::from(ids.to_vec()), None).map_err(arrow)
+            }
+            KeyPlan::Ids { column, numbers, function, .. } => {
+                let last = numbers.len();
+                let nulls = NullBuffer::new(BooleanBuffer::collect_bool(ids.len(), |i| ids[i] < last));
+                let nulls = (nulls.null_count() > 0).then_some(nulls);
+                let safe: Vec<u32> = ids.iter().map(|id| if *id < last { *id } else { 0 }).collect();
+                let values = numbers.values(&columns[*column], &safe, nulls)?;
+                let Some(function) = function else { return Ok(values) };
+                let types = columns.iter().map(|column| column.ty);
+                Ok(function.eval(&at_column(types, *column, values), ids.len())?)
+            }
+        }
+    }
+
+    /// Whether several numbers may be one key.
+    pub fn repeats(&self) -> bool {
+        matches!(self, KeyPlan::Ids { function: Some(_), .. })
+    }
+}
+
+/// An expression over one dictionary column, evaluated entry by entry to become a key.
+#[derive(Debug)]
+pub(crate) struct KeyEval {
+    pub column: usize,
+    numbers: Numbers,
+    nullable: bool,
+    expr: BoundExpr,
+    next: u32,
+    map: Vec<u32>,
+    table: GroupTable,
+    scratch: Vec<u32>,
+}
+
+impl KeyEval {
+    /// Evaluates some entries, which `entries` gives; true when all are.
+    pub fn step(&mut self, columns: &[ColumnRef], entries: impl Fn(Range<u32>) -> Result<ArrayRef>) -> Result<bool> {
+        let all = self.numbers.len();
+        if self.next < all {
+            let end = (self.next + EVALUATED).min(all);
+            self.assign(columns, entries(self.next..end)?)?;
+            self.next = end;
+            if end < all {
+                return Ok(false);
+            }
+        }
+        if self.nullable {
+            self.assign(columns, shard_plan::eval::value::nulls(columns[self.column].ty, 1))?;
+        }
+        Ok(true)
+    }
+
+    fn assign(&mut self, columns: &[ColumnRef], entries: ArrayRef) -> Result<()> {
+        let rows = entries.len();
+        let keys = self.expr.eval(&at_column(columns.iter().map(|c| c.ty), self.column, entries), rows)?;
+        self.table.assign(&[keys], rows, &mut self.scratch)?;
+        self.map.extend_from_slice(&self.scratch);
+        Ok(())
+    }
+
+    pub fn finish(self) -> Result<KeyPlan> {
+        let values = self.table.keys()?.pop().ok_or_else(|| PlanError::Plan("a key without values".into()))?;
+        let same = self.map.iter().zip(0..).all(|(to, number)| *to == number);
+        let map = (!same).then(|| self.map.into());
+        Ok(KeyPlan::Mapped { column: self.column, numbers: self.numbers, map, values })
+    }
+}
+
+/// What is known of a key before its expression has been evaluated.
+pub(crate) enum Begun {
+    Key(KeyPlan),
+    Evaluate(Box<KeyEval>),
+    /// It has no numbers: rows are grouped by value.
+    ByValue,
+    /// The column's numbers are being made.
+    Later,
+}
+
+/// Begins to plan one key. `numbers` gives those of a column, of which steps of the width given are told apart, and whether it
+/// may be NULL.
+pub(crate) fn begin(
+    expr: &Expr,
+    request: &LeafRequest,
+    registry: &Registry,
+    numbers: impl FnOnce(usize, i64) -> Result<(Option<Numbers>, bool, bool)>,
+) -> Result<Begun> {
+    if expr.ty().multi {
+        return Ok(Begun::ByValue);
+    }
+    let bound = BoundExpr::bind(expr, registry, &request.params)?;
+    if let Some(value) = bound.constant() {
+        return Ok(Begun::Key(KeyPlan::Constant(value.clone())));
+    }
+    let Some(column) = bound.single_column().map(|c| c as usize).filter(|_| bound.is_deterministic()) else {
+        return Ok(Begun::ByValue);
+    };
+    let (numbers, nullable, later) = numbers(column, bound.step())?;
+    let Some(numbers) = numbers else { return Ok(if later { Begun::Later } else { Begun::ByValue }) };
+    if matches!(expr, Expr::Column { .. }) {
+        return Ok(Begun::Key(KeyPlan::Ids { column, numbers, nullable, function: None }));
+    }
+    // A LIMIT on groups counts each key once, and without a filter there is a row for each entry.
+    let filtered = request.plan.filter.is_some() && matches!(request.plan.output, Output::Groups { limit: None, .. });
+    let is_text = request.plan.columns[column].ty.data.physical() == Physical::Var;
+    if filtered && is_text && numbers.len() > ENTRIES_AT_ONCE {
+        return Ok(Begun::Key(KeyPlan::Ids { column, numbers, nullable, function: Some(Arc::new(bound)) }));
+    }
+    if numbers.len() > ENTRIES_MAX || u64::from(numbers.len()) > request.snapshot.rows().max(1024) {
+        return Ok(Begun::ByValue);
+    }
+    let table = GroupTable::new(&[expr.ty().arrow()])?;
+    let (map, scratch) = (Vec::new(), Vec::new());
+    let eval = KeyEval { column, numbers, nullable, expr: bound, next: 0, map, table, scratch };
+    Ok(Begun::Evaluate(Box::new(eval)))
+}
+
+/// Keys, and the arguments of aggregates, whose numbers hold for the whole table.
+#[derive(Debug)]
+pub(crate) struct TableKeys {
+    pub keys: Arc<[KeyPlan]>,
+    /// Of the single column under an aggregate's argument, by aggregate.
+    pub arguments: Vec<Option<Numbers>>,
+}
+
+/// Plans the keys of a query for the whole table, in steps.
+#[derive(Debug, Default)]
+pub(crate) struct TableKeyPlanner {
+    /// See [`crate::exec::query::output::BoundGroups::combined`].
+    combined: Option<Arc<[Expr]>>,
+    keys: Vec<KeyPlan>,
+    eval: Option<Box<KeyEval>>,
+    arguments: Vec<Option<Numbers>>,
+}
+
+/// Where planning for the whole table stands.
+pub(crate) enum Step {
+    Again,
+    /// `None`: a key has no numbers that hold for the whole table.
+    Planned(Option<Arc<TableKeys>>),
+}
+
+/// Whether keys are worth being computed of combinations of their columns: not all of these are there.
+fn are_few(combinations: &[KeyPlan], rows: u64) -> bool {
+    possible(combinations).is_some_and(|combinations| combinations <= rows)
+}
+
+impl TableKeyPlanner {
+    pub fn new(output: &BoundOutput) -> TableKeyPlanner {
+        TableKeyPlanner { combined: output.combined(), ..TableKeyPlanner::default() }
+    }
+
+    pub fn step(&mut self, request: &LeafRequest, registry: &Registry, expired: &dyn Fn() -> bool) -> Result<Step> {
+        let plan = &request.plan;
+        let Output::Groups { keys, aggregates, .. } = &plan.output else { return Ok(Step::Planned(None)) };
+        let combined = self.combined.clone();
+        let keys = combined.as_deref().unwrap_or(keys);
+        // A limit on groups is one on tables of groups by value.
+        if plan.options.num_groups_limit.is_some() {
+            return Ok(Step::Planned(None));
+        }
+        let numbered =
+            |column: usize| request.snapshot.numberings.of(&request.snapshot, &plan.columns[column], expired);
+        let steps = |column: usize, width: i64| {
+            let column = &plan.columns[column];
+            let span = request.snapshot.numberings.span(&request.snapshot, column)?;
+            let steps = span.and_then(|span| Steps::new(column.ty.data, span, width));
+            Ok::<_, Error>(steps.map(Numbers::Steps))
+        };
+        while let Some(expr) = keys.get(self.keys.len()) {
+            if let Some(mut eval) = self.eval.take() {
+                let numbers = eval.numbers.clone();
+                let entries = |range: Range<u32>| {
+                    let range: Vec<u32> = range.collect();
+                    match &numbers {
+                        Numbers::Table(ids) => ids.values(&range, None),
+                        Numbers::Steps(steps) => steps.values(&range, None),
+                        Numbers::Segment(_) => {
+                            Err(PlanError::Plan("a segment's numbers for a table's key".into()).into())
+                        }
+                    }
+                };
+                match eval.step(&plan.columns, entries) {
+                    // An entry that no passing row may hold failed: leave the keys to the rows.
+                    Err(_) => return Ok(Step::Planned(None)),
+                    Ok(true) => self.keys.push(eval.finish()?),
+                    Ok(false) => self.eval = Some(eval),
+                }
+            } else {
+                let begun = begin(expr, request, registry, |column, step| {
+                    let nulls = plan.columns[column].nulls;
+                    Ok(match numbered(column)? {
+                        Numbered::Here(ids) => (Some(Numbers::Table(ids)), nulls, false),
+                        without @ (Numbered::No | Numbered::NotYet) => {
+                            let steps = steps(column, step)?;
+                            // Many groups are quicker by the numbers of a dictionary, whose making this would put off for ever.
+                            let most = if matches!(without, Numbered::No) { u32::MAX } else { STEPS_FOR_NOW };
+                            (steps.filter(|steps| steps.len() <= most), nulls, false)
+                        }
+                        Numbered::Later => (None, false, true),
+                    })
+                })?;
+                match begun {
+                    Begun::Key(key) => self.keys.push(key),
+                    Begun::Evaluate(eval) => self.eval = Some(eval),
+                    Begun::ByValue => return Ok(Step::Planned(None)),
+                    Begun::Later => return Ok(Step::Again),
+                }
+            }
+            if expired() {
+                return Ok(Step::Again);
+            }
+        }
+        if combined.is_some() && !are_few(&self.keys, request.snapshot.rows()) {
+            return Ok(Step::Planned(None));
+        }
+        while let Some(call) = aggregates.get(self.arguments.len()) {
+            let column = id_column(call);
+            let numbers = match column.map(&numbered).transpose()? {
+                Some(Numbered::Here(ids)) => Some(Numbers::Table(ids)),
+                Some(Numbered::No) if takes_steps(call) => column.map(|column| steps(column, 1)).transpose()?.flatten(),
+                Some(Numbered::No | Numbered::NotYet) | None => None,
+                Some(Numbered::Later) => return Ok(Step::Again),
+            };
+            self.arguments.push(numbers);
+        }
+        let keys = std::mem::take(&mut self.keys).into();
+        Ok(Step::Planned(Some(Arc::new(TableKeys { keys, arguments: std::mem::take(&mut self.arguments) }))))
+    }
+}
+
+/// Keys of one segment, where the table has no numbers for them.
+pub(crate) struct SegmentKeyPlanner {
+    /// As in [`TableKeyPlanner`].
+    combined: Option<Arc<[Expr]>>,
+    keys: Vec<KeyPlan>,
+    eval: Option<Box<KeyEval>>,
+}
+
+impl SegmentKeyPlanner {
+    pub fn new(output: &BoundOutput) -> SegmentKeyPlanner {
+        SegmentKeyPlanner { combined: output.combined(), keys: Vec::new(), eval: None }
+    }
+
+    /// `None`: again. `Some(None)`: rows are grouped by value.
+    pub fn step(
+        &mut self,
+        request: &LeafRequest,
+        registry: &Registry,
+        columns: &[BoundColumn],
+        rows: u64,
+        expired: &dyn Fn() -> bool,
+    ) -> Result<Option<Option<Arc<[KeyPlan]>>>> {
+        let Output::Groups { keys, .. } = &request.plan.output else { return Ok(Some(None)) };
+        let combined = self.combined.clone();
+        let keys = combined.as_deref().unwrap_or(keys);
+        while let Some(expr) = keys.get(self.keys.len()) {
+            if let Some(mut eval) = self.eval.take() {
+                let dict = columns[eval.column].dict()?;
+                match eval.step(&request.plan.columns, |range| dict.range(range)) {
+                    Err(Error::Absent) => {
+                        self.eval = Some(eval);
+                        return Err(Error::Absent);
+                    }
+                    Err(_) => return Ok(Some(None)),
+                    Ok(true) => self.keys.push(eval.finish()?),
+                    Ok(false) => self.eval = Some(eval),
+                }
+            } else {
+                let expr = substitute(expr, columns);
+                let begun = begin(&expr, request, registry, |column, _| {
+                    let numbers = columns[column].single_dict().map(|dict| Numbers::Segment(dict.len()));
+                    Ok((numbers, columns[column].nullable, false))
+                })?;
+                match begun {
+                    Begun::Key(key) => self.keys.push(key),
+                    Begun::Evaluate(eval) => self.eval = Some(eval),
+                    Begun::ByValue | Begun::Later => return Ok(Some(None)),
+                }
+            }
+            if expired() {
+                return Ok(None);
+            }
+        }
+        if combined.is_some() && !are_few(&self.keys, rows) {
+            return Ok(Some(None));
+        }
+        Ok(Some(Some(std::mem::take(&mut self.keys).into())))
+    }
+}
