@@ -214,6 +214,10 @@ impl Worker {
                             let rows = places.as_ref().map_or(0, |places| places.len());
                             match job.pass {
                                 Pass::First => (places.into_iter().collect(), rows),
+                                _ if job.partial => {
+                                    columns.extend(places.map(|places| job.request.snapshot.ordinals(&places)));
+                                    (columns, rows)
+                                }
                                 _ => (columns, rows),
                             }
                         }));
@@ -299,7 +303,7 @@ impl Worker {
     pub(super) fn answer_ids(&mut self, batches: Vec<RecordBatch>) {
         let job = self.job.clone();
         if let BoundOutput::Groups(bound) = job.output() {
-            self.finished = job.request.whole;
+            self.finished = job.request.whole && !job.partial;
             self.answer_groups(bound, Merged { batches, spilled: Vec::new() });
         }
     }

@@ -107,7 +107,7 @@ impl Answering {
         if !chunk.is_empty() {
             let groups = &chosen[chunk];
             let rows = groups.len();
-            self.batches.push(if job.request.whole {
+            self.batches.push(if job.request.whole && !job.partial {
                 job.prepared.finished_batch(self.groups.finished_of(bound, groups)?, rows)?
             } else {
                 job.prepared.batch(self.groups.states_of(bound, groups)?, rows)?

@@ -44,6 +44,8 @@ pub(crate) struct Job {
     pub since: u64,
     pub prepared: Arc<Prepared>,
     pub pass: Pass,
+    /// See [`Shards::run_partial`].
+    pub partial: bool,
     pub segments: Slots,
     /// For an ordered LIMIT.
     pub best_first: Option<BestFirst>,
@@ -283,10 +285,25 @@ impl Drop for CancelOnDrop {
 impl Shards {
     /// Runs a leaf plan. The future may be polled by any runtime; dropping it cancels the query.
     pub fn run(&self, request: LeafRequest) -> impl Future<Output = Result<LeafAnswer>> + Send + 'static {
+        self.run_passes(request, false)
+    }
+
+    /// Like [`Shards::run`], for a result that is merged with those of other servers. Groups stay aggregate states, so
+    /// [`LeafRequest::whole`] only permits top-N trimming. The rows of an ordered LIMIT get a last LONG column, their
+    /// segment's ordinal, which breaks ties in the merge.
+    pub fn run_partial(&self, request: LeafRequest) -> impl Future<Output = Result<LeafAnswer>> + Send + 'static {
+        self.run_passes(request, true)
+    }
+
+    fn run_passes(
+        &self,
+        request: LeafRequest,
+        partial: bool,
+    ) -> impl Future<Output = Result<LeafAnswer>> + Send + use<> {
         let first = late::first_pass(&request);
         let (started, second) = match first {
-            Some(first) => (self.start_job(first, Pass::First), Some((self.clone(), request))),
-            None => (self.start_job(request, Pass::Only), None),
+            Some(first) => (self.start_job(first, Pass::First, partial), Some((self.clone(), request))),
+            None => (self.start_job(request, Pass::Only, partial), None),
         };
         async move {
             let answer = started?.answer().await?;
@@ -294,7 +311,7 @@ impl Shards {
             match Chosen::of(&answer) {
                 chosen if chosen.is_empty() => Ok(answer),
                 chosen => {
-                    let second = shards.start_job(request, Pass::Second(Arc::new(chosen)))?;
+                    let second = shards.start_job(request, Pass::Second(Arc::new(chosen)), partial)?;
                     late::both(answer, second.answer().await)
                 }
             }
@@ -304,13 +321,13 @@ impl Shards {
     /// Runs a leaf plan and waits for it. For threads that may block.
     pub fn run_blocking(&self, request: LeafRequest) -> Result<LeafAnswer> {
         let Some(first) = late::first_pass(&request) else {
-            return self.start_job(request, Pass::Only)?.answer_blocking();
+            return self.start_job(request, Pass::Only, false)?.answer_blocking();
         };
-        let answer = self.start_job(first, Pass::First)?.answer_blocking()?;
+        let answer = self.start_job(first, Pass::First, false)?.answer_blocking()?;
         match Chosen::of(&answer) {
             chosen if chosen.is_empty() => Ok(answer),
             chosen => {
-                let second = self.start_job(request, Pass::Second(Arc::new(chosen)))?;
+                let second = self.start_job(request, Pass::Second(Arc::new(chosen)), false)?;
                 late::both(answer, second.answer_blocking())
             }
         }
@@ -366,7 +383,7 @@ impl Shards {
         None
     }
 
-    fn start_job(&self, request: LeafRequest, pass: Pass) -> Result<Started> {
+    fn start_job(&self, request: LeafRequest, pass: Pass, partial: bool) -> Result<Started> {
         request.check(0, Instant::now())?;
         let inner = &self.inner;
         let prepared = Prepared::of(&request, &inner.registry)?;
@@ -390,6 +407,7 @@ impl Shards {
             key_planner: Mutex::new(TableKeyPlanner::new(&prepared.output)),
             prepared,
             pass,
+            partial,
             segments: Slots::new(&left),
             best_first,
             table_keys: OnceLock::new(),

@@ -91,3 +91,11 @@ pub(crate) fn both(first: LeafAnswer, second: Result<LeafAnswer>) -> Result<Leaf
     (stats.num_docs_scanned, stats.num_blocks_scanned) = (docs, blocks);
     Ok(LeafAnswer { stats, ..second })
 }
+
+impl crate::TableSnapshot {
+    /// The segment ordinal of each row position.
+    pub(crate) fn ordinals(&self, places: &arrow_array::ArrayRef) -> arrow_array::ArrayRef {
+        let ordinal = |place: i64| i64::from(self.segments[row_of(place).0].key().ordinal);
+        Arc::new(places.as_primitive::<Int64Type>().unary::<_, Int64Type>(ordinal))
+    }
+}
