@@ -37,6 +37,7 @@ impl Runtimes {
             .worker_threads(workers)
             .max_blocking_threads(16)
             .thread_name("edge")
+            .thread_stack_size(STACK_BYTES)
             .on_thread_start(move || {
                 // The workers come first; what starts later runs blocking calls.
                 let number = started.fetch_add(1, Ordering::Relaxed);

@@ -50,7 +50,7 @@ impl From<controller::Error> for ApiError {
             Error::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
             Error::Busy(_) => StatusCode::SERVICE_UNAVAILABLE,
             Error::Catalog(error) => of_catalog(error),
-            Error::DeepStore(_) | Error::Open { .. } | Error::Io { .. } => StatusCode::INTERNAL_SERVER_ERROR,
+            _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
         ApiError::new(status, cluster_types::error_chain(&error))
     }
