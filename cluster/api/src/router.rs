@@ -32,6 +32,8 @@ pub fn broker(app: AppState) -> Router {
         .routes(routes!(running::list))
         .routes(routes!(running::cancel_client))
         .routes(routes!(routing::sql))
+        .routes(routes!(routing::server_stats))
+        .routes(routes!(routing::query_quota))
         .routes(routes!(routing::table))
         .routes(routes!(routing::time_boundary))
         .merge(both());

@@ -23,10 +23,7 @@ fn routes(app: &AppState, name: &str) -> Result<Value, ApiError> {
     }
     let mut answer = Map::new();
     for table in tables {
-        let broken = view.table(table.incarnation).map(|served| served.unavailable()).unwrap_or_default();
-        let names = table.segments().map(|segment| &*segment.name);
-        let names: Vec<&str> = names.filter(|name| !broken.iter().any(|u| u.segment == **name)).collect();
-        answer.insert(table.name.clone(), json!({app.server_id(): names}));
+        answer.insert(table.name.clone(), json!(app.broker.table_route(&view, table)));
     }
     Ok(Value::Object(answer))
 }
@@ -37,14 +34,25 @@ fn routes(app: &AppState, name: &str) -> Result<Value, ApiError> {
 pub async fn sql(State(app): State<AppState>, RawQuery(query): RawQuery) -> Result<Json<Value>, ApiError> {
     let sql = pairs(query.as_deref()).into_iter().find(|(key, _)| key == "query").map(|(_, value)| value);
     let sql = sql.ok_or_else(|| ApiError::bad_request("the request has no parameter `query`"))?;
-    let tables = app.broker.tables_of(&sql).await.map_err(|e| ApiError::bad_request(e.to_string()))?;
-    let mut answer = Map::new();
-    for table in tables {
-        if let Value::Object(routes) = routes(&app, &table)? {
-            answer.extend(routes);
-        }
-    }
-    Ok(Json(Value::Object(answer)))
+    let routes = app.broker.query_routes(&sql).await.map_err(|e| ApiError::bad_request(e.to_string()))?;
+    Ok(Json(json!(routes)))
+}
+
+/// Liveness, requests in flight and average latency of each server, as this broker sees them
+#[utoipa::path(get, path = "/debug/serverRoutingStats", tag = "Routing",
+    responses((status = 200, description = "`{server: {live, numInFlightRequests, latencyMs}}`")))]
+pub async fn server_stats(State(app): State<AppState>) -> Json<Value> {
+    Json(json!(app.broker.server_routing_stats()))
+}
+
+/// This broker's share of a table's query quota
+#[utoipa::path(get, path = "/debug/tables/queryQuota/{tableName}", tag = "Routing", params(("tableName" = String, Path)),
+    responses((status = 200, description = "queries per second; 0 without a quota"), (status = 404, description = "no such table")))]
+pub async fn query_quota(State(app): State<AppState>, Path(name): Path<String>) -> Result<Json<f64>, ApiError> {
+    let view = app.broker.view();
+    let table = view.table_named(&name).ok_or_else(|| no_table(view.state(), &name))?.table();
+    let share = table.config().ok().and_then(|config| cluster_broker::quota::broker_share(view.state(), config));
+    Ok(Json(share.unwrap_or(0.0)))
 }
 
 /// Up to which time a hybrid table is asked offline; 404 for a table that is not hybrid

@@ -4,6 +4,7 @@ use super::extract::{Path, Query};
 use super::{ApiError, AppState};
 use axum::Json;
 use axum::extract::State;
+use cluster_broker::QueryId;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use utoipa::IntoParams;
@@ -21,7 +22,7 @@ fn running(app: &AppState) -> Map<String, Value> {
 /// Running queries by broker and id
 #[utoipa::path(get, path = "/queries", tag = "Query", responses((status = 200, description = "`{broker: {id: sql}}`")))]
 pub async fn list_by_broker(State(app): State<AppState>) -> Json<Value> {
-    Json(json!({app.broker_id(): running(&app)}))
+    Json(json!(app.broker.cluster_queries().await))
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -39,7 +40,11 @@ pub async fn cancel(
     Path(id): Path<String>,
     Query(parameters): Query<CancelParameters>,
 ) -> Result<String, ApiError> {
-    if parameters.client.as_deref() == Some("true") { cancel_client_id(&app, &id) } else { cancel_id(&app, &id) }
+    if parameters.client.as_deref() == Some("true") {
+        cancel_client_id(&app, None, &id).await
+    } else {
+        cancel_id(&app, None, &id).await
+    }
 }
 
 /// Cancel a running query of a broker
@@ -49,15 +54,14 @@ pub async fn cancel_at_broker(
     State(app): State<AppState>,
     Path((broker, id)): Path<(String, String)>,
 ) -> Result<String, ApiError> {
-    check_broker(&app, &broker)?;
-    cancel_id(&app, &id)
+    cancel_id(&app, Some(&broker), &id).await
 }
 
 /// Cancel a running query by the id that its client gave
 #[utoipa::path(delete, path = "/clientQuery/{clientQueryId}", tag = "Query", params(("clientQueryId" = String, Path)),
     responses((status = 200, description = "cancelled"), (status = 404, description = "no such query runs")))]
 pub async fn cancel_client(State(app): State<AppState>, Path(id): Path<String>) -> Result<String, ApiError> {
-    cancel_client_id(&app, &id)
+    cancel_client_id(&app, None, &id).await
 }
 
 /// Cancel a running query of a broker by the id that its client gave
@@ -68,20 +72,21 @@ pub async fn cancel_client_at_broker(
     State(app): State<AppState>,
     Path((broker, id)): Path<(String, String)>,
 ) -> Result<String, ApiError> {
-    check_broker(&app, &broker)?;
-    cancel_client_id(&app, &id)
+    cancel_client_id(&app, Some(&broker), &id).await
 }
 
-fn check_broker(app: &AppState, broker: &str) -> Result<(), ApiError> {
-    if broker == app.broker_id() {
-        Ok(())
-    } else {
-        Err(ApiError::not_found(format!("broker `{broker}` does not exist")))
-    }
+/// Whether the query was running on the named broker, or on any.
+async fn cancel_on(app: &AppState, broker: Option<&str>, id: QueryId) -> Result<bool, ApiError> {
+    app.broker.cancel_in_cluster(broker, &id).await.ok_or_else(|| {
+        ApiError::not_found(format!("broker `{}` does not exist or did not respond", broker.unwrap_or_default()))
+    })
 }
 
-fn cancel_id(app: &AppState, id: &str) -> Result<String, ApiError> {
-    let found = id.parse().is_ok_and(|number| app.broker.running().cancel(number));
+async fn cancel_id(app: &AppState, broker: Option<&str>, id: &str) -> Result<String, ApiError> {
+    let found = match id.parse() {
+        Ok(number) => cancel_on(app, broker, QueryId::Request(number)).await?,
+        Err(_) => false,
+    };
     if found {
         Ok(format!("Cancelled query: {id}"))
     } else {
@@ -89,8 +94,8 @@ fn cancel_id(app: &AppState, id: &str) -> Result<String, ApiError> {
     }
 }
 
-fn cancel_client_id(app: &AppState, id: &str) -> Result<String, ApiError> {
-    let found = app.broker.running().cancel_client(id);
+async fn cancel_client_id(app: &AppState, broker: Option<&str>, id: &str) -> Result<String, ApiError> {
+    let found = cancel_on(app, broker, QueryId::Client(id.to_owned())).await?;
     if found {
         Ok(format!("Cancelled client query: {id}"))
     } else {

@@ -124,7 +124,7 @@ impl LeafRunner for QueryLeaves {
     }
 }
 
-fn portion_rows(leaf: &LeafPlan, memory: u64) -> u64 {
+pub(crate) fn portion_rows(leaf: &LeafPlan, memory: u64) -> u64 {
     let Output::Rows { exprs, .. } = &leaf.output else { return PORTION_ROWS.end };
     let width = exprs.iter().map(|e| if e.ty().is_numeric() { 8 } else { TEXT_BYTES }).sum::<u64>().max(1);
     (memory / PORTION_PART / width).clamp(PORTION_ROWS.start, PORTION_ROWS.end)
@@ -159,7 +159,7 @@ fn batches_through_the_wire(batches: Vec<arrow_array::RecordBatch>) -> Result<Ve
     Ok(wire::decode_batches(&bytes, length)?)
 }
 
-fn statistics(stats: shard::LeafStats, segments: u64, missing: u64) -> LeafStats {
+pub(crate) fn statistics(stats: shard::LeafStats, segments: u64, missing: u64) -> LeafStats {
     let step = |o: shard::OperatorProfile| {
         let shard::OperatorProfile { name, detail, rows_in, rows_out, bytes, nanos } = o;
         Step { name, detail, rows_in, rows_out, bytes, nanos }

@@ -8,13 +8,17 @@
 
 #![forbid(unsafe_code)]
 
+mod access;
 pub mod answer;
 pub mod budget;
 pub mod cursors;
+mod distributed;
 pub mod encode;
 pub mod leaf_runner;
 mod leaf_service;
 pub mod query;
+pub mod quota;
+mod replan;
 pub mod request;
 pub mod running;
 pub mod slots;
@@ -24,6 +28,8 @@ pub mod transforms;
 pub mod turns;
 pub mod view;
 
+pub use access::TableFilter;
+pub use distributed::{ClusterLeaves, QueryId, RoutingSettings, ServerRoutingStats, TableRoute};
 pub use leaf_service::LeafService;
 
 use crate::system::{Node, NodeFacts};
@@ -36,7 +42,7 @@ use running::RunningQueries;
 use shard::SpillSpace;
 use shard_plan::Registry;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::Semaphore;
 use turns::Turns;
@@ -68,6 +74,7 @@ pub struct BrokerOptions {
 const PLANNING_MAX: usize = 8;
 
 /// Any thread; the edge runtime calls it.
+#[derive(Clone)]
 pub struct Broker {
     options: BrokerOptions,
     planner: Arc<Planner>,
@@ -79,7 +86,8 @@ pub struct Broker {
     server: Arc<dyn LeafService>,
     /// What system tables show; it has the list of the queries that run.
     node: Arc<Node>,
-    cursors: Cursors,
+    cursors: Arc<Cursors>,
+    quotas: Arc<quota::Quotas>,
     metrics: Arc<Metrics>,
     /// Run what takes long, a query each.
     threads: tokio::runtime::Handle,
@@ -99,13 +107,16 @@ impl Broker {
     ) -> Broker {
         // Ids of two runs of a process differ, so that a late cancel never meets another query.
         let base = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs() * 1_000_000);
+        // Brokers that start together use different ranges, all below 2^53.
+        let base = base + server.view().cluster().map_or(0, |view| view.cluster.link.local().0 % (1 << 52));
         let running = RunningQueries::new(options.queries_max, base);
         let planner = Arc::new(Planner::new(registry.clone()));
         let planning = Arc::new(Semaphore::new(PLANNING_MAX));
-        let cursors = Cursors::new(options.address, options.cursor_bytes_max);
+        let cursors = Arc::new(Cursors::new(options.address, options.cursor_bytes_max));
+        let quotas = Arc::new(quota::Quotas::new());
         let node = Arc::new(Node { facts, running });
         let (turns, cpus) = (Turns::new(), shard::usable_cpus().into());
-        Broker { options, planner, planning, turns, registry, server, node, cursors, metrics, threads, cpus }
+        Broker { options, planner, planning, turns, registry, server, node, cursors, quotas, metrics, threads, cpus }
     }
 
     pub fn running(&self) -> &Arc<RunningQueries> {
@@ -132,6 +143,10 @@ impl Broker {
         answer.response.request_id = self.running().next_id().to_string();
         answer
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// All functions that plans may name.

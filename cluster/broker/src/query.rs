@@ -9,11 +9,13 @@ use super::running::Cancel;
 use super::slots::Slot;
 use super::statistics;
 use crate::view::View;
+use crate::{distributed, replan};
 use cluster_base::metrics::QueryOutcome;
 use cluster_sql::explain::explain;
 use cluster_sql::operators;
 use cluster_sql::{
-    Begun, ExecuteContext, Explain, Planned, Profile, QueryResult, ResultColumn, SqlError, SqlRequest, execute,
+    Begun, ExecuteContext, Explain, Planned, Profile, QueryResult, ResultColumn, SqlError, SqlRequest, TableCatalog,
+    Unplanned, execute,
 };
 use cluster_types::{BrokerResponse, ErrorCode, QueryException};
 use shard::CancelToken;
@@ -27,6 +29,9 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// How long after its deadline a query may take to say that it is over.
 const ANSWER_GRACE: Duration = Duration::from_millis(500);
+
+/// Unavailable segments that one response names.
+const NAMED_SEGMENTS_MAX: usize = 1000;
 
 /// A query's cancel flag, as the shards and as the operators above the leaves read it.
 #[derive(Debug, Default)]
@@ -92,16 +97,40 @@ impl Broker {
         if planned.explain == Some(Explain::Plan) {
             return Ok(complete(&planned, explain(&planned)?, Vec::new(), false));
         }
-        let deadline = started + self.timeout(&planned)?;
+        self.quotas.admit(&view, &planned.plan)?;
+        let client_id = client_id.as_deref();
+        match self.run_plan(id, (&sql, trace), client_id, &planned, &view, started).await {
+            Err(error) if replan::may_help(&planned, &error) => {
+                let request = SqlRequest { sql: sql.clone(), options: planned.options, profile: door };
+                let Begun::Unplanned(unplanned) = self.planner.begin(request, &replan::NoTables)? else {
+                    return Err(error);
+                };
+                let planned = Box::pin(self.plan_anew(unplanned, &view, &replan::NoTables, started)).await?;
+                Box::pin(self.run_plan(id, (&sql, trace), client_id, &planned, &view, started)).await
+            }
+            result => result,
+        }
+    }
+
+    async fn run_plan(
+        &self,
+        id: u64,
+        (sql, trace): (&Arc<str>, bool),
+        client_id: Option<&str>,
+        planned: &Planned,
+        view: &Arc<View>,
+        started: Instant,
+    ) -> Result<Answer, SqlError> {
+        let deadline = started + self.timeout(planned)?;
         let cancel = Arc::new(QueryCancel::default());
-        let guard = self.running().register(id, sql, client_id.as_deref(), cancel.clone());
+        let guard = self.running().register(id, sql.clone(), client_id, cancel.clone());
         let _slot = self.admit(deadline).await?;
 
         let analyze = planned.explain == Some(Explain::Analyze);
         let budget = Arc::new(QueryBudget::new(self.options.query_memory_bytes, &self.options.spill));
         let leaves = Arc::new(QueryLeaves {
             shards: self.server.shards().clone(),
-            view,
+            view: view.clone(),
             node: self.node.clone(),
             deadline,
             budget: budget.shared(),
@@ -119,9 +148,9 @@ impl Broker {
             disk: self.options.sort_spill.clone(),
             measured: analyze || trace,
         };
+        let runner = distributed::runner(leaves.clone(), context.budget.clone(), planned);
         // What executes looks at the deadline itself; a part that does not answer at all must not hold its client.
-        let running =
-            tokio::time::timeout_at((deadline + ANSWER_GRACE).into(), execute(&planned, leaves.clone(), &context));
+        let running = tokio::time::timeout_at((deadline + ANSWER_GRACE).into(), execute(planned, runner, &context));
         // An operator above the leaves may look at the flag late; dropping the execution ends it at its next step.
         let waited = tokio::select! {
             // A small query ends at its first step, before anything waits for a cancel.
@@ -138,11 +167,11 @@ impl Broker {
         guard.finish();
         let mut result = result?;
         result.stats.thread_mem_allocated_bytes = result.stats.thread_mem_allocated_bytes.max(budget.most());
-        Ok(complete(&planned, result, leaves.take_unavailable(), trace))
+        Ok(complete(planned, result, leaves.take_unavailable(), trace))
     }
 
     /// Finds or makes the plan. The time that it takes is the query's: `started` is when that began.
-    async fn plan(
+    pub(crate) async fn plan(
         &self,
         query: QueryRequest,
         door: Profile,
@@ -159,6 +188,17 @@ impl Broker {
             Begun::Planned(planned) => return Ok(planned),
             Begun::Unplanned(unplanned) => unplanned,
         };
+        self.plan_anew(unplanned, view, &**view, started).await
+    }
+
+    /// A plan that another query caches meanwhile is used if it is current in `lookup`.
+    async fn plan_anew(
+        &self,
+        unplanned: Box<Unplanned>,
+        view: &Arc<View>,
+        lookup: &dyn TableCatalog,
+        started: Instant,
+    ) -> Result<Planned, SqlError> {
         let timeout = unplanned.options().timeout_ms()?.map_or(self.options.timeout, Duration::from_millis);
         let deadline = started + timeout.min(TIMEOUT_MAX);
         let planning = async {
@@ -166,7 +206,7 @@ impl Broker {
             let turn = self.turns.take(work).await;
             let unplanned = match turn {
                 Some(_) => unplanned,
-                None => match self.planner.look_again(*unplanned, &**view)? {
+                None => match self.planner.look_again(*unplanned, lookup)? {
                     Begun::Planned(planned) => return Ok(planned),
                     Begun::Unplanned(unplanned) => unplanned,
                 },
@@ -290,7 +330,8 @@ fn complete(planned: &Planned, result: QueryResult, unavailable: Vec<String>, tr
         response.stage_stats = operators::ran(planned, &result).as_ref().map(statistics::stage);
     }
     if !unavailable.is_empty() {
-        let message = format!("{} segments unavailable: {}", unavailable.len(), unavailable.join("; "));
+        let named = &unavailable[..unavailable.len().min(NAMED_SEGMENTS_MAX)];
+        let message = format!("{} segments unavailable: {}", unavailable.len(), named.join("; "));
         response.add_exception(QueryException::new(ErrorCode::BrokerSegmentUnavailable, message));
     }
     let rows = AnswerRows { columns: result.columns, batches: result.batches };

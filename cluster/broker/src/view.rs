@@ -1,6 +1,7 @@
 //! One moment of the catalog with the segments that serve it.
 
-use crate::system;
+use crate::distributed::{ClusterView, RemoteRows};
+use crate::{TableFilter, system};
 use cluster_catalog::{State, Table};
 use cluster_sql::{ColumnFacts, SqlError, TableCatalog, TableInfo};
 use cluster_types::{Schema, TableIncarnation, TableName};
@@ -11,19 +12,28 @@ use xxhash_rust::xxh3::xxh3_64;
 
 pub use cluster_leaf::{ServedTable, Unavailable};
 
+/// Any plan is fast enough for a smaller table.
+const REPLAN_ROWS_MIN: u64 = 1024;
+
 /// Tables, schemas and segments as one query sees them.
+#[derive(Clone)]
 pub struct View {
     state: Arc<State>,
-    tables: HashMap<TableIncarnation, Arc<ServedTable>>,
+    tables: Arc<HashMap<TableIncarnation, Arc<ServedTable>>>,
     /// By raw name in lower case: the spelling that queries compare.
-    infos: HashMap<String, Vec<Arc<TableInfo>>>,
+    infos: Arc<HashMap<String, Vec<Arc<TableInfo>>>>,
     /// By raw name as the catalog spells it, which is how plans name a table: what it means to them.
-    named: HashMap<String, (Arc<TableInfo>, TableIncarnation)>,
+    named: Arc<HashMap<String, (Arc<TableInfo>, TableIncarnation)>>,
+    cluster: Option<Arc<ClusterView>>,
+    remote_rows: Option<Arc<RemoteRows>>,
+    /// A table is readable if all of them accept it.
+    filters: Vec<TableFilter>,
 }
 
 impl View {
     pub fn empty(state: Arc<State>) -> View {
-        View { state, tables: HashMap::new(), infos: HashMap::new(), named: HashMap::new() }
+        let (tables, infos, named) = Default::default();
+        View { state, tables, infos, named, cluster: None, remote_rows: None, filters: Vec::new() }
     }
 
     pub fn new(state: Arc<State>, tables: HashMap<TableIncarnation, Arc<ServedTable>>, before: &View) -> View {
@@ -39,7 +49,37 @@ impl View {
                 named.entry(info.name.clone()).or_insert_with(|| (info.clone(), table.incarnation));
             }
         }
-        View { state, tables, infos, named }
+        View { tables: Arc::new(tables), infos: Arc::new(infos), named: Arc::new(named), ..View::empty(state) }
+    }
+
+    pub(crate) fn with_cluster(self, cluster: ClusterView) -> View {
+        View { cluster: Some(Arc::new(cluster)), ..self }
+    }
+
+    pub(crate) fn cluster(&self) -> Option<&Arc<ClusterView>> {
+        self.cluster.as_ref()
+    }
+
+    pub(crate) fn with_remote_rows(&self, rows: RemoteRows) -> View {
+        View { remote_rows: Some(Arc::new(rows)), ..self.clone() }
+    }
+
+    pub(crate) fn remote_rows(&self) -> Option<&RemoteRows> {
+        self.remote_rows.as_deref()
+    }
+
+    pub(crate) fn restricted(&self, filter: TableFilter) -> View {
+        let mut view = self.clone();
+        view.filters.push(filter);
+        view
+    }
+
+    pub(crate) fn is_restricted(&self) -> bool {
+        !self.filters.is_empty()
+    }
+
+    fn may_read(&self, raw_name: &str) -> bool {
+        self.filters.iter().all(|filter| filter(raw_name))
     }
 
     pub fn state(&self) -> &Arc<State> {
@@ -66,12 +106,12 @@ impl View {
     }
 
     pub fn tables(&self) -> impl Iterator<Item = &Arc<ServedTable>> {
-        self.tables.values()
+        self.tables.values().filter(|served| !self.is_restricted() || self.may_read(&served.table().raw_name()))
     }
 
     /// The tables as plans see them.
     pub fn infos(&self) -> impl Iterator<Item = &Arc<TableInfo>> {
-        self.infos.values().flatten()
+        self.infos.values().flatten().filter(|info| self.may_read(&info.name))
     }
 
     /// The schema of the table that a plan means by a raw name.
@@ -94,8 +134,10 @@ impl View {
 fn table_info(state: &State, table: &Table, before: &View) -> Option<Arc<TableInfo>> {
     let name = table.raw_name();
     let row = state.schema(&table.schema)?;
-    let mut key = Vec::with_capacity(24);
-    for part in [table.incarnation.0, table.config_version, row.version] {
+    let mut key = Vec::with_capacity(32);
+    // Plans are chosen by cost, so they are made again when the row count has doubled.
+    let size_class = u64::from(table.rows().max(REPLAN_ROWS_MIN).ilog2());
+    for part in [table.incarnation.0, table.config_version, row.version, size_class] {
         key.extend_from_slice(&part.to_le_bytes());
     }
     let version = xxh3_64(&key);
@@ -114,6 +156,10 @@ fn table_info(state: &State, table: &Table, before: &View) -> Option<Arc<TableIn
 impl TableCatalog for View {
     fn table(&self, name: &str) -> Result<Option<Arc<TableInfo>>, SqlError> {
         let Some(info) = self.info(name) else { return Ok(system::find(name).map(|table| table.info().clone())) };
+        if !self.may_read(&info.name) {
+            let message = format!("permission denied for table `{}`; ask an administrator for read access", info.name);
+            return Err(SqlError::new(cluster_types::ErrorCode::AccessDenied, message));
+        }
         let disabled = self.table_named(&info.name).is_some_and(|served| !served.table().enabled);
         if disabled {
             let code = cluster_types::ErrorCode::TableIsDisabled;
@@ -127,7 +173,11 @@ impl TableCatalog for View {
 
     /// From what the footers say: a value may be in several segments, so that the largest count of one is what is sure.
     fn column_facts(&self, table: &str, column: &str) -> Option<ColumnFacts> {
-        let snapshot = self.table_named(table)?.snapshot();
+        let served = self.table_named(table)?;
+        if let Some(cluster) = self.cluster().filter(|cluster| cluster.has_peers && !served.holds_all_segments()) {
+            return cluster.column_facts(served.table().incarnation, column);
+        }
+        let snapshot = served.snapshot();
         let mut facts = ColumnFacts { rows: snapshot.rows(), distinct: 0, largest: 0.0 };
         let size = |value: segfmt::Result<Option<segfmt::Value>>| match value {
             Ok(None) => 0.0,

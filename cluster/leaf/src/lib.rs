@@ -1,7 +1,11 @@
-//! What servers and brokers share: which segments serve a table.
+//! What servers and brokers share: which segments serve a table, and the protocol that runs leaf plans on them.
 
 #![forbid(unsafe_code)]
 
+pub mod counters;
+pub mod metadata;
+pub mod protocol;
+pub mod ranking;
 mod served;
 mod source;
 

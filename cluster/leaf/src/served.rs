@@ -74,6 +74,11 @@ impl ServedTable {
         self.segments.get(&(ordinal, generation)).cloned()
     }
 
+    /// Whether every segment of the table is open in this process.
+    pub fn holds_all_segments(&self) -> bool {
+        self.segments.len() == self.table.segment_count()
+    }
+
     /// The segments that a query scans.
     pub fn snapshot(&self) -> &Arc<TableSnapshot> {
         &self.snapshot

@@ -1,5 +1,14 @@
-//! Which servers hold which segments, and which of them a query uses.
+//! Which servers hold which segments, and which of them a query uses. No clock, IO or randomness.
 
 #![forbid(unsafe_code)]
 
+mod load;
 pub mod observed;
+mod rate;
+mod select;
+mod table;
+
+pub use load::ServerLoad;
+pub use rate::{RateLimiter, RetryBudget};
+pub use select::{Route, Selection, Strategy};
+pub use table::{PlacedSegment, RoutingTable};

@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod leaf_service;
 pub mod shard_metrics;
 
 use arc_swap::ArcSwap;

@@ -19,7 +19,11 @@ pub struct StatusArgs {
 
 pub fn run(args: StatusArgs) -> Result<()> {
     let broker = Client::broker(&args.broker)?;
-    let node = ask(&broker, "SELECT * FROM system.nodes")?.objects().pop().context("the node does not know itself")?;
+    let node = ask(&broker, "SELECT * FROM system.nodes")?
+        .objects()
+        .into_iter()
+        .next()
+        .context("the node does not know itself")?;
     let tables = ask(&broker, "SELECT * FROM system.tables ORDER BY name")?.objects();
     let shards = ask(&broker, "SELECT * FROM system.shards ORDER BY shard")?.objects();
     let broken =

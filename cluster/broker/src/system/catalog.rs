@@ -3,10 +3,8 @@
 use super::rows::{Cell, Rows, time};
 use super::{Definition, Known};
 use crate::view::ServedTable;
-use cluster_types::segment_value;
-use segfmt::stats::RowSet;
-use segfmt::{Column, RegionKind};
-use shard::SegmentHandle;
+use cluster_catalog::Segment;
+use cluster_leaf::metadata::SegmentDetails;
 use shard_plan::Type;
 
 pub const TABLES: &[Definition] = &[
@@ -91,9 +89,7 @@ fn segments(known: &Known<'_>, rows: &mut Rows) {
     for served in known.view.tables() {
         let (table, name) = (served.table(), served.table().raw_name());
         for segment in table.segments() {
-            let handle = served.handle(segment.ordinal, segment.generation);
-            let file = handle.as_ref().and_then(|handle| handle.segment());
-            let sorted_by = file.map(|file| file.info().sort_columns.join(", "));
+            let details = details(known, served, segment, false);
             let error = served.unavailable().iter().find(|unavailable| unavailable.segment == *segment.name);
             rows.push([
                 name.as_str().into(),
@@ -102,9 +98,9 @@ fn segments(known: &Known<'_>, rows: &mut Rows) {
                 segment.bytes.into(),
                 time(segment.min_time_ms),
                 time(segment.max_time_ms),
-                sorted_by.as_deref().into(),
-                file.map(|file| file.star_trees().len()).into(),
-                handle.as_ref().map(|handle| handle.residency()).into(),
+                details.as_ref().map(|details| details.sorted_by.as_str()).into(),
+                details.as_ref().map(|details| details.star_trees).into(),
+                details.as_ref().map(|details| details.residency.as_str()).into(),
                 Cell::Time(segment.created_ms),
                 Cell::Time(segment.pushed_ms),
                 error.map(|error| error.reason.as_str()).into(),
@@ -116,64 +112,33 @@ fn segments(known: &Known<'_>, rows: &mut Rows) {
 fn columns(known: &Known<'_>, rows: &mut Rows) {
     for served in known.view.tables() {
         let name = served.table().raw_name();
-        for handle in &served.snapshot().segments {
-            columns_of(&name, served, handle, rows);
+        for segment in served.table().segments() {
+            for column in details(known, served, segment, true).iter().flat_map(|details| &details.columns) {
+                rows.push([
+                    name.as_str().into(),
+                    (&*segment.name).into(),
+                    column.name.as_str().into(),
+                    column.data_type.as_str().into(),
+                    column.encoding.as_str().into(),
+                    column.bytes.into(),
+                    column.index_bytes.into(),
+                    column.distinct_values.into(),
+                    column.null_rows.into(),
+                    column.min.as_deref().into(),
+                    column.max.as_deref().into(),
+                    column.sorted.into(),
+                    column.dictionary.into(),
+                    column.indexes.as_str().into(),
+                ]);
+            }
         }
     }
 }
 
-fn columns_of(table: &str, served: &ServedTable, handle: &SegmentHandle, rows: &mut Rows) {
-    let Some(file) = handle.segment() else { return };
-    let key = handle.key();
-    let segment = served.table().segment_by_ordinal(cluster_types::SegmentOrdinal(key.ordinal));
-    let segment_name = segment.map_or(file.info().name.as_str(), |segment| &segment.name);
-    for column in file.columns() {
-        let array = if column.multi_value() { "_ARRAY" } else { "" };
-        let data_type = format!("{}{array}", column.data_type().pinot_name());
-        // A bound that cannot be read says so: the row is still true.
-        let bound = |value: segfmt::Result<Option<segfmt::Value>>| match value {
-            Ok(value) => value.as_ref().map(segment_value::text),
-            Err(error) => Some(format!("damaged: {error}")),
-        };
-        let (min, max) = (bound(column.min(RowSet::NonNull)), bound(column.max(RowSet::NonNull)));
-        let indexes = indexes(column);
-        rows.push([
-            table.into(),
-            segment_name.into(),
-            column.name().into(),
-            data_type.as_str().into(),
-            encodings(column).as_str().into(),
-            column.encoded_bytes().into(),
-            indexes.iter().map(|(_, bytes)| bytes).sum::<u64>().into(),
-            column.cardinality().into(),
-            column.null_rows().into(),
-            min.as_deref().into(),
-            max.as_deref().into(),
-            column.is_sorted().into(),
-            column.has_dictionary().into(),
-            indexes.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ").as_str().into(),
-        ]);
+/// From the local copy, or else from a server that has one.
+fn details(known: &Known<'_>, served: &ServedTable, segment: &Segment, with_columns: bool) -> Option<SegmentDetails> {
+    match served.handle(segment.ordinal, segment.generation) {
+        Some(handle) => SegmentDetails::of(&handle, with_columns),
+        None => known.view.remote_rows()?.segments.get(&(served.table().incarnation, segment.ordinal)).cloned(),
     }
-}
-
-/// How the column's pages are laid out: each way once, in the order of the blocks.
-fn encodings(column: &Column) -> String {
-    let mut names: Vec<&str> = Vec::new();
-    for encoding in (0..column.blocks()).filter_map(|block| column.encoding(block)) {
-        if !names.contains(&encoding.name()) {
-            names.push(encoding.name());
-        }
-    }
-    names.join(", ")
-}
-
-/// The column's indexes and their bytes.
-fn indexes(column: &Column) -> Vec<(&'static str, u64)> {
-    let kinds = [
-        (RegionKind::Sorted, "sorted"),
-        (RegionKind::Inverted, "inverted"),
-        (RegionKind::Range, "range"),
-        (RegionKind::Bloom, "bloom"),
-    ];
-    kinds.into_iter().filter_map(|(kind, name)| Some((name, column.region(kind)?.len))).collect()
 }

@@ -12,10 +12,12 @@ mod standard;
 pub use node::{Node, NodeFacts};
 
 use crate::view::View;
+use arrow_array::RecordBatch;
 use cluster_sql::{SqlError, TableInfo};
 use rows::Rows;
 use shard::{BatchSource, SegmentHandle, SegmentKey, Shards, TableSnapshot};
 use shard_plan::Type;
+use shard_plan::eval::value::nulls;
 use std::sync::{Arc, LazyLock};
 
 /// What rows are made of.
@@ -56,12 +58,31 @@ impl SystemTable {
         &self.info
     }
 
+    /// This node's own rows, for another node.
+    pub(crate) fn batch(&self, known: &Known<'_>) -> shard_plan::Result<RecordBatch> {
+        let mut rows = Rows::new(&self.info.columns);
+        (self.fill)(known, &mut rows);
+        RecordBatch::try_from_iter(rows.finish().into_iter().map(|(name, _, values)| (name, values)))
+            .map_err(|error| shard_plan::Error::Plan(error.to_string()))
+    }
+
     /// The rows of this moment.
     pub fn snapshot(&self, known: &Known<'_>) -> Result<Arc<TableSnapshot>, SqlError> {
         const ROWS_PER_BLOCK: u32 = 64 << 10;
         let mut rows = Rows::new(&self.info.columns);
         (self.fill)(known, &mut rows);
-        let source = BatchSource::new(&*self.info.name, ROWS_PER_BLOCK, rows.finish())
+        let mut columns = rows.finish();
+        if let Some(remote) = known.view.remote_rows() {
+            for (name, ty, values) in &mut columns {
+                // A node of another version may lack a column.
+                let of = |batch: &RecordBatch| {
+                    vec![batch.column_by_name(name).cloned().unwrap_or_else(|| nulls(*ty, batch.num_rows()))]
+                };
+                let parts: Vec<_> = [vec![values.clone()]].into_iter().chain(remote.batches.iter().map(of)).collect();
+                *values = shard_plan::sort::concat(&parts)?.remove(0);
+            }
+        }
+        let source = BatchSource::new(&*self.info.name, ROWS_PER_BLOCK, columns)
             .map_err(|e| SqlError::execution(format!("{}: {e}", self.info.name)))?;
         let key = SegmentKey { table_incarnation: 0, ordinal: 0, generation: 0 };
         Ok(TableSnapshot::new(vec![SegmentHandle::over(source.shared(), key)]))

@@ -126,6 +126,9 @@ fn shards(known: &Known<'_>, rows: &mut Rows) {
 }
 
 fn queries(known: &Known<'_>, rows: &mut Rows) {
+    if known.view.is_restricted() {
+        return;
+    }
     for query in known.node.running.list() {
         rows.push([
             query.id.to_string().as_str().into(),

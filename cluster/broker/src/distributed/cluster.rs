@@ -1,0 +1,184 @@
+//! What all queries of a broker share: the link, the newest cluster state and what was measured of each server.
+
+use crate::lock;
+use cluster_base::rpc::Link;
+use cluster_catalog::State;
+use cluster_leaf::SegmentSource;
+use cluster_leaf::counters::{Counter, Counters};
+use cluster_routing::observed::Observed;
+use cluster_routing::{RetryBudget, ServerLoad};
+use cluster_types::{NodeId, NodeRole};
+use std::collections::{BTreeSet, HashMap};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+use tokio::sync::watch;
+
+/// How long after it went silent a server may still turn out to be only slow.
+const SILENCE_GRACE: Duration = Duration::from_secs(2);
+/// What one call gets from a server that has been silent for longer.
+const LAST_RESORT_WAIT: Duration = Duration::from_millis(250);
+const PLANS_MAX: usize = 4096;
+
+pub(crate) struct Cluster {
+    pub link: Arc<dyn Link>,
+    pub catalog: watch::Receiver<Arc<State>>,
+    pub observed: watch::Receiver<Arc<Observed>>,
+    /// The server of this process.
+    pub source: Option<Arc<dyn SegmentSource>>,
+    pub runtime: tokio::runtime::Handle,
+    pub counters: Counters,
+    pub failovers: Counter,
+    pub hedges: Counter,
+    pub started: Instant,
+    loads: Mutex<HashMap<NodeId, ServerLoad>>,
+    silent_since: Mutex<HashMap<NodeId, Instant>>,
+    plans: Mutex<HashMap<u128, PlanHistory>>,
+    /// By server tenant.
+    budgets: Mutex<HashMap<Arc<str>, RetryBudget>>,
+}
+
+#[derive(Default)]
+struct PlanHistory {
+    cached_on: BTreeSet<NodeId>,
+    /// A moving average over all servers.
+    latency: Option<Duration>,
+}
+
+/// Counts a call as in flight until it is dropped. An abandoned call counts with the time it took so far.
+pub(super) struct CallTimer<'a> {
+    cluster: &'a Cluster,
+    node: NodeId,
+    started: Instant,
+}
+
+impl Cluster {
+    pub fn new(
+        link: Arc<dyn Link>,
+        catalog: watch::Receiver<Arc<State>>,
+        observed: watch::Receiver<Arc<Observed>>,
+        source: Option<Arc<dyn SegmentSource>>,
+        runtime: tokio::runtime::Handle,
+    ) -> Cluster {
+        let mut counters = Counters::default();
+        Cluster {
+            link,
+            catalog,
+            observed,
+            source,
+            runtime,
+            failovers: counters.add("leaf_failovers", "Leaf requests rerouted from a failed or silent server"),
+            hedges: counters.add("leaf_hedges", "Leaf requests duplicated because a server was slow"),
+            counters,
+            started: Instant::now(),
+            loads: Mutex::default(),
+            silent_since: Mutex::default(),
+            plans: Mutex::default(),
+            budgets: Mutex::default(),
+        }
+    }
+
+    pub fn is_live(&self, node: NodeId) -> bool {
+        self.observed.borrow().servers.contains_key(&node)
+    }
+
+    pub fn server_name(&self, node: NodeId) -> String {
+        let state = self.catalog.borrow();
+        state.topology().node(node).map_or_else(|| format!("node {node}"), |node| node.instance_name(NodeRole::Server))
+    }
+
+    pub async fn wait_for_liveness(&self, node: NodeId, live: bool) {
+        let mut observed = self.observed.clone();
+        if observed.wait_for(|observed| observed.servers.contains_key(&node) == live).await.is_err() {
+            std::future::pending().await
+        }
+    }
+
+    /// Resolves when a call to `node` should be given up, early enough to return a flagged result by `deadline`.
+    pub async fn presumed_dead(&self, node: NodeId, deadline: Instant) {
+        loop {
+            self.wait_for_liveness(node, false).await;
+            let silent_for = lock(&self.silent_since).entry(node).or_insert_with(Instant::now).elapsed();
+            let patience = SILENCE_GRACE.saturating_sub(silent_for).max(LAST_RESORT_WAIT);
+            let patience = patience.min(deadline.saturating_duration_since(Instant::now()) / 2);
+            if tokio::time::timeout(patience, self.wait_for_liveness(node, true)).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Records when servers went silent, and forgets removed ones.
+    pub fn track_servers(&self) {
+        let (state, observed) = self.newest();
+        let is_known = |node: &NodeId| state.topology().node(*node).is_some();
+        lock(&self.loads).retain(|node, _| is_known(node));
+        let mut silent_since = lock(&self.silent_since);
+        silent_since.retain(|node, _| is_known(node) && !observed.servers.contains_key(node));
+        for node in observed.silent.keys() {
+            silent_since.entry(*node).or_insert_with(Instant::now);
+        }
+    }
+
+    pub fn newest(&self) -> (Arc<State>, Arc<Observed>) {
+        let state = self.catalog.borrow().clone();
+        (state, self.observed.borrow().clone())
+    }
+
+    pub fn load(&self, node: NodeId) -> ServerLoad {
+        lock(&self.loads).get(&node).copied().unwrap_or_default()
+    }
+
+    /// The adaptive-routing cost of each server at this moment.
+    pub fn costs(&self) -> HashMap<NodeId, u64> {
+        let now = self.started.elapsed();
+        lock(&self.loads).iter().map(|(node, load)| (*node, load.cost(now))).collect()
+    }
+
+    pub(super) fn start_call(&self, node: NodeId) -> CallTimer<'_> {
+        lock(&self.loads).entry(node).or_default().start();
+        CallTimer { cluster: self, node, started: Instant::now() }
+    }
+
+    pub fn has_plan(&self, node: NodeId, hash: u128) -> bool {
+        lock(&self.plans).get(&hash).is_some_and(|plan| plan.cached_on.contains(&node))
+    }
+
+    pub fn usual_latency(&self, hash: u128) -> Option<Duration> {
+        lock(&self.plans).get(&hash)?.latency
+    }
+
+    pub fn count_requests(&self, tenant: &Arc<str>, requests: usize) {
+        lock(&self.budgets).entry(tenant.clone()).or_default().deposit(requests);
+    }
+
+    /// Takes optional extra requests from the budget. While a zone is down, the others have no capacity to spare.
+    pub fn may_retry(&self, tenant: &str, requests: usize) -> bool {
+        let (state, observed) = self.newest();
+        let servers = || state.topology().nodes_with(NodeRole::Server);
+        let live = servers().filter(|node| observed.servers.contains_key(&node.id));
+        let live_zones: BTreeSet<&String> = live.map(|node| &node.zone).collect();
+        servers().all(|node| live_zones.contains(&node.zone))
+            && lock(&self.budgets).get_mut(tenant).is_some_and(|budget| budget.try_withdraw(requests))
+    }
+}
+
+impl CallTimer<'_> {
+    pub fn succeeded(self, plan_hash: u128) {
+        lock(&self.cluster.silent_since).remove(&self.node);
+        let mut plans = lock(&self.cluster.plans);
+        if plans.len() >= PLANS_MAX {
+            // Forgetting only costs sending each plan once more.
+            plans.clear();
+        }
+        let (plan, elapsed) = (plans.entry(plan_hash).or_default(), self.started.elapsed());
+        plan.cached_on.insert(self.node);
+        plan.latency = Some(plan.latency.map_or(elapsed, |usual| (usual * 7 + elapsed) / 8));
+    }
+}
+
+impl Drop for CallTimer<'_> {
+    fn drop(&mut self) {
+        if let Some(load) = lock(&self.cluster.loads).get_mut(&self.node) {
+            load.finish(self.started.elapsed(), self.cluster.started.elapsed());
+        }
+    }
+}

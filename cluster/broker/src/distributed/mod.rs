@@ -1,0 +1,30 @@
+//! Queries over many servers.
+//!
+//! ```text
+//!   catalog + reports ─▶ view (service) ─▶ prune ─▶ route (table) ─▶ scatter with failover ─▶ merge (gather, top_n)
+//! ```
+
+mod buffer;
+mod call;
+mod cluster;
+mod gather;
+mod inspect;
+mod metadata;
+mod peers;
+mod prune;
+mod runner;
+mod scatter;
+#[cfg(test)]
+mod scatter_tests;
+mod service;
+mod table;
+mod threshold;
+mod top_n;
+
+pub use inspect::{ServerRoutingStats, TableRoute};
+pub(crate) use metadata::RemoteRows;
+pub use peers::QueryId;
+pub(crate) use runner::runner;
+pub use service::ClusterLeaves;
+pub(crate) use table::ClusterView;
+pub use table::RoutingSettings;

@@ -1,0 +1,178 @@
+//! Segment pruning by time range and partition.
+
+use super::table::{RoutedTable, set_of};
+use cluster_catalog::Segment;
+use cluster_routing::observed::SegmentSet;
+use segfmt::Value;
+use segfmt::partition::PartitionFunction;
+use shard_plan::{CompareOp, Expr, LeafPlan, Scalar};
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+/// Longer IN lists match nearly every segment and are not worth testing.
+const LIST_MAX: usize = 1024;
+
+/// The segments that may have matching rows; `None` is all of them.
+pub(super) async fn prune(table: &RoutedTable, plan: &LeafPlan, params: &[Scalar]) -> Option<SegmentSet> {
+    let settings = table.settings;
+    if !(settings.prune_time || settings.prune_partitions || settings.prune_empty) {
+        return None;
+    }
+    let condition = |name: &str| {
+        let column = plan.columns.iter().position(|column| column.name == name)?;
+        Some((Condition::of(plan.filter.as_ref()?, column as u32, params)?, &plan.columns[column]))
+    };
+    let mut left: Vec<&Arc<Segment>> = table.table.segments().collect();
+    if settings.prune_empty {
+        left.retain(|segment| segment.rows > 0);
+    }
+    if settings.prune_partitions {
+        // Segments keep the scheme that they were built with when the table config changes.
+        let mut by_scheme = HashMap::new();
+        left.retain(|segment| {
+            let Some(of) = &segment.partition else { return true };
+            let wanted = by_scheme.entry((&of.column, &of.function, of.partitions)).or_insert_with(|| {
+                condition(&of.column)?.0.partitions(PartitionFunction::from_pinot_name(&of.function)?, of.partitions)
+            });
+            wanted.as_ref().is_none_or(|wanted| of.ids.iter().any(|id| wanted.contains(id)))
+        });
+    }
+    let time_column = table.table.config().ok().and_then(|config| config.segments_config.time_column_name.as_deref());
+    if let Some((condition, column)) = time_column.filter(|_| settings.prune_time).and_then(condition) {
+        // The catalog's time ranges would not do: they omit null rows and may be of an earlier time column.
+        let statistics = table.column_statistics(&column.name).await;
+        left.retain(|segment| {
+            let known = statistics.get(&(segment.ordinal, segment.generation)).copied().flatten();
+            let range = known.and_then(|known| if column.nulls { known.non_null_range } else { known.stored_range });
+            range.is_none_or(|(min, max)| condition.overlaps(min, max))
+        });
+    }
+    (left.len() < table.table.segment_count()).then(|| set_of(left))
+}
+
+/// What a filter implies about one column.
+enum Condition<'a> {
+    Compare(CompareOp, &'a Scalar),
+    All(Vec<Condition<'a>>),
+    Any(Vec<Condition<'a>>),
+}
+
+impl<'a> Condition<'a> {
+    /// `None` if it implies nothing.
+    fn of(filter: &'a Expr, column: u32, params: &'a [Scalar]) -> Option<Condition<'a>> {
+        let is_column = |expr: &Expr| matches!(expr, Expr::Column { index, .. } if *index == column);
+        let constant = |expr: &'a Expr| match expr {
+            Expr::Literal(value) => Some(value),
+            Expr::Param { index, .. } => params.get(*index as usize),
+            _ => None,
+        };
+        let of = |part| Condition::of(part, column, params);
+        Some(match filter {
+            Expr::And(parts) => {
+                let parts: Vec<_> = parts.iter().filter_map(of).collect();
+                (!parts.is_empty()).then_some(Condition::All(parts))?
+            }
+            Expr::Or(parts) => Condition::Any(parts.iter().map(of).collect::<Option<_>>()?),
+            Expr::Compare { op, left, right } if is_column(left) => Condition::Compare(*op, constant(right)?),
+            Expr::Compare { op, left, right } if is_column(right) => Condition::Compare(mirror(*op), constant(left)?),
+            Expr::In { expr, list, negated: false } if is_column(expr) => match constant(list)? {
+                Scalar::List(_, values) if values.len() <= LIST_MAX => {
+                    Condition::Any(values.iter().map(|value| Condition::Compare(CompareOp::Eq, value)).collect())
+                }
+                _ => return None,
+            },
+            _ => return None,
+        })
+    }
+
+    fn overlaps(&self, min: i64, max: i64) -> bool {
+        let (op, value) = match self {
+            Condition::All(parts) => return parts.iter().all(|part| part.overlaps(min, max)),
+            Condition::Any(parts) => return parts.iter().any(|part| part.overlaps(min, max)),
+            Condition::Compare(op, Scalar::Int(value)) => (op, i64::from(*value)),
+            Condition::Compare(op, Scalar::Long(value) | Scalar::Timestamp(value)) => (op, *value),
+            Condition::Compare(..) => return true,
+        };
+        match op {
+            CompareOp::Eq => (min..=max).contains(&value),
+            CompareOp::NotEq => (min, max) != (value, value),
+            CompareOp::Lt => min < value,
+            CompareOp::LtEq => min <= value,
+            CompareOp::Gt => max > value,
+            CompareOp::GtEq => max >= value,
+        }
+    }
+
+    /// The partitions that matching rows can be in; `None` is all of them.
+    fn partitions(&self, function: PartitionFunction, count: u32) -> Option<BTreeSet<u32>> {
+        let of = |part: &Condition<'_>| part.partitions(function, count);
+        let value = match self {
+            Condition::All(parts) => return parts.iter().filter_map(of).reduce(|a, b| &a & &b),
+            Condition::Any(parts) => {
+                return Some(parts.iter().map(of).collect::<Option<Vec<_>>>()?.into_iter().flatten().collect());
+            }
+            Condition::Compare(CompareOp::Eq, Scalar::Int(value)) => Value::Int(*value),
+            Condition::Compare(CompareOp::Eq, Scalar::Long(value)) => Value::Long(*value),
+            Condition::Compare(CompareOp::Eq, Scalar::Timestamp(value)) => Value::Timestamp(*value),
+            Condition::Compare(CompareOp::Eq, Scalar::String(value)) => Value::String(value.to_string()),
+            Condition::Compare(CompareOp::Eq, Scalar::Bytes(value)) => Value::Bytes(value.to_vec()),
+            Condition::Compare(..) => return None,
+        };
+        Some([function.partition(&value, count).ok()?].into())
+    }
+}
+
+fn mirror(op: CompareOp) -> CompareOp {
+    match op {
+        CompareOp::Lt => CompareOp::Gt,
+        CompareOp::LtEq => CompareOp::GtEq,
+        CompareOp::Gt => CompareOp::Lt,
+        CompareOp::GtEq => CompareOp::LtEq,
+        symmetric => symmetric,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use CompareOp::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+    use shard_plan::{BoundExpr, Registry, Type, repeat};
+
+    fn filters() -> impl Strategy<Value = Expr> {
+        let operand = || {
+            let column = (0..2_u32).prop_map(|index| Expr::Column { index, ty: Type::LONG });
+            prop_oneof![column, (0..5_i64).prop_map(|value| Expr::Literal(Scalar::Long(value)))].prop_map(Box::new)
+        };
+        let compare = (prop::sample::select(vec![Eq, NotEq, Lt, LtEq, Gt, GtEq]), operand(), operand())
+            .prop_map(|(op, left, right)| Expr::Compare { op, left, right });
+        let list = vec((0..5_i64).prop_map(Scalar::Long), 1..3)
+            .prop_map(|values| Box::new(Expr::Literal(Scalar::List(Type::LONG.data, values.into()))));
+        let listed =
+            (operand(), list, any::<bool>()).prop_map(|(expr, list, negated)| Expr::In { expr, list, negated });
+        prop_oneof![compare, listed].prop_recursive(2, 6, 2, |inner| {
+            let not = inner.clone().prop_map(|expr| Expr::Not(Box::new(expr)));
+            prop_oneof![vec(inner.clone(), 2).prop_map(Expr::And), vec(inner, 2).prop_map(Expr::Or), not]
+        })
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 2000, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn a_matching_row_is_never_pruned(filter in filters(), other in 0..5_i64, below in 0..2_i64, above in 0..2_i64) {
+            let Some(condition) = Condition::of(&filter, 0, &[]) else { return Ok(()) };
+            let bound = BoundExpr::bind_named(&filter, &Registry::empty(), &[], &[]).unwrap();
+            for value in 0..5 {
+                let row = [value, other].map(|value| repeat(&Scalar::Long(value), 1).unwrap());
+                if bound.eval_filter(&row, 1).unwrap().true_count() == 1 {
+                    prop_assert!(condition.overlaps(value - below, value + above));
+                    let partitions = condition.partitions(PartitionFunction::Modulo, 3);
+                    prop_assert!(partitions.is_none_or(|ids| ids.contains(&(value as u32 % 3))));
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! Builds the broker's view from the catalog, the servers' reports and the segments of this process.
+
+use super::cluster::Cluster;
+use super::table::{ClusterView, RoutedTable};
+use crate::view::View;
+use crate::{LeafService, lock};
+use arc_swap::ArcSwap;
+use cluster_base::rpc::Link;
+use cluster_catalog::{State, Table};
+use cluster_leaf::counters::Counters;
+use cluster_leaf::{SegmentSource, ServedTable, Unavailable};
+use cluster_routing::observed::{Observed, SegmentSet, TableReport};
+use cluster_types::{NodeId, TableIncarnation};
+use shard::Shards;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// The longest time that an idle broker's view keeps an unloaded segment open.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The [`LeafService`] of a cluster node.
+pub struct ClusterLeaves {
+    cluster: Arc<Cluster>,
+    shards: Shards,
+    current: ArcSwap<Built>,
+    building: Mutex<()>,
+}
+
+/// A view and its inputs.
+struct Built {
+    view: Arc<View>,
+    observed: Arc<Observed>,
+    epoch: u64,
+}
+
+impl ClusterLeaves {
+    /// `source` is the server of this process. The planner's statistics requests run on `runtime`.
+    pub fn new(
+        link: Arc<dyn Link>,
+        catalog: watch::Receiver<Arc<State>>,
+        observed: watch::Receiver<Arc<Observed>>,
+        shards: Shards,
+        source: Option<Arc<dyn SegmentSource>>,
+        runtime: tokio::runtime::Handle,
+    ) -> Arc<ClusterLeaves> {
+        let empty = Built { view: Arc::new(View::empty(catalog.borrow().clone())), observed: Arc::default(), epoch: 0 };
+        let cluster = Arc::new(Cluster::new(link, catalog, observed, source, runtime));
+        Arc::new(ClusterLeaves { cluster, shards, current: ArcSwap::from_pointee(empty), building: Mutex::default() })
+    }
+
+    /// Tracks silent servers and releases unloaded segments while no query does. Never returns.
+    pub async fn run(self: Arc<Self>) {
+        let (mut observed, mut refresh) = (self.cluster.observed.clone(), tokio::time::interval(REFRESH_INTERVAL));
+        loop {
+            tokio::select! {
+                Ok(()) = observed.changed() => self.cluster.track_servers(),
+                _ = refresh.tick() => drop(self.view()),
+            }
+        }
+    }
+
+    pub fn metrics(&self) -> Counters {
+        self.cluster.counters.clone()
+    }
+
+    fn epoch(&self) -> u64 {
+        self.cluster.source.as_ref().map_or(0, |source| source.epoch())
+    }
+
+    fn view_if_current(&self) -> Option<Arc<View>> {
+        let built = self.current.load();
+        let current = Arc::ptr_eq(built.view.state(), &self.cluster.catalog.borrow())
+            && Arc::ptr_eq(&built.observed, &self.cluster.observed.borrow())
+            && built.epoch == self.epoch();
+        current.then(|| built.view.clone())
+    }
+
+    fn rebuild(&self) -> Arc<View> {
+        let before = self.current.load_full();
+        let ((state, observed), epoch) = (self.cluster.newest(), self.epoch());
+        let (mut served_tables, mut routed_tables) = (HashMap::new(), HashMap::new());
+        let same_nodes = before.view.state().topology().nodes().eq(state.topology().nodes())
+            && liveness(&before.observed).eq(liveness(&observed));
+        for table in state.tables() {
+            let id = table.incarnation;
+            let old = before.view.table(id).zip(before.view.cluster().and_then(|view| view.tables.get(&id)));
+            let placement = |state: &State| state.topology().assignment(id).map(|assignment| assignment.version());
+            let unchanged = old.filter(|(served, _)| {
+                same_nodes
+                    && before.epoch == epoch
+                    && served.table().version == table.version
+                    && placement(before.view.state()) == placement(&state)
+                    && reports(&before.observed, id).eq(reports(&observed, id))
+            });
+            let (served, routed) = match unchanged {
+                Some((served, routed)) => (served.with_table(table.clone()), routed.clone()),
+                None => {
+                    let (served, offline) = self.serve(table, old.map(|(served, _)| &**served), &state, &observed);
+                    let history = old.map(|(_, routed)| routed.history.clone()).unwrap_or_default();
+                    (served, Arc::new(RoutedTable::new(self.cluster.clone(), table.clone(), offline, history)))
+                }
+            };
+            served_tables.insert(id, Arc::new(served));
+            routed_tables.insert(id, routed);
+        }
+        let has_peers = state.topology().nodes().any(|node| node.id != self.cluster.link.local());
+        let cluster = ClusterView { cluster: self.cluster.clone(), has_peers, tables: routed_tables };
+        let view = Arc::new(View::new(state, served_tables, &before.view).with_cluster(cluster));
+        self.current.store(Arc::new(Built { view: view.clone(), observed, epoch }));
+        view
+    }
+
+    /// The table with its local segments, and the segments that no live server has.
+    fn serve(
+        &self,
+        table: &Arc<Table>,
+        before: Option<&ServedTable>,
+        state: &State,
+        observed: &Observed,
+    ) -> (ServedTable, SegmentSet) {
+        let (id, local) = (table.incarnation, self.cluster.link.local());
+        let failures = reports(observed, id).flat_map(|(_, report)| &report.failed);
+        let failures: HashMap<_, _> = failures.map(|(ordinal, at, reason)| ((*ordinal, *at), &**reason)).collect();
+        let (mut open, mut unavailable, mut offline) = (Vec::new(), Vec::new(), SegmentSet::default());
+        for segment in table.segments() {
+            let (ordinal, generation) = (segment.ordinal, segment.generation);
+            // Assigned servers come first because they nearly always have it.
+            let mut servers = state.topology().replicas(id, ordinal).iter().chain(observed.servers.keys());
+            if let Some(handle) = self.cluster.source.as_ref().and_then(|source| source.handle(id, ordinal, generation))
+            {
+                open.push((segment.clone(), handle));
+            } else if !servers.any(|node| *node != local && observed.has(*node, id, ordinal, generation)) {
+                let reason = failures.get(&(ordinal, generation)).unwrap_or(&"no live server has loaded it");
+                unavailable.push(Unavailable { segment: segment.name.to_string(), reason: (*reason).to_owned() });
+                offline.insert(ordinal, generation);
+            }
+        }
+        // The same snapshot keeps its global dictionaries.
+        let same = before.filter(|before| {
+            let handles = before.snapshot().segments.iter().map(Arc::as_ptr);
+            before.unavailable() == unavailable && handles.eq(open.iter().map(|(_, handle)| Arc::as_ptr(handle)))
+        });
+        let served = match same {
+            Some(before) => before.with_table(table.clone()),
+            None => ServedTable::new(before, table.clone(), open, unavailable),
+        };
+        (served, offline)
+    }
+}
+
+fn liveness(observed: &Observed) -> impl Iterator<Item = (NodeId, bool)> {
+    observed.servers.iter().map(|(node, report)| (*node, report.draining))
+}
+
+fn reports(observed: &Observed, table: TableIncarnation) -> impl Iterator<Item = (NodeId, &TableReport)> {
+    observed.servers.iter().filter_map(move |(node, report)| Some((*node, report.tables.get(&table)?)))
+}
+
+impl LeafService for ClusterLeaves {
+    fn view(&self) -> Arc<View> {
+        self.view_if_current().unwrap_or_else(|| {
+            let _ordered = lock(&self.building);
+            self.view_if_current().unwrap_or_else(|| self.rebuild())
+        })
+    }
+
+    fn shards(&self) -> &Shards {
+        &self.shards
+    }
+}

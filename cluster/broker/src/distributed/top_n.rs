@@ -1,0 +1,205 @@
+//! Exact top-N of groups that span servers, without fetching all groups.
+
+use super::call::{LeafCall, Response};
+use super::scatter::Gathered;
+use super::threshold::{self, ServerList};
+use arrow_array::cast::AsArray;
+use arrow_array::types::{Float64Type, Int64Type};
+use arrow_array::{Array, ArrayRef, BooleanArray, RecordBatch};
+use cluster_leaf::ranking::{Cutoff, Finalizer, retain};
+use cluster_sql::SqlError;
+use cluster_types::ErrorCode;
+use shard_plan::leaf::TopGroups;
+use shard_plan::sort::{RowOrder, SortOptions};
+use shard_plan::{Expr, LeafPlan, Output, Scalar, SortKey, Type, scalar_at};
+
+/// The largest LIMIT plus OFFSET that is pushed down when ordering by group keys, and by an aggregate.
+const KEY_LIMIT_MAX: u64 = 10_000;
+const THRESHOLD_LIMIT_MAX: u64 = 1000;
+/// Each server lists this many times the limit, which tightens the bound on unlisted groups.
+const OVERFETCH: u64 = 16;
+const LISTED_MIN: u64 = 512;
+
+type Fetched = Result<Option<Gathered<Response>>, SqlError>;
+/// A group's keys in row format.
+type GroupKey = Box<[u8]>;
+
+/// The complete states of all groups that can be in the result. `None` if that takes fetching every group.
+pub(super) async fn fetch(call: &LeafCall<'_>, plan: &LeafPlan) -> Fetched {
+    let (Output::Groups { keys, aggregates, .. }, None) = (&plan.output, plan.options.num_groups_limit) else {
+        return Ok(None);
+    };
+    if let Some(top) = key_order(plan) {
+        return by_keys(call, plan, &top).await;
+    }
+    let Some(top) = plan.options.top.as_ref().filter(|top| top.limit <= THRESHOLD_LIMIT_MAX) else { return Ok(None) };
+    let score = top.order[0];
+    let additive = (score.index as usize).checked_sub(keys.len()).map(|index| &aggregates[index]).is_some_and(|call| {
+        matches!(call.function.as_str(), "count" | "sum") && matches!(call.ty, Type::LONG | Type::DOUBLE)
+    });
+    if keys.is_empty() || !score.descending || !additive {
+        return Ok(None);
+    }
+    match by_threshold(call, plan, keys, score, top.limit).await {
+        // Ranking finalizes partial sums, which can overflow although the total does not.
+        Err(error) if error.code == ErrorCode::QueryExecution => Ok(None),
+        fetched => fetched,
+    }
+}
+
+/// The leading part of the order that uses only group keys. Without an order any groups will do, such as the first by key.
+pub(super) fn key_order(plan: &LeafPlan) -> Option<TopGroups> {
+    let Output::Groups { keys, aggregates, limit } = &plan.output else { return None };
+    let top = match &plan.options.top {
+        Some(top) => {
+            let order = top.order.iter().copied().take_while(|key| (key.index as usize) < keys.len());
+            TopGroups { order: order.collect(), limit: top.limit }
+        }
+        // An unordered DISTINCT already stops at its limit.
+        None if aggregates.is_empty() => return None,
+        None => TopGroups { order: ascending(keys).collect(), limit: (*limit)? },
+    };
+    (!top.order.is_empty() && top.limit <= KEY_LIMIT_MAX).then_some(top)
+}
+
+fn ascending(keys: &[Expr]) -> impl Iterator<Item = SortKey> {
+    (0..keys.len() as u32).map(|index| SortKey { index, descending: false, nulls_first: false })
+}
+
+fn has_spilled(gathered: &Gathered<Response>) -> bool {
+    gathered.responses.iter().any(|response| !response.buffer.spilled.is_empty())
+}
+
+fn batches_mut(gathered: &mut Gathered<Response>) -> impl Iterator<Item = &mut RecordBatch> {
+    gathered.responses.iter_mut().flat_map(|response| &mut response.buffer.batches)
+}
+
+/// A group among the first by key is also among the first on every server that has it.
+async fn by_keys(call: &LeafCall<'_>, plan: &LeafPlan, top: &TopGroups) -> Fetched {
+    let mut gathered = call.partial(plan, Some(top)).await?;
+    if has_spilled(&gathered) {
+        return Ok(None);
+    }
+    // Groups behind any server's cutoff may lack that server's rows. A later cutoff is found only if it is no looser.
+    let mut tightest: Option<Cutoff> = None;
+    let within = |cutoff: &Option<Cutoff>, batch: &RecordBatch| match cutoff {
+        Some(cutoff) => retain(batch, &cutoff.mask(batch)?),
+        None => Ok(batch.clone()),
+    };
+    for response in gathered.responses.iter().filter(|response| response.buffer.rows() as u64 >= top.limit) {
+        let cutoff = Cutoff::find(top, response.buffer.batches.iter().map(|batch| within(&tightest, batch)))?;
+        tightest = cutoff.or(tightest);
+    }
+    for batch in batches_mut(&mut gathered) {
+        *batch = within(&tightest, batch)?;
+    }
+    Ok(Some(gathered))
+}
+
+/// Fetches each server's largest groups, and in a second round the missing shares of the candidates.
+async fn by_threshold(call: &LeafCall<'_>, plan: &LeafPlan, keys: &[Expr], score: SortKey, limit: u64) -> Fetched {
+    let listed = (limit * OVERFETCH).max(LISTED_MIN);
+    let top = TopGroups { order: [score].into_iter().chain(ascending(keys)).collect(), limit: listed };
+    let mut first = call.partial(plan, Some(&top)).await?;
+    if first.responses.iter().all(|response| (response.buffer.rows() as u64) < listed) {
+        return Ok(Some(first));
+    }
+    let fields: Vec<_> = keys.iter().map(|key| (key.ty().element().arrow(), SortOptions::default())).collect();
+    let scorer = Scorer {
+        finalizer: Finalizer::new(plan, call.query.shards.registry())?,
+        encoder: RowOrder::new(&fields)?,
+        keys: keys.len(),
+        score: score.index as usize,
+    };
+    let found = scorer.lists(&first, listed)?.and_then(|lists| threshold::candidates(&lists, limit as usize));
+    let Some(candidates) = found else { return Ok(None) };
+    for batch in batches_mut(&mut first) {
+        let mask: BooleanArray = scorer.keys(batch)?.iter().map(|key| Some(candidates.groups.contains(key))).collect();
+        *batch = retain(batch, &mask)?;
+    }
+    if candidates.complete {
+        return Ok(Some(first));
+    }
+    let Some(narrowed) = narrow(plan, keys, &first)? else { return Ok(None) };
+    let mut second = call.partial(&narrowed, None).await?;
+    let lists = scorer.lists(&second, u64::MAX)?;
+    let reached = lists.is_some_and(|lists| threshold::is_reached(&lists, limit as usize, candidates.threshold));
+    if !reached || !first.missing.is_empty() {
+        return Ok(None);
+    }
+    // The first round's statistics describe the query; the second adds its states and its CPU time.
+    first.responses.iter_mut().for_each(|response| response.buffer.batches.clear());
+    for Response { summary, .. } in &mut second.responses {
+        summary.stats = shard::LeafStats { cpu_nanos: summary.stats.cpu_nanos, ..Default::default() };
+    }
+    second.responses.extend(first.responses);
+    Ok(Some(second))
+}
+
+struct Scorer {
+    finalizer: Finalizer,
+    encoder: RowOrder,
+    keys: usize,
+    /// Among the finalized columns.
+    score: usize,
+}
+
+impl Scorer {
+    fn keys(&self, batch: &RecordBatch) -> shard_plan::Result<Vec<GroupKey>> {
+        Ok(self.encoder.rows(&batch.columns()[..self.keys])?.iter().map(|row| row.data().into()).collect())
+    }
+
+    /// `None` if a score is NULL or not finite, or is on disk.
+    fn lists(
+        &self,
+        gathered: &Gathered<Response>,
+        listed: u64,
+    ) -> shard_plan::Result<Option<Vec<ServerList<GroupKey>>>> {
+        let mut lists = Vec::new();
+        for response in &gathered.responses {
+            let mut scores = Vec::new();
+            for batch in &response.buffer.batches {
+                let Some(values) = finite(self.finalizer.finalize(batch)?.column(self.score)) else { return Ok(None) };
+                scores.extend(self.keys(batch)?.into_iter().zip(values));
+            }
+            lists.push(ServerList { truncated: scores.len() as u64 >= listed, scores });
+        }
+        Ok((!has_spilled(gathered)).then_some(lists))
+    }
+}
+
+fn finite(column: &ArrayRef) -> Option<Vec<f64>> {
+    let values: Vec<f64> = match column.as_primitive_opt::<Int64Type>() {
+        Some(integers) => integers.values().iter().map(|value| *value as f64).collect(),
+        None => column.as_primitive_opt::<Float64Type>()?.values().to_vec(),
+    };
+    (column.null_count() == 0 && values.iter().all(|value| value.is_finite())).then_some(values)
+}
+
+/// Restricts the plan to the candidates' values of each key that is a plain column. Further groups may pass, but each
+/// passes whole. `None` if there is no such key.
+fn narrow(plan: &LeafPlan, keys: &[Expr], candidates: &Gathered<Response>) -> shard_plan::Result<Option<LeafPlan>> {
+    let mut terms = Vec::new();
+    for (index, key) in keys.iter().enumerate() {
+        let Expr::Column { ty: ty @ Type { multi: false, data }, .. } = *key else { continue };
+        let (mut values, mut has_null) = (Vec::new(), false);
+        for batch in candidates.responses.iter().flat_map(|response| &response.buffer.batches) {
+            for row in 0..batch.num_rows() {
+                match scalar_at(&**batch.column(index), ty, row)? {
+                    Scalar::Null(_) => has_null = true,
+                    value => values.push(value),
+                }
+            }
+        }
+        let list = Box::new(Expr::Literal(Scalar::List(data, values.into())));
+        let listed = Expr::In { expr: Box::new(key.clone()), list, negated: false };
+        let is_null = Expr::IsNull { expr: Box::new(key.clone()), negated: false };
+        terms.push(if has_null { Expr::Or(vec![listed, is_null]) } else { listed });
+    }
+    if terms.is_empty() {
+        return Ok(None);
+    }
+    terms.extend(plan.filter.clone());
+    let filter = if terms.len() == 1 { terms.pop() } else { Some(Expr::And(terms)) };
+    Ok(Some(LeafPlan { filter, ..plan.clone() }))
+}

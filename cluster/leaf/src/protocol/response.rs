@@ -1,0 +1,110 @@
+//! The response: Arrow batches in frames of bounded size. It is complete only with its summary.
+
+use super::{Failure, join_sections, malformed, next_json, next_section};
+use arrow_array::RecordBatch;
+use bytes::Bytes;
+use cluster_base::rpc::to_json;
+use serde::{Deserialize, Serialize};
+use shard::{LeafStats, OperatorProfile};
+use shard_plan::wire;
+
+/// Batches are split by bytes, not by rows: a single distinct-count state can exceed the frame limit.
+pub(super) const CHUNK_BYTES: usize = 1 << 20;
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Summary {
+    /// Groups hold final values rather than aggregate states.
+    pub finalized: bool,
+    #[serde(with = "WireStats")]
+    pub stats: LeafStats,
+    pub peak_memory_bytes: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "LeafStats")]
+struct WireStats {
+    num_docs_scanned: u64,
+    num_entries_scanned_in_filter: u64,
+    num_entries_scanned_post_filter: u64,
+    total_docs: u64,
+    num_segments_queried: u64,
+    num_segments_processed: u64,
+    num_segments_matched: u64,
+    num_segments_pruned_by_value: u64,
+    num_segments_pruned_by_limit: u64,
+    num_blocks_scanned: u64,
+    num_blocks_pruned: u64,
+    num_groups_limit_reached: bool,
+    cpu_nanos: u64,
+    bytes_read: u64,
+    #[serde(serialize_with = "write_profile", deserialize_with = "read_profile")]
+    profile: Vec<OperatorProfile>,
+}
+
+fn write_profile<S: serde::Serializer>(profile: &[OperatorProfile], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(profile.iter().map(|o| (&o.name, &o.detail, o.rows_in, o.rows_out, o.bytes, o.nanos)))
+}
+
+fn read_profile<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<OperatorProfile>, D::Error> {
+    let operator = |(name, detail, rows_in, rows_out, bytes, nanos)| OperatorProfile {
+        name,
+        detail,
+        rows_in,
+        rows_out,
+        bytes,
+        nanos,
+    };
+    Ok(Vec::deserialize(deserializer)?.into_iter().map(operator).collect())
+}
+
+#[derive(Serialize, Deserialize)]
+enum Header {
+    /// The payload continues in the next frame.
+    Chunk,
+    /// The payload ends here, and so does the response if there is a summary.
+    End(Option<Summary>),
+    Failed(Failure),
+}
+
+/// The frames of some batches that share a schema. The last call of a response passes the summary.
+pub fn encode_response(batches: &[RecordBatch], summary: Option<Summary>) -> Result<Vec<Bytes>, Failure> {
+    let payload = match batches.first() {
+        Some(first) => wire::encode_batches(&first.schema(), batches)?,
+        None => Vec::new(),
+    };
+    let mut chunks = payload.chunks(CHUNK_BYTES);
+    let last = (Header::End(summary), chunks.next_back().unwrap_or_default());
+    let frames = chunks.map(|chunk| (Header::Chunk, chunk)).chain([last]);
+    Ok(frames.map(|(header, chunk)| join_sections(&[&to_json(&header), chunk])).collect())
+}
+
+pub fn encode_failure(failure: Failure) -> Bytes {
+    join_sections(&[&to_json(&Header::Failed(failure)), &[]])
+}
+
+#[derive(Debug, Default)]
+pub struct ResponseDecoder {
+    pending: Vec<u8>,
+}
+
+impl ResponseDecoder {
+    /// The batches that this frame completes, and the summary if it is the last frame.
+    pub fn push(&mut self, mut frame: Bytes) -> Result<(Vec<RecordBatch>, Option<Summary>), Failure> {
+        let header = next_json(&mut frame)?;
+        self.pending.extend_from_slice(&next_section(&mut frame)?);
+        match header {
+            Header::Failed(failure) => Err(failure),
+            Header::Chunk => Ok((Vec::new(), None)),
+            Header::End(summary) if self.pending.is_empty() => Ok((Vec::new(), summary)),
+            Header::End(summary) => {
+                let payload = std::mem::take(&mut self.pending);
+                Ok((wire::decode_batches(&payload, payload.len()).map_err(malformed)?, summary))
+            }
+        }
+    }
+
+    /// The caller charges these to the query's memory.
+    pub fn pending_bytes(&self) -> usize {
+        self.pending.len()
+    }
+}

@@ -1,0 +1,85 @@
+use super::response::CHUNK_BYTES;
+use super::*;
+use crate::ranking::batch_of;
+use arrow_array::StringArray;
+use cluster_types::{Generation, SegmentOrdinal};
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+use shard_plan::leaf::TopGroups;
+use shard_plan::{Expr, LeafPlan, Output, Scalar, SortKey, Type};
+use std::sync::Arc;
+
+fn plan(top_index: u32) -> LeafPlan {
+    let order = vec![SortKey { index: top_index, descending: true, nulls_first: false }];
+    LeafPlan {
+        table: "t".to_owned(),
+        columns: Vec::new(),
+        filter: None,
+        output: Output::Groups { keys: vec![Expr::Literal(Scalar::Int(1))], aggregates: Vec::new(), limit: None },
+        options: shard_plan::LeafOptions { top: Some(TopGroups { order, limit: 7 }), ..Default::default() },
+        made: Default::default(),
+    }
+}
+
+fn encode(plan: &LeafPlan) -> EncodedPlan {
+    EncodedPlan::new(plan, plan.options.top.as_ref())
+}
+
+fn params() -> impl Strategy<Value = Vec<Scalar>> {
+    let text = any::<u16>().prop_map(|n| Scalar::String(n.to_string().into()));
+    let list = vec(prop_oneof![text, Just(Scalar::Null(Type::STRING))], 0..300);
+    let list = list.prop_map(|values| Scalar::List(Type::STRING.data, values.into()));
+    vec(prop_oneof![any::<i64>().prop_map(Scalar::Long), list], 0..4)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    #[test]
+    fn requests_round_trip_and_truncated_ones_are_refused(
+        params in params(),
+        ordinals in vec((any::<u32>(), 0..3_u32), 0..20),
+        cut in any::<prop::sample::Index>(),
+    ) {
+        let mut segments = SegmentSet::default();
+        ordinals.into_iter().for_each(|(ordinal, at)| segments.insert(SegmentOrdinal(ordinal), Generation(at)));
+        let plan = encode(&plan(0));
+        let header = ExecuteHeader {
+            table: TableIncarnation(1),
+            cache_version: None,
+            segments,
+            plan_hash: plan.hash,
+            mode: AggregateMode::Partial,
+            remaining_micros: 5,
+            profile: false,
+        };
+        let request = ExecuteRequest { header, plan: plan.bytes, params: encode_params(&params).unwrap() };
+        let frame = request.encode();
+        prop_assert!(ExecuteRequest::decode(frame.slice(..cut.index(frame.len()))).is_err());
+        prop_assert_eq!(&ExecuteRequest::decode(frame).unwrap(), &request);
+        prop_assert_eq!(decode_params(request.params).unwrap(), params);
+    }
+}
+
+#[test]
+fn a_plan_is_checked_against_its_hash_and_its_order() {
+    assert_eq!(encode(&plan(0)).decode().unwrap(), plan(0));
+    assert_eq!(EncodedPlan::new(&plan(0), None).decode().unwrap().options.top, None);
+    assert!(EncodedPlan { hash: 0, ..encode(&plan(0)) }.decode().is_err());
+    assert!(encode(&plan(1)).decode().is_err());
+}
+
+#[test]
+fn a_value_larger_than_a_frame_arrives_whole_or_not_at_all() {
+    let batches = vec![batch_of(vec![Arc::new(StringArray::from(vec!["x".repeat(2 * CHUNK_BYTES)]))], 1).unwrap()];
+    let summary = Summary { finalized: true, ..Summary::default() };
+    let frames = encode_response(&batches, Some(summary.clone())).unwrap();
+    let [first, second, last] = <[Bytes; 3]>::try_from(frames).unwrap();
+    let mut decoder = ResponseDecoder::default();
+    assert_eq!(decoder.push(first.clone()), Ok((Vec::new(), None)));
+    decoder.push(second).unwrap();
+    assert_eq!(decoder.push(last.clone()), Ok((batches, Some(summary))));
+    decoder.push(first).unwrap();
+    assert!(decoder.push(last).is_err());
+}

@@ -1,0 +1,88 @@
+//! The replicas that may serve each segment, ranked by how likely they are to respond.
+
+use crate::observed::Observed;
+use cluster_types::{Generation, NodeId, SegmentOrdinal, TableIncarnation};
+use std::collections::BTreeMap;
+
+/// A segment and its target placement.
+#[derive(Debug, Clone, Copy)]
+pub struct PlacedSegment<'a> {
+    pub ordinal: SegmentOrdinal,
+    pub generation: Generation,
+    pub rows: u64,
+    /// Set if all rows belong to one partition.
+    pub partition: Option<u32>,
+    /// In replica-group order.
+    pub assigned: &'a [NodeId],
+}
+
+/// Best first. A replica is used only if no better one is left.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Health {
+    Serving,
+    /// Loaded and live, but draining, disabled or no longer assigned.
+    Leaving,
+    /// Assigned to a live server whose report may lag behind the catalog.
+    Unreported,
+    /// No heartbeat, which may only mean that the server is slow or that this broker just started.
+    Silent,
+}
+
+#[derive(Debug)]
+pub(crate) struct Entry {
+    pub ordinal: SegmentOrdinal,
+    pub generation: Generation,
+    pub rows: u64,
+    pub partition: Option<u32>,
+    pub assigned: Box<[NodeId]>,
+    pub replicas: Vec<(NodeId, Health)>,
+}
+
+/// The candidate replicas of one table version.
+#[derive(Debug)]
+pub struct RoutingTable {
+    pub(crate) entries: BTreeMap<SegmentOrdinal, Entry>,
+    replication: usize,
+}
+
+impl RoutingTable {
+    pub fn new<'a>(
+        table: TableIncarnation,
+        segments: impl IntoIterator<Item = PlacedSegment<'a>>,
+        observed: &Observed,
+        enabled: impl Fn(NodeId) -> bool,
+    ) -> RoutingTable {
+        let entry = |PlacedSegment { ordinal, generation, rows, partition, assigned }: PlacedSegment<'a>| {
+            let health = |node: NodeId| match observed.servers.get(&node) {
+                None => Health::Silent,
+                Some(report) if !report.has(table, ordinal, generation) => Health::Unreported,
+                Some(report) if report.draining || !enabled(node) => Health::Leaving,
+                Some(_) => Health::Serving,
+            };
+            let replicas = assigned.iter().map(|node| (*node, health(*node))).collect();
+            (ordinal, Entry { ordinal, generation, rows, partition, assigned: assigned.into(), replicas })
+        };
+        let mut entries: BTreeMap<_, _> = segments.into_iter().map(entry).collect();
+        // While a segment moves, its only loaded copies may be on servers that it is no longer assigned to.
+        for (reports, health) in [(&observed.servers, Health::Leaving), (&observed.silent, Health::Silent)] {
+            for (node, report) in reports {
+                for (ordinal, generation) in report.tables.get(&table).iter().flat_map(|report| report.loaded.iter()) {
+                    if let Some(entry) = entries.get_mut(&ordinal)
+                        && entry.generation == generation
+                        && entry.replicas.iter().all(|(known, _)| known != node)
+                    {
+                        entry.replicas.push((*node, health));
+                    }
+                }
+            }
+        }
+        let replication = entries.values().map(|entry| entry.assigned.len()).max().unwrap_or(0);
+        RoutingTable { entries, replication }
+    }
+
+    /// The number of [`crate::Selection::rotation`]s to cycle through. With `r` replicas, `r * (r - 1)` rotations spread
+    /// the load evenly both over all replicas and over all but one.
+    pub fn rotations(&self) -> usize {
+        (self.replication * self.replication.saturating_sub(1)).max(1)
+    }
+}

@@ -1,0 +1,177 @@
+//! Runs the leaf plans that brokers send.
+
+mod admission;
+mod plans;
+mod response;
+mod snapshots;
+
+use admission::Admission;
+use bytes::Bytes;
+use cluster_base::rpc::{Frames, Link, Method, Request, from_json, to_json};
+use cluster_leaf::SegmentSource;
+use cluster_leaf::counters::{Counter, Counters};
+use cluster_leaf::metadata::{ColumnStatistics, SegmentDetails};
+use cluster_leaf::protocol::{self, AggregateMode, ExecuteRequest, Failure, MetadataRequest};
+use cluster_routing::observed::SegmentSet;
+use cluster_types::{ErrorCode, Generation, SegmentOrdinal};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use plans::PlanCache;
+use response::Response;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use shard::memory::Budget;
+use shard::{CancelToken, LeafRequest, SegmentHandle, Shards, SpillSpace, TableSnapshot};
+use snapshots::SnapshotCache;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The longest time that the snapshot cache keeps an unloaded segment open.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+const METADATA_SEGMENTS_PER_FRAME: usize = 16;
+
+#[derive(Debug, Clone)]
+pub struct LeafLimits {
+    /// Requests that run at once.
+    pub queries_max: usize,
+    /// Memory of one request.
+    pub query_memory_bytes: u64,
+    /// Memory of the process; requests wait when it is nearly used up.
+    pub memory_bytes: u64,
+    pub spill: Arc<SpillSpace>,
+}
+
+pub struct LeafServer {
+    source: Arc<dyn SegmentSource>,
+    shards: Shards,
+    limits: LeafLimits,
+    admission: Admission,
+    plans: PlanCache,
+    snapshots: SnapshotCache,
+    counters: Counters,
+    requests: Counter,
+    sent_bytes: Counter,
+}
+
+impl LeafServer {
+    /// Registers the leaf methods on `link`.
+    pub fn serve(link: &dyn Link, source: Arc<dyn SegmentSource>, shards: Shards, limits: LeafLimits) -> Arc<Self> {
+        serve_metadata(link, &protocol::STATISTICS, source.clone(), |handle, column: &String| {
+            ColumnStatistics::of(handle, column)
+        });
+        serve_metadata(link, &protocol::DESCRIBE, source.clone(), |handle, with_columns: &bool| {
+            SegmentDetails::of(handle, *with_columns)
+        });
+        let mut counters = Counters::default();
+        let server = Arc::new(LeafServer {
+            admission: Admission::new(limits.queries_max, limits.memory_bytes),
+            plans: PlanCache::default(),
+            snapshots: SnapshotCache::new(source.clone()),
+            requests: counters.add("leaf_requests", "Leaf requests received from brokers"),
+            sent_bytes: counters.add("leaf_sent_bytes", "Bytes of leaf responses sent to brokers"),
+            source,
+            shards,
+            limits,
+            counters,
+        });
+        let handler = server.clone();
+        link.serve(&protocol::EXECUTE, Arc::new(move |request| handler.clone().respond(request.body)));
+        server
+    }
+
+    /// Releases cached snapshots whose segments were unloaded. Never returns.
+    pub async fn run(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(SWEEP_INTERVAL).await;
+            self.snapshots.sweep();
+        }
+    }
+
+    /// Requests that are queued, running or sending their response.
+    pub fn in_flight(&self) -> usize {
+        self.admission.in_flight()
+    }
+
+    pub fn metrics(&self) -> Counters {
+        self.counters.clone()
+    }
+
+    fn respond(self: Arc<Self>, body: Bytes) -> Frames {
+        self.requests.inc();
+        let sent_bytes = self.sent_bytes.clone();
+        let frames = stream::once(async move { self.execute(body).await.map(Response::into_frames) }).try_flatten();
+        let send = move |frame: Result<Bytes, Failure>| {
+            let frame = frame.unwrap_or_else(protocol::encode_failure);
+            sent_bytes.inc_by(frame.len() as u64);
+            Ok(frame)
+        };
+        frames.map(send).boxed()
+    }
+
+    /// Dropping the future cancels the scan.
+    async fn execute(&self, body: Bytes) -> Result<Response, Failure> {
+        let ExecuteRequest { header, plan, params } = ExecuteRequest::decode(body)?;
+        let deadline = Instant::now() + Duration::from_micros(header.remaining_micros);
+        let plan = self.plans.resolve(header.plan_hash, plan)?;
+        let snapshot = self.snapshots.get(header.table, header.cache_version, &header.segments)?;
+        let permit = self.admission.admit(deadline).await?;
+        let request = LeafRequest {
+            whole: header.mode == AggregateMode::Final || plan.options.top.is_some(),
+            plan,
+            params: protocol::decode_params(params)?.into(),
+            snapshot,
+            deadline,
+            budget: Budget::with_disk(self.limits.query_memory_bytes, &self.limits.spill),
+            cancel: CancelToken::new(),
+            profile: header.profile,
+        };
+        let result = match header.mode {
+            AggregateMode::Final => self.shards.run(request.clone()).await,
+            AggregateMode::Partial => self.shards.run_partial(request.clone()).await,
+        };
+        let result = result.map_err(|error| self.classify(error, &request.snapshot))?;
+        Response::new(&request, header.mode, result, self.shards.registry(), permit)
+    }
+
+    fn classify(&self, error: shard::Error, snapshot: &TableSnapshot) -> Failure {
+        let reason = cluster_types::error_chain(&error);
+        match &error {
+            shard::Error::Io { file, .. } | shard::Error::Segment { file, .. } => {
+                self.source.report_corrupt(&error);
+                let damaged = snapshot.segments.iter().find(|handle| handle.path().as_os_str() == &**file);
+                let Some(key) = damaged.map(|handle| handle.key()) else { return Failure::Unavailable(reason) };
+                let mut segments = SegmentSet::default();
+                segments.insert(SegmentOrdinal(key.ordinal), Generation(key.generation));
+                Failure::Missing { segments, reason }
+            }
+            shard::Error::Stopping => Failure::Unavailable(reason),
+            shard::Error::Plan(error) => error.clone().into(),
+            shard::Error::Memory { .. } => Failure::query(ErrorCode::ServerResourceLimitExceeded, reason),
+            shard::Error::Deadline { .. } => Failure::query(ErrorCode::ExecutionTimeout, reason),
+            _ => Failure::query(ErrorCode::QueryExecution, reason),
+        }
+    }
+}
+
+fn serve_metadata<A: DeserializeOwned + Send + 'static, T: Serialize + 'static>(
+    link: &dyn Link,
+    method: &'static Method,
+    source: Arc<dyn SegmentSource>,
+    read: fn(&SegmentHandle, &A) -> T,
+) {
+    let handler = move |request: Request| {
+        let MetadataRequest { table, segments, argument } = match from_json(&request.body) {
+            Ok(request) => request,
+            Err(error) => return stream::iter([Err(error)]).boxed(),
+        };
+        let handles = match snapshots::handles(&*source, table, &segments) {
+            Ok(handles) => handles,
+            Err(failure) => return stream::iter([Ok(to_json(&Err::<(), _>(failure)))]).boxed(),
+        };
+        let frame = move |handles: Vec<Arc<SegmentHandle>>| {
+            let values: Vec<_> = handles.iter().map(|handle| (handle.key().ordinal, read(handle, &argument))).collect();
+            Ok(to_json(&Ok::<_, Failure>(values)))
+        };
+        stream::iter(handles).chunks(METADATA_SEGMENTS_PER_FRAME).map(frame).boxed()
+    };
+    link.serve(method, Arc::new(handler));
+}
