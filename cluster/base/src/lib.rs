@@ -7,3 +7,4 @@ pub mod data_dir;
 pub mod metrics;
 pub mod net;
 pub mod rpc;
+pub mod secret_file;

@@ -1,0 +1,25 @@
+//! Calls between nodes over QUIC with mutual TLS, the cluster's certificate authority, and how a new node joins.
+
+#![forbid(unsafe_code)]
+
+mod authority;
+mod credentials;
+mod endpoint;
+mod error;
+mod inbound;
+mod join;
+mod link;
+mod outbound;
+pub mod renewal;
+#[cfg(test)]
+mod tests;
+mod tls;
+mod token;
+mod wire;
+
+pub use authority::{Authority, CA_FILE, Certificate, Identity, PublicKey};
+pub use credentials::{Credentials, NodeKey, crypto_provider};
+pub use error::Error;
+pub use join::{Admission, JoinRequest, join};
+pub use link::QuicLink;
+pub use token::{JoinSecret, JoinToken};

@@ -1,0 +1,163 @@
+//! `Link` over QUIC.
+
+use crate::credentials::Credentials;
+use crate::endpoint::PlaneEndpoint;
+use crate::error::Error;
+use crate::inbound::{Handlers, Inbound, removal_message};
+use crate::join::{Admission, JoinRequest};
+use crate::outbound::Outbound;
+use crate::wire;
+use bytes::Bytes;
+use cluster_base::rpc::{Frames, Handler, Link, LocalNetwork, Method, RpcError, from_json, to_json, with_deadline};
+use cluster_types::{NodeAddress, NodeId, Plane};
+use futures_util::future::join_all;
+use futures_util::stream::{self, StreamExt, TryStreamExt};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
+use std::time::{Duration, Instant};
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub struct QuicLink {
+    address: NodeAddress,
+    planes: BTreeMap<Plane, Arc<Outbound>>,
+    handlers: Arc<RwLock<Handlers>>,
+    removed: watch::Sender<BTreeSet<NodeId>>,
+    in_process: LocalNetwork,
+    to_self: Arc<dyn Link>,
+}
+
+impl QuicLink {
+    /// Opens the three planes; port 0 picks a free port. Each has its own threads, unless `query_runtime` is given.
+    pub fn bind(
+        credentials: &Credentials,
+        listen: NodeAddress,
+        query_runtime: Option<Handle>,
+    ) -> Result<Arc<QuicLink>, Error> {
+        let bind = |plane, runtime| PlaneEndpoint::bind(plane, listen.socket(plane), credentials, runtime);
+        let (query, control, bulk) =
+            (bind(Plane::Query, query_runtime)?, bind(Plane::Control, None)?, bind(Plane::Bulk, None)?);
+        let address = NodeAddress { ip: listen.ip, query: query.port, control: control.port, bulk: bulk.port };
+        let handlers = Arc::new(RwLock::new(Handlers::default()));
+        let removed = watch::Sender::new(BTreeSet::new());
+        let planes = [(Plane::Query, query), (Plane::Control, control), (Plane::Bulk, bulk)].map(|(plane, bound)| {
+            let inbound = Inbound::new(plane, handlers.clone(), removed.subscribe());
+            bound.runtime.spawn(inbound.accept(bound.endpoint.clone()));
+            (plane, Arc::new(Outbound::new(bound)))
+        });
+        let identity = credentials.identity();
+        let in_process = LocalNetwork::default();
+        let to_self = in_process.attach(identity.node, identity.roles);
+        Ok(Arc::new(QuicLink { address, planes: planes.into(), handlers, removed, in_process, to_self }))
+    }
+
+    /// The bound ports.
+    pub fn address(&self) -> NodeAddress {
+        self.address
+    }
+
+    /// The control plane's thread, for tasks that must not wait behind queries. `None` once closed.
+    pub fn control_runtime(&self) -> Option<Handle> {
+        self.planes[&Plane::Control].runtime()
+    }
+
+    /// Replaces the address book. Calls from a node need no entry.
+    pub fn set_addresses(&self, nodes: impl IntoIterator<Item = (NodeId, NodeAddress)>) {
+        let nodes: Vec<_> = nodes.into_iter().collect();
+        for (plane, outbound) in &self.planes {
+            outbound.set_addresses(nodes.iter().map(|(node, address)| (*node, address.socket(*plane))).collect());
+        }
+    }
+
+    /// Replaces the set of nodes that are refused despite a valid certificate, and closes their connections.
+    pub fn set_removed(&self, nodes: impl IntoIterator<Item = NodeId>) {
+        let nodes: BTreeSet<_> = nodes.into_iter().collect();
+        if *self.removed.borrow() == nodes {
+            return;
+        }
+        let before = self.removed.send_replace(nodes.clone());
+        for node in nodes.difference(&before) {
+            self.planes.values().for_each(|outbound| outbound.disconnect(*node));
+        }
+    }
+
+    /// Admits new nodes, on a controller. `admit` runs on the control thread and must not block. It returns
+    /// [`RpcError::Refused`] for a bad token; after any other error the node tries the next controller.
+    pub fn serve_join<Q, R, F>(&self, admit: impl Fn(JoinRequest<Q>) -> F + Send + Sync + 'static)
+    where
+        Q: DeserializeOwned,
+        R: Serialize,
+        F: Future<Output = Result<Admission<R>, RpcError>> + Send + 'static,
+    {
+        self.handlers().join = Some(Arc::new(move |body: Bytes| {
+            let admitting = from_json(&body).map(&admit);
+            stream::once(async move { Ok(to_json(&admitting?.await?)) }).boxed()
+        }));
+    }
+
+    /// Drops the handlers, notifies peers and frees the ports. Drop response streams first: each holds its socket.
+    pub async fn close(&self) {
+        let planes: Vec<_> = self.planes.values().filter_map(|outbound| outbound.close()).collect();
+        let handlers = std::mem::take(&mut *self.handlers());
+        drop(handlers);
+        self.in_process.detach(self.local());
+        join_all(planes.into_iter().map(release)).await;
+    }
+
+    fn handlers(&self) -> RwLockWriteGuard<'_, Handlers> {
+        self.handlers.write().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+async fn release(plane: PlaneEndpoint) {
+    let _ = tokio::time::timeout(CLOSE_TIMEOUT, plane.endpoint.wait_idle()).await;
+    let (socket, port) = (plane.socket.clone(), plane.port);
+    drop(plane);
+    let started = Instant::now();
+    while socket.strong_count() > 0 {
+        if started.elapsed() > CLOSE_TIMEOUT {
+            return tracing::warn!(port, "an unfinished call keeps a UDP port open");
+        }
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
+impl Drop for QuicLink {
+    fn drop(&mut self) {
+        self.planes.values().for_each(|outbound| drop(outbound.close()));
+    }
+}
+
+impl Link for QuicLink {
+    fn local(&self) -> NodeId {
+        self.to_self.local()
+    }
+
+    fn call(&self, to: NodeId, method: &'static Method, body: Bytes, timeout: Option<Duration>) -> Frames {
+        if to == self.local() {
+            return self.to_self.call(to, method, body, timeout);
+        }
+        if self.removed.borrow().contains(&to) {
+            return stream::iter([Err(RpcError::Unreachable(removal_message(to)))]).boxed();
+        }
+        let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+        let outbound = self.planes[&method.plane].clone();
+        let start = async move {
+            let connection = outbound.connection(to).await?;
+            let response = wire::send_request(&connection, method.name, body, deadline).await?;
+            Ok::<_, RpcError>(stream::try_unfold(response, |mut response| async move {
+                Ok::<_, RpcError>(wire::read_response(&mut response).await?.map(|frame| (frame, response)))
+            }))
+        };
+        with_deadline(stream::once(start).try_flatten().boxed(), deadline)
+    }
+
+    fn serve(&self, method: &'static Method, handler: Handler) {
+        self.to_self.serve(method, handler.clone());
+        self.handlers().methods.insert(method.name, (method, handler));
+    }
+}
