@@ -278,7 +278,7 @@ pub enum Outcome {
 }
 
 /// Why a command does not fit the state. Nothing has changed.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Rejection {
     #[error("there is no schema `{name}`{}", Hint(hint))]
@@ -329,7 +329,13 @@ pub enum Rejection {
     #[error("{what}: {reason}")]
     Invalid { what: String, reason: String },
     #[error("{what} would be {count}, and {limit} is the most")]
-    Limit { what: &'static str, count: usize, limit: usize },
+    Limit {
+        // The full path keeps serde from borrowing the string from its input.
+        #[serde(deserialize_with = "crate::error::limit_name")]
+        what: &'static std::primitive::str,
+        count: usize,
+        limit: usize,
+    },
 }
 
 struct Hint<'a>(&'a Option<String>);

@@ -1,6 +1,10 @@
 //! What can go wrong between a proposal and its place in the log.
 
+use std::collections::BTreeSet;
 use std::io;
+use std::sync::{Mutex, PoisonError};
+
+use serde::{Deserialize, Deserializer};
 
 use crate::command::Rejection;
 
@@ -62,19 +66,51 @@ pub enum Error {
         "log entry {index} cannot be understood by this version: {reason}; start the version that wrote it, or a newer one"
     )]
     UnknownCommand { index: u64, reason: String },
+
+    /// The request timed out. A proposed command may have been committed, or may still be.
+    #[error(
+        "no quorum of controllers answered within {seconds} s, so the outcome is unknown; check `gamay cluster status`, \
+         and check whether the change was applied before you repeat it"
+    )]
+    NoQuorum { seconds: u64 },
+
+    /// This node may not do what was requested. Nothing changed.
+    #[error("{reason}")]
+    Refused { reason: String },
+
+    /// A command that was in flight may still be committed.
+    #[error("this node is stopping, so the outcome is unknown; send the request to another controller")]
+    Stopped,
+}
+
+/// Reads the name in a forwarded [`Rejection::Limit`]. The field is `'static`, so each distinct name is allocated once.
+pub(crate) fn limit_name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<&'static str, D::Error> {
+    const NAMES_MAX: usize = 256;
+    static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
+    let name = String::deserialize(deserializer)?;
+    let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(known) = names.get(name.as_str()) {
+        return Ok(known);
+    }
+    if names.len() == NAMES_MAX || name.len() > crate::apply::NAME_BYTES_MAX {
+        return Err(serde::de::Error::custom("too many or too long names of limits"));
+    }
+    let name = &*name.leak();
+    names.insert(name);
+    Ok(name)
 }
 
 impl Error {
-    pub(crate) fn io(action: &'static str, file: &str, source: io::Error) -> Error {
+    pub fn io(action: &'static str, file: &str, source: io::Error) -> Error {
         Error::Io { action, file: file.to_owned(), source }
     }
 
-    pub(crate) fn corrupt(file: &str, offset: u64, reason: impl Into<String>) -> Error {
+    pub fn corrupt(file: &str, offset: u64, reason: impl Into<String>) -> Error {
         Error::Corrupt { file: file.to_owned(), offset, reason: reason.into() }
     }
 
     /// The error with its sources in one line.
-    pub(crate) fn chain(&self) -> String {
+    pub fn chain(&self) -> String {
         let mut text = self.to_string();
         let mut source = std::error::Error::source(self);
         while let Some(cause) = source {

@@ -321,7 +321,7 @@ fn dump(tombstone: &Arc<Tombstone>) -> TombstoneDump {
 
 /// Makes a state of chunks that come one by one.
 #[derive(Default)]
-pub(crate) struct Decoder {
+pub struct Decoder {
     chunks: usize,
     state: Option<State>,
     table: Option<(Table, Option<TombstoneDump>)>,
@@ -330,7 +330,7 @@ pub(crate) struct Decoder {
 
 impl Decoder {
     /// Takes the next chunk. The error says what does not fit.
-    pub(crate) fn add(&mut self, bytes: &[u8]) -> Result<(), String> {
+    pub fn add(&mut self, bytes: &[u8]) -> Result<(), String> {
         let i = self.chunks;
         self.chunks += 1;
         if bytes.len() > CHUNK_BYTES_MAX {
@@ -451,7 +451,7 @@ impl Decoder {
         Ok(())
     }
 
-    pub(crate) fn finish(mut self) -> Result<State, String> {
+    pub fn finish(mut self) -> Result<State, String> {
         self.end_staged()?;
         self.end_table()?;
         self.state.ok_or_else(|| "the snapshot is empty".into())

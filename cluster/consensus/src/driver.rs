@@ -1,0 +1,183 @@
+//! The thread that runs the core against the real clock and network.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::mpsc::{self, Receiver, Sender, SyncSender};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant, SystemTime};
+
+use cluster_base::rpc::Link;
+use cluster_catalog::{Applied, Command, Result, State};
+use cluster_types::NodeId;
+use tokio::runtime::Runtime;
+use tokio::sync::{oneshot, watch};
+
+use crate::network::{IncomingRequest, Network, Received};
+use crate::protocol::{Core, Input, Output, Response, Status, TICK};
+
+/// Events that share one log sync.
+const GROUP_MAX: usize = 256;
+const HANDOVER_TIMEOUT: Duration = Duration::from_millis(1_500);
+
+pub enum Event {
+    Input(Input),
+    Received(Received),
+    Submit(Option<Command>, SyncSender<Result<Applied>>),
+    Stop,
+}
+
+impl From<Received> for Event {
+    fn from(received: Received) -> Event {
+        Event::Received(received)
+    }
+}
+
+/// What the thread shows to the rest of the process.
+#[derive(Clone)]
+pub struct Published {
+    pub state: watch::Sender<Arc<State>>,
+    pub status: watch::Sender<Status>,
+}
+
+struct Driver {
+    node: NodeId,
+    core: Core,
+    network: Network<Event>,
+    /// Runs calls and jobs, so that neither waits for queries or for the log's syncs.
+    runtime: Runtime,
+    inbox: Sender<Event>,
+    published: Published,
+    next_token: u64,
+    submitters: HashMap<u64, SyncSender<Result<Applied>>>,
+    callers: HashMap<u64, oneshot::Sender<Response>>,
+    stop_by: Option<Instant>,
+}
+
+pub fn spawn(
+    core: Core,
+    link: Arc<dyn Link>,
+    controller: bool,
+    published: Published,
+) -> std::io::Result<(Sender<Event>, JoinHandle<()>)> {
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(1).thread_name("catalog-io").enable_all().build()?;
+    let (inbox, events) = mpsc::channel();
+    let driver = Driver {
+        node: link.local(),
+        network: Network::new(link, runtime.handle().clone(), inbox.clone()),
+        inbox: inbox.clone(),
+        next_token: 0,
+        submitters: HashMap::new(),
+        callers: HashMap::new(),
+        stop_by: None,
+        core,
+        runtime,
+        published,
+    };
+    if controller {
+        driver.network.serve();
+    }
+    let thread = std::thread::Builder::new().name("catalog".to_owned()).spawn(move || {
+        let status = driver.published.status.clone();
+        let panicked = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| driver.run(&events))).is_err();
+        status.send_modify(|status| {
+            status.leader = None;
+            if panicked {
+                status.error = Some("the catalog's thread panicked; restart the node and report its log".to_owned());
+            }
+        });
+    })?;
+    Ok((inbox, thread))
+}
+
+impl Driver {
+    fn run(mut self, events: &Receiver<Event>) {
+        let mut next_tick = Instant::now();
+        while !self.may_stop() {
+            let first = events.recv_timeout(next_tick.saturating_duration_since(Instant::now()));
+            let mut inputs = Vec::new();
+            for event in first.into_iter().chain(events.try_iter()).take(GROUP_MAX) {
+                self.accept(event, &mut inputs);
+            }
+            let now = Instant::now();
+            if now >= next_tick {
+                next_tick = (next_tick + TICK).max(now + TICK / 2);
+                inputs.push(Input::Tick);
+            }
+            let wall_ms = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as i64);
+            let outputs = self.core.step(inputs, wall_ms);
+            self.publish();
+            outputs.into_iter().for_each(|output| self.perform(output));
+        }
+        if let Err(error) = self.core.close() {
+            tracing::warn!(error = error.chain(), "cannot record the end of the catalog's log");
+        }
+    }
+
+    /// A leader stays until it hears from its successor, which may need its vote.
+    fn may_stop(&self) -> bool {
+        self.stop_by.is_some_and(|deadline| {
+            Instant::now() >= deadline || self.core.status().leader.is_some_and(|leader| leader != self.node)
+        })
+    }
+
+    fn accept(&mut self, event: Event, inputs: &mut Vec<Input>) {
+        self.next_token += 1;
+        let token = self.next_token;
+        match event {
+            Event::Input(input) | Event::Received(Received::Input(input)) => inputs.push(input),
+            Event::Received(Received::Raft(messages, _permit)) => {
+                inputs.extend(messages.into_iter().map(Box::new).map(Input::Raft));
+            }
+            Event::Received(Received::Request(IncomingRequest { from, roles, request, reply }, _permit)) => {
+                self.callers.insert(token, reply);
+                inputs.push(Input::Request { token, from, roles, request });
+            }
+            Event::Submit(command, done) => {
+                self.submitters.insert(token, done);
+                inputs.push(Input::Submit { id: token, command });
+            }
+            Event::Stop => {
+                let status = self.core.status();
+                let hands_over = status.leader == Some(self.node) && status.voters.len() > 1;
+                self.stop_by = Some(Instant::now() + if hands_over { HANDOVER_TIMEOUT } else { Duration::ZERO });
+                inputs.push(Input::Resign);
+            }
+        }
+    }
+
+    fn publish(&self) {
+        let status = self.core.status();
+        let before = self.published.status.send_replace(status.clone());
+        if (before.leader, &before.voters, before.recovering) != (status.leader, &status.voters, status.recovering) {
+            let Status { leader, term, voters, recovering, .. } = status;
+            let (leader, voters) = (leader.map(|leader| leader.0), voters.len());
+            tracing::info!(leader, term, voters, recovering, "the Raft group changed");
+        }
+        if !Arc::ptr_eq(&self.published.state.borrow(), self.core.state()) {
+            self.published.state.send_replace(self.core.state().clone());
+        }
+    }
+
+    /// A failed send means that the receiver has given up waiting.
+    fn perform(&mut self, output: Output) {
+        match output {
+            Output::Raft(message) => self.network.send(*message),
+            Output::Call { call, to, request } => self.network.call(call, to, request),
+            Output::Reply { token, response } => {
+                if let Some(caller) = self.callers.remove(&token) {
+                    caller.send(response).ok();
+                }
+            }
+            Output::Done { id, result } => {
+                if let Some(submitter) = self.submitters.remove(&id) {
+                    submitter.send(result).ok();
+                }
+            }
+            Output::Job(job) => {
+                let inbox = self.inbox.clone();
+                self.runtime.spawn_blocking(move || inbox.send(Event::Input(Input::JobDone(job.run()))).ok());
+            }
+        }
+    }
+}

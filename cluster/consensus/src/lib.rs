@@ -1,0 +1,16 @@
+//! The catalog, replicated with Raft.
+//!
+//! [`protocol::Core`] holds all logic and has no clock, thread or socket; it reaches files only through the catalog's
+//! `Disk` trait. [`ReplicatedCatalog`] runs it on a thread over a `Link`, and the simulator runs it under faults.
+
+#![forbid(unsafe_code)]
+
+mod driver;
+mod membership;
+mod network;
+pub mod protocol;
+mod replicated;
+mod store;
+
+pub use protocol::{Mode, Status};
+pub use replicated::ReplicatedCatalog;

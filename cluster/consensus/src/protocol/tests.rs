@@ -1,0 +1,110 @@
+//! Cases that need to reach into the core or to hold back a message.
+
+use cluster_catalog::apply::DIGEST_EVERY;
+use cluster_catalog::command::{DropSchema, PutSchema};
+use cluster_catalog::log::FileDisk;
+use cluster_catalog::{Body, Command};
+use cluster_types::{ClusterId, Roles};
+
+use super::*;
+
+const CLUSTER: ClusterId = ClusterId([3; 16]);
+
+/// A sole voter and a node that fetches from it.
+struct Pair {
+    cores: [Core; 2],
+    requests: Vec<Request>,
+    _root: tempfile::TempDir,
+}
+
+fn put_schema(name: &str) -> Body {
+    Body::PutSchema(PutSchema { name: name.into(), document: "{}".into(), if_version: None })
+}
+
+impl Pair {
+    fn new() -> Pair {
+        let root = tempfile::tempdir().unwrap();
+        let open = |id: u64, mode| {
+            let disk = Arc::new(FileDisk::open(&root.path().join(id.to_string())).unwrap());
+            Core::open(disk, Config { chunk_bytes: 64, ..Config::new(NodeId(id), mode, id) }).unwrap().0
+        };
+        let cluster = CLUSTER;
+        let cores = [open(1, Mode::Bootstrap { cluster }), open(2, Mode::Join { cluster, seeds: vec![NodeId(1)] })];
+        Pair { cores, requests: Vec::new(), _root: root }
+    }
+
+    fn deliver(&mut self, to: usize, input: Input) {
+        for output in self.cores[to].step([input], 0) {
+            match output {
+                Output::Call { call, request, .. } => {
+                    self.requests.push(request.clone());
+                    self.request(call, request);
+                }
+                Output::Reply { token, response } => {
+                    self.deliver(1, Input::Response { call: token, response: Some(response) });
+                }
+                Output::Job(job) => self.deliver(to, Input::JobDone(job.run())),
+                Output::Done { .. } | Output::Raft(_) => {}
+            }
+        }
+    }
+
+    fn request(&mut self, token: u64, request: Request) {
+        self.deliver(0, Input::Request { token, from: NodeId(2), roles: Roles::CONTROLLER, request });
+    }
+
+    fn propose(&mut self, at: usize, body: Body) {
+        let operation = self.cores[at].next_id();
+        self.deliver(at, Input::Submit { id: operation.sequence, command: Some(Command::new(operation, body)) });
+    }
+
+    fn converge(&mut self) {
+        (0..100).for_each(|turn| self.deliver(turn % 2, Input::Tick));
+        assert!(!self.cores[1].status().recovering);
+        assert_eq!(self.cores[0].state().digest(), self.cores[1].state().digest());
+    }
+}
+
+fn just_before_a_digest(log_time_ms: i64) -> Arc<State> {
+    let mut chunk: serde_json::Value = serde_json::from_slice(&State::new(CLUSTER).encode().next().unwrap()).unwrap();
+    chunk["Head"]["applied_index"] = (DIGEST_EVERY - 1).into();
+    chunk["Head"]["log_time_ms"] = log_time_ms.into();
+    Arc::new(State::decode([chunk.to_string().as_bytes()]).unwrap())
+}
+
+#[test]
+fn a_replica_reinstalls_exactly_if_its_digest_differs() {
+    for difference in [0, 1] {
+        let mut pair = Pair::new();
+        pair.converge();
+        pair.requests.clear();
+        pair.cores[0].applied.state = just_before_a_digest(0);
+        pair.cores[1].applied.state = just_before_a_digest(difference);
+        pair.propose(0, put_schema("s"));
+        assert_eq!(pair.cores[0].state().applied_index(), DIGEST_EVERY + 1, "the leader logs the digest");
+        pair.converge();
+        assert_eq!(pair.requests.iter().any(|request| matches!(request, Request::Snapshot(_))), difference > 0);
+    }
+}
+
+#[test]
+fn a_source_replaces_its_damaged_snapshot() {
+    let mut pair = Pair::new();
+    pair.propose(0, put_schema("s"));
+    let mut file = pair.cores[0].store.disk.open("raft-snapshot-00000000000000000001", false).unwrap();
+    file.write_at(50, b"\0").unwrap();
+    pair.converge();
+    assert_eq!(pair.cores[0].store.snapshot_generation, 2);
+}
+
+#[test]
+fn a_delayed_duplicate_of_a_rejected_request_changes_nothing() {
+    let mut pair = Pair::new();
+    pair.converge();
+    pair.propose(1, Body::DropSchema(DropSchema { name: "s".into() }));
+    let duplicate = pair.requests.pop().unwrap();
+    assert!(matches!(duplicate, Request::Submit { command: Some(_), .. }));
+    pair.propose(1, put_schema("s"));
+    pair.request(0, duplicate);
+    assert!(pair.cores[0].state().schema("s").is_some());
+}

@@ -1,0 +1,109 @@
+//! A node's handle on the replicated catalog.
+
+use std::hash::{BuildHasher, RandomState};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError, Sender};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use cluster_base::rpc::Link;
+use cluster_catalog::log::Disk;
+use cluster_catalog::{Applied, CatalogClient, Command, Error, Recovery, Result, State};
+use cluster_types::{NodeId, OperationId};
+use tokio::sync::watch;
+
+use crate::driver::{self, Event, Published};
+use crate::protocol::{Config, Core, Mode, Status};
+
+/// The core times requests out itself. This bounds the wait when its thread is stuck on the disk.
+const STALL_SECONDS: u64 = 30;
+
+/// Stops when it is dropped.
+pub struct ReplicatedCatalog {
+    node: NodeId,
+    events: Sender<Event>,
+    thread: Mutex<Option<JoinHandle<()>>>,
+    published: Published,
+    recovery: Recovery,
+    session: u64,
+    sequence: AtomicU64,
+}
+
+impl ReplicatedCatalog {
+    /// Starts from the saved state without waiting for other nodes. A sole voter is leader when this returns.
+    pub fn open(disk: Arc<dyn Disk>, link: Arc<dyn Link>, mode: Mode) -> Result<Arc<ReplicatedCatalog>> {
+        let (node, controller) = (link.local(), mode.is_controller());
+        let random = || RandomState::new().hash_one(node);
+        let (core, recovery) = Core::open(disk, Config::new(node, mode, random()))?;
+        let published =
+            Published { state: watch::Sender::new(core.state().clone()), status: watch::Sender::new(core.status()) };
+        let (events, thread) = driver::spawn(core, link, controller, published.clone())
+            .map_err(|e| Error::io("start the thread", "catalog", e))?;
+        let (thread, sequence) = (Mutex::new(Some(thread)), AtomicU64::new(0));
+        Ok(Arc::new(ReplicatedCatalog { node, events, thread, published, recovery, session: random(), sequence }))
+    }
+
+    /// Clone the state out of a borrow at once: a held borrow blocks the catalog's thread.
+    pub fn watch(&self) -> watch::Receiver<Arc<State>> {
+        self.published.state.subscribe()
+    }
+
+    pub fn status(&self) -> Status {
+        self.published.status.borrow().clone()
+    }
+
+    pub fn is_leader(&self) -> bool {
+        self.published.status.borrow().leader == Some(self.node)
+    }
+
+    /// What opening found.
+    pub fn recovery(&self) -> &Recovery {
+        &self.recovery
+    }
+
+    /// Hands over leadership, ends the threads and releases the disk. The last state stays readable.
+    pub fn stop(&self) {
+        if let Some(thread) = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take() {
+            self.events.send(Event::Stop).ok();
+            thread.join().ok();
+        }
+    }
+
+    fn submit(&self, command: Option<Command>) -> Result<Applied> {
+        let (done, result) = mpsc::sync_channel(1);
+        self.events.send(Event::Submit(command, done)).map_err(|_| Error::Stopped)?;
+        result.recv_timeout(Duration::from_secs(STALL_SECONDS)).map_err(|error| match error {
+            RecvTimeoutError::Timeout => Error::NoQuorum { seconds: STALL_SECONDS },
+            RecvTimeoutError::Disconnected => Error::Stopped,
+        })?
+    }
+}
+
+impl CatalogClient for ReplicatedCatalog {
+    fn snapshot(&self) -> Arc<State> {
+        self.published.state.borrow().clone()
+    }
+
+    fn operation(&self) -> OperationId {
+        OperationId { session: self.session, sequence: self.sequence.fetch_add(1, Ordering::Relaxed) }
+    }
+
+    fn propose(&self, command: Command) -> Result<Applied> {
+        if !self.is_leader() {
+            // An oversized command fails here instead of crossing the network.
+            command.encode(0)?;
+        }
+        self.submit(Some(command))
+    }
+
+    fn barrier(&self) -> Result<()> {
+        self.submit(None).map(drop)
+    }
+}
+
+impl Drop for ReplicatedCatalog {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
