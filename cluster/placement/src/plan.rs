@@ -1,0 +1,217 @@
+//! Plans the next change to a table's assignment.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster_catalog::command::ROWS_MAX;
+use cluster_catalog::topology::{Assign, SlotId, TableAssignment, Target};
+use cluster_catalog::{SegmentPartition, State, Table};
+use cluster_types::{Generation, NodeId, NodeRole, SegmentOrdinal};
+
+use crate::picker::Picker;
+use crate::replicas::Replicator;
+use crate::slots::{self, SlotQueue, Slots};
+use crate::{IsLoaded, Policy, ReplicaGroups, Strategy};
+
+/// Keeps a command within the size limit of a log entry.
+const SERVER_IDS_PER_COMMAND: usize = 40_000;
+
+/// What is needed to change the replicas of segments that already have some.
+#[derive(Clone, Copy)]
+pub struct Repair<'a> {
+    /// Servers that have been down long enough to be replaced. Removed servers always are.
+    pub lost: &'a BTreeSet<NodeId>,
+    pub is_loaded: IsLoaded<'a>,
+}
+
+#[derive(Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct Plan {
+    /// To be proposed in order. It is safe to stop after any of them.
+    pub commands: Vec<Assign>,
+    /// Segments for which there is no server.
+    pub unplaced: usize,
+    /// More will be possible once servers have loaded their segments.
+    pub waiting: bool,
+}
+
+/// Assigns the staged and visible segments that have no replicas. With `repair`, also adds missing replicas and
+/// releases surplus ones. Never moves a segment for the sake of balance.
+pub fn plan_table(state: &State, table: &Table, repair: Option<Repair<'_>>) -> Plan {
+    let generations = generations(table);
+    if generations.is_empty() {
+        return Plan::default();
+    }
+    let current = state.topology().assignment(table.incarnation).cloned().unwrap_or_default();
+    let (mut unassigned, mut listed, mut by_slot) = (Vec::new(), Vec::new(), BTreeMap::<_, Vec<_>>::new());
+    for segment in generations.chunk_by(|a, b| a.ordinal == b.ordinal) {
+        match current.target(segment[0].ordinal) {
+            None => unassigned.push(&segment[0]),
+            Some(Target::Servers(servers)) => listed.push((segment, servers.as_slice())),
+            Some(Target::Slot(slot)) => by_slot.entry(*slot).or_default().extend(segment),
+        }
+    }
+    let policy = Policy::of_table(table);
+    let mut planner = Planner::new(state, table, &policy, &current, repair.map_or(&BTreeSet::new(), |r| r.lost));
+    planner.count_load(&policy, &listed);
+    if let Some(repair) = repair {
+        planner.repair_slots(&by_slot, repair.is_loaded);
+        planner.repair_segments(&listed, repair.is_loaded);
+    }
+    let repaired = planner.segments.len();
+    match &policy.strategy {
+        Strategy::Balanced { .. } => planner.place_balanced(&unassigned),
+        Strategy::ReplicaGroups(shape) => planner.place_in_slots(shape, &by_slot, &unassigned),
+    }
+    let unplaced = unassigned.len() - (planner.segments.len() - repaired);
+    Plan { unplaced, waiting: planner.waiting, commands: planner.commands(&current) }
+}
+
+struct SegmentGeneration<'a> {
+    ordinal: SegmentOrdinal,
+    generation: Generation,
+    partition: Option<&'a SegmentPartition>,
+    staged: bool,
+}
+
+/// The generations of a segment that lists its servers itself, and those servers.
+type Listed<'a> = (&'a [SegmentGeneration<'a>], &'a [NodeId]);
+type BySlot<'a> = BTreeMap<SlotId, Vec<&'a SegmentGeneration<'a>>>;
+
+/// Ordered by ordinal.
+fn generations(table: &Table) -> Vec<SegmentGeneration<'_>> {
+    let visible = table.segments().map(|segment| SegmentGeneration {
+        ordinal: segment.ordinal,
+        generation: segment.generation,
+        partition: segment.partition.as_ref(),
+        staged: false,
+    });
+    let staged = table.staged().flat_map(|(_, push)| push.segments()).filter_map(|segment| {
+        let (ordinal, generation) = segment.ordinal.zip(segment.generation)?;
+        Some(SegmentGeneration { ordinal, generation, partition: segment.partition.as_ref(), staged: true })
+    });
+    let mut all: Vec<_> = visible.chain(staged).collect();
+    all.sort_by_key(|segment| segment.ordinal);
+    all
+}
+
+fn slots_of(assignment: &TableAssignment) -> Slots {
+    assignment.slots().map(|(slot, servers)| (slot, servers.to_vec())).collect()
+}
+
+/// The slots of another table with the same mirror server sets.
+fn shared_slots(state: &State, policy: &Policy) -> Option<Slots> {
+    state.tables().find_map(|table| {
+        let assignment = state.topology().assignment(table.incarnation).filter(|a| a.slots().next().is_some())?;
+        let other = Policy::of_table(table);
+        let same_servers = other.server_tag == policy.server_tag && other.replication == policy.replication;
+        (same_servers && other.strategy == policy.strategy).then(|| slots_of(assignment))
+    })
+}
+
+struct Planner<'a> {
+    table: &'a Table,
+    replicator: Replicator,
+    /// All slots, changed or not.
+    slots: Slots,
+    /// Changed segments only.
+    segments: Vec<(SegmentOrdinal, Target)>,
+    waiting: bool,
+}
+
+impl<'a> Planner<'a> {
+    fn new(state: &State, table: &'a Table, policy: &Policy, current: &TableAssignment, lost: &BTreeSet<NodeId>) -> Self {
+        let mirrored = matches!(&policy.strategy, Strategy::ReplicaGroups(shape) if shape.mirrored);
+        // Equal slots and an equal seed make mirrored tables choose the same replacements.
+        let seed = if mirrored { 0 } else { table.incarnation.0 };
+        let picker = Picker::new(state.topology(), &policy.members(state.topology(), NodeRole::Server), lost, seed);
+        let mut slots = slots_of(current);
+        if mirrored && slots.is_empty() {
+            slots = shared_slots(state, policy).unwrap_or_default();
+            slots.values_mut().for_each(|servers| servers.retain(|id| !picker.is_removed(*id)));
+            slots.retain(|_, servers| !servers.is_empty());
+        }
+        let replicator = Replicator::new(picker, policy.replication);
+        Planner { table, replicator, slots, segments: Vec::new(), waiting: false }
+    }
+
+    /// Load is counted in segments for a balanced table, and in mirror sets otherwise.
+    fn count_load(&mut self, policy: &Policy, listed: &[Listed<'_>]) {
+        let picker = &mut self.replicator.picker;
+        let Strategy::Balanced { servers: limit } = policy.strategy else {
+            return slots::mirror_sets(&self.slots).keys().flatten().for_each(|id| picker.add_load(*id, 1));
+        };
+        let mut loads = BTreeMap::new();
+        for id in listed.iter().flat_map(|(_, servers)| *servers) {
+            *loads.entry(*id).or_default() += 1;
+        }
+        loads.into_iter().for_each(|(id, load)| picker.add_load(id, load));
+        if let Some(limit) = limit {
+            picker.limit(limit);
+        }
+    }
+
+    fn repair_slots(&mut self, by_slot: &BySlot<'_>, is_loaded: IsLoaded<'_>) {
+        let table = self.table.incarnation;
+        for (mut servers, slots) in slots::mirror_sets(&self.slots) {
+            let segments = || slots.iter().filter_map(|slot| by_slot.get(slot)).flatten();
+            let serving = |id| segments().all(|segment| is_loaded(id, table, segment.ordinal, segment.generation));
+            self.waiting |= self.replicator.repair(&mut servers, serving);
+            self.slots.extend(slots.iter().map(|slot| (*slot, servers.clone())));
+        }
+    }
+
+    fn repair_segments(&mut self, listed: &[Listed<'_>], is_loaded: IsLoaded<'_>) {
+        let table = self.table.incarnation;
+        for (generations, before) in listed {
+            let (ordinal, mut servers) = (generations[0].ordinal, before.to_vec());
+            let serving = |id| generations.iter().all(|segment| is_loaded(id, table, ordinal, segment.generation));
+            self.waiting |= self.replicator.repair(&mut servers, serving);
+            if generations.iter().any(|segment| segment.staged) {
+                self.replicator.ensure_live(&mut servers);
+            }
+            if servers != *before {
+                self.segments.push((ordinal, Target::Servers(servers)));
+            }
+        }
+    }
+
+    fn place_balanced(&mut self, unassigned: &[&SegmentGeneration<'_>]) {
+        for segment in unassigned {
+            let mut servers = self.replicator.place();
+            self.replicator.ensure_live(&mut servers);
+            if !servers.is_empty() {
+                self.segments.push((segment.ordinal, Target::Servers(servers)));
+            }
+        }
+    }
+
+    fn place_in_slots(&mut self, shape: &ReplicaGroups, by_slot: &BySlot<'_>, unassigned: &[&SegmentGeneration<'_>]) {
+        slots::create_missing(&mut self.slots, shape, &mut self.replicator);
+        let load_of = |slot| by_slot.get(&slot).map_or(0, |segments| segments.len() as u64);
+        let mut queue = SlotQueue::new(&self.slots, load_of, &self.replicator);
+        for segment in unassigned {
+            let slot = queue.take(slots::partition_of(shape, segment.ordinal, segment.partition));
+            self.segments.extend(slot.map(|slot| (segment.ordinal, Target::Slot(slot))));
+        }
+    }
+
+    /// Slots come first, because segments refer to them.
+    fn commands(self, current: &TableAssignment) -> Vec<Assign> {
+        let listed = self.segments.iter().filter_map(|(_, target)| match target {
+            Target::Servers(servers) => Some(servers),
+            Target::Slot(_) => None,
+        });
+        let longest = listed.chain(self.slots.values()).map(Vec::len).max().unwrap_or(1);
+        let rows = ROWS_MAX.min(SERVER_IDS_PER_COMMAND / longest);
+        let before = slots_of(current);
+        let mut slots = self.slots.into_iter().filter(|(slot, servers)| before.get(slot) != Some(servers));
+        let mut segments = self.segments.into_iter();
+        let command = |if_version| {
+            let slots: Vec<_> = slots.by_ref().take(rows).collect();
+            let segments: Vec<_> = segments.by_ref().take(rows - slots.len()).collect();
+            let table = self.table.incarnation;
+            (slots.len() + segments.len() > 0).then_some(Assign { table, if_version, slots, segments })
+        };
+        (current.version()..).map_while(command).collect()
+    }
+}

@@ -1,0 +1,51 @@
+//! Tenants are tags on nodes: `{tenant}_OFFLINE`, `{tenant}_REALTIME` and `{tenant}_BROKER`.
+
+use cluster_catalog::topology::{DEFAULT_TENANT, Node, Topology};
+use cluster_types::NodeRole;
+
+use crate::Policy;
+
+/// The tenant and role that a tag stands for.
+pub fn parse_tag(tag: &str) -> Option<(&str, NodeRole)> {
+    match tag.rsplit_once('_')? {
+        (tenant, "BROKER") => Some((tenant, NodeRole::Broker)),
+        (tenant, "OFFLINE" | "REALTIME") => Some((tenant, NodeRole::Server)),
+        _ => None,
+    }
+}
+
+pub fn tagged<'a>(topology: &'a Topology, role: NodeRole, tag: &str) -> Vec<&'a Node> {
+    topology.nodes_with(role).filter(|node| node.tags.contains(tag)).collect()
+}
+
+impl Policy {
+    pub fn tag(&self, role: NodeRole) -> &str {
+        if role == NodeRole::Broker { &self.broker_tag } else { &self.server_tag }
+    }
+
+    /// The table's brokers or servers. A single node accepts any tenant name, and such tables must survive its growth
+    /// into a cluster, so the default tenant stands in for one without nodes. [`Policy::warnings`] reports that.
+    pub fn members<'a>(&self, topology: &'a Topology, role: NodeRole) -> Vec<&'a Node> {
+        if topology.nodes().len() == 1 {
+            return topology.nodes_with(role).collect();
+        }
+        let members = tagged(topology, role, self.tag(role));
+        if !members.is_empty() {
+            return members;
+        }
+        let is_default = |node: &&Node| node.tags.iter().any(|tag| parse_tag(tag) == Some((DEFAULT_TENANT, role)));
+        topology.nodes_with(role).filter(is_default).collect()
+    }
+
+    /// The settings that this cluster cannot follow.
+    pub fn warnings(&self, topology: &Topology) -> Vec<String> {
+        let mut warnings = self.problems.clone();
+        for role in [NodeRole::Server, NodeRole::Broker] {
+            let tag = self.tag(role);
+            if parse_tag(tag) != Some((DEFAULT_TENANT, role)) && tagged(topology, role, tag).is_empty() {
+                warnings.push(format!("no {role} has the tag `{tag}`; tag one, or use the tenant {DEFAULT_TENANT}"));
+            }
+        }
+        warnings
+    }
+}
