@@ -6,18 +6,26 @@
 
 #![forbid(unsafe_code)]
 
+pub mod assign;
+pub mod coordinator;
 pub mod error;
+mod fence;
 pub mod ingest;
+pub mod leads;
 pub mod purge;
 pub mod push;
+pub mod quota;
 pub mod reload;
 pub mod retention;
 pub mod schemas;
 mod segment_host;
+pub mod settings;
+pub mod supervisor;
 pub mod tables;
 pub mod unfinished;
 pub mod uploads;
 
+pub use coordinator::Coordinator;
 pub use error::Error;
 pub use segment_host::SegmentHost;
 
@@ -104,7 +112,7 @@ impl Controller {
     }
 
     fn propose_as(&self, operation: OperationId, body: Body) -> Result<Outcome> {
-        let applied = self.catalog.propose(Command::new(operation, body))?;
+        let applied = self.catalog.propose(Command::new(operation, fence::wrap(body)))?;
         self.server.follow(&self.catalog.snapshot());
         Ok(applied.outcome)
     }

@@ -85,6 +85,7 @@ impl Controller {
             schema.require("segmentsConfig.timeColumnName", column)?;
         }
         retention_ms(&config)?;
+        crate::assign::check_config(&self.state(), &name.to_string(), &config)?;
         let unrecognized = config.unrecognized_properties();
         Ok(CheckedTable { config, name, schema: schema_name, unrecognized })
     }
@@ -152,7 +153,7 @@ pub fn no_table(state: &State, name: &str) -> Error {
 }
 
 /// `7d`, `1d12h`, `-1d` (Pinot's way to say: at once), in milliseconds.
-fn parse_period(text: &str) -> Option<u64> {
+pub(crate) fn parse_period(text: &str) -> Option<u64> {
     let text = text.trim();
     if let Some(length) = text.strip_prefix('-') {
         return parse_period(length).map(|_| 0);

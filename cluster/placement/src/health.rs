@@ -53,7 +53,11 @@ pub fn online<'a>(topology: &'a Topology, table: &Table, segment: &Segment, is_l
 }
 
 /// The assigned servers, without those that were removed.
-pub fn assigned<'a>(topology: &'a Topology, table: &Table, segment: &Segment) -> impl Iterator<Item = &'a Node> + use<'a> {
+pub fn assigned<'a>(
+    topology: &'a Topology,
+    table: &Table,
+    segment: &Segment,
+) -> impl Iterator<Item = &'a Node> + use<'a> {
     topology.replicas(table.incarnation, segment.ordinal).iter().filter_map(|id| topology.node(*id))
 }
 
@@ -86,7 +90,8 @@ pub fn table_health(topology: &Topology, table: &Table, is_loaded: IsLoaded<'_>)
 
 /// The cost of losing each zone that has a node.
 pub fn zone_loss<'a>(state: &'a State, is_loaded: IsLoaded<'_>) -> BTreeMap<&'a str, Loss> {
-    let mut zones: BTreeMap<_, _> = state.topology().nodes().map(|node| (node.zone.as_str(), Loss::default())).collect();
+    let mut zones: BTreeMap<_, _> =
+        state.topology().nodes().map(|node| (node.zone.as_str(), Loss::default())).collect();
     for (table, segment) in all_segments(state) {
         let online = online(state.topology(), table, segment, is_loaded);
         for (_, loss) in zones.iter_mut().filter(|(zone, _)| online.iter().all(|node| node.zone == **zone)) {

@@ -119,7 +119,13 @@ struct Planner<'a> {
 }
 
 impl<'a> Planner<'a> {
-    fn new(state: &State, table: &'a Table, policy: &Policy, current: &TableAssignment, lost: &BTreeSet<NodeId>) -> Self {
+    fn new(
+        state: &State,
+        table: &'a Table,
+        policy: &Policy,
+        current: &TableAssignment,
+        lost: &BTreeSet<NodeId>,
+    ) -> Self {
         let mirrored = matches!(&policy.strategy, Strategy::ReplicaGroups(shape) if shape.mirrored);
         // Equal slots and an equal seed make mirrored tables choose the same replacements.
         let seed = if mirrored { 0 } else { table.incarnation.0 };

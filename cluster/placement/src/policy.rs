@@ -22,7 +22,9 @@ pub struct Policy {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Strategy {
     /// Each segment goes to the least loaded of `servers` servers, by default of all.
-    Balanced { servers: Option<usize> },
+    Balanced {
+        servers: Option<usize>,
+    },
     ReplicaGroups(ReplicaGroups),
 }
 

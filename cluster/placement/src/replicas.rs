@@ -62,7 +62,10 @@ impl Replicator {
         if kept.len() == servers.len() {
             return false;
         }
-        let safe = !kept.is_empty() && self.picker.count_up(&kept) == kept.len() && kept.iter().all(|id| serving(*id));
+        if kept.is_empty() || self.picker.count_up(&kept) < kept.len() {
+            return false;
+        }
+        let safe = kept.iter().all(|id| serving(*id));
         if safe {
             *servers = kept;
         }
@@ -80,7 +83,8 @@ impl Replicator {
             return removed;
         }
         let spare_zone = self.picker.count_zones(servers) > self.replication;
-        let shares_zone = |id| servers.iter().any(|other| *other != id && self.picker.zone(*other) == self.picker.zone(id));
+        let shares_zone =
+            |id| servers.iter().any(|other| *other != id && self.picker.zone(*other) == self.picker.zone(id));
         (0..servers.len())
             .filter(|at| spare_zone || shares_zone(servers[*at]))
             .max_by_key(|at| (self.picker.is_lost(servers[*at]), !serving(servers[*at])))

@@ -19,10 +19,7 @@ impl State {
         let (topology, now_ms) = (&mut self.topology, self.log_time_ms);
         match change {
             TopologyChange::RegisterNode(spec) => topology.register(spec, now_ms)?,
-            TopologyChange::RemoveNode(node) => {
-                topology.nodes.remove(node).ok_or(Rejection::NoNode { node: *node })?;
-                topology.removed.insert(*node);
-            }
+            TopologyChange::RemoveNode(node) => topology.remove(*node)?,
             TopologyChange::SetTags(nodes) => {
                 for (node, tags) in nodes {
                     check_tags(tags)?;
@@ -113,6 +110,15 @@ impl Topology {
         check_count("the number of nodes", self.nodes.len() + 1, NODES_MAX)?;
         let node = Node { spec: spec.clone(), tags: spec.first_tags(), enabled: true, up: true, since_ms: now_ms };
         self.nodes.insert(spec.id, Arc::new(node));
+        Ok(())
+    }
+
+    fn remove(&mut self, id: NodeId) -> Result<(), Rejection> {
+        let node = self.nodes.remove(&id).ok_or(Rejection::NoNode { node: id })?;
+        if node.roles.contains(NodeRole::Controller) && self.nodes_with(NodeRole::Controller).next().is_none() {
+            return Err(invalid("node", "the last controller cannot be removed"));
+        }
+        self.removed.insert(id);
         Ok(())
     }
 

@@ -47,7 +47,8 @@ impl Cluster {
     pub fn push(&mut self, table: TableIncarnation, count: usize) {
         let first = self.0.table(table).unwrap().segment_count();
         let segment = |n: &usize| {
-            let partition = json!({"column": "k", "function": "Modulo", "partitions": PARTITIONS, "ids": [n / 3 % PARTITIONS]});
+            let partition =
+                json!({"column": "k", "function": "Modulo", "partitions": PARTITIONS, "ids": [n / 3 % PARTITIONS]});
             let row = json!({"name": format!("s{n}"), "key": format!("{table}/{n}"), "rows": 1, "bytes": 1,
                 "digest": "00", "partition": partition, "schema_version": 1, "index_version": 1});
             serde_json::from_value(row).unwrap()
@@ -55,7 +56,15 @@ impl Cluster {
         for numbers in (first..first + count).collect::<Vec<_>>().chunks(ROWS_MAX) {
             let (push, mode) = (OperationId { session: 2, sequence: 0 }, PushMode::Append);
             let segments = numbers.iter().map(segment).collect();
-            self.apply(Body::PushSegments(PushSegments { table, push, part: 0, last: true, mode, segments, window_ms: 0 }));
+            self.apply(Body::PushSegments(PushSegments {
+                table,
+                push,
+                part: 0,
+                last: true,
+                mode,
+                segments,
+                window_ms: 0,
+            }));
         }
     }
 }

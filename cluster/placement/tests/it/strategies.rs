@@ -81,7 +81,8 @@ fn a_partition_stays_on_its_servers_when_the_cluster_grows() {
 #[test]
 fn server_counts_in_the_config_are_limits() {
     let mut cluster = Cluster::even(12, 3);
-    let four = json!({"instanceAssignmentConfigMap": {"OFFLINE": {"replicaGroupPartitionConfig": {"numInstances": 4}}}});
+    let four =
+        json!({"instanceAssignmentConfigMap": {"OFFLINE": {"replicaGroupPartitionConfig": {"numInstances": 4}}}});
     for config in [four, groups(json!({"numReplicaGroups": 2, "numInstancesPerReplicaGroup": 2}))] {
         let table = cluster.placed(1, config, 1);
         cluster.push(table, 30);

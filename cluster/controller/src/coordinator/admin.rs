@@ -1,0 +1,96 @@
+//! Operator changes to nodes and tenants. All of them block.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster_catalog::State;
+use cluster_catalog::topology::{Node, TopologyChange};
+use cluster_placement::tenants::{parse_tag, tagged};
+use cluster_placement::{Policy, health};
+use cluster_types::{NodeId, NodeRole};
+
+use super::Coordinator;
+use crate::assign::propose;
+use crate::{Error, Result};
+
+type NewTags = BTreeMap<NodeId, BTreeSet<String>>;
+
+impl Coordinator {
+    pub fn set_enabled(&self, node: NodeId, enabled: bool) -> Result<()> {
+        propose(&*self.catalog, TopologyChange::SetEnabled { node, enabled })
+    }
+
+    /// Refuses to take away the last node of a tag that a table uses.
+    pub fn set_tags(&self, changes: NewTags) -> Result<()> {
+        let state = self.state();
+        for table in state.tables() {
+            let policy = Policy::of_table(table);
+            for role in [NodeRole::Server, NodeRole::Broker] {
+                let tag = policy.tag(role);
+                let will_have = |node: &Node| changes.get(&node.id).unwrap_or(&node.tags).contains(tag);
+                if !tagged(state.topology(), role, tag).is_empty() && !state.topology().nodes_with(role).any(will_have)
+                {
+                    let table = &table.name;
+                    return Err(Error::Invalid(format!(
+                        "table `{table}` needs a {role} tagged `{tag}`; tag another one first"
+                    )));
+                }
+            }
+        }
+        propose(&*self.catalog, TopologyChange::SetTags(changes.into_iter().collect()))
+    }
+
+    /// Grows a tenant to `total` nodes, taken from those without a tenant and spread over the zones. `tags` says how
+    /// many of them get each tag.
+    pub fn grow_tenant(&self, role: NodeRole, total: usize, tags: &[(String, usize)]) -> Result<()> {
+        let state = self.state();
+        let (mut members, mut free): (Vec<&Node>, Vec<&Node>) =
+            state.topology().nodes_with(role).partition(|node| tags.iter().any(|(tag, _)| node.tags.contains(tag)));
+        free.retain(|node| node.up && node.tags.iter().filter_map(|tag| parse_tag(tag)).all(|(_, of)| of != role));
+        if total < members.len() || tags.iter().any(|(tag, count)| tagged(state.topology(), role, tag).len() > *count) {
+            return Err(Error::Invalid("to shrink a tenant, use PUT /instances/{instanceName}/updateTags".to_owned()));
+        }
+        while members.len() < total {
+            let in_zone = |at: &usize| members.iter().filter(|member| member.zone == free[*at].zone).count();
+            let Some(best) = (0..free.len()).min_by_key(in_zone) else {
+                let found = members.len();
+                return Err(Error::Invalid(format!(
+                    "only {found} of {total} {role}s are available; add or untag some"
+                )));
+            };
+            members.push(free.remove(best));
+        }
+        let mut changes: Vec<_> = members.iter().map(|node| (node.id, node.tags.clone())).collect();
+        for (tag, count) in tags {
+            changes.sort_by_key(|(_, own)| (!own.contains(tag), tags.iter().any(|(other, _)| own.contains(other))));
+            changes.iter_mut().take(*count).for_each(|(_, own)| own.extend([tag.clone()]));
+        }
+        self.set_tags(changes.into_iter().collect())
+    }
+
+    /// Why removing a node is unsafe. `running` is the result of a fresh probe.
+    pub fn removal_risks(&self, state: &State, node: &Node, running: bool) -> Vec<String> {
+        let (observed, mut risks) = (self.observed(), Vec::new());
+        if running && node.roles.iter().any(|role| role != NodeRole::Controller) {
+            risks.push("it is still running; stop it first".to_owned());
+        }
+        let loss = health::server_loss(state, node, &|n, t, o, g| observed.has(n, t, o, g));
+        if loss.unavailable_segments > 0 {
+            risks.push(format!(
+                "no other server has {} of its segments online ({}); raise the replication or wait for the repair",
+                loss.unavailable_segments,
+                loss.tables.join(", ")
+            ));
+        }
+        let others: Vec<_> = state.topology().nodes_with(NodeRole::Controller).filter(|n| n.id != node.id).collect();
+        let majority_up = others.iter().filter(|other| other.up).count() * 2 > others.len();
+        if running && node.roles.contains(NodeRole::Controller) && !majority_up {
+            risks.push("the other controllers would have no quorum; add one, or remove those that are down".to_owned());
+        }
+        risks
+    }
+
+    /// The Raft membership, the lead partitions and the replicas follow without delay.
+    pub fn remove_node(&self, node: NodeId) -> Result<()> {
+        propose(&*self.catalog, TopologyChange::RemoveNode(node))
+    }
+}

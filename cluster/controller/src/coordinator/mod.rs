@@ -1,0 +1,61 @@
+//! Connects the controller to the cluster: drives the supervisor and the periodic tasks, and serves operators.
+
+mod admin;
+mod periodic;
+mod status;
+mod supervise;
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use cluster_base::rpc::Link;
+use cluster_catalog::{CatalogClient, State};
+use cluster_consensus::ReplicatedCatalog;
+use cluster_routing::observed::Observed;
+use tokio::sync::watch;
+
+pub use periodic::{PeriodicTask, TaskRun};
+pub use status::{ClusterStatus, ZoneLoss};
+
+use crate::Controller;
+
+/// Every node has one. Only controllers [`run`](Coordinator::run) it.
+pub struct Coordinator {
+    controller: Arc<dyn Deref<Target = Controller> + Send + Sync>,
+    catalog: Arc<ReplicatedCatalog>,
+    link: Arc<dyn Link>,
+    observed: watch::Receiver<Arc<Observed>>,
+    tasks: periodic::Tasks,
+}
+
+impl Coordinator {
+    /// Starts answering the calls of controllers on `link`.
+    pub fn new(
+        controller: Arc<dyn Deref<Target = Controller> + Send + Sync>,
+        catalog: Arc<ReplicatedCatalog>,
+        link: Arc<dyn Link>,
+        observed: watch::Receiver<Arc<Observed>>,
+    ) -> Arc<Coordinator> {
+        let coordinator = Arc::new(Coordinator { controller, catalog, link, observed, tasks: Default::default() });
+        coordinator.serve_probes();
+        coordinator.serve_tasks();
+        coordinator
+    }
+
+    /// Runs until it is dropped. Blocking work goes to the runtime's blocking threads.
+    pub async fn run(self: Arc<Self>) {
+        tokio::join!(self.supervise(), self.schedule_tasks());
+    }
+
+    pub fn state(&self) -> Arc<State> {
+        self.catalog.snapshot()
+    }
+
+    pub fn observed(&self) -> Arc<Observed> {
+        self.observed.borrow().clone()
+    }
+
+    pub fn catalog(&self) -> &Arc<ReplicatedCatalog> {
+        &self.catalog
+    }
+}

@@ -1,0 +1,166 @@
+//! The cluster at a glance. Computed from local state, so it is available without a quorum.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+
+use cluster_catalog::topology::{ControllerMode, LEAD_PARTITIONS, Node};
+use cluster_catalog::{State, Table};
+use cluster_placement::health::{self, Loss, TableHealth};
+use cluster_types::{ClusterId, NodeId, NodeRole, Roles};
+use serde::Serialize;
+
+use super::Coordinator;
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ClusterStatus {
+    cluster_id: ClusterId,
+    /// There is a leader, every node is up and every segment has all its replicas online.
+    healthy: bool,
+    leader: Option<String>,
+    term: u64,
+    applied_index: u64,
+    catalog_error: Option<String>,
+    nodes: Vec<NodeStatus>,
+    zones: BTreeMap<String, ZoneLoss>,
+    tables: Vec<TableHealth>,
+    under_replicated_tables: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct NodeStatus {
+    id: NodeId,
+    /// The instance name of its first role.
+    instance: String,
+    roles: Roles,
+    zone: String,
+    host_id: String,
+    sku: Option<String>,
+    weight: u32,
+    tags: BTreeSet<String>,
+    url: Option<String>,
+    /// `up`, `draining`, `unresponsive` (a server whose lease has not expired yet) or `down`.
+    state: &'static str,
+    enabled: bool,
+    since_ms: i64,
+    /// `leader`, `voter` or `observer`.
+    raft: Option<&'static str>,
+    mode: Option<ControllerMode>,
+    lead_partitions: usize,
+    #[serde(flatten)]
+    replicas: ReplicaCounts,
+}
+
+#[derive(Debug, Default, Clone, Copy, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ReplicaCounts {
+    assigned_replicas: u64,
+    online_replicas: u64,
+    assigned_bytes: u64,
+}
+
+/// What the cluster would be like without a zone, given the nodes that are down already.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ZoneLoss {
+    #[serde(flatten)]
+    segments: Loss,
+    keeps_quorum: bool,
+    remaining_brokers: usize,
+}
+
+impl Coordinator {
+    pub fn status(&self) -> ClusterStatus {
+        let (state, raft) = (self.state(), self.catalog.status());
+        let nodes = self.node_statuses(&state, &raft);
+        let tables: Vec<_> = state.tables().map(|table| self.table_health(&state, table)).collect();
+        let under_replicated_tables: Vec<_> = tables
+            .iter()
+            .filter(|table| table.under_replicated_segments > 0)
+            .map(|table| table.table.clone())
+            .collect();
+        let leader = nodes.iter().find(|node| Some(node.id) == raft.leader).map(|node| node.instance.clone());
+        let all_up = nodes.iter().all(|node| node.state == "up");
+        ClusterStatus {
+            cluster_id: state.cluster(),
+            healthy: leader.is_some() && raft.error.is_none() && all_up && under_replicated_tables.is_empty(),
+            leader,
+            term: raft.term,
+            applied_index: state.applied_index(),
+            catalog_error: raft.error,
+            nodes,
+            zones: self.zone_loss(&state),
+            tables,
+            under_replicated_tables,
+        }
+    }
+
+    pub fn zone_loss(&self, state: &State) -> BTreeMap<String, ZoneLoss> {
+        let (observed, voters) = (self.observed(), self.catalog.status().voters);
+        let describe = |(zone, segments): (&str, Loss)| {
+            let remaining = |role| state.topology().nodes_with(role).filter(|node| node.up && node.zone != zone);
+            let votes = remaining(NodeRole::Controller).filter(|node| voters.contains(&node.id)).count();
+            let remaining_brokers = remaining(NodeRole::Broker).filter(|node| node.enabled).count();
+            (zone.to_owned(), ZoneLoss { segments, keeps_quorum: votes * 2 > voters.len(), remaining_brokers })
+        };
+        health::zone_loss(state, &|n, t, o, g| observed.has(n, t, o, g)).into_iter().map(describe).collect()
+    }
+
+    pub fn table_health(&self, state: &State, table: &Table) -> TableHealth {
+        let observed = self.observed();
+        let mut health = health::table_health(state.topology(), table, &|n, t, o, g| observed.has(n, t, o, g));
+        health.warnings.extend(table.config().ok().and_then(|config| crate::quota::storage_bytes(config).err()));
+        health
+    }
+
+    fn node_statuses(&self, state: &State, raft: &cluster_consensus::Status) -> Vec<NodeStatus> {
+        let (topology, observed) = (state.topology(), self.observed());
+        let mut counts: BTreeMap<NodeId, ReplicaCounts> = BTreeMap::new();
+        for (table, segment) in health::all_segments(state) {
+            for node in topology.replicas(table.incarnation, segment.ordinal) {
+                let count = counts.entry(*node).or_default();
+                count.assigned_replicas += 1;
+                count.assigned_bytes += segment.bytes;
+                count.online_replicas +=
+                    u64::from(observed.has(*node, table.incarnation, segment.ordinal, segment.generation));
+            }
+        }
+        let describe = |node: &Node| {
+            let role = node.roles.iter().next().unwrap_or(NodeRole::Server);
+            let scheme = if node.https { "https" } else { "http" };
+            let leads = (0..LEAD_PARTITIONS).filter_map(|partition| topology.lead(partition));
+            NodeStatus {
+                id: node.id,
+                instance: node.instance_name(role),
+                roles: node.roles,
+                zone: node.zone.clone(),
+                host_id: node.host_id.clone(),
+                sku: node.sku.clone(),
+                weight: node.weight,
+                tags: node.tags.clone(),
+                url: (role != NodeRole::Server)
+                    .then(|| format!("{scheme}://{}", SocketAddr::new(node.address.ip, node.port(role)))),
+                state: match observed.servers.get(&node.id) {
+                    _ if !node.up => "down",
+                    Some(report) if report.draining => "draining",
+                    None if node.roles.contains(NodeRole::Server) => "unresponsive",
+                    _ => "up",
+                },
+                enabled: node.enabled,
+                since_ms: node.since_ms,
+                raft: (role == NodeRole::Controller).then(|| match node.id {
+                    id if raft.leader == Some(id) => "leader",
+                    id if raft.voters.contains(&id) => "voter",
+                    _ => "observer",
+                }),
+                mode: (role == NodeRole::Controller).then_some(node.mode),
+                lead_partitions: leads.filter(|lead| lead.node == node.id).count(),
+                replicas: counts.get(&node.id).copied().unwrap_or_default(),
+            }
+        };
+        let mut nodes: Vec<_> = topology.nodes().map(describe).collect();
+        nodes.sort_by_cached_key(|node| (node.zone.clone(), node.roles.iter().next(), node.instance.clone()));
+        nodes
+    }
+}

@@ -1,0 +1,73 @@
+//! The cluster configs that steer the controllers. They take effect without a restart.
+
+use crate::tables::parse_period;
+use crate::{Error, Result};
+
+const SECOND: u64 = 1000;
+const MINUTE: u64 = 60 * SECOND;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Settings {
+    pub(crate) lease_ms: u64,
+    pub(crate) repair_delay_ms: u64,
+    pub(crate) mass_failure_delay_ms: u64,
+    pub(crate) lead_move_delay_ms: u64,
+    pub lead_partitions_enabled: bool,
+    /// `None` for a task that runs only on request.
+    pub(crate) retention_period_ms: Option<u64>,
+    pub(crate) purge_period_ms: Option<u64>,
+    pub(crate) status_period_ms: Option<u64>,
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings {
+            lease_ms: 5 * SECOND,
+            repair_delay_ms: 5 * MINUTE,
+            mass_failure_delay_ms: 5 * MINUTE,
+            lead_move_delay_ms: 5 * MINUTE,
+            lead_partitions_enabled: true,
+            retention_period_ms: Some(60 * MINUTE),
+            purge_period_ms: Some(MINUTE),
+            status_period_ms: Some(5 * MINUTE),
+        }
+    }
+}
+
+impl Settings {
+    pub fn of<'a>(configs: impl Iterator<Item = (&'a str, &'a str)>) -> Settings {
+        let mut settings = Settings::default();
+        for (key, value) in configs {
+            // Only an earlier version can have stored an invalid value, and it is reported as an unused setting.
+            let _ = settings.set(key, value);
+        }
+        settings
+    }
+
+    /// Keys of other components pass.
+    pub fn check(key: &str, value: &str) -> Result<()> {
+        let invalid = |expected| Error::Invalid(format!("{key}: `{value}` is not {expected}"));
+        Settings::default().set(key, value).map_err(invalid)
+    }
+
+    fn set(&mut self, key: &str, value: &str) -> Result<(), String> {
+        let negative = value.trim().starts_with('-');
+        let period = |min_seconds: u64| {
+            let parsed = parse_period(value).filter(|ms| !negative && *ms >= min_seconds * SECOND);
+            parsed.ok_or_else(|| format!("a period of at least {min_seconds}s, such as 30s, 5m or 1h"))
+        };
+        let frequency = || if negative { Ok(None) } else { period(1).map(Some) };
+        match key {
+            "controller.lease.duration" => self.lease_ms = period(3)?,
+            "controller.repair.delay" => self.repair_delay_ms = period(0)?,
+            "controller.repair.massFailureDelay" => self.mass_failure_delay_ms = period(0)?,
+            "controller.lead.moveDelay" => self.lead_move_delay_ms = period(0)?,
+            "controller.lead.enabled" => self.lead_partitions_enabled = value.parse().or(Err("true or false"))?,
+            "controller.retention.frequencyPeriod" => self.retention_period_ms = frequency()?,
+            "controller.purge.frequencyPeriod" => self.purge_period_ms = frequency()?,
+            "controller.statuschecker.frequencyPeriod" => self.status_period_ms = frequency()?,
+            _ => {}
+        }
+        Ok(())
+    }
+}
