@@ -8,6 +8,7 @@
 
 pub mod app;
 pub mod brokers;
+mod cluster;
 pub mod cluster_configs;
 pub mod console;
 pub mod cursors;
@@ -39,4 +40,5 @@ pub mod tables;
 pub mod uploads;
 
 pub use app::{App, AppState};
+pub use cluster::ClusterContext;
 pub use error::ApiError;

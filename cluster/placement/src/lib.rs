@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod explain;
 pub mod health;
 mod picker;
 mod plan;

@@ -5,6 +5,7 @@
 pub mod answer;
 pub mod backup;
 pub mod client;
+mod cluster;
 pub mod health;
 pub mod ingest;
 pub mod local_files;
@@ -48,6 +49,8 @@ enum Command {
     /// Short for `gamay table list`
     Tables(table::ListArgs),
     Status(status::StatusArgs),
+    Cluster(cluster::ClusterArgs),
+    Catalog(cluster::CatalogArgs),
     Health(health::HealthArgs),
     Backup(backup::BackupArgs),
     Restore(backup::RestoreArgs),
@@ -87,6 +90,8 @@ pub fn main() -> ExitCode {
         Command::Table(args) => table::run(args),
         Command::Tables(args) => table::list(args),
         Command::Status(args) => status::run(args),
+        Command::Cluster(args) => cluster::run(args),
+        Command::Catalog(args) => cluster::run_catalog(args),
         Command::Health(args) => health::run(args),
         Command::Backup(args) => backup::backup(args),
         Command::Restore(args) => backup::restore(args),

@@ -9,3 +9,4 @@ mod log_life;
 mod model;
 mod push;
 mod support;
+mod topology;

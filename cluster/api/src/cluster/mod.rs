@@ -1,0 +1,32 @@
+//! Routes for operating a cluster: status, nodes, tenants, placement and periodic tasks.
+
+mod catalog;
+mod context;
+pub(crate) mod directory;
+mod nodes;
+mod periodic_tasks;
+mod placement;
+pub(crate) mod replica_states;
+mod tenants;
+
+pub use context::ClusterContext;
+
+use crate::AppState;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+pub(crate) fn routes() -> OpenApiRouter<AppState> {
+    OpenApiRouter::new()
+        .routes(routes!(nodes::status))
+        .routes(routes!(nodes::remove))
+        .routes(routes!(nodes::set_state))
+        .routes(routes!(nodes::update_tags))
+        .routes(routes!(catalog::show))
+        .routes(routes!(tenants::create, tenants::update))
+        .routes(routes!(tenants::delete))
+        .routes(routes!(placement::zone_loss))
+        .routes(routes!(placement::explain))
+        .routes(routes!(periodic_tasks::names))
+        .routes(routes!(periodic_tasks::run_get, periodic_tasks::run))
+        .routes(routes!(periodic_tasks::status))
+}

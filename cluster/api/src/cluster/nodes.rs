@@ -1,0 +1,112 @@
+//! The cluster's status, and changes to its nodes.
+
+use super::context::Cluster;
+use super::directory::Directory;
+use crate::ApiError;
+use crate::extract::{Path, Query};
+use axum::Json;
+use axum::http::StatusCode;
+use cluster_controller::coordinator::ClusterStatus;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use utoipa::IntoParams;
+
+/// Nodes, leader, replication of each table and the cost of losing each zone
+#[utoipa::path(get, path = "/cluster/status", tag = "Cluster",
+    responses((status = 200, description = "`{\"healthy\", \"leader\", \"nodes\", \"zones\", \"tables\"}`")))]
+pub(super) async fn status(cluster: Cluster) -> Result<Json<ClusterStatus>, ApiError> {
+    cluster.blocking(|context| Ok(Json(context.status()))).await
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(rename_all = "camelCase")]
+#[into_params(parameter_in = Query)]
+pub(super) struct RemoveParameters {
+    /// Run the checks and change nothing
+    dry_run: Option<bool>,
+    /// Remove it even if it is running or has the last online replica of a segment
+    force: Option<bool>,
+}
+
+/// Remove an instance's node, with all its roles, for good
+#[utoipa::path(delete, path = "/instances/{instanceName}", tag = "Instance",
+    params(("instanceName" = String, Path, description = "Instance name or node id"), RemoveParameters),
+    responses((status = 200, description = "removed"), (status = 404, description = "no such instance"),
+    (status = 409, description = "not safe to remove")))]
+pub(super) async fn remove(
+    cluster: Cluster,
+    Path(name): Path<String>,
+    Query(parameters): Query<RemoveParameters>,
+) -> Result<Json<Value>, ApiError> {
+    let node = Directory::of(&cluster.app).instance(&name)?.node.clone();
+    let (id, instances) = (node.id, node.roles.iter().map(|role| node.instance_name(role)).collect::<Vec<_>>());
+    let running = cluster.context.probe(id).await;
+    let risks = cluster.blocking(move |context| Ok(context.removal_risks(&context.state(), &node, running))).await?;
+    if !risks.is_empty() && parameters.force != Some(true) {
+        return Err(ApiError::new(StatusCode::CONFLICT, format!("cannot remove `{name}`: {}", risks.join(". Also, "))));
+    }
+    let dry_run = parameters.dry_run == Some(true);
+    if !dry_run {
+        cluster.blocking(move |context| context.remove_node(id)).await?;
+    }
+    let status = format!("{} {}", if dry_run { "Would remove" } else { "Removed" }, instances.join(", "));
+    Ok(Json(json!({"status": status, "nodeId": id, "instances": instances, "dryRun": dry_run, "warnings": risks})))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct StateParameter {
+    /// enable or disable
+    state: String,
+}
+
+/// Enable or disable an instance's node
+#[utoipa::path(put, path = "/instances/{instanceName}/state", tag = "Instance", params(("instanceName" = String, Path), StateParameter),
+    responses((status = 200, description = "changed"), (status = 404, description = "no such instance")))]
+pub(super) async fn set_state(
+    cluster: Cluster,
+    Path(name): Path<String>,
+    Query(StateParameter { state }): Query<StateParameter>,
+) -> Result<Json<Value>, ApiError> {
+    let id = Directory::of(&cluster.app).instance(&name)?.node.id;
+    let enabled = match state.to_ascii_lowercase().as_str() {
+        "enable" => true,
+        "disable" => false,
+        _ => return Err(ApiError::bad_request(format!("state must be enable or disable, not `{state}`"))),
+    };
+    cluster.blocking(move |context| context.set_enabled(id, enabled)).await?;
+    Ok(Json(json!({"status": format!("{} {name}", if enabled { "Enabled" } else { "Disabled" })})))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct TagsParameter {
+    /// Comma-separated, such as `gold_OFFLINE,gold_REALTIME`; empty for none
+    tags: String,
+}
+
+/// Replace the tags of an instance
+#[utoipa::path(put, path = "/instances/{instanceName}/updateTags", tag = "Instance", params(("instanceName" = String, Path), TagsParameter),
+    responses((status = 200, description = "changed"), (status = 404, description = "no such instance")))]
+pub(super) async fn update_tags(
+    cluster: Cluster,
+    Path(name): Path<String>,
+    Query(parameter): Query<TagsParameter>,
+) -> Result<Json<Value>, ApiError> {
+    let directory = Directory::of(&cluster.app);
+    let instance = directory.instance(&name)?;
+    let (id, mut tags) = (instance.node.id, instance.node.tags.clone());
+    tags.retain(|tag| !instance.owns_tag(tag));
+    for tag in parameter.tags.split(',').map(str::trim).filter(|tag| !tag.is_empty()) {
+        // Pinot's way to say "no tags".
+        if tag == format!("{}_untagged", instance.role) {
+            continue;
+        }
+        if !instance.owns_tag(tag) {
+            return Err(ApiError::bad_request(format!("`{tag}` is not a tag for a {}", instance.role)));
+        }
+        tags.insert(tag.to_owned());
+    }
+    cluster.blocking(move |context| context.set_tags([(id, tags)].into())).await?;
+    Ok(Json(json!({"status": format!("Updated the tags of {name}")})))
+}

@@ -1,0 +1,47 @@
+import { call } from "./http";
+
+export interface ClusterNode {
+  id: number;
+  instance: string;
+  roles: string[];
+  zone: string;
+  state: "up" | "draining" | "unresponsive" | "down";
+  enabled: boolean;
+  raft: "leader" | "voter" | "observer" | null;
+  leadPartitions: number;
+  assignedReplicas: number;
+  onlineReplicas: number;
+  assignedBytes: number;
+}
+
+export interface ZoneLoss {
+  unavailableSegments: number;
+  tables: string[];
+  keepsQuorum: boolean;
+  remainingBrokers: number;
+}
+
+export interface TableHealth {
+  table: string;
+  strategy: string;
+  replication: number;
+  segments: number;
+  minOnlineReplicas: number | null;
+  underReplicatedSegments: number;
+  unavailableSegments: number;
+  poorlySpreadSegments: number;
+  warnings: string[];
+}
+
+export interface ClusterStatus {
+  healthy: boolean;
+  leader: string | null;
+  catalogError: string | null;
+  nodes: ClusterNode[];
+  zones: Record<string, ZoneLoss>;
+  tables: TableHealth[];
+}
+
+export async function clusterStatus(): Promise<ClusterStatus> {
+  return (await call("GET", "/cluster/status")) as unknown as ClusterStatus;
+}
