@@ -88,6 +88,7 @@ impl State {
             Body::DropSchema(body) => self.drop_schema(body),
             Body::CreateTable(body) => self.create_table(body),
             Body::UpdateTable(body) => self.update_table(body),
+            Body::Deletion(body) => self.apply_deletion(body),
             Body::DropTable(body) => self.drop_table(body),
             Body::SetTableState(body) => self.set_table_state(body),
             Body::ReserveSegments(body) => self.reserve(body),
@@ -119,7 +120,7 @@ impl State {
         }
     }
 
-    fn put_schema(&mut self, body: &PutSchema) -> Applied {
+    pub(crate) fn put_schema(&mut self, body: &PutSchema) -> Applied {
         check_text("schemaName", &body.name)?;
         check_count("the length of the schema", body.document.len(), SCHEMA_BYTES_MAX)?;
         let found = self.schemas.get(&body.name).map_or(0, |row| row.version);
@@ -191,12 +192,16 @@ impl State {
         Ok(Outcome::Table { table: incarnation, version: TableVersion(1) })
     }
 
-    fn require_table(&self, table: TableIncarnation) -> Result<&Table, Rejection> {
+    pub(crate) fn require_table(&self, table: TableIncarnation) -> Result<&Table, Rejection> {
         self.tables.get(&table).map(|t| &**t).ok_or(Rejection::NoTable { table })
     }
 
     /// Changes a table that is known to be there and raises its version.
-    fn change<T>(&mut self, table: TableIncarnation, change: impl FnOnce(&mut Table) -> T) -> (TableVersion, T) {
+    pub(crate) fn change<T>(
+        &mut self,
+        table: TableIncarnation,
+        change: impl FnOnce(&mut Table) -> T,
+    ) -> (TableVersion, T) {
         let table = self.tables.get_mut(&table).expect("the table was looked up before");
         let table = Arc::make_mut(table);
         let result = change(table);
@@ -236,7 +241,7 @@ impl State {
         Ok(Outcome::Table { table: body.table, version })
     }
 
-    fn drop_table(&mut self, body: &DropTable) -> Applied {
+    pub(crate) fn drop_table(&mut self, body: &DropTable) -> Applied {
         self.require_table(body.table)?;
         let dropped = self.tables.remove(&body.table).expect("the table was looked up before");
         self.table_names.remove(&dropped.name);
@@ -246,7 +251,7 @@ impl State {
         Ok(Outcome::Table { table: body.table, version })
     }
 
-    fn bury(
+    pub(crate) fn bury(
         &mut self,
         table: TableIncarnation,
         table_name: String,
@@ -463,6 +468,7 @@ impl State {
                 self.keys.remove(&key);
             }
             self.tombstones.remove(id);
+            self.deletion.schemas.remove(id);
         }
         Ok(Outcome::Done)
     }
@@ -516,7 +522,7 @@ fn next_slot(table: &mut Table, name: &str) -> (SegmentOrdinal, Generation) {
 }
 
 /// Makes one segment visible and gives back the generation that it replaces.
-fn insert(
+pub(crate) fn insert(
     table: &mut Table,
     new: &NewSegment,
     now: i64,

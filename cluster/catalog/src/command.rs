@@ -11,6 +11,7 @@ use cluster_types::{Generation, OperationId, SegmentOrdinal, TableIncarnation, T
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
+use crate::deletion::Deletion;
 use crate::{Error, Result};
 
 /// The largest encoded command (R-5).
@@ -36,6 +37,7 @@ pub enum Body {
     CreateTable(CreateTable),
     UpdateTable(UpdateTable),
     DropTable(DropTable),
+    Deletion(Deletion),
     SetTableState(SetTableState),
     ReserveSegments(ReserveSegments),
     PushSegments(PushSegments),
@@ -308,6 +310,13 @@ pub enum Rejection {
          POST /tables/{table}/retention?approve=true lets them go"
     )]
     NeedsApproval { table: String, segments: u64, of: u64 },
+    #[error(
+        "time jumped by more than a day, and retention would delete {segments} of the {of} segments of table `{table}`; \
+         check the clock, then POST /tables/{table}/retention?approve=true"
+    )]
+    RetentionHeld { table: String, segments: u64, of: u64 },
+    #[error("deletion {id} is past its recovery window or has already been undone")]
+    NotRecoverable { id: u64 },
     #[error("there is no tombstone {id}")]
     NoTombstone { id: u64 },
     #[error("tombstone {id} keeps its files for another {remaining_ms} ms")]
@@ -377,6 +386,7 @@ bodies! {
     CreateTable = "createTable";
     UpdateTable = "updateTable";
     DropTable = "dropTable";
+    Deletion = "deletion";
     SetTableState = "setTableState";
     ReserveSegments = "reserveSegments";
     PushSegments = "pushSegments";

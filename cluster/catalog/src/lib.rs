@@ -18,6 +18,7 @@ mod catalog;
 mod check;
 mod client;
 pub mod command;
+pub mod deletion;
 mod error;
 pub mod log;
 pub mod snapshot;

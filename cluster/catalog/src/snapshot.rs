@@ -31,6 +31,7 @@ enum Chunk {
     Head(Head),
     /// One a chunk, as it may have 256 KiB.
     Schema(SchemaDump),
+    Deletion(crate::deletion::DeletionChunk),
     Configs(Vec<(String, String)>),
     Operations(Vec<OperationDump>),
     Table(TableDump),
@@ -197,6 +198,7 @@ impl State {
         });
         std::iter::once(head)
             .chain(schemas)
+            .chain(self.deletion.chunks().map(Chunk::Deletion))
             .chain(configs)
             .chain(operations)
             .chain(tables)
@@ -350,6 +352,7 @@ impl Decoder {
                     SchemaRow { name: row.name.clone(), version: row.version, document: Document::new(row.document) };
                 self.state()?.schemas.insert(row.name, Arc::new(value));
             }
+            Chunk::Deletion(chunk) => self.state()?.deletion.load(chunk),
             Chunk::Configs(rows) => self.state()?.configs.extend(rows),
             Chunk::Operations(rows) => {
                 let state = self.state()?;

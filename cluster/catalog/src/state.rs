@@ -31,6 +31,7 @@ pub struct State {
     pub(crate) tables: OrdMap<TableIncarnation, Arc<Table>>,
     pub(crate) table_names: OrdMap<String, TableIncarnation>,
     pub(crate) tombstones: OrdMap<u64, Arc<Tombstone>>,
+    pub(crate) deletion: crate::deletion::DeletionState,
     /// Every deep-store key that a segment, a push in parts or a tombstone holds.
     pub(crate) keys: OrdSet<Arc<str>>,
     pub(crate) configs: OrdMap<String, String>,
@@ -327,6 +328,7 @@ impl State {
             tables: OrdMap::new(),
             table_names: OrdMap::new(),
             tombstones: OrdMap::new(),
+            deletion: Default::default(),
             keys: OrdSet::new(),
             configs: OrdMap::new(),
             operations: OrdMap::new(),

@@ -7,14 +7,18 @@
 #![forbid(unsafe_code)]
 
 pub mod error;
+#[cfg(test)]
+mod housekeeping_tests;
 pub mod ingest;
 pub mod purge;
 pub mod push;
 pub mod reload;
 pub mod retention;
+mod retention_hold;
 pub mod schemas;
 mod segment_host;
 pub mod tables;
+pub mod undelete;
 pub mod unfinished;
 pub mod uploads;
 

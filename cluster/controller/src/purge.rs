@@ -8,11 +8,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 impl Controller {
     /// Deletes the files of tombstones whose window has passed and then the tombstones. Returns how many tombstones went.
     pub fn purge(&self) -> Result<usize> {
-        let now = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .map_or(0, |d| i64::try_from(d.as_millis()).unwrap_or(i64::MAX));
+        // Files go by log time alone: once that has passed a window, the catalog refuses to undelete. If the log cannot be
+        // written, what was already due is still deleted, which may free the disk.
+        let advanced = self.advance_log_time();
         let state = self.state();
-        let due: Vec<_> = state.deletable(now.max(state.log_time_ms())).take(ROWS_MAX).cloned().collect();
+        let due: Vec<_> = state.deletable(state.log_time_ms()).take(ROWS_MAX).cloned().collect();
         for tombstone in &due {
             for key in tombstone.keys() {
                 self.deep_store().delete(&key)?;
@@ -21,10 +21,24 @@ impl Controller {
                 .drop_files(tombstone)
                 .map_err(Error::io("delete the local files of", &tombstone.table_name))?;
         }
+        advanced?;
         if due.is_empty() {
             return Ok(0);
         }
         self.propose(Body::PurgeTombstones(PurgeTombstones { ids: due.iter().map(|t| t.id).collect() }))?;
         Ok(due.len())
     }
+
+    /// Logs an empty entry if the clock has passed a window that log time has not.
+    fn advance_log_time(&self) -> Result<()> {
+        let state = self.state();
+        if state.deletable(now_ms()).any(|tombstone| tombstone.delete_after_ms > state.log_time_ms()) {
+            self.propose(Body::PurgeTombstones(PurgeTombstones { ids: Vec::new() }))?;
+        }
+        Ok(())
+    }
+}
+
+pub(crate) fn now_ms() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| i64::try_from(d.as_millis()).unwrap_or(i64::MAX))
 }

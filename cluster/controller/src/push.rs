@@ -45,12 +45,12 @@ pub struct Pushed {
 
 /// A segment file whose every byte has been read and fits the table.
 pub(super) struct Verified {
-    file: SegmentFile,
-    segment: Segment,
-    bytes: u64,
+    pub(super) file: SegmentFile,
+    pub(super) segment: Segment,
+    pub(super) bytes: u64,
     pub(super) slot: (SegmentOrdinal, Generation),
     pub(super) key: String,
-    inputs: Vec<String>,
+    pub(super) inputs: Vec<String>,
 }
 
 impl Controller {
@@ -295,7 +295,7 @@ pub fn open(path: &Path, name: &str) -> Result<(Segment, u64)> {
     Ok((Segment::open(&tail, bytes).map_err(failed)?, bytes))
 }
 
-fn new_segment(verified: &Verified, schema: &Schema, time_column: Option<&str>) -> Result<NewSegment> {
+pub(super) fn new_segment(verified: &Verified, schema: &Schema, time_column: Option<&str>) -> Result<NewSegment> {
     let segment = &verified.segment;
     let failed = |source| Error::Segment { name: verified.file.name.clone(), source };
     let time = time_column.and_then(|name| Some((segment.column(name)?, schema.column(name)?)));

@@ -1,11 +1,10 @@
 //! Retention: segments whose time is over are dropped, as `segmentsConfig` says (`retentionTimeUnit`, `retentionTimeValue`).
 //!
-//! Nobody asks for these segments to go, a rule does, and a wrong clock or a wrong config would let it take everything. So the
-//! catalog refuses a run that would take more than a twentieth of a table until an operator approves it.
+//! After a time jump, a run that would delete over half of a table waits for approval; see `retention_hold`.
 
 use super::{Controller, Error, Result};
 use cluster_catalog::command::{ExpireSegments, ROWS_MAX};
-use cluster_catalog::{Body, Outcome, Table};
+use cluster_catalog::{Body, Outcome, Rejection, Table};
 use cluster_types::TableConfig;
 
 /// How long a table keeps its segments; `None` for ever.
@@ -35,10 +34,13 @@ fn filled(text: &Option<String>) -> Option<&str> {
 
 /// Names of the segments whose last time is before what the table keeps. A segment without a time stays, and so does a table
 /// that is refreshed as a whole (Pinot: retention is for the push type APPEND).
-fn expired(table: &Table, now_ms: i64) -> Result<Vec<String>> {
+pub(crate) fn expired(table: &Table, now_ms: i64) -> Result<Vec<String>> {
     let config = table.config().map_err(Clone::clone)?;
-    let push_type = config.segments_config.other.get("segmentPushType").and_then(|value| value.as_str());
-    if push_type.is_some_and(|text| text.eq_ignore_ascii_case("REFRESH")) {
+    let batch = config.ingestion_config.as_ref().and_then(|ingestion| ingestion.other.get("batchIngestionConfig"));
+    let push_type = batch
+        .and_then(|batch| batch["segmentIngestionType"].as_str())
+        .or_else(|| config.segments_config.other.get("segmentPushType")?.as_str());
+    if push_type.is_some_and(|text| !text.eq_ignore_ascii_case("APPEND")) {
         return Ok(Vec::new());
     }
     let Some(retention) = retention_ms(config)? else { return Ok(Vec::new()) };
@@ -50,12 +52,26 @@ fn expired(table: &Table, now_ms: i64) -> Result<Vec<String>> {
 impl Controller {
     /// Drops what a table has kept for its time. Returns how many segments went.
     pub fn expire(&self, table: &Table, now_ms: i64, approved: bool) -> Result<u64> {
+        self.record_retention_run(now_ms, approved.then_some(table.incarnation))?;
+        self.expire_unless_held(table, now_ms)
+    }
+
+    fn expire_unless_held(&self, table: &Table, now_ms: i64) -> Result<u64> {
+        let state = self.state();
+        let Some(table) = state.table(table.incarnation) else { return Ok(0) };
+        if let segments @ 1.. = state.retention_held(table.incarnation) {
+            let held =
+                Rejection::RetentionHeld { table: table.name.clone(), segments, of: table.segment_count() as u64 };
+            return Err(Error::Catalog(held.into()));
+        }
         let names = expired(table, now_ms)?;
         let window_ms = self.window(table, None)?;
         let run = names.len() as u64;
         let mut dropped = 0;
         for names in names.chunks(ROWS_MAX) {
-            let body = ExpireSegments { table: table.incarnation, names: names.to_vec(), run, approved, window_ms };
+            // The command's own 5 % limit remains only so that old logs replay unchanged.
+            let body =
+                ExpireSegments { table: table.incarnation, names: names.to_vec(), run, approved: true, window_ms };
             if let Outcome::Dropped { segments, .. } = self.propose(Body::ExpireSegments(body))? {
                 dropped += segments;
             }
@@ -65,8 +81,12 @@ impl Controller {
 
     /// [`Controller::expire`] for all tables; what is refused or fails is told in the node's own log.
     pub fn expire_all(&self, now_ms: i64) {
+        if let Err(error) = self.record_retention_run(now_ms, None) {
+            tracing::warn!(error = %cluster_types::error_chain(&error), "retention did not run");
+            return;
+        }
         for table in self.state().tables() {
-            match self.expire(table, now_ms, false) {
+            match self.expire_unless_held(table, now_ms) {
                 Ok(0) => {}
                 Ok(segments) => tracing::info!(table = %table.name, segments, "segments dropped, their time is over"),
                 Err(error) => {

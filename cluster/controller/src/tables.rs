@@ -3,6 +3,7 @@
 use super::retention::retention_ms;
 use super::{Controller, Error, Result};
 use cluster_catalog::command::{CreateTable, DropSegments, DropTable, SetTableState, UpdateTable};
+use cluster_catalog::deletion::Deletion;
 use cluster_catalog::{Body, Outcome, State, Table};
 use cluster_types::{Schema, TableConfig, TableName, TableType, did_you_mean};
 use std::sync::Arc;
@@ -115,7 +116,7 @@ impl Controller {
     /// Drops a table with its segments. `retention` (`7d`, `0d`) says how long the files are kept.
     pub fn drop_table(&self, table: &Table, retention: Option<&str>) -> Result<()> {
         let window_ms = self.window(table, retention)?;
-        self.propose(Body::DropTable(DropTable { table: table.incarnation, window_ms }))?;
+        self.propose(Body::Deletion(Deletion::DropTable(DropTable { table: table.incarnation, window_ms })))?;
         Ok(())
     }
 

@@ -2,6 +2,7 @@
 
 mod crash;
 mod damage;
+mod deletion;
 mod faulty_disk;
 mod golden;
 mod group;

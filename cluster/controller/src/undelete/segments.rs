@@ -1,0 +1,118 @@
+//! Selects deleted segments, verifies their files and adds them back to their table.
+
+use crate::push::{SegmentFile, Verified, check, new_segment, open};
+use crate::tables::REPLACE_WINDOW_MS;
+use crate::{Controller, Error, Result};
+use cluster_catalog::command::ROWS_MAX;
+use cluster_catalog::deletion::Deletion;
+use cluster_catalog::state::{Subject, TombstoneReason};
+use cluster_catalog::{Body, NewSegment, Table, Tombstone};
+use cluster_types::{Generation, Schema, SegmentOrdinal};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Which deleted segments of a table to restore.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum SegmentSelection {
+    /// The most recently deleted segment of each name.
+    Names(BTreeSet<String>),
+    /// By tombstone id.
+    Ids(BTreeSet<u64>),
+    /// Every deleted segment whose name is free. Excludes replaced segments, which would duplicate rows.
+    All,
+}
+
+#[derive(Clone, Copy)]
+struct Deleted<'a> {
+    id: u64,
+    reason: TombstoneReason,
+    name: &'a str,
+    key: &'a str,
+    slot: (SegmentOrdinal, Generation),
+}
+
+impl<'a> Deleted<'a> {
+    fn of(tombstone: &'a Tombstone) -> Option<Self> {
+        let Subject::Segment { name, slot, key, .. } = &tombstone.subject else { return None };
+        Some(Deleted { id: tombstone.id, reason: tombstone.reason, name, key: key.as_deref()?, slot: (*slot)? })
+    }
+}
+
+impl Controller {
+    /// Checks all selected segments, then restores them in atomic batches of [`ROWS_MAX`].
+    pub fn undelete_segments(
+        &self,
+        table: &Table,
+        selection: &SegmentSelection,
+        dry_run: bool,
+    ) -> Result<Vec<NewSegment>> {
+        let tombstones = self.recoverable();
+        let deleted = tombstones.iter().filter(|t| t.table == table.incarnation).filter_map(|t| Deleted::of(t));
+        let schema = self.schema_of(table)?;
+        let (mut names, mut segments) = (BTreeSet::new(), Vec::new());
+        for segment in select(table, &deleted.collect::<Vec<_>>(), selection)? {
+            if table.segment(segment.name).is_some() {
+                let advice = "; delete it first, then undelete the older one by its id";
+                return Err(Error::Exists { what: "segment", name: segment.name.to_owned(), advice });
+            }
+            if !names.insert(segment.name) {
+                return Err(Error::Invalid(format!("two ids are versions of segment `{}`; choose one", segment.name)));
+            }
+            segments.push((segment.id, self.read_deleted(table, &schema, segment)?));
+        }
+        if !dry_run {
+            for batch in segments.chunks(ROWS_MAX) {
+                self.propose(Body::Deletion(Deletion::UndeleteSegments {
+                    table: table.incarnation,
+                    segments: batch.to_vec(),
+                    window_ms: REPLACE_WINDOW_MS,
+                }))?;
+            }
+        }
+        Ok(segments.into_iter().map(|(_, segment)| segment).collect())
+    }
+
+    /// Verifies a deleted segment's file and rebuilds its catalog entry from the footer.
+    fn read_deleted(&self, table: &Table, schema: &Schema, deleted: Deleted<'_>) -> Result<NewSegment> {
+        let Deleted { name, key, slot, .. } = deleted;
+        let path = self.deep_store().path(key)?;
+        check(name, &path)?;
+        let (segment, bytes) = open(&path, name)?;
+        for column in segment.columns() {
+            let stored = (column.data_type(), column.multi_value());
+            if schema.column(column.name()).is_some_and(|field| (field.data_type, field.multi_value) != stored) {
+                return Err(Error::Invalid(format!(
+                    "column `{}` has changed type since segment `{name}` was built; change the schema back first",
+                    column.name()
+                )));
+            }
+        }
+        let file = SegmentFile { name: name.to_owned(), path, checked: true };
+        let verified = Verified { file, segment, bytes, slot, key: key.to_owned(), inputs: Vec::new() };
+        let entry = new_segment(&verified, schema, table.config()?.segments_config.time_column_name.as_deref())?;
+        Ok(NewSegment { ordinal: None, generation: None, ..entry })
+    }
+}
+
+/// `deleted` is in ascending order of id.
+fn select<'a>(table: &Table, deleted: &[Deleted<'a>], selection: &SegmentSelection) -> Result<Vec<Deleted<'a>>> {
+    let latest: BTreeMap<&str, Deleted<'a>> = deleted.iter().map(|segment| (segment.name, *segment)).collect();
+    let missing = |name: String| Error::NotFound {
+        what: "deleted segment",
+        name,
+        hint: format!(" or is past its recovery window; see `gamay segment deleted {}`", table.raw_name()),
+    };
+    match selection {
+        SegmentSelection::Names(names) => {
+            names.iter().map(|name| latest.get(name.as_str()).copied().ok_or_else(|| missing(name.clone()))).collect()
+        }
+        SegmentSelection::Ids(ids) => {
+            let find = |id: &u64| deleted.binary_search_by_key(id, |s| s.id).map_err(|_| missing(id.to_string()));
+            ids.iter().map(|id| Ok(deleted[find(id)?])).collect()
+        }
+        SegmentSelection::All => Ok(latest
+            .into_values()
+            .filter(|segment| segment.reason == TombstoneReason::Dropped && table.segment(segment.name).is_none())
+            .collect()),
+    }
+}
