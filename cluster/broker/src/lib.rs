@@ -11,6 +11,7 @@
 pub mod answer;
 pub mod budget;
 pub mod cursors;
+pub mod database;
 pub mod encode;
 pub mod leaf_runner;
 mod leaf_service;

@@ -8,6 +8,7 @@ use super::request::QueryRequest;
 use super::running::Cancel;
 use super::slots::Slot;
 use super::statistics;
+use crate::database;
 use crate::view::View;
 use cluster_base::metrics::QueryOutcome;
 use cluster_sql::explain::explain;
@@ -151,14 +152,19 @@ impl Broker {
         started: Instant,
     ) -> Result<Planned, SqlError> {
         let mut options = query.options;
-        if let Some(database) = database.filter(|_| options.get("database").is_none()) {
-            options.set("database", &database);
+        let header = database.as_deref();
+        database::check_option(header, &options)?;
+        if let Some(database) = header {
+            options.set("database", database);
         }
         let request = SqlRequest { sql: query.sql, options, profile: door };
+        // Checked again because the statement can set the option too. Cached plans name their tables in full.
         let unplanned = match self.planner.begin(request, &**view)? {
-            Begun::Planned(planned) => return Ok(planned),
+            Begun::Planned(planned) => return database::check_option(header, &planned.options).map(|()| planned),
             Begun::Unplanned(unplanned) => unplanned,
         };
+        database::check_option(header, unplanned.options())?;
+        let catalog = database::catalog(view, unplanned.options());
         let timeout = unplanned.options().timeout_ms()?.map_or(self.options.timeout, Duration::from_millis);
         let deadline = started + timeout.min(TIMEOUT_MAX);
         let planning = async {
@@ -177,7 +183,7 @@ impl Broker {
             let cpus = self.cpus.clone();
             // Refused, it plans on the CPUs of the thread that asks.
             let settle = move || drop(shard::run_on(&cpus));
-            let planned = self.planner.plan_aside(unplanned, view.clone(), (permit, turn), settle).await;
+            let planned = self.planner.plan_aside(unplanned, catalog, (permit, turn), settle).await;
             if !planned.as_ref().is_ok_and(|planned| planned.kept) {
                 self.turns.left_nothing(work);
             }
@@ -266,9 +272,13 @@ impl Broker {
 
     /// The raw names of the tables of a query.
     pub async fn tables_of(&self, sql: &str) -> Result<Vec<String>, SqlError> {
+        self.resolve_tables(QueryRequest { sql: sql.into(), ..QueryRequest::default() }, None).await
+    }
+
+    /// Plans a query in a database and returns the qualified names of its tables.
+    pub async fn resolve_tables(&self, query: QueryRequest, database: Option<String>) -> Result<Vec<String>, SqlError> {
         let view = self.server.view();
-        let query = QueryRequest { sql: sql.into(), ..QueryRequest::default() };
-        let planned = self.plan(query, Profile::Mse, None, &view, Instant::now()).await?;
+        let planned = self.plan(query, Profile::Mse, database, &view, Instant::now()).await?;
         let mut tables: Vec<String> = planned.plan.tables.iter().map(|table| table.name.clone()).collect();
         tables.sort();
         tables.dedup();

@@ -14,6 +14,10 @@ pub trait TableCatalog: Send + Sync {
     fn table(&self, name: &str) -> Result<Option<Arc<TableInfo>>>;
     /// Raw names of all tables, for "did you mean".
     fn table_names(&self) -> Vec<String>;
+    /// The database that the request selects. It must follow from the query option `database`, which keys cached plans.
+    fn database(&self) -> Option<&str> {
+        None
+    }
     /// What is known of the values of a stored column, for the choice between plans; `None` where nothing is.
     fn column_facts(&self, _table: &str, _column: &str) -> Option<ColumnFacts> {
         None

@@ -382,7 +382,15 @@ fn current(plan: &Plan, catalog: &dyn TableCatalog) -> Result<bool> {
 fn context(options: &QueryOptions, profile: Profile) -> Vec<u8> {
     let mut key = vec![profile as u8];
     // What `Session`, the rewriter and `leaf_options` read.
-    let names = ["enableNullHandling", "timeZone", "useStarTree", "skipIndexes", "numGroupsLimit", NOW_IS_TIMESTAMP];
+    let names = [
+        "enableNullHandling",
+        "timeZone",
+        "useStarTree",
+        "skipIndexes",
+        "numGroupsLimit",
+        NOW_IS_TIMESTAMP,
+        "database",
+    ];
     for (n, name) in names.iter().enumerate() {
         if let Some(value) = options.get(name) {
             key.push(n as u8);

@@ -24,6 +24,7 @@ pub const TABLES: &[Definition] = &[
             ("created", Type::TIMESTAMP),
             ("enabled", Type::BOOLEAN),
             ("unavailable_segments", Type::LONG),
+            ("retention_held_segments", Type::LONG),
         ],
         tables,
     ),
@@ -83,6 +84,7 @@ fn tables(known: &Known<'_>, rows: &mut Rows) {
             Cell::Time(table.created_ms),
             table.enabled.into(),
             served.unavailable().len().into(),
+            known.view.state().retention_held(table.incarnation).into(),
         ]);
     }
 }

@@ -32,7 +32,7 @@ pub fn as_query(statement: &Statement, catalog: &dyn TableCatalog) -> Result<Opt
 fn show(words: &mut Words<'_>, catalog: &dyn TableCatalog) -> Result<String> {
     if words.take(&["TABLES"]) {
         let database = if words.take(&["FROM", "IN"]) { Some(words.name()?) } else { None };
-        let of = match database {
+        let of = match database.or_else(|| catalog.database().map(str::to_owned)) {
             // Names of other databases' tables begin with theirs.
             Some(database) if !database.eq_ignore_ascii_case("default") => {
                 format!("name LIKE {} ESCAPE '!'", text(&format!("{}.%", literally(&database))))
