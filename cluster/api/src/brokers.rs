@@ -1,12 +1,12 @@
 //! Which brokers serve a table, in both shapes that clients ask for.
 
 use super::extract::{Path, Query, Tables};
-use super::parameters::database;
+use super::parameters::{TypeParameter, database, in_database};
 use super::{ApiError, AppState};
 use axum::Json;
 use axum::extract::State;
 use axum::http::HeaderMap;
-use cluster_types::TableName;
+use cluster_broker::database::contains;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
@@ -22,9 +22,7 @@ fn lookup_names(app: &AppState, headers: &HeaderMap) -> BTreeSet<String> {
     let wanted = database(headers);
     let state = app.controller.state();
     let tables = state.tables().filter(|table| table.enabled);
-    let tables = tables.filter(|table| {
-        wanted.is_none_or(|wanted| TableName::parse(&table.name).is_ok_and(|n| n.database() == wanted))
-    });
+    let tables = tables.filter(|table| wanted.is_none_or(|wanted| contains(wanted, &table.name)));
     tables.flat_map(|table| [table.raw_name(), table.name.clone()]).collect()
 }
 
@@ -49,14 +47,15 @@ pub async fn live(
 ) -> Json<Value> {
     let mut map = by_table(&app, &headers, broker(&app));
     if let Some(tables) = parameter.tables.filter(|tables| !tables.is_empty()) {
-        let wanted: Vec<&str> = tables.split(',').map(str::trim).collect();
-        map.retain(|name, _| wanted.contains(&name.as_str()));
+        let wanted: Vec<String> =
+            tables.split(',').filter_map(|name| in_database(name.trim(), &headers).ok()).collect();
+        map.retain(|name, _| wanted.contains(name));
     }
     Json(Value::Object(map))
 }
 
 /// Live brokers of a table
-#[utoipa::path(get, path = "/tables/{tableName}/livebrokers", tag = "Table", params(("tableName" = String, Path)),
+#[utoipa::path(get, path = "/tables/{tableName}/livebrokers", tag = "Table", params(("tableName" = String, Path), TypeParameter),
     responses((status = 200, description = "ids"), (status = 404, description = "no such table")))]
 pub async fn live_of_table(State(app): State<AppState>, _: Tables) -> Json<Value> {
     Json(json!([app.broker_id()]))
@@ -69,14 +68,14 @@ pub async fn v2_all(State(app): State<AppState>, headers: HeaderMap) -> Json<Val
 }
 
 /// Brokers by table
-#[utoipa::path(get, path = "/v2/brokers/tables", tag = "Broker", params(("state" = Option<String>, Query, description = "ONLINE or OFFLINE")),
+#[utoipa::path(get, path = "/v2/brokers/tables", tag = "Broker",
     responses((status = 200, description = "`{table: [{\"host\", \"port\", \"instanceName\"}]}`")))]
 pub async fn v2_tables(State(app): State<AppState>, headers: HeaderMap) -> Json<Value> {
     Json(Value::Object(by_table(&app, &headers, broker(&app))))
 }
 
 /// Brokers of a table
-#[utoipa::path(get, path = "/v2/brokers/tables/{tableName}", tag = "Broker", params(("tableName" = String, Path)),
+#[utoipa::path(get, path = "/v2/brokers/tables/{tableName}", tag = "Broker", params(("tableName" = String, Path), TypeParameter),
     responses((status = 200, description = "brokers"), (status = 404, description = "no such table")))]
 pub async fn v2_table(State(app): State<AppState>, _: Tables) -> Json<Value> {
     Json(json!([broker(&app)]))
@@ -119,7 +118,7 @@ pub async fn tables(State(app): State<AppState>, headers: HeaderMap) -> Json<Val
 }
 
 /// Ids of the brokers of a table
-#[utoipa::path(get, path = "/brokers/tables/{tableName}", tag = "Broker", params(("tableName" = String, Path)),
+#[utoipa::path(get, path = "/brokers/tables/{tableName}", tag = "Broker", params(("tableName" = String, Path), TypeParameter),
     responses((status = 200, description = "ids"), (status = 404, description = "no such table")))]
 pub async fn table(State(app): State<AppState>, _: Tables) -> Json<Value> {
     Json(json!([app.broker_id()]))

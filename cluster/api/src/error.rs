@@ -74,6 +74,7 @@ fn of_catalog(error: &cluster_catalog::Error) -> StatusCode {
             Rejection::NoSchema { .. }
             | Rejection::NoTable { .. }
             | Rejection::NoSegment { .. }
+            | Rejection::NotRecoverable { .. }
             | Rejection::NoPush { .. } => StatusCode::NOT_FOUND,
             Rejection::SchemaInUse { .. }
             | Rejection::SchemaVersion { .. }
@@ -82,6 +83,7 @@ fn of_catalog(error: &cluster_catalog::Error) -> StatusCode {
             | Rejection::SegmentExists { .. }
             | Rejection::OldGeneration { .. }
             | Rejection::KeyTaken { .. }
+            | Rejection::RetentionHeld { .. }
             | Rejection::NeedsApproval { .. } => StatusCode::CONFLICT,
             _ => StatusCode::BAD_REQUEST,
         },

@@ -1,6 +1,6 @@
 //! What handlers take out of a request: as axum does it, but what does not fit is answered like every other error, in JSON.
 
-use super::parameters::{TypeParameter, in_database};
+use super::parameters::{TypeParameter, flag, in_database};
 use super::{ApiError, AppState};
 use axum::extract::{FromRequestParts, RawPathParams};
 use axum::http::request::Parts;
@@ -53,5 +53,27 @@ impl Tables {
     /// The segments of all of them, each with its table.
     pub fn segments(&self) -> impl Iterator<Item = (&Arc<Table>, &Arc<cluster_catalog::Segment>)> {
         self.0.iter().flat_map(|table| table.segments().map(move |segment| (table, segment)))
+    }
+}
+
+/// All query parameters, for routes on which a name may be repeated.
+pub(crate) type Parameters = Query<Vec<(String, String)>>;
+
+impl Parameters {
+    pub(crate) fn all(&self, name: &str) -> Vec<&str> {
+        self.0.iter().filter(|(key, _)| key == name).map(|(_, value)| value.as_str()).collect()
+    }
+
+    pub(crate) fn one(&self, name: &str) -> Result<Option<&str>, ApiError> {
+        match self.all(name)[..] {
+            [] => Ok(None),
+            [value] => Ok(Some(value)),
+            _ => Err(ApiError::bad_request(format!("{name} may be given only once"))),
+        }
+    }
+
+    /// A boolean that defaults to false.
+    pub(crate) fn flag(&self, name: &str) -> Result<bool, ApiError> {
+        flag(name, self.one(name)?, false)
     }
 }

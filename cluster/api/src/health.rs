@@ -69,6 +69,8 @@ pub async fn uptime(State(app): State<AppState>) -> String {
 pub async fn metrics(State(app): State<AppState>) -> impl IntoResponse {
     let view = app.broker.view();
     let count = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
+    let held = view.state().tables().filter(|table| view.state().retention_held(table.incarnation) > 0);
+    app.metrics.retention_held_tables.set(count(held.count()));
     app.metrics.tables.set(count(view.tables().count()));
     app.metrics.segments.set(count(view.tables().map(|table| table.snapshot().segments.len()).sum()));
     let bytes: u64 = view.tables().map(|table| table.table().bytes()).sum();

@@ -1,6 +1,6 @@
 //! The node as Pinot's instances, tenants, databases and cluster.
 
-use super::extract::Path;
+use super::extract::{Parameters, Path};
 use super::{ApiError, AppState, brokers};
 use axum::Json;
 use axum::extract::State;
@@ -9,7 +9,23 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 /// All instances
-#[utoipa::path(get, path = "/instances", tag = "Instance", responses((status = 200, description = "`{\"instances\": [...]}`")))]
+#[utoipa::path(get, path = "/instances", tag = "Instance",
+    params(("tag" = Option<String>, Query, description = "Only instances with this tag")),
+    responses((status = 200, description = "`{\"instances\": [...]}`")))]
+pub(crate) async fn list_by_tag(app: State<AppState>, parameters: Parameters) -> Result<Json<Value>, ApiError> {
+    let all = list(app.clone()).await;
+    let Some(tag) = parameters.one("tag")?.filter(|tag| !tag.is_empty()) else { return Ok(all) };
+    let mut tagged = Vec::new();
+    for name in all["instances"].as_array().into_iter().flatten() {
+        let instance = get(app.clone(), Path(name.as_str().unwrap_or_default().to_owned())).await?;
+        if instance["tags"].as_array().is_some_and(|tags| tags.contains(&tag.into())) {
+            tagged.push(name);
+        }
+    }
+    Ok(Json(json!({"instances": tagged})))
+}
+
+/// The same without a filter.
 pub async fn list(State(app): State<AppState>) -> Json<Value> {
     Json(json!({"instances": [app.broker_id(), app.controller_id(), app.server_id()]}))
 }

@@ -1,9 +1,11 @@
 //! Lead controllers: Pinot's resource of 24 partitions, all led by this node.
 
 use super::extract::Path;
+use super::parameters::in_database;
 use super::{ApiError, AppState};
 use axum::Json;
 use axum::extract::State;
+use axum::http::HeaderMap;
 use cluster_types::TableName;
 use serde_json::{Map, Value, json};
 
@@ -58,6 +60,15 @@ pub async fn tables(State(app): State<AppState>) -> Json<Value> {
 /// The leader of a table
 #[utoipa::path(get, path = "/leader/tables/{tableName}", tag = "Leader", params(("tableName" = String, Path)),
     responses((status = 200, description = "its partition and leader")))]
+pub(crate) async fn table_in_database(
+    app: State<AppState>,
+    Path(name): Path<String>,
+    headers: HeaderMap,
+) -> Result<Json<Value>, ApiError> {
+    table(app, Path(in_database(&name, &headers)?)).await
+}
+
+/// The same for a fully qualified table name.
 pub async fn table(State(app): State<AppState>, Path(name): Path<String>) -> Result<Json<Value>, ApiError> {
     let raw = TableName::parse(&name).map_err(|e| ApiError::bad_request(e.to_string()))?.raw();
     let key = format!("leadControllerResource_{}", partition(&raw));

@@ -61,7 +61,7 @@ pub fn add_bad_request(document: &mut OpenApi) {
     }
 }
 
-fn operations(item: &PathItem) -> Vec<(&'static str, &Operation)> {
+pub(crate) fn operations(item: &PathItem) -> Vec<(&'static str, &Operation)> {
     let all = [("GET", &item.get), ("POST", &item.post), ("PUT", &item.put), ("DELETE", &item.delete)];
     all.into_iter().filter_map(|(method, operation)| Some((method, operation.as_ref()?))).collect()
 }

@@ -2,6 +2,7 @@
 
 use super::ApiError;
 use axum::http::HeaderMap;
+use cluster_broker::database::qualify;
 use cluster_types::{TableName, TableType};
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -41,17 +42,28 @@ pub struct DropParameters {
 
 /// The database that the header `Database` names.
 pub fn database(headers: &HeaderMap) -> Option<&str> {
-    headers.get("database").and_then(|value| value.to_str().ok()).map(str::trim).filter(|name| !name.is_empty())
+    headers
+        .get("database")
+        .and_then(|value| str::from_utf8(value.as_bytes()).ok())
+        .map(str::trim)
+        .filter(|name| !name.is_empty())
 }
 
 /// A table name of a path, in the database of the request.
 pub fn in_database(name: &str, headers: &HeaderMap) -> Result<String, ApiError> {
     let bad = |e: cluster_types::Error| ApiError::bad_request(e.to_string());
-    let mut parsed = TableName::parse(name).map_err(bad)?;
-    if let Some(database) = database(headers) {
-        parsed = parsed.in_database(database).map_err(bad)?;
-    }
-    Ok(parsed.to_string())
+    let name = match database(headers) {
+        Some(database) => qualify(name, database).map_err(|e| ApiError::bad_request(e.to_string()))?,
+        None => name.to_owned(),
+    };
+    Ok(TableName::parse(&name).map_err(bad)?.to_string())
+}
+
+/// A boolean parameter in any case. Other values are refused, since the default may be the destructive choice.
+pub(crate) fn flag(name: &str, value: Option<&str>, default: bool) -> Result<bool, ApiError> {
+    let Some(value) = value else { return Ok(default) };
+    let parsed = value.to_ascii_lowercase().parse();
+    parsed.map_err(|_| ApiError::bad_request(format!("{name} must be true or false, not `{value}`")))
 }
 
 /// Pairs of a query string; a part that is not UTF-8 once decoded is left out.
@@ -104,7 +116,7 @@ mod tests {
         assert_eq!(in_database("t_OFFLINE", &headers).unwrap(), "t_OFFLINE");
         headers.insert("database", "sales".parse().unwrap());
         assert_eq!(in_database("t_OFFLINE", &headers).unwrap(), "sales.t_OFFLINE");
-        assert_eq!(in_database("hr.t", &headers).unwrap(), "hr.t");
+        assert!(in_database("hr.t", &headers).is_err());
         headers.insert("database", "default".parse().unwrap());
         assert_eq!(in_database("t", &headers).unwrap(), "t");
     }

@@ -20,7 +20,7 @@ const CORRELATION_ID: HeaderName = HeaderName::from_static("x-correlation-id");
 const USE_HTTP_STATUS: HeaderName = HeaderName::from_static("pinot-use-http-status-for-errors");
 
 /// Ask in SQL, Pinot's single-stage reading unless the option useMultistageEngine says otherwise
-#[utoipa::path(post, path = "/query/sql", tag = "Query",
+#[utoipa::path(post, path = "/query/sql", tag = "Query", params(("getCursor" = Option<bool>, Query), ("numRows" = Option<u64>, Query)),
     request_body(content = serde_json::Value, example = json!({"sql": "SELECT carrier, COUNT(*) FROM flights GROUP BY carrier"})),
     responses((status = 200, description = "rows and statistics, or `exceptions`")))]
 pub async fn sql_post(State(app): State<AppState>, request: Request) -> Response {
@@ -28,7 +28,9 @@ pub async fn sql_post(State(app): State<AppState>, request: Request) -> Response
 }
 
 /// Ask in SQL (parameters sql, queryOptions, trace)
-#[utoipa::path(get, path = "/query/sql", tag = "Query", params(("sql" = String, Query), ("queryOptions" = Option<String>, Query), ("trace" = Option<bool>, Query)),
+#[utoipa::path(get, path = "/query/sql", tag = "Query", params(("sql" = String, Query), ("queryOptions" = Option<String>, Query),
+    ("query" = Option<String>, Query, description = "Alias of sql"), ("trace" = Option<bool>, Query),
+    ("getCursor" = Option<bool>, Query), ("numRows" = Option<u64>, Query)),
     responses((status = 200, description = "rows and statistics, or `exceptions`")))]
 pub async fn sql_get(
     State(app): State<AppState>,
@@ -39,14 +41,17 @@ pub async fn sql_get(
 }
 
 /// Ask in SQL, Pinot's multi-stage reading
-#[utoipa::path(post, path = "/query", tag = "Query", request_body = serde_json::Value,
+#[utoipa::path(post, path = "/query", tag = "Query", params(("getCursor" = Option<bool>, Query), ("numRows" = Option<u64>, Query)),
+    request_body = serde_json::Value,
     responses((status = 200, description = "rows and statistics, or `exceptions`")))]
 pub async fn query_post(State(app): State<AppState>, request: Request) -> Response {
     post(app, request, Profile::Mse).await
 }
 
 /// Ask in SQL, Pinot's multi-stage reading (parameters sql, queryOptions, trace)
-#[utoipa::path(get, path = "/query", tag = "Query", params(("sql" = String, Query), ("queryOptions" = Option<String>, Query)),
+#[utoipa::path(get, path = "/query", tag = "Query", params(("sql" = String, Query), ("queryOptions" = Option<String>, Query),
+    ("query" = Option<String>, Query, description = "Alias of sql"), ("trace" = Option<bool>, Query),
+    ("getCursor" = Option<bool>, Query), ("numRows" = Option<u64>, Query)),
     responses((status = 200, description = "rows and statistics, or `exceptions`")))]
 pub async fn query_get(
     State(app): State<AppState>,
@@ -57,14 +62,17 @@ pub async fn query_get(
 }
 
 /// Ask in SQL through the controller
-#[utoipa::path(post, path = "/sql", tag = "Query", request_body = serde_json::Value,
+#[utoipa::path(post, path = "/sql", tag = "Query", params(("getCursor" = Option<bool>, Query), ("numRows" = Option<u64>, Query)),
+    request_body = serde_json::Value,
     responses((status = 200, description = "rows and statistics, or `exceptions`")))]
 pub async fn proxy_post(State(app): State<AppState>, request: Request) -> Response {
     post(app, request, Profile::Sse).await
 }
 
 /// Ask in SQL through the controller (parameters sql, queryOptions, trace)
-#[utoipa::path(get, path = "/sql", tag = "Query", params(("sql" = String, Query), ("queryOptions" = Option<String>, Query)),
+#[utoipa::path(get, path = "/sql", tag = "Query", params(("sql" = String, Query), ("queryOptions" = Option<String>, Query),
+    ("query" = Option<String>, Query, description = "Alias of sql"), ("trace" = Option<bool>, Query),
+    ("getCursor" = Option<bool>, Query), ("numRows" = Option<u64>, Query)),
     responses((status = 200, description = "rows and statistics, or `exceptions`")))]
 pub async fn proxy_get(
     State(app): State<AppState>,
@@ -182,12 +190,13 @@ fn body(mut chunks: Chunks) -> Body {
 #[utoipa::path(post, path = "/query/sql/validateSyntax", tag = "Query", request_body = serde_json::Value,
     responses((status = 200, description = "`{\"validationResult\": true}`, or why not")))]
 pub async fn validate(State(app): State<AppState>, request: Request) -> axum::Json<serde_json::Value> {
+    let database = database(request.headers());
     let query = match receive::whole(request.into_body(), app.limits.query).await {
         Ok(body) => QueryRequest::from_json(&body).map_err(|e| (e.code, e.message)),
         Err(error) => Err((ErrorCode::JsonParsing, error.message)),
     };
     let checked = match query {
-        Ok(query) => app.broker.check_syntax(query).await.map_err(|e| (e.code, e.to_string())),
+        Ok(query) => app.broker.resolve_tables(query, database).await.map(drop).map_err(|e| (e.code, e.to_string())),
         Err(error) => Err(error),
     };
     axum::Json(match checked {

@@ -13,16 +13,17 @@ use utoipa::IntoParams;
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ApproveParameter {
-    /// true: also if more than 5 % of the table's segments go (default false)
+    /// true: run even if retention is held after a time jump (default false)
     approve: Option<bool>,
 }
 
 /// Drop the segments of a table whose time is over
 ///
-/// The node does this each hour by itself, and stops where more than 5 % of a table's segments would go at once.
+/// The node does this each hour by itself. After a time jump of more than a day, a run that would delete over half of
+/// a table needs approval.
 #[utoipa::path(post, path = "/tables/{tableName}/retention", tag = "Table", params(("tableName" = String, Path), TypeParameter, ApproveParameter),
     responses((status = 200, description = "how many went"), (status = 404, description = "no such table"),
-    (status = 409, description = "more than 5 % would go, and approve is not true")))]
+    (status = 409, description = "held after a time jump, and approve is not true")))]
 pub async fn run(
     State(app): State<AppState>,
     Tables(tables): Tables,

@@ -6,6 +6,7 @@ use super::{
     reload, retention, routing, running, schemas, segment_metadata, segments, table_configs, table_metadata,
     table_views, tables, uploads,
 };
+use crate::{list_filters, request_check, table_list, undelete};
 use axum::extract::DefaultBodyLimit;
 use axum::routing::get;
 use axum::{Extension, Router, middleware};
@@ -31,9 +32,9 @@ pub fn broker(app: AppState) -> Router {
         .routes(routes!(running::cancel))
         .routes(routes!(running::list))
         .routes(routes!(running::cancel_client))
-        .routes(routes!(routing::sql))
-        .routes(routes!(routing::table))
-        .routes(routes!(routing::time_boundary))
+        .routes(routes!(routing::sql_in_database))
+        .routes(routes!(routing::table_in_database))
+        .routes(routes!(routing::time_boundary_in_database))
         .merge(both());
     finish(routes, app)
 }
@@ -43,7 +44,7 @@ pub fn controller(app: AppState) -> Router {
     let routes = OpenApiRouter::with_openapi(openapi::info("Gamay controller"))
         .routes(routes!(console::page))
         .routes(routes!(console::file))
-        .routes(routes!(tables::list, tables::create))
+        .routes(routes!(table_list::list, tables::create))
         .routes(routes!(tables::validate))
         .routes(routes!(tables::get, tables::update, tables::drop))
         .routes(routes!(tables::state, tables::set_state))
@@ -75,7 +76,7 @@ pub fn controller(app: AppState) -> Router {
         .routes(routes!(table_configs::list, table_configs::create))
         .routes(routes!(table_configs::validate))
         .routes(routes!(table_configs::get, table_configs::update, table_configs::drop))
-        .routes(routes!(segments::list, segments::drop_all))
+        .routes(routes!(segments::list_in_range, segments::drop_selected))
         .routes(routes!(segments::select))
         .routes(routes!(segments::drop_listed))
         .routes(routes!(segments::push).layer(DefaultBodyLimit::disable()))
@@ -86,6 +87,10 @@ pub fn controller(app: AppState) -> Router {
         .routes(routes!(segment_metadata::zk_metadata))
         .routes(routes!(segment_metadata::one))
         .routes(routes!(retention::run))
+        .routes(routes!(undelete::list_tables))
+        .routes(routes!(undelete::list_segments))
+        .routes(routes!(undelete::table))
+        .routes(routes!(undelete::segments))
         .routes(routes!(reload::table))
         .routes(routes!(reload::table_v1))
         .routes(routes!(reload::segment))
@@ -98,7 +103,7 @@ pub fn controller(app: AppState) -> Router {
         .routes(routes!(ingest::from_file).layer(DefaultBodyLimit::disable()))
         .routes(routes!(ingest::schema_of_file).layer(DefaultBodyLimit::disable()))
         .routes(routes!(ingest::from_uri))
-        .routes(routes!(instances::list))
+        .routes(routes!(instances::list_by_tag))
         .routes(routes!(instances::live))
         .routes(routes!(instances::get))
         .routes(routes!(instances::tenants))
@@ -109,7 +114,7 @@ pub fn controller(app: AppState) -> Router {
         .routes(routes!(cluster_configs::list, cluster_configs::set))
         .routes(routes!(cluster_configs::drop))
         .routes(routes!(leader::tables))
-        .routes(routes!(leader::table))
+        .routes(routes!(leader::table_in_database))
         .routes(routes!(health::admin))
         .routes(routes!(query::proxy_post, query::proxy_get))
         .routes(routes!(running::list_by_broker))
@@ -135,6 +140,9 @@ fn both() -> OpenApiRouter<AppState> {
 fn finish(routes: OpenApiRouter<AppState>, app: AppState) -> Router {
     let (router, mut document) = routes.split_for_parts();
     openapi::name_operations(&mut document);
+    list_filters::declare(&mut document);
+    let router =
+        router.route_layer(middleware::from_fn_with_state(request_check::Routes::new(&document), request_check::check));
     openapi::add_bad_request(&mut document);
     let document = Extension(Document(Arc::new(document)));
     // Every query passes what is laid over all routes. Bodies are limited where they are read; what axum reads itself, it limits

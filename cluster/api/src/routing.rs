@@ -1,16 +1,27 @@
 //! What a broker knows of routes: read by Trino and Spark.
 
 use super::extract::Path;
-use super::parameters::pairs;
+use super::parameters::{database, in_database, pairs};
 use super::{ApiError, AppState};
 use axum::Json;
 use axum::extract::{RawQuery, State};
+use axum::http::HeaderMap;
+use cluster_broker::request::QueryRequest;
 use cluster_controller::tables::no_table;
 use serde_json::{Map, Value, json};
 
 /// Which server a broker asks for which segments of a table
 #[utoipa::path(get, path = "/debug/routingTable/{tableName}", tag = "Routing", params(("tableName" = String, Path)),
     responses((status = 200, description = "`{\"t_OFFLINE\": {\"Server_h_p\": [segment]}}`"), (status = 404, description = "no such table")))]
+pub(crate) async fn table_in_database(
+    app: State<AppState>,
+    Path(name): Path<String>,
+    headers: HeaderMap,
+) -> Result<Json<Value>, ApiError> {
+    table(app, Path(in_database(&name, &headers)?)).await
+}
+
+/// The same for a fully qualified table name.
 pub async fn table(State(app): State<AppState>, Path(name): Path<String>) -> Result<Json<Value>, ApiError> {
     routes(&app, &name).map(Json)
 }
@@ -34,10 +45,16 @@ fn routes(app: &AppState, name: &str) -> Result<Value, ApiError> {
 /// Which server a broker asks for which segments for a query
 #[utoipa::path(get, path = "/debug/routingTable/sql", tag = "Routing", params(("query" = String, Query)),
     responses((status = 200, description = "as for a table"), (status = 404, description = "no such table")))]
-pub async fn sql(State(app): State<AppState>, RawQuery(query): RawQuery) -> Result<Json<Value>, ApiError> {
+pub(crate) async fn sql_in_database(
+    State(app): State<AppState>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+) -> Result<Json<Value>, ApiError> {
     let sql = pairs(query.as_deref()).into_iter().find(|(key, _)| key == "query").map(|(_, value)| value);
     let sql = sql.ok_or_else(|| ApiError::bad_request("the request has no parameter `query`"))?;
-    let tables = app.broker.tables_of(&sql).await.map_err(|e| ApiError::bad_request(e.to_string()))?;
+    let query = QueryRequest { sql: sql.into(), ..QueryRequest::default() };
+    let tables = app.broker.resolve_tables(query, database(&headers).map(str::to_owned)).await;
+    let tables = tables.map_err(|e| ApiError::bad_request(e.to_string()))?;
     let mut answer = Map::new();
     for table in tables {
         if let Value::Object(routes) = routes(&app, &table)? {
@@ -47,9 +64,23 @@ pub async fn sql(State(app): State<AppState>, RawQuery(query): RawQuery) -> Resu
     Ok(Json(Value::Object(answer)))
 }
 
+/// The same without a `Database` header.
+pub async fn sql(app: State<AppState>, query: RawQuery) -> Result<Json<Value>, ApiError> {
+    sql_in_database(app, query, HeaderMap::new()).await
+}
+
 /// Up to which time a hybrid table is asked offline; 404 for a table that is not hybrid
 #[utoipa::path(get, path = "/debug/timeBoundary/{tableName}", tag = "Routing", params(("tableName" = String, Path)),
     responses((status = 404, description = "the table has no time boundary")))]
+pub(crate) async fn time_boundary_in_database(
+    app: State<AppState>,
+    Path(name): Path<String>,
+    headers: HeaderMap,
+) -> Result<ApiError, ApiError> {
+    Ok(time_boundary(app, Path(in_database(&name, &headers)?)).await)
+}
+
+/// The same for a fully qualified table name.
 pub async fn time_boundary(State(app): State<AppState>, Path(name): Path<String>) -> ApiError {
     let state = app.controller.state();
     if state.resolve(&name).is_empty() {

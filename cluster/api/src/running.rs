@@ -1,6 +1,7 @@
 //! The queries that run now: listed and cancelled, at the broker and through the controller.
 
 use super::extract::{Path, Query};
+use super::parameters::flag;
 use super::{ApiError, AppState};
 use axum::Json;
 use axum::extract::State;
@@ -39,7 +40,11 @@ pub async fn cancel(
     Path(id): Path<String>,
     Query(parameters): Query<CancelParameters>,
 ) -> Result<String, ApiError> {
-    if parameters.client.as_deref() == Some("true") { cancel_client_id(&app, &id) } else { cancel_id(&app, &id) }
+    if flag("client", parameters.client.as_deref(), false)? {
+        cancel_client_id(&app, &id)
+    } else {
+        cancel_id(&app, &id)
+    }
 }
 
 /// Cancel a running query of a broker

@@ -1,9 +1,9 @@
 //! `/schemas`: list, make, replace, drop, check.
 
 use super::extract::{Path, Query};
-use super::parameters::in_database;
+use super::parameters::{flag, in_database};
 use super::tables::config_value;
-use super::{ApiError, AppState, receive};
+use super::{ApiError, AppState};
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::http::HeaderMap;
@@ -47,12 +47,9 @@ pub struct PutParameters {
 }
 
 impl PutParameters {
-    fn replace(&self) -> bool {
-        self.replace.as_deref() != Some("false")
-    }
-
-    fn force(&self) -> bool {
-        self.force.as_deref() == Some("true")
+    /// `override` and `force`.
+    fn flags(&self) -> Result<(bool, bool), ApiError> {
+        Ok((flag("override", self.replace.as_deref(), true)?, flag("force", self.force.as_deref(), false)?))
     }
 }
 
@@ -66,11 +63,12 @@ pub async fn create(
     Query(parameters): Query<PutParameters>,
     request: Request,
 ) -> Result<Json<Value>, ApiError> {
-    let body = receive::document(request, app.limits.document).await?;
+    let body = crate::database::document(request, app.limits.document).await?;
+    let (replace, force) = parameters.flags()?;
     let name = app
         .control(move |controller| {
             let schema = Schema::from_json(&body)?;
-            controller.put_schema(&schema, parameters.replace(), parameters.force())?;
+            controller.put_schema(&schema, replace, force)?;
             Ok::<_, cluster_controller::Error>(schema.name().to_owned())
         })
         .await?;
@@ -81,7 +79,7 @@ pub async fn create(
 #[utoipa::path(post, path = "/schemas/validate", tag = "Schema", request_body = Value, responses(
     (status = 200, description = "the schema as it was understood"), (status = 400, description = "what is wrong with it")))]
 pub async fn validate(State(app): State<AppState>, request: Request) -> Result<Json<Value>, ApiError> {
-    let body = receive::document(request, app.limits.document).await?;
+    let body = crate::database::document(request, app.limits.document).await?;
     let schema = Schema::from_json(&body).map_err(|e| ApiError::bad_request(e.to_string()))?;
     Ok(Json(config_value(&schema.to_json())))
 }
@@ -107,7 +105,8 @@ pub async fn update(
     request: Request,
 ) -> Result<Json<Value>, ApiError> {
     let name = in_database(&name, request.headers())?;
-    let body = receive::document(request, app.limits.document).await?;
+    let body = crate::database::document(request, app.limits.document).await?;
+    let (replace, force) = parameters.flags()?;
     let answered = name.clone();
     app.control(move |controller| {
         controller.schema(&name)?;
@@ -116,7 +115,7 @@ pub async fn update(
             let message = format!("the body is schema `{}`, not `{name}`", schema.name());
             return Err(cluster_controller::Error::Invalid(message));
         }
-        controller.put_schema(&schema, true, parameters.force())
+        controller.put_schema(&schema, replace, force)
     })
     .await?;
     Ok(Json(json!({"unrecognizedProperties": {}, "status": format!("{answered} successfully added")})))

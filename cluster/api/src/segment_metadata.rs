@@ -1,7 +1,7 @@
 //! What a segment is made of, under Pinot's keys.
 
-use super::extract::{Path, Tables};
-use super::parameters::{TypeParameter, asked_columns, in_database};
+use super::extract::{Path, Query, Tables};
+use super::parameters::{TypeParameter, asked_columns, in_database, pairs};
 use super::{ApiError, AppState};
 use crate::one_node::Controller;
 use axum::Json;
@@ -15,7 +15,8 @@ use serde_json::{Map, Value, json};
 
 /// Metadata of all segments of a table, by name; `columns` as for one segment
 #[utoipa::path(get, path = "/segments/{tableName}/metadata", tag = "Segment",
-    params(("tableName" = String, Path), TypeParameter, ("columns" = Option<String>, Query, description = "* or a name; may be repeated")),
+    params(("tableName" = String, Path), TypeParameter,
+    ("segments" = Option<Vec<String>>, Query, description = "A segment name; may be repeated"), ("columns" = Option<String>, Query, description = "* or a name; may be repeated")),
     responses((status = 200, description = "`{segment: {...}}`"), (status = 404, description = "no such table")))]
 pub async fn all(
     State(app): State<AppState>,
@@ -24,7 +25,10 @@ pub async fn all(
 ) -> Result<Json<Value>, ApiError> {
     let wanted = asked_columns(query.as_deref());
     let described = app.control(move |controller| {
-        let rows = tables.segments().map(|(table, segment)| {
+        let parameters = Query(pairs(query.as_deref()));
+        let names = parameters.all("segments");
+        let selected = tables.segments().filter(|(_, segment)| names.is_empty() || names.contains(&&*segment.name));
+        let rows = selected.map(|(table, segment)| {
             Ok((segment.name.to_string(), Value::Object(described(controller, table, segment, &wanted)?)))
         });
         rows.collect::<Result<Map<String, Value>, cluster_controller::Error>>()
@@ -139,7 +143,7 @@ fn index_metadata(column: &segfmt::Column) -> Value {
 }
 
 /// Digests of all segments, by name
-#[utoipa::path(get, path = "/segments/{tableName}/crc", tag = "Segment", params(("tableName" = String, Path)),
+#[utoipa::path(get, path = "/segments/{tableName}/crc", tag = "Segment", params(("tableName" = String, Path), TypeParameter),
     responses((status = 200, description = "`{segment: digest}`"), (status = 404, description = "no such table")))]
 pub async fn crc(tables: Tables) -> Json<Value> {
     let rows = tables.segments().map(|(_, segment)| (segment.name.to_string(), segment.digest.clone().into()));
@@ -147,7 +151,7 @@ pub async fn crc(tables: Tables) -> Json<Value> {
 }
 
 /// What the catalog knows of all segments, by name
-#[utoipa::path(get, path = "/segments/{tableName}/zkmetadata", tag = "Segment", params(("tableName" = String, Path)),
+#[utoipa::path(get, path = "/segments/{tableName}/zkmetadata", tag = "Segment", params(("tableName" = String, Path), TypeParameter),
     responses((status = 200, description = "`{segment: {...}}`"), (status = 404, description = "no such table")))]
 pub async fn zk_metadata(tables: Tables) -> Json<Value> {
     let rows = tables.segments().map(|(table, segment)| (segment.name.to_string(), summary(table, segment).into()));

@@ -1,7 +1,7 @@
 //! `/segments` and `/v2/segments`: list, push, download, drop.
 
-use super::extract::{Path, Query, Tables};
-use super::parameters::{DropParameters, TypeParameter, in_database, parse_type};
+use super::extract::{Parameters, Path, Query, Tables};
+use super::parameters::{DropParameters, TypeParameter, flag, in_database, parse_type};
 use super::staging::Staging;
 use super::{ApiError, AppState, receive, uploads};
 use axum::Json;
@@ -17,8 +17,13 @@ use serde_json::{Value, json};
 use utoipa::IntoParams;
 
 /// Names of a table's segments, by type
-#[utoipa::path(get, path = "/segments/{tableName}", tag = "Segment", params(("tableName" = String, Path), TypeParameter),
+#[utoipa::path(get, path = "/segments/{tableName}", tag = "Segment", params(("tableName" = String, Path), TypeParameter, SelectParameters),
     responses((status = 200, description = "`[{\"OFFLINE\": [...]}]`"), (status = 404, description = "no such table")))]
+pub(crate) async fn list_in_range(tables: Tables, range: Query<SelectParameters>) -> Json<Value> {
+    select(tables, range).await
+}
+
+/// Names of all segments of a table, by type.
 pub async fn list(tables: Tables) -> Json<Value> {
     named_lists(&tables, |_| true)
 }
@@ -106,17 +111,18 @@ async fn push_file(
     staging: Staging,
 ) -> Result<(String, String, push::Pushed), ApiError> {
     let table_type = parse_type(parameters.table_type.as_deref())?;
-    let asked = parameters.table_name.as_deref().map(|name| in_database(name, headers)).transpose()?;
-    let mode =
-        if parameters.allow_refresh.as_deref() == Some("false") { PushMode::Append } else { PushMode::ReplaceByName };
+    let headers = headers.clone();
+    let refresh = flag("allowRefresh", parameters.allow_refresh.as_deref(), true)?;
+    let mode = if refresh { PushMode::ReplaceByName } else { PushMode::Append };
     app.control(move |controller| {
         let path = staging.path().join(SENT);
         let (segment, _) = push::open(&path, "of the request")?;
         let info = segment.info();
-        let table = controller.table_named(asked.as_deref().unwrap_or(&info.table), table_type)?;
+        let name = in_database(parameters.table_name.as_deref().unwrap_or(&info.table), &headers)?;
+        let table = controller.table_named(&name, table_type)?;
         let file = SegmentFile { name: info.name.clone(), path, checked: false };
         let pushed = controller.push(&table, vec![file], Vec::new(), mode)?;
-        Ok::<_, cluster_controller::Error>((info.name.clone(), table.name.clone(), pushed))
+        Ok::<_, ApiError>((info.name.clone(), table.name.clone(), pushed))
     })
     .await
 }
@@ -198,9 +204,26 @@ pub async fn drop_one(
     Ok(Json(json!({"status": "Segment deleted"})))
 }
 
-/// Drop all segments of a table
-#[utoipa::path(delete, path = "/segments/{tableName}", tag = "Segment", params(("tableName" = String, Path), DropParameters),
+/// Drop the named segments of a table, or all of them
+#[utoipa::path(delete, path = "/segments/{tableName}", tag = "Segment", params(("tableName" = String, Path), DropParameters,
+    ("segments" = Option<Vec<String>>, Query, description = "A segment name; may be repeated. All segments if absent")),
     responses((status = 200, description = "dropped"), (status = 404, description = "no such table")))]
+pub(crate) async fn drop_selected(
+    app: State<AppState>,
+    table: Path<String>,
+    options: Query<DropParameters>,
+    parameters: Parameters,
+    headers: HeaderMap,
+) -> Result<Json<Value>, ApiError> {
+    let names: Vec<String> = parameters.all("segments").into_iter().map(str::to_owned).collect();
+    if names.is_empty() {
+        return drop_all(app, table, options, headers).await;
+    }
+    let (table, count) = drop_named(&app, in_database(&table.0, &headers)?, Some(names), options.0).await?;
+    Ok(Json(json!({"status": format!("Deleted {count} segments from table: {table}")})))
+}
+
+/// Drops all segments of a table.
 pub async fn drop_all(
     State(app): State<AppState>,
     Path(table): Path<String>,

@@ -1,9 +1,9 @@
 //! `/tableConfigs`: schema and table config together.
 
-use super::extract::{Path, Tables};
-use super::parameters::in_database;
+use super::extract::{Path, Query, Tables};
+use super::parameters::{TypeParameter, in_database, pairs};
 use super::tables::{config_value, unrecognized};
-use super::{ApiError, AppState, receive};
+use super::{ApiError, AppState};
 use crate::one_node::Controller;
 use axum::Json;
 use axum::extract::{Request, State};
@@ -23,7 +23,7 @@ pub async fn list(State(app): State<AppState>) -> Json<Vec<String>> {
 }
 
 /// A table's schema and configs
-#[utoipa::path(get, path = "/tableConfigs/{tableName}", tag = "Table", params(("tableName" = String, Path)), responses(
+#[utoipa::path(get, path = "/tableConfigs/{tableName}", tag = "Table", params(("tableName" = String, Path), TypeParameter), responses(
     (status = 200, description = "`{\"tableName\", \"schema\", \"offline\"}`"), (status = 404, description = "no such table")))]
 pub async fn get(State(app): State<AppState>, Tables(tables): Tables) -> std::result::Result<Json<Value>, ApiError> {
     let schema = app.controller.schema(&tables[0].schema)?;
@@ -69,7 +69,7 @@ fn check(controller: &Controller, body: &str) -> Result<Checked> {
 #[utoipa::path(post, path = "/tableConfigs", tag = "Table", request_body = Value, responses(
     (status = 200, description = "made"), (status = 400, description = "what is wrong"), (status = 409, description = "the table exists")))]
 pub async fn create(State(app): State<AppState>, request: Request) -> std::result::Result<Json<Value>, ApiError> {
-    let body = receive::document(request, app.limits.document).await?;
+    let body = crate::database::document(request, app.limits.document).await?;
     let answer = app
         .control(move |controller| {
             let checked = check(controller, &body)?;
@@ -87,7 +87,8 @@ pub async fn create(State(app): State<AppState>, request: Request) -> std::resul
 }
 
 /// Change a table and its schema
-#[utoipa::path(put, path = "/tableConfigs/{tableName}", tag = "Table", params(("tableName" = String, Path)), request_body = Value,
+#[utoipa::path(put, path = "/tableConfigs/{tableName}", tag = "Table", request_body = Value, params(("tableName" = String, Path),
+    ("forceTableSchemaUpdate" = Option<bool>, Query, description = "Accept a schema that removes or changes columns")),
     responses((status = 200, description = "changed"), (status = 404, description = "no such table")))]
 pub async fn update(
     State(app): State<AppState>,
@@ -95,7 +96,8 @@ pub async fn update(
     headers: HeaderMap,
     request: Request,
 ) -> std::result::Result<Json<Value>, ApiError> {
-    let body = receive::document(request, app.limits.document).await?;
+    let force = Query(pairs(request.uri().query())).flag("forceTableSchemaUpdate")?;
+    let body = crate::database::document(request, app.limits.document).await?;
     let name = in_database(&name, &headers)?;
     let answer = app
         .control(move |controller| {
@@ -107,7 +109,7 @@ pub async fn update(
                     checked.table.name.raw()
                 )));
             }
-            controller.put_schema(&checked.schema, true, false)?;
+            controller.put_schema(&checked.schema, true, force)?;
             controller.update_table(&checked.table)?;
             let status = format!("TableConfigs updated for {name}");
             Ok(json!({"unrecognizedProperties": unrecognized(&checked.table), "status": status}))
@@ -139,7 +141,7 @@ pub async fn drop(
 #[utoipa::path(post, path = "/tableConfigs/validate", tag = "Table", request_body = Value, responses(
     (status = 200, description = "the documents as they were understood"), (status = 400, description = "what is wrong")))]
 pub async fn validate(State(app): State<AppState>, request: Request) -> std::result::Result<Json<Value>, ApiError> {
-    let body = receive::document(request, app.limits.document).await?;
+    let body = crate::database::document(request, app.limits.document).await?;
     let checked = app.control(move |controller| check(controller, &body)).await?;
     Ok(Json(json!({
         "unrecognizedProperties": unrecognized(&checked.table),

@@ -16,7 +16,7 @@ use serde_json::{Map, Value, json};
 use utoipa::IntoParams;
 
 /// Bytes of a table and of its segments
-#[utoipa::path(get, path = "/tables/{tableName}/size", tag = "Table", params(("tableName" = String, Path)),
+#[utoipa::path(get, path = "/tables/{tableName}/size", tag = "Table", params(("tableName" = String, Path), TypeParameter),
     responses((status = 200, description = "sizes"), (status = 404, description = "no such table")))]
 pub async fn size(State(app): State<AppState>, tables: Tables) -> Json<Value> {
     let total: u64 = tables.0.iter().map(|table| table.bytes()).sum();

@@ -2,7 +2,7 @@
 
 use super::extract::{Path, Query, Tables};
 use super::parameters::{DropParameters, TypeParameter, database, in_database, parse_type};
-use super::{ApiError, AppState, receive};
+use super::{ApiError, AppState};
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::http::HeaderMap;
@@ -40,7 +40,7 @@ pub async fn list(
     responses((status = 200, description = "made"), (status = 400, description = "the config does not fit its schema"),
         (status = 409, description = "the table exists")))]
 pub async fn create(State(app): State<AppState>, request: Request) -> Result<Json<Value>, ApiError> {
-    let body = receive::document(request, app.limits.document).await?;
+    let body = crate::database::document(request, app.limits.document).await?;
     let (name, unrecognized) = app
         .control(move |controller| {
             let table = controller.check_table(TableConfig::from_json(&body)?, None)?;
@@ -55,7 +55,7 @@ pub async fn create(State(app): State<AppState>, request: Request) -> Result<Jso
 #[utoipa::path(post, path = "/tables/validate", tag = "Table", request_body = Value, responses(
     (status = 200, description = "the config as it was understood"), (status = 400, description = "what is wrong with it")))]
 pub async fn validate(State(app): State<AppState>, request: Request) -> Result<Json<Value>, ApiError> {
-    let body = receive::document(request, app.limits.document).await?;
+    let body = crate::database::document(request, app.limits.document).await?;
     let table = app.control(move |controller| controller.check_table(TableConfig::from_json(&body)?, None)).await?;
     let mut answer = Map::new();
     answer.insert(table.config.table_type.name().to_owned(), config_value(&table.config.to_json()));
@@ -80,7 +80,7 @@ pub async fn update(
     headers: HeaderMap,
     request: Request,
 ) -> Result<Json<Value>, ApiError> {
-    let body = receive::document(request, app.limits.document).await?;
+    let body = crate::database::document(request, app.limits.document).await?;
     let name = in_database(&name, &headers)?;
     let answer = app
         .control(move |controller| {
@@ -173,7 +173,7 @@ pub async fn set_state(
 }
 
 /// The schema of a table
-#[utoipa::path(get, path = "/tables/{tableName}/schema", tag = "Table", params(("tableName" = String, Path)),
+#[utoipa::path(get, path = "/tables/{tableName}/schema", tag = "Table", params(("tableName" = String, Path), TypeParameter),
     responses((status = 200, description = "the schema"), (status = 404, description = "no such table")))]
 pub async fn schema(State(app): State<AppState>, tables: Tables) -> Result<Json<Value>, ApiError> {
     let row = app.controller.schema(&tables.0[0].schema)?;

@@ -50,6 +50,7 @@ pub struct Metrics {
     pub pushes: Family<PushLabels, Counter>,
     pub rows_pushed: Counter,
     pub tables: Gauge,
+    pub retention_held_tables: Gauge,
     pub segments: Gauge,
     pub segment_bytes: Gauge,
     pub wakeup_delay: Histogram,
@@ -126,6 +127,7 @@ impl Metrics {
             pushes: Family::default(),
             rows_pushed: Counter::default(),
             tables: Gauge::default(),
+            retention_held_tables: Gauge::default(),
             segments: Gauge::default(),
             segment_bytes: Gauge::default(),
             wakeup_delay: latency_histogram(),
@@ -137,6 +139,11 @@ impl Metrics {
         registry.register("docs_scanned", "Rows that passed the filters of queries", m.docs_scanned.clone());
         registry.register("pushes", "Pushes of segments by outcome", m.pushes.clone());
         registry.register("rows_pushed", "Rows made visible by pushes", m.rows_pushed.clone());
+        registry.register(
+            "retention_held_tables",
+            "Tables whose retention needs approval",
+            m.retention_held_tables.clone(),
+        );
         registry.register("tables", "Tables", m.tables.clone());
         registry.register("segments", "Segments served", m.segments.clone());
         registry.register_with_unit("segment", "Size of the segments served", Unit::Bytes, m.segment_bytes.clone());

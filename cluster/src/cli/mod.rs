@@ -21,6 +21,7 @@ pub mod sql;
 pub mod start;
 pub mod status;
 pub mod table;
+mod undelete;
 pub mod work_folder;
 
 use clap::{Parser, Subcommand};

@@ -82,8 +82,11 @@ pub struct AddSchemaArgs {
     #[arg(long = "schemaFile")]
     schema: PathBuf,
     /// Not needed: an existing schema is updated if its tables allow it
-    #[arg(long = "override", visible_alias = "force")]
+    #[arg(long = "override")]
     _override: bool,
+    /// Replace the schema even if that removes or changes columns
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     controller: ControllerArgs,
 }
@@ -254,7 +257,9 @@ pub fn run(verb: Verb) -> Result<()> {
     match verb {
         Verb::AddSchema(args) => {
             change(&args.controller, &format!("add the schema of {}", args.schema.display()), |client| {
-                client.post("/schemas?override=true", &document(&args.schema)?)?.success()
+                client
+                    .post(&format!("/schemas?override=true&force={}", args.force), &document(&args.schema)?)?
+                    .success()
             })
         }
         Verb::AddTable(args) => {

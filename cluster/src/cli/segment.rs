@@ -38,6 +38,8 @@ enum SegmentCommand {
     Inspect(InspectArgs),
     /// Verify every byte of segment files; exit code 1 if any is corrupt
     Verify(VerifyArgs),
+    #[command(flatten)]
+    Recovery(super::undelete::SegmentRecovery),
 }
 
 #[derive(Debug, clap::Args)]
@@ -119,6 +121,7 @@ pub fn run(args: SegmentArgs) -> Result<()> {
         SegmentCommand::Show(args) => show(args),
         SegmentCommand::Inspect(args) => inspect(args),
         SegmentCommand::Verify(args) => verify(args),
+        SegmentCommand::Recovery(command) => command.run(),
     }
 }
 

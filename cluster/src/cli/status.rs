@@ -70,9 +70,17 @@ pub fn run(args: StatusArgs) -> Result<()> {
     for line in text("notes").lines() {
         println!("note        {line}");
     }
-    if broken.is_empty() {
+    for table in tables.iter().filter(|table| number(&table["retention_held_segments"]) > 0) {
+        let name = table["name"].as_str().unwrap_or_default();
+        println!(
+            "degraded    retention of `{name}` is held: after a time jump it would delete {} of {} segments; check the \
+             clock, then POST /tables/{name}/retention?approve=true",
+            table["retention_held_segments"], table["segments"]
+        );
+    }
+    if broken.is_empty() && total("retention_held_segments") == 0 {
         println!("degraded    nothing");
-    } else {
+    } else if !broken.is_empty() {
         println!("degraded    segments that cannot be asked:\n");
         broken.print(false)?;
         println!(

@@ -19,6 +19,8 @@ enum TableCommand {
     List(ListArgs),
     Show(ShowArgs),
     Drop(DropArgs),
+    #[command(flatten)]
+    Recovery(super::undelete::TableRecovery),
 }
 
 /// List tables with their rows, segments and bytes
@@ -70,6 +72,7 @@ pub fn run(args: TableArgs) -> Result<()> {
         TableCommand::List(args) => list(args),
         TableCommand::Show(args) => show(args),
         TableCommand::Drop(args) => drop(args),
+        TableCommand::Recovery(command) => command.run(),
     }
 }
 

@@ -10,6 +10,7 @@ mod contract;
 mod controller;
 mod crash;
 mod cursors;
+mod data_safety;
 mod docs;
 mod harness;
 mod ingest;

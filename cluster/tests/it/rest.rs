@@ -218,7 +218,7 @@ fn a_segment_that_is_none_says_what_it_is() {
 
 /// Pinot: segments go when their end time is more than retentionTimeValue retentionTimeUnits ago.
 #[test]
-fn retention_takes_little_by_itself_and_much_when_approved() {
+fn retention_follows_the_table_config() {
     let node = Node::start();
     let schema = json!({"schemaName": "t", "dimensionFieldSpecs": [{"name": "id", "dataType": "INT"}], "dateTimeFieldSpecs":
         [{"name": "at", "dataType": "TIMESTAMP", "format": "TIMESTAMP", "granularity": "1:MILLISECONDS"}]});
@@ -237,9 +237,8 @@ fn retention_takes_little_by_itself_and_much_when_approved() {
     // A table that is refreshed as a whole keeps its segments.
     assert_eq!(run("?approve=true").ok()["status"], "0 segments dropped, their time is over");
     node.put("/tables/t", &config("DAYS", "APPEND")).ok();
-    refused(run(""), 409, "1 of the 2 segments");
     assert_eq!(node.count("t"), Some(2));
-    assert_eq!(run("?approve=true").ok()["status"], "1 segments dropped, their time is over");
+    assert_eq!(run("").ok()["status"], "1 segments dropped, their time is over");
     assert_eq!(node.rows("SELECT at FROM t"), json!([["2200-01-01 00:00:00.0"]]));
     assert_eq!(run("").ok()["status"], "0 segments dropped, their time is over");
     refused(run("?approve=perhaps"), 400, "approve");
