@@ -12,11 +12,12 @@
 //! that is a torn tail and is cut at its first bad record. A bad record with a valid one of a later group behind it, or a log
 //! that ends below the floor (an index known to have been acknowledged), is not what a crash leaves: that is corruption, and
 //! the store does not open. A write or sync that fails poisons the store: what the disk then holds is known only by reading it
-//! again.
+//! again. Damaged records that the newest snapshot covers are skipped with a warning.
 
 mod disk;
 mod file_disk;
 mod record;
+mod resync;
 mod slots;
 mod snapshot_file;
 mod store;

@@ -6,6 +6,7 @@ use cluster_types::ClusterId;
 
 use super::disk::{Disk, DiskFile};
 use super::record::{self, Bad, Record};
+use super::resync;
 use super::slots::{self, Slot, Slots};
 use super::snapshot_file::{self, SnapshotHead};
 use crate::{Error, Result, State};
@@ -414,7 +415,22 @@ impl Scan {
                 }
                 Err(Bad::Empty) if bytes[at..].iter().all(|b| *b == 0) => break,
                 Err(bad) => {
+                    let damaged = self.last.map_or(first_index, |last| last.index + 1);
+                    if let Some(base) = self.base
+                        && let Some(resume) = resync::skip_covered(&bytes, at, damaged, &base)
+                    {
+                        notes.push(format!(
+                            "the catalog's `{name}` is damaged at byte {at} (record {damaged}); the snapshot covers it. Check the disk"
+                        ));
+                        self.last = Some(Last { index: resume.index, term: base.term, hash: resume.hash });
+                        at = resume.offset;
+                        continue;
+                    }
                     self.torn(&name, &bytes, at, first_index, is_tail, bad)?;
+                    if damaged <= self.slot.floor {
+                        // `finish` refuses this log. An acknowledged record stays on disk for repair.
+                        break;
+                    }
                     let end = at as u64;
                     file.set_size(end)
                         .and_then(|()| file.set_size(size))

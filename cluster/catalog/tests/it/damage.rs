@@ -147,3 +147,30 @@ fn a_command_of_a_later_version_stops_the_node() {
     let message = chain(&open(&shared).err().unwrap());
     assert!(message.contains("log entry 1") && message.contains("`sealPartition`"), "{message}");
 }
+
+#[test]
+fn damage_that_the_snapshot_covers_is_skipped() {
+    let name = "log-00000000000000000001";
+    for records_after_snapshot in [0, 1] {
+        let disk = FaultyDisk::new();
+        let init = ClusterInit::CreateIfMissing(CLUSTER);
+        let catalog = Catalog::open_with(Arc::new(disk.clone()), init, options(&clock())).unwrap();
+        for schema in ["a", "b"] {
+            catalog.propose_body(put_schema(schema)).unwrap();
+        }
+        catalog.save_snapshot().unwrap();
+        let covered = disk.files()[name].iter().rposition(|byte| *byte != 0).unwrap();
+        for _ in 0..records_after_snapshot {
+            catalog.propose_body(put_schema("c")).unwrap();
+        }
+        for at in 0..=covered {
+            let damaged = disk.settled();
+            damaged.change(name, |bytes| bytes[at] ^= 1 << (at % 8));
+            let opened = open(&damaged).unwrap();
+            assert_eq!(opened.snapshot().digest(), catalog.snapshot().digest(), "byte {at}");
+            assert!(opened.recovery().notes[0].contains("the snapshot covers it"), "byte {at}");
+            opened.propose_body(put_schema("d")).unwrap();
+            assert_eq!(open(&damaged.settled()).unwrap().snapshot().digest(), opened.snapshot().digest(), "byte {at}");
+        }
+    }
+}
