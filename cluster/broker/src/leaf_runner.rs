@@ -3,7 +3,7 @@
 use crate::system::{self, Known, Node};
 use crate::view::View;
 use cluster_sql::{LeafAnswer, LeafFuture, LeafRunner, LeafStats, Portion, SqlError, Step};
-use cluster_types::ErrorCode;
+use cluster_types::{ErrorCode, SegmentOrdinal};
 use shard::memory::Budget;
 use shard::{CancelToken, LeafRequest, Shards, TableSnapshot};
 use shard_plan::{LeafPlan, Output, Scalar, wire};
@@ -86,10 +86,28 @@ impl QueryLeaves {
         Ok((snapshot, unserved))
     }
 
+    /// Names an unreadable segment in the error and queues it for verification.
+    fn scan_error(&self, table: &str, error: shard::Error) -> SqlError {
+        if let shard::Error::Segment { file, .. } | shard::Error::Io { file, .. } = &error
+            && let Some(served) = self.view.table_named(table)
+            && let Some(handle) = served.snapshot().segments.iter().find(|s| s.path().to_string_lossy() == **file)
+            && let Some(segment) = served.table().segment_by_ordinal(SegmentOrdinal(handle.key().ordinal))
+        {
+            let reason = cluster_types::error_chain(&error);
+            let message = format!("segment {}/{} cannot be read: {reason}", served.table().name, segment.name);
+            if served.suspects().report(handle.key()) {
+                tracing::error!("{message}");
+            }
+            return SqlError::new(ErrorCode::BrokerSegmentUnavailable, message);
+        }
+        sql_error(error)
+    }
+
     async fn leaf(&self, leaf: Arc<LeafPlan>, params: Arc<[Scalar]>, portion: Portion) -> Result<LeafAnswer, SqlError> {
         let (snapshot, unserved) = self.scanned(&leaf, portion)?;
         let own = snapshot.segments.len();
-        let (plan, params) = if self.loopback_codec { through_the_wire(&leaf, &params)? } else { (leaf, params) };
+        let (plan, params) =
+            if self.loopback_codec { through_the_wire(&leaf, &params)? } else { (leaf.clone(), params) };
         let request = LeafRequest {
             plan,
             params,
@@ -101,7 +119,7 @@ impl QueryLeaves {
             // One node holds all segments.
             whole: portion == Portion::WHOLE,
         };
-        let answer = self.shards.run(request).await.map_err(sql_error)?;
+        let answer = self.shards.run(request).await.map_err(|error| self.scan_error(&leaf.table, error))?;
         let batches = if self.loopback_codec { batches_through_the_wire(answer.batches)? } else { answer.batches };
         let stats = statistics(answer.stats, (own + unserved.segments) as u64, unserved.failed as u64);
         Ok(LeafAnswer { batches, spilled: answer.spilled, merged: true, finished: answer.finished, stats })

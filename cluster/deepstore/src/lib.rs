@@ -6,6 +6,10 @@
 
 #![forbid(unsafe_code)]
 
+mod verify;
+
+pub use verify::Expected;
+
 use cluster_base::data_dir::sync_dir;
 use cluster_types::{ClusterId, Generation, SegmentOrdinal, TableIncarnation};
 use std::collections::BTreeMap;

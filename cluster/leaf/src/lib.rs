@@ -4,6 +4,8 @@
 
 mod served;
 mod source;
+mod suspects;
 
 pub use served::{ServedTable, ServedTables, Unavailable};
 pub use source::SegmentSource;
+pub use suspects::Suspects;

@@ -1,5 +1,6 @@
 //! The open segments of each table, as a server hands them to a broker in the same process.
 
+use crate::Suspects;
 use cluster_catalog::{Segment, State, Table};
 use cluster_types::{Generation, SegmentOrdinal, TableIncarnation};
 use shard::{SegmentHandle, TableSnapshot};
@@ -32,6 +33,7 @@ pub struct ServedTable {
     segments: Arc<HashMap<(SegmentOrdinal, Generation), Arc<SegmentHandle>>>,
     snapshot: Arc<TableSnapshot>,
     unavailable: Arc<[Unavailable]>,
+    suspects: Suspects,
 }
 
 impl ServedTable {
@@ -53,6 +55,7 @@ impl ServedTable {
                 None => TableSnapshot::new(handles),
             },
             unavailable: unavailable.into(),
+            suspects: before.map(|before| before.suspects.clone()).unwrap_or_default(),
         }
     }
 
@@ -63,6 +66,7 @@ impl ServedTable {
             segments: self.segments.clone(),
             snapshot: self.snapshot.clone(),
             unavailable: self.unavailable.clone(),
+            suspects: self.suspects.clone(),
         }
     }
 
@@ -77,6 +81,10 @@ impl ServedTable {
     /// The segments that a query scans.
     pub fn snapshot(&self) -> &Arc<TableSnapshot> {
         &self.snapshot
+    }
+
+    pub fn suspects(&self) -> &Suspects {
+        &self.suspects
     }
 
     pub fn unavailable(&self) -> &[Unavailable] {

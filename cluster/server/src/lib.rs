@@ -6,12 +6,13 @@
 
 #![forbid(unsafe_code)]
 
+mod copies;
 pub mod shard_metrics;
 
 use arc_swap::ArcSwap;
 use cluster_catalog::state::Subject;
 use cluster_catalog::{Segment, State, Table, Tombstone};
-use cluster_deepstore::DeepStore;
+use cluster_deepstore::{DeepStore, Expected};
 use cluster_leaf::{ServedTable, ServedTables, Unavailable};
 use cluster_types::{Generation, SegmentOrdinal, TableIncarnation};
 use shard::{Residency, SegmentHandle, SegmentKey, Shards};
@@ -19,7 +20,7 @@ use std::collections::HashMap;
 use std::fs;
 use std::io;
 use std::num::NonZero;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
@@ -62,7 +63,8 @@ impl Server {
 
     /// Opens segments before the command that makes them visible. One that cannot be opened is named by its place among them.
     pub fn prepare(&self, segments: &[PreparedSegment<'_>]) -> Result<(), (usize, shard::Error)> {
-        for (i, (segment, opened)) in segments.iter().zip(self.open_all(segments)).enumerate() {
+        let opened = Self::open_all(segments, |segment| self.open_pushed(segment));
+        for (i, (segment, opened)) in segments.iter().zip(opened).enumerate() {
             let handle = opened.map_err(|error| (i, error))?;
             self.lock().insert((segment.table, segment.ordinal, segment.generation), handle);
         }
@@ -84,14 +86,13 @@ impl Server {
         let mut prepared = self.lock();
         let before = self.view();
         let (new, old) = (state.applied_index(), before.state.applied_index());
-        if new < old || (new == old && before.is_complete()) {
+        let healthy = |table: &Arc<ServedTable>| table.unavailable().is_empty() && table.suspects().is_empty();
+        if new < old || (new == old && before.is_complete() && before.tables.values().all(healthy)) {
             return;
         }
         let tables = state.tables().map(|table| {
             let served = match before.tables.get(&table.incarnation) {
-                Some(old) if old.table().version == table.version && old.unavailable().is_empty() => {
-                    old.with_table(table.clone())
-                }
+                Some(old) if old.table().version == table.version && healthy(old) => old.with_table(table.clone()),
                 old => self.serve(table, old.map(|old| &**old), &mut prepared),
             };
             (table.incarnation, Arc::new(served))
@@ -111,15 +112,25 @@ impl Server {
         prepared: &mut HashMap<Slot, Arc<SegmentHandle>>,
     ) -> ServedTable {
         let (mut open, mut unavailable) = (Vec::with_capacity(table.segment_count()), Vec::new());
+        let suspects = before.map(|before| before.suspects().take()).unwrap_or_default();
+        let failed_before = |segment: &Segment| {
+            before
+                .and_then(|before| before.table().segment_by_ordinal(segment.ordinal))
+                .is_some_and(|old| old.generation == segment.generation)
+        };
         let mut known = |segment: &Segment| {
             let slot = (table.incarnation, segment.ordinal, segment.generation);
             before
                 .and_then(|before| before.handle(segment.ordinal, segment.generation))
+                .filter(|handle| !suspects.contains(&handle.key()))
                 .or_else(|| prepared.remove(&slot))
         };
         let known: Vec<_> = table.segments().map(|segment| (segment, known(segment))).collect();
-        let new = known.iter().filter(|(_, handle)| handle.is_none()).map(|(segment, _)| to_open(table, segment));
-        let mut opened = self.open_all(&new.collect::<Vec<_>>()).into_iter();
+        let new = known.iter().filter(|(_, handle)| handle.is_none()).map(|(segment, _)| *segment);
+        let mut opened = Self::open_all(&new.collect::<Vec<_>>(), |segment| {
+            self.open_committed(table, segment, failed_before(segment))
+        })
+        .into_iter();
         for (segment, handle) in known {
             match handle.map(Ok).or_else(|| opened.next()).expect("every segment without a handle was opened") {
                 Ok(handle) => open.push((segment.clone(), handle)),
@@ -134,14 +145,14 @@ impl Server {
     }
 
     /// Opens segments on all cores: a node may start with thousands, and a push brings some. Answers are in the order of the segments.
-    fn open_all(&self, segments: &[PreparedSegment<'_>]) -> Vec<Result<Arc<SegmentHandle>, shard::Error>> {
+    fn open_all<S: Copy + Sync, T: Send>(segments: &[S], open: impl Fn(S) -> T + Sync) -> Vec<T> {
         let next = AtomicUsize::new(0);
         let work = || {
             let mut opened = Vec::new();
             loop {
                 let i = next.fetch_add(1, Ordering::Relaxed);
                 let Some(segment) = segments.get(i) else { return opened };
-                opened.push((i, self.open(*segment)));
+                opened.push((i, open(*segment)));
             }
         };
         let helpers = thread::available_parallelism().map_or(1, NonZero::get).min(segments.len()).saturating_sub(1);
@@ -157,21 +168,36 @@ impl Server {
         opened.into_iter().map(|(_, handle)| handle).collect()
     }
 
-    fn open(&self, segment: PreparedSegment<'_>) -> Result<Arc<SegmentHandle>, shard::Error> {
+    /// Opens a segment that its push has just verified.
+    fn open_pushed(&self, segment: PreparedSegment<'_>) -> Result<Arc<SegmentHandle>, shard::Error> {
         let file = self.local_file(segment.table, segment.ordinal, segment.generation);
-        let linked =
-            self.deep_store.path(segment.key).map_err(io::Error::other).and_then(|object| link(&object, &file));
-        let path = match linked {
-            Ok(()) => file.clone(),
-            // The deep store may lie on another file system; it is local, so its object serves as well.
-            Err(_) => self.deep_store.path(segment.key).unwrap_or(file),
-        };
+        let object = self.deep_store.path(segment.key).unwrap_or_else(|_| file.clone());
+        self.open(segment, copies::link_or_object(&object, &file))
+    }
+
+    /// Opens a segment of the catalog, if a file matches its length and digest. One that has failed before is read in
+    /// full, because opening a streamed segment checks only its footer.
+    fn open_committed(&self, table: &Table, segment: &Segment, failed_before: bool) -> io::Result<Arc<SegmentHandle>> {
+        let file = self.local_file(table.incarnation, segment.ordinal, segment.generation);
+        let object = self.deep_store.path(&segment.key).map_err(io::Error::other)?;
+        let in_object = |error: io::Error| io::Error::other(format!("{}: {error}", object.display()));
+        let expected = Expected { digest: &segment.digest, bytes: Some(segment.bytes) };
+        let path = copies::choose(&object, &file, expected).map_err(in_object)?;
+        if failed_before {
+            expected.verify(path).map_err(in_object)?;
+        }
+        let handle = self.open(to_open(table, segment), path).map_err(io::Error::other)?;
+        expected.matches(handle.segment().expect("a segment file has a footer")).map_err(in_object)?;
+        Ok(handle)
+    }
+
+    fn open(&self, segment: PreparedSegment<'_>, path: &Path) -> Result<Arc<SegmentHandle>, shard::Error> {
         let key = SegmentKey {
             table_incarnation: segment.table.0,
             ordinal: segment.ordinal.0,
             generation: segment.generation.0,
         };
-        SegmentHandle::open(&path, key, self.residency, &self.shards)
+        SegmentHandle::open(path, key, self.residency, &self.shards)
     }
 
     fn local_file(&self, table: TableIncarnation, ordinal: SegmentOrdinal, generation: Generation) -> PathBuf {
@@ -217,26 +243,7 @@ fn to_open<'a>(table: &Table, segment: &'a Segment) -> PreparedSegment<'a> {
     }
 }
 
-/// Gives a deep-store object a name among the served segments.
-fn link(object: &std::path::Path, file: &std::path::Path) -> io::Result<()> {
-    let folder = file.parent().expect("a segment file is in its table's folder");
-    fs::create_dir_all(folder)?;
-    match fs::hard_link(object, file) {
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-            // A crash may have left a link of another attempt under the same number.
-            use std::os::unix::fs::MetadataExt;
-            let (object_meta, file_meta) = (fs::metadata(object)?, fs::metadata(file)?);
-            if (object_meta.dev(), object_meta.ino()) == (file_meta.dev(), file_meta.ino()) {
-                return Ok(());
-            }
-            fs::remove_file(file)?;
-            fs::hard_link(object, file)
-        }
-        other => other,
-    }
-}
-
-fn remove_if_there(file: &std::path::Path) -> io::Result<()> {
+fn remove_if_there(file: &Path) -> io::Result<()> {
     match fs::remove_file(file) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
