@@ -3,6 +3,7 @@
 //! The start in order: what the machine allows, the lock of the data directory, ports (so that a taken one costs nothing),
 //! the catalog, shards, segments, listeners, ready. The stop in reverse.
 
+use crate::api::allowed_hosts::AllowedHosts;
 use crate::api::app::{App, AppState, BodyLimits};
 use crate::api::router;
 use crate::broker::request::QueryRequest;
@@ -13,12 +14,12 @@ use crate::deepstore::DeepStore;
 use crate::doors::{flight, postgres::Postgres};
 use crate::metrics::Metrics;
 use crate::net::{listener, serve};
-use crate::options::{DoorPort, ExecutorChoice, NodeOptions, ResidencyChoice};
+use crate::options::{DoorPort, ExecutorChoice, ExtraOptions, NodeOptions, ResidencyChoice};
 use crate::runtimes::Runtimes;
 use crate::server::Server;
 use crate::server::shard_metrics::ShardCollector;
 use crate::system::NodeFacts;
-use cluster_catalog::log::FileDisk;
+use cluster_catalog::log::{FileDisk, Log};
 use cluster_catalog::{Catalog, ClusterInit};
 use cluster_sql::{SpillDisk, SqlError};
 use cluster_types::ClusterId;
@@ -91,6 +92,11 @@ pub struct StopSignals {
 impl Node {
     /// Starts a node; when it returns, the node answers.
     pub fn start(options: NodeOptions) -> Result<Node, Error> {
+        Node::start_with(options, ExtraOptions::default())
+    }
+
+    /// [`Node::start`] with further options.
+    pub fn start_with(options: NodeOptions, extra: ExtraOptions) -> Result<Node, Error> {
         let started = Instant::now();
         listener::check_address(options.listen)?;
         let limits = machine(&options)?;
@@ -106,6 +112,9 @@ impl Node {
         let flight_address = flight_socket.as_ref().map(address).transpose()?;
 
         let disk = Arc::new(FileDisk::open(&data_dir.catalog())?);
+        if !Log::exists(&*disk)? {
+            data_dir.check_has_no_segments()?;
+        }
         let init = ClusterInit::CreateIfMissing(new_cluster_id()?);
         let catalog_options = cluster_catalog::Options { maintained: true, ..cluster_catalog::Options::default() };
         let catalog = Arc::new(Catalog::open_with(disk, init, catalog_options)?);
@@ -175,12 +184,13 @@ impl Node {
         }));
 
         let (stop, stopping) = watch::channel(false);
+        let hosts = AllowedHosts::new(options.listen, &extra.allowed_hosts);
         let mut listeners = Vec::new();
         for (role, socket, routes) in [
             ("controller", controller_socket, router::controller(app.clone())),
             ("broker", broker_socket, router::broker(app)),
         ] {
-            let serving = serve::serve(socket, routes, serve::Limits::default(), stopping.clone());
+            let serving = serve::serve(socket, hosts.guard(routes), serve::Limits::default(), stopping.clone());
             listeners.push((role, runtimes.edge().spawn(serving)));
         }
         if let Some(socket) = postgres_socket {
@@ -194,6 +204,7 @@ impl Node {
         }
         let background = vec![
             runtimes.bulk().spawn(maintain_catalog(catalog.clone(), stopping.clone())),
+            runtimes.bulk().spawn(verify_suspects(controller.server().clone(), stopping.clone())),
             runtimes.bulk().spawn(purge(controller.clone(), stopping.clone())),
             runtimes.bulk().spawn(expire(controller, stopping.clone())),
             runtimes.bulk().spawn(sweep_cursors(broker.clone(), stopping.clone())),
@@ -419,6 +430,18 @@ async fn maintain_catalog(catalog: Arc<Catalog>, mut stop: watch::Receiver<bool>
         if let Ok(Err(error)) = maintained {
             tracing::error!(error = %crate::error_chain(&error), "the catalog takes no more changes until the node is restarted");
             return;
+        }
+    }
+}
+
+/// Verifies each second the segments that a query failed to read.
+async fn verify_suspects(server: Arc<Server>, mut stop: watch::Receiver<bool>) {
+    while !ended(&mut stop, Duration::from_secs(1)).await {
+        let (server, view) = (server.clone(), server.view());
+        if view.tables().any(|table| !table.suspects().is_empty())
+            && let Err(error) = tokio::task::spawn_blocking(move || server.follow(view.state())).await
+        {
+            tracing::warn!(%error, "segment verification ended early");
         }
     }
 }

@@ -1,5 +1,6 @@
 //! What a node is started with.
 
+use crate::api::allowed_hosts::HostName;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -101,4 +102,12 @@ impl NodeOptions {
             loopback_codec: false,
         }
     }
+}
+
+/// Further options, for [`crate::node::Node::start_with`]. Start from `default()`: later versions add fields.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct ExtraOptions {
+    /// Names that HTTP clients may use besides `localhost`, loopback addresses and the listen address.
+    pub allowed_hosts: Vec<HostName>,
 }

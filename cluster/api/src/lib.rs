@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 #![allow(unused_qualifications, reason = "what utoipa's macro writes for parameters is qualified")]
 
+pub mod allowed_hosts;
 pub mod app;
 pub mod brokers;
 pub mod cluster_configs;

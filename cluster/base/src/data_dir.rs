@@ -7,10 +7,11 @@
 //! <data>/deepstore/   <cluster>/<incarnation>/<ordinal>/<generation>-<attempt>: segments, written once
 //! <data>/pushes/      records of pushes that are under way
 //! <data>/segments/    what this server serves: links to local deep-store objects
-//! <data>/work/        uploads, builds, spill; emptied at start
+//! <data>/work/        uploads, builds, spill; `<purpose>-<operation id>` and spill files are removed at start
 //! ```
 
 use crate::net::holder;
+use crate::ownership;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Seek, Write};
 use std::path::{Path, PathBuf};
@@ -51,23 +52,38 @@ pub struct DataDir {
 }
 
 impl DataDir {
-    /// Takes the lock, makes what is missing and empties `work/`.
+    /// Takes the lock, makes what is missing and removes leftover scratch files from `work/`.
     pub fn open(root: &Path) -> Result<DataDir, Error> {
         fs::create_dir_all(root).map_err(io_error("create data directory", root))?;
         let root = root.canonicalize().map_err(io_error("find data directory", root))?;
+        if let Some(path) = ownership::conflict(&root).map_err(io_error("inspect data directory", &root))? {
+            let source = io::Error::other("Gamay did not create it; move it, or start with another --data-dir");
+            return Err(Error::Io { action: "cannot take over", path, source });
+        }
         let lock = lock(&root)?;
         take_over(&root)?;
-        for part in ["catalog", "deepstore", "pushes", "segments"] {
+        for part in ["catalog", "deepstore", "pushes", "segments", "work"] {
             let path = root.join(part);
             fs::create_dir_all(&path).map_err(io_error("create", &path))?;
         }
         let work = root.join("work");
-        if work.exists() {
-            fs::remove_dir_all(&work).map_err(io_error("empty", &work))?;
-        }
-        fs::create_dir(&work).map_err(io_error("create", &work))?;
+        ownership::remove_scratch(&work).map_err(io_error("remove scratch files from", &work))?;
         sync_dir(&root).map_err(io_error("sync", &root))?;
         Ok(DataDir { root, _lock: lock })
+    }
+
+    /// Refuses to start a new cluster over the segments of one whose catalog is lost.
+    pub fn check_has_no_segments(&self) -> Result<(), Error> {
+        for (folder, depth) in [(self.deep_store(), 3), (self.segments(), 1)] {
+            if ownership::has_file_at_depth(&folder, depth).map_err(io_error("inspect", &folder))? {
+                let source = io::Error::other(format!(
+                    "{} still holds segments; put the catalog back, or start with another --data-dir and run `gamay restore`",
+                    folder.display()
+                ));
+                return Err(Error::Io { action: "the catalog is missing from", path: self.catalog(), source });
+            }
+        }
+        Ok(())
     }
 
     pub fn root(&self) -> &Path {
@@ -182,7 +198,7 @@ mod tests {
     fn work_is_emptied_at_start() {
         let dir = tempfile::tempdir().unwrap();
         let first = DataDir::open(dir.path()).unwrap();
-        fs::write(first.work().join("left-over"), "x").unwrap();
+        fs::write(first.work().join("push-c9b751cf481d69fe-4"), "x").unwrap();
         fs::write(first.segments().join("kept"), "x").unwrap();
         drop(first);
         let second = DataDir::open(dir.path()).unwrap();

@@ -6,4 +6,5 @@ pub mod crash_point;
 pub mod data_dir;
 pub mod metrics;
 pub mod net;
+mod ownership;
 pub mod rpc;

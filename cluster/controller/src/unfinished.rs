@@ -62,6 +62,9 @@ impl Controller {
         let folder = &self.unfinished;
         for entry in fs::read_dir(folder).map_err(Error::io("read", folder))? {
             let path = entry.map_err(Error::io("read", folder))?.path();
+            if path.file_name().and_then(|name| name.to_str()?.parse::<OperationId>().ok()).is_none() {
+                continue;
+            }
             let text = fs::read(&path).map_err(Error::io("read", &path))?;
             // One that is cut short was being written, and nothing had been stored.
             let settled = serde_json::from_slice(&text).map_or(Ok(true), |record| self.settle(&record))?;

@@ -5,7 +5,6 @@ use super::client::Client;
 use super::ingest;
 use super::sql::{Asker, Output};
 use super::start::{NodeArgs, print_doors, serve};
-use crate::node::Node;
 use anyhow::{Context, Result, bail};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
@@ -42,7 +41,7 @@ const QUERIES: [&str; 3] = [
 ];
 
 pub fn run(args: QuickstartArgs) -> Result<()> {
-    let node = Node::start(args.node.options(args.data_dir)).context("the node does not start")?;
+    let node = args.node.start(args.data_dir)?;
     let controller = format!("http://{}", node.controller_address());
     let broker = format!("http://{}", node.broker_address());
     for (table, sort, time_column) in TABLES {

@@ -1,7 +1,8 @@
 //! `gamay start`: a node in the foreground.
 
+use crate::api::allowed_hosts::HostName;
 use crate::node::{Node, StopSignals};
-use crate::options::{DoorPort, ExecutorChoice, NodeOptions, ResidencyChoice};
+use crate::options::{DoorPort, ExecutorChoice, ExtraOptions, NodeOptions, ResidencyChoice};
 use anyhow::{Context, Result};
 use std::net::IpAddr;
 use std::os::linux::net::SocketAddrExt;
@@ -72,12 +73,20 @@ pub struct NodeArgs {
     /// Hardware profile in TOML (default: the best-matching built-in profile)
     #[arg(long, value_name = "FILE")]
     profile: Option<PathBuf>,
+    /// Host names that HTTP clients may use besides localhost and the listen address, such as a proxy's
+    #[arg(long, value_delimiter = ',', value_name = "NAME[:PORT],...")]
+    allowed_host: Vec<HostName>,
     /// Encode and decode what brokers and servers say to each other, as between two nodes (a test aid)
     #[arg(long, hide = true)]
     loopback_codec: bool,
 }
 
 impl NodeArgs {
+    pub(super) fn start(self, data_dir: PathBuf) -> Result<Node> {
+        let extra = ExtraOptions { allowed_hosts: self.allowed_host.clone() };
+        Node::start_with(self.options(data_dir), extra).context("the node does not start")
+    }
+
     pub fn options(self, data_dir: PathBuf) -> NodeOptions {
         NodeOptions {
             data_dir,
@@ -103,7 +112,7 @@ impl NodeArgs {
 }
 
 pub fn run(args: StartArgs) -> Result<()> {
-    let node = Node::start(args.node.options(args.data_dir)).context("the node does not start")?;
+    let node = args.node.start(args.data_dir)?;
     // Whoever hears that the node is ready may stop it at once.
     let signals = node.watch_signals()?;
     println!("controller http://{}", node.controller_address());

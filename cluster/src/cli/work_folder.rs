@@ -11,7 +11,8 @@ use std::path::Path;
 use tempfile::TempDir;
 
 const PREFIX: &str = "gamay-load-";
-const LOCK: &str = "lock";
+/// Also marks the folder as created by Gamay.
+const LOCK: &str = ".gamay-load.lock";
 
 #[derive(Debug)]
 pub struct WorkFolder {

@@ -97,8 +97,8 @@ fn requests_that_are_not_requests() {
 fn bytes_that_are_not_http() {
     let node = node();
     let address = node.broker.strip_prefix("http://").unwrap();
-    let huge = format!("GET /health HTTP/1.1\r\nHost: x\r\nX-Long: {}\r\n\r\n", "a".repeat(200_000));
-    let many = format!("GET /health HTTP/1.1\r\nHost: x\r\n{}\r\n", "X-A: b\r\n".repeat(500));
+    let huge = format!("GET /health HTTP/1.1\r\nHost: localhost\r\nX-Long: {}\r\n\r\n", "a".repeat(200_000));
+    let many = format!("GET /health HTTP/1.1\r\nHost: localhost\r\n{}\r\n", "X-A: b\r\n".repeat(500));
     for bytes in ["\u{0}\u{1}\u{2}garbage\r\n\r\n", "GET\r\n\r\n", &huge, &many] {
         let mut stream = TcpStream::connect(address).unwrap();
         // The node may close before it has read everything.
@@ -124,7 +124,7 @@ fn uploads_that_break_off_leave_nothing() {
         ("PUT", format!("/pushes/{push}/segments/s")),
     ] {
         let mut stream = TcpStream::connect(node.controller.trim_start_matches("http://")).unwrap();
-        let head = format!("{method} {path} HTTP/1.1\r\nHost: x\r\nContent-Length: 9000000\r\n\r\n");
+        let head = format!("{method} {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9000000\r\n\r\n");
         stream.write_all(head.as_bytes()).unwrap();
         stream.write_all(&[b'1'; 100_000]).unwrap();
         // Until the node has begun to write it down.
@@ -144,8 +144,9 @@ fn a_load_whose_client_goes_away_leaves_nothing() {
     for path in ["/ingestFromFile?tableNameWithType=t_OFFLINE", "/ingestFromFile/schema?tableName=new"] {
         let mut stream = TcpStream::connect(node.controller.trim_start_matches("http://")).unwrap();
         let length = rows.len();
-        let head =
-            format!("POST {path}&batchConfigMapStr={config} HTTP/1.1\r\nHost: x\r\nContent-Length: {length}\r\n\r\n");
+        let head = format!(
+            "POST {path}&batchConfigMapStr={config} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n"
+        );
         stream.write_all(head.as_bytes()).unwrap();
         stream.write_all(rows.as_bytes()).unwrap();
         let arrived = |path: &std::path::PathBuf| {

@@ -215,7 +215,7 @@ fn lines_17_to_20_clients_habits() {
     let mut stream = TcpStream::connect(address).unwrap();
     write!(
         stream,
-        "POST /query/sql HTTP/1.1\r\nHost: x\r\nConnection: close\r\nAccept-Encoding: gzip, deflate\r\nContent-Length: {}\r\n\r\n{request}",
+        "POST /query/sql HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nAccept-Encoding: gzip, deflate\r\nContent-Length: {}\r\n\r\n{request}",
         request.len()
     )
     .unwrap();
