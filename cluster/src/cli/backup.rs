@@ -8,20 +8,15 @@
 //!
 //! A file's name is what it holds, so that a second backup into the same folder copies only what is new.
 
+use super::backup_folder::{self, MANIFEST, Manifest, SavedSegment, TABLE_FILE, read_table, remove_others, write};
 use super::client::{self, Client, encode};
 use super::look::{ask, literal};
 use super::sql::counted;
-use crate::controller::push;
 use anyhow::{Context, Result, bail};
-use cluster_types::hex;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-
-const MANIFEST: &str = "backup.json";
-const VERSION: u32 = 1;
 
 /// Back up the tables of a running node to a directory
 ///
@@ -74,38 +69,31 @@ pub struct RestoreArgs {
     json: bool,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
-struct Manifest {
-    version: u32,
-    /// Of the program that wrote it.
-    gamay: String,
-    tables: BTreeMap<String, Vec<SavedSegment>>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct SavedSegment {
-    name: String,
-    digest: String,
-    rows: u64,
-    bytes: u64,
-    /// Digests of the files that its rows come from: the node refuses to load those again.
-    inputs: Vec<String>,
-}
-
-impl SavedSegment {
-    fn file(&self, folder: &Path) -> PathBuf {
-        folder.join(format!("{}.seg", self.digest))
-    }
-}
-
 pub fn backup(args: BackupArgs) -> Result<()> {
     let (controller, broker) = (Client::controller(&args.controller)?, Client::broker(&args.broker)?);
     let all = ask(&broker, "SELECT name FROM system.tables ORDER BY name")?;
-    let names = chosen(all.texts(0).map(str::to_owned).collect(), &args.table)?;
-    let mut tables = BTreeMap::new();
+    let all: Vec<String> = all.texts(0).map(str::to_owned).collect();
+    let names = chosen(all.clone(), &args.table)?;
+    let info = controller.get("/cluster/info")?.success()?;
+    let cluster = info["clusterId"].as_str().context("the controller reported no cluster id")?;
+    let _lock = if args.dry_run { None } else { Some(backup_folder::lock(&args.folder)?) };
+    let previous = Manifest::read(&args.folder)?.unwrap_or_else(|| Manifest::new(cluster, BTreeMap::new()));
+    let live =
+        |table: &str| if all.iter().any(|name| name == table) { list(&controller, table) } else { Ok(Vec::new()) };
+    if !previous.belongs_to(cluster, &args.folder, live)? {
+        bail!(
+            "{} holds a backup of another cluster than {cluster}; use a new folder, or load it with `gamay restore`",
+            args.folder.display()
+        );
+    }
+    let (mut tables, mut configs) = (BTreeMap::new(), Vec::new());
     let mut copied = 0;
     for name in names {
         let folder = args.folder.join(&name);
+        let documents = || controller.get(&format!("/tableConfigs/{}", encode(&name)))?.success();
+        if !previous.tables.contains_key(&name) {
+            backup_folder::check_unclaimed(&folder, &documents()?)?;
+        }
         if !args.dry_run {
             fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;
         }
@@ -120,11 +108,23 @@ pub fn backup(args: BackupArgs) -> Result<()> {
             }
         };
         copied += bytes;
+        // Read after the segments, so that the schema has all their columns.
+        configs.push((folder, documents()?));
         tables.insert(name, segments);
     }
-    let manifest = Manifest { version: VERSION, gamay: env!("CARGO_PKG_VERSION").to_owned(), tables };
+    let manifest = Manifest::new(cluster, tables);
+    let mut merged = previous.tables;
+    merged.retain(|name, _| {
+        let kept = !args.table.is_empty() || all.contains(name);
+        if !kept {
+            eprintln!("warning: table `{name}` no longer exists, so a full backup removes it from the manifest");
+        }
+        kept
+    });
+    merged.extend(manifest.tables.clone());
     if !args.dry_run {
-        write(&args.folder.join(MANIFEST), &serde_json::to_vec_pretty(&manifest)?)?;
+        configs.iter().try_for_each(|(folder, documents)| write(folder, TABLE_FILE, documents))?;
+        write(&args.folder, MANIFEST, &Manifest::new(cluster, merged))?;
         for (name, segments) in &manifest.tables {
             remove_others(&args.folder.join(name), segments)?;
         }
@@ -132,9 +132,7 @@ pub fn backup(args: BackupArgs) -> Result<()> {
     report(&manifest, copied, &args.folder, args.json, if args.dry_run { "would copy" } else { "copied" })
 }
 
-/// Copies what the folder does not have; gives the segments of one moment and the bytes that were copied.
-fn copy(controller: &Client, table: &str, folder: &Path, dry_run: bool) -> Result<(Vec<SavedSegment>, u64)> {
-    let documents = controller.get(&format!("/tableConfigs/{}", encode(table)))?.success()?;
+fn list(controller: &Client, table: &str) -> Result<Vec<SavedSegment>> {
     let listed = controller.get(&format!("/segments/{}/metadata?type=OFFLINE", encode(table)))?.success()?;
     let number = |value: &Value| value.as_str().and_then(|text| text.parse().ok());
     let mut segments = Vec::new();
@@ -150,58 +148,37 @@ fn copy(controller: &Client, table: &str, folder: &Path, dry_run: bool) -> Resul
         };
         segments.push(read().with_context(|| format!("what the controller says of segment {name} is damaged"))?);
     }
+    Ok(segments)
+}
+
+/// Copies what the folder does not have; gives the segments of one moment and the bytes that were copied.
+fn copy(controller: &Client, table: &str, folder: &Path, dry_run: bool) -> Result<(Vec<SavedSegment>, u64)> {
+    let segments = list(controller, table)?;
     let mut copied = 0;
     for segment in &segments {
         let file = segment.file(folder);
         if file.is_file() {
-            continue;
+            match segment.verify(&file) {
+                Ok(()) => continue,
+                Err(error) => eprintln!("warning: {error:#}; the backup replaces it"),
+            }
         }
         copied += segment.bytes;
         if !dry_run {
             let part = file.with_extension("part");
             controller.get_file(&format!("/segments/{}/{}", encode(table), encode(&segment.name)), &part)?;
             // Every byte: a backup of damaged data is none.
-            push::check(&segment.name, &part)?;
-            let (found, _) = push::open(&part, &segment.name)?;
-            if hex::encode(&found.digest()) != segment.digest {
-                bail!("segment {} was replaced while it was copied", segment.name);
-            }
+            segment.verify(&part)?;
             fs::rename(&part, &file).with_context(|| format!("name {}", file.display()))?;
         }
-    }
-    if !dry_run {
-        write(&folder.join("table.json"), &serde_json::to_vec_pretty(&documents)?)?;
     }
     Ok((segments, copied))
 }
 
-/// Writes a file that is there as a whole or not at all.
-fn write(path: &Path, bytes: &[u8]) -> Result<()> {
-    let part = path.with_extension("part");
-    let written = fs::write(&part, bytes).and_then(|()| fs::File::open(&part)?.sync_all());
-    written.and_then(|()| fs::rename(&part, path)).with_context(|| format!("write {}", path.display()))
-}
-
-/// Removes files of segments that the table does not have any more.
-fn remove_others(folder: &Path, segments: &[SavedSegment]) -> Result<()> {
-    let kept: HashSet<PathBuf> = segments.iter().map(|segment| segment.file(folder)).collect();
-    let read = || format!("look through {}", folder.display());
-    for entry in fs::read_dir(folder).with_context(read)? {
-        let path = entry.with_context(read)?.path();
-        if path.extension().is_some_and(|ending| ending == "seg" || ending == "part") && !kept.contains(&path) {
-            fs::remove_file(&path).with_context(|| format!("remove {}", path.display()))?;
-        }
-    }
-    Ok(())
-}
-
 pub fn restore(args: RestoreArgs) -> Result<()> {
     let path = args.folder.join(MANIFEST);
-    let text = fs::read(&path).with_context(|| format!("{} is not there: no whole backup", path.display()))?;
-    let mut manifest: Manifest = serde_json::from_slice(&text).with_context(|| path.display().to_string())?;
-    if manifest.version > VERSION {
-        bail!("{} was written by gamay {}, and this one is older", path.display(), manifest.gamay);
-    }
+    let mut manifest =
+        Manifest::read(&args.folder)?.with_context(|| format!("{} is not there: no whole backup", path.display()))?;
     let names = chosen(manifest.tables.keys().cloned().collect(), &args.table)?;
     manifest.tables.retain(|name, _| names.contains(name));
     let controller = Client::controller(&args.controller)?;
@@ -213,6 +190,12 @@ pub fn restore(args: RestoreArgs) -> Result<()> {
     }
     if !there.is_empty() && !args.replace {
         bail!("there already: {}; --replace replaces their rows, --table chooses others", there.join(", "));
+    }
+    // Before the first change, so that a damaged backup is not half restored.
+    for (name, segments) in &manifest.tables {
+        let folder = args.folder.join(name);
+        read_table(&folder)?;
+        segments.iter().try_for_each(|segment| segment.verify(&segment.file(&folder)))?;
     }
     let mut sent = 0;
     for (name, segments) in &manifest.tables {
@@ -227,9 +210,7 @@ pub fn restore(args: RestoreArgs) -> Result<()> {
 }
 
 fn send(controller: &Client, table: &str, folder: &Path, segments: &[SavedSegment], exists: bool) -> Result<()> {
-    let path = folder.join("table.json");
-    let text = fs::read(&path).with_context(|| format!("read {}", path.display()))?;
-    let documents: Value = serde_json::from_slice(&text).with_context(|| path.display().to_string())?;
+    let documents = read_table(folder)?;
     if exists {
         controller.put(&format!("/tableConfigs/{}", encode(table)), &documents)?.success()?;
     } else {

@@ -4,6 +4,7 @@
 
 pub mod answer;
 pub mod backup;
+mod backup_folder;
 pub mod client;
 pub mod health;
 pub mod ingest;
