@@ -33,7 +33,9 @@ pub async fn set(State(app): State<AppState>, request: Request) -> Result<Json<V
     }
     app.control(move |controller| texts.into_iter().try_for_each(|(key, text)| controller.set_config(key, Some(text))))
         .await?;
-    Ok(Json(json!({"status": "Updated cluster config."})))
+    Ok(Json(
+        json!({"status": "Updated cluster config.", "unusedSettings": crate::unused_settings::of_cluster(&app).await?}),
+    ))
 }
 
 /// Take a cluster config back

@@ -11,6 +11,7 @@ use axum::extract::{Request, State};
 use axum::http::HeaderMap;
 use cluster_controller::ingest::BatchConfig;
 use cluster_controller::push;
+use cluster_controller::unused_settings::UnusedSetting;
 use cluster_ingest::{Cancel, InferOptions};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -54,6 +55,7 @@ pub async fn from_file(
 ) -> Result<Json<Value>, ApiError> {
     let table_name = in_database(&parameters.table_name_with_type, request.headers())?;
     let config = batch_config(parameters.batch_config_map_str.as_deref())?;
+    let unused = unused_keys(&app, &config).await?;
     let table = match app.controller.table_named(&table_name, None) {
         Ok(table) => table,
         Err(error) => {
@@ -74,7 +76,7 @@ pub async fn from_file(
             app.control(ingest).await
         }
     };
-    answer(&app, pushed, &format!("file into table: {table_name}"))
+    answer(&app, pushed, &unused, &format!("file into table: {table_name}"))
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -128,7 +130,7 @@ pub async fn schema_of_file(
 pub struct UriParameters {
     /// The table with its type, for example t_OFFLINE
     table_name_with_type: String,
-    /// How to read the file, as JSON; keys of other file systems are let pass
+    /// How to read the file, as JSON; the response lists keys without effect
     batch_config_map_str: Option<String>,
     /// file:///PATH, a file of the controller's host
     #[serde(rename = "sourceURIStr")]
@@ -149,6 +151,7 @@ pub async fn from_uri(
 ) -> Result<Json<Value>, ApiError> {
     let table_name = in_database(&parameters.table_name_with_type, &headers)?;
     let config = batch_config(parameters.batch_config_map_str.as_deref())?;
+    let unused = unused_keys(&app, &config).await?;
     let table = app.controller.table_named(&table_name, None)?;
     let path = app.controller.local_source(&parameters.source_uri_str, app.limits.file)?;
     let staging = Staging::create(&app).await?;
@@ -159,7 +162,7 @@ pub async fn from_uri(
         controller.ingest_file(&table, &path, name.as_deref(), &config, staging.path(), &cancel)
     };
     let pushed = app.control(ingest).await;
-    answer(&app, pushed, &format!("file: {} into table: {table_name}", parameters.source_uri_str))
+    answer(&app, pushed, &unused, &format!("file: {} into table: {table_name}", parameters.source_uri_str))
 }
 
 fn batch_config(text: Option<&str>) -> Result<BatchConfig, ApiError> {
@@ -169,9 +172,26 @@ fn batch_config(text: Option<&str>) -> Result<BatchConfig, ApiError> {
     }
 }
 
-fn answer(app: &AppState, pushed: Result<push::Pushed, ApiError>, what: &str) -> Result<Json<Value>, ApiError> {
+async fn unused_keys(app: &AppState, config: &BatchConfig) -> Result<Vec<UnusedSetting>, ApiError> {
+    let config = config.clone();
+    app.control(move |_| Ok::<_, ApiError>(config.unused())).await
+}
+
+fn answer(
+    app: &AppState,
+    pushed: Result<push::Pushed, ApiError>,
+    unused: &[UnusedSetting],
+    what: &str,
+) -> Result<Json<Value>, ApiError> {
     uploads::count(app, &pushed);
     let pushed = pushed?;
     let status = format!("Successfully ingested {what}");
-    Ok(Json(json!({"status": status, "segments": pushed.segments, "rows": pushed.rows, "bytes": pushed.bytes})))
+    Ok(Json(json!({
+        "status": status,
+        "segments": pushed.segments,
+        "rows": pushed.rows,
+        "bytes": pushed.bytes,
+        "replaced": pushed.replaced,
+        "unusedSettings": unused,
+    })))
 }

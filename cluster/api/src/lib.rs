@@ -42,6 +42,7 @@ pub mod table_metadata;
 pub mod table_views;
 pub mod tables;
 mod undelete;
+pub mod unused_settings;
 pub mod uploads;
 
 pub use app::{App, AppState};

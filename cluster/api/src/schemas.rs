@@ -72,7 +72,8 @@ pub async fn create(
             Ok::<_, cluster_controller::Error>(schema.name().to_owned())
         })
         .await?;
-    Ok(Json(json!({"unrecognizedProperties": {}, "status": format!("{name} successfully added")})))
+    let answer = json!({"unrecognizedProperties": {}, "status": format!("{name} successfully added")});
+    crate::unused_settings::with_stored_schema(&app, &name, answer).await
 }
 
 /// Check a schema without making it
@@ -81,7 +82,7 @@ pub async fn create(
 pub async fn validate(State(app): State<AppState>, request: Request) -> Result<Json<Value>, ApiError> {
     let body = crate::database::document(request, app.limits.document).await?;
     let schema = Schema::from_json(&body).map_err(|e| ApiError::bad_request(e.to_string()))?;
-    Ok(Json(config_value(&schema.to_json())))
+    crate::unused_settings::with_schema(&app, schema.clone(), config_value(&schema.to_json())).await
 }
 
 /// A schema
@@ -118,7 +119,8 @@ pub async fn update(
         controller.put_schema(&schema, replace, force)
     })
     .await?;
-    Ok(Json(json!({"unrecognizedProperties": {}, "status": format!("{answered} successfully added")})))
+    let answer = json!({"unrecognizedProperties": {}, "status": format!("{answered} successfully added")});
+    crate::unused_settings::with_stored_schema(&app, &answered, answer).await
 }
 
 /// Drop a schema that no table uses

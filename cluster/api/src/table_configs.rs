@@ -38,6 +38,7 @@ pub async fn get(State(app): State<AppState>, Tables(tables): Tables) -> std::re
 struct Checked {
     schema: Schema,
     table: CheckedTable,
+    unused: Value,
 }
 
 fn check(controller: &Controller, body: &str) -> Result<Checked> {
@@ -62,7 +63,8 @@ fn check(controller: &Controller, body: &str) -> Result<Checked> {
             table.name.raw()
         )));
     }
-    Ok(Checked { schema, table })
+    let unused = json!(crate::unused_settings::of_documents(&table.config, &schema));
+    Ok(Checked { schema, table, unused })
 }
 
 /// Make a table with its schema
@@ -80,7 +82,7 @@ pub async fn create(State(app): State<AppState>, request: Request) -> std::resul
             controller.put_schema(&checked.schema, true, false)?;
             controller.create_table(&checked.table)?;
             let status = format!("TableConfigs {} successfully added", checked.table.name.raw());
-            Ok(json!({"unrecognizedProperties": unrecognized(&checked.table), "status": status}))
+            Ok(json!({"unrecognizedProperties": unrecognized(&checked.table), "unusedSettings": checked.unused, "status": status}))
         })
         .await?;
     Ok(Json(answer))
@@ -112,7 +114,7 @@ pub async fn update(
             controller.put_schema(&checked.schema, true, force)?;
             controller.update_table(&checked.table)?;
             let status = format!("TableConfigs updated for {name}");
-            Ok(json!({"unrecognizedProperties": unrecognized(&checked.table), "status": status}))
+            Ok(json!({"unrecognizedProperties": unrecognized(&checked.table), "unusedSettings": checked.unused, "status": status}))
         })
         .await?;
     Ok(Json(answer))
@@ -145,6 +147,7 @@ pub async fn validate(State(app): State<AppState>, request: Request) -> std::res
     let checked = app.control(move |controller| check(controller, &body)).await?;
     Ok(Json(json!({
         "unrecognizedProperties": unrecognized(&checked.table),
+        "unusedSettings": checked.unused,
         "tableName": checked.table.name.raw(),
         "schema": config_value(&checked.schema.to_json()),
         "offline": config_value(&checked.table.config.to_json()),

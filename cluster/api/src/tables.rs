@@ -48,7 +48,8 @@ pub async fn create(State(app): State<AppState>, request: Request) -> Result<Jso
             Ok::<_, cluster_controller::Error>((table.name.to_string(), unrecognized(&table)))
         })
         .await?;
-    Ok(Json(json!({"unrecognizedProperties": unrecognized, "status": format!("Table {name} successfully added")})))
+    let answer = json!({"unrecognizedProperties": unrecognized, "status": format!("Table {name} successfully added")});
+    crate::unused_settings::with_table(&app, &name, answer).await
 }
 
 /// Check a table config without making the table
@@ -60,7 +61,7 @@ pub async fn validate(State(app): State<AppState>, request: Request) -> Result<J
     let mut answer = Map::new();
     answer.insert(table.config.table_type.name().to_owned(), config_value(&table.config.to_json()));
     answer.insert("unrecognizedProperties".to_owned(), unrecognized(&table));
-    Ok(Json(Value::Object(answer)))
+    crate::unused_settings::with_config(&app, table.config, Value::Object(answer)).await
 }
 
 /// A table's config, by type
@@ -82,7 +83,7 @@ pub async fn update(
 ) -> Result<Json<Value>, ApiError> {
     let body = crate::database::document(request, app.limits.document).await?;
     let name = in_database(&name, &headers)?;
-    let answer = app
+    let (answer, config) = app
         .control(move |controller| {
             let table = controller.check_table(TableConfig::from_json(&body)?, None)?;
             if TableName::parse(&name)?.raw() != table.name.raw() {
@@ -90,10 +91,11 @@ pub async fn update(
                 return Err(cluster_controller::Error::Invalid(message));
             }
             controller.update_table(&table)?;
-            Ok(json!({"unrecognizedProperties": unrecognized(&table), "status": format!("Table config updated for {name}")}))
+            let answer = json!({"unrecognizedProperties": unrecognized(&table), "status": format!("Table config updated for {name}")});
+            Ok((answer, table.config))
         })
         .await?;
-    Ok(Json(answer))
+    crate::unused_settings::with_config(&app, config, answer).await
 }
 
 /// Drop a table and its segments

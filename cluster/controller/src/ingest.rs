@@ -1,9 +1,11 @@
 //! Files that are sent to the controller: built into segments here and pushed.
 
 use super::push::{Pushed, SegmentFile};
+use super::unused_settings::{self, UnusedSetting};
 use super::{Controller, Error, Result};
 use cluster_catalog::{PushMode, Table};
 use cluster_ingest::file_push;
+use cluster_ingest::table_settings::PushSettings;
 use cluster_ingest::{
     Cancel, Format, InferOptions, IngestJob, IngestOptions, ReadOptions, SegmentNames, Source, infer_schema,
 };
@@ -17,9 +19,12 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, Clone, Default)]
 pub struct BatchConfig(BTreeMap<String, String>);
 
-/// The keys that are understood. Others are Pinot's for its own readers and file systems; they are let pass.
+/// The keys that are understood. Others are Pinot's for its own readers and file systems; they are reported as unused.
 const FORMAT: &str = "inputFormat";
 const POSTFIX: &str = "segmentNameGenerator.configs.segment.name.postfix";
+const GENERATOR: &str = "segmentNameGenerator.type";
+const APPEND_UUID: &str = "segmentNameGenerator.configs.append.uuid.to.segment.name";
+const EXCLUDE_TIME: &str = "segmentNameGenerator.configs.exclude.time.in.segment.name";
 /// In front of what the format's reader is told.
 const READER: &str = "recordReader.prop.";
 const IGNORE_UNKNOWN: &str = "ignoreUnknownColumns";
@@ -37,6 +42,31 @@ impl BatchConfig {
             other => other.to_string(),
         };
         Ok(BatchConfig(map.into_iter().map(|(key, value)| (key, plain(value))).collect()))
+    }
+
+    /// The keys that [`Controller::ingest_file`] does not act on.
+    pub fn unused(&self) -> Vec<UnusedSetting> {
+        unused_settings::find("batchConfigMapStr", &serde_json::json!(self.0), |document| {
+            let config = BatchConfig::from_json(&document.to_string()).expect("an object stays an object");
+            let naming =
+                config.get(POSTFIX).map(|postfix| (postfix, config.flag(APPEND_UUID), config.flag(EXCLUDE_TIME)));
+            let simple = config.get(GENERATOR) == Some("simple");
+            format!("{:?}", (config.format(), config.read_options(), config.flag(IGNORE_UNKNOWN), naming, simple))
+        })
+    }
+
+    /// Refuses a naming key without effect, for an upload in which it would decide what is replaced.
+    fn check_naming_keys(&self) -> Result<()> {
+        match self.unused().iter().find(|s| s.key.starts_with("segmentName") || s.key == "sequenceId") {
+            None => Ok(()),
+            Some(setting) => Err(Error::Invalid(format!(
+                "{setting}, but would change which segment is replaced; remove it and name the upload with `{POSTFIX}`"
+            ))),
+        }
+    }
+
+    fn flag(&self, key: &str) -> bool {
+        self.get(key).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 
     fn get(&self, key: &str) -> Option<&str> {
@@ -61,6 +91,11 @@ impl BatchConfig {
 /// whoever reaches the controller would read with its rights.
 pub const ALLOW_LOCAL_FILES: &str = "controller.ingestFromURI.allowLocalFileSystem";
 
+/// Reads [`ALLOW_LOCAL_FILES`] from the cluster configs.
+pub fn allows_local_files<'a>(mut configs: impl Iterator<Item = (&'a str, &'a str)>) -> bool {
+    configs.any(|(key, value)| key == ALLOW_LOCAL_FILES && value == "true")
+}
+
 impl Controller {
     /// The file that `/ingestFromURI` may read: a regular one of this host, of `limit` bytes at most.
     pub fn local_source(&self, uri: &str, limit: u64) -> Result<PathBuf> {
@@ -70,7 +105,7 @@ impl Controller {
                 "sourceURIStr `{uri}` does not begin with file://, the one scheme that is read"
             )));
         }
-        let allowed = self.state().configs().any(|(key, value)| key == ALLOW_LOCAL_FILES && value == "true");
+        let allowed = allows_local_files(self.state().configs());
         if !allowed {
             return Err(Error::Forbidden(format!(
                 "files of the controller's host are not read, because the cluster config `{ALLOW_LOCAL_FILES}` is not true; set it \
@@ -121,6 +156,9 @@ impl Controller {
     ) -> Result<Pushed> {
         let schema = self.schema_of(table)?;
         let format = config.format()?;
+        if config.get(GENERATOR) == Some("fixed") {
+            config.check_naming_keys()?;
+        }
         let name = name.unwrap_or("the request's body");
         let source = Source::named(file, name, format)?;
         let sources = vec![source];
@@ -128,6 +166,9 @@ impl Controller {
         let raw = table.raw_name();
         let mut names = SegmentNames::of_table(&raw);
         match config.get(POSTFIX) {
+            Some(postfix) if config.flag(APPEND_UUID) => {
+                names.postfix = Some(format!("{postfix}_{}", self.next_operation()))
+            }
             Some(postfix) => names.postfix = Some(postfix.to_owned()),
             None => names.prefix = file_push::name_prefix(&raw, &fingerprint),
         }
@@ -135,7 +176,7 @@ impl Controller {
         let (ordinal, generation) = reserved[0];
         let mut options = IngestOptions::new(&raw, folder.join("segments"), folder.join("spill"));
         options.read = config.read_options()?;
-        options.ignore_unknown = config.get(IGNORE_UNKNOWN) == Some("true");
+        options.ignore_unknown = config.flag(IGNORE_UNKNOWN);
         options.names = names;
         options.identity = Identity {
             cluster_id: self.state().cluster().0,
@@ -173,8 +214,20 @@ impl Controller {
         }
         let files =
             report.segments.into_iter().map(|built| SegmentFile { name: built.name, path: built.path, checked: false });
+        let mut files: Vec<SegmentFile> = files.collect();
+        if config.get(POSTFIX).is_some() {
+            let state = self.state();
+            let current = state.table(table.incarnation).map_or(table, |current| &**current);
+            // A REFRESH table is meant to be overwritten.
+            if !config.flag(EXCLUDE_TIME) && !PushSettings::of(&job.table_config).is_refresh() {
+                files.iter_mut().try_for_each(|file| self.separate_time_ranges(current, file))?;
+            }
+            if files.iter().any(|file| current.segment(&file.name).is_some()) {
+                config.check_naming_keys()?;
+            }
+        }
         let inputs = file_push::input_names(&report.contents);
-        self.push(table, files.collect(), inputs, PushMode::ReplaceByName)
+        self.push(table, files, inputs, PushMode::ReplaceByName)
     }
 }
 

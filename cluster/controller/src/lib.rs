@@ -10,6 +10,7 @@ pub mod error;
 #[cfg(test)]
 mod housekeeping_tests;
 pub mod ingest;
+mod postfix_names;
 pub mod purge;
 pub mod push;
 pub mod reload;
@@ -20,6 +21,7 @@ mod segment_host;
 pub mod tables;
 pub mod undelete;
 pub mod unfinished;
+pub mod unused_settings;
 pub mod uploads;
 
 pub use error::Error;

@@ -17,6 +17,7 @@ use crate::progress::{Cancel, OnProgress, Phase, Progress};
 use crate::reject::{self, OnError, Rejects};
 use crate::source::Source;
 use crate::star_tree::check_star_trees;
+use crate::table_settings::BuildSettings;
 use crate::transform::{Transforms, VALID_TIMES};
 
 /// How a job runs. What the segments hold depends on `sort`, `rows_per_segment`, `names`, `identity` and `read` only.
@@ -141,7 +142,7 @@ impl IngestJob {
             });
         };
         on_built(0);
-        let checks = self.table_config.ingestion_config.as_ref().and_then(|i| i.segment_time_value_check) == Some(true);
+        let checks = self.settings().checks_segment_times;
         let on_segment = |segment: &BuiltSegment| {
             if checks {
                 check_times(segment)?
@@ -190,7 +191,7 @@ impl IngestJob {
         let columns = self.table_config.column_specs(&self.schema).map_err(|e| Error::Schema(e.to_string()))?;
         let star_trees = self.table_config.star_trees(&self.schema).map_err(|e| Error::Schema(e.to_string()))?;
         check_star_trees(&star_trees, &self.schema)?;
-        let time_name = self.table_config.segments_config.time_column_name.as_deref();
+        let time_name = self.settings().time_column;
         let time = self.schema.columns().iter().enumerate().find_map(|(i, f)| match &f.role {
             Role::DateTime { format, .. } if time_name.is_none_or(|t| t == f.name) => Some((i, format.clone())),
             _ => None,
@@ -208,12 +209,12 @@ impl IngestJob {
         })
     }
 
+    pub(crate) fn settings(&self) -> BuildSettings<'_> {
+        BuildSettings::of(&self.table_config, &self.schema)
+    }
+
     fn sort_names(&self) -> &[String] {
-        if self.options.sort.is_empty() {
-            &self.table_config.table_index_config.sorted_column
-        } else {
-            &self.options.sort
-        }
+        if self.options.sort.is_empty() { self.settings().sort_columns } else { &self.options.sort }
     }
 
     fn sort_order(&self, plan: &SegmentPlan) -> Result<Option<SortOrder>> {

@@ -47,6 +47,7 @@ mod read;
 mod reject;
 mod source;
 mod star_tree;
+pub mod table_settings;
 mod text;
 mod timestamp;
 mod transform;

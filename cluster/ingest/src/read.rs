@@ -37,17 +37,15 @@ impl IngestJob {
     ) -> Result<Vec<u64>> {
         let transforms = &self.options.transforms;
         let fields = self.schema.columns().iter().chain(&transforms.fields);
-        let has_nulls = self.schema.column_based_null_handling()
-            || self.table_config.table_index_config.null_handling_enabled != Some(false);
+        let settings = self.settings();
+        let (has_nulls, checks_times) = (settings.keeps_nulls, settings.checks_row_times);
         let target = |field| Target::new(field, self.options.read.list_delimiter, !has_nulls);
         let targets: Vec<Target> = fields.map(target).collect();
-        let ingestion = self.table_config.ingestion_config.as_ref();
-        let checks_times = ingestion.and_then(|ingestion| ingestion.row_time_value_check) == Some(true);
         let running = Running::new(transforms, &targets, plan.time.as_ref().filter(|_| checks_times))?;
         let reshapes = self.table_config.reshapes_rows(&self.schema);
         let ignore_unknown = self.options.ignore_unknown || reshapes;
         let wanted = Wanted::new(targets.iter().map(|target| target.name.clone()).collect(), ignore_unknown);
-        let shape = self.table_config.complex_types().map(Shape::new);
+        let shape = settings.complex_types.as_ref().map(Shape::new);
         // A sort compares strings, functions read and make them.
         let is_numbered =
             |i: usize, target: &Target| target.is_strings() && !sorted_by.contains(&i) && running.is_idle();

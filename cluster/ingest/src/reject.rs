@@ -4,7 +4,7 @@
 //! repaired. What is wrong with each is told in a file beside it. Rows of inputs with another header go to a file of their own.
 
 use std::fs::File;
-use std::io::{BufWriter, Write};
+use std::io::{BufWriter, Read, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -92,8 +92,15 @@ impl RejectFile {
     fn create(path: PathBuf, header: &Arc<[u8]>, sources: &[Source]) -> Result<Self> {
         let mut reasons = path.clone().into_os_string();
         reasons.push(".reasons");
-        let create = |path: &Path| {
+        let of_earlier_load = holds_reasons(Path::new(&reasons));
+        for path in [path.as_path(), Path::new(&reasons)] {
             sources.iter().try_for_each(|source| check_is_not(path, source))?;
+            if !of_earlier_load && path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0) {
+                let reason = "would be overwritten by the rejected rows; move it, or name another file for them";
+                return Err(Error::file(&path.display().to_string(), reason));
+            }
+        }
+        let create = |path: &Path| {
             File::create(path).map(BufWriter::new).map_err(Error::io("cannot make the reject file", path))
         };
         let (rows, reasons) = (create(&path)?, create(Path::new(&reasons))?);
@@ -122,6 +129,15 @@ impl RejectFile {
         }
         Ok(())
     }
+}
+
+/// Whether an earlier load wrote this file, and so the reject file next to it.
+fn holds_reasons(path: &Path) -> bool {
+    let mut head = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(32).read_to_end(&mut head));
+    let head = String::from_utf8_lossy(&head);
+    let line = head.strip_prefix("line ").and_then(|rest| rest.split_once(": "));
+    read.is_ok() && line.is_some_and(|(number, _)| number.parse::<u64>().is_ok())
 }
 
 /// `bad.csv`, `bad-2.csv`, `bad-3.csv`.

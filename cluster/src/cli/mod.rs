@@ -23,6 +23,7 @@ pub mod start;
 pub mod status;
 pub mod table;
 mod undelete;
+mod unused_settings;
 pub mod work_folder;
 
 use clap::{Parser, Subcommand};

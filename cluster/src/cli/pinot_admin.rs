@@ -4,7 +4,7 @@
 //! changes something only says so until `-exec` is given.
 
 use super::client::{Client, controller_address, encode};
-use super::{ingest, segment, sql};
+use super::{ingest, segment, sql, unused_settings};
 use anyhow::{Context, Result};
 use cluster_ingest::Format;
 use serde_json::Value;
@@ -346,6 +346,7 @@ fn change(to: &ControllerArgs, what: &str, make: impl FnOnce(&Client) -> Result<
         return Ok(());
     }
     let answer = make(&client).with_context(|| what.to_owned())?;
+    unused_settings::warn(&unused_settings::in_response(&answer)?);
     let status = answer["status"].as_str().map_or_else(|| format!("{what}: done"), str::to_owned);
     println!("{status}");
     Ok(())
@@ -353,7 +354,7 @@ fn change(to: &ControllerArgs, what: &str, make: impl FnOnce(&Client) -> Result<
 
 fn document(path: &Path) -> Result<Value> {
     let text = std::fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
-    serde_json::from_str(&text).with_context(|| path.display().to_string())
+    serde_json::from_str(text.trim_start_matches('\u{feff}')).with_context(|| path.display().to_string())
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use super::ingest::find::{find, left_out};
 use super::look::{ask, literal};
 use super::reading::ReadArgs;
 use super::sql::grouped;
+use super::unused_settings;
 use super::work_folder::WorkFolder;
 use crate::controller::push;
 use crate::{segment_value, transforms};
@@ -202,6 +203,7 @@ fn build_places(args: BuildArgs, places: &[Place]) -> Result<()> {
         }
     };
     config.validate(&schema)?;
+    unused_settings::warn(&unused_settings::of_documents(&config, &schema));
     let mut options = IngestOptions::new(&raw, &args.out, folder.path().join("spill"));
     options.sort = args.sort;
     options.rows_per_segment = args.rows_per_segment;

@@ -92,7 +92,8 @@ fn known(broker: &Client, table: &str) -> Result<String> {
 
 fn show(args: ShowArgs) -> Result<()> {
     let broker = Client::broker(&args.broker)?;
-    let table = literal(&known(&broker, &args.table)?);
+    let name = known(&broker, &args.table)?;
+    let (table, unused) = (literal(&name), super::unused_settings::of_table(&broker, &name)?);
     let columns = ask(
         &broker,
         &format!(
@@ -104,6 +105,7 @@ fn show(args: ShowArgs) -> Result<()> {
     if args.json {
         let mut table = ask(&broker, &format!("SELECT * FROM system.tables WHERE name = {table}"))?.objects();
         let mut table = table.pop().context("the table has just been dropped")?;
+        table["unusedSettings"] = json!(unused);
         table["columns"] = columns.objects().into();
         println!("{}", serde_json::to_string_pretty(&table)?);
         return Ok(());
@@ -116,6 +118,7 @@ fn show(args: ShowArgs) -> Result<()> {
     )?
     .print(false)?;
     println!();
+    super::unused_settings::warn(&unused);
     columns.print(false)
 }
 

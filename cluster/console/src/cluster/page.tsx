@@ -1,21 +1,25 @@
 import { bytes, count, duration, instant } from "../data/format";
 import { nodes, type Node } from "../data/node";
+import { unusedOfCluster } from "../data/unused_settings";
 import { useLoaded } from "../ui/load";
 import { Failure } from "../ui/notice";
 import { rates, useSamples } from "../ui/samples";
 import { Sparkline } from "../ui/sparkline";
+import { UnusedSettings } from "../ui/unused_settings";
 import "./page.css";
 
 /** The nodes and the shards, live. */
 export function ClusterPage() {
   const { samples, error } = useSamples();
   const found = useLoaded(nodes, "nodes", 10_000);
+  const unused = useLoaded(unusedOfCluster, "unused", 10_000);
   const now = samples.at(-1)?.values ?? new Map<string, number>();
   const shards = [...now.keys()].flatMap((name) => /^gamay_shard_busy_seconds_total\{shard="(\d+)"\}$/.exec(name)?.[1] ?? []);
   return (
     <div class="page" tabIndex={0}>
       <header class="page-head"><h1>Cluster</h1></header>
       {(error ?? found.error) && <Failure>{error ?? found.error}</Failure>}
+      <UnusedSettings settings={unused.value ?? []} />
       {found.value?.map((node) => <NodeCard key={node.name} node={node} figures={now} />)}
       <h2 class="section">Shards</h2>
       <div class="shards">

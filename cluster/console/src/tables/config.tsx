@@ -1,10 +1,11 @@
 import { json } from "@codemirror/lang-json";
 import { EditorView } from "@codemirror/view";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { call, isObject, messageOf } from "../data/http";
+import { call, messageOf } from "../data/http";
 import { parse, write, type Json } from "../data/json";
 import type { Documents } from "../data/node";
 import { loadNames } from "../data/names";
+import { unusedIn } from "../data/unused_settings";
 import { editorState, mount } from "../editor/editor";
 import { showProblem } from "../editor/problem";
 import { Icon } from "../ui/icons";
@@ -95,7 +96,7 @@ export function ConfigEditor({ table, part, documents, onSaved }: ConfigEditorPr
           {verdict?.kind === "checking" && <span class="muted">Checking …</span>}
           {verdict?.kind === "good" && (verdict.unknown.length === 0
             ? <span class="good"><Icon name="check" size={16} />The node takes it.</span>
-            : <span class="warn">The node takes it, and does not know: {verdict.unknown.join(", ")}</span>)}
+            : <span class="warn">Valid, but these keys have no effect: {verdict.unknown.join(", ")}</span>)}
           {saved && !changed && <span class="good"><Icon name="check" size={16} />Saved</span>}
         </span>
       </div>
@@ -121,7 +122,7 @@ async function check(text: string, part: "config" | "schema", documents: Documen
   }
   try {
     const said = await call("POST", "/tableConfigs/validate", write(bodyOf(document, part, documents)));
-    const unknown = isObject(said) && isObject(said["unrecognizedProperties"]) ? Object.keys(said["unrecognizedProperties"]) : [];
+    const unknown = unusedIn(said).map((setting) => setting.key);
     return { verdict: { kind: "good", unknown } };
   } catch (error) {
     return { verdict: { kind: "bad", message: messageOf(error) } };

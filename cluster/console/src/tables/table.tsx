@@ -3,12 +3,14 @@ import { bytes, count, counted, instantText } from "../data/format";
 import { documents, dropTable, segmentColumnsOf, segmentsOf, SEGMENTS_SHOWN, tables } from "../data/node";
 import { loadNames } from "../data/names";
 import { messageOf } from "../data/http";
+import { unusedOfTable } from "../data/unused_settings";
 import { tableInSql } from "../query/schema_tree";
 import { Dialog } from "../ui/dialog";
 import { useLoaded } from "../ui/load";
 import { Failure } from "../ui/notice";
 import { go, link } from "../ui/route";
 import { Tabs } from "../ui/tabs";
+import { UnusedSettings } from "../ui/unused_settings";
 import { Columns } from "./columns";
 import { ConfigEditor, forgetUnsaved } from "./config";
 import { Segments } from "./segments";
@@ -24,8 +26,8 @@ export function TablePage({ name }: { name: string }) {
   const [tab, setTab] = useState<(typeof TABS)[number]["id"]>("columns");
   const [dropping, setDropping] = useState(false);
   const found = useLoaded(async () => {
-    const [docs, all, segments, columns] = await Promise.all([documents(name), tables(), segmentsOf(name), segmentColumnsOf(name)]);
-    return { docs, table: all.find((table) => table.name === name), segments, columns };
+    const [docs, all, segments, columns, unused] = await Promise.all([documents(name), tables(), segmentsOf(name), segmentColumnsOf(name), unusedOfTable(name)]);
+    return { docs, table: all.find((table) => table.name === name), segments, columns, unused };
   }, name);
   const { value } = found;
   const { rows, bytes: size, segments: parts } = value?.table ?? { rows: 0, bytes: 0, segments: 0 };
@@ -49,6 +51,7 @@ export function TablePage({ name }: { name: string }) {
             {value.table?.from && <div><dt>Time</dt><dd>{instantText(value.table.from)} – {instantText(value.table.to)}</dd></div>}
           </dl>
           {broken[0] && <Failure>{counted(broken.length, "segment")} cannot be read: {broken[0].name}: {broken[0].error}</Failure>}
+          <UnusedSettings settings={value.unused} />
           {parts > SEGMENTS_SHOWN && <p class="muted summary">Columns and segments are those of the newest {count(SEGMENTS_SHOWN)} segments.</p>}
           <div class="table-tabs"><Tabs label="About the table" tabs={TABS} current={tab} onSelect={setTab} /></div>
           <div role="tabpanel" aria-labelledby={`tab-${tab}`}>

@@ -2,6 +2,7 @@
 //!
 //! What only Pinot's own runners need (`executionFrameworkSpec`, class names, parallelism) is checked and not used.
 
+mod effect;
 mod name_generator;
 mod pattern;
 
@@ -67,10 +68,10 @@ pub struct JobSpec {
     pub pinot_cluster_specs: Vec<PinotClusterSpec>,
     #[serde(default)]
     pub push_job_spec: Option<PushJobSpec>,
+    pub clean_up_output_dir: Option<bool>,
     // Taken and not used: the builder has the machine's threads, archives are not made, and there is no login yet.
     pub segment_creation_job_parallelism: Option<u32>,
     pub create_metadata_tar_gz: Option<bool>,
-    pub clean_up_output_dir: Option<bool>,
     pub auth_token: Option<String>,
     pub tls_spec: Option<serde_yaml_ng::Value>,
 }
@@ -153,7 +154,7 @@ impl JobSpec {
     /// Reads a spec in YAML (or JSON, which is YAML); `file` is what errors call it.
     pub fn parse(file: &str, text: &str) -> Result<Self> {
         let bad = |reason: String| Error::file(file, format!("job spec: {reason}"));
-        if let Some(at) = text.find("${") {
+        for (at, _) in text.match_indices("${") {
             // `${filePathPattern:\1}` is a name generator's, not a variable.
             let rest = &text[at..];
             if !rest.starts_with("${filePathPattern:") {

@@ -9,6 +9,7 @@ use shard_plan::datetime::{Pattern, Zone};
 pub struct NameGenerator {
     kind: Kind,
     postfix: Option<String>,
+    append_uuid: bool,
     /// Files are numbered in each folder alone.
     pub by_folder: bool,
 }
@@ -16,7 +17,9 @@ pub struct NameGenerator {
 #[derive(Debug)]
 enum Kind {
     /// `table_minTime_maxTime_postfix_sequence`
-    Simple,
+    Simple {
+        with_times: bool,
+    },
     /// `prefix_2024-01-01_2024-01-31_sequence`, times where the table is appended to.
     NormalizedDate {
         prefix: Option<String>,
@@ -52,9 +55,12 @@ impl NameGenerator {
     pub(super) fn new(kind: Option<&str>, configs: &BTreeMap<String, String>) -> Result<Self, String> {
         let get = |key: &str| configs.get(key).map(|v| v.trim().to_owned()).filter(|v| !v.is_empty());
         let need = |key: &str| get(key).ok_or_else(|| format!("configs has no `{key}`"));
-        let says = |key: &str| get(key).map(|v| v.eq_ignore_ascii_case("true"));
+        let says = |key: &str| {
+            let parse = |v: String| v.to_ascii_lowercase().parse::<bool>().ok();
+            get(key).and_then(parse)
+        };
         let kind = match kind.unwrap_or("simple") {
-            "simple" => Kind::Simple,
+            "simple" => Kind::Simple { with_times: says("exclude.time.in.segment.name") != Some(true) },
             "normalizedDate" => Kind::NormalizedDate {
                 prefix: get("segment.name.prefix"),
                 with_sequence: says("exclude.sequence.id") != Some(true),
@@ -71,22 +77,25 @@ impl NameGenerator {
             Some(global) => !global,
             None => says("local.directory.sequence.id") != Some(false),
         };
-        Ok(Self { kind, postfix: get("segment.name.postfix"), by_folder })
+        let postfix =
+            get("segment.name.postfix").filter(|_| matches!(kind, Kind::Simple { .. } | Kind::NormalizedDate { .. }));
+        let append_uuid = says("append.uuid.to.segment.name") == Some(true) && !matches!(kind, Kind::Fixed(_));
+        Ok(Self { kind, postfix, append_uuid, by_folder })
     }
 
     pub fn name(&self, facts: &SegmentFacts<'_>) -> Result<String, String> {
         let sequence = Some(facts.sequence.to_string());
         let table = Some(facts.table.to_owned());
         let name = match &self.kind {
-            Kind::Simple => {
-                let (min, max) = facts.times.clone().unzip();
+            Kind::Simple { with_times } => {
+                let (min, max) = facts.times.clone().filter(|_| *with_times).unzip();
                 joined([table, min, max, self.postfix.clone(), sequence])
             }
             Kind::NormalizedDate { prefix, with_sequence } => {
                 let sequence = sequence.filter(|_| *with_sequence);
                 let (min, max) = if facts.appended {
                     let (min, max) =
-                        facts.millis.ok_or("normalizedDate needs a time column whose times can be read as dates")?;
+                        facts.millis.ok_or("normalizedDate needs a time column whose times can be read as dates, or a table with segmentIngestionType REFRESH")?;
                     (Some(date(min, facts.hourly)), Some(date(max, facts.hourly)))
                 } else {
                     (None, None)
@@ -110,7 +119,7 @@ impl NameGenerator {
         {
             return Err(format!("`{name}` cannot be a segment's name"));
         }
-        Ok(name)
+        Ok(if self.append_uuid { format!("{name}_{}", uuid::Uuid::new_v4()) } else { name })
     }
 }
 

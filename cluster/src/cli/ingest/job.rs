@@ -3,13 +3,17 @@
 use super::IngestArgs;
 use super::bar::Bar;
 use super::outcome::Outcome;
+use super::overwrite;
 use crate::cli::client::{Client, encode};
+use crate::cli::unused_settings::of_documents;
 use crate::cli::work_folder::WorkFolder;
 use crate::controller::push;
 use crate::{file_push, segment_value, transforms};
 use anyhow::{Context, Result, anyhow, bail};
+use cluster_controller::unused_settings::{self, UnusedSetting};
 use cluster_ingest::job_spec::{JobSpec, SegmentFacts};
 use cluster_ingest::locate::{self, Place, S3Access};
+use cluster_ingest::table_settings::PushSettings;
 use cluster_ingest::{BuiltSegment, Cancel, IngestJob, IngestOptions, rename_segment};
 use cluster_types::{Role, Schema, TableConfig, TableName, TableType};
 use segfmt::RowSet;
@@ -25,6 +29,8 @@ const ENDING: &str = "segment";
 struct Job<'a> {
     args: &'a IngestArgs,
     spec: JobSpec,
+    /// Keys of the spec that have no effect.
+    unused: Vec<UnusedSetting>,
     s3: S3Access,
     schema: Schema,
     config: TableConfig,
@@ -71,12 +77,21 @@ fn filled(text: &str, values: &[(String, String)]) -> String {
 pub fn run(args: &IngestArgs, path: &Path, bar: &Bar, cancel: &Cancel) -> Result<Outcome> {
     let started = Instant::now();
     let text = fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
-    let spec = JobSpec::parse(&path.display().to_string(), &filled(&text, &args.values))?;
+    let text = filled(text.trim_start_matches('\u{feff}'), &args.values);
+    let spec = JobSpec::parse(&path.display().to_string(), &text)?;
+    if spec.job_type.creates() {
+        // An invalid value would hide the effect of the keys next to it.
+        spec.reading().and_then(|_| spec.name_generator())?;
+    }
+    let unused = unused_settings::find("job spec", &JobSpec::document(&text)?, JobSpec::effect);
     let controllers = controllers(args, &spec)?;
     let s3 = spec.s3_access();
     let (schema, config) = documents(&spec, &s3, controllers.first(), cancel)?;
     config.validate(&schema)?;
-    let job = Job { args, spec, s3, schema, config, bar, cancel };
+    for setting in unused.iter().chain(&of_documents(&config, &schema)) {
+        bar.print(&format!("warning: {setting}"));
+    }
+    let job = Job { args, spec, unused, s3, schema, config, bar, cancel };
     let folder = WorkFolder::create()?;
     let output = job.output()?;
     let mut made =
@@ -84,9 +99,22 @@ pub fn run(args: &IngestArgs, path: &Path, bar: &Bar, cancel: &Cancel) -> Result
     if !job.spec.job_type.creates() {
         made.files = segments_in(output.as_deref().expect("a push alone has an output folder"))?;
     }
+    if job.spec.job_type.pushes() {
+        for (name, path) in std::mem::take(&mut made.files) {
+            let parent = output.as_deref().filter(|_| job.spec.job_type.creates()).or(path.parent());
+            let stem = std::path::absolute(parent.expect("a file has a folder").join(&name))?;
+            if job.spec.pushes_file(&stem.to_string_lossy())? {
+                made.files.insert(name, path);
+            }
+        }
+    }
     if job.spec.job_type.pushes() && !args.dry_run {
         for controller in &controllers {
             job.push(controller, &mut made)?;
+        }
+        // Only the pushed segments: the folder may hold other files.
+        for path in made.files.values().filter(|_| job.spec.clean_up_output_dir == Some(true)) {
+            fs::remove_file(path).with_context(|| format!("cleanUpOutputDir: remove {}", path.display()))?;
         }
     }
     Ok(Outcome {
@@ -230,6 +258,9 @@ impl Job<'_> {
             let mut path = built.path.clone();
             if let Some(output) = output.filter(|_| !self.args.dry_run) {
                 path = output.join(format!("{name}.{ENDING}"));
+                if path.exists() && !made.files.contains_key(&name) {
+                    overwrite::check_output(&self.spec, &self.unused, &built.path, &path)?;
+                }
                 if path.exists() && !self.spec.overwrite_output {
                     self.bar.print(&format!(
                         "{} is there already and stays; overwriteOutput: true replaces it",
@@ -237,7 +268,11 @@ impl Job<'_> {
                     ));
                 } else {
                     fs::create_dir_all(output).with_context(|| format!("make {}", output.display()))?;
-                    fs::copy(&built.path, &path).with_context(|| format!("write {}", path.display()))?;
+                    let copy = tempfile::Builder::new().prefix(".gamay-").tempfile_in(output).and_then(|copy| {
+                        fs::copy(&built.path, copy.path())?;
+                        Ok(copy.persist(&path)?)
+                    });
+                    copy.with_context(|| format!("write {}", path.display()))?;
                 }
             }
             made.bytes += bytes;
@@ -261,13 +296,7 @@ impl Job<'_> {
             Some((Some(min), Some(max))) => Some((segment_value::text(&min), segment_value::text(&max))),
             _ => None,
         };
-        let batch = self.config.ingestion_config.as_ref().and_then(|i| i.other.get("batchIngestionConfig"));
-        let says = |new: &str, old: &str| {
-            let text = batch.and_then(|batch| batch[new].as_str());
-            text.or_else(|| self.config.segments_config.other.get(old)?.as_str())
-                .unwrap_or_default()
-                .to_ascii_uppercase()
-        };
+        let settings = PushSettings::of(&self.config);
         let millis = built.min_time.zip(built.max_time).or_else(|| self.parsed(times.as_ref()?));
         let facts = SegmentFacts {
             table: &table,
@@ -275,8 +304,8 @@ impl Job<'_> {
             sequence,
             times,
             millis,
-            appended: says("segmentIngestionType", "segmentPushType") == "APPEND",
-            hourly: says("segmentIngestionFrequency", "segmentPushFrequency") == "HOURLY",
+            appended: !settings.is_refresh(),
+            hourly: settings.is_hourly(),
         };
         self.spec.name_generator()?.name(&facts).map_err(|e| anyhow!("segmentNameGeneratorSpec: {e}"))
     }
@@ -299,9 +328,19 @@ impl Job<'_> {
         if made.files.is_empty() {
             bail!("there are no segments to push");
         }
-        let table = encode(&self.config.name()?.to_string());
-        let begun =
-            controller.post(&format!("/pushes?tableName={table}&mode=replaceByName"), &Value::Null)?.success()?;
+        let table = self.config.name()?.to_string();
+        let mode = if PushSettings::of(&self.config).replaces_all() {
+            "replaceAll"
+        } else {
+            for name in overwrite::check_table(controller, &table, &self.unused, &made.files)? {
+                self.bar.print(&format!(
+                    "warning: replacing segment {name}, which holds other rows; append.uuid.to.segment.name: true keeps both"
+                ));
+            }
+            "replaceByName"
+        };
+        let table = encode(&table);
+        let begun = controller.post(&format!("/pushes?tableName={table}&mode={mode}"), &Value::Null)?.success()?;
         let id = begun["pushId"].as_str().context("the controller's answer has no pushId")?;
         let send = || -> Result<Value> {
             for (name, path) in &made.files {
@@ -338,8 +377,14 @@ pub fn segments_in(folder: &Path) -> Result<BTreeMap<String, PathBuf>> {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         // An archive of Pinot is sent as well, so that the controller can say what it is.
         let stem = [ENDING, "tar.gz"].iter().find_map(|ending| name.strip_suffix(&format!(".{ending}")));
-        if let Some(stem) = stem {
-            files.insert(stem.to_owned(), path);
+        if let Some(stem) = stem
+            && let Some(other) = files.insert(stem.to_owned(), path.clone())
+        {
+            bail!(
+                "{} and {} would replace each other as segment `{stem}`; rename one",
+                other.display(),
+                path.display()
+            );
         }
     }
     if files.is_empty() { bail!("{}: no segments are there", folder.display()) } else { Ok(files) }

@@ -6,6 +6,7 @@ pub mod find;
 pub mod job;
 pub mod load;
 pub mod outcome;
+mod overwrite;
 pub mod plan;
 
 use self::bar::Bar;
@@ -46,7 +47,13 @@ pub struct IngestArgs {
     #[arg(long, value_name = "csv|tsv|json|jsonl|parquet|avro|orc", value_parser = parse_format)]
     format: Option<Format>,
     /// The table
-    #[arg(long, short = 't', required_unless_present = "job", default_value_if("job", ArgPredicate::IsPresent, ""))]
+    #[arg(
+        long,
+        short = 't',
+        required = false,
+        required_unless_present = "job",
+        default_value_if("job", ArgPredicate::IsPresent, "")
+    )]
     pub table: String,
     /// Pinot schema in JSON (default: inferred from the input)
     #[arg(long, value_name = "FILE")]
@@ -182,8 +189,8 @@ pub fn ingest(args: &IngestArgs) -> Result<Outcome> {
         (false, true) => Some(HashMap::new()),
         (false, false) => Some(loaded(&controller, &table.raw_name, &fingerprint)?),
     };
-    for note in table.config.notes() {
-        bar.print(&format!("table config: {note}"));
+    for setting in super::unused_settings::of_documents(&table.config, &table.schema) {
+        bar.print(&format!("warning: {setting}"));
     }
     let read = args.reading.options();
     let functions = transforms::plan(&table.schema, &table.config, &sources, &read, &on_bytes, &cancel)?;

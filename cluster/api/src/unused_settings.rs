@@ -1,0 +1,90 @@
+//! Reports settings without effect. Code that starts to read a table or cluster config key registers its reader here.
+
+use crate::extract::Tables;
+use crate::{ApiError, AppState};
+use axum::Json;
+use axum::extract::State;
+use cluster_controller::Error;
+use cluster_controller::ingest::allows_local_files;
+use cluster_controller::unused_settings::{TableReaders, UnusedSetting, find, of_schema};
+use cluster_sql::TableInfo;
+use cluster_types::{Schema, TableConfig};
+use serde_json::{Value, json};
+
+fn table_readers() -> TableReaders {
+    TableReaders::default().with(|config, schema| TableInfo::from_schema("", schema, Some(config), 0))
+}
+
+fn read_cluster_configs(configs: &[(&str, &str)]) -> String {
+    format!("{:?}", allows_local_files(configs.iter().copied()))
+}
+
+/// The unused keys of a table config and of its schema.
+pub fn of_documents(config: &TableConfig, schema: &Schema) -> Vec<UnusedSetting> {
+    [table_readers().unused(config, schema), of_schema(schema)].concat()
+}
+
+/// Adds `unusedSettings` to the response for a config whose schema is in the catalog.
+pub(crate) async fn with_config(
+    app: &AppState,
+    config: TableConfig,
+    mut response: Value,
+) -> Result<Json<Value>, ApiError> {
+    app.control(move |controller| {
+        let schema = controller.schema(&config.schema_name()?)?;
+        response["unusedSettings"] = json!(of_documents(&config, schema.schema().map_err(Clone::clone)?));
+        Ok::<_, Error>(Json(response))
+    })
+    .await
+}
+
+/// Adds `unusedSettings` to the response for a stored table.
+pub(crate) async fn with_table(app: &AppState, name: &str, response: Value) -> Result<Json<Value>, ApiError> {
+    let config = app.controller.table_named(name, None)?.config().map_err(Error::from)?.clone();
+    with_config(app, config, response).await
+}
+
+/// Adds `unusedSettings` to the response for a schema.
+pub(crate) async fn with_schema(app: &AppState, schema: Schema, mut response: Value) -> Result<Json<Value>, ApiError> {
+    response["unusedSettings"] = app.control(move |_| Ok::<_, Error>(json!(of_schema(&schema)))).await?;
+    Ok(Json(response))
+}
+
+/// Adds `unusedSettings` to the response for a stored schema.
+pub(crate) async fn with_stored_schema(app: &AppState, name: &str, response: Value) -> Result<Json<Value>, ApiError> {
+    let schema = app.controller.schema(name)?.schema().map_err(Error::from)?.clone();
+    with_schema(app, schema, response).await
+}
+
+pub(crate) async fn of_cluster(app: &AppState) -> Result<Vec<UnusedSetting>, ApiError> {
+    app.control(|controller| {
+        let state = controller.state();
+        let configs = Value::Object(state.configs().map(|(key, value)| (key.to_owned(), value.into())).collect());
+        Ok::<_, Error>(find("cluster config", &configs, |configs| {
+            let entries = configs.as_object().into_iter().flatten();
+            read_cluster_configs(&entries.filter_map(|(k, v)| Some((k.as_str(), v.as_str()?))).collect::<Vec<_>>())
+        }))
+    })
+    .await
+}
+
+/// Keys of a table's config and schema that have no effect
+#[utoipa::path(get, path = "/tables/{tableName}/unusedSettings", tag = "Table", params(("tableName" = String, Path)),
+    responses((status = 200, description = "`{\"unusedSettings\": [...]}`"), (status = 404, description = "no such table")))]
+pub(crate) async fn table(State(app): State<AppState>, Tables(tables): Tables) -> Result<Json<Value>, ApiError> {
+    app.control(move |controller| {
+        let mut unused = Vec::new();
+        for table in &tables {
+            unused.extend(of_documents(table.config()?, &controller.schema_of(table)?));
+        }
+        Ok::<_, Error>(Json(json!({"unusedSettings": unused})))
+    })
+    .await
+}
+
+/// Cluster configs that have no effect
+#[utoipa::path(get, path = "/cluster/unusedSettings", tag = "Cluster",
+    responses((status = 200, description = "`{\"unusedSettings\": [...]}`")))]
+pub(crate) async fn cluster(State(app): State<AppState>) -> Result<Json<Value>, ApiError> {
+    Ok(Json(json!({"unusedSettings": of_cluster(&app).await?})))
+}
