@@ -2,7 +2,9 @@
 
 mod aggregates;
 mod answers;
+mod backup;
 mod bad_input;
+mod batch_jobs;
 mod cancel;
 mod cli;
 mod console;
@@ -10,9 +12,11 @@ mod contract;
 mod controller;
 mod crash;
 mod cursors;
+mod damage;
 mod data_safety;
 mod docs;
 mod harness;
+mod hosts;
 mod ingest;
 mod ingestion_config;
 mod lifecycle;
@@ -21,3 +25,5 @@ mod slt;
 mod sources;
 mod spill;
 mod system_tables;
+mod unused_settings;
+mod user_files;

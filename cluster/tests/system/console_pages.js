@@ -174,6 +174,10 @@ const checks = {
     await page.getByText("Saved").waitFor();
     const now = await (await fetch(`${controller}/tables/airports`)).json();
     assert.deepEqual(now.OFFLINE.tableIndexConfig.invertedIndexColumns, ["tzone"]);
+    await write({ ...now.OFFLINE, quota: { storrage: "1G" } });
+    await page.getByText("have no effect: quota.storrage").waitFor();
+    await save.click();
+    await page.getByText("1 setting without effect").waitFor();
   },
 
   async "a file that is dropped becomes a table"({ page }) {
