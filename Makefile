@@ -1,74 +1,113 @@
-# make quickstart   build, start one node with sample data, show three queries, keep serving
+# make quickstart   build, start one node with sample data, run three queries, keep serving
 # make build        target/release/gamay (honours CARGO_TARGET_DIR)
-# make test         every test
-# make deb          target/debian/gamay_VERSION.deb: the binary, a systemd unit, manual pages, completions
-# make bench        Gamay beside other engines and the machine's limits, as a table and as target/bench/report.html
-# make figures      kernels, footer, small queries beside slow ones
-# make profile      write anew what the compiler is told of branches and calls: perf/profiles (half an hour)
-# make docs         write the pages anew that are made from the program: commands, errors
-# make slt          write the sqllogictest files anew (answers from DuckDB)
+# make dev          target/debug/gamay: incremental, with debug assertions
+# make test         everything that CI runs: lint, unit, compat and system
+# make test-crate   the tests of one crate: CRATE=cluster-catalog [TESTS=--lib] [ARGS=name]
+# make pgo          release binaries with profile-guided optimisation, for the three targets below
+# make deb          target/debian/gamay_VERSION.deb: binary, systemd unit, manual pages, completions
+# make bench        compare with other engines and the hardware limits; writes target/bench/report.html
+# make figures      measure kernels, footer parsing and latency during slow queries
+# make profile      regenerate the PGO profile in perf/profiles (half an hour)
+# make docs         regenerate cluster/docs/commands.md and errors.md
+# make slt          regenerate the sqllogictest files (expected results from DuckDB)
 
 SHELL := /bin/sh
 TARGET := $(if $(CARGO_TARGET_DIR),$(CARGO_TARGET_DIR),target)
 GAMAY := $(TARGET)/release/gamay
+GAMAY_DEV := $(TARGET)/debug/gamay
+PGO := $(TARGET)/pgo
 VENV := $(TARGET)/python
 NODE := $(TARGET)/node
+LINT := $(TARGET)/lint
 BENCH := $(TARGET)/bench
 CONSOLE := cluster/console
+WITH_NODE := sh $(CONSOLE)/node.sh $(TARGET)/console
 CARGO_DEB_VERSION := 3.8.0
 CARGO_DEB := $(TARGET)/cargo-deb/$(CARGO_DEB_VERSION)
-PACKAGE := $(TARGET)/release/package
-
-# How often each branch and call happens, for this version of rustc; without it small queries take much more CPU time.
 PROFILE := perf/profiles/$(word 2,$(shell rustc --version 2>/dev/null)).profdata.gz
-ifneq ($(wildcard $(PROFILE)),)
-# Named by content, since cargo compiles everything anew when the flags change.
-COUNTS := $(abspath $(TARGET))/profiles/$(firstword $(shell cksum <$(PROFILE))).profdata
-$(shell mkdir -p $(dir $(COUNTS)); [ -e $(COUNTS) ] || { gunzip -c $(PROFILE) >$(COUNTS).new && mv $(COUNTS).new $(COUNTS); })
-# No word of each function that has changed since.
-export RUSTFLAGS := $(strip $(RUSTFLAGS) -Cprofile-use=$(COUNTS) -Cllvm-args=-no-pgo-warn-mismatch)
-# Says where it does not fit any more.
-FITS = @python3 perf/make_profile.py --check $(GAMAY) --out $(PROFILE)
-endif
+WITH_PGO := sh perf/with_pgo.sh $(PROFILE) $(PGO)
 
-.PHONY: quickstart build deb test unit system bench figures profile docs slt lint
+.PHONY: quickstart build dev pgo deb deb-dev test test-crate lint unit compat system bench figures profile docs slt
 
 quickstart: build
-	exec $(GAMAY) quickstart --sample-data perf/data/nycflights13 $(ARGS)
+	exec $(GAMAY) quickstart $(ARGS)
 
 build: $(CONSOLE)/dist/index.html.gz
 	@sh .ci/packages build
-	@[ -e $(PROFILE) ] || echo "gamay: $(PROFILE) is not there; without it small queries take much more CPU time: make profile" >&2
 	cargo build --release --locked -p cluster --bin gamay
+
+# --workspace selects the same features as `make unit`, so that both share their compiled dependencies.
+dev: $(CONSOLE)/dist/index.html.gz
+	@sh .ci/packages build
+	cargo build --locked --workspace --bin gamay
+
+# The binaries are copied to where cargo-deb and the scripts in perf/ look for them.
+pgo: $(CONSOLE)/dist/index.html.gz
+	@sh .ci/packages build
+	$(WITH_PGO) cargo build --release --locked --workspace --bins
+	-@[ ! -e $(PROFILE) ] || python3 perf/make_profile.py --check $(PGO)/release/gamay --out $(PROFILE)
+	mkdir -p $(TARGET)/release
+	cp --remove-destination $(PGO)/release/gamay $(PGO)/release/gamay-perf $(TARGET)/release
 
 $(CONSOLE)/dist/index.html.gz: $(shell find $(CONSOLE) -name node_modules -prune -o -name dist -prune -o -type f -print)
 	-@sh .ci/packages console
 	@sh $(CONSOLE)/build.sh $(TARGET)/console
 
-deb: build $(CARGO_DEB)/bin/cargo-deb
+# $(call package,DIR) packages DIR/release/gamay into DIR/debian.
+define package
 	@sh .ci/packages deb
-	rm -rf $(PACKAGE) $(TARGET)/debian/*.deb
-	$(GAMAY) man --out $(PACKAGE)/man
-	for shell in bash zsh fish; do $(GAMAY) completions $$shell >$(PACKAGE)/gamay.$$shell || exit 1; done
-	$(CARGO_DEB)/bin/cargo-deb --package cluster --no-build --locked --compress-type gz --compress-system --fast
+	rm -rf $1/release/package $1/debian/*.deb
+	$1/release/gamay man --out $1/release/package/man
+	for shell in bash zsh fish; do $1/release/gamay completions $$shell >$1/release/package/gamay.$$shell || exit 1; done
+	CARGO_TARGET_DIR=$(abspath $1) \
+	    $(CARGO_DEB)/bin/cargo-deb --package cluster --no-build --locked --compress-type gz --compress-system --fast
+endef
 
+deb: pgo $(CARGO_DEB)/bin/cargo-deb
+	$(call package,$(TARGET))
+
+# The same package around the development binary, for the system tests.
+deb-dev: dev $(CARGO_DEB)/bin/cargo-deb
+	mkdir -p $(TARGET)/deb-dev/release
+	ln -f $(GAMAY_DEV) $(TARGET)/deb-dev/release/gamay
+	$(call package,$(TARGET)/deb-dev)
+
+# Unoptimised, because strip and gzip do its heavy work.
 $(CARGO_DEB)/bin/cargo-deb:
-	env -u CARGO_TARGET_DIR cargo install --quiet --locked --no-default-features --root $(CARGO_DEB) cargo-deb@$(CARGO_DEB_VERSION)
+	env -u CARGO_TARGET_DIR CARGO_PROFILE_DEV_DEBUG=false \
+	    cargo install --debug --quiet --locked --no-default-features --root $(CARGO_DEB) cargo-deb@$(CARGO_DEB_VERSION)
 
-test: unit system
+test: lint unit compat system
+
+test-crate:
+	@sh .ci/test-crate "$(CRATE)" "$(TESTS)" $(ARGS)
+
+lint: $(LINT)/ready $(CONSOLE)/dist/index.html.gz
+	@sh .ci/packages lint
+	$(WITH_NODE) $(LINT)/bin/python .ci/lint/test_lint.py
+	$(WITH_NODE) $(LINT)/bin/python .ci/lint/lint.py $(LINTERS)
 
 unit: $(CONSOLE)/dist/index.html.gz
 	@sh .ci/packages test
-	sh $(CONSOLE)/node.sh $(TARGET)/console sh $(CONSOLE)/test.sh
-	cargo test --release --locked --workspace
+	$(WITH_NODE) sh $(CONSOLE)/test.sh
+	cargo test --locked --workspace
 
-system: build deb $(VENV)/ready $(NODE)/ready
+compat: dev
+	python3 cluster/tests/compat/check.py --gamay $(GAMAY_DEV)
+
+system: deb-dev $(VENV)/ready $(NODE)/ready
 	@sh .ci/packages test
-	$(FITS)
-	python3 cluster/tests/compat/check.py --gamay $(GAMAY)
 	$(VENV)/bin/python perf/test_bench.py
-	$(VENV)/bin/python cluster/tests/system/run.py --gamay $(GAMAY) --sample-data perf/data/nycflights13 --node-modules $(NODE) \
-	    --debian $(TARGET)/debian
+	$(VENV)/bin/python cluster/tests/system/run.py --gamay $(GAMAY_DEV) --sample-data perf/data/nycflights13 \
+	    --node-modules $(NODE) --debian $(TARGET)/deb-dev/debian --only "$(ONLY)"
+
+$(LINT)/ready: .ci/lint/requirements.txt .ci/lint/package.json .ci/lint/eslint.config.mjs
+	@sh .ci/packages lint
+	python3 -m venv $(LINT)
+	$(LINT)/bin/python -m pip install --quiet --disable-pip-version-check -r $<
+	cp $^ $(LINT)
+	$(WITH_NODE) npm install --prefix $(LINT) --silent --no-audit --no-fund --ignore-scripts
+	touch $@
 
 $(VENV)/ready: cluster/tests/system/requirements.txt
 	@sh .ci/packages test
@@ -83,12 +122,10 @@ $(NODE)/ready: cluster/tests/system/package.json
 	cd $(NODE) && npm install --silent --no-audit --no-fund --ignore-scripts
 	touch $@
 
-bench: $(BENCH)/ready
+bench: pgo $(BENCH)/ready
 	@sh .ci/packages bench
-	cargo build --release --locked --workspace
-	$(FITS)
 	mkdir -p $(BENCH)/runs
-	$(BENCH)/bin/python perf/bench.py --target $(TARGET)/release --cache $(BENCH)/data --baselines perf/baselines \
+	$(BENCH)/bin/python perf/bench.py --target $(PGO)/release --cache $(BENCH)/data --baselines perf/baselines \
 	    --out $(BENCH)/runs/$$(date -u +%Y%m%dT%H%M%S).json --html $(BENCH)/report.html --history $(BENCH)/runs $(ARGS)
 
 $(BENCH)/ready: perf/requirements.txt
@@ -97,10 +134,10 @@ $(BENCH)/ready: perf/requirements.txt
 	$(BENCH)/bin/python -m pip install --quiet --disable-pip-version-check -r $<
 	touch $@
 
-figures: build
-	sh perf/figures.sh
+figures: pgo
+	$(WITH_PGO) sh perf/figures.sh
 
-# The instrumented programs go through the bench, small, and write down what they ran.
+# Runs a small benchmark with instrumented binaries and keeps their branch and call counts.
 profile: export RUSTFLAGS := -Cprofile-generate=$(abspath $(TARGET))/profile/build
 profile: $(BENCH)/ready $(CONSOLE)/dist/index.html.gz
 	rustup component add llvm-tools
@@ -110,12 +147,8 @@ profile: $(BENCH)/ready $(CONSOLE)/dist/index.html.gz
 	    --target $(TARGET)/profile/release --cache $(BENCH)/data --scale 0.3 --peers duckdb --no-limits --runs 5 --load-seconds 1
 	$(BENCH)/bin/python perf/make_profile.py --counts $(TARGET)/profile/counts --out $(PROFILE)
 
-docs: build
-	env -u GAMAY_BROKER -u GAMAY_CONTROLLER $(GAMAY) reference --out cluster/docs
+docs: dev
+	env -u GAMAY_BROKER -u GAMAY_CONTROLLER $(GAMAY_DEV) reference --out cluster/docs
 
 slt:
 	python3 cluster/slt/make.py
-
-lint:
-	cargo fmt --all --check
-	cargo clippy --release --locked --workspace --all-targets -- -D warnings
