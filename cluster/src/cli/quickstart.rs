@@ -6,32 +6,101 @@ use super::ingest;
 use super::sql::{Asker, Output};
 use super::start::{NodeArgs, print_doors, serve};
 use anyhow::{Context, Result, bail};
+use clap::parser::ValueSource;
+use std::io::ErrorKind;
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 /// Start a node, load the sample data (nycflights13) and show three queries
 ///
-/// A second start finds the data in the folder and loads nothing.
+/// Later starts reuse the loaded tables. If the default controller or broker port is in use, a free port is chosen.
 #[derive(Debug, clap::Args)]
 pub struct QuickstartArgs {
-    /// Folder with flights.parquet, airlines.parquet, airports.parquet, planes.parquet, weather.parquet
+    /// Directory with flights.parquet, airlines.parquet, airports.parquet, planes.parquet and weather.parquet
+    /// (default: the copy embedded in this binary)
     #[arg(long, value_name = "DIR")]
-    sample_data: PathBuf,
+    sample_data: Option<PathBuf>,
     /// Data directory; created if missing
     #[arg(long, default_value = "gamay-quickstart", value_name = "DIR")]
     data_dir: PathBuf,
     #[command(flatten)]
     node: NodeArgs,
+    #[command(flatten)]
+    default_ports: DefaultPorts,
 }
 
-/// Tables of the sample, with the column by which their rows are sorted and their time column.
-const TABLES: [(&str, Option<&str>, Option<&str>); 5] = [
-    ("flights", Some("carrier"), Some("time_hour")),
-    ("airlines", None, None),
-    ("airports", None, None),
-    ("planes", None, None),
-    ("weather", None, Some("time_hour")),
+/// Which HTTP ports the user left at their defaults. Adds no options of its own.
+#[derive(Debug)]
+struct DefaultPorts {
+    controller: bool,
+    broker: bool,
+}
+
+impl DefaultPorts {
+    /// The Debian package starts a service on the default ports, and the quickstart must work next to it.
+    fn avoid_conflicts(&self, options: &mut NodeArgs) {
+        let listen = options.listen;
+        let in_use = |port| TcpListener::bind((listen, port)).is_err_and(|error| error.kind() == ErrorKind::AddrInUse);
+        for (role, is_default, port) in [
+            ("controller", self.controller, &mut options.controller_port),
+            ("broker", self.broker, &mut options.broker_port),
+        ] {
+            if is_default && in_use(*port) {
+                eprintln!("port {port} is in use, so the {role} gets a free port; pass --{role} to other commands");
+                *port = 0;
+            }
+        }
+    }
+}
+
+impl clap::FromArgMatches for DefaultPorts {
+    fn from_arg_matches(matches: &clap::ArgMatches) -> Result<Self, clap::Error> {
+        let is_default = |id| matches.value_source(id) != Some(ValueSource::CommandLine);
+        Ok(Self { controller: is_default("controller_port"), broker: is_default("broker_port") })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &clap::ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|new| *self = new)
+    }
+}
+
+impl clap::Args for DefaultPorts {
+    fn augment_args(command: clap::Command) -> clap::Command {
+        command
+    }
+
+    fn augment_args_for_update(command: clap::Command) -> clap::Command {
+        command
+    }
+}
+
+struct Sample {
+    table: &'static str,
+    sort: Option<&'static str>,
+    time_column: Option<&'static str>,
+    parquet: &'static [u8],
+}
+
+macro_rules! sample {
+    ($table:literal) => {
+        Sample {
+            table: $table,
+            sort: None,
+            time_column: None,
+            parquet: include_bytes!(concat!("../../../perf/data/nycflights13/", $table, ".parquet")),
+        }
+    };
+}
+
+/// Embedded (5 MB), because `cargo install` installs nothing but the binary.
+static TABLES: [Sample; 5] = [
+    Sample { sort: Some("carrier"), time_column: Some("time_hour"), ..sample!("flights") },
+    sample!("airlines"),
+    sample!("airports"),
+    sample!("planes"),
+    Sample { time_column: Some("time_hour"), ..sample!("weather") },
 ];
 
 const QUERIES: [&str; 3] = [
@@ -40,12 +109,13 @@ const QUERIES: [&str; 3] = [
     "SELECT month, count(*) AS flights, max(dep_delay) AS longest FROM flights WHERE origin = 'JFK' AND dest IN ('LAX', 'SFO') GROUP BY month ORDER BY month LIMIT 12",
 ];
 
-pub fn run(args: QuickstartArgs) -> Result<()> {
+pub fn run(mut args: QuickstartArgs) -> Result<()> {
+    args.default_ports.avoid_conflicts(&mut args.node);
     let node = args.node.start(args.data_dir)?;
     let controller = format!("http://{}", node.controller_address());
     let broker = format!("http://{}", node.broker_address());
-    for (table, sort, time_column) in TABLES {
-        load(&args.sample_data, &controller, table, sort, time_column)?;
+    for sample in &TABLES {
+        load(args.sample_data.as_deref(), &controller, sample)?;
     }
     let asker = Asker::new(Client::broker(&broker)?, Vec::new());
     for query in QUERIES {
@@ -59,12 +129,23 @@ pub fn run(args: QuickstartArgs) -> Result<()> {
     serve(node, signals)
 }
 
-fn load(folder: &Path, controller: &str, table: &str, sort: Option<&str>, time_column: Option<&str>) -> Result<()> {
+fn load(folder: Option<&Path>, controller: &str, sample: &Sample) -> Result<()> {
+    let &Sample { table, sort, time_column, parquet } = sample;
     let known = Client::controller(controller)?.get(&format!("/tables/{table}/metadata"))?;
     if known.status == 200 && known.body["numRows"].as_u64().unwrap_or(0) > 0 {
         return Ok(());
     }
-    let file = folder.join(format!("{table}.parquet"));
+    let name = format!("{table}.parquet");
+    let temporary;
+    let file = match folder {
+        Some(folder) => folder.join(name),
+        None => {
+            temporary = tempfile::tempdir().context("create a directory for the sample data; check TMPDIR")?;
+            let file = temporary.path().join(name);
+            std::fs::write(&file, parquet).with_context(|| format!("write {}", file.display()))?;
+            file
+        }
+    };
     if !file.is_file() {
         bail!("{} is missing; --sample-data names the folder with the sample's Parquet files", file.display());
     }

@@ -26,13 +26,13 @@ pub struct StartArgs {
 pub struct NodeArgs {
     /// Address to listen on; must be a loopback address, because there is no TLS or authentication yet
     #[arg(long, default_value = "127.0.0.1", value_name = "ADDRESS")]
-    listen: IpAddr,
+    pub(super) listen: IpAddr,
     /// Controller port; 0 picks a free port
     #[arg(long, default_value_t = 9000, value_name = "PORT")]
-    controller_port: u16,
+    pub(super) controller_port: u16,
     /// Broker port; 0 picks a free port
     #[arg(long, default_value_t = 8099, value_name = "PORT")]
-    broker_port: u16,
+    pub(super) broker_port: u16,
     /// PostgreSQL protocol port; 0 picks a free port (default: 5432, if it is free)
     #[arg(long, value_name = "PORT")]
     postgres_port: Option<u16>,

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from environments import refuse_io_uring
 from node import Node, free_ports
+from quickstart import check_bare_quickstart
 
 DOCKERFILE = Path(__file__).resolve().parents[2] / "package/Dockerfile"
 
@@ -123,6 +124,17 @@ def test_service(args):
             assert answer["resultTable"]["rows"] == [[16]], answer
             run(*inside, "systemctl", "stop", "gamay")
             assert run(*inside, "systemctl", "show", "--value", "--property", "Result", "gamay") == "success\n"
+
+
+def test_quickstart(args):
+    """The installed package needs no checkout: the container has none."""
+    if reason := cannot(args):
+        return reason
+    with machine(args) as (root, package):
+        shutil.copy(package, root / "tmp/gamay.deb")
+        run("chroot", root, "dpkg", "--install", "/tmp/gamay.deb")
+        command = container(root, "--kill-signal=SIGTERM", "--user=nobody", "--chdir=/var/tmp", "gamay", "quickstart")
+        check_bare_quickstart(command, root.parent)
 
 
 def last_stage():

@@ -1,10 +1,53 @@
 """`gamay quickstart`: loads nycflights13, prints three answers, serves, reuses its data, stops cleanly."""
+import contextlib
 import json
+import re
+import shutil
+import socket
 import subprocess
 import tempfile
 import time
+from pathlib import Path
 
 from node import Node
+
+
+def check_bare_quickstart(command, folder):
+    """Runs a quickstart without options while its default ports are in use, as they are after installing the package."""
+    log = Path(folder, "quickstart.log")
+    with contextlib.ExitStack() as stack:
+        for port in (9000, 8099):
+            with contextlib.suppress(OSError):  # Already in use, which serves as well.
+                stack.enter_context(socket.create_server(("127.0.0.1", port)))
+        output = stack.enter_context(log.open("w"))
+        process = stack.enter_context(subprocess.Popen(command, cwd=folder, stdin=subprocess.DEVNULL, stdout=output, stderr=output))
+        stack.callback(process.terminate)
+        deadline = time.time() + 180
+        while not (ready := re.search(r"ready; `gamay sql --broker (\S+)`", log.read_text())):
+            assert process.poll() is None and time.time() < deadline, log.read_text()
+            time.sleep(0.1)
+        assert "port 9000 is in use" in log.read_text() and "58665" in log.read_text(), log.read_text()
+        for table, rows in {"flights": 336776, "airlines": 16, "airports": 1458, "planes": 3322, "weather": 26115}.items():
+            answer = json.loads(Node.text("POST", ready[1] + "/query/sql", {"sql": f"SELECT count(*) FROM {table}"}))
+            assert answer["resultTable"]["rows"] == [[rows]], answer
+        process.terminate()
+        assert process.wait(60) == 0, log.read_text()
+
+
+def test_binary_alone(args):
+    """What `cargo install` leaves: one file, outside the checkout."""
+    with tempfile.TemporaryDirectory() as folder:
+        check_bare_quickstart([shutil.copy(args.gamay, folder), "quickstart"], folder)
+        assert Path(folder, "gamay-quickstart").is_dir()
+
+
+def test_explicit_options_have_no_fallback(args):
+    with tempfile.TemporaryDirectory() as folder, socket.create_server(("127.0.0.1", 0)) as taken:
+        port = str(taken.getsockname()[1])
+        for options, error in (([port], port), (["0", "--sample-data", folder], "flights.parquet is missing")):
+            done = subprocess.run([args.gamay, "quickstart", "--controller-port", "0", "--broker-port", *options],
+                                  cwd=folder, capture_output=True, text=True, timeout=60)
+            assert done.returncode == 1 and error in done.stderr, done
 
 
 def test_first_and_second_start(args):
