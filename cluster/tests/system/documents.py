@@ -105,6 +105,30 @@ def test_commands_of_the_readme(args):
         assert all(option in said.stdout for option in options), command
 
 
+def test_links_resolve(_):
+    broken = []
+    for page in [*ROOT.glob("*.md"), *ROOT.glob("cluster/docs/*.md")]:
+        for path, anchor in re.findall(r"\]\(([^):#]*)(?:#([^)]*))?\)", page.read_text()):
+            target = page.parent / path if path else page
+            if not target.exists() or (anchor and anchor not in anchors(target)):
+                broken.append((page.name, path, anchor))
+    assert not broken, broken
+
+
+def anchors(page):
+    return {re.sub(r"[^\w -]", "", title).lower().replace(" ", "-") for title in re.findall(r"(?m)^#+ (.*)", page.read_text())}
+
+
+def test_cited_rules_are_defined(_):
+    defined = set(re.findall(r"(?m)^\| (\w-\d+) ", (ROOT / "cluster/docs/design-rules.md").read_text()))
+    files = [*ROOT.glob("*.md")]
+    for folder in ("cluster", "hwprofiles", "perf", "segfmt", "shard"):
+        files += [path for path in (ROOT / folder).rglob("*")
+                  if path.suffix in (".rs", ".py", ".md") and not {"node_modules", "target"} & set(path.relative_to(ROOT).parts)]
+    cited = {rule: path for path in files for rule in re.findall(r"\b[EIR]-\d+\b", path.read_text())}
+    assert cited and cited.keys() <= defined, {rule: cited[rule] for rule in cited.keys() - defined}
+
+
 if __name__ == "__main__":
     parser = argparse.ArgumentParser()
     parser.add_argument("--gamay", required=True)
