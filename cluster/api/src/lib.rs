@@ -6,18 +6,21 @@
 #![forbid(unsafe_code)]
 #![allow(unused_qualifications, reason = "what utoipa's macro writes for parameters is qualified")]
 
+pub mod allowed_hosts;
 pub mod app;
 pub mod brokers;
 mod cluster;
 pub mod cluster_configs;
 pub mod console;
 pub mod cursors;
+mod database;
 pub mod error;
 pub mod extract;
 pub mod health;
 pub mod ingest;
 pub mod instances;
 pub mod leader;
+mod list_filters;
 pub mod one_node;
 pub mod openapi;
 pub mod other_sites;
@@ -25,6 +28,7 @@ pub mod parameters;
 pub mod query;
 pub mod receive;
 pub mod reload;
+mod request_check;
 pub mod retention;
 pub mod router;
 pub mod routing;
@@ -34,9 +38,12 @@ pub mod segment_metadata;
 pub mod segments;
 pub mod staging;
 pub mod table_configs;
+mod table_list;
 pub mod table_metadata;
 pub mod table_views;
 pub mod tables;
+mod undelete;
+pub mod unused_settings;
 pub mod uploads;
 
 pub use app::{App, AppState};

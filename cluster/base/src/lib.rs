@@ -6,5 +6,6 @@ pub mod crash_point;
 pub mod data_dir;
 pub mod metrics;
 pub mod net;
+mod ownership;
 pub mod rpc;
 pub mod secret_file;

@@ -12,6 +12,7 @@ mod access;
 pub mod answer;
 pub mod budget;
 pub mod cursors;
+pub mod database;
 mod distributed;
 pub mod encode;
 pub mod leaf_runner;

@@ -10,19 +10,25 @@ pub mod assign;
 pub mod coordinator;
 pub mod error;
 mod fence;
+#[cfg(test)]
+mod housekeeping_tests;
 pub mod ingest;
 pub mod leads;
+mod postfix_names;
 pub mod purge;
 pub mod push;
 pub mod quota;
 pub mod reload;
 pub mod retention;
+mod retention_hold;
 pub mod schemas;
 mod segment_host;
 pub mod settings;
 pub mod supervisor;
 pub mod tables;
+pub mod undelete;
 pub mod unfinished;
+pub mod unused_settings;
 pub mod uploads;
 
 pub use coordinator::Coordinator;

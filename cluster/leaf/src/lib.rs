@@ -8,6 +8,8 @@ pub mod protocol;
 pub mod ranking;
 mod served;
 mod source;
+mod suspects;
 
 pub use served::{ServedTable, ServedTables, Unavailable};
 pub use source::SegmentSource;
+pub use suspects::Suspects;

@@ -4,6 +4,7 @@
 
 pub mod answer;
 pub mod backup;
+mod backup_folder;
 pub mod client;
 mod cluster;
 pub mod health;
@@ -22,6 +23,8 @@ pub mod sql;
 pub mod start;
 pub mod status;
 pub mod table;
+mod undelete;
+mod unused_settings;
 pub mod work_folder;
 
 use clap::{Parser, Subcommand};

@@ -4,7 +4,7 @@
 //! changes something only says so until `-exec` is given.
 
 use super::client::{Client, controller_address, encode};
-use super::{ingest, segment, sql};
+use super::{ingest, segment, sql, unused_settings};
 use anyhow::{Context, Result};
 use cluster_ingest::Format;
 use serde_json::Value;
@@ -82,8 +82,11 @@ pub struct AddSchemaArgs {
     #[arg(long = "schemaFile")]
     schema: PathBuf,
     /// Not needed: an existing schema is updated if its tables allow it
-    #[arg(long = "override", visible_alias = "force")]
+    #[arg(long = "override")]
     _override: bool,
+    /// Replace the schema even if that removes or changes columns
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     controller: ControllerArgs,
 }
@@ -254,7 +257,9 @@ pub fn run(verb: Verb) -> Result<()> {
     match verb {
         Verb::AddSchema(args) => {
             change(&args.controller, &format!("add the schema of {}", args.schema.display()), |client| {
-                client.post("/schemas?override=true", &document(&args.schema)?)?.success()
+                client
+                    .post(&format!("/schemas?override=true&force={}", args.force), &document(&args.schema)?)?
+                    .success()
             })
         }
         Verb::AddTable(args) => {
@@ -341,6 +346,7 @@ fn change(to: &ControllerArgs, what: &str, make: impl FnOnce(&Client) -> Result<
         return Ok(());
     }
     let answer = make(&client).with_context(|| what.to_owned())?;
+    unused_settings::warn(&unused_settings::in_response(&answer)?);
     let status = answer["status"].as_str().map_or_else(|| format!("{what}: done"), str::to_owned);
     println!("{status}");
     Ok(())
@@ -348,7 +354,7 @@ fn change(to: &ControllerArgs, what: &str, make: impl FnOnce(&Client) -> Result<
 
 fn document(path: &Path) -> Result<Value> {
     let text = std::fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
-    serde_json::from_str(&text).with_context(|| path.display().to_string())
+    serde_json::from_str(text.trim_start_matches('\u{feff}')).with_context(|| path.display().to_string())
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use super::ingest::find::{find, left_out};
 use super::look::{ask, literal};
 use super::reading::ReadArgs;
 use super::sql::grouped;
+use super::unused_settings;
 use super::work_folder::WorkFolder;
 use crate::controller::push;
 use crate::{segment_value, transforms};
@@ -38,6 +39,8 @@ enum SegmentCommand {
     Inspect(InspectArgs),
     /// Verify every byte of segment files; exit code 1 if any is corrupt
     Verify(VerifyArgs),
+    #[command(flatten)]
+    Recovery(super::undelete::SegmentRecovery),
 }
 
 #[derive(Debug, clap::Args)]
@@ -119,6 +122,7 @@ pub fn run(args: SegmentArgs) -> Result<()> {
         SegmentCommand::Show(args) => show(args),
         SegmentCommand::Inspect(args) => inspect(args),
         SegmentCommand::Verify(args) => verify(args),
+        SegmentCommand::Recovery(command) => command.run(),
     }
 }
 
@@ -199,6 +203,7 @@ fn build_places(args: BuildArgs, places: &[Place]) -> Result<()> {
         }
     };
     config.validate(&schema)?;
+    unused_settings::warn(&unused_settings::of_documents(&config, &schema));
     let mut options = IngestOptions::new(&raw, &args.out, folder.path().join("spill"));
     options.sort = args.sort;
     options.rows_per_segment = args.rows_per_segment;

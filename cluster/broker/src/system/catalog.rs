@@ -22,6 +22,7 @@ pub const TABLES: &[Definition] = &[
             ("created", Type::TIMESTAMP),
             ("enabled", Type::BOOLEAN),
             ("unavailable_segments", Type::LONG),
+            ("retention_held_segments", Type::LONG),
         ],
         tables,
     ),
@@ -81,6 +82,7 @@ fn tables(known: &Known<'_>, rows: &mut Rows) {
             Cell::Time(table.created_ms),
             table.enabled.into(),
             served.unavailable().len().into(),
+            known.view.state().retention_held(table.incarnation).into(),
         ]);
     }
 }

@@ -1,11 +1,13 @@
 import { clusterStatus } from "../data/cluster";
 import { bytes, count, duration, instant } from "../data/format";
 import { nodes, type Node } from "../data/node";
+import { unusedOfCluster } from "../data/unused_settings";
 import { useLoaded } from "../ui/load";
 import { Failure } from "../ui/notice";
 import { rates, useSamples } from "../ui/samples";
 import { Sparkline } from "../ui/sparkline";
 import { Topology } from "./topology";
+import { UnusedSettings } from "../ui/unused_settings";
 import "./page.css";
 
 /** The nodes and the shards, live. */
@@ -14,12 +16,14 @@ export function ClusterPage() {
   const found = useLoaded(nodes, "nodes", 10_000);
   const status = useLoaded(clusterStatus, "status", 2_000);
   const failure = error ?? status.error ?? found.error;
+  const unused = useLoaded(unusedOfCluster, "unused", 10_000);
   const now = samples.at(-1)?.values ?? new Map<string, number>();
   const shards = [...now.keys()].flatMap((name) => /^gamay_shard_busy_seconds_total\{shard="(\d+)"\}$/.exec(name)?.[1] ?? []);
   return (
     <div class="page" tabIndex={0}>
       <header class="page-head"><h1>Cluster</h1></header>
       {failure && <Failure>{failure}</Failure>}
+      <UnusedSettings settings={unused.value ?? []} />
       {status.value && <Topology status={status.value} />}
       <h2 class="section">Processes</h2>
       {found.value?.map((node) => <NodeCard key={node.name} node={node} figures={now} />)}
