@@ -17,6 +17,7 @@ pub mod cli;
 pub mod node;
 pub mod options;
 mod reexports;
+mod roles;
 pub mod runtimes;
 
 pub use reexports::*;

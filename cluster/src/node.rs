@@ -1,33 +1,28 @@
 //! A node from start to stop.
 //!
-//! The start in order: what the machine allows, the lock of the data directory, ports (so that a taken one costs nothing),
-//! the catalog, shards, segments, listeners, ready. The stop in reverse.
+//! The start in order: what the machine allows, the lock of the data directory, shards, the catalog, ports,
+//! segments, listeners, ready. The stop in reverse.
 
 use crate::api::allowed_hosts::AllowedHosts;
 use crate::api::app::{App, AppState, BodyLimits};
-use crate::api::router;
 use crate::broker::request::QueryRequest;
 use crate::broker::{Broker, BrokerOptions, functions};
-use crate::controller::Controller;
 use crate::data_dir::{self, DataDir};
-use crate::deepstore::DeepStore;
 use crate::doors::{flight, postgres::Postgres};
 use crate::metrics::Metrics;
 use crate::net::{listener, serve};
 use crate::options::{DoorPort, ExecutorChoice, ExtraOptions, NodeOptions, ResidencyChoice};
+use crate::roles::{ControlPlane, DataPlane, Member};
 use crate::runtimes::Runtimes;
-use crate::server::Server;
+use crate::server::leaf_service::LeafLimits;
 use crate::server::shard_metrics::ShardCollector;
 use crate::system::NodeFacts;
-use cluster_catalog::log::{FileDisk, Log};
-use cluster_catalog::{Catalog, ClusterInit};
 use cluster_sql::{SpillDisk, SqlError};
-use cluster_types::ClusterId;
+use cluster_types::{NodeRole, Roles};
 use hwprofiles::{NodeLimits, Profile};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use shard::{Advice, Executor, Residency, ShardOptions, Shards, SpillSpace};
-use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -69,11 +64,14 @@ pub enum Error {
 
 /// A running node. Stop it with [`Node::stop`]; one that is dropped stops without draining.
 pub struct Node {
+    // First, because it closes its connections on the runtimes.
+    member: Member,
     runtimes: Runtimes,
     stop: watch::Sender<bool>,
     listeners: Vec<(&'static str, JoinHandle<io::Result<()>>)>,
     background: Vec<JoinHandle<()>>,
-    catalog: Arc<Catalog>,
+    data: DataPlane,
+    server_address: Option<SocketAddr>,
     broker: Arc<Broker>,
     controller_address: SocketAddr,
     broker_address: SocketAddr,
@@ -102,78 +100,88 @@ impl Node {
         let limits = machine(&options)?;
         allow_descriptors();
         let data_dir = DataDir::open(&options.data_dir)?;
-        let controller_socket = listener::bind("controller", options.listen, options.controller_port)?;
-        let broker_socket = listener::bind("broker", options.listen, options.broker_port)?;
-        let address = |socket: &TcpListener| socket.local_addr().map_err(io_error("read the address of a listener"));
-        let (controller_address, broker_address) = (address(&controller_socket)?, address(&broker_socket)?);
-        let postgres_socket = open_door("postgres", options.listen, options.postgres_port)?;
-        let flight_socket = open_door("flight", options.listen, options.flight_port)?;
-        let postgres_address = postgres_socket.as_ref().map(address).transpose()?;
-        let flight_address = flight_socket.as_ref().map(address).transpose()?;
-
-        let disk = Arc::new(FileDisk::open(&data_dir.catalog())?);
-        if !Log::exists(&*disk)? {
-            data_dir.check_has_no_segments()?;
-        }
-        let init = ClusterInit::CreateIfMissing(new_cluster_id()?);
-        let catalog_options = cluster_catalog::Options { maintained: true, ..cluster_catalog::Options::default() };
-        let catalog = Arc::new(Catalog::open_with(disk, init, catalog_options)?);
-        catalog.recovery().notes.iter().for_each(|note| tracing::warn!(%note, "catalog"));
-
         let registry = Arc::new(functions());
         let shards = Shards::start(shard_options(&options, &limits), registry.clone())?;
         shards.report().iter().for_each(|line| tracing::info!("{line}"));
-
         let edge_cpus: Vec<usize> = limits.edge_cpus.iter().map(|cpu| cpu as usize).collect();
         let runtimes =
             Runtimes::start(shards.count(), options.queries_max, &edge_cpus).map_err(io_error("start the runtimes"))?;
-        let deep_store = DeepStore::local(data_dir.deep_store());
-        let residency = residency(&options, &limits);
-        let empty = Arc::new(cluster_catalog::State::new(catalog.snapshot().cluster()));
-        let server = Arc::new(Server::new(shards, deep_store.clone(), data_dir.segments(), residency, &empty));
-        server.follow(&catalog.snapshot());
+
+        let names = extra.allowed_hosts.iter().map(|name| name.host().to_owned());
+        let names = [options.listen.to_string()].into_iter().chain(names).collect();
+        let member =
+            Member::open(&data_dir, options.listen, names, &extra.cluster, runtimes.edge()).map_err(cluster_error)?;
+        let open = |role, name, port| {
+            open_door(name, options.listen, if member.roles().contains(role) { port } else { DoorPort::Closed })
+        };
+        let controller_socket = open(NodeRole::Controller, "controller", DoorPort::At(options.controller_port))?;
+        let broker_socket = open(NodeRole::Broker, "broker", DoorPort::At(options.broker_port))?;
+        let postgres_socket = open(NodeRole::Broker, "postgres", options.postgres_port)?;
+        let flight_socket = open(NodeRole::Broker, "flight", options.flight_port)?;
+        let open_server = |port| open(NodeRole::Server, "server", DoorPort::At(port));
+        let server_socket = match extra.cluster.server_port {
+            Some(port) => open_server(port)?,
+            None if member.roles() == Roles::SERVER => open_server(8097).or_else(|_| open_server(0))?,
+            None => None,
+        };
+        let address = |socket: &Option<TcpListener>| {
+            socket.as_ref().map(TcpListener::local_addr).transpose().map_err(io_error("read the address of a listener"))
+        };
+        let closed = SocketAddr::new(options.listen, 0);
+        let controller_address = address(&controller_socket)?.unwrap_or(closed);
+        let broker_address = address(&broker_socket)?.unwrap_or(closed);
+        let (postgres_address, flight_address) = (address(&postgres_socket)?, address(&flight_socket)?);
+        let server_address = address(&server_socket)?;
+        member.register(&extra.cluster, controller_address.port(), broker_address.port()).map_err(cluster_error)?;
+        let name = |preferred| member.instance_name(preferred, controller_address.port(), broker_address.port());
 
         let mut metrics = Metrics::new();
-        metrics.collect(ShardCollector(server.shards().clone()));
+        metrics.collect(ShardCollector(shards.clone()));
+        let memory_bytes = memory(&options, &limits);
+        let query_memory_bytes = options.query_memory_bytes.unwrap_or(memory_bytes / 4);
+        let spill_bytes = options.spill_bytes.unwrap_or(memory_bytes.saturating_mul(2));
+        let spill = SpillSpace::new(data_dir.work(), spill_bytes / 2);
+        let leaf_limits =
+            LeafLimits { queries_max: options.queries_max, query_memory_bytes, memory_bytes, spill: spill.clone() };
+        let residency = residency(&options, &limits);
+        let data = DataPlane::start(&member, &data_dir, &shards, residency, leaf_limits, &mut metrics, runtimes.edge())
+            .map_err(cluster_error)?;
         let metrics = Arc::new(metrics);
-        let controller = Arc::new(Controller::new(catalog.clone(), deep_store, server.clone(), &data_dir));
-        if let Err(error) = controller.settle_pushes() {
-            tracing::warn!(error = %crate::error_chain(&error), "objects of pushes that were not finished stay in the deep store");
-        }
-        let spill_bytes = options.spill_bytes.unwrap_or_else(|| memory(&options, &limits).saturating_mul(2));
+        let control = ControlPlane::start(&member, &data_dir, &data);
         let facts = NodeFacts {
-            name: crate::api::app::server_id(broker_address),
+            name: name(NodeRole::Server),
             controller: controller_address.to_string(),
             broker: broker_address.to_string(),
             postgres: postgres_address.map(|address| address.to_string()),
             flight: flight_address.map(|address| address.to_string()),
             started_ms: now_ms(),
             machine: limits.summary(),
-            executor: server.shards().report().join("\n"),
+            executor: shards.report().join("\n"),
             memory_bytes: memory(&options, &limits),
             notes: limits.lines().to_vec(),
         };
         let broker = Arc::new(Broker::new(
             BrokerOptions {
-                id: crate::api::app::instance_id("Broker", broker_address),
+                id: name(NodeRole::Broker),
                 address: broker_address,
                 cursor_bytes_max: usize::try_from(memory(&options, &limits) / 16).unwrap_or(usize::MAX),
                 timeout: options.query_timeout,
                 queries_max: options.queries_max,
-                query_memory_bytes: options.query_memory_bytes.unwrap_or(memory(&options, &limits) / 4),
-                spill: SpillSpace::new(data_dir.work(), spill_bytes / 2),
+                query_memory_bytes,
+                spill,
                 sort_spill: SpillDisk::new(&data_dir.work().join("queries"), spill_bytes / 2)?,
                 memory_bytes: memory(&options, &limits),
                 loopback_codec: options.loopback_codec,
             },
             facts,
             registry,
-            server,
+            data.leaves.clone(),
             metrics.clone(),
             runtimes.above().clone(),
         ));
+        broker.serve_peers();
         let app = AppState(Arc::new(App {
-            controller: controller.clone(),
+            controller: control.controller.clone(),
             broker: broker.clone(),
             metrics: metrics.clone(),
             bulk: runtimes.bulk().clone(),
@@ -186,10 +194,12 @@ impl Node {
         let (stop, stopping) = watch::channel(false);
         let hosts = AllowedHosts::new(options.listen, &extra.allowed_hosts);
         let mut listeners = Vec::new();
-        for (role, socket, routes) in [
-            ("controller", controller_socket, router::controller(app.clone())),
-            ("broker", broker_socket, router::broker(app)),
-        ] {
+        let served = [
+            controller_socket.map(|socket| ("controller", socket, control.controller_routes(&member, app.clone()))),
+            broker_socket.map(|socket| ("broker", socket, crate::api::router::broker(app.clone()))),
+            server_socket.map(|socket| ("server", socket, data.server_routes(app))),
+        ];
+        for (role, socket, routes) in served.into_iter().flatten() {
             let serving = serve::serve(socket, hosts.guard(routes), serve::Limits::default(), stopping.clone());
             listeners.push((role, runtimes.edge().spawn(serving)));
         }
@@ -203,10 +213,6 @@ impl Node {
             listeners.push(("flight", runtimes.edge().spawn(serving)));
         }
         let background = vec![
-            runtimes.bulk().spawn(maintain_catalog(catalog.clone(), stopping.clone())),
-            runtimes.bulk().spawn(verify_suspects(controller.server().clone(), stopping.clone())),
-            runtimes.bulk().spawn(purge(controller.clone(), stopping.clone())),
-            runtimes.bulk().spawn(expire(controller, stopping.clone())),
             runtimes.bulk().spawn(sweep_cursors(broker.clone(), stopping.clone())),
             runtimes.edge().spawn(measure_wakeups(metrics, stopping)),
         ];
@@ -221,7 +227,9 @@ impl Node {
             stop,
             listeners,
             background,
-            catalog,
+            member,
+            data,
+            server_address,
             broker,
             controller_address,
             broker_address,
@@ -229,6 +237,22 @@ impl Node {
             flight_address,
             _data_dir: data_dir,
         })
+    }
+
+    /// The open HTTP ports by role.
+    pub(crate) fn http_addresses(&self) -> impl Iterator<Item = (&'static str, SocketAddr)> {
+        let all = [("controller", self.controller_address), ("broker", self.broker_address)];
+        all.into_iter()
+            .chain(self.server_address.map(|address| ("server", address)))
+            .filter(|(_, address)| address.port() != 0)
+    }
+
+    /// The ports that other nodes know this one by, if it has cluster ports.
+    pub(crate) fn cluster_ports(&self) -> Option<Vec<(&'static str, u16)>> {
+        let own = self.member.address;
+        let planes = [("query", own.query), ("control", own.control), ("bulk", own.bulk)];
+        let http = self.http_addresses().map(|(role, address)| (role, address.port()));
+        self.member.has_cluster_ports().then(|| http.chain(planes).collect())
     }
 
     pub fn controller_address(&self) -> SocketAddr {
@@ -313,7 +337,10 @@ impl Node {
             }
             Ok(())
         });
-        self.catalog.raise_floor()?;
+        if self.member.has_cluster_ports() {
+            self.data.drain();
+        }
+        drop(self.member);
         self.runtimes.shutdown(Duration::from_secs(5));
         ended
     }
@@ -332,6 +359,11 @@ fn open_door(role: &'static str, listen: IpAddr, port: DoorPort) -> Result<Optio
             }
         },
     }
+}
+
+fn cluster_error(error: anyhow::Error) -> Error {
+    let known = error.downcast().map(Error::Catalog).or_else(|error| error.downcast().map(Error::DataDir));
+    known.unwrap_or_else(|error| Error::Io { action: "cluster", source: io::Error::other(format!("{error:#}")) })
 }
 
 fn io_error(action: &'static str) -> impl FnOnce(io::Error) -> Error {
@@ -409,63 +441,9 @@ fn residency(options: &NodeOptions, limits: &NodeLimits) -> Residency {
     }
 }
 
-fn new_cluster_id() -> Result<ClusterId, Error> {
-    let path = "/dev/urandom";
-    let mut id = [0; 16];
-    let read = File::open(path).and_then(|mut file| file.read_exact(&mut id));
-    read.map_err(|source| Error::File { action: "read", path: path.into(), source })?;
-    Ok(ClusterId(id))
-}
-
 fn now_ms() -> i64 {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     i64::try_from(now.as_millis()).unwrap_or(i64::MAX)
-}
-
-/// Records each second how far the log has been acknowledged, and writes snapshots and digests that are due.
-async fn maintain_catalog(catalog: Arc<Catalog>, mut stop: watch::Receiver<bool>) {
-    while !ended(&mut stop, Duration::from_secs(1)).await {
-        let catalog = catalog.clone();
-        let maintained = tokio::task::spawn_blocking(move || catalog.maintain()).await;
-        if let Ok(Err(error)) = maintained {
-            tracing::error!(error = %crate::error_chain(&error), "the catalog takes no more changes until the node is restarted");
-            return;
-        }
-    }
-}
-
-/// Verifies each second the segments that a query failed to read.
-async fn verify_suspects(server: Arc<Server>, mut stop: watch::Receiver<bool>) {
-    while !ended(&mut stop, Duration::from_secs(1)).await {
-        let (server, view) = (server.clone(), server.view());
-        if view.tables().any(|table| !table.suspects().is_empty())
-            && let Err(error) = tokio::task::spawn_blocking(move || server.follow(view.state())).await
-        {
-            tracing::warn!(%error, "segment verification ended early");
-        }
-    }
-}
-
-/// Deletes each minute what tombstones allow.
-async fn purge(controller: Arc<Controller>, mut stop: watch::Receiver<bool>) {
-    while !ended(&mut stop, Duration::from_secs(60)).await {
-        let controller = controller.clone();
-        match tokio::task::spawn_blocking(move || controller.purge()).await {
-            Ok(Ok(0)) | Err(_) => {}
-            Ok(Ok(tombstones)) => tracing::info!(tombstones, "purged"),
-            Ok(Err(error)) => tracing::warn!(error = %crate::error_chain(&error), "purge"),
-        }
-    }
-}
-
-/// Drops each hour what tables have kept for their time.
-async fn expire(controller: Arc<Controller>, mut stop: watch::Receiver<bool>) {
-    while !ended(&mut stop, Duration::from_secs(3600)).await {
-        let controller = controller.clone();
-        if let Err(error) = tokio::task::spawn_blocking(move || controller.expire_all(now_ms())).await {
-            tracing::warn!(%error, "retention ended early");
-        }
-    }
 }
 
 /// Lets go each minute of query results whose time is over.

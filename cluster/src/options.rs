@@ -110,4 +110,5 @@ impl NodeOptions {
 pub struct ExtraOptions {
     /// Names that HTTP clients may use besides `localhost`, loopback addresses and the listen address.
     pub allowed_hosts: Vec<HostName>,
+    pub(crate) cluster: crate::roles::ClusterOptions,
 }

@@ -14,6 +14,13 @@ use std::sync::Arc;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HostName(Authority);
 
+impl HostName {
+    /// The name or address, without a port.
+    pub fn host(&self) -> &str {
+        self.0.host().trim_matches(['[', ']'])
+    }
+}
+
 impl FromStr for HostName {
     type Err = String;
 

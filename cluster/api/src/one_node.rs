@@ -6,7 +6,7 @@ use cluster_broker::LeafService;
 use cluster_broker::transforms::SqlTransformPlanner;
 use cluster_broker::view::View;
 use cluster_catalog::{Catalog, State, Tombstone};
-use cluster_controller::SegmentHost;
+use cluster_controller::{LocalHost, SegmentHost, Servers};
 use cluster_deepstore::{DeepStore, PreparedSegment};
 use cluster_types::{Generation, SegmentOrdinal, TableIncarnation};
 use shard::{Residency, Shards};
@@ -77,7 +77,7 @@ impl LeafService for Server {
     }
 }
 
-impl SegmentHost for Server {
+impl LocalHost for Server {
     fn prepare(&self, segments: &[PreparedSegment<'_>]) -> Result<(), (usize, shard::Error)> {
         Server::prepare(self, segments)
     }
@@ -85,13 +85,15 @@ impl SegmentHost for Server {
     fn forget(&self, table: TableIncarnation, ordinal: SegmentOrdinal, generation: Generation) {
         Server::forget(self, table, ordinal, generation);
     }
+}
 
+impl SegmentHost for Server {
     fn follow(&self, state: &Arc<State>) {
         Server::follow(self, state);
     }
 
-    fn drop_files(&self, tombstone: &Tombstone) -> io::Result<()> {
-        Server::drop_files(self, tombstone)
+    fn drop_files(&self, tombstones: &[Arc<Tombstone>]) -> io::Result<()> {
+        tombstones.iter().try_for_each(|tombstone| Server::drop_files(self, tombstone))
     }
 
     fn unavailable(&self, table: TableIncarnation) -> Vec<String> {
@@ -103,18 +105,30 @@ impl SegmentHost for Server {
 /// The controller role together with the server of its process.
 pub struct Controller {
     role: cluster_controller::Controller,
-    server: Arc<Server>,
+    server: Option<Arc<Server>>,
 }
 
 impl Controller {
     pub fn new(catalog: Arc<Catalog>, deep_store: DeepStore, server: Arc<Server>, data_dir: &DataDir) -> Controller {
         let transforms = Arc::new(SqlTransformPlanner);
-        let role = cluster_controller::Controller::new(catalog, deep_store, server.clone(), transforms, data_dir);
-        Controller { role, server }
+        let role = cluster_controller::Controller::new(
+            catalog,
+            deep_store,
+            Servers::Local(server.clone()),
+            transforms,
+            data_dir,
+        );
+        Controller { role, server: Some(server) }
     }
 
+    /// The controller of a cluster, which has no server of its own.
+    pub fn of_cluster(role: cluster_controller::Controller) -> Controller {
+        Controller { role, server: None }
+    }
+
+    /// The server that was passed to [`Controller::new`]. Panics for a controller of a cluster.
     pub fn server(&self) -> &Arc<Server> {
-        &self.server
+        self.server.as_ref().expect("only a one-node controller has a server")
     }
 }
 

@@ -162,8 +162,9 @@ pub async fn download(
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let (_, segment) = app.segment(&in_database(&table, &headers)?, &segment)?;
-    let path = app.controller.deep_store().path(&segment.key).map_err(cluster_controller::Error::from)?;
-    let open = tokio::fs::File::open(&path).await;
+    let row = segment.clone();
+    let copy = app.control(move |controller| controller.local_copy(&row.name, &row.key, row.bytes)).await?;
+    let open = tokio::fs::File::open(&copy.path).await;
     let file =
         open.map_err(|e| ApiError::internal(format!("open segment `{}` in the deep store: {e}", segment.name)))?;
     let mut response = Response::new(Body::from_stream(futures_util::stream::unfold(file, next_chunk).fuse()));

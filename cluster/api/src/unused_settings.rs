@@ -16,7 +16,8 @@ fn table_readers() -> TableReaders {
 }
 
 fn read_cluster_configs(configs: &[(&str, &str)]) -> String {
-    format!("{:?}", allows_local_files(configs.iter().copied()))
+    let configs = || configs.iter().copied();
+    format!("{:?}", (allows_local_files(configs()), cluster_server::replica::download_rate(configs())))
 }
 
 /// The unused keys of a table config and of its schema.

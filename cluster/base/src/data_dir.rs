@@ -17,7 +17,7 @@ use std::io::{self, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 
 /// Edition of what is in the folder. A program reads all editions up to its own, and writes its own when it starts.
-const EDITION: u32 = 1;
+const EDITION: u32 = 2;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

@@ -161,6 +161,10 @@ impl Metrics {
         self.registry.register_collector(Box::new(collector));
     }
 
+    pub fn register(&mut self, name: &str, help: &str, metric: impl prometheus_client::registry::Metric) {
+        self.registry.register(name, help, metric);
+    }
+
     pub fn query_ended(&self, outcome: QueryOutcome, took: Duration) {
         self.query_durations.0[outcome as usize].observe(took);
     }

@@ -421,7 +421,14 @@ impl State {
         for segment in staged.iter().flat_map(|s| s.segments.iter()) {
             let slot = segment.ordinal.zip(segment.generation);
             if let Some(slot) = slot {
-                self.change_unseen(incarnation, |table| table.reserved.remove(&slot));
+                // Servers may still hold the aborted rows under this number; a nameless reservation prevents its reuse.
+                // Logs from before nodes were registered reused it, and must replay that way.
+                let spent = Reservation { name: String::new(), since_ms: self.log_time_ms };
+                let nodes = self.topology.nodes().len();
+                match nodes {
+                    0 => self.change_unseen(incarnation, |table| table.reserved.remove(&slot)),
+                    _ => self.change_unseen(incarnation, |table| table.reserved.insert(slot, Arc::new(spent))),
+                };
             }
             let key = Some(Arc::from(segment.key.as_str()));
             let subject = Subject::Segment { name: segment.name.clone(), slot, key, bytes: segment.bytes };

@@ -148,6 +148,11 @@ pub struct StagedPush {
 }
 
 impl StagedPush {
+    /// Whether servers can fetch the files. The controller logs full parts first, and an empty one after storing the files.
+    pub fn is_stored(&self) -> bool {
+        self.parts as usize > self.segments.len().div_ceil(crate::command::ROWS_MAX)
+    }
+
     pub fn segments(&self) -> impl Iterator<Item = &NewSegment> {
         self.segments.iter().map(|s| &**s)
     }

@@ -16,13 +16,16 @@ const DAY_MS: i64 = 86_400_000;
 
 struct NoServer;
 
-impl SegmentHost for NoServer {
+impl crate::LocalHost for NoServer {
     fn prepare(&self, _: &[PreparedSegment<'_>]) -> Result<(), (usize, shard_plan::scan_error::Error)> {
         Ok(())
     }
     fn forget(&self, _: TableIncarnation, _: SegmentOrdinal, _: Generation) {}
+}
+
+impl SegmentHost for NoServer {
     fn follow(&self, _: &Arc<State>) {}
-    fn drop_files(&self, _: &Tombstone) -> std::io::Result<()> {
+    fn drop_files(&self, _: &[Arc<Tombstone>]) -> std::io::Result<()> {
         Ok(())
     }
     fn unavailable(&self, _: TableIncarnation) -> Vec<String> {
@@ -54,7 +57,8 @@ fn setup() -> (tempfile::TempDir, Controller, Arc<AtomicI64>) {
     let catalog = Catalog::open_with(disk, ClusterInit::CreateIfMissing(ClusterId([1; 16])), options).unwrap();
     let store = DeepStore::local(data.deep_store());
     std::fs::write(store.path("key").unwrap(), "rows").unwrap();
-    let controller = Controller::new(Arc::new(catalog), store, Arc::new(NoServer), Arc::new(NoServer), &data);
+    let controller =
+        Controller::new(Arc::new(catalog), store, crate::Servers::Local(Arc::new(NoServer)), Arc::new(NoServer), &data);
     let schema = r#"{"schemaName": "t", "dimensionFieldSpecs": [{"name": "a", "dataType": "INT"}]}"#;
     controller.put_schema(&Schema::from_json(schema).unwrap(), false, false).unwrap();
     let config = r#"{"tableName": "t", "segmentsConfig": {"retentionTimeUnit": "DAYS", "retentionTimeValue": "3"}}"#;

@@ -8,11 +8,13 @@
 
 pub mod assign;
 pub mod coordinator;
+pub mod distribution;
 pub mod error;
 mod fence;
 #[cfg(test)]
 mod housekeeping_tests;
 pub mod ingest;
+pub mod join;
 pub mod leads;
 mod postfix_names;
 pub mod purge;
@@ -33,7 +35,7 @@ pub mod uploads;
 
 pub use coordinator::Coordinator;
 pub use error::Error;
-pub use segment_host::SegmentHost;
+pub use segment_host::{LocalHost, SegmentHost, Servers};
 
 use cluster_base::data_dir::DataDir;
 use cluster_catalog::command::SetConfig;
@@ -50,7 +52,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 pub struct Controller {
     catalog: Arc<dyn CatalogClient>,
     deep_store: DeepStore,
-    server: Arc<dyn SegmentHost>,
+    server: Servers,
     transforms: Arc<dyn TransformPlanner>,
     work: PathBuf,
     /// Records of pushes that are under way.
@@ -63,7 +65,7 @@ impl Controller {
     pub fn new(
         catalog: Arc<dyn CatalogClient>,
         deep_store: DeepStore,
-        server: Arc<dyn SegmentHost>,
+        server: Servers,
         transforms: Arc<dyn TransformPlanner>,
         data_dir: &DataDir,
     ) -> Controller {
@@ -90,8 +92,15 @@ impl Controller {
         self.catalog.operation()
     }
 
-    fn server(&self) -> &Arc<dyn SegmentHost> {
-        &self.server
+    fn server(&self) -> &dyn SegmentHost {
+        match &self.server {
+            Servers::Local(host) => &**host,
+            Servers::Cluster(cluster) => &**cluster,
+        }
+    }
+
+    fn distribution(&self) -> Option<&distribution::Distribution> {
+        if let Servers::Cluster(cluster) = &self.server { Some(cluster) } else { None }
     }
 
     pub fn deep_store(&self) -> &DeepStore {
@@ -119,7 +128,7 @@ impl Controller {
 
     fn propose_as(&self, operation: OperationId, body: Body) -> Result<Outcome> {
         let applied = self.catalog.propose(Command::new(operation, fence::wrap(body)))?;
-        self.server.follow(&self.catalog.snapshot());
+        self.server().follow(&self.catalog.snapshot());
         Ok(applied.outcome)
     }
 }

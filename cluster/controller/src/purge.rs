@@ -17,9 +17,9 @@ impl Controller {
             for key in tombstone.keys() {
                 self.deep_store().delete(&key)?;
             }
-            self.server()
-                .drop_files(tombstone)
-                .map_err(Error::io("delete the local files of", &tombstone.table_name))?;
+        }
+        if let Some(first) = due.first() {
+            self.server().drop_files(&due).map_err(Error::io("delete the files of", &first.table_name))?;
         }
         advanced?;
         if due.is_empty() {

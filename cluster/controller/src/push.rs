@@ -11,7 +11,7 @@
 
 use super::tables::REPLACE_WINDOW_MS;
 use super::unfinished::Unfinished;
-use super::{Controller, Error, Result};
+use super::{Controller, Error, LocalHost, Result, Servers};
 use cluster_base::crash_point;
 use cluster_catalog::command::{AbortPush, PushSegments, ROWS_MAX, ReserveSegments};
 use cluster_catalog::{Body, NewSegment, Outcome, PushMode, SegmentPartition, Table};
@@ -81,20 +81,37 @@ impl Controller {
             first.inputs = inputs;
         }
         crash_point::reached(crash_point::PUSH_RESERVED);
+        let time_column = table.config()?.segments_config.time_column_name.as_deref();
+        let rows = verified.iter().map(|s| new_segment(s, &schema, time_column)).collect::<Result<Vec<_>>>()?;
+        crate::quota::check_storage(table, mode, &rows)?;
 
         let operation = self.next_operation();
         let index = self.state().applied_index();
         let record = Unfinished::write(&self.unfinished, operation, index, table.incarnation, &verified)?;
-        let done = self.store_and_commit(table, &schema, &verified, mode, operation);
+        let done = match &self.server {
+            Servers::Local(host) => self.store_and_commit(&**host, table, &verified, rows, mode, operation),
+            Servers::Cluster(cluster) => cluster.publish(table.incarnation, &verified, &rows, mode, operation),
+        };
+        if done.is_ok() {
+            crash_point::reached(crash_point::PUSH_COMMITTED);
+        }
         if done.is_ok() || self.take_back(table, &verified, operation) {
             record.end();
         }
-        done
+        Ok(Pushed {
+            segments: verified.len() as u64,
+            rows: verified.iter().map(|s| s.segment.rows()).sum(),
+            bytes: verified.iter().map(|s| s.bytes).sum(),
+            replaced: if let Outcome::Pushed { replaced, .. } = done? { replaced } else { 0 },
+        })
     }
 
     /// What the footer of a visible segment says.
     pub fn footer(&self, segment: &cluster_catalog::Segment) -> Result<Segment> {
-        Ok(open(&self.deep_store().path(&segment.key)?, &segment.name)?.0)
+        match (open(&self.deep_store().path(&segment.key)?, &segment.name), self.distribution()) {
+            (Err(_), Some(cluster)) => cluster.footer(segment),
+            (local, _) => Ok(local?.0),
+        }
     }
 
     /// Every segment gets the numbers that it was built with, if they are reserved for it, or fresh ones.
@@ -125,12 +142,13 @@ impl Controller {
 
     fn store_and_commit(
         &self,
+        host: &dyn LocalHost,
         table: &Table,
-        schema: &Schema,
         segments: &[Verified],
+        rows: Vec<NewSegment>,
         mode: PushMode,
         operation: OperationId,
-    ) -> Result<Pushed> {
+    ) -> Result<Outcome> {
         let objects: Vec<_> = segments.iter().map(|segment| (&*segment.file.path, &*segment.key)).collect();
         self.deep_store().put(&objects)?;
         crash_point::reached(crash_point::PUSH_STORED);
@@ -144,26 +162,10 @@ impl Controller {
                 key: &segment.key,
             })
             .collect();
-        self.server()
-            .prepare(&prepared)
-            .map_err(|(i, source)| Error::Open { name: segments[i].file.name.clone(), source })?;
+        host.prepare(&prepared).map_err(|(i, source)| Error::Open { name: segments[i].file.name.clone(), source })?;
         crash_point::reached(crash_point::PUSH_OPENED);
 
-        let time_column = table.config()?.segments_config.time_column_name.clone();
-        let rows =
-            segments.iter().map(|s| new_segment(s, schema, time_column.as_deref())).collect::<Result<Vec<_>>>()?;
-        let outcome = self.commit(table, rows, mode, operation)?;
-        crash_point::reached(crash_point::PUSH_COMMITTED);
-        let replaced = match outcome {
-            Outcome::Pushed { replaced, .. } => replaced,
-            _ => 0,
-        };
-        Ok(Pushed {
-            segments: segments.len() as u64,
-            rows: segments.iter().map(|s| s.segment.rows()).sum(),
-            bytes: segments.iter().map(|s| s.bytes).sum(),
-            replaced,
-        })
+        self.commit(table, rows, mode, operation)
     }
 
     fn commit(&self, table: &Table, segments: Vec<NewSegment>, mode: PushMode, push: OperationId) -> Result<Outcome> {
@@ -191,6 +193,13 @@ impl Controller {
     /// After a failure: objects that this very push may have written and that no command names are deleted. When the catalog cannot say
     /// whether it has them, they stay. Returns whether the push has left nothing that nobody names.
     fn take_back(&self, table: &Table, segments: &[Verified], push: OperationId) -> bool {
+        let host = match &self.server {
+            Servers::Local(host) => host,
+            Servers::Cluster(cluster) => {
+                let aborted = cluster.abort(table.incarnation, push);
+                return aborted.inspect_err(|error| tracing::warn!(%error, "abort a push")).is_ok();
+            }
+        };
         let staged = self.state().table(table.incarnation).is_some_and(|t| t.staged().any(|(id, _)| *id == push));
         if staged
             && let Err(error) =
@@ -200,7 +209,7 @@ impl Controller {
         }
         let mut settled = true;
         for segment in segments {
-            self.server().forget(table.incarnation, segment.slot.0, segment.slot.1);
+            host.forget(table.incarnation, segment.slot.0, segment.slot.1);
             if self.catalog.barrier().is_err() {
                 settled = false;
             } else if !self.state().knows_key(&segment.key)

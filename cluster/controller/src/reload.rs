@@ -29,7 +29,7 @@ impl Controller {
     /// Opens again what could not be opened of a table, and counts its segments, or the one that is asked for.
     pub fn reload(&self, table: &Table, segment: Option<&Segment>) -> Arc<Reload> {
         let submitted = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        self.server().follow(&self.state());
+        self.server().reload(&self.state());
         let asked = |name: &str| segment.is_none_or(|segment| *segment.name == *name);
         let failed = self.server().unavailable(table.incarnation).iter().filter(|name| asked(name)).count();
         let reload = Arc::new(Reload {

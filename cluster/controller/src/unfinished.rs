@@ -5,7 +5,7 @@
 //! catalog that is older than the record proves nothing, and then all stays.
 
 use super::push::Verified;
-use super::{Controller, Error, Result};
+use super::{Controller, Error, Result, Servers};
 use cluster_base::data_dir::sync_dir;
 use cluster_catalog::state::SegmentState;
 use cluster_types::{Generation, OperationId, SegmentOrdinal, TableIncarnation};
@@ -57,17 +57,16 @@ impl Unfinished {
 }
 
 impl Controller {
-    /// Deletes what pushes of an earlier process stored and never committed. Before the first push of this one.
+    /// Deletes what pushes of an earlier process stored and never committed.
     pub fn settle_pushes(&self) -> Result<()> {
         let folder = &self.unfinished;
         for entry in fs::read_dir(folder).map_err(Error::io("read", folder))? {
             let path = entry.map_err(Error::io("read", folder))?.path();
-            if path.file_name().and_then(|name| name.to_str()?.parse::<OperationId>().ok()).is_none() {
-                continue;
-            }
+            let push = path.file_name().and_then(|name| name.to_str()?.parse::<OperationId>().ok());
+            let Some(push) = push.filter(|push| push.session != self.next_operation().session) else { continue };
             let text = fs::read(&path).map_err(Error::io("read", &path))?;
             // One that is cut short was being written, and nothing had been stored.
-            let settled = serde_json::from_slice(&text).map_or(Ok(true), |record| self.settle(&record))?;
+            let settled = serde_json::from_slice(&text).map_or(Ok(true), |record| self.settle(push, &record))?;
             if settled {
                 fs::remove_file(&path).map_err(Error::io("remove", &path))?;
             }
@@ -75,7 +74,14 @@ impl Controller {
         Ok(())
     }
 
-    fn settle(&self, record: &Record) -> Result<bool> {
+    fn settle(&self, push: OperationId, record: &Record) -> Result<bool> {
+        if let Some(cluster) = self.distribution() {
+            cluster.abort(record.table, push)?;
+            self.catalog.barrier()?;
+            if let Err(error) = self.purge() {
+                tracing::warn!(%error, "the files of an interrupted push will be deleted later");
+            }
+        }
         let state = self.state();
         if state.applied_index() < record.index {
             tracing::warn!(
@@ -86,8 +92,10 @@ impl Controller {
         }
         for (ordinal, generation, key) in record.objects.iter().filter(|(_, _, key)| !state.knows_key(key)) {
             self.deep_store().delete(key)?;
-            if state.segment_state(record.table, *ordinal, *generation) != Some(SegmentState::Visible) {
-                self.server().forget(record.table, *ordinal, *generation);
+            if let Servers::Local(host) = &self.server
+                && state.segment_state(record.table, *ordinal, *generation) != Some(SegmentState::Visible)
+            {
+                host.forget(record.table, *ordinal, *generation);
             }
         }
         Ok(true)

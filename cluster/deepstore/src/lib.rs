@@ -6,8 +6,12 @@
 
 #![forbid(unsafe_code)]
 
+mod objects;
+mod shared;
 mod verify;
 
+pub use objects::{Chunks, Objects, SHARED_STORE_RECORD, Source, shared_store_url};
+pub use shared::SharedStore;
 pub use verify::Expected;
 
 use cluster_base::data_dir::sync_dir;

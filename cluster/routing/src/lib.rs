@@ -5,6 +5,7 @@
 mod load;
 pub mod observed;
 mod rate;
+pub mod reports;
 mod select;
 mod table;
 

@@ -8,6 +8,7 @@
 
 mod copies;
 pub mod leaf_service;
+pub mod replica;
 pub mod shard_metrics;
 
 use arc_swap::ArcSwap;
@@ -129,7 +130,8 @@ impl Server {
         let known: Vec<_> = table.segments().map(|segment| (segment, known(segment))).collect();
         let new = known.iter().filter(|(_, handle)| handle.is_none()).map(|(segment, _)| *segment);
         let mut opened = Self::open_all(&new.collect::<Vec<_>>(), |segment| {
-            self.open_committed(table, segment, failed_before(segment))
+            let expected = Expected { digest: &segment.digest, bytes: Some(segment.bytes) };
+            self.open_committed(to_open(table, segment), expected, failed_before(segment))
         })
         .into_iter();
         for (segment, handle) in known {
@@ -178,16 +180,20 @@ impl Server {
 
     /// Opens a segment of the catalog, if a file matches its length and digest. One that has failed before is read in
     /// full, because opening a streamed segment checks only its footer.
-    fn open_committed(&self, table: &Table, segment: &Segment, failed_before: bool) -> io::Result<Arc<SegmentHandle>> {
-        let file = self.local_file(table.incarnation, segment.ordinal, segment.generation);
-        let object = self.deep_store.path(&segment.key).map_err(io::Error::other)?;
+    fn open_committed(
+        &self,
+        segment: PreparedSegment<'_>,
+        expected: Expected<'_>,
+        failed_before: bool,
+    ) -> io::Result<Arc<SegmentHandle>> {
+        let file = self.local_file(segment.table, segment.ordinal, segment.generation);
+        let object = self.deep_store.path(segment.key).map_err(io::Error::other)?;
         let in_object = |error: io::Error| io::Error::other(format!("{}: {error}", object.display()));
-        let expected = Expected { digest: &segment.digest, bytes: Some(segment.bytes) };
         let path = copies::choose(&object, &file, expected).map_err(in_object)?;
         if failed_before {
             expected.verify(path).map_err(in_object)?;
         }
-        let handle = self.open(to_open(table, segment), path).map_err(io::Error::other)?;
+        let handle = self.open(segment, path).map_err(io::Error::other)?;
         expected.matches(handle.segment().expect("a segment file has a footer")).map_err(in_object)?;
         Ok(handle)
     }

@@ -18,6 +18,7 @@ enum ClusterCommand {
     Status(CommonArgs),
     /// Remove a node for good; other servers take over its replicas at once
     Remove(RemoveArgs),
+    Token(super::join_token::JoinTokenArgs),
 }
 
 /// Inspect the replicated catalog
@@ -61,6 +62,7 @@ pub(super) fn run(args: ClusterArgs) -> Result<()> {
     match args.command {
         ClusterCommand::Status(args) => args.show("/cluster/status", print_status),
         ClusterCommand::Remove(args) => remove(args),
+        ClusterCommand::Token(args) => super::join_token::run(args),
     }
 }
 

@@ -9,9 +9,11 @@ pub mod client;
 mod cluster;
 pub mod health;
 pub mod ingest;
+mod join_token;
 pub mod local_files;
 pub mod look;
 pub mod pinot_admin;
+mod playground;
 pub mod prompt;
 pub mod quickstart;
 pub mod reading;
@@ -21,6 +23,7 @@ pub mod shell;
 pub mod signals;
 pub mod sql;
 pub mod start;
+mod start_flags;
 pub mod status;
 pub mod table;
 mod undelete;
@@ -54,6 +57,7 @@ enum Command {
     Status(status::StatusArgs),
     Cluster(cluster::ClusterArgs),
     Catalog(cluster::CatalogArgs),
+    Playground(playground::PlaygroundArgs),
     Health(health::HealthArgs),
     Backup(backup::BackupArgs),
     Restore(backup::RestoreArgs),
@@ -76,16 +80,23 @@ pub fn main() -> ExitCode {
         }
         panicked(panic);
     }));
-    let arguments: Vec<_> = std::env::args_os().collect();
+    let mut arguments: Vec<_> = std::env::args_os().collect();
     if let Some(said) = pinot_admin::instead_of(&arguments) {
         eprintln!("error: {said}");
         return ExitCode::from(2);
     }
+    let start_flags = match start_flags::expand(&mut arguments) {
+        Ok(flags) => flags,
+        Err(error) => {
+            eprintln!("error: {}", chain(&error));
+            return ExitCode::from(2);
+        }
+    };
     let cli = Cli::parse_from(pinot_admin::with_two_dashes(arguments));
     // A query may start a node of its own, which has nothing to say unless it fails.
     start_log(if matches!(cli.command, Command::Sql(_)) { "error" } else { "warn,h2=error,cluster=info" });
     let done = match cli.command {
-        Command::Start(args) => start::run(args),
+        Command::Start(args) => start::run_with_flags(args, start_flags),
         Command::Quickstart(args) => quickstart::run(args),
         Command::Sql(args) => sql::run(args),
         Command::Ingest(args) => ingest::run(args),
@@ -95,6 +106,7 @@ pub fn main() -> ExitCode {
         Command::Status(args) => status::run(args),
         Command::Cluster(args) => cluster::run(args),
         Command::Catalog(args) => cluster::run_catalog(args),
+        Command::Playground(args) => playground::run(args),
         Command::Health(args) => health::run(args),
         Command::Backup(args) => backup::backup(args),
         Command::Restore(args) => backup::restore(args),

@@ -3,6 +3,7 @@
 use crate::api::allowed_hosts::HostName;
 use crate::node::{Node, StopSignals};
 use crate::options::{DoorPort, ExecutorChoice, ExtraOptions, NodeOptions, ResidencyChoice};
+use crate::roles::ClusterOptions;
 use anyhow::{Context, Result};
 use std::net::IpAddr;
 use std::os::linux::net::SocketAddrExt;
@@ -17,8 +18,13 @@ pub struct StartArgs {
     /// Data directory; created if missing
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
+    /// TOML file with flags of this command, such as zone = "a"; the command line overrides it
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
     #[command(flatten)]
     node: NodeArgs,
+    #[command(flatten)]
+    cluster: ClusterOptions,
 }
 
 /// What `start` and `quickstart` share.
@@ -83,7 +89,11 @@ pub struct NodeArgs {
 
 impl NodeArgs {
     pub(super) fn start(self, data_dir: PathBuf) -> Result<Node> {
-        let extra = ExtraOptions { allowed_hosts: self.allowed_host.clone() };
+        self.start_member(data_dir, ClusterOptions::default())
+    }
+
+    fn start_member(self, data_dir: PathBuf, cluster: ClusterOptions) -> Result<Node> {
+        let extra = ExtraOptions { allowed_hosts: self.allowed_host.clone(), cluster };
         Node::start_with(self.options(data_dir), extra).context("the node does not start")
     }
 
@@ -112,11 +122,19 @@ impl NodeArgs {
 }
 
 pub fn run(args: StartArgs) -> Result<()> {
-    let node = args.node.start(args.data_dir)?;
+    anyhow::ensure!(args.config.is_none(), "--config is read by the `gamay` command only");
+    run_with_flags(args, toml::Table::new())
+}
+
+/// A cluster member saves `flags` for its next start.
+pub(super) fn run_with_flags(args: StartArgs, flags: toml::Table) -> Result<()> {
+    let node = args.node.start_member(args.data_dir.clone(), args.cluster)?;
+    if let Some(ports) = node.cluster_ports() {
+        super::start_flags::save(&args.data_dir, flags, &ports)?;
+    }
     // Whoever hears that the node is ready may stop it at once.
     let signals = node.watch_signals()?;
-    println!("controller http://{}", node.controller_address());
-    println!("broker     http://{}", node.broker_address());
+    node.http_addresses().for_each(|(role, address)| println!("{role:<10} http://{address}"));
     print_doors(&node);
     println!("ready");
     tell_service_manager("READY=1");

@@ -19,6 +19,7 @@ pub(crate) fn routes() -> OpenApiRouter<AppState> {
     OpenApiRouter::new()
         .routes(routes!(nodes::status))
         .routes(routes!(nodes::remove))
+        .routes(routes!(crate::join_tokens::create))
         .routes(routes!(nodes::set_state))
         .routes(routes!(nodes::update_tags))
         .routes(routes!(catalog::show))

@@ -31,10 +31,13 @@ impl Broker {
     }
 
     /// The routes that a query would take now, after pruning, by table name with type.
-    pub async fn query_routes(&self, sql: &str) -> Result<BTreeMap<String, TableRoute>, SqlError> {
+    pub async fn query_routes(
+        &self,
+        query: QueryRequest,
+        database: Option<String>,
+    ) -> Result<BTreeMap<String, TableRoute>, SqlError> {
         let view = self.view();
-        let query = QueryRequest { sql: sql.into(), ..QueryRequest::default() };
-        let planned = self.plan(query, Profile::Mse, None, &view, Instant::now()).await?;
+        let planned = self.plan(query, Profile::Mse, database, &view, Instant::now()).await?;
         let (leaves, mut routes) = (planned.plan.leaves(), BTreeMap::new());
         for info in &planned.plan.tables {
             let scans: Vec<_> = leaves.iter().filter(|leaf| leaf.table == info.name).collect();

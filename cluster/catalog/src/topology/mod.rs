@@ -68,6 +68,10 @@ impl Topology {
         self.removed.contains(&id)
     }
 
+    pub fn removed(&self) -> impl Iterator<Item = NodeId> {
+        self.removed.iter().copied()
+    }
+
     pub fn lead(&self, partition: u32) -> Option<Lead> {
         self.leads.get(&partition).copied()
     }

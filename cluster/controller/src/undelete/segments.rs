@@ -1,6 +1,6 @@
 //! Selects deleted segments, verifies their files and adds them back to their table.
 
-use crate::push::{SegmentFile, Verified, check, new_segment, open};
+use crate::push::{SegmentFile, Verified, new_segment, open};
 use crate::tables::REPLACE_WINDOW_MS;
 use crate::{Controller, Error, Result};
 use cluster_catalog::command::ROWS_MAX;
@@ -28,13 +28,21 @@ struct Deleted<'a> {
     reason: TombstoneReason,
     name: &'a str,
     key: &'a str,
+    bytes: u64,
     slot: (SegmentOrdinal, Generation),
 }
 
 impl<'a> Deleted<'a> {
     fn of(tombstone: &'a Tombstone) -> Option<Self> {
-        let Subject::Segment { name, slot, key, .. } = &tombstone.subject else { return None };
-        Some(Deleted { id: tombstone.id, reason: tombstone.reason, name, key: key.as_deref()?, slot: (*slot)? })
+        let Subject::Segment { name, slot, key, bytes } = &tombstone.subject else { return None };
+        Some(Deleted {
+            id: tombstone.id,
+            reason: tombstone.reason,
+            name,
+            key: key.as_deref()?,
+            bytes: *bytes,
+            slot: (*slot)?,
+        })
     }
 }
 
@@ -75,8 +83,8 @@ impl Controller {
     /// Verifies a deleted segment's file and rebuilds its catalog entry from the footer.
     fn read_deleted(&self, table: &Table, schema: &Schema, deleted: Deleted<'_>) -> Result<NewSegment> {
         let Deleted { name, key, slot, .. } = deleted;
-        let path = self.deep_store().path(key)?;
-        check(name, &path)?;
+        let copy = self.local_copy(name, key, deleted.bytes)?;
+        let path = copy.path.clone();
         let (segment, bytes) = open(&path, name)?;
         for column in segment.columns() {
             let stored = (column.data_type(), column.multi_value());

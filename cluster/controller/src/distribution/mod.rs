@@ -1,0 +1,173 @@
+//! The controller's side of replicated segments: `publish` runs a push, `rule` says when it may become visible, `files`
+//! reads segments that are stored elsewhere, and this file keeps the other nodes in step.
+
+mod files;
+mod publish;
+pub mod rule;
+
+use crate::SegmentHost;
+use crate::assign::assign_table;
+use cluster_base::rpc::{Link, Method, RpcError};
+use cluster_catalog::{CatalogClient, State, Table, Tombstone};
+use cluster_deepstore::Objects;
+use cluster_routing::observed::Observed;
+use cluster_routing::reports::RELOAD;
+use cluster_types::{NodeRole, Plane, Roles, TableIncarnation, TableVersion};
+use futures_util::future::join_all;
+use rule::{Readiness, readiness};
+use serde::Serialize;
+use std::collections::HashMap;
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+static AWAIT_INDEX: Method = Method { name: "catalog.awaitIndex", plane: Plane::Control, callers: Roles::CONTROLLER };
+static PURGE: Method = Method { name: "object.purge", plane: Plane::Bulk, callers: Roles::CONTROLLER };
+
+/// How long a change waits for a broker or controller that is not yet recorded as down.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a request waits for servers to load or delete files.
+const FILES_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub struct Distribution {
+    catalog: Arc<dyn CatalogClient>,
+    link: Arc<dyn Link>,
+    objects: Arc<Objects>,
+    observed: watch::Receiver<Arc<Observed>>,
+    runtime: Handle,
+    /// The version of each table that was last seen loaded.
+    loaded: Mutex<HashMap<TableIncarnation, TableVersion>>,
+}
+
+impl Distribution {
+    /// Every node has one, which answers the controllers' calls. `drop_links` removes this node's other names of a
+    /// tombstone's objects.
+    pub fn serve(
+        catalog: Arc<dyn CatalogClient>,
+        states: watch::Receiver<Arc<State>>,
+        link: Arc<dyn Link>,
+        objects: Arc<Objects>,
+        observed: watch::Receiver<Arc<Observed>>,
+        runtime: Handle,
+        drop_links: impl Fn(&Tombstone) -> io::Result<()> + Clone + Send + Sync + 'static,
+    ) -> Arc<Distribution> {
+        let awaited = states.clone();
+        link.serve_json(&AWAIT_INDEX, move |_, index: u64| {
+            let state = state_at(awaited.clone(), index);
+            async { state.await.map(drop) }
+        });
+        let store = objects.local().clone();
+        link.serve_json(&PURGE, move |_, (index, ids): (u64, Vec<u64>)| {
+            let (state, store, drop_links) = (state_at(states.clone(), index), store.clone(), drop_links.clone());
+            async move {
+                let state = state.await?;
+                // The node's own catalog decides what may go, not the caller.
+                let purge = move || {
+                    let tombstones = ids.iter().filter_map(|id| state.tombstone(*id));
+                    tombstones.filter(|tombstone| tombstone.delete_after_ms <= state.log_time_ms()).try_for_each(
+                        |tombstone| {
+                            tombstone.keys().iter().try_for_each(|key| store.delete(key)).map_err(io::Error::other)?;
+                            drop_links(tombstone)
+                        },
+                    )
+                };
+                let purged = tokio::task::spawn_blocking(purge).await.unwrap_or_else(|error| Err(error.into()));
+                purged.map_err(|error| RpcError::Failed(error.to_string()))
+            }
+        });
+        Arc::new(Distribution { catalog, link, objects, observed, runtime, loaded: Mutex::default() })
+    }
+
+    /// Calls every node that has one of `roles`, and returns one line per node that is down or failed.
+    fn broadcast(
+        &self,
+        roles: Roles,
+        method: &'static Method,
+        request: &impl Serialize,
+        limit: Duration,
+    ) -> Vec<String> {
+        let state = self.catalog.snapshot();
+        let calls = state.topology().nodes().filter(|node| node.roles.intersects(roles)).map(|node| async move {
+            let error = match node.up {
+                true => self.link.call_json::<_, ()>(node.id, method, request, limit).await.err()?.to_string(),
+                false => "the node is down".to_owned(),
+            };
+            Some(format!("{}: {error}", node.instance_name(node.roles.iter().next()?)))
+        });
+        self.runtime.block_on(join_all(calls)).into_iter().flatten().collect()
+    }
+
+    /// Waits for segments that became visible without a push, as an undelete makes them.
+    fn await_loaded(&self, table: &Table) {
+        let id = table.incarnation;
+        let state = self.catalog.snapshot();
+        if table.segments().any(|segment| state.topology().replicas(id, segment.ordinal).is_empty())
+            && let Err(error) = assign_table(&*self.catalog, id)
+        {
+            tracing::warn!(table = %table.name, %error, "cannot assign segments yet");
+        }
+        let settled = |observed: &Arc<Observed>| {
+            let state = self.catalog.snapshot();
+            state.table(id).into_iter().flat_map(|table| table.segments()).all(|s| {
+                let mut replicas = state.topology().replicas(id, s.ordinal).iter();
+                replicas.any(|node| observed.has(*node, id, s.ordinal, s.generation))
+                    || readiness(&state, observed, self.link.local(), (id, s.ordinal, s.generation))
+                        != Readiness::Loading
+            })
+        };
+        let mut observed = self.observed.clone();
+        if self.runtime.block_on(async { timeout(FILES_TIMEOUT, observed.wait_for(settled)).await.is_err() }) {
+            tracing::warn!(table = %table.name, "segments are still loading; results are flagged as partial until then");
+        }
+    }
+}
+
+impl SegmentHost for Distribution {
+    fn follow(&self, state: &Arc<State>) {
+        let loaded = || self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
+        for table in state.tables() {
+            if loaded().get(&table.incarnation) != Some(&table.version) {
+                self.await_loaded(table);
+                loaded().insert(table.incarnation, table.version);
+            }
+        }
+        loaded().retain(|table, _| state.table(*table).is_some());
+        let index = self.catalog.snapshot().applied_index();
+        for late in self.broadcast(Roles::BROKER.with(NodeRole::Controller), &AWAIT_INDEX, &index, SYNC_TIMEOUT) {
+            tracing::debug!(%late, "a node has not seen the latest change");
+        }
+    }
+
+    fn reload(&self, _: &Arc<State>) {
+        for failure in self.broadcast(Roles::SERVER, &RELOAD, &(), FILES_TIMEOUT) {
+            tracing::warn!(%failure, "a server did not reload");
+        }
+    }
+
+    /// Fails while a node is down, so that the tombstones stay until it is back or removed.
+    fn drop_files(&self, tombstones: &[Arc<Tombstone>]) -> io::Result<()> {
+        let request = (self.catalog.snapshot().applied_index(), tombstones.iter().map(|t| t.id).collect::<Vec<_>>());
+        let failures = self.broadcast(Roles::SERVER.with(NodeRole::Controller), &PURGE, &request, FILES_TIMEOUT);
+        if let Some(shared) = self.objects.shared()? {
+            let mut keys = tombstones.iter().flat_map(|tombstone| tombstone.keys());
+            keys.try_for_each(|key| self.runtime.block_on(shared.delete(&key)))?;
+        }
+        if failures.is_empty() { Ok(()) } else { Err(io::Error::other(failures.join("; "))) }
+    }
+
+    fn unavailable(&self, table: TableIncarnation) -> Vec<String> {
+        let (state, observed) = (self.catalog.snapshot(), self.observed.borrow().clone());
+        let segments = state.table(table).into_iter().flat_map(|table| table.segments());
+        let missing =
+            segments.filter(|s| !observed.servers.values().any(|report| report.has(table, s.ordinal, s.generation)));
+        missing.map(|segment| segment.name.to_string()).collect()
+    }
+}
+
+async fn state_at(mut states: watch::Receiver<Arc<State>>, index: u64) -> Result<Arc<State>, RpcError> {
+    let state = states.wait_for(|state| state.applied_index() >= index).await;
+    state.map(|state| state.clone()).map_err(|_| RpcError::Failed("the node is stopping".to_owned()))
+}

@@ -1,0 +1,118 @@
+//! A replicated push: log the intent, store the files, let the servers load them, then publish.
+//!
+//! A proposal that times out may still commit. So nothing is deleted because a push failed: only a committed abort, after
+//! which the last part is rejected, turns the files into tombstones.
+
+use super::Distribution;
+use super::rule::{Readiness, readiness};
+use crate::assign::assign_table;
+use crate::push::Verified;
+use crate::tables::REPLACE_WINDOW_MS;
+use crate::{Error, Result, SegmentHost};
+use cluster_base::crash_point;
+use cluster_catalog::command::{AbortPush, PushSegments, ROWS_MAX};
+use cluster_catalog::{Body, Command, NewSegment, Outcome, PushMode, Rejection};
+use cluster_types::{OperationId, TableIncarnation};
+use std::time::{Duration, Instant};
+
+/// A push fails once a segment has had too few working servers for this long.
+const BLOCKED_MAX: Duration = Duration::from_secs(20);
+/// A push fails once a single segment has been loading for this long.
+const LOADING_MAX: Duration = Duration::from_secs(1800);
+
+impl Distribution {
+    pub(crate) fn publish(
+        &self,
+        table: TableIncarnation,
+        files: &[Verified],
+        rows: &[NewSegment],
+        mode: PushMode,
+        push: OperationId,
+    ) -> Result<Outcome> {
+        let mut part = 0;
+        let mut send = |segments: &[NewSegment], last| {
+            let body = PushSegments {
+                table,
+                push,
+                part,
+                last,
+                mode,
+                segments: segments.to_vec(),
+                window_ms: REPLACE_WINDOW_MS,
+            };
+            part += 1;
+            self.propose(Body::PushSegments(body))
+        };
+        for rows in rows.chunks(ROWS_MAX) {
+            send(rows, false)?;
+        }
+        self.store(files)?;
+        crash_point::reached(crash_point::PUSH_STORED);
+        // See `StagedPush::is_stored`.
+        send(&[], false)?;
+        assign_table(&*self.catalog, table)?;
+        self.runtime.block_on(self.await_ready(table, files))?;
+        crash_point::reached(crash_point::PUSH_OPENED);
+        let outcome = send(&[], true)?;
+        self.follow(&self.catalog.snapshot());
+        Ok(outcome)
+    }
+
+    /// Afterwards the push is either published or can never be.
+    pub(crate) fn abort(&self, table: TableIncarnation, push: OperationId) -> Result<()> {
+        match self.propose(Body::AbortPush(AbortPush { table, push, window_ms: 0 })) {
+            Ok(_) | Err(cluster_catalog::Error::Rejected(Rejection::NoPush { .. } | Rejection::NoTable { .. })) => {
+                Ok(())
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn propose(&self, body: Body) -> cluster_catalog::Result<Outcome> {
+        Ok(self.catalog.propose(Command::new(self.catalog.operation(), body))?.outcome)
+    }
+
+    fn store(&self, files: &[Verified]) -> Result<()> {
+        let failed = |error| {
+            Error::Busy(format!("cannot write to the deep store: {error}; nothing was changed, push again later"))
+        };
+        let Some(shared) = self.objects.shared().map_err(failed)? else {
+            let objects: Vec<_> = files.iter().map(|segment| (&*segment.file.path, &*segment.key)).collect();
+            return Ok(self.objects.local().put(&objects)?);
+        };
+        files
+            .iter()
+            .try_for_each(|segment| self.runtime.block_on(shared.upload(&segment.file.path, &segment.key)))
+            .map_err(failed)
+    }
+
+    async fn await_ready(&self, table: TableIncarnation, files: &[Verified]) -> Result<()> {
+        let mut reports = self.observed.clone();
+        let (mut waiting_for, mut since) = (None, Instant::now());
+        loop {
+            let (state, observed) = (self.catalog.snapshot(), reports.borrow_and_update().clone());
+            if state.table(table).is_none() {
+                return Err(cluster_catalog::Error::from(Rejection::NoTable { table }).into());
+            }
+            let mut all =
+                files.iter().map(|s| (s, readiness(&state, &observed, self.link.local(), (table, s.slot.0, s.slot.1))));
+            let Some((segment, status)) = all.find(|(_, status)| *status != Readiness::Ready) else { return Ok(()) };
+            let (limit, reason) = match &status {
+                Readiness::Blocked(reason) => (BLOCKED_MAX, reason.as_str()),
+                _ => (LOADING_MAX, "a server is still loading it after 30 minutes"),
+            };
+            if waiting_for != Some((segment.slot, limit)) {
+                (waiting_for, since) = (Some((segment.slot, limit)), Instant::now());
+            } else if since.elapsed() > limit {
+                return Err(Error::Busy(format!(
+                    "segment `{}` cannot be served: {reason}; nothing was changed, see `gamay cluster status` and push again",
+                    segment.file.name
+                )));
+            }
+            // The timeout picks up changes of the assignment.
+            if let Ok(Err(_)) = tokio::time::timeout(Duration::from_millis(200), reports.changed()).await {
+                return Err(Error::Busy("the controller is stopping; nothing was changed, push again".to_owned()));
+            }
+        }
+    }
+}

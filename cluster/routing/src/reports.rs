@@ -1,0 +1,112 @@
+//! Carries server reports to brokers and controllers. The stream's heartbeats double as the failure detector.
+
+use crate::observed::{Observed, ServerReport};
+use cluster_base::rpc::{self, Link, Method, RpcError};
+use cluster_catalog::State;
+use cluster_types::{NodeId, NodeRole, Plane, Roles};
+use futures_util::stream::{self, StreamExt};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::timeout;
+
+static WATCH: Method =
+    Method { name: "server.watch", plane: Plane::Control, callers: Roles::BROKER.with(NodeRole::Controller) };
+/// Retries a server's failed loads now; returns when each has been tried.
+pub static RELOAD: Method = Method { name: "server.reload", plane: Plane::Control, callers: Roles::CONTROLLER };
+
+const HEARTBEAT: Duration = Duration::from_millis(200);
+/// After this long without a frame a server counts as silent.
+const SILENCE: Duration = Duration::from_millis(800);
+
+/// Streams this server's report on every change, and empty frames in between.
+pub fn serve(link: &dyn Link, mut reports: watch::Receiver<Arc<ServerReport>>) {
+    reports.mark_changed();
+    let next = |mut reports: watch::Receiver<Arc<ServerReport>>| async move {
+        let frame = match timeout(HEARTBEAT, reports.changed()).await {
+            Ok(changed) => {
+                changed.ok()?;
+                let report = reports.borrow_and_update().clone();
+                rpc::to_json(&*report)
+            }
+            Err(_) => Default::default(),
+        };
+        Some((Ok(frame), reports))
+    };
+    link.serve(&WATCH, Arc::new(move |_| stream::unfold(reports.clone(), next).boxed()));
+}
+
+/// Follows every other server in the catalog. A server in this process writes its own report to `observed`.
+pub async fn watch_servers(
+    link: Arc<dyn Link>,
+    mut catalog: watch::Receiver<Arc<State>>,
+    observed: watch::Sender<Arc<Observed>>,
+) {
+    let mut tasks = JoinSet::new();
+    let mut watched: BTreeMap<NodeId, AbortHandle> = BTreeMap::new();
+    loop {
+        let state = catalog.borrow_and_update().clone();
+        for (node, task) in watched.extract_if(.., |node, _| state.topology().node(*node).is_none()) {
+            task.abort();
+            observed.send_modify(|observed| {
+                let observed = Arc::make_mut(observed);
+                observed.servers.remove(&node);
+                observed.silent.remove(&node);
+            });
+        }
+        while tasks.try_join_next().is_some() {}
+        for node in state.topology().nodes_with(NodeRole::Server).filter(|node| node.id != link.local()) {
+            watched
+                .entry(node.id)
+                .or_insert_with(|| tasks.spawn(watch_server(link.clone(), node.id, observed.clone())));
+        }
+        if catalog.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+async fn watch_server(link: Arc<dyn Link>, node: NodeId, observed: watch::Sender<Arc<Observed>>) {
+    loop {
+        let error = read_reports(&*link, node, &observed).await;
+        observed.send_if_modified(|observed| {
+            let Some(last) = observed.servers.get(&node).cloned() else { return false };
+            tracing::info!(%node, %error, "a server went silent");
+            let observed = Arc::make_mut(observed);
+            observed.servers.remove(&node);
+            observed.silent.insert(node, last);
+            true
+        });
+        tokio::time::sleep(HEARTBEAT).await;
+    }
+}
+
+async fn read_reports(link: &dyn Link, node: NodeId, observed: &watch::Sender<Arc<Observed>>) -> RpcError {
+    let mut frames = link.call(node, &WATCH, Default::default(), None);
+    // The first frame may need a handshake.
+    let mut patience = SILENCE * 4;
+    loop {
+        match timeout(patience, frames.next()).await {
+            Err(_) => return RpcError::Timeout,
+            Ok(None) => return RpcError::Unreachable("the server stopped".to_owned()),
+            Ok(Some(Err(error))) => return error,
+            Ok(Some(Ok(frame))) if frame.is_empty() => {}
+            Ok(Some(Ok(frame))) => match rpc::from_json(&frame) {
+                Ok(report) => record(observed, node, Arc::new(report)),
+                Err(error) => return error,
+            },
+        }
+        patience = SILENCE;
+    }
+}
+
+/// Stores the report of a live server.
+pub fn record(observed: &watch::Sender<Arc<Observed>>, node: NodeId, report: Arc<ServerReport>) {
+    observed.send_modify(|observed| {
+        let observed = Arc::make_mut(observed);
+        observed.silent.remove(&node);
+        observed.servers.insert(node, report);
+    });
+}

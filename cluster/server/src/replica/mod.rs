@@ -1,0 +1,242 @@
+//! Keeps a server's segments equal to its assignment: `plan` decides, `download` copies, this file runs both.
+
+mod download;
+pub mod plan;
+
+pub use download::download_rate;
+
+use crate::Server;
+use cluster_base::rpc::{Link, RpcError};
+use cluster_catalog::State;
+use cluster_deepstore::{Expected, Objects, PreparedSegment};
+use cluster_leaf::SegmentSource;
+use cluster_routing::observed::{Observed, ServerReport};
+use cluster_routing::reports;
+use cluster_types::{Generation, NodeId, SegmentOrdinal, TableIncarnation, error_chain};
+use download::Downloader;
+use plan::{Action, Reconciler, Replica, ReplicaId};
+use prometheus_client::metrics::counter::Counter;
+use shard::SegmentHandle;
+use std::collections::HashMap;
+use std::io;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::time::{Duration, Instant};
+use tokio::sync::{Notify, Semaphore, oneshot, watch};
+use tokio::task::JoinSet;
+
+/// Segments that one server opens or downloads at once.
+const LOADS_MAX: usize = 4;
+
+type Handles = HashMap<ReplicaId, Arc<SegmentHandle>>;
+
+/// The segment replicas of one server.
+pub struct Replicas {
+    node: NodeId,
+    files: Arc<Server>,
+    downloader: Downloader,
+    catalog: watch::Receiver<Arc<State>>,
+    reconciler: Mutex<Reconciler>,
+    handles: RwLock<Handles>,
+    epoch: AtomicU64,
+    started: Instant,
+    loads: Semaphore,
+    wake: Notify,
+    draining: AtomicBool,
+    reloads: Mutex<Vec<oneshot::Sender<()>>>,
+    report: watch::Sender<Arc<ServerReport>>,
+    observed: watch::Sender<Arc<Observed>>,
+}
+
+impl Replicas {
+    /// Opens the assigned segments that are on this disk, which blocks, and starts reporting. [`Replicas::run`] downloads
+    /// the others, by way of the folder `scratch`.
+    pub fn open(
+        files: Arc<Server>,
+        objects: Arc<Objects>,
+        scratch: PathBuf,
+        link: &Arc<dyn Link>,
+        catalog: watch::Receiver<Arc<State>>,
+        observed: watch::Sender<Arc<Observed>>,
+    ) -> Arc<Replicas> {
+        let replicas = Arc::new(Replicas {
+            node: link.local(),
+            files,
+            downloader: Downloader::new(objects, catalog.clone(), scratch),
+            catalog,
+            reconciler: Mutex::new(Reconciler::new(link.local())),
+            handles: RwLock::default(),
+            epoch: AtomicU64::new(0),
+            started: Instant::now(),
+            loads: Semaphore::new(LOADS_MAX),
+            wake: Notify::new(),
+            draining: AtomicBool::new(false),
+            reloads: Mutex::default(),
+            report: watch::Sender::default(),
+            observed,
+        });
+        let loads = replicas.step();
+        let assigned: Vec<_> = loads.iter().map(|(replica, _)| replica).collect();
+        Server::open_all(&assigned, |replica| replicas.finish(replica, replicas.open_local(replica, false)));
+        reports::record(&replicas.observed, replicas.node, Arc::default());
+        replicas.publish();
+        reports::serve(&**link, replicas.report.subscribe());
+        let this = replicas.clone();
+        link.serve_json(&reports::RELOAD, move |_, (): ()| {
+            let (done, tried) = oneshot::channel();
+            lock(&this.reloads).push(done);
+            this.wake.notify_one();
+            async { tried.await.map_err(|_| RpcError::Failed("the server is stopping".to_owned())) }
+        });
+        replicas
+    }
+
+    pub async fn run(self: Arc<Self>) {
+        let (mut catalog, mut loading, mut reloads) = (self.catalog.clone(), JoinSet::new(), Vec::new());
+        loop {
+            catalog.mark_unchanged();
+            while loading.try_join_next().is_some() {}
+            let requested = std::mem::take(&mut *lock(&self.reloads));
+            if !requested.is_empty() {
+                lock(&self.reconciler).retry_now();
+                reloads.extend(requested);
+            }
+            for (replica, suspect) in self.step() {
+                let this = self.clone();
+                loading.spawn(async move { this.finish(&replica, this.load(&replica, suspect).await) });
+            }
+            self.publish();
+            if loading.is_empty() {
+                reloads.drain(..).for_each(|done| done.send(()).unwrap_or_default());
+            }
+            let wakeup = lock(&self.reconciler).next_wakeup();
+            let due = self.started + Duration::from_millis(wakeup.unwrap_or(0));
+            tokio::select! {
+                changed = catalog.changed() => if changed.is_err() { return },
+                Some(_) = loading.join_next() => {}
+                () = self.wake.notified() => {}
+                () = tokio::time::sleep_until(due.into()), if wakeup.is_some() => {}
+            }
+        }
+    }
+
+    /// Tells brokers to prefer other replicas.
+    pub fn drain(&self) {
+        self.draining.store(true, Ordering::Relaxed);
+        self.publish();
+    }
+
+    /// How many assigned segments are not loaded.
+    pub fn pending(&self) -> usize {
+        lock(&self.reconciler).pending()
+    }
+
+    pub fn downloaded_bytes(&self) -> Counter {
+        self.downloader.bytes.clone()
+    }
+
+    /// Unloads and deletes what is due, and returns what is to be loaded.
+    fn step(&self) -> Vec<(Replica, bool)> {
+        let state = self.catalog.borrow().clone();
+        let actions = lock(&self.reconciler).step(&state, self.now());
+        let mut loads = Vec::new();
+        for action in actions {
+            match action {
+                Action::Load { replica, suspect } => loads.push((replica, suspect)),
+                Action::Unload(id) => drop(self.change(|handles| handles.remove(&id))),
+                Action::Delete(Replica { id: (table, ordinal, generation), key, .. }) => {
+                    self.files.forget(table, ordinal, generation);
+                    if let Err(error) = self.files.deep_store.delete(&key) {
+                        tracing::warn!(error = %error_chain(&error), "cannot delete a replica that has moved");
+                    }
+                }
+            }
+        }
+        loads
+    }
+
+    async fn load(self: &Arc<Self>, replica: &Replica, suspect: bool) -> io::Result<Arc<SegmentHandle>> {
+        let _permit = self.loads.acquire().await;
+        let open = |verify| {
+            let (this, replica) = (self.clone(), replica.clone());
+            tokio::task::spawn_blocking(move || this.open_local(&replica, verify))
+        };
+        let local = match open(suspect).await? {
+            Ok(handle) => return Ok(handle),
+            Err(error) => error,
+        };
+        self.downloader.fetch(replica).await.map_err(|error| io::Error::other(format!("{local}; {error}")))?;
+        open(false).await?
+    }
+
+    fn open_local(&self, replica: &Replica, verify: bool) -> io::Result<Arc<SegmentHandle>> {
+        let (table, ordinal, generation) = replica.id;
+        let expected = Expected { digest: &replica.digest, bytes: Some(replica.bytes) };
+        self.files.open_committed(PreparedSegment { table, ordinal, generation, key: &replica.key }, expected, verify)
+    }
+
+    fn finish(&self, replica: &Replica, opened: io::Result<Arc<SegmentHandle>>) {
+        let outcome = opened.map_err(|error| error_chain(&error));
+        if let Err(reason) = &outcome {
+            let table = self.catalog.borrow().table(replica.id.0).map(|table| table.name.clone()).unwrap_or_default();
+            tracing::error!(%table, segment = %replica.name, %reason, "a segment cannot be served");
+        }
+        // Held while the handle is added, so that a report of damage cannot come in between.
+        let mut reconciler = lock(&self.reconciler);
+        let outcome = outcome.map(|handle| drop(self.change(|handles| handles.insert(replica.id, handle))));
+        reconciler.finished(replica.id, outcome, self.now());
+    }
+
+    fn change<T>(&self, change: impl FnOnce(&mut Handles) -> T) -> T {
+        let result = change(&mut self.handles.write().unwrap_or_else(PoisonError::into_inner));
+        self.epoch.fetch_add(1, Ordering::Release);
+        result
+    }
+
+    fn publish(&self) {
+        // Held to the end, so that reports are sent in order.
+        let reconciler = lock(&self.reconciler);
+        let report = Arc::new(ServerReport { draining: self.draining.load(Ordering::Relaxed), ..reconciler.report() });
+        if *self.report.borrow() != report {
+            reports::record(&self.observed, self.node, report.clone());
+            self.report.send_replace(report);
+        }
+    }
+
+    fn now(&self) -> u64 {
+        self.started.elapsed().as_millis() as u64
+    }
+}
+
+impl SegmentSource for Replicas {
+    fn handle(
+        &self,
+        table: TableIncarnation,
+        ordinal: SegmentOrdinal,
+        generation: Generation,
+    ) -> Option<Arc<SegmentHandle>> {
+        self.handles.read().unwrap_or_else(PoisonError::into_inner).get(&(table, ordinal, generation)).cloned()
+    }
+
+    fn epoch(&self) -> u64 {
+        self.epoch.load(Ordering::Acquire)
+    }
+
+    fn report_corrupt(&self, error: &shard::Error) {
+        let (shard::Error::Segment { file, .. } | shard::Error::Io { file, .. }) = error else { return };
+        let mut reconciler = lock(&self.reconciler);
+        let damaged =
+            self.change(|handles| handles.extract_if(|_, handle| handle.path().to_string_lossy() == **file).next());
+        let Some((id, handle)) = damaged else { return };
+        tracing::error!(segment = handle.name(), %error, "a scan found a damaged segment");
+        reconciler.finished(id, Err(error_chain(error)), self.now());
+        drop(reconciler);
+        self.publish();
+        self.wake.notify_one();
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,56 @@
+//! Starts a node's controller and gives the REST routes their cluster state.
+
+use super::{DataPlane, Member};
+use axum::{Extension, Router};
+use cluster_api::one_node::Controller;
+use cluster_api::{AppState, forward, router};
+use cluster_base::data_dir::DataDir;
+use cluster_broker::transforms::SqlTransformPlanner;
+use cluster_controller::{Coordinator, Servers};
+use cluster_deepstore::DeepStore;
+use cluster_types::{NodeRole, error_chain};
+use std::sync::Arc;
+
+/// On a node without the controller role it only reads the catalog and answers lease probes.
+pub(crate) struct ControlPlane {
+    pub controller: Arc<Controller>,
+    coordinator: Arc<Coordinator>,
+}
+
+impl ControlPlane {
+    pub fn start(member: &Member, dir: &DataDir, data: &DataPlane) -> ControlPlane {
+        let (store, servers) = (DeepStore::local(dir.deep_store()), Servers::Cluster(data.distribution.clone()));
+        let role = cluster_controller::Controller::new(
+            member.catalog.clone(),
+            store,
+            servers,
+            Arc::new(SqlTransformPlanner),
+            dir,
+        );
+        let controller = Arc::new(Controller::of_cluster(role));
+        let coordinator =
+            Coordinator::new(controller.clone(), member.catalog.clone(), member.link.clone(), data.observed.clone());
+        if member.roles().contains(NodeRole::Controller) {
+            member.control.spawn(coordinator.clone().run());
+            let settling = controller.clone();
+            let settle = move || {
+                if let Err(error) = settling.settle_pushes() {
+                    tracing::warn!(error = %error_chain(&error), "the files of interrupted pushes stay in the deep store");
+                }
+            };
+            // It needs a quorum, which a start does not wait for.
+            if member.has_cluster_ports() { drop(member.control.spawn_blocking(settle)) } else { settle() }
+        }
+        ControlPlane { controller, coordinator }
+    }
+
+    pub fn controller_routes(&self, member: &Member, app: AppState) -> Router {
+        let routes = router::controller(app).layer(Extension(self.coordinator.clone()));
+        match &member.join {
+            Some(join) => {
+                forward::to_owner(routes.layer(Extension(join.clone())), self.controller.clone(), member.link.clone())
+            }
+            None => routes,
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Connects the roles of one node to the segments of the whole cluster.
+
+use super::Member;
+use anyhow::Result;
+use axum::Router;
+use axum::http::StatusCode;
+use axum::routing::get;
+use cluster_api::{AppState, health};
+use cluster_base::data_dir::DataDir;
+use cluster_base::metrics::Metrics;
+use cluster_broker::ClusterLeaves;
+use cluster_catalog::CatalogClient;
+use cluster_controller::assign::assign_table;
+use cluster_controller::distribution::Distribution;
+use cluster_deepstore::{DeepStore, Objects};
+use cluster_leaf::SegmentSource;
+use cluster_routing::observed::Observed;
+use cluster_routing::reports::watch_servers;
+use cluster_server::Server;
+use cluster_server::leaf_service::{LeafLimits, LeafServer};
+use cluster_server::replica::Replicas;
+use cluster_types::{NodeRole, Roles};
+use shard::{Residency, Shards};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+
+/// How long a start waits for the first report of each server that is recorded as up.
+const REPORTS_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for brokers to learn that a server drains.
+const DRAIN_NOTICE: Duration = Duration::from_millis(500);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
+
+pub(crate) struct DataPlane {
+    pub leaves: Arc<ClusterLeaves>,
+    pub distribution: Arc<Distribution>,
+    pub observed: watch::Receiver<Arc<Observed>>,
+    server: Option<(Arc<Replicas>, Arc<LeafServer>)>,
+}
+
+impl DataPlane {
+    /// Returns once the segments on this disk are open.
+    pub fn start(
+        member: &Member,
+        dir: &DataDir,
+        shards: &Shards,
+        residency: Residency,
+        limits: LeafLimits,
+        metrics: &mut Metrics,
+        queries: &Handle,
+    ) -> Result<DataPlane> {
+        let Member { link, catalog, control, storage, .. } = member;
+        let (state, store) = (catalog.snapshot(), DeepStore::local(dir.deep_store()));
+        if member.roles() == Roles::ALL && state.topology().nodes().len() == 1 {
+            // A migrated catalog has no assignments yet.
+            state.tables().try_for_each(|table| assign_table(&**catalog, table.incarnation))?;
+        }
+        let (reports, mut observed) = watch::channel(Arc::<Observed>::default());
+        let objects = Objects::serve(store.clone(), link.clone(), catalog.watch());
+        let files = Arc::new(Server::new(shards.clone(), store, dir.segments(), residency, &state));
+        let server = member.roles().contains(NodeRole::Server).then(|| {
+            let scratch = dir.work().join(format!("downloads-{}", catalog.operation()));
+            let replicas =
+                Replicas::open(files.clone(), objects.clone(), scratch, link, catalog.watch(), reports.clone());
+            let service = LeafServer::serve(&**link, replicas.clone(), shards.clone(), limits);
+            metrics.collect(service.metrics());
+            metrics.register("segment_download_bytes", "Bytes of segments downloaded", replicas.downloaded_bytes());
+            storage.spawn(replicas.clone().run());
+            storage.spawn(service.clone().run());
+            (replicas, service)
+        });
+        if member.roles() != Roles::SERVER {
+            control.spawn(watch_servers(link.clone(), catalog.watch(), reports));
+            let servers = || state.topology().nodes_with(NodeRole::Server).filter(|node| node.up);
+            let heard = observed.wait_for(|observed| servers().all(|node| observed.servers.contains_key(&node.id)));
+            if control.block_on(async { tokio::time::timeout(REPORTS_TIMEOUT, heard).await.is_err() }) {
+                tracing::warn!("some servers have not reported yet");
+            }
+        }
+        let local = server.as_ref().map(|(replicas, _)| replicas.clone() as Arc<dyn SegmentSource>);
+        let leaves =
+            ClusterLeaves::new(link.clone(), catalog.watch(), observed.clone(), shards.clone(), local, queries.clone());
+        metrics.collect(leaves.metrics());
+        storage.spawn(leaves.clone().run());
+        let distribution = Distribution::serve(
+            catalog.clone(),
+            catalog.watch(),
+            link.clone(),
+            objects,
+            observed.clone(),
+            storage.clone(),
+            move |tombstone| files.drop_files(tombstone),
+        );
+        let uploader = distribution.clone();
+        storage.spawn(async move { uploader.backfill().await });
+        Ok(DataPlane { leaves, distribution, observed, server })
+    }
+
+    /// The HTTP routes of a node that is only a server.
+    pub fn server_routes(&self, app: AppState) -> Router {
+        let replicas = self.server.as_ref().map(|(replicas, _)| replicas.clone());
+        let readiness = move || async move {
+            match replicas.map_or(0, |replicas| replicas.pending()) {
+                0 => (StatusCode::OK, "OK".to_owned()),
+                pending => (StatusCode::SERVICE_UNAVAILABLE, format!("{pending} assigned segments are not loaded")),
+            }
+        };
+        Router::new()
+            .route("/health", get(health::health))
+            .route("/health/liveness", get(health::liveness))
+            .route("/health/readiness", get(readiness))
+            .route("/metrics", get(health::metrics))
+            .with_state(app)
+    }
+
+    /// Moves queries to other replicas and waits for those that are running.
+    pub fn drain(&self) {
+        let Some((replicas, service)) = &self.server else { return };
+        replicas.drain();
+        std::thread::sleep(DRAIN_NOTICE);
+        let started = Instant::now();
+        while service.in_flight() > 0 && started.elapsed() < DRAIN_TIMEOUT {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    }
+}

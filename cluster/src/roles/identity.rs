@@ -1,0 +1,145 @@
+//! Who this node is: created by the first start or by a join, and kept in the data directory.
+
+use super::options::ClusterOptions;
+use anyhow::{Context, Result, bail, ensure};
+use cluster_base::data_dir::{DataDir, sync_dir};
+use cluster_controller::join::{Applicant, Membership, new_node_id};
+use cluster_transport::{Authority, JoinToken, NodeKey};
+use cluster_types::{ClusterId, NodeAddress, NodeId, NodeRole, Roles};
+use serde::{Deserialize, Serialize};
+use std::io::{self, Read, Write};
+use std::path::Path;
+use std::time::{Duration, Instant};
+use tokio::runtime::Handle;
+
+const FILE: &str = "identity.json";
+pub(super) const TLS_DIR: &str = "tls";
+const JOIN_PATIENCE: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Identity {
+    pub node: NodeId,
+    pub cluster: ClusterId,
+    pub roles: Roles,
+    /// Set once the node has cluster ports.
+    pub zone: Option<String>,
+    /// The digest of the token with which the node joined.
+    joined_with: Option<String>,
+    /// The other controllers, so that a node that has lost its catalog finds them.
+    pub seeds: Vec<(NodeId, NodeAddress)>,
+}
+
+impl Identity {
+    pub fn establish(dir: &DataDir, options: &ClusterOptions, hosts: &[String], runtime: &Handle) -> Result<Identity> {
+        let path = dir.root().join(FILE);
+        let saved: Option<Identity> = match std::fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            read => read
+                .and_then(|json| Ok(serde_json::from_slice(&json)?))
+                .with_context(|| format!("read {}", path.display()))?,
+        };
+        let identity = match (saved, &options.join) {
+            (Some(saved), None) => saved,
+            (Some(saved), Some(token)) if saved.joined_with == Some(token.secret().digest()) => saved,
+            (None, Some(token)) if !has_catalog(dir)? => runtime.block_on(join(dir, token, options, hosts))?,
+            (_, Some(_)) => bail!(
+                "{} already belongs to a cluster; leave out --join, or use an empty --data-dir",
+                dir.root().display()
+            ),
+            (None, None) => found(dir, options)?,
+        };
+        ensure!(
+            options.roles.is_none_or(|roles| roles == identity.roles),
+            "this node has the roles {}, which cannot change; add a new node with other roles",
+            identity.roles
+        );
+        if let (Some(asked), Some(zone), Some(_)) = (&options.zone, &identity.zone, &identity.joined_with) {
+            ensure!(
+                asked == zone,
+                "this node joined in zone {zone}, which cannot change; add a new node in zone {asked}"
+            );
+        }
+        Ok(identity)
+    }
+
+    pub fn save(&self, root: &Path) -> Result<()> {
+        replace_file(&root.join(FILE), &serde_json::to_string_pretty(self)?)
+    }
+}
+
+/// Writes a file of mode 0600 atomically and durably. An unchanged file is left alone, so a full disk stops no restart.
+pub(crate) fn replace_file(path: &Path, content: &str) -> Result<()> {
+    if std::fs::read(path).is_ok_and(|present| present == content.as_bytes()) {
+        return Ok(());
+    }
+    let folder = path.parent().context("a file has a folder")?;
+    let write = || {
+        let mut file = tempfile::NamedTempFile::new_in(folder)?;
+        file.write_all(content.as_bytes())?;
+        file.as_file().sync_all()?;
+        file.persist(path)?;
+        sync_dir(folder)
+    };
+    write().with_context(|| format!("write {}", path.display()))
+}
+
+pub(super) fn has_catalog(dir: &DataDir) -> io::Result<bool> {
+    let names =
+        std::fs::read_dir(dir.catalog())?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
+    Ok(names.iter().any(|name| name == "slots" || name.to_string_lossy().starts_with("raft-")))
+}
+
+fn found(dir: &DataDir, options: &ClusterOptions) -> Result<Identity> {
+    let roles = options.roles.unwrap_or(Roles::ALL);
+    ensure!(
+        roles.contains(NodeRole::Controller),
+        "the first node of a cluster must be a controller; others need --join TOKEN"
+    );
+    let mut cluster = [0; 16];
+    std::fs::File::open("/dev/urandom")
+        .and_then(|mut random| random.read_exact(&mut cluster))
+        .context("read /dev/urandom")?;
+    let identity = Identity {
+        node: new_node_id(),
+        cluster: ClusterId(cluster),
+        roles,
+        zone: None,
+        joined_with: None,
+        seeds: Vec::new(),
+    };
+    identity.save(dir.root())?;
+    Ok(identity)
+}
+
+async fn join(dir: &DataDir, token: &JoinToken, options: &ClusterOptions, hosts: &[String]) -> Result<Identity> {
+    let tls = dir.root().join(TLS_DIR);
+    let key = NodeKey::load_or_generate(&tls)?;
+    let applicant = Applicant { hosts: hosts.to_vec(), roles: options.roles, zone: options.zone.clone() };
+    let started = Instant::now();
+    let (credentials, membership) = loop {
+        match cluster_transport::join(token, key.clone(), &applicant).await {
+            Err(error @ cluster_transport::Error::JoinUnavailable(_)) if started.elapsed() < JOIN_PATIENCE => {
+                tracing::warn!("{error}; trying again");
+                tokio::time::sleep(Duration::from_millis(500)).await;
+            }
+            joined => break joined?,
+        }
+    };
+    let Membership { cluster, node, roles, zone, controllers, authority } = membership;
+    if let Some(pem) = authority {
+        Authority::from_pem(&pem)?.save(&tls)?;
+    }
+    credentials.save(&tls)?;
+    // Saved last: until then the same command joins again.
+    let identity = Identity {
+        node,
+        cluster,
+        roles,
+        zone: Some(zone),
+        joined_with: Some(token.secret().digest()),
+        seeds: controllers,
+    };
+    identity.save(dir.root())?;
+    Ok(identity)
+}

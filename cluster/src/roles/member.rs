@@ -1,0 +1,280 @@
+//! A node's membership: its link to the other nodes, its copy of the catalog and its entry in it.
+
+use super::identity::{Identity, TLS_DIR, has_catalog};
+use super::options::ClusterOptions;
+use anyhow::{Context, Result, bail, ensure};
+use cluster_base::data_dir::DataDir;
+use cluster_base::rpc::{Link, LocalNetwork, RpcError};
+use cluster_catalog::log::FileDisk;
+use cluster_catalog::records::PutRecord;
+use cluster_catalog::topology::{NodeSpec, TopologyChange};
+use cluster_catalog::{Body, CatalogClient, Command, State};
+use cluster_consensus::{Mode, ReplicatedCatalog};
+use cluster_controller::join::{JoinService, controllers};
+use cluster_deepstore::{SHARED_STORE_RECORD, SharedStore, shared_store_url};
+use cluster_transport::{Authority, Credentials, NodeKey, QuicLink, renewal};
+use cluster_types::{NodeAddress, NodeRole, Roles};
+use std::net::{IpAddr, UdpSocket};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::runtime::{Builder, Handle, Runtime};
+
+const DEFAULT_ZONE: &str = "default";
+
+enum Network {
+    /// A single node opens no cluster ports.
+    InProcess(LocalNetwork),
+    Quic(Arc<QuicLink>),
+}
+
+/// Dropping it stops the cluster tasks, hands over Raft leadership and frees the ports.
+pub(crate) struct Member {
+    identity: Identity,
+    network: Network,
+    pub address: NodeAddress,
+    pub link: Arc<dyn Link>,
+    pub catalog: Arc<ReplicatedCatalog>,
+    pub join: Option<Arc<JoinService>>,
+    /// Runs leases and reports, which must not wait behind queries or loads.
+    pub control: Handle,
+    /// Runs downloads and loads. Pushes wait for these on the background runtime, so they cannot share its threads.
+    pub storage: Handle,
+    runtimes: Vec<Runtime>,
+}
+
+impl Member {
+    /// `hosts` are the names and addresses for the node's certificate.
+    pub fn open(
+        dir: &DataDir,
+        ip: IpAddr,
+        hosts: Vec<String>,
+        options: &ClusterOptions,
+        queries: &Handle,
+    ) -> Result<Member> {
+        let runtime = |name: &str| Builder::new_multi_thread().worker_threads(1).thread_name(name).enable_all().build();
+        let runtimes = vec![runtime("storage")?, runtime("control")?];
+        let (storage, control) = (runtimes[0].handle().clone(), runtimes[1].handle().clone());
+        let mut identity = Identity::establish(dir, options, &hosts, &control)?;
+        if identity.seeds.is_empty() && !has_catalog(dir)? {
+            dir.check_has_no_segments()?;
+        }
+        let mut address = NodeAddress { ip, query: 8098, control: 8095, bulk: 8096 };
+        if identity.zone.is_none() {
+            let network = LocalNetwork::default();
+            let link = network.attach(identity.node, identity.roles);
+            let catalog = open_catalog(dir, &identity, link.clone())?;
+            // A migrated catalog keeps its own cluster id.
+            identity.cluster = catalog.snapshot().cluster();
+            if *options == ClusterOptions::default() && ip.is_loopback() {
+                let network = Network::InProcess(network);
+                return Ok(Member {
+                    identity,
+                    network,
+                    address,
+                    link,
+                    catalog,
+                    join: None,
+                    control,
+                    storage,
+                    runtimes,
+                });
+            }
+            catalog.stop();
+            network.detach(identity.node);
+        }
+        let tls = dir.root().join(TLS_DIR);
+        let credentials = match Credentials::load(&tls)? {
+            Some(credentials) => credentials,
+            None if identity.zone.is_none() => found_authority(&tls, &identity, &hosts)?,
+            None => bail!("the node certificate is missing from {}; restore it, or join as a new node", tls.display()),
+        };
+        identity.zone = options.zone.clone().or(identity.zone).or_else(|| Some(DEFAULT_ZONE.to_owned()));
+        identity.save(dir.root())?;
+        let port = |given: Option<u16>, default| {
+            given.unwrap_or_else(|| UdpSocket::bind((ip, default)).map_or(0, |_| default))
+        };
+        address.query = port(options.query_port, address.query);
+        address.control = port(options.control_port, address.control);
+        address.bulk = port(options.bulk_port, address.bulk);
+        let quic = QuicLink::bind(&credentials, address, Some(queries.clone()))?;
+        let link: Arc<dyn Link> = quic.clone();
+        quic.set_addresses(identity.seeds.clone());
+        let authority = Authority::load(&tls)?;
+        let catalog = open_catalog(dir, &identity, link.clone())?;
+        let join = authority.map(|authority| serve_joins(&quic, JoinService { catalog: catalog.clone(), authority }));
+        control.spawn(follow_addresses(quic.clone(), catalog.watch(), identity.clone(), dir.root().to_owned()));
+        let states = catalog.watch();
+        let signers = move || controllers(&states.borrow()).into_iter().map(|(id, _)| id).collect();
+        control.spawn(renewal::run(link.clone(), credentials, tls, hosts, signers));
+        Ok(Member {
+            identity,
+            address: quic.address(),
+            network: Network::Quic(quic),
+            link,
+            catalog,
+            join,
+            control,
+            storage,
+            runtimes,
+        })
+    }
+
+    pub fn roles(&self) -> Roles {
+        self.identity.roles
+    }
+
+    /// The node's name in the `preferred` role, or in its first role if it lacks that one.
+    pub fn instance_name(&self, preferred: NodeRole, controller_port: u16, broker_port: u16) -> String {
+        let spec = NodeSpec {
+            controller_port,
+            broker_port,
+            ..NodeSpec::new(self.identity.node, self.roles(), "", self.address)
+        };
+        spec.instance_name(self.roles().iter().min_by_key(|role| *role != preferred).unwrap_or(preferred))
+    }
+
+    pub fn has_cluster_ports(&self) -> bool {
+        matches!(self.network, Network::Quic(_))
+    }
+
+    /// Records this node in the catalog. A known node of a larger cluster does not wait for a quorum.
+    pub fn register(&self, options: &ClusterOptions, controller_port: u16, broker_port: u16) -> Result<()> {
+        let zone = self.identity.zone.as_deref().unwrap_or(DEFAULT_ZONE);
+        let defaults = NodeSpec::new(self.identity.node, self.roles(), zone, self.address);
+        let spec = NodeSpec {
+            host_id: options.host_id.clone().unwrap_or_else(|| self.address.ip.to_string()),
+            sku: options.sku.clone(),
+            weight: options.weight.unwrap_or(defaults.weight),
+            initial_tags: options.tags.iter().cloned().collect(),
+            mode: options.controller_mode.unwrap_or_default(),
+            controller_port,
+            broker_port,
+            ..defaults
+        };
+        let state = self.catalog.snapshot();
+        ensure!(
+            !state.topology().is_removed(spec.id),
+            "this node was removed from the cluster; join again with an empty --data-dir"
+        );
+        let known = state.topology().node(spec.id);
+        if known.is_none_or(|node| node.spec != spec) {
+            let command = Command::new(self.catalog.operation(), Body::Topology(TopologyChange::RegisterNode(spec)));
+            if known.is_some() && !self.identity.seeds.is_empty() {
+                self.control.spawn(propose_until_done(self.catalog.clone(), command));
+            } else {
+                self.catalog.propose(command).context("register this node")?;
+            }
+        }
+        options.deep_store.as_deref().map_or(Ok(()), |url| self.set_deep_store(url))
+    }
+
+    fn set_deep_store(&self, url: &str) -> Result<()> {
+        if let Some(present) = shared_store_url(&self.catalog.snapshot()) {
+            ensure!(present == url, "the cluster's deep store is {present}, and cannot change; correct --deep-store");
+            return Ok(());
+        }
+        ensure!(self.roles().contains(NodeRole::Controller), "only a controller can set --deep-store");
+        // The choice is permanent, so a typing error must not be recorded.
+        let (store, probe) =
+            (SharedStore::open(url).context("--deep-store")?, format!("probe-{}", self.catalog.operation()));
+        let write = async { store.upload("/dev/null".as_ref(), &probe).await.and(store.delete(&probe).await) };
+        self.storage.block_on(write).with_context(|| format!("cannot write to the deep store {url}"))?;
+        let (namespace, key) = (SHARED_STORE_RECORD.0.to_owned(), SHARED_STORE_RECORD.1.to_owned());
+        let record = PutRecord { namespace, key, value: Some(url.to_owned()), if_version: Some(0) };
+        self.catalog.propose(Command::new(self.catalog.operation(), Body::PutRecord(record)))?;
+        Ok(())
+    }
+}
+
+impl Drop for Member {
+    fn drop(&mut self) {
+        self.catalog.stop();
+        self.runtimes.drain(..).for_each(|runtime| runtime.shutdown_timeout(Duration::from_secs(5)));
+        match &self.network {
+            Network::InProcess(network) => network.detach(self.identity.node),
+            Network::Quic(quic) => match Builder::new_current_thread().enable_all().build() {
+                Ok(runtime) => runtime.block_on(quic.close()),
+                Err(error) => tracing::warn!(%error, "cannot tell other nodes that this one stops"),
+            },
+        }
+    }
+}
+
+fn open_catalog(
+    dir: &DataDir,
+    identity: &Identity,
+    link: Arc<dyn Link>,
+) -> cluster_catalog::Result<Arc<ReplicatedCatalog>> {
+    let (cluster, seeds): (_, Vec<_>) = (identity.cluster, identity.seeds.iter().map(|(id, _)| *id).collect());
+    let mode = match identity.roles.contains(NodeRole::Controller) {
+        true if seeds.is_empty() => Mode::Bootstrap { cluster },
+        true => Mode::Join { cluster, seeds },
+        false => Mode::Subscribe { cluster, seeds },
+    };
+    let catalog = ReplicatedCatalog::open(Arc::new(FileDisk::open(&dir.catalog())?), link, mode)?;
+    catalog.recovery().notes.iter().for_each(|note| tracing::warn!(%note, "catalog"));
+    Ok(catalog)
+}
+
+/// Creates the cluster's certificate authority and the first node's certificate.
+fn found_authority(tls: &std::path::Path, identity: &Identity, hosts: &[String]) -> Result<Credentials> {
+    let key = NodeKey::load_or_generate(tls)?;
+    let authority = Authority::load(tls)?.map_or_else(|| Authority::generate(&identity.cluster.to_string()), Ok)?;
+    authority.save(tls)?;
+    let certificate = authority.sign(&key.public_key(), identity.node, identity.roles, hosts)?;
+    let credentials = Credentials::new(key, certificate)?;
+    credentials.save(tls)?;
+    Ok(credentials)
+}
+
+fn serve_joins(quic: &QuicLink, service: JoinService) -> Arc<JoinService> {
+    renewal::serve(quic, service.authority.clone());
+    let service = Arc::new(service);
+    let admitting = service.clone();
+    quic.serve_join(move |request| {
+        let service = admitting.clone();
+        async move {
+            let admitted = tokio::task::spawn_blocking(move || service.admit(request)).await;
+            admitted.map_err(|error| RpcError::Failed(error.to_string()))?
+        }
+    });
+    service
+}
+
+/// Keeps the link's address book and the saved seeds equal to the catalog.
+async fn follow_addresses(
+    quic: Arc<QuicLink>,
+    mut states: tokio::sync::watch::Receiver<Arc<State>>,
+    mut identity: Identity,
+    root: std::path::PathBuf,
+) {
+    loop {
+        let state = states.borrow_and_update().clone();
+        let topology = state.topology();
+        // A catalog that is still catching up lists too few controllers, so only a removal drops a seed.
+        let mut seeds: std::collections::BTreeMap<_, _> =
+            identity.seeds.iter().copied().chain(controllers(&state)).collect();
+        seeds.retain(|id, _| *id != identity.node && !topology.is_removed(*id));
+        let seeds: Vec<_> = seeds.into_iter().collect();
+        quic.set_addresses(seeds.iter().copied().chain(topology.nodes().map(|node| (node.id, node.address))));
+        quic.set_removed(topology.removed());
+        if seeds != identity.seeds {
+            identity.seeds = seeds;
+            if let Err(error) = tokio::task::block_in_place(|| identity.save(&root)) {
+                tracing::warn!("cannot save the addresses of the controllers: {error:#}");
+            }
+        }
+        if states.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+async fn propose_until_done(catalog: Arc<ReplicatedCatalog>, command: Command) {
+    loop {
+        let (catalog, command) = (catalog.clone(), command.clone());
+        let Ok(Err(error)) = tokio::task::spawn_blocking(move || catalog.propose(command)).await else { return };
+        tracing::warn!(%error, "the node's new settings are not registered yet");
+        tokio::time::sleep(Duration::from_secs(5)).await;
+    }
+}

@@ -1,0 +1,13 @@
+//! Wires a node into its cluster. No decisions are made here: they belong to the role crates.
+
+mod control_plane;
+mod data_plane;
+mod identity;
+mod member;
+mod options;
+
+pub(crate) use control_plane::ControlPlane;
+pub(crate) use data_plane::DataPlane;
+pub(crate) use identity::replace_file;
+pub(crate) use member::Member;
+pub(crate) use options::ClusterOptions;

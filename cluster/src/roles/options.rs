@@ -1,0 +1,51 @@
+//! The flags that make a node a member of a larger cluster.
+
+use cluster_catalog::topology::{ControllerMode, WEIGHT_MAX};
+use cluster_controller::join::parse_label;
+use cluster_transport::JoinToken;
+use cluster_types::Roles;
+
+// Any of these opens the cluster ports.
+#[derive(Debug, Clone, Default, PartialEq, clap::Args)]
+#[command(next_help_heading = "Cluster options")]
+pub(crate) struct ClusterOptions {
+    /// Availability zone of this node; lets other nodes join
+    #[arg(long, value_name = "NAME", value_parser = parse_label)]
+    pub zone: Option<String>,
+    /// Join a cluster with a token from `gamay cluster token`; needed on the first start only
+    #[arg(long, value_name = "TOKEN", env = "GAMAY_JOIN_TOKEN", hide_env_values = true)]
+    pub join: Option<JoinToken>,
+    /// Any of controller, broker and server, fixed at the first start (default: those of the token, or all)
+    #[arg(long, value_name = "ROLE,...")]
+    pub roles: Option<Roles>,
+    /// Nodes with the same host id never hold two replicas of a segment (default: the listen address)
+    #[arg(long, value_name = "NAME", value_parser = parse_label)]
+    pub host_id: Option<String>,
+    /// Hardware type, shown in the cluster status
+    #[arg(long, value_name = "NAME", value_parser = parse_label)]
+    pub sku: Option<String>,
+    /// A server's share of the segments, relative to others (default: 100)
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(WEIGHT_MAX)))]
+    pub weight: Option<u32>,
+    /// Tenant tags at the first start, such as sales_OFFLINE (default: those of DefaultTenant)
+    #[arg(long, value_name = "TAG,...", value_delimiter = ',', value_parser = parse_label)]
+    pub tags: Vec<String>,
+    /// dual, pinot-only or helix-only (default: dual)
+    #[arg(long, value_name = "MODE")]
+    pub controller_mode: Option<ControllerMode>,
+    /// Shared deep store of the cluster, file:///PATH or s3://BUCKET/PREFIX; set it once, on a controller
+    #[arg(long, value_name = "URL")]
+    pub deep_store: Option<String>,
+    /// UDP port for queries between nodes (default: 8098, or a free port if that is taken)
+    #[arg(long, value_name = "PORT")]
+    pub query_port: Option<u16>,
+    /// UDP port for Raft, heartbeats and joining (default: 8095, or a free port if that is taken)
+    #[arg(long, value_name = "PORT")]
+    pub control_port: Option<u16>,
+    /// UDP port for segments and snapshots (default: 8096, or a free port if that is taken)
+    #[arg(long, value_name = "PORT")]
+    pub bulk_port: Option<u16>,
+    /// HTTP port for health and metrics of a node that is only a server (default: 8097, or a free port if that is taken)
+    #[arg(long, value_name = "PORT")]
+    pub server_port: Option<u16>,
+}

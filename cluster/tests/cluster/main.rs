@@ -1,0 +1,4 @@
+//! Tests against clusters of real processes.
+
+mod playground;
+mod storage;
