@@ -31,6 +31,7 @@ pub use types::Ty;
 pub use value::Value;
 
 use bind::Binder;
+use cluster_statement::nesting::{check_tokens, limit_depth};
 use dialect::CatalogDialect;
 use plan::{Body, Node};
 use run::Run;
@@ -137,6 +138,9 @@ fn answer(query: &Query, database: &Database, params: &[Value], stop: Stop<'_>) 
 /// The longest text, and the most operators in it: a chain of them is a tree as deep as it is long.
 const TEXT_MAX: usize = 1 << 20;
 const OPERATORS_MAX: usize = 20_000;
+/// Deepest nesting of brackets, and deepest syntax tree. The SQL engine has lower limits and reports the error.
+const NESTING_MAX: usize = 400;
+const DEPTH_MAX: usize = 8192;
 
 /// Only touched pages of it cost memory.
 const STACK_BYTES: usize = 256 << 20;
@@ -154,9 +158,10 @@ fn deep<T: Send>(work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
 
 fn tree(sql: &str) -> Option<Box<Query>> {
     let dialect = CatalogDialect::new(sql);
-    let mut parser = Parser::new(&dialect).with_recursion_limit(400).try_with_sql(sql).ok()?;
+    let mut parser = Parser::new(&dialect).with_recursion_limit(NESTING_MAX).try_with_sql(sql).ok()?;
+    check_tokens(&parser, NESTING_MAX).ok()?;
     match parser.parse_statement() {
-        Ok(Statement::Query(query)) => Some(query),
+        Ok(Statement::Query(mut query)) => limit_depth(&mut query, DEPTH_MAX).is_ok().then_some(query),
         _ => None,
     }
 }

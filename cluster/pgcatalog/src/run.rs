@@ -16,6 +16,8 @@ type Index = HashMap<String, Vec<usize>>;
 
 /// Values that one part of a query may hold at once: 24 bytes each, with texts shared.
 const VALUES_MAX: usize = 12_000_000;
+/// Deepest nesting of arrays and records in a result. Each round of a recursive query can add a level.
+const VALUE_DEPTH_MAX: usize = 400;
 
 pub struct Run<'a> {
     pub tables: &'a Tables<'a>,
@@ -51,6 +53,19 @@ impl<'a> Run<'a> {
         let steps = self.steps.get() + 1;
         self.steps.set(steps);
         if steps.is_multiple_of(1024) { (self.stop)() } else { Ok(()) }
+    }
+
+    fn check_depth(&self, values: &[Value], depth: usize) -> Result<()> {
+        if depth > VALUE_DEPTH_MAX {
+            return Err(Error::new("54001", format!("arrays or records are nested more than {VALUE_DEPTH_MAX} deep")));
+        }
+        for value in values {
+            if let Value::Array(inner) | Value::Record(inner) = value {
+                self.step()?;
+                self.check_depth(inner, depth + 1)?;
+            }
+        }
+        Ok(())
     }
 
     fn keep(&self, rows: &mut Vec<Row>, row: Row) -> Result<()> {
@@ -104,6 +119,7 @@ impl<'a> Run<'a> {
         let (offset, limit) = (count(&plan.offset)?.unwrap_or(0), count(&plan.limit)?.unwrap_or(usize::MAX));
         let mut rows: Vec<Row> = rows.into_iter().skip(offset).take(limit).collect();
         rows.iter_mut().for_each(|row| row.truncate(shown));
+        rows.iter().try_for_each(|row| self.check_depth(row, 0))?;
         let rows = Rc::new(rows);
         if !plan.correlated {
             self.known.borrow_mut().insert(plan.id, rows.clone());

@@ -90,14 +90,18 @@ impl Ty {
 
     /// By any of the names that SQL has for it: `int`, `character varying(20)`, `pg_catalog.text[]`.
     pub fn parse(name: &str) -> Option<Ty> {
-        let lower = name.trim().to_ascii_lowercase();
-        let lower = lower.strip_prefix("pg_catalog.").unwrap_or(&lower);
-        if let Some(element) = lower.strip_suffix("[]") {
-            return Ty::parse(element).map(Ty::array);
+        let lower = name.to_ascii_lowercase();
+        let (mut rest, mut dimensions) = (lower.as_str(), 0);
+        loop {
+            rest = rest.trim();
+            rest = rest.strip_prefix("pg_catalog.").unwrap_or(rest);
+            let Some(element) = rest.strip_suffix("[]").or_else(|| rest.strip_prefix('_')) else { break };
+            (rest, dimensions) = (element, dimensions + 1);
         }
-        if let Some(element) = lower.strip_prefix('_') {
-            return Ty::parse(element).map(Ty::array);
-        }
+        Ty::parse_element(rest).map(|element| (0..dimensions).fold(element, |ty, _| ty.array()))
+    }
+
+    fn parse_element(lower: &str) -> Option<Ty> {
         let plain = match (lower.find('('), lower.find(')')) {
             (Some(open), Some(close)) if open < close => format!("{}{}", &lower[..open], &lower[close + 1..]),
             _ => lower.to_owned(),

@@ -28,6 +28,7 @@ pub fn over_leaves(
     options: &LeafOptions,
     leaves: &mut Vec<Arc<LeafQuery>>,
 ) -> Result<LogicalPlan> {
+    crate::depth::check_conjuncts(&plan)?;
     let failed = |e| from_datafusion(e, ErrorCode::QueryPlanning);
     let plan = crate::analyzer::correlate::joined(plan).map_err(failed)?;
     // Our analyzer typed the expressions; this adds what only DataFusion knows: window frames and the like.

@@ -12,13 +12,14 @@
 //! leaf, because both run `shard-plan`'s (E-1).
 //!
 //! The folders are layers. Each imports only the shared types (`error`, `catalog`, `plan`, `stats`, `typing`, `spill`,
-//! `context`) and the folders before it: `functions`, `syntax`, `analyzer`, `pushdown`, `optimizer`, `execution`.
+//! `context`, `depth`) and the folders before it: `functions`, `syntax`, `analyzer`, `pushdown`, `optimizer`, `execution`.
 //! `above` and `planner` drive them.
 
 mod above;
 mod analyzer;
 pub mod catalog;
 mod context;
+mod depth;
 pub mod error;
 mod execution;
 mod functions;

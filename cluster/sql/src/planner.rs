@@ -4,6 +4,7 @@ use crate::analyzer::analyze::{analyze, in_zone};
 use crate::analyzer::provider::Provider;
 use crate::analyzer::session::Session;
 use crate::catalog::{TableCatalog, TableInfo};
+use crate::depth;
 use crate::error::{Result, SqlError, from_datafusion};
 use crate::plan::{Body, Explain, First, LeafQuery, Plan, Profile, ResultColumn, SqlRequest};
 use crate::pushdown::convert::Params;
@@ -242,6 +243,7 @@ impl Planner {
             let logical = SqlToRel::new_with_options(&provider, parser_options())
                 .sql_statement_to_plan(ast::Statement::Query(query))
                 .map_err(|e| from_datafusion(e, ErrorCode::QueryPlanning))?;
+            depth::check_logical(&logical)?;
             let logical = ResolveGroupingFunction::new()
                 .analyze(logical, &ConfigOptions::default())
                 .map_err(|e| from_datafusion(e, ErrorCode::QueryValidation))?;
@@ -250,7 +252,7 @@ impl Planner {
         let logical = match plan(query.clone()) {
             Ok(logical) => logical,
             // Planned once more with the place of each call in its name, only for an error that names its own.
-            Err(error) if error.position.is_none() => {
+            Err(error) if error.position.is_none() && error.code != ErrorCode::SqlParsing => {
                 places::mark(&mut query);
                 let placed = plan(query).err().filter(|placed| placed.message == error.message);
                 return Err(placed.unwrap_or(error));
@@ -258,6 +260,7 @@ impl Planner {
             Err(error) => return Err(error),
         };
         let mut plan = self.finish(logical, names, tables, &session, options, catalog)?;
+        depth::check_leaves(&plan)?;
         let mut lasting = true;
         for (away, clock) in clocks.into_iter().zip(CLOCK..) {
             let mut params = plan.params.iter_mut().filter(|param| param.literal == clock).peekable();

@@ -5,11 +5,13 @@
 //!                                                      └────▶ none: cluster-sql parses and plans
 //! ```
 //!
-//! **Invariant:** nothing here knows SQL's grammar, and a query with a known plan is read once, without an allocation for
-//! each of its literals.
+//! **Invariant:** only `chain` and `nesting` know SQL's grammar, and a query with a known plan is read once, without an
+//! allocation for each of its literals.
 
+pub mod chain;
 pub mod error;
 pub mod lexer;
+pub mod nesting;
 pub mod options;
 pub mod params;
 pub mod plans;

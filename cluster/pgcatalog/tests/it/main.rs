@@ -1,5 +1,6 @@
 //! The SQL of clients, judged by PostgreSQL's own answers, and the catalog of a small database.
 
+mod nesting;
 mod relations;
 
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,12 +1,15 @@
 //! Pinot's SQL for the parser (E-4), and the guard that keeps hostile nesting from the stack.
 
+use crate::depth::MAX_SYNTAX_DEPTH;
 use crate::error::{Result, SqlError};
 use cluster_statement::lexer;
+use cluster_statement::nesting::{check_tokens, limit_depth};
 use cluster_statement::options::{Statement, deepest};
 use datafusion::sql::sqlparser::ast::{self, Expr};
 use datafusion::sql::sqlparser::dialect::{Dialect, Precedence};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError, ParserOptions};
+use datafusion::sql::sqlparser::tokenizer::Token;
 use std::cell::Cell;
 
 pub use crate::plan::Explain;
@@ -17,11 +20,13 @@ pub struct PinotDialect {
     /// Expressions that may still be begun. Where one fails the parser goes back and tries another reading, and so begins 2ⁿ of
     /// them where n brackets are nested in a text that is no SQL.
     left: Cell<usize>,
+    /// The next expression is the right side of IS DISTINCT FROM.
+    in_distinct_from: Cell<bool>,
 }
 
 impl PinotDialect {
     pub fn new(sql: &str) -> PinotDialect {
-        PinotDialect { left: Cell::new(100_000 + 4 * sql.len()) }
+        PinotDialect { left: Cell::new(100_000 + 4 * sql.len()), in_distinct_from: Cell::new(false) }
     }
 }
 
@@ -106,19 +111,22 @@ impl Dialect for PinotDialect {
     }
 
     /// `a IS [NOT] DISTINCT FROM b AND c`: the parser itself would read `b AND c` as the right side.
-    fn parse_infix(&self, parser: &mut Parser<'_>, expr: &Expr, _precedence: u8) -> Option<Result<Expr, ParserError>> {
-        let negated = if parser.parse_keywords(&[Keyword::IS, Keyword::DISTINCT, Keyword::FROM]) {
-            false
-        } else if parser.parse_keywords(&[Keyword::IS, Keyword::NOT, Keyword::DISTINCT, Keyword::FROM]) {
-            true
-        } else {
-            return None;
+    ///
+    /// The parser still builds the node: doing so here would clone the left side, whose depth is not checked yet.
+    fn parse_infix(&self, parser: &mut Parser<'_>, _expr: &Expr, _precedence: u8) -> Option<Result<Expr, ParserError>> {
+        let follows = |keywords: &[Keyword]| {
+            keywords.iter().enumerate().all(|(n, keyword)| matches!(&parser.peek_nth_token_ref(n).token, Token::Word(word) if word.keyword == *keyword))
         };
-        let right = parser.parse_subexpr(self.prec_value(Precedence::Is));
-        Some(right.map(|right| {
-            let (left, right) = (Box::new(expr.clone()), Box::new(right));
-            if negated { Expr::IsNotDistinctFrom(left, right) } else { Expr::IsDistinctFrom(left, right) }
-        }))
+        self.in_distinct_from.set(
+            follows(&[Keyword::IS, Keyword::DISTINCT, Keyword::FROM])
+                || follows(&[Keyword::IS, Keyword::NOT, Keyword::DISTINCT, Keyword::FROM]),
+        );
+        None
+    }
+
+    /// The precedence at which the parser starts an expression.
+    fn prec_unknown(&self) -> u8 {
+        if self.in_distinct_from.take() { self.prec_value(Precedence::Is) } else { 0 }
     }
 }
 
@@ -142,6 +150,7 @@ pub fn parse(statement: &mut Statement, max_depth: usize) -> Result<(Option<Expl
         .with_options(ParserOptions::new().with_trailing_commas(false))
         .try_with_sql(sql)
         .map_err(failed)?;
+    check_tokens(&parser, max_depth)?;
     let first = parser.peek_token();
     if let Some(way) = instead_of(&first.token.to_string()) {
         return Err(SqlError::parsing(format!("{} is not possible, since SQL only reads here; {way}", first.token))
@@ -154,12 +163,13 @@ pub fn parse(statement: &mut Statement, max_depth: usize) -> Result<(Option<Expl
         ))
         .at(first.span.start.line, first.span.start.column));
     }
-    let query = parser.parse_query().map_err(failed)?;
+    let mut query = parser.parse_query().map_err(failed)?;
     let rest = parser.peek_token();
-    if rest.token != datafusion::sql::sqlparser::tokenizer::Token::EOF {
+    if rest.token != Token::EOF {
         return Err(SqlError::parsing(format!("syntax error: unexpected `{}`", rest.token))
             .at(rest.span.start.line, rest.span.start.column));
     }
+    limit_depth(&mut query, MAX_SYNTAX_DEPTH)?;
     Ok((explain, query))
 }
 

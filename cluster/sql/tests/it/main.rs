@@ -6,5 +6,6 @@ mod eager;
 mod explain;
 mod front_end;
 mod joins;
+mod nesting;
 mod parameters;
 mod zone;

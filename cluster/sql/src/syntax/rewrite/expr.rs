@@ -1,10 +1,12 @@
 //! Expressions: names, literals, operators and SQL's special forms.
 
-use super::chain::{balanced, flatten};
 use super::quantified::write_out;
 use super::{CAST, DAY, DECIMAL, MAX_EXPRESSION_DEPTH, PARAM, Rewriter, TRY_CAST, name_of};
+use crate::depth::MAX_LEAF_DEPTH;
 use crate::error::{Result, SqlError};
 use crate::syntax::scope::{Aliases, resolve};
+use cluster_statement::chain::{balanced, flatten};
+use cluster_statement::nesting::too_deep;
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, BinaryOperator, CaseWhen, CastKind, CeilFloorKind, DataType, DateTimeField, ExactNumberInfo, Expr,
     Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, Interval, Spanned,
@@ -27,6 +29,17 @@ impl Rewriter<'_> {
 
     pub(crate) fn leave(&mut self) {
         self.depth -= 1;
+    }
+
+    /// Rewrites an operand that is about to be wrapped in `calls` nested calls.
+    fn with_nested_calls(&mut self, calls: usize, rewrite: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+        self.nested_calls += calls;
+        if self.nested_calls > MAX_LEAF_DEPTH {
+            return Err(too_deep("subscripts and the parts of intervals are", MAX_LEAF_DEPTH));
+        }
+        rewrite(self)?;
+        self.nested_calls -= calls;
+        Ok(())
     }
 
     /// A WHERE clause: literals that are compared with a column are marked as parameters (E-3).
@@ -178,7 +191,7 @@ impl Rewriter<'_> {
                 if let (BinaryOperator::Plus | BinaryOperator::Minus, Expr::Interval(interval)) = (&*op, right.as_ref())
                 {
                     let parts = interval_parts(interval, *op == BinaryOperator::Minus)?;
-                    self.expr(left, aliases)?;
+                    self.with_nested_calls(parts.len(), |rewriter| rewriter.expr(left, aliases))?;
                     *expr = parts.into_iter().fold(take(left), |moment, (unit, count)| {
                         call("timestampadd", vec![text(&unit), signed(count), moment], span)
                     });
@@ -348,13 +361,14 @@ impl Rewriter<'_> {
                 Ok(())
             }
             Expr::CompoundFieldAccess { root, access_chain } => {
-                self.expr(root, aliases)?;
+                let calls = access_chain.len();
+                self.with_nested_calls(calls, |rewriter| rewriter.expr(root, aliases))?;
                 let mut value = take(root);
                 for access in access_chain {
                     let AccessExpr::Subscript(Subscript::Index { index }) = access else {
                         return Err(SqlError::validation(format!("{access} is not supported; write column['key']")));
                     };
-                    self.expr(index, aliases)?;
+                    self.with_nested_calls(calls, |rewriter| rewriter.expr(index, aliases))?;
                     value = call("item", vec![value, take(index)], span);
                 }
                 *expr = value;

@@ -1,12 +1,12 @@
 //! FROM: tables, subqueries and joins. USING and NATURAL become ON, and each of their columns one name.
 
-use super::chain::balanced;
 use super::expr::case;
 use super::quantified::{ROWS, binary};
 use super::query::{OutputName, last_part};
 use super::{Rewriter, name_of};
 use crate::error::{Result, SqlError};
 use crate::syntax::scope::{Aliases, Column, Relation, Scope, quoted};
+use cluster_statement::chain::balanced;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Expr, Ident, Join, JoinConstraint, JoinOperator, ObjectName, Spanned, TableAlias,
     TableAliasColumnDef, TableFactor, TableWithJoins, Value,
@@ -92,6 +92,7 @@ impl Rewriter<'_> {
                 let cte = (name.0.len() == 1)
                     .then(|| self.ctes.iter().rev().find(|cte| cte.name.eq_ignore_ascii_case(&written)).cloned())
                     .flatten();
+                self.stack_relation(cte.as_ref().map_or(0, |cte| cte.height))?;
                 let (known, columns, also) = match cte {
                     Some(cte) => (cte.internal, cte.columns, vec![written]),
                     None => {

@@ -4,7 +4,6 @@
 //! After it every name is the catalog's own spelling in double quotes, and the planner needs no rule of its own.
 
 mod calls;
-mod chain;
 mod dates;
 mod expr;
 mod from;
@@ -18,10 +17,12 @@ mod ties;
 pub use query::OutputName;
 
 use crate::catalog::{TableCatalog, TableInfo, find_table};
+use crate::depth::{MAX_RELATION_DEPTH, MAX_SYNTAX_DEPTH};
 use crate::error::Result;
 use crate::functions::calls::{CAST, DAY, DECIMAL, PARAM, TRY_CAST};
 use crate::plan::Profile;
 use crate::syntax::scope::{Column, Scope};
+use cluster_statement::nesting::{limit_depth, too_deep};
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName, ObjectNamePart, Query, Spanned, visit_relations};
 use shard_plan::Registry;
 use std::collections::{HashMap, HashSet};
@@ -49,6 +50,8 @@ pub(crate) struct Cte {
     /// As the planner knows it.
     pub internal: String,
     pub columns: Vec<Column>,
+    /// See [`Rewriter::height`].
+    pub height: usize,
 }
 
 /// What the pass knows and finds.
@@ -80,6 +83,10 @@ pub struct Rewriter<'a> {
     /// The WHERE of a SELECT is being rewritten.
     pub(crate) in_filter: bool,
     pub(crate) depth: usize,
+    /// The longest chain of tables and queries in the current query so far, with CTEs expanded.
+    height: usize,
+    /// Calls that lists of subscripts and interval parts add around the current expression.
+    nested_calls: usize,
     /// Subqueries inside of expressions that are open now.
     pub(crate) subqueries: usize,
 }
@@ -109,6 +116,8 @@ impl<'a> Rewriter<'a> {
             clocks: Vec::new(),
             in_filter: false,
             depth: 0,
+            height: 0,
+            nested_calls: 0,
             subqueries: 0,
         }
     }
@@ -127,7 +136,17 @@ impl<'a> Rewriter<'a> {
         if self.profile == Profile::Sse && !ties {
             syntax::default_limit(query);
         }
+        limit_depth(query, MAX_SYNTAX_DEPTH)?;
         Ok(names)
+    }
+
+    /// Accounts for one operator over the relations so far and one more, of height `other`.
+    fn stack_relation(&mut self, other: usize) -> Result<()> {
+        self.height = self.height.max(other) + 1;
+        if self.height > MAX_RELATION_DEPTH {
+            return Err(too_deep("joins, subqueries and WITH queries are", MAX_RELATION_DEPTH));
+        }
+        Ok(())
     }
 
     /// The table with this name, remembered as one of the query's.

@@ -7,10 +7,10 @@
 //!   (a, b) IN (S)  true if a row is equal, NULL if one might be, else false
 //! ```
 
-use super::chain::balanced;
 use super::expr::{case, take};
 use super::set_all::{derived, parsed};
 use crate::error::{Result, SqlError};
+use cluster_statement::chain::balanced;
 use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Ident, Query, SetExpr, UnaryOperator, Value};
 
 /// What the rows of the subquery are called.

@@ -48,6 +48,7 @@ impl Rewriter<'_> {
         self.enter()?;
         let outermost = std::mem::take(&mut self.outermost);
         let ctes = self.ctes.len();
+        let outer_height = std::mem::take(&mut self.height);
         if let Some(with) = &mut query.with {
             if with.recursive {
                 return Err(SqlError::validation("WITH RECURSIVE is not supported"));
@@ -60,7 +61,7 @@ impl Rewriter<'_> {
                 let is_known = self.ctes[..ctes].iter().any(|cte| cte.name.eq_ignore_ascii_case(&name));
                 let internal = if is_known { format!("{name} #{}", self.ctes.len()) } else { name.clone() };
                 cte.alias.name = quoted(&internal, &cte.alias.name);
-                self.ctes.push(Cte { name, internal, columns });
+                self.ctes.push(Cte { name, internal, columns, height: std::mem::take(&mut self.height) });
             }
         }
         if let Some(pipe) = query.pipe_operators.first() {
@@ -94,6 +95,7 @@ impl Rewriter<'_> {
             return Err(SqlError::validation("LIMIT BY is not supported"));
         }
         self.ctes.truncate(ctes);
+        self.stack_relation(outer_height)?;
         self.leave();
         Ok(outputs)
     }
@@ -107,7 +109,9 @@ impl Rewriter<'_> {
             SetExpr::Query(query) => self.query(query),
             SetExpr::SetOperation { op, set_quantifier, left, right } => {
                 let outputs = self.set_expr(left, depth + 1)?;
+                let left_height = std::mem::take(&mut self.height);
                 let others = self.set_expr(right, 0)?;
+                self.stack_relation(left_height)?;
                 if outputs.len() != others.len() {
                     return Err(SqlError::validation(format!(
                         "a set operation joins {} columns with {}",
