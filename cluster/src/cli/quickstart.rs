@@ -25,10 +25,11 @@ pub struct QuickstartArgs {
     /// Data directory; created if missing
     #[arg(long, default_value = "gamay-quickstart", value_name = "DIR")]
     data_dir: PathBuf,
-    #[command(flatten)]
-    node: NodeArgs,
+    // Must come before `node`, which removes its arguments from clap's matches.
     #[command(flatten)]
     default_ports: DefaultPorts,
+    #[command(flatten)]
+    node: NodeArgs,
 }
 
 /// Which HTTP ports the user left at their defaults. Adds no options of its own.
