@@ -22,7 +22,7 @@ TOP = "SELECT carrier, COUNT(*) AS c FROM flights GROUP BY carrier ORDER BY c DE
 def shared_node(gamay, sample_data):
     node = Node(gamay, "quickstart", ["--sample-data", sample_data])
     atexit.register(node.__exit__)
-    node.wait_for_output(r"(?s)(SELECT.*){3}")
+    node.wait_for_output(r"(?m)^ready; ")
     return node
 
 

@@ -39,7 +39,7 @@ def refuse_io_uring():
 
 
 def answers(node):
-    node.wait_for_output(r"(?s)(SELECT.*){3}")
+    node.wait_for_output(r"(?m)^ready; ")
     (row,) = node.rows("SELECT AVG(arr_delay), COUNT(*) FROM flights WHERE carrier = 'UA'")
     assert abs(row[0] - 3.5580111453393792) < 1e-9 and row[1] == 58665, row
     rows = node.rows("SELECT origin, COUNT(*) FROM flights GROUP BY origin ORDER BY origin")

@@ -58,7 +58,7 @@ def take_terminal():
 
 def test_prompt(args):
     with Node(args.gamay, "quickstart", ["--sample-data", args.sample_data]) as node, tempfile.TemporaryDirectory() as home:
-        node.wait_for_output(r"(?s)(SELECT.*){3}")
+        node.wait_for_output(r"(?m)^ready; ")
         command = [args.gamay, "sql", "--broker", node.broker]
         env = {"XDG_STATE_HOME": home, "TERM": "xterm", "COLUMNS": "200"}
         terminal = Terminal(command, env)

@@ -54,7 +54,7 @@ def test_first_and_second_start(args):
     with tempfile.TemporaryDirectory() as folder:
         data = folder + "/data"
         node = Node(args.gamay, "quickstart", ["--sample-data", args.sample_data], data_dir=data)
-        node.wait_for_output(r"(?s)(SELECT.*){3}")
+        node.wait_for_output(r"(?m)^ready; ")
         said = node.output()
         assert node.broker.removeprefix("http://") in said, said
         assert "3.558" in said or "58665" in said, said
@@ -65,7 +65,7 @@ def test_first_and_second_start(args):
 
         started = time.time()
         node = Node(args.gamay, "quickstart", ["--sample-data", args.sample_data], data_dir=data)
-        node.wait_for_output(r"(?s)(SELECT.*){3}")
+        node.wait_for_output(r"(?m)^ready; ")
         assert node.rows("SELECT COUNT(*) FROM flights") == [[336776]]
         assert time.time() - started < 60
         assert node.stop() == 0
@@ -73,7 +73,7 @@ def test_first_and_second_start(args):
 
 def test_nulls_stay_null(args):
     with Node(args.gamay, "quickstart", ["--sample-data", args.sample_data]) as node:
-        node.wait_for_output(r"(?s)(SELECT.*){3}")
+        node.wait_for_output(r"(?m)^ready; ")
         (row,) = node.rows("SELECT AVG(arr_delay), COUNT(*) FROM flights WHERE carrier = 'UA'")
         assert abs(row[0] - 3.5580111453393792) < 1e-9 and row[1] == 58665, row
         (row,) = node.rows("SELECT COUNT(dep_delay) FROM flights")
@@ -82,7 +82,7 @@ def test_nulls_stay_null(args):
 
 def test_sql_command(args):
     with Node(args.gamay, "quickstart", ["--sample-data", args.sample_data]) as node:
-        node.wait_for_output(r"(?s)(SELECT.*){3}")
+        node.wait_for_output(r"(?m)^ready; ")
         sql = "SELECT carrier, count(*), avg(arr_delay) FROM flights GROUP BY carrier ORDER BY 2 DESC LIMIT 5"
         run = lambda *more: subprocess.run([args.gamay, "sql", sql, "--broker", node.broker, *more],
                                            capture_output=True, text=True, timeout=60)
