@@ -1,10 +1,11 @@
-//! The node as Pinot's instances, tenants, databases and cluster.
+//! The nodes as Pinot's instances, tenants, databases and cluster.
 
 use super::extract::{Parameters, Path};
-use super::{ApiError, AppState, brokers};
+use super::{ApiError, AppState};
+use crate::cluster::directory::{Directory, Instance, names};
 use axum::Json;
 use axum::extract::State;
-use cluster_types::TableName;
+use cluster_types::{NodeRole, TableName};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -13,50 +14,44 @@ use std::collections::BTreeSet;
     params(("tag" = Option<String>, Query, description = "Only instances with this tag")),
     responses((status = 200, description = "`{\"instances\": [...]}`")))]
 pub(crate) async fn list_by_tag(app: State<AppState>, parameters: Parameters) -> Result<Json<Value>, ApiError> {
-    let all = list(app.clone()).await;
-    let Some(tag) = parameters.one("tag")?.filter(|tag| !tag.is_empty()) else { return Ok(all) };
-    let mut tagged = Vec::new();
-    for name in all["instances"].as_array().into_iter().flatten() {
-        let instance = get(app.clone(), Path(name.as_str().unwrap_or_default().to_owned())).await?;
-        if instance["tags"].as_array().is_some_and(|tags| tags.contains(&tag.into())) {
-            tagged.push(name);
-        }
-    }
-    Ok(Json(json!({"instances": tagged})))
+    let Some(tag) = parameters.one("tag")?.filter(|tag| !tag.is_empty()) else { return Ok(list(app).await) };
+    Ok(matching(&app, |instance| instance.tags().contains(&tag)))
+}
+
+fn matching(app: &AppState, keep: impl Fn(&Instance<'_>) -> bool) -> Json<Value> {
+    let names: BTreeSet<String> = Directory::of(app).instances().filter(keep).map(Instance::name).collect();
+    Json(json!({"instances": names}))
 }
 
 /// The same without a filter.
 pub async fn list(State(app): State<AppState>) -> Json<Value> {
-    Json(json!({"instances": [app.broker_id(), app.controller_id(), app.server_id()]}))
+    matching(&app, |_| true)
 }
 
 /// Instances that answer
 #[utoipa::path(get, path = "/liveinstances", tag = "Instance", responses((status = 200, description = "`{\"instances\": [...]}`")))]
 pub async fn live(state: State<AppState>) -> Json<Value> {
-    list(state).await
+    matching(&state, |instance| instance.node.up)
 }
 
 /// One instance
 #[utoipa::path(get, path = "/instances/{instanceName}", tag = "Instance", params(("instanceName" = String, Path)),
     responses((status = 200, description = "the instance"), (status = 404, description = "no such instance")))]
 pub async fn get(State(app): State<AppState>, Path(name): Path<String>) -> Result<Json<Value>, ApiError> {
-    let roles = [
-        (app.broker_id(), vec!["DefaultTenant_BROKER"]),
-        (app.controller_id(), vec!["controller"]),
-        (app.server_id(), vec!["DefaultTenant_OFFLINE", "DefaultTenant_REALTIME"]),
-    ];
-    let Some((id, tags)) = roles.into_iter().find(|(id, _)| *id == name) else {
-        return Err(ApiError::not_found(format!("instance `{name}` does not exist; GET /instances lists them")));
-    };
-    let mut parts = id.rsplitn(2, '_');
-    let port = parts.next().unwrap_or_default().to_owned();
-    let host = parts.next().and_then(|rest| rest.split_once('_')).map_or("", |(_, host)| host).to_owned();
+    let directory = Directory::of(&app);
+    let instance = directory.instance(&name)?;
+    let node = instance.node;
     Ok(Json(json!({
-        "instanceName": id,
-        "hostName": host,
-        "enabled": true,
-        "port": port,
-        "tags": tags,
+        "instanceName": instance.name(),
+        "hostName": node.address.ip.to_string(),
+        "enabled": node.enabled,
+        "port": node.port(instance.role).to_string(),
+        "tags": instance.tags(),
+        "nodeId": node.id,
+        "zone": node.zone,
+        "hostId": node.host_id,
+        "sku": node.sku,
+        "weight": node.weight,
         "pools": null,
         "grpcPort": -1,
         "adminPort": -1,
@@ -68,6 +63,13 @@ pub async fn get(State(app): State<AppState>, Path(name): Path<String>) -> Resul
 
 /// All tenants
 #[utoipa::path(get, path = "/tenants", tag = "Tenant", responses((status = 200, description = "names by role")))]
+pub(crate) async fn tenants_of_cluster(State(app): State<AppState>) -> Json<Value> {
+    let directory = Directory::of(&app);
+    let [servers, brokers] = [NodeRole::Server, NodeRole::Broker].map(|role| directory.tenants(role));
+    Json(json!({"SERVER_TENANTS": servers, "BROKER_TENANTS": brokers}))
+}
+
+/// The tenants of a node without a cluster.
 pub async fn tenants() -> Json<Value> {
     Json(json!({"SERVER_TENANTS": ["DefaultTenant"], "BROKER_TENANTS": ["DefaultTenant"]}))
 }
@@ -76,11 +78,12 @@ pub async fn tenants() -> Json<Value> {
 #[utoipa::path(get, path = "/tenants/{tenantName}", tag = "Tenant", params(("tenantName" = String, Path)),
     responses((status = 200, description = "`{\"ServerInstances\", \"BrokerInstances\"}`"), (status = 404, description = "no such tenant")))]
 pub async fn tenant(State(app): State<AppState>, Path(tenant): Path<String>) -> Result<Json<Value>, ApiError> {
-    brokers::check_tenant(&tenant)?;
+    let directory = Directory::of(&app);
+    directory.require_tenant(&tenant)?;
     Ok(Json(json!({
         "tenantName": tenant,
-        "ServerInstances": [app.server_id()],
-        "BrokerInstances": [app.broker_id()],
+        "ServerInstances": names(directory.of_tenant(&tenant, NodeRole::Server), NodeRole::Server),
+        "BrokerInstances": names(directory.of_tenant(&tenant, NodeRole::Broker), NodeRole::Broker),
     })))
 }
 
@@ -88,8 +91,10 @@ pub async fn tenant(State(app): State<AppState>, Path(tenant): Path<String>) -> 
 #[utoipa::path(get, path = "/tenants/{tenantName}/tables", tag = "Tenant", params(("tenantName" = String, Path)),
     responses((status = 200, description = "`{\"tables\": [...]}`"), (status = 404, description = "no such tenant")))]
 pub async fn tenant_tables(State(app): State<AppState>, Path(tenant): Path<String>) -> Result<Json<Value>, ApiError> {
-    brokers::check_tenant(&tenant)?;
-    let names: BTreeSet<String> = app.controller.state().tables().map(|table| table.name.clone()).collect();
+    let directory = Directory::of(&app);
+    directory.require_tenant(&tenant)?;
+    let tables = directory.state.tables().filter(|table| directory.server_tenant(table) == tenant);
+    let names: BTreeSet<String> = tables.map(|table| table.name.clone()).collect();
     Ok(Json(json!({"tables": names})))
 }
 

@@ -140,11 +140,14 @@ fn by_role(tenants: &mut Value, role: &str) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// The routes list only brokers that are online.
-fn by_broker_state(brokers: &mut Value, state: &str) -> Result<(), ApiError> {
+pub(crate) fn selects_offline_brokers(filters: &[(&Filter, String)]) -> bool {
+    filters.iter().any(|(filter, value)| filter.name == "state" && value.eq_ignore_ascii_case("OFFLINE"))
+}
+
+/// Only validates: the handlers select by state themselves.
+fn by_broker_state(_: &mut Value, state: &str) -> Result<(), ApiError> {
     match state.to_ascii_uppercase().as_str() {
-        "ONLINE" => {}
-        "OFFLINE" => retain_in_lists(brokers, &|_| false),
+        "ONLINE" | "OFFLINE" => {}
         _ => return Err(ApiError::bad_request(format!("state must be ONLINE or OFFLINE, not `{state}`"))),
     }
     Ok(())

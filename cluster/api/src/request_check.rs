@@ -144,7 +144,12 @@ pub(crate) async fn check(
         Method::GET => list_filters::requested(&route.path, &parameters, database(request.headers())),
         _ => Vec::new(),
     };
-    let mut response = list_filters::apply(filters, next.run(request).await).await?;
+    let response = if list_filters::selects_offline_brokers(&filters) {
+        crate::brokers::listing_offline(next.run(request)).await
+    } else {
+        next.run(request).await
+    };
+    let mut response = list_filters::apply(filters, response).await?;
     if !unknown.is_empty() {
         let names = HeaderValue::from_str(&printable(&unknown)).expect("printable ASCII is a valid header value");
         response.headers_mut().append(IGNORED_PARAMETERS, names);

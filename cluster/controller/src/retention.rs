@@ -56,7 +56,7 @@ impl Controller {
         self.expire_unless_held(table, now_ms)
     }
 
-    fn expire_unless_held(&self, table: &Table, now_ms: i64) -> Result<u64> {
+    pub(crate) fn expire_unless_held(&self, table: &Table, now_ms: i64) -> Result<u64> {
         let state = self.state();
         let Some(table) = state.table(table.incarnation) else { return Ok(0) };
         if let segments @ 1.. = state.retention_held(table.incarnation) {

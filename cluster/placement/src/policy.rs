@@ -15,6 +15,8 @@ pub struct Policy {
     pub server_tag: String,
     pub broker_tag: String,
     pub strategy: Strategy,
+    /// The valid named options, including those that select the default behaviour.
+    pub choices: Vec<&'static str>,
     /// Invalid settings, for which the defaults apply. Stored tables must stay placeable whatever their config holds.
     pub problems: Vec<String>,
 }
@@ -93,7 +95,7 @@ impl Policy {
         {
             keys.problems.push(format!("partitionColumn: add `{column}` to tableIndexConfig.segmentPartitionConfig"));
         }
-        Policy { replication, server_tag, broker_tag, strategy, problems: keys.problems }
+        Policy { replication, server_tag, broker_tag, strategy, choices: keys.choices, problems: keys.problems }
     }
 }
 
@@ -125,6 +127,7 @@ fn partitions_of(config: &TableConfig, column: &str) -> Option<u32> {
 /// Looks up dotted paths. Pinot accepts numbers and booleans as strings too.
 struct Keys {
     json: Value,
+    choices: Vec<&'static str>,
     problems: Vec<String>,
 }
 
@@ -136,7 +139,7 @@ impl Keys {
             "instanceAssignmentConfigMap": config.other.get("instanceAssignmentConfigMap"),
             "segmentAssignmentConfigMap": config.other.get("segmentAssignmentConfigMap"),
         });
-        Keys { json, problems: Vec::new() }
+        Keys { json, choices: Vec::new(), problems: Vec::new() }
     }
 
     fn get(&self, path: &str) -> &Value {
@@ -164,6 +167,7 @@ impl Keys {
     fn choice(&mut self, path: &str, choices: &[&'static str]) -> Option<&'static str> {
         let text = self.text(path)?;
         let found = choices.iter().copied().find(|choice| choice.eq_ignore_ascii_case(&text));
+        self.choices.extend(found);
         found.or_else(|| self.invalid(path, &format!("one of {}", choices.join(", "))))
     }
 

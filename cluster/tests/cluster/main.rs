@@ -1,4 +1,6 @@
 //! Tests against clusters of real processes.
 
+mod lead_controllers;
+mod placement;
 mod playground;
 mod storage;

@@ -14,6 +14,7 @@ import traceback
 
 import clients
 import console
+import console_cluster
 import documents
 import doors
 import environments
@@ -35,7 +36,7 @@ args = parser.parse_args()
 args.gamay, args.sample_data = os.path.abspath(args.gamay), os.path.abspath(args.sample_data)
 
 passed, failed, skipped = 0, 0, 0
-for module in (quickstart, documents, prompt, clients, superset, console, doors, random_sql, random_requests, storage,
+for module in (quickstart, documents, prompt, clients, superset, console, console_cluster, doors, random_sql, random_requests, storage,
                environments, packages):
     for name, test in list(vars(module).items()):
         if not name.startswith("test_") or args.only not in f"{module.__name__}.{name}":

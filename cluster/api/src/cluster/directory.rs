@@ -91,16 +91,20 @@ impl Directory {
     }
 
     /// The tenant that serves a table, which is the default one if the configured one has no nodes.
-    pub(crate) fn tenant_of(&self, table: &Table, role: NodeRole) -> String {
+    pub(crate) fn server_tenant(&self, table: &Table) -> String {
         let policy = Policy::of_table(table);
-        let tag = policy.tag(role);
-        let exists = self.state.topology().nodes_with(role).any(|node| node.tags.contains(tag));
+        let tag = policy.server_tag.as_str();
+        let exists = self.state.topology().nodes_with(NodeRole::Server).any(|node| node.tags.contains(tag));
         if exists { parse_tag(tag).map_or(tag, |(tenant, _)| tenant) } else { DEFAULT_TENANT }.to_owned()
     }
 
     /// The instance names of the servers assigned to a segment.
     pub(crate) fn replicas(&self, table: &Table, segment: &Segment) -> BTreeSet<String> {
         names(health::assigned(self.state.topology(), table, segment).chain(&self.standalone), NodeRole::Server)
+    }
+
+    pub(crate) fn has_live_server(&self, table: &Table, segment: &Segment) -> bool {
+        health::assigned(self.state.topology(), table, segment).chain(&self.standalone).any(|node| node.up)
     }
 
     /// `None` while the partition's controller is down. A sole node leads everything from its start.

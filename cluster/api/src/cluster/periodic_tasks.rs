@@ -84,9 +84,7 @@ fn selected_tables(
         None => cluster.context.state().tables().cloned().collect(),
     };
     tables.retain(|table| table_type.is_none_or(|wanted| wanted == table.table_type()));
-    tables.retain(|table| {
-        database.is_none_or(|wanted| cluster_types::TableName::parse(&table.name).is_ok_and(|n| n.database() == wanted))
-    });
+    tables.retain(|table| database.is_none_or(|wanted| cluster_broker::database::contains(wanted, &table.name)));
     Ok(Some(tables.iter().map(|table| table.name.clone()).collect()))
 }
 

@@ -214,13 +214,15 @@ impl Coordinator {
 
     fn run_locally(&self, task: PeriodicTask, targets: Vec<Target>) -> Vec<TaskRun> {
         let _running = self.tasks.running.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut runs = Vec::new();
+        let (mut runs, mut recorded_ms) = (Vec::new(), None);
         for target in targets {
             let state = self.state();
             let table = target.table.as_ref().and_then(|name| state.table_by_name(name));
             let result = match self.lead_epoch(&state, target.partition) {
-                Some(epoch) => fence::scoped(target.partition, epoch, || self.execute(task, &state, table))
-                    .map_err(|error| error_chain(&error)),
+                Some(epoch) => {
+                    fence::scoped(target.partition, epoch, || self.execute(task, &state, table, &mut recorded_ms))
+                        .map_err(|error| error_chain(&error))
+                }
                 None => Err("the lead partition has moved to another controller".to_owned()),
             };
             if let Err(error) = &result {
@@ -232,12 +234,24 @@ impl Coordinator {
         runs
     }
 
-    fn execute(&self, task: PeriodicTask, state: &State, table: Option<&Arc<Table>>) -> Result<String> {
+    /// `recorded_ms` is the time of the retention run, which is logged once for all its tables.
+    fn execute(
+        &self,
+        task: PeriodicTask,
+        state: &State,
+        table: Option<&Arc<Table>>,
+        recorded_ms: &mut Option<i64>,
+    ) -> Result<String> {
         match (task, table) {
             (PeriodicTask::DeletedSegmentPurger, _) => Ok(format!("tombstones purged: {}", self.controller.purge()?)),
             (_, None) => Ok("the table was dropped".to_owned()),
             (PeriodicTask::RetentionManager, Some(table)) => {
-                let segments = self.controller.expire(table, now_ms(), false)?;
+                let time_ms = recorded_ms.unwrap_or_else(now_ms);
+                if recorded_ms.is_none() {
+                    self.controller.record_retention_run(time_ms, None)?;
+                    *recorded_ms = Some(time_ms);
+                }
+                let segments = self.controller.expire_unless_held(table, time_ms)?;
                 if segments > 0 {
                     tracing::info!(table = table.name, segments, "retention dropped segments");
                 }

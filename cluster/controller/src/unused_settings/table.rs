@@ -23,6 +23,12 @@ impl Default for TableReaders {
             .with(|config, _| (config.name(), config.schema_name()))
             .with(TableConfig::column_specs)
             .with(TableConfig::star_trees)
+            .with(|config, _| {
+                // An invalid value has no effect, so its error must not pass for one.
+                let policy = cluster_placement::Policy::of(config);
+                (policy.replication, policy.server_tag, policy.broker_tag, policy.strategy, policy.choices)
+            })
+            .with(|config, _| crate::quota::storage_bytes(config).ok().flatten())
             .with(|config, schema| format!("{:?}", BuildSettings::of(config, schema)))
             .with(|config, _| PushSettings::of(config))
             .with(|config, _| (!PushSettings::of(config).is_refresh()).then(|| retention_ms(config)))
