@@ -4,6 +4,7 @@ use crate::extract::Tables;
 use crate::{ApiError, AppState};
 use axum::Json;
 use axum::extract::State;
+use cluster_broker::{RoutingSettings, quota};
 use cluster_controller::Error;
 use cluster_controller::ingest::allows_local_files;
 use cluster_controller::unused_settings::{TableReaders, UnusedSetting, find, of_schema};
@@ -12,7 +13,9 @@ use cluster_types::{Schema, TableConfig};
 use serde_json::{Value, json};
 
 fn table_readers() -> TableReaders {
-    TableReaders::default().with(|config, schema| TableInfo::from_schema("", schema, Some(config), 0))
+    TableReaders::default()
+        .with(|config, schema| TableInfo::from_schema("", schema, Some(config), 0))
+        .with(|config, _| (RoutingSettings::of(config), quota::queries_per_second(config)))
 }
 
 fn read_cluster_configs(configs: &[(&str, &str)]) -> String {

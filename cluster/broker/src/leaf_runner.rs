@@ -95,7 +95,9 @@ impl QueryLeaves {
         {
             let reason = cluster_types::error_chain(&error);
             let message = format!("segment {}/{} cannot be read: {reason}", served.table().name, segment.name);
-            if served.suspects().report(handle.key()) {
+            if let Some(source) = self.view.cluster().and_then(|view| view.cluster.source.as_ref()) {
+                source.report_corrupt(&error);
+            } else if served.suspects().report(handle.key()) {
                 tracing::error!("{message}");
             }
             return SqlError::new(ErrorCode::BrokerSegmentUnavailable, message);
