@@ -3,4 +3,6 @@
 mod lead_controllers;
 mod placement;
 mod playground;
+mod routing;
+mod sql;
 mod storage;

@@ -7,8 +7,8 @@
 mod files;
 
 use crate::harness::Node;
-use serde_json::{Value, json};
 use files::{parquet_files, repository};
+use serde_json::{Value, json};
 
 /// A node with nycflights13 and the edge tables, `rows_per_segment` rows a segment.
 fn loaded_node(arguments: &[&str], rows_per_segment: &str) -> Node {
