@@ -21,6 +21,8 @@ fn table_config_keys_without_effect() {
     for (key, value) in [
         ("upsertConfig.mode", json!("FULL")),
         ("dedupConfig", json!({})),
+        ("task.taskTypeConfigsMap.MergeRollupTask", json!({})),
+        ("tableIndexConfig.jsonIndexConfigs.id", json!({})),
         ("isMaterializedView", json!(true)),
         ("tierConfigs", json!([{"name": "cold", "segmentAge": "7d"}])),
         ("query.expressionOverrideMap.a", json!("b")),
@@ -54,7 +56,7 @@ fn keys_that_are_read_are_not_reported_even_at_their_default() {
         "fieldConfigList": [{"name": "id", "encodingType": "DICTIONARY", "indexTypes": ["INVERTED"], "indexes": {"range": {}}}],
         "ingestionConfig": {"continueOnError": false, "rowTimeValueCheck": "false", "filterConfig": {"filterFunction": "id < 0"},
             "transformConfigs": [{"columnName": "id", "transformFunction": "a + 1"}]},
-        "query": {"timeoutMs": 100}, "tenants": {}, "task": null,
+        "query": {"timeoutMs": 100}, "tenants": {}, "quota": {}, "task": null,
     });
     assert_eq!(validate(&Node::start(), config), [""; 0]);
 }
@@ -106,7 +108,7 @@ fn commands_warn() {
         let stderr = run(&node, &command.split(' ').collect::<Vec<_>>(), 0);
         assert!(stderr.contains(warning), "{command}: {stderr}");
     }
-    let stderr = job(&node, &[2], "authToken: secret\npushJobSpec: {pushAttempts: 2}", 0);
+    let stderr = job(&node, &[2], "authToken: secret\npinotFSSpecs:\npushJobSpec: {pushAttempts: 2}", 0);
     let warnings: Vec<_> = stderr.lines().filter(|line| line.starts_with("warning")).collect();
     let of_job =
         ["authToken", "pushJobSpec.pushAttempts"].map(|key| format!("warning: job spec: `{key}` has no effect"));

@@ -15,7 +15,7 @@ enum Step<'a> {
 }
 
 /// The keys of `document` that can be altered and removed without changing what `read` returns, errors included.
-/// Null and empty values request nothing and are skipped.
+/// Null, `""` and `[]` request nothing and are skipped. `{}` counts, because it can switch a feature on.
 pub fn find(name: &str, document: &Value, read: impl Fn(&Value) -> String) -> Vec<UnusedSetting> {
     let mut paths = BTreeSet::new();
     collect(document, &mut Vec::new(), &mut paths);
@@ -46,7 +46,9 @@ pub fn find(name: &str, document: &Value, read: impl Fn(&Value) -> String) -> Ve
 /// The JSON parser limits the depth of this recursion.
 fn collect<'a>(value: &'a Value, path: &mut Vec<Step<'a>>, paths: &mut BTreeSet<Vec<Step<'a>>>) {
     let children: Vec<(Step<'a>, &Value)> = match value {
-        Value::Object(map) => map.iter().map(|(key, child)| (Step::Key(key), child)).collect(),
+        Value::Object(map) if !map.is_empty() || path.is_empty() => {
+            map.iter().map(|(key, child)| (Step::Key(key), child)).collect()
+        }
         Value::Array(list) => list.iter().map(|child| (Step::Elements, child)).collect(),
         scalar => {
             if !scalar.is_null() && scalar.as_str() != Some("") {
@@ -86,6 +88,8 @@ fn alter(value: &mut Value) -> bool {
             (_, Ok(n)) => neighbour(n).to_string(),
             _ => format!("{text}x"),
         }),
+        // Fails to parse where the reader knows the section, so an empty known section is not reported.
+        Value::Object(map) if map.is_empty() => Value::Bool(true),
         other => other.clone(),
     };
     true

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 const DOCUMENT: &str = "table config";
+const INDEXES: &str = "fieldConfigList[].indexes.";
 
 type Reader = Box<dyn Fn(&TableConfig, &Schema) -> String + Send + Sync>;
 
@@ -61,16 +62,9 @@ impl TableReaders {
                 let pointer = format!("/{}", setting.key.replace('.', "/"));
                 defaults.pointer(&pointer).is_none_or(|default| document.pointer(&pointer) != Some(default))
             });
+            found.retain(|setting| setting.key.strip_prefix(INDEXES).is_none_or(|rest| rest.contains('.')));
             found.extend(self.unbuilt_indexes(config, &minimal, schema));
         }
-        // An empty section such as `"dedupConfig": {}` switches a feature on.
-        let sections = config.other.iter().filter(|(_, value)| **value == json!({}));
-        let switches = Value::Object(sections.map(|(key, _)| (key.clone(), json!(true))).collect());
-        found.extend(find(DOCUMENT, &switches, |altered| {
-            let mut config = config.clone();
-            config.other.retain(|key, _| switches[key] == altered[key]);
-            self.read(config, schema)
-        }));
         for (path, hint) in config.unrecognized_properties() {
             let Some(hint) = hint else { continue };
             let prefix = format!("{}.", path[1..].replace('/', "."));
@@ -111,7 +105,7 @@ impl TableReaders {
             let mut names = columns.remove(&setting.key).unwrap_or_default();
             names.dedup();
             setting.message.push_str(&format!(": no {} index is built on {}", setting.key, names.join(", ")));
-            setting.key = format!("fieldConfigList[].indexes.{}", setting.key);
+            setting.key = format!("{INDEXES}{}", setting.key);
         }
         found
     }

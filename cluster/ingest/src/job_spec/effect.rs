@@ -2,12 +2,16 @@
 
 use super::{FilePattern, JobSpec};
 use crate::error::{Error, Result};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 impl JobSpec {
     /// The spec as written, converted to JSON.
     pub fn document(text: &str) -> Result<Value> {
-        serde_yaml_ng::from_str(text).map_err(|error| Error::file("job spec", error.to_string()))
+        let mut document: Map<String, Value> =
+            serde_yaml_ng::from_str(text).map_err(|error| Error::file("job spec", error.to_string()))?;
+        // A section left blank parses as empty, but an explicit null does not.
+        document.retain(|_, value| !value.is_null());
+        Ok(Value::Object(document))
     }
 
     /// Describes everything that running `document` depends on. It includes credentials: compare it, never print it.
