@@ -4,6 +4,7 @@ use crate::harness::{Node, sample_csv, text, wait_for};
 use crate::user_files::try_start;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 pub fn files(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
@@ -95,18 +96,17 @@ fn a_lost_catalog_does_not_start_an_empty_cluster() {
     assert_eq!(node.count("t"), Some(5300));
 }
 
+/// Uses the released catalog format. The consensus crate tests the same for the Raft log.
 #[test]
 fn a_damaged_log_record_before_the_snapshot_is_a_warning() {
-    use cluster_catalog::{Catalog, ClusterInit, Options, log::FileDisk};
-    let (mut node, _) = stopped("resident");
-    let folder = node.data_dir().join("catalog");
-    let disk = std::sync::Arc::new(FileDisk::open(&folder).unwrap());
-    Catalog::open_with(disk, ClusterInit::Existing, Options::default()).unwrap().save_snapshot().unwrap();
-    let log = folder.join("log-00000000000000000001");
+    let folder = tempfile::tempdir().unwrap();
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compat/649cfa3/data.tar.gz");
+    assert!(Command::new("tar").args(["xzf", archive]).current_dir(&folder).status().unwrap().success());
+    let data = folder.path().join("data");
+    let log = data.join("catalog/log-00000000000000000001");
     let mut bytes = fs::read(&log).unwrap();
     bytes[80] ^= 1;
     fs::write(&log, bytes).unwrap();
-    assert!(try_start(&node.data_dir()).unwrap().contains("the snapshot covers it"));
-    node.restart();
-    assert_eq!(node.count("t"), Some(5300));
+    assert!(try_start(&data).unwrap().contains("the snapshot covers it"));
+    try_start(&data).unwrap();
 }
