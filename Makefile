@@ -2,6 +2,7 @@
 # make build        target/release/gamay (honours CARGO_TARGET_DIR)
 # make dev          target/debug/gamay: incremental, with debug assertions
 # make test         everything that CI runs: lint, unit, compat and system
+# make test-cluster every fault under load: processes, S3 outage, network partitions
 # make test-crate   the tests of one crate: CRATE=cluster-catalog [TESTS=--lib] [ARGS=name]
 # make pgo          release binaries with profile-guided optimisation, for the three targets below
 # make deb          target/debian/gamay_VERSION.deb: binary, systemd unit, manual pages, completions
@@ -20,6 +21,7 @@ VENV := $(TARGET)/python
 NODE := $(TARGET)/node
 LINT := $(TARGET)/lint
 BENCH := $(TARGET)/bench
+WEED ?= $(TARGET)/seaweedfs/bin/weed
 CONSOLE := cluster/console
 WITH_NODE := sh $(CONSOLE)/node.sh $(TARGET)/console
 CARGO_DEB_VERSION := 3.8.0
@@ -27,7 +29,7 @@ CARGO_DEB := $(TARGET)/cargo-deb/$(CARGO_DEB_VERSION)
 PROFILE := perf/profiles/$(word 2,$(shell rustc --version 2>/dev/null)).profdata.gz
 WITH_PGO := sh perf/with_pgo.sh $(PROFILE) $(PGO)
 
-.PHONY: quickstart build dev pgo deb deb-dev test test-crate lint unit compat system bench figures profile docs slt
+.PHONY: quickstart build dev pgo deb deb-dev test test-cluster test-crate lint unit compat system bench figures profile docs slt
 
 quickstart: build
 	exec $(GAMAY) quickstart $(ARGS)
@@ -78,6 +80,14 @@ $(CARGO_DEB)/bin/cargo-deb:
 	    cargo install --debug --quiet --locked --no-default-features --root $(CARGO_DEB) cargo-deb@$(CARGO_DEB_VERSION)
 
 test: lint unit compat system
+
+test-cluster: dev $(WEED)
+	@sh .ci/packages cluster
+	python3 cluster/tests/system/cluster_faults.py --gamay $(GAMAY_DEV) --weed $(WEED) $(ARGS)
+
+$(TARGET)/seaweedfs/bin/weed:
+	@command -v micromamba >/dev/null || { echo "gamay: install micromamba, or SeaweedFS and set WEED=/path/to/weed" >&2; exit 1; }
+	micromamba create --quiet --yes --prefix $(abspath $(TARGET))/seaweedfs --channel conda-forge seaweedfs
 
 test-crate:
 	@sh .ci/test-crate "$(CRATE)" "$(TESTS)" $(ARGS)

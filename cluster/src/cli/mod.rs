@@ -18,6 +18,7 @@ pub mod prompt;
 pub mod quickstart;
 pub mod reading;
 pub mod reference;
+mod replication;
 pub mod segment;
 pub mod shell;
 pub mod signals;

@@ -19,6 +19,7 @@ enum TableCommand {
     List(ListArgs),
     Show(ShowArgs),
     Drop(DropArgs),
+    SetReplication(super::replication::ReplicationArgs),
     #[command(flatten)]
     Recovery(super::undelete::TableRecovery),
 }
@@ -72,6 +73,7 @@ pub fn run(args: TableArgs) -> Result<()> {
         TableCommand::List(args) => list(args),
         TableCommand::Show(args) => show(args),
         TableCommand::Drop(args) => drop(args),
+        TableCommand::SetReplication(args) => super::replication::run(args),
         TableCommand::Recovery(command) => command.run(),
     }
 }

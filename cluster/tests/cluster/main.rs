@@ -1,5 +1,6 @@
 //! Tests against clusters of real processes.
 
+mod joining;
 mod lead_controllers;
 mod placement;
 mod playground;

@@ -123,3 +123,25 @@ fn downloads_are_throttled() {
     let least = Duration::from_secs_f64(cluster.metric("server-1", DOWNLOADED) / 20_000.0);
     assert!(least > Duration::from_secs(1) && started.elapsed() > least.mul_f64(0.9), "{least:?}");
 }
+
+#[test]
+fn the_rows_of_an_aborted_push_never_appear() {
+    let cluster = Playground::up(1, 1, 1);
+    cluster.create_table("t", 1);
+    let mut segments = Vec::new();
+    for ids in [0..50, 50..100] {
+        cluster.load("t", ids);
+        segments.push(std::fs::read(objects(&cluster, "controller-1").into_iter().max().unwrap()).unwrap());
+    }
+    let push = |mode: &str, segment: &[u8]| {
+        let begun = cluster.ok("POST", &format!("/pushes?tableName=t&mode={mode}"), &Value::Null);
+        let url = format!("{}/pushes/{}", cluster.url("controller-1"), begun["pushId"].as_str().unwrap());
+        assert_eq!(http("PUT", &format!("{url}/segments/s"), segment).unwrap().0, 200);
+        cluster.request("POST", &format!("{url}/commit"), &Value::Null).0
+    };
+    assert_eq!(push("replaceAll", &segments[0]), 200);
+    // The server loads the next generation of `s` before the name conflict aborts the push.
+    assert_eq!(push("append", &segments[1]), 409);
+    assert_eq!(push("replaceByName", &segments[0]), 200);
+    assert_has(&cluster, 50);
+}

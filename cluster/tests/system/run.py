@@ -13,6 +13,8 @@ import time
 import traceback
 
 import clients
+import cluster_faults
+import cluster_manual
 import console
 import console_cluster
 import documents
@@ -37,7 +39,7 @@ args.gamay, args.sample_data = os.path.abspath(args.gamay), os.path.abspath(args
 
 passed, failed, skipped = 0, 0, 0
 for module in (quickstart, documents, prompt, clients, superset, console, console_cluster, doors, random_sql, random_requests, storage,
-               environments, packages):
+               environments, cluster_manual, cluster_faults, packages):
     for name, test in list(vars(module).items()):
         if not name.startswith("test_") or args.only not in f"{module.__name__}.{name}":
             continue

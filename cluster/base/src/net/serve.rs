@@ -115,7 +115,10 @@ pub async fn serve(
 fn without_slash<B>(mut request: hyper::Request<B>) -> hyper::Request<B> {
     let path = request.uri().path();
     let trimmed = path.trim_end_matches('/');
-    if trimmed.len() < path.len() && !trimmed.is_empty() {
+    // An empty segment name, as from an unset shell variable, must not select every segment.
+    let widens_delete = request.method() == hyper::Method::DELETE
+        && trimmed.strip_prefix("/segments/").is_some_and(|table| !table.contains('/'));
+    if trimmed.len() < path.len() && !trimmed.is_empty() && !widens_delete {
         let path_and_query = match request.uri().query() {
             None => trimmed.to_owned(),
             Some(query) => format!("{trimmed}?{query}"),

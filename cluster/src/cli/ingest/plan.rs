@@ -76,6 +76,13 @@ impl TablePlan {
         let documents = found.success()?;
         let schema = given_schema.map_or_else(|| Schema::from_json(&documents["schema"].to_string()), Ok)?;
         let config = given_config.map_or_else(|| TableConfig::from_json(&documents["offline"].to_string()), Ok)?;
+        if let Some(replicas) = args.replication
+            && replicas != config.replication()?
+        {
+            bail!(
+                "table `{raw_name}` has another replication; change it with `gamay table set-replication {raw_name} {replicas}`"
+            );
+        }
         check_name(&config, &raw_name)?;
         config.validate(&schema)?;
         Ok(TablePlan {
@@ -188,6 +195,7 @@ fn default_config(name: &TableName, schema: &Schema, args: &IngestArgs) -> Table
     let mut config = TableConfig::new(name, TableType::Offline);
     config.table_index_config.null_handling_enabled = Some(true);
     config.table_index_config.sorted_column = args.sort.clone();
+    config.segments_config.replication = Some(args.replication.unwrap_or(1).to_string());
     config.segments_config.time_column_name = args.time_column.clone().filter(|column| schema.column(column).is_some());
     config
 }

@@ -6,8 +6,11 @@ mod retention;
 mod undelete;
 
 use crate::harness::{Node, Reply, text};
+use cluster_base::rpc::LocalNetwork;
 use cluster_catalog::log::FileDisk;
-use cluster_catalog::{Catalog, ClusterInit, Options};
+use cluster_catalog::{Body, Catalog, CatalogClient, ClusterInit, Command, Options};
+use cluster_consensus::{Mode, ReplicatedCatalog};
+use cluster_types::{ClusterId, NodeId, Roles};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -94,11 +97,28 @@ fn assert_error(reply: Reply, status: u16, message: &str) {
     assert!(reply.status == status && reply.body.contains(message), "{} {}", reply.status, reply.body);
 }
 
-/// Stops the node, opens its catalog with a clock that is `days_slow` behind, and restarts the node.
-fn while_stopped(node: &mut Node, days_slow: i64, change: impl FnOnce(Catalog)) {
+/// Stops the node, logs `commands` in its catalog and restarts it.
+fn restart_after(node: &mut Node, commands: Vec<Body>) {
     node.kill();
+    let identity: Value =
+        serde_json::from_slice(&std::fs::read(node.data_dir().join("identity.json")).unwrap()).unwrap();
+    let link = LocalNetwork::default().attach(NodeId(identity["node"].as_u64().unwrap()), Roles::ALL);
     let disk = Arc::new(FileDisk::open(&node.data_dir().join("catalog")).unwrap());
-    let options = Options { clock: Box::new(move || days_ago(days_slow)), ..Options::default() };
-    change(Catalog::open_with(disk, ClusterInit::Existing, options).unwrap());
+    let catalog = ReplicatedCatalog::open(disk, link, Mode::Bootstrap { cluster: ClusterId([1; 16]) }).unwrap();
+    for body in commands {
+        catalog.propose(Command::new(catalog.operation(), body)).unwrap();
+    }
+    catalog.stop();
+    node.restart();
+}
+
+/// Restarts an empty node on a catalog of the released format that was written `days` ago.
+fn restart_on_old_catalog(node: &mut Node, days: i64, fill: impl FnOnce(Catalog)) {
+    node.kill();
+    let folder = node.data_dir().join("catalog");
+    std::fs::remove_dir_all(&folder).and_then(|()| std::fs::create_dir(&folder)).unwrap();
+    let options = Options { clock: Box::new(move || days_ago(days)), ..Options::default() };
+    let init = ClusterInit::CreateIfMissing(ClusterId([1; 16]));
+    fill(Catalog::open_with(Arc::new(FileDisk::open(&folder).unwrap()), init, options).unwrap());
     node.restart();
 }

@@ -8,6 +8,7 @@ const IGNORED: &str = "x-gamay-ignored-parameters";
 fn delete_removes_only_the_named_segments() {
     let node = Node::start();
     let names = create(&node, "t", &[0, 1, 2, 3]);
+    assert_eq!(node.delete("/segments/t/?type=OFFLINE").status, 404);
     node.delete(&format!("/segments/t?type=OFFLINE&segments={}", names[0])).ok();
     assert_eq!(ages(&node, "t"), [1, 2, 3]);
     for query in ["segments=", "segments", "segments=%FF", &format!("segments={}&segments=missing", names[1])] {

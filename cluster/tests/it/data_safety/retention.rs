@@ -38,7 +38,7 @@ fn only_append_tables_expire() {
 #[test]
 fn after_a_time_jump_deleting_over_half_needs_approval() {
     let mut node = Node::start();
-    while_stopped(&mut node, 2, |catalog| {
+    restart_on_old_catalog(&mut node, 2, |catalog| {
         for name in ["half", "most"] {
             let put = PutSchema { name: name.into(), document: schema(name).to_string(), if_version: None };
             catalog.propose_body(Body::PutSchema(put)).unwrap();
@@ -56,7 +56,8 @@ fn after_a_time_jump_deleting_over_half_needs_approval() {
     assert_eq!(ages(&node, "half"), [0]);
     assert_error(run(&node, "most"), 409, "2 of the 3 segments");
 
-    while_stopped(&mut node, 0, |catalog| catalog.save_snapshot().unwrap());
+    node.kill();
+    node.restart();
     let status = cli(&node, &["status"]);
     assert!(status.contains("retention of `most` is held") && !status.contains("degraded    nothing"), "{status}");
     assert!(node.get("/metrics").body.contains("gamay_retention_held_tables 1\n"));

@@ -15,7 +15,8 @@ fn segments_come_back_with_their_metadata() {
     let metadata = "SELECT name, \"rows\", bytes, start_time, end_time FROM system.segments ORDER BY name";
     let before = node.rows(metadata);
     node.delete("/segments/t").ok();
-    while_stopped(&mut node, 0, |catalog| catalog.save_snapshot().unwrap());
+    node.kill();
+    node.restart();
     let listed = cli(&node, &["segment", "deleted", "t"]);
     assert!(names.iter().all(|name| listed.contains(name)), "{listed}");
     assert!(cli(&node, &["segment", "undelete", "t", "--all", "--dry-run"]).starts_with("would restore 3 rows"));
@@ -62,7 +63,8 @@ fn a_table_comes_back_with_its_config_and_schema() {
     create(&node, "t", &[0, 1]);
     let before = node.get("/tableConfigs/t").ok();
     cli(&node, &["table", "drop", "t", "--yes"]);
-    while_stopped(&mut node, 0, |catalog| catalog.save_snapshot().unwrap());
+    node.kill();
+    node.restart();
     let listed: Value = serde_json::from_str(&cli(&node, &["table", "deleted", "--json"])).unwrap();
     create(&node, "t", &[7]);
     assert_error(undelete(&node, "tables/t", ""), 409, "drop it first");
@@ -89,11 +91,8 @@ fn a_table_comes_back_with_its_config_and_schema() {
 fn a_schema_that_was_not_saved_is_rebuilt_from_the_segments() {
     let mut node = Node::start();
     create(&node, "t", &[0, 1]);
-    while_stopped(&mut node, 0, |catalog| {
-        let table = catalog.snapshot().table_by_name("t_OFFLINE").unwrap().incarnation;
-        catalog.propose_body(Body::DropTable(DropTable { table, window_ms: DAY_MS.unsigned_abs() })).unwrap();
-        catalog.propose_body(Body::DropSchema(DropSchema { name: "t".into() })).unwrap();
-    });
+    let drop_table = DropTable { table: cluster_types::TableIncarnation(1), window_ms: DAY_MS.unsigned_abs() };
+    restart_after(&mut node, vec![Body::DropTable(drop_table), Body::DropSchema(DropSchema { name: "t".into() })]);
     assert_eq!(undelete(&node, "tables/t", "").ok()["schema"], "rebuilt");
     load(&node, "t", &[2]);
     assert_eq!(ages(&node, "t"), [0, 1, 2]);

@@ -1,0 +1,41 @@
+//! `gamay table set-replication`.
+
+use super::client::{self, Client, encode};
+use anyhow::{Result, ensure};
+use serde_json::json;
+
+/// Set how many servers hold each segment; missing replicas are then created in the background
+#[derive(Debug, clap::Args)]
+pub(super) struct ReplicationArgs {
+    /// The table
+    table: String,
+    /// Number of replicas
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=64))]
+    replicas: u32,
+    /// Validate the new config and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Address of a controller; GAMAY_CONTROLLER sets the default
+    #[arg(long, default_value_t = client::controller_address())]
+    controller: String,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) fn run(args: ReplicationArgs) -> Result<()> {
+    let (controller, path) = (Client::controller(&args.controller)?, format!("/tables/{}", encode(&args.table)));
+    let mut config = controller.get(&path)?.success()?["OFFLINE"].take();
+    ensure!(config.is_object(), "there is no table `{}`; `gamay tables` lists them", args.table);
+    config["segmentsConfig"]["replication"] = args.replicas.to_string().into();
+    let response =
+        if args.dry_run { controller.post("/tables/validate", &config) } else { controller.put(&path, &config) };
+    response?.success()?;
+    if args.json {
+        println!("{}", json!({"table": args.table, "replication": args.replicas, "dryRun": args.dry_run}));
+    } else {
+        let verb = if args.dry_run { "would set" } else { "set" };
+        println!("{verb} the replication of `{}` to {}", args.table, args.replicas);
+    }
+    Ok(())
+}
