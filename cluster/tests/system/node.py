@@ -87,7 +87,7 @@ class Node:
             code = self.process.wait(wait_s)
         except subprocess.TimeoutExpired:
             self.process.kill()
-            raise AssertionError(f"gamay did not stop within {wait_s} s of SIGTERM")
+            raise AssertionError(f"gamay did not stop within {wait_s} s of SIGTERM:\n{self.output()}")
         finally:
             self.log.close()
             if self.own_dir:
