@@ -164,3 +164,21 @@ fn system_tables_quotas_and_cancel_span_the_cluster() {
     assert_eq!(cluster.rows("SELECT count(*) FROM t a JOIN t b ON a.id = b.id"), json!([[3000]]));
     assert_eq!(cluster.query("SELECT count(*) FROM t")["exceptions"][0]["errorCode"], 429);
 }
+
+#[test]
+fn cancelling_a_query_frees_its_slot_on_the_server() {
+    let cluster = Playground::up_with(1, 1, 1, &["--queries-max", "1"], &[]);
+    load(&cluster, "t", json!({}), &csv("id", 200_000, |id| id.to_string()), 200_000);
+    let slow = "SET timeoutMs = 110000; SET clientQueryId = 'slow'; \
+                SELECT max(length(regexp_replace(repeat(CAST(id AS VARCHAR), 2000), '(.)', '$1'))) FROM t";
+    // The controller has its own slot, so only the server's can be taken.
+    let probe = || cluster.request("POST", "/sql", &json!({"sql": "SET timeoutMs = 1000; SELECT sum(id) FROM t"})).1;
+    std::thread::scope(|scope| {
+        let query = scope.spawn(|| cluster.query(slow));
+        wait_for("the server to be full", || query.is_finished() || probe()["exceptions"][0]["errorCode"] == 211);
+        cluster.request("DELETE", "/clientQuery/slow", &Value::Null);
+        let response = query.join().unwrap();
+        assert_eq!(response["exceptions"][0]["errorCode"], 503, "{response}");
+    });
+    wait_for("the slot", || probe()["exceptions"] == json!([]));
+}

@@ -64,15 +64,15 @@ fn sqllogictest_on_three_servers() {
 fn servers_send_groups_and_only_those_that_a_top_n_needs() {
     let cluster = Playground::up(1, 1, 3);
     // `page` has a few frequent values, one of them NULL, and 30,000 rare ones. `burst` is frequent only in the first
-    // segment, and its value "b0" loses in the last segment what it gained there.
+    // segment, and its value "b0" loses its lead through negative amounts in the others.
     let rows = csv("id,few,page,burst,amount", 60_000, |id| {
         let page = match id.trailing_zeros() {
             0 => format!("rare-{id}"),
             2 => String::new(),
             zeros => format!("top-{zeros}"),
         };
-        let burst = if id < 5000 || id % 10_000 < 5 { format!("b{}", id % 5) } else { format!("a{id}") };
-        format!("{id},{},{page},{burst},{}", id % 10, if id == 50_000 { -1_000_000 } else { 9 - id as i64 % 5 })
+        let burst = if id < 5000 || id % 10_000 == 0 { format!("b{}", id % 5) } else { format!("a{id}") };
+        format!("{id},{},{page},{burst},{}", id % 10, if id > 0 && id % 10_000 == 0 { -600 } else { 9 - id as i64 % 5 })
     });
     load(&cluster, "t", json!({}), &rows, 10_000);
 

@@ -4,13 +4,14 @@ use super::admission::Permit;
 use arrow_array::RecordBatch;
 use bytes::Bytes;
 use cluster_leaf::protocol::{AggregateMode, Failure, Summary, encode_response};
-use cluster_leaf::ranking::{Cutoff, Finalizer, retain};
+use cluster_leaf::ranking::{Cutoff, Finalizer, batch_of, retain};
 use cluster_types::ErrorCode;
 use futures_util::{Stream, TryStreamExt, stream};
 use shard::memory::Budget;
 use shard::{LeafAnswer, LeafRequest};
 use shard_plan::leaf::TopGroups;
 use shard_plan::memory::column_bytes;
+use shard_plan::sort::concat;
 use shard_plan::spill::{SpilledBatch, read_batch};
 use shard_plan::{Output, Registry};
 use std::collections::VecDeque;
@@ -112,6 +113,11 @@ impl Response {
                 Some(mask) => output.push(retain(&batch, &mask)?),
                 None => output.push(batch),
             }
+        }
+        // Trimming leaves many batches of a few rows, whose padding would outweigh their data.
+        if self.cutoff.is_some() && output.len() > 1 {
+            let columns = concat(&output.iter().map(|batch| batch.columns().to_vec()).collect::<Vec<_>>())?;
+            output = vec![batch_of(columns, output.iter().map(RecordBatch::num_rows).sum())?];
         }
         encode_response(&output, self.batches.is_empty().then(|| self.summary.clone()))
     }
