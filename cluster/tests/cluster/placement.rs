@@ -41,8 +41,7 @@ fn a_lost_server_is_replaced_only_after_the_delay() {
     let cluster = Playground::up(1, 1, 4);
     let tables = ["balanced", "grouped"];
     tables.iter().for_each(|table| cluster.create_table(table, 2));
-    let groups =
-        json!({"OFFLINE": {"replicaGroupPartitionConfig": {"replicaGroupBased": true, "numReplicaGroups": 2}}});
+    let groups = json!({"OFFLINE": {"replicaGroupPartitionConfig": {"replicaGroupBased": true}}});
     assert_eq!(configure(&cluster, "grouped", "instanceAssignmentConfigMap", groups).1["unusedSettings"], json!([]));
     tables.iter().for_each(|table| cluster.load(table, 0..800));
     await_health(&cluster);

@@ -63,7 +63,6 @@ fn cluster() -> State {
 
 #[test]
 fn the_stored_snapshot_equals_the_replayed_log() {
-    std::fs::write("/tmp/place_snap", cluster().encode().collect::<Vec<_>>().join(&10)).unwrap();
     assert_eq!(State::decode(SNAPSHOT.lines().map(str::as_bytes)).unwrap().digest(), cluster().digest());
 }
 
