@@ -71,6 +71,8 @@ struct SegmentGeneration<'a> {
     generation: Generation,
     partition: Option<&'a SegmentPartition>,
     staged: bool,
+    /// No server can load it before its file is stored, which never happens if the pushing controller dies.
+    stored: bool,
 }
 
 /// The generations of a segment that lists its servers itself, and those servers.
@@ -84,10 +86,12 @@ fn generations(table: &Table) -> Vec<SegmentGeneration<'_>> {
         generation: segment.generation,
         partition: segment.partition.as_ref(),
         staged: false,
+        stored: true,
     });
-    let staged = table.staged().flat_map(|(_, push)| push.segments()).filter_map(|segment| {
+    let staged = table.staged().flat_map(|(_, push)| push.segments().map(|segment| (segment, push.is_stored())));
+    let staged = staged.filter_map(|(segment, stored)| {
         let (ordinal, generation) = segment.ordinal.zip(segment.generation)?;
-        Some(SegmentGeneration { ordinal, generation, partition: segment.partition.as_ref(), staged: true })
+        Some(SegmentGeneration { ordinal, generation, partition: segment.partition.as_ref(), staged: true, stored })
     });
     let mut all: Vec<_> = visible.chain(staged).collect();
     all.sort_by_key(|segment| segment.ordinal);
@@ -159,7 +163,8 @@ impl<'a> Planner<'a> {
     fn repair_slots(&mut self, by_slot: &BySlot<'_>, is_loaded: IsLoaded<'_>) {
         let table = self.table.incarnation;
         for (mut servers, slots) in slots::mirror_sets(&self.slots) {
-            let segments = || slots.iter().filter_map(|slot| by_slot.get(slot)).flatten();
+            let segments =
+                || slots.iter().filter_map(|slot| by_slot.get(slot)).flatten().filter(|segment| segment.stored);
             let serving = |id| segments().all(|segment| is_loaded(id, table, segment.ordinal, segment.generation));
             self.waiting |= self.replicator.repair(&mut servers, serving);
             self.slots.extend(slots.iter().map(|slot| (*slot, servers.clone())));
@@ -170,7 +175,8 @@ impl<'a> Planner<'a> {
         let table = self.table.incarnation;
         for (generations, before) in listed {
             let (ordinal, mut servers) = (generations[0].ordinal, before.to_vec());
-            let serving = |id| generations.iter().all(|segment| is_loaded(id, table, ordinal, segment.generation));
+            let stored = || generations.iter().filter(|segment| segment.stored);
+            let serving = |id| stored().all(|segment| is_loaded(id, table, ordinal, segment.generation));
             self.waiting |= self.replicator.repair(&mut servers, serving);
             if generations.iter().any(|segment| segment.staged) {
                 self.replicator.ensure_live(&mut servers);
