@@ -182,3 +182,39 @@ fn cancelling_a_query_frees_its_slot_on_the_server() {
     });
     wait_for("the slot", || probe()["exceptions"] == json!([]));
 }
+
+#[test]
+fn a_broker_that_is_also_a_server_scatters_only_tables_that_it_lacks_segments_of() {
+    struct Process(std::process::Child);
+    impl Drop for Process {
+        fn drop(&mut self) {
+            let _ = self.0.kill().and_then(|()| self.0.wait());
+        }
+    }
+    let cluster = Playground::up(1, 1, 1);
+    let token = cluster.gamay_json(&["cluster", "token", "--json", "--roles", "broker,server", "--zone", "b"]);
+    let mut start = cluster.command(&["start", "--data-dir", "both", "--zone", "b", "--host-id", "both", "--join"]);
+    start.arg(token["token"].as_str().unwrap()).stdout(std::process::Stdio::null());
+    start.args(["broker", "postgres", "flight", "query", "control", "bulk"].map(|port| format!("--{port}-port=0")));
+    let _both = Process(start.spawn().unwrap());
+    let known = cluster.url("broker-1");
+    let other_broker = || {
+        let nodes = cluster.get("/cluster/status")["nodes"].take();
+        let brokers =
+            nodes.as_array().unwrap().iter().filter_map(|node| node["instance"].as_str()?.strip_prefix("Broker_"));
+        brokers.map(|address| format!("http://{}", address.replace('_', ":"))).find(|url| *url != known)
+    };
+    wait_for("the node to join", || other_broker().is_some());
+    wait_for_servers(&cluster);
+    let url = format!("{}/query", other_broker().unwrap());
+    for (table, replication, servers) in [("everywhere", 2, 1), ("spread", 1, 2)] {
+        cluster.create_table(table, replication);
+        cluster.load(table, 0..400);
+        let response = cluster.ok("POST", &url, &json!({"sql": format!("SELECT sum(id) FROM {table}")}));
+        assert_eq!(
+            json!([response["resultTable"]["rows"], response["numServersQueried"]]),
+            json!([[[79_800]], servers])
+        );
+        assert_eq!(cluster.metric("server-1", "gamay_leaf_requests_total"), f64::from(servers - 1));
+    }
+}

@@ -36,7 +36,17 @@ pub fn measure(cluster: &Playground, sql: &str) -> (Value, u64, u64) {
 
 #[test]
 fn sqllogictest_on_three_servers() {
-    let cluster = Playground::up(1, 1, 3);
+    sqllogictest(3);
+}
+
+/// A single server finalizes the groups itself.
+#[test]
+fn sqllogictest_on_one_remote_server() {
+    sqllogictest(1);
+}
+
+fn sqllogictest(servers: u8) {
+    let cluster = Playground::up(1, 1, servers);
     for folder in ["perf/data/nycflights13", "cluster/slt/data"] {
         for file in slt::parquet_files(&slt::repository().join(folder)) {
             use parquet::file::reader::{FileReader, SerializedFileReader};
@@ -53,7 +63,7 @@ fn sqllogictest_on_three_servers() {
                 &size,
             ]);
             let response = cluster.query(&format!("SELECT count(*) FROM \"{table}\""));
-            assert_eq!(response["numServersResponded"], rows.clamp(1, 3), "{table}: {response}");
+            assert_eq!(response["numServersResponded"], rows.clamp(1, servers.into()), "{table}: {response}");
         }
     }
     let url = format!("{}/query/sql", cluster.url("broker-1"));
