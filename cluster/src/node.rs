@@ -12,7 +12,7 @@ use crate::doors::{flight, postgres::Postgres};
 use crate::metrics::Metrics;
 use crate::net::{listener, serve};
 use crate::options::{DoorPort, ExecutorChoice, ExtraOptions, NodeOptions, ResidencyChoice};
-use crate::roles::{ControlPlane, DataPlane, Member};
+use crate::roles::{ControlPlane, DataPlane, Member, security};
 use crate::runtimes::Runtimes;
 use crate::server::leaf_service::LeafLimits;
 use crate::server::shard_metrics::ShardCollector;
@@ -77,6 +77,8 @@ pub struct Node {
     broker_address: SocketAddr,
     postgres_address: Option<SocketAddr>,
     flight_address: Option<SocketAddr>,
+    /// Whether clients need TLS and credentials.
+    pub(crate) secure: bool,
     // Last, so that the lock is held until all else has ended.
     _data_dir: DataDir,
 }
@@ -96,7 +98,7 @@ impl Node {
     /// [`Node::start`] with further options.
     pub fn start_with(options: NodeOptions, extra: ExtraOptions) -> Result<Node, Error> {
         let started = Instant::now();
-        listener::check_address(options.listen)?;
+        listener::check_specific(options.listen)?;
         let limits = machine(&options)?;
         allow_descriptors();
         let data_dir = DataDir::open(&options.data_dir)?;
@@ -108,7 +110,7 @@ impl Node {
             Runtimes::start(shards.count(), options.queries_max, &edge_cpus).map_err(io_error("start the runtimes"))?;
 
         let names = extra.allowed_hosts.iter().map(|name| name.host().to_owned());
-        let names = [options.listen.to_string()].into_iter().chain(names).collect();
+        let names = [options.listen.to_string(), "localhost".to_owned()].into_iter().chain(names).collect();
         let member =
             Member::open(&data_dir, options.listen, names, &extra.cluster, runtimes.edge()).map_err(cluster_error)?;
         let open = |role, name, port| {
@@ -133,6 +135,9 @@ impl Node {
         let (postgres_address, flight_address) = (address(&postgres_socket)?, address(&flight_socket)?);
         let server_address = address(&server_socket)?;
         member.register(&extra.cluster, controller_address.port(), broker_address.port()).map_err(cluster_error)?;
+        let (catalog, credentials) = (member.catalog.clone(), member.credentials.as_ref());
+        let security = security::start(&extra.cluster, options.listen, catalog, credentials, data_dir.root())
+            .map_err(cluster_error)?;
         let name = |preferred| member.instance_name(preferred, controller_address.port(), broker_address.port());
 
         let mut metrics = Metrics::new();
@@ -197,19 +202,22 @@ impl Node {
         let served = [
             controller_socket.map(|socket| ("controller", socket, control.controller_routes(&member, app.clone()))),
             broker_socket.map(|socket| ("broker", socket, crate::api::router::broker(app.clone()))),
-            server_socket.map(|socket| ("server", socket, data.server_routes(app))),
+            server_socket.map(|socket| ("server", socket, data.server_routes(app.clone()))),
         ];
         for (role, socket, routes) in served.into_iter().flatten() {
-            let serving = serve::serve(socket, hosts.guard(routes), serve::Limits::default(), stopping.clone());
+            let (routes, tls) = security::protect(security.as_ref(), role, routes, &app, &member.link);
+            let serving =
+                serve::serve_with(socket, hosts.guard(routes), serve::Limits::default(), tls, stopping.clone());
             listeners.push((role, runtimes.edge().spawn(serving)));
         }
         if let Some(socket) = postgres_socket {
             let waiting_max = usize::try_from(memory(&options, &limits) / 32).unwrap_or(usize::MAX);
-            let serving = Postgres::new(broker.clone(), waiting_max).serve(socket, stopping.clone());
+            let serving =
+                Postgres::with_security(broker.clone(), waiting_max, security.clone()).serve(socket, stopping.clone());
             listeners.push(("postgres", runtimes.edge().spawn(serving)));
         }
         if let Some(socket) = flight_socket {
-            let serving = flight::serve(broker.clone(), socket, stopping.clone());
+            let serving = flight::serve_with(broker.clone(), socket, security.clone(), stopping.clone());
             listeners.push(("flight", runtimes.edge().spawn(serving)));
         }
         let background = vec![
@@ -235,8 +243,13 @@ impl Node {
             broker_address,
             postgres_address,
             flight_address,
+            secure: security.is_some(),
             _data_dir: data_dir,
         })
+    }
+
+    pub(crate) fn url(&self, address: SocketAddr) -> String {
+        format!("{}://{address}", if self.secure { "https" } else { "http" })
     }
 
     /// The open HTTP ports by role.

@@ -8,6 +8,7 @@
 
 pub mod allowed_hosts;
 pub mod app;
+pub mod auth;
 pub mod brokers;
 mod cluster;
 pub mod cluster_configs;

@@ -111,9 +111,9 @@ async fn answer(
 ) -> Response {
     let answer = match (query, page_rows(parameters)) {
         (Ok(query), Ok(page_rows)) => {
-            let answer = app.broker.answer(query, profile, database(&headers), correlation(&headers)).await;
+            let answer = crate::auth::answer(&app, query, profile, database(&headers), correlation(&headers)).await;
             match page_rows {
-                Some(page_rows) => app.broker.cursors().keep(answer, page_rows),
+                Some(page_rows) => crate::auth::claim_cursor(app.broker.cursors().keep(answer, page_rows)),
                 None => answer,
             }
         }
@@ -196,7 +196,11 @@ pub async fn validate(State(app): State<AppState>, request: Request) -> axum::Js
         Err(error) => Err((ErrorCode::JsonParsing, error.message)),
     };
     let checked = match query {
-        Ok(query) => app.broker.resolve_tables(query, database).await.map(drop).map_err(|e| (e.code, e.to_string())),
+        Ok(query) => crate::auth::broker(&app)
+            .resolve_tables(query, database)
+            .await
+            .map(drop)
+            .map_err(|e| (e.code, e.to_string())),
         Err(error) => Err(error),
     };
     axum::Json(match checked {

@@ -46,6 +46,7 @@ pub fn controller(app: AppState) -> Router {
     let routes = OpenApiRouter::with_openapi(openapi::info("Gamay controller"))
         .routes(routes!(console::page))
         .routes(routes!(console::file))
+        .merge(crate::auth::routes())
         .routes(routes!(table_list::list, tables::create))
         .routes(routes!(tables::validate))
         .routes(routes!(tables::get, tables::update, tables::drop))

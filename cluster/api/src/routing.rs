@@ -50,8 +50,7 @@ pub(crate) async fn sql_in_database(
     let sql = pairs(query.as_deref()).into_iter().find(|(key, _)| key == "query").map(|(_, value)| value);
     let sql = sql.ok_or_else(|| ApiError::bad_request("the request has no parameter `query`"))?;
     let query = QueryRequest { sql: sql.into(), ..QueryRequest::default() };
-    let routes = app
-        .broker
+    let routes = crate::auth::broker(&app)
         .query_routes(query, database(&headers).map(str::to_owned))
         .await
         .map_err(|e| ApiError::bad_request(e.to_string()))?;

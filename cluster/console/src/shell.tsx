@@ -1,6 +1,7 @@
 import { useEffect, useState } from "preact/hooks";
 import { degraded, version } from "./data/node";
 import { Help } from "./help";
+import { LogoutButton } from "./login/login";
 import { PAGES } from "./pages";
 import { QueryPage } from "./query/page";
 import { Icon, Mark, type IconName } from "./ui/icons";
@@ -47,6 +48,7 @@ export function Shell() {
             <button class="button quiet icon" aria-label="Keyboard shortcuts" title="Keyboard shortcuts (?)" onClick={() => setHelp(true)}>
               <Icon name="help" />
             </button>
+            <LogoutButton />
           </div>
         </footer>
       </nav>

@@ -5,8 +5,11 @@
 
 pub mod flight;
 pub mod postgres;
+mod security;
 pub mod statement;
 pub mod types;
+
+pub use security::Security;
 
 use cluster_broker::view::View;
 use cluster_sql::{ColumnInfo, TableCatalog, TableInfo};

@@ -90,7 +90,7 @@ pub fn backup(args: BackupArgs) -> Result<()> {
     let mut copied = 0;
     for name in names {
         let folder = args.folder.join(&name);
-        let documents = || controller.get(&format!("/tableConfigs/{}", encode(&name)))?.success();
+        let documents = || controller.get_with_secrets(&format!("/tableConfigs/{}", encode(&name)))?.success();
         if !previous.tables.contains_key(&name) {
             backup_folder::check_unclaimed(&folder, &documents()?)?;
         }

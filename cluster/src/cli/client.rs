@@ -1,11 +1,11 @@
 //! The CLI's HTTP client: one small agent, errors that say which address did not answer and what to do.
 
+use super::connection;
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 use std::fs::File;
 use std::io::{Cursor, Read};
 use std::path::Path;
-use std::time::Duration;
 use ureq::typestate::WithBody;
 use ureq::{Agent, RequestBuilder, SendBody};
 
@@ -38,12 +38,12 @@ fn error_text(body: &Value) -> Option<String> {
 
 /// The broker's address where none is given: `GAMAY_BROKER`, else Pinot's port on this host.
 pub fn broker_address() -> String {
-    std::env::var("GAMAY_BROKER").unwrap_or_else(|_| "http://127.0.0.1:8099".to_owned())
+    std::env::var("GAMAY_BROKER").unwrap_or_else(|_| format!("{}://127.0.0.1:8099", connection::default_scheme()))
 }
 
 /// The controller's address where none is given: `GAMAY_CONTROLLER`, else Pinot's port on this host.
 pub fn controller_address() -> String {
-    std::env::var("GAMAY_CONTROLLER").unwrap_or_else(|_| "http://127.0.0.1:9000".to_owned())
+    std::env::var("GAMAY_CONTROLLER").unwrap_or_else(|_| format!("{}://127.0.0.1:9000", connection::default_scheme()))
 }
 
 /// One of a node's two addresses.
@@ -64,17 +64,8 @@ impl Client {
     }
 
     fn new(url: &str, role: &'static str) -> Result<Client> {
-        let base = url.trim_end_matches('/');
-        let base = if base.contains("://") { base.to_owned() } else { format!("http://{base}") };
-        if !base.starts_with("http://") {
-            bail!("{role} address `{url}` does not begin with http://, the one scheme that a node speaks");
-        }
-        let config = Agent::config_builder()
-            .http_status_as_error(false)
-            .timeout_connect(Some(Duration::from_secs(10)))
-            .max_redirects(0)
-            .build();
-        Ok(Client { base, role, agent: Agent::new_with_config(config) })
+        let (base, agent) = connection::choose(url, role)?;
+        Ok(Client { base, role, agent })
     }
 
     pub fn base(&self) -> &str {
@@ -83,6 +74,11 @@ impl Client {
 
     pub fn get(&self, path: &str) -> Result<Answer> {
         self.read(self.agent.get(self.url(path)).call())
+    }
+
+    /// Gets a config with its secrets unmasked. If it has any, only an administrator may.
+    pub(super) fn get_with_secrets(&self, path: &str) -> Result<Answer> {
+        self.read(self.agent.get(self.url(path)).header("X-Gamay-Show-Secrets", "true").call())
     }
 
     /// Writes the body of an answer into a file.
@@ -146,6 +142,10 @@ impl Client {
     }
 
     fn answered(&self, sent: Result<Response, ureq::Error>) -> Result<Response> {
+        if sent.as_ref().is_err_and(|error| error.to_string().contains("certificate")) {
+            let advice = "set GAMAY_CA_FILE to a copy of tls/ca.pem from a node's data directory";
+            return sent.with_context(|| format!("cannot verify the {} at {}; {advice}", self.role, self.base));
+        }
         sent.with_context(|| {
             format!(
                 "no answer from the {} at {}; is a node running? `gamay start --data-dir DIR` starts one",
@@ -196,6 +196,6 @@ mod tests {
         let error = format!("{:#}", client.get("/health").unwrap_err());
         assert!(error.contains(&closed.to_string()) && error.contains("gamay start"), "{error}");
         assert_eq!(Client::broker("localhost:8099").unwrap().base(), "http://localhost:8099");
-        assert!(Client::broker("https://localhost:8099").is_err());
+        assert!(Client::broker("ftp://localhost:8099").is_err());
     }
 }

@@ -7,6 +7,7 @@ pub mod backup;
 mod backup_folder;
 pub mod client;
 mod cluster;
+mod connection;
 pub mod health;
 pub mod ingest;
 mod join_token;
@@ -29,6 +30,7 @@ pub mod status;
 pub mod table;
 mod undelete;
 mod unused_settings;
+mod users;
 pub mod work_folder;
 
 use clap::{Parser, Subcommand};
@@ -62,6 +64,8 @@ enum Command {
     Health(health::HealthArgs),
     Backup(backup::BackupArgs),
     Restore(backup::RestoreArgs),
+    #[command(flatten)]
+    Users(users::Command),
     Completions(shell::CompletionsArgs),
     Man(shell::ManArgs),
     #[command(hide = true)]
@@ -111,6 +115,7 @@ pub fn main() -> ExitCode {
         Command::Health(args) => health::run(args),
         Command::Backup(args) => backup::backup(args),
         Command::Restore(args) => backup::restore(args),
+        Command::Users(command) => users::run(command),
         Command::Completions(args) => shell::completions(args),
         Command::Man(args) => shell::man(args),
         Command::Reference(args) => reference::run(args),

@@ -4,6 +4,7 @@
 //! changes something only says so until `-exec` is given.
 
 use super::client::{Client, controller_address, encode};
+use super::connection::PinotLogin;
 use super::{ingest, segment, sql, unused_settings};
 use anyhow::{Context, Result};
 use cluster_ingest::Format;
@@ -55,13 +56,8 @@ struct ControllerArgs {
     port: Option<u16>,
     #[arg(long = "controllerProtocol", default_value = "http")]
     protocol: String,
-    /// Ignored, because there is no authentication yet
-    #[arg(long = "user")]
-    _user: Option<String>,
-    #[arg(long = "password")]
-    _password: Option<String>,
-    #[arg(long = "authToken")]
-    _token: Option<String>,
+    #[command(flatten)]
+    login: PinotLogin,
     /// Apply the change; otherwise only report it
     #[arg(long = "exec")]
     exec: bool,
@@ -69,6 +65,7 @@ struct ControllerArgs {
 
 impl ControllerArgs {
     fn client(&self) -> Result<Client> {
+        self.login.apply();
         if self.host.is_none() && self.port.is_none() {
             return Client::controller(&controller_address());
         }
@@ -187,6 +184,8 @@ pub struct UploadSegmentArgs {
 
 #[derive(Debug, clap::Args)]
 pub struct LaunchJobArgs {
+    #[command(flatten)]
+    login: PinotLogin,
     #[arg(long = "jobSpecFile", visible_alias = "jobSpec")]
     job: String,
     /// Value for ${NAME} in the job spec; other variables come from the environment
@@ -199,6 +198,8 @@ pub struct LaunchJobArgs {
 
 #[derive(Debug, clap::Args)]
 pub struct PostQueryArgs {
+    #[command(flatten)]
+    login: PinotLogin,
     #[arg(long = "query")]
     query: String,
     #[arg(long = "brokerHost", default_value = "127.0.0.1")]
@@ -312,6 +313,7 @@ pub fn run(verb: Verb) -> Result<()> {
         }
         // As there, it needs no -exec.
         Verb::ImportData(args) => {
+            args.controller.login.apply();
             let client = args.uri.as_deref().map_or_else(|| args.controller.client(), Client::controller)?;
             let mut line = vec![args.data.as_str(), "--table", &args.table, "--controller", client.base()];
             let format = args.format.as_deref().map(str::to_lowercase);
@@ -319,6 +321,7 @@ pub fn run(verb: Verb) -> Result<()> {
             ingest::run(ingest::arguments(&line)?)
         }
         Verb::LaunchJob(args) => {
+            args.login.apply();
             let read =
                 |file: &PathBuf| std::fs::read_to_string(file).with_context(|| format!("read {}", file.display()));
             let text = args.properties.as_ref().map(read).transpose()?.unwrap_or_default();
@@ -328,6 +331,7 @@ pub fn run(verb: Verb) -> Result<()> {
             ingest::run(ingest::arguments(&line)?)
         }
         Verb::PostQuery(args) => {
+            args.login.apply();
             sql::print_answer(&format!("{}://{}:{}", args.protocol, args.host, args.port), &args.query)
         }
     }

@@ -112,9 +112,12 @@ const QUERIES: [&str; 3] = [
 
 pub fn run(mut args: QuickstartArgs) -> Result<()> {
     args.default_ports.avoid_conflicts(&mut args.node);
-    let node = args.node.start(args.data_dir)?;
-    let controller = format!("http://{}", node.controller_address());
-    let broker = format!("http://{}", node.broker_address());
+    let node = args.node.start(args.data_dir.clone())?;
+    if node.secure {
+        super::connection::use_admin_of(&args.data_dir);
+    }
+    let controller = node.url(node.controller_address());
+    let broker = node.url(node.broker_address());
     for sample in &TABLES {
         load(args.sample_data.as_deref(), &controller, sample)?;
     }

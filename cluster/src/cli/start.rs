@@ -30,7 +30,7 @@ pub struct StartArgs {
 /// What `start` and `quickstart` share.
 #[derive(Debug, clap::Args)]
 pub struct NodeArgs {
-    /// Address to listen on; must be a loopback address, because there is no TLS or authentication yet
+    /// Address to listen on; any but a loopback address turns on TLS and login
     #[arg(long, default_value = "127.0.0.1", value_name = "ADDRESS")]
     pub(super) listen: IpAddr,
     /// Controller port; 0 picks a free port
@@ -134,7 +134,7 @@ pub(super) fn run_with_flags(args: StartArgs, flags: toml::Table) -> Result<()> 
     }
     // Whoever hears that the node is ready may stop it at once.
     let signals = node.watch_signals()?;
-    node.http_addresses().for_each(|(role, address)| println!("{role:<10} http://{address}"));
+    node.http_addresses().for_each(|(role, address)| println!("{role:<10} {}", node.url(address)));
     print_doors(&node);
     println!("ready");
     tell_service_manager("READY=1");
@@ -147,7 +147,7 @@ pub fn print_doors(node: &Node) {
         println!("postgres   postgresql://{address}/gamay");
     }
     if let Some(address) = node.flight_address() {
-        println!("flight sql grpc://{address}");
+        println!("flight sql {}://{address}", if node.secure { "grpc+tls" } else { "grpc" });
     }
 }
 

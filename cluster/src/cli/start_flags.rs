@@ -9,7 +9,7 @@ use toml::{Table, Value};
 
 /// In the data directory of a cluster member, so that later starts need only `--data-dir`.
 const SAVED: &str = "saved-flags.toml";
-const NEVER_SAVED: [&str; 3] = ["config", "data-dir", "join"];
+const NEVER_SAVED: [&str; 4] = ["config", "data-dir", "join", "reset-admin"];
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Appends the flags from files to the arguments of `gamay start`, and returns all flags in effect.

@@ -45,9 +45,10 @@ pub fn run(args: StatusArgs) -> Result<()> {
     let number = |value: &Value| value.as_u64().unwrap_or(0);
     let total = |key: &str| tables.iter().map(|table| number(&table[key])).sum::<u64>();
     println!("node        {}, version {}, started {} UTC", text("name"), text("version"), text("started"));
-    println!("controller  http://{}", text("controller"));
-    println!("broker      http://{}", text("broker"));
-    for (door, scheme, key) in [("postgres  ", "postgresql", "postgres"), ("flight sql", "grpc", "flight_sql")] {
+    let (http, grpc) = if broker.base().starts_with("https") { ("https", "grpc+tls") } else { ("http", "grpc") };
+    println!("controller  {http}://{}", text("controller"));
+    println!("broker      {http}://{}", text("broker"));
+    for (door, scheme, key) in [("postgres  ", "postgresql", "postgres"), ("flight sql", grpc, "flight_sql")] {
         match text(key) {
             "" => println!("{door}  closed"),
             address => println!("{door}  {scheme}://{address}"),

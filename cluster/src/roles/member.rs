@@ -34,6 +34,7 @@ pub(crate) struct Member {
     pub address: NodeAddress,
     pub link: Arc<dyn Link>,
     pub catalog: Arc<ReplicatedCatalog>,
+    pub credentials: Option<Credentials>,
     pub join: Option<Arc<JoinService>>,
     /// Runs leases and reports, which must not wait behind queries or loads.
     pub control: Handle,
@@ -73,6 +74,7 @@ impl Member {
                     address,
                     link,
                     catalog,
+                    credentials: None,
                     join: None,
                     control,
                     storage,
@@ -105,13 +107,14 @@ impl Member {
         control.spawn(follow_addresses(quic.clone(), catalog.watch(), identity.clone(), dir.root().to_owned()));
         let states = catalog.watch();
         let signers = move || controllers(&states.borrow()).into_iter().map(|(id, _)| id).collect();
-        control.spawn(renewal::run(link.clone(), credentials, tls, hosts, signers));
+        control.spawn(renewal::run(link.clone(), credentials.clone(), tls, hosts, signers));
         Ok(Member {
             identity,
             address: quic.address(),
             network: Network::Quic(quic),
             link,
             catalog,
+            credentials: Some(credentials),
             join,
             control,
             storage,
@@ -141,7 +144,10 @@ impl Member {
     pub fn register(&self, options: &ClusterOptions, controller_port: u16, broker_port: u16) -> Result<()> {
         let zone = self.identity.zone.as_deref().unwrap_or(DEFAULT_ZONE);
         let defaults = NodeSpec::new(self.identity.node, self.roles(), zone, self.address);
+        let is_secure = || super::security::is_required(options, self.address.ip, &*self.catalog);
+        let https = is_secure();
         let spec = NodeSpec {
+            https,
             host_id: options.host_id.clone().unwrap_or_else(|| self.address.ip.to_string()),
             sku: options.sku.clone(),
             weight: options.weight.unwrap_or(defaults.weight),
@@ -164,6 +170,10 @@ impl Member {
             } else {
                 self.catalog.propose(command).context("register this node")?;
             }
+        }
+        // A joining node has only now learnt whether the cluster has users.
+        if is_secure() != https {
+            return self.register(options, controller_port, broker_port);
         }
         options.deep_store.as_deref().map_or(Ok(()), |url| self.set_deep_store(url))
     }

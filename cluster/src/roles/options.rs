@@ -36,6 +36,12 @@ pub(crate) struct ClusterOptions {
     /// Shared deep store of the cluster, file:///PATH or s3://BUCKET/PREFIX; set it once, on a controller
     #[arg(long, value_name = "URL")]
     pub deep_store: Option<String>,
+    /// Require TLS and login on a loopback address too; this cannot be undone
+    #[arg(long)]
+    pub secure: bool,
+    /// On a controller: replace the user `admin` and write its new credentials to the data directory
+    #[arg(long)]
+    pub reset_admin: bool,
     /// UDP port for queries between nodes (default: 8098, or a free port if that is taken)
     #[arg(long, value_name = "PORT")]
     pub query_port: Option<u16>,

@@ -55,7 +55,7 @@ fn a_port_in_use_is_named_with_its_process() {
 }
 
 #[test]
-fn only_loopback_is_listened_on() {
+fn a_wildcard_address_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let output =
         Command::new(GAMAY).args(["start", "--listen", "0.0.0.0", "--data-dir"]).arg(dir.path()).output().unwrap();

@@ -110,7 +110,5 @@ fn commands_warn() {
     }
     let stderr = job(&node, &[2], "authToken: secret\npinotFSSpecs:\npushJobSpec: {pushAttempts: 2}", 0);
     let warnings: Vec<_> = stderr.lines().filter(|line| line.starts_with("warning")).collect();
-    let of_job =
-        ["authToken", "pushJobSpec.pushAttempts"].map(|key| format!("warning: job spec: `{key}` has no effect"));
-    assert_eq!(warnings, [of_job[0].as_str(), of_job[1].as_str(), warning]);
+    assert_eq!(warnings, ["warning: job spec: `pushJobSpec.pushAttempts` has no effect", warning]);
 }

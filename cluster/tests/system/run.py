@@ -25,6 +25,8 @@ import prompt
 import quickstart
 import random_requests
 import random_sql
+import security
+import security_protocols
 import storage
 import superset
 
@@ -39,7 +41,7 @@ args.gamay, args.sample_data = os.path.abspath(args.gamay), os.path.abspath(args
 
 passed, failed, skipped = 0, 0, 0
 for module in (quickstart, documents, prompt, clients, superset, console, console_cluster, doors, random_sql, random_requests, storage,
-               environments, cluster_manual, cluster_faults, packages):
+               security, security_protocols, environments, cluster_manual, cluster_faults, packages):
     for name, test in list(vars(module).items()):
         if not name.startswith("test_") or args.only not in f"{module.__name__}.{name}":
             continue

@@ -17,13 +17,18 @@ pub enum Error {
         source: io::Error,
     },
     #[error(
-        "will not listen on {0}: everyone who reaches it could read and delete tables, as there is no TLS and no login \
-         yet; listen on a loopback address (127.0.0.1) and put a proxy that checks callers in front"
+        "will not listen on {0}: give --listen a loopback address, or the one address at which clients and other nodes \
+         reach this host, which turns on TLS and login"
     )]
     NotLoopback(IpAddr),
 }
 
-/// Refuses what is reachable from other hosts: neither TLS nor authentication exists to protect it.
+/// Refuses a wildcard: a node's certificate and its entry in the catalog name its listen address.
+pub fn check_specific(address: IpAddr) -> Result<(), Error> {
+    if address.is_unspecified() { Err(Error::NotLoopback(address)) } else { Ok(()) }
+}
+
+/// For a listener without TLS and login: refuses what is reachable from other hosts.
 pub fn check_address(address: IpAddr) -> Result<(), Error> {
     if address.is_loopback() { Ok(()) } else { Err(Error::NotLoopback(address)) }
 }

@@ -3,3 +3,4 @@
 pub mod holder;
 pub mod listener;
 pub mod serve;
+pub mod tls;

@@ -1,6 +1,9 @@
 //! The accept loop of an HTTP listener: bounded connections, bounded headers, a clean stop.
 
+use super::tls::{Socket, Tls};
 use axum::Router;
+use axum::extract::ConnectInfo;
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
@@ -44,6 +47,17 @@ pub async fn serve(
     listener: TcpListener,
     router: Router,
     limits: Limits,
+    stop: watch::Receiver<bool>,
+) -> std::io::Result<()> {
+    serve_with(listener, router, limits, None, stop).await
+}
+
+/// [`serve`], over TLS if `tls` is given. Requests then carry the client's address as `ConnectInfo`.
+pub async fn serve_with(
+    listener: TcpListener,
+    router: Router,
+    limits: Limits,
+    tls: Option<Tls>,
     mut stop: watch::Receiver<bool>,
 ) -> std::io::Result<()> {
     let listener = tokio::net::TcpListener::from_std(listener)?;
@@ -62,8 +76,8 @@ pub async fn serve(
             () = stopped(&mut stop) => break,
             accepted = listener.accept() => accepted,
         };
-        let stream = match accepted {
-            Ok((stream, _)) => stream,
+        let (stream, peer) = match accepted {
+            Ok(accepted) => accepted,
             Err(error) => {
                 // Out of descriptors, or the peer is gone already: neither is a reason to stop serving.
                 tracing::warn!(%error, "accept a connection");
@@ -74,18 +88,32 @@ pub async fn serve(
         if let Err(error) = stream.set_nodelay(true) {
             tracing::debug!(%error, "set TCP_NODELAY");
         }
-        let connection = http1::Builder::new()
-            .timer(TokioTimer::new())
+        let mut http = http1::Builder::new();
+        http.timer(TokioTimer::new())
             .header_read_timeout(limits.header_timeout)
             .max_headers(limits.headers)
-            .max_buf_size(limits.header_bytes)
-            .serve_connection(
-                TokioIo::new(stream),
-                TowerToHyperService::new(router.clone().map_request(without_slash)),
-            );
+            .max_buf_size(limits.header_bytes);
+        let (tls, client) = (tls.clone(), tls.is_some().then_some(ConnectInfo(peer)));
+        let service = router.clone().map_request(move |mut request: hyper::Request<Incoming>| {
+            if let Some(client) = client {
+                request.extensions_mut().insert(client);
+            }
+            without_slash(request)
+        });
         let (kept, mut stopping) = oneshot::channel();
         let task = connections.spawn(async move {
             let _permit = permit;
+            let socket: Socket = match tls {
+                None => Box::new(stream),
+                Some(tls) => tokio::select! {
+                    accepted = tls.accept_http(stream) => match accepted {
+                        Ok(socket) => socket,
+                        Err(error) => return tracing::debug!(%peer, %error, "TLS handshake failed"),
+                    },
+                    _ = &mut stopping => return,
+                },
+            };
+            let connection = http.serve_connection(TokioIo::new(socket), TowerToHyperService::new(service));
             let mut connection = std::pin::pin!(connection);
             let ended = tokio::select! {
                 ended = connection.as_mut() => ended,

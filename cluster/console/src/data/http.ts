@@ -12,6 +12,9 @@ export class Refused extends Error {
 
 export const UNREACHABLE = "The node does not answer. Is it still running?";
 
+/** The window event for a session that has ended. */
+export const LOGIN_REQUIRED = "gamay-login-required";
+
 export async function call(method: string, path: string, body?: Json | string, signal?: AbortSignal): Promise<Json> {
   const init: RequestInit = { method, signal: signal ?? null };
   if (body !== undefined) {
@@ -33,6 +36,7 @@ export function read(status: number, text: string): Json {
     value = text;
   }
   if (status >= 200 && status < 300) return value;
+  if (status === 401) dispatchEvent(new Event(LOGIN_REQUIRED));
   throw new Refused(status, errorOf(value) ?? `${status} ${text.slice(0, 300)}`);
 }
 

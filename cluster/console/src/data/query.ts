@@ -110,6 +110,7 @@ async function run(body: { [key: string]: Json }, signal?: AbortSignal): Promise
 
 async function send(body: Json, signal?: AbortSignal): Promise<[string, boolean]> {
   const answer = await fetch("/sql", { method: "POST", body: JSON.stringify(body), signal: signal ?? null });
+  if (answer.status === 401) read(answer.status, await answer.text());
   if (!answer.body) return [await answer.text(), false];
   const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
   const parts: string[] = [];

@@ -34,18 +34,20 @@ const BROKER = "127.0.0.1:8099";
 
 export function codeOf(form: Form, sql: string, options: string, controller: string, broker = BROKER): string {
   const shell = (text: string) => `'${text.replaceAll("'", `'\\''`)}'`;
+  const secure = controller.startsWith("https:");
+  const login = secure ? ' --cacert "$GAMAY_CA_FILE" -H "Authorization: Bearer $GAMAY_TOKEN"' : "";
   switch (form) {
     case "curl":
-      return `curl ${controller}/sql -H 'Content-Type: application/json' -d ${shell(JSON.stringify({ sql, queryOptions: options }))}`;
+      return `curl ${controller}/sql${login} -H 'Content-Type: application/json' -d ${shell(JSON.stringify({ sql, queryOptions: options }))}`;
     case "python":
       return [
         "# pip install requests",
-        "import requests",
+        secure ? "import os\nimport requests" : "import requests",
         "",
         `answer = requests.post(${JSON.stringify(`${controller}/sql`)}, json={`,
         `    "sql": ${python(sql)},`,
         `    "queryOptions": ${JSON.stringify(options)},`,
-        "}).json()",
+        secure ? '}, headers={"Authorization": "Bearer " + os.environ["GAMAY_TOKEN"]}, verify=os.environ["GAMAY_CA_FILE"]).json()' : "}).json()",
         'if answer["exceptions"]:',
         '    raise RuntimeError(answer["exceptions"][0]["message"])',
         'for row in answer["resultTable"]["rows"]:',
@@ -56,7 +58,7 @@ export function codeOf(form: Form, sql: string, options: string, controller: str
     case "shell":
       return [
         "gamay sql",
-        ...(broker === BROKER ? [] : [`--broker http://${broker}`]),
+        ...(broker === BROKER ? [] : [`--broker ${secure ? "https" : "http"}://${broker}`]),
         ...options.split(";").map((option) => `--option ${option}`),
         // A query may begin with a comment, which looks like an option.
         ...(sql.startsWith("-") ? ["--"] : []),

@@ -24,6 +24,7 @@ const PATHS = {
   check: "m4.5 10.5 3.5 3.5 7.5-8",
   warning: "M10 4 2.8 16h14.4zM10 8.5v3.5M10 14v.05",
   file: "M5.5 3.5h6l3.5 3.5v9.5h-9.5zM11 3.5V7.5h4",
+  logout: "M8.5 4h-4v12h4M8.5 10h8M13.5 7l3 3-3 3",
   sidebar: "M3.5 4.5h13v11h-13zM8 4.5v11",
 } as const;
 

@@ -1,13 +1,14 @@
 //! Connections of a gRPC server, no more than a number at once.
 
-use futures_util::Stream;
+use cluster_base::net::tls::{Socket, Tls};
+use futures_util::{Stream, StreamExt};
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
@@ -15,11 +16,26 @@ use tonic::transport::server::{Connected, TcpConnectInfo};
 const CONNECTIONS: usize = 256;
 
 pub struct Limited {
-    stream: TcpStream,
+    stream: Socket,
+    info: TcpConnectInfo,
     _permit: OwnedSemaphorePermit,
 }
 
-pub fn accepted(listener: TcpListener) -> impl Stream<Item = io::Result<Limited>> {
+/// Handshakes run concurrently, so that a slow client delays nobody.
+pub fn accepted(listener: TcpListener, tls: Option<Tls>) -> impl Stream<Item = io::Result<Limited>> {
+    let handshakes = plain(listener).map(move |connection| encrypt(connection, tls.clone()));
+    handshakes.buffer_unordered(CONNECTIONS).filter_map(|connection| std::future::ready(connection.map(Ok)))
+}
+
+async fn encrypt(mut connection: Limited, tls: Option<Tls>) -> Option<Limited> {
+    if let Some(tls) = tls {
+        let accepted = tls.accept(connection.stream, "h2").await;
+        connection.stream = accepted.inspect_err(|error| tracing::debug!(%error, "TLS handshake failed")).ok()?;
+    }
+    Some(connection)
+}
+
+fn plain(listener: TcpListener) -> impl Stream<Item = Limited> {
     let permits = Arc::new(Semaphore::new(CONNECTIONS));
     futures_util::stream::unfold((listener, permits), |(listener, permits)| async move {
         let permit = permits.clone().acquire_owned().await.ok()?;
@@ -29,7 +45,10 @@ pub fn accepted(listener: TcpListener) -> impl Stream<Item = io::Result<Limited>
                     if let Err(error) = stream.set_nodelay(true) {
                         tracing::debug!(%error, "set TCP_NODELAY");
                     }
-                    return Some((Ok(Limited { stream, _permit: permit }), (listener, permits)));
+                    return Some((
+                        Limited { info: stream.connect_info(), stream: Box::new(stream), _permit: permit },
+                        (listener, permits),
+                    ));
                 }
                 // Out of descriptors, or the peer is gone already.
                 Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
@@ -42,7 +61,7 @@ impl Connected for Limited {
     type ConnectInfo = TcpConnectInfo;
 
     fn connect_info(&self) -> TcpConnectInfo {
-        self.stream.connect_info()
+        self.info.clone()
     }
 }
 

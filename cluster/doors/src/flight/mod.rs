@@ -3,14 +3,14 @@
 mod answer;
 mod handle;
 mod limited;
+mod login;
 mod metadata;
 mod service;
 
-use arrow_flight::flight_service_server::FlightServiceServer;
+use crate::Security;
 use cluster_base::net::serve::stopped;
 use cluster_broker::Broker;
 use limited::accepted;
-use service::FlightSql;
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,14 +27,24 @@ const DRAIN: Duration = Duration::from_secs(10);
 
 /// Serves until `stop` turns true, then lets requests in flight end.
 pub async fn serve(broker: Arc<Broker>, listener: TcpListener, stop: watch::Receiver<bool>) -> std::io::Result<()> {
+    serve_with(broker, listener, None, stop).await
+}
+
+/// [`serve`], with TLS and login if `security` is given.
+pub async fn serve_with(
+    broker: Arc<Broker>,
+    listener: TcpListener,
+    security: Option<Security>,
+    stop: watch::Receiver<bool>,
+) -> std::io::Result<()> {
     let listener = tokio::net::TcpListener::from_std(listener)?;
-    let service = FlightServiceServer::new(FlightSql::new(broker)).max_decoding_message_size(MESSAGE_MAX);
+    let connections = accepted(listener, security.as_ref().map(|security| security.tls.clone()));
+    let service = tower::service_fn(move |request| login::call(broker.clone(), security.clone(), MESSAGE_MAX, request));
     let (mut asked, mut drained) = (stop.clone(), stop);
     let serving = tonic::transport::Server::builder()
         .max_concurrent_streams(STREAMS_MAX)
         .http2_keepalive_interval(Some(Duration::from_secs(60)))
-        .add_service(service)
-        .serve_with_incoming_shutdown(accepted(listener), async move { stopped(&mut asked).await });
+        .serve_with_incoming_shutdown(service, connections, async move { stopped(&mut asked).await });
     tokio::select! {
         ended = serving => ended.map_err(std::io::Error::other),
         () = async {

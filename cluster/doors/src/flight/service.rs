@@ -44,7 +44,6 @@ type Greeting = Pin<Box<dyn Stream<Item = Result<HandshakeResponse, Status>> + S
 
 pub struct FlightSql {
     broker: Arc<Broker>,
-    next: AtomicU64,
     /// Makes ids that cannot be guessed.
     secret: RandomState,
 }
@@ -74,7 +73,7 @@ fn info(schema: &Schema, ticket: Any, request: Request<FlightDescriptor>) -> Res
 
 impl FlightSql {
     pub fn new(broker: Arc<Broker>) -> FlightSql {
-        FlightSql { broker, next: AtomicU64::new(0), secret: RandomState::new() }
+        FlightSql { broker, secret: RandomState::new() }
     }
 
     fn prepared(&self, sql: &str) -> Result<Prepared, Status> {
@@ -89,7 +88,8 @@ impl FlightSql {
     /// Plans a query and gives the ticket that runs it.
     async fn ask(&self, sql: String, request: Request<FlightDescriptor>) -> Result<Response<FlightInfo>, Status> {
         let schema = schema_of(&self.columns(&sql).await?);
-        let number = self.next.fetch_add(1, Ordering::Relaxed);
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let id = format!("flight-{number}-{:016x}", self.secret.hash_one(number));
         let ticket = TicketStatementQuery { statement_handle: handle::write(&Asked { id, sql })? };
         info(&schema, ticket.as_any(), request)
@@ -102,7 +102,8 @@ impl FlightSql {
             let ticket = Any::decode(&*ticket.ticket).map_err(flight_error)?;
             let Some(ticket) = ticket.unpack::<TicketStatementQuery>().map_err(flight_error)? else { continue };
             let asked: Asked = handle::read(&ticket.statement_handle)?;
-            found |= self.broker.running().cancel_client(&asked.id);
+            // Clients of other protocols choose their ids, which another user could guess.
+            found |= asked.id.starts_with("flight-") && self.broker.running().cancel_client(&asked.id);
         }
         Ok(found)
     }
@@ -152,7 +153,7 @@ fn natural(ty: &arrow_schema::DataType) -> Result<shard_plan::Type, Status> {
 impl FlightSqlService for FlightSql {
     type FlightService = FlightSql;
 
-    /// Whoever comes is let in with any name and password, until there is authentication.
+    /// If login is on, `login::call` has checked the credentials and replaces this token.
     async fn do_handshake(&self, _request: Request<Streaming<HandshakeRequest>>) -> Result<Response<Greeting>, Status> {
         let greeting: Greeting = Box::pin(futures_util::stream::iter([Ok(HandshakeResponse::default())]));
         let mut response = Response::new(greeting);

@@ -11,6 +11,7 @@ mod command;
 mod decode;
 mod encode;
 mod error;
+mod login;
 mod prepared;
 mod queries;
 mod rows;
@@ -19,6 +20,7 @@ mod settings;
 mod startup;
 mod wire;
 
+use crate::Security;
 use cluster_base::net::serve::stopped;
 use cluster_broker::Broker;
 use std::collections::HashMap;
@@ -38,6 +40,7 @@ const DRAIN: Duration = Duration::from_secs(10);
 
 pub struct Postgres {
     broker: Arc<Broker>,
+    security: Option<Security>,
     /// Connections by the number and the secret that a request to cancel names.
     connections: Mutex<HashMap<(i32, i32), Arc<Cancel>>>,
     numbers: AtomicU64,
@@ -57,8 +60,14 @@ struct Cancel {
 impl Postgres {
     /// `waiting_max`: bytes of answers that open cursors may hold together.
     pub fn new(broker: Arc<Broker>, waiting_max: usize) -> Arc<Postgres> {
+        Postgres::with_security(broker, waiting_max, None)
+    }
+
+    /// Requires TLS and login if `security` is given.
+    pub fn with_security(broker: Arc<Broker>, waiting_max: usize, security: Option<Security>) -> Arc<Postgres> {
         Arc::new(Postgres {
             broker,
+            security,
             connections: Mutex::default(),
             numbers: AtomicU64::new(0),
             waiting: AtomicUsize::new(0),

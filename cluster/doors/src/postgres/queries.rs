@@ -35,7 +35,7 @@ impl Session {
                     Some(values) => prepared.bind(values)?,
                     None => prepared.bind_samples(types)?,
                 };
-                let (broker, request) = (self.door.broker.clone(), self.request(&bound));
+                let (broker, request) = (self.broker.clone(), self.request(&bound));
                 let planned =
                     self.unless_stopped(async move { broker.columns_of(request, Profile::Mse).await }).await?;
                 let columns = planned.map_err(|error| PgError::of_query(&error, Some(&bound)))?;
@@ -157,7 +157,7 @@ impl Session {
 
     pub(super) async fn of_tables(&mut self, prepared: &Prepared, values: &[Scalar]) -> Result<Rows, Fault> {
         let bound = prepared.bind(values)?;
-        let (broker, request) = (self.door.broker.clone(), self.request(&bound));
+        let (broker, request) = (self.broker.clone(), self.request(&bound));
         let answer = self.unless_stopped(async move { broker.answer(request, Profile::Mse, None, None).await }).await?;
         if let Some(error) = &answer.error {
             return Err(PgError::of_query(error, Some(&bound)).into());
@@ -175,13 +175,13 @@ impl Session {
         query: &CatalogQuery,
         values: &[Scalar],
     ) -> Result<Rows, Fault> {
-        let database = database(&self.door.broker, &self.settings, &self.user);
+        let database = database(&self.broker, &self.settings, &self.user);
         let (query, values) = (query.clone(), values.iter().map(catalog_value).collect::<Vec<_>>());
         let work = move |stop: &(dyn Fn() -> Result<(), SqlError> + Sync)| {
             let stop = || stop().map_err(|error| cluster_pgcatalog::Error::new("57014", error.message));
             query.run(&database, &values, &stop)
         };
-        let (broker, sql) = (self.door.broker.clone(), prepared.sql.clone());
+        let (broker, sql) = (self.broker.clone(), prepared.sql.clone());
         let timeout = self.settings.timeout_ms().map(Duration::from_millis);
         let answer = self.unless_stopped(async move { broker.run_aside(sql, timeout, work).await }).await?;
         let answer = answer.map_err(PgError::from)?.map_err(|error| PgError::of_catalog(&error, &prepared.sql))?;

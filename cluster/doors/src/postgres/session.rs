@@ -2,13 +2,17 @@
 
 use super::command::{Command, split};
 use super::error::{PgError, cancelled};
+use super::login::log_in;
 use super::prepared::{Portal, Statement};
 use super::rows::{Formats, Rows, description};
 use super::settings::Settings;
 use super::startup::begin;
 use super::wire::{Fault, Wire};
 use super::{Entry, Postgres};
+use crate::security::broker_for;
+use cluster_auth::Principal;
 use cluster_base::net::serve::stopped;
+use cluster_broker::Broker;
 use pgwire::messages::response::{CommandComplete, EmptyQueryResponse, ReadyForQuery, TransactionStatus};
 use pgwire::messages::startup::{
     Authentication, BackendKeyData, NegotiateProtocolVersion, ParameterStatus, SecretKey, Startup,
@@ -16,6 +20,7 @@ use pgwire::messages::startup::{
 use pgwire::messages::{PgWireBackendMessage as Out, PgWireFrontendMessage as In};
 use std::collections::HashMap;
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -27,6 +32,9 @@ const STARTUP: Duration = Duration::from_secs(30);
 
 pub(super) struct Session {
     pub(super) door: Arc<Postgres>,
+    /// Limited to the tables that the user may read.
+    pub(super) broker: Arc<Broker>,
+    principal: Option<Principal>,
     pub(super) wire: Wire,
     pub(super) entry: Entry,
     pub(super) user: String,
@@ -40,7 +48,8 @@ pub(super) struct Session {
 
 pub async fn run(stream: TcpStream, door: Arc<Postgres>, mut stop: watch::Receiver<bool>) -> io::Result<()> {
     stream.set_nodelay(true)?;
-    let mut wire = Wire::new(stream);
+    let client = stream.peer_addr()?.ip();
+    let mut wire = Wire::new(stream, door.security.is_some());
     let begun = tokio::select! {
         begun = tokio::time::timeout(STARTUP, begin(&mut wire, &door)) => begun,
         () = stopped(&mut stop) => return Ok(()),
@@ -55,6 +64,8 @@ pub async fn run(stream: TcpStream, door: Arc<Postgres>, mut stop: watch::Receiv
     let entry = door.enter();
     let mut session = Session {
         settings: Settings::new(&user),
+        broker: door.broker.clone(),
+        principal: None,
         door,
         wire,
         entry,
@@ -65,7 +76,7 @@ pub async fn run(stream: TcpStream, door: Arc<Postgres>, mut stop: watch::Receiv
         skipping: false,
     };
     let ended = async {
-        session.greet(&startup).await?;
+        session.greet(&startup, client).await?;
         loop {
             let message = tokio::select! {
                 biased;
@@ -97,10 +108,16 @@ async fn end(mut wire: Wire, fault: Fault) -> io::Result<()> {
 }
 
 impl Session {
-    async fn greet(&mut self, startup: &Startup) -> Result<(), Fault> {
+    async fn greet(&mut self, startup: &Startup, client: IpAddr) -> Result<(), Fault> {
         let later: Vec<String> = startup.parameters.keys().filter(|name| name.starts_with("_pq_.")).cloned().collect();
         if startup.protocol_number_minor > 0 || !later.is_empty() {
             self.wire.put(Out::NegotiateProtocolVersion(NegotiateProtocolVersion::new(0, later)))?;
+        }
+        if let Some(security) = &self.door.security {
+            let login = tokio::time::timeout(STARTUP, log_in(&mut self.wire, security, &self.user, client));
+            let principal = login.await.map_err(io::Error::from)??;
+            self.broker = broker_for(&self.broker, &principal);
+            self.principal = Some(principal);
         }
         self.wire.put(Out::Authentication(Authentication::Ok))?;
         for (name, value) in &startup.parameters {
@@ -132,6 +149,12 @@ impl Session {
 
     /// Handles one message. What goes wrong with a query is told, and the connection goes on.
     async fn take(&mut self, message: In) -> Result<(), Fault> {
+        // Ending the connection also drops cursors that were opened under the old permissions.
+        if let (Some(security), Some(principal)) = (&self.door.security, &self.principal)
+            && !security.authenticator.is_current(principal)
+        {
+            return Err(PgError::fatal("28000", "the user was changed or the token has ended; connect again").into());
+        }
         match message {
             In::Query(query) => {
                 self.skipping = false;
@@ -217,7 +240,7 @@ impl Session {
     }
 
     pub(super) fn command(&self, sql: &str) -> Result<Command, PgError> {
-        let view = self.door.broker.view();
+        let view = self.broker.view();
         let command = Command::parse(sql, |name| self.settings.get(name).is_some(), &*view)?;
         let ends = matches!(command, Command::Commit | Command::Rollback | Command::Savepoint("ROLLBACK"));
         if self.status == TransactionStatus::Error && !ends {

@@ -14,9 +14,10 @@ pub(super) async fn begin(wire: &mut Wire, door: &Postgres) -> Result<Option<Sta
     // One request for each kind of encryption, and the message itself.
     for _ in 0..3 {
         match wire.receive().await? {
-            Some(In::SslNegotiation(SslNegotiationMetaMessage::PostgresSsl(_))) => {
-                wire.put(Out::SslResponse(SslResponse::Refuse))?
-            }
+            Some(In::SslNegotiation(SslNegotiationMetaMessage::PostgresSsl(_))) => match &door.security {
+                Some(security) if !wire.encrypted => wire.encrypt(&security.tls).await?,
+                _ => wire.put(Out::SslResponse(SslResponse::Refuse))?,
+            },
             Some(In::SslNegotiation(SslNegotiationMetaMessage::PostgresGss(_))) => {
                 wire.put(Out::GssEncResponse(GssEncResponse::Refuse))?
             }

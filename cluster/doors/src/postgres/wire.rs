@@ -2,6 +2,8 @@
 
 use super::error::PgError;
 use bytes::BytesMut;
+use cluster_base::net::tls::{Socket, Tls};
+use pgwire::messages::response::SslResponse;
 use pgwire::messages::{DecodeContext, PgWireBackendMessage, PgWireFrontendMessage, ProtocolVersion};
 use std::io;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -10,21 +12,47 @@ use tokio::net::TcpStream;
 /// The longest message that is read. The longest SQL text has a megabyte.
 const MESSAGE_MAX: usize = 8 * 1024 * 1024;
 
+/// The longest message from a client that has yet to log in.
+const LOGIN_MESSAGE_MAX: usize = 16 * 1024;
+
 /// Bytes that are read ahead while a query runs.
 const AHEAD_MAX: usize = 1024 * 1024;
 
 pub struct Wire {
-    stream: TcpStream,
+    stream: Socket,
+    pub encrypted: bool,
+    pub awaits_login: bool,
     input: BytesMut,
     pub output: BytesMut,
     context: DecodeContext,
 }
 
 impl Wire {
-    pub fn new(stream: TcpStream) -> Wire {
+    pub fn new(stream: TcpStream, awaits_login: bool) -> Wire {
         let mut context = DecodeContext::default();
         context.protocol_version = ProtocolVersion::PROTOCOL3_0;
-        Wire { stream, input: BytesMut::new(), output: BytesMut::new(), context }
+        Wire {
+            stream: Box::new(stream),
+            encrypted: false,
+            awaits_login,
+            input: BytesMut::new(),
+            output: BytesMut::new(),
+            context,
+        }
+    }
+
+    /// Accepts the client's request for TLS.
+    pub async fn encrypt(&mut self, tls: &Tls) -> Result<(), Fault> {
+        // Such bytes would later pass for encrypted ones.
+        if !self.input.is_empty() {
+            return Err(PgError::fatal("08P01", "unencrypted data followed the request for TLS").into());
+        }
+        self.put(PgWireBackendMessage::SslResponse(SslResponse::Accept))?;
+        self.flush().await?;
+        let plain = std::mem::replace(&mut self.stream, Box::new(tokio::io::empty()));
+        self.stream = tls.accept(plain, "postgresql").await?;
+        self.encrypted = true;
+        Ok(())
     }
 
     /// How far the connection is says what its bytes mean: the first message asks for encryption, or is the second one.
@@ -53,8 +81,9 @@ impl Wire {
         let at = usize::from(!self.context.awaiting_frontend_startup);
         let Some(length) = self.input.get(at..at + 4) else { return Ok(()) };
         let length = u32::from_be_bytes([length[0], length[1], length[2], length[3]]) as usize;
-        if length > MESSAGE_MAX {
-            let message = format!("a message has {length} bytes, and {MESSAGE_MAX} are the most");
+        let limit = if self.awaits_login { LOGIN_MESSAGE_MAX } else { MESSAGE_MAX };
+        if length > limit {
+            let message = format!("a message has {length} bytes, and {limit} are the most");
             return Err(PgError::fatal("08P01", message));
         }
         Ok(())
@@ -82,7 +111,8 @@ impl Wire {
     pub async fn flush(&mut self) -> io::Result<()> {
         let sent = self.stream.write_all(&self.output).await;
         self.output.clear();
-        sent
+        sent?;
+        self.stream.flush().await
     }
 
     pub async fn close(mut self) {

@@ -27,7 +27,7 @@ impl JobSpec {
         });
         let push = spec.job_type.pushes().then(|| (spec.push_pattern(), spec.clean_up_output_dir));
         let places = (&spec.output_dir_uri, spec.s3_access(), &spec.table_spec, &spec.pinot_cluster_specs);
-        format!("{:?}", (creation, push, places))
+        format!("{:?}", (creation, push, places, &spec.auth_token))
     }
 
     /// Whether `pushFileNamePattern` selects the segment file with this path, given without its extension.

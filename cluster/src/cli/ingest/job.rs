@@ -132,6 +132,9 @@ pub fn run(args: &IngestArgs, path: &Path, bar: &Bar, cancel: &Cancel) -> Result
 
 /// Those of the spec; without any, the one that the command line or the environment names.
 fn controllers(args: &IngestArgs, spec: &JobSpec) -> Result<Vec<Client>> {
+    if let Some(token) = spec.auth_token.as_deref().filter(|token| !token.is_empty()) {
+        crate::cli::connection::use_token(token);
+    }
     if spec.pinot_cluster_specs.is_empty() {
         return Ok(vec![Client::controller(&args.controller)?]);
     }

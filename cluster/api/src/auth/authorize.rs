@@ -1,0 +1,138 @@
+//! Applies the policy to one request.
+
+use super::caller::Port;
+use super::policy::{Access, Route};
+use super::{documents, pushes};
+use crate::ApiError;
+use crate::parameters::in_database;
+use axum::body::Body;
+use axum::extract::{FromRequestParts, Query, RawPathParams};
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use cluster_auth::Permission::{self, Create, Delete, Read, Update};
+use cluster_auth::Principal;
+use cluster_catalog::{PushMode, State};
+use cluster_types::TableName;
+
+/// Returns the names of the tables or settings that the request is about.
+pub(super) async fn check(
+    port: &Port,
+    user: &Principal,
+    route: Route<'_>,
+    head: &mut Parts,
+    body: &mut Body,
+) -> Result<Vec<String>, ApiError> {
+    let mut names = Vec::new();
+    match route.access() {
+        Access::Public | Access::AnyUser | Access::Sql | Access::Listing(_) => {}
+        Access::ReadAll => require_on_all(user, Read)?,
+        Access::Admin if !user.is_admin() => return Err(denied(user, "to be an administrator")),
+        Access::Admin => {
+            if let Some(document) = documents::read(&port.app, route, head, body).await? {
+                names.clone_from(&document.names);
+                *body = document.with_secrets(&port.app.controller.state())?;
+            }
+        }
+        Access::Cursor => {
+            if let Some(id) = path_parameter(head, &["requestId"]).await?
+                && !(user.is_admin() || port.is_cursor_owner(&id, user))
+            {
+                return Err(cluster_broker::cursors::Error::Unknown(id).into());
+            }
+        }
+        Access::Table(permission) => return check_table(port, user, permission, route, head, body).await,
+        Access::Load(parameter) => {
+            let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(&head.uri)
+                .map_err(|error| ApiError::bad_request(error.body_text()))?;
+            let replaces_all = pairs.iter().any(|(key, value)| key == "mode" && value == "replaceAll");
+            for (_, name) in pairs.iter().filter(|(key, _)| key == parameter) {
+                let name = in_database(name, &head.headers)?;
+                require_load(user, &port.app.controller.state(), &name, replaces_all)?;
+                names.push(name);
+            }
+            // The uploaded segment names its table, which could be any.
+            if names.is_empty() && !user.may_on_all(Create) {
+                return Err(denied(user, &format!("CREATE on all tables, or the parameter {parameter}")));
+            }
+        }
+        Access::Push => {
+            let id = path_parameter(head, &["pushId"]).await?.unwrap_or_default();
+            match pushes::target(port, id).await {
+                Some((table, mode)) => {
+                    require_load(user, &port.app.controller.state(), &table, mode == PushMode::ReplaceAll)?;
+                    names.push(table);
+                }
+                None if user.is_admin() => {}
+                None => return Err(denied(user, "an open push; this one is unknown or has ended")),
+            }
+        }
+    }
+    Ok(names)
+}
+
+async fn check_table(
+    port: &Port,
+    user: &Principal,
+    permission: Permission,
+    route: Route<'_>,
+    head: &mut Parts,
+    body: &mut Body,
+) -> Result<Vec<String>, ApiError> {
+    if !user.has(permission) {
+        return Err(denied(user, &format!("the permission {permission}")));
+    }
+    let mut names = Vec::new();
+    if let Some(name) = path_parameter(head, &["tableName", "schemaName"]).await? {
+        names.push(in_database(&name, &head.headers)?);
+    }
+    let document = documents::read(&port.app, route, head, body).await?;
+    names.extend(document.iter().flat_map(|document| document.names.clone()));
+    names.dedup();
+    if names.is_empty() {
+        require_on_all(user, permission)?;
+    }
+    if permission != Read {
+        // The checks below must see what another controller has just changed.
+        let catalog = port.authenticator.catalog().clone();
+        port.app.control(move |_| catalog.barrier().map_err(cluster_controller::Error::from)).await?;
+    }
+    let state = port.app.controller.state();
+    names.iter().try_for_each(|name| require(user, permission, &state, name))?;
+    if let Some(document) = document {
+        // Replacing a schema changes every table that uses it, and POST replaces too.
+        if let Some(schema) = document.replaced_schema(&state).filter(|_| permission != Read)
+            && !state.tables().filter(|table| table.schema == schema).all(|table| user.may(Update, &table.raw_name()))
+        {
+            return Err(denied(user, &format!("UPDATE on every table that uses schema `{schema}`")));
+        }
+        *body = document.with_secrets(&state)?;
+    }
+    Ok(names)
+}
+
+pub(super) async fn path_parameter(head: &mut Parts, keys: &[&str]) -> Result<Option<String>, ApiError> {
+    let parameters = RawPathParams::from_request_parts(head, &()).await;
+    let parameters = parameters.map_err(|error| ApiError::bad_request(error.body_text()))?;
+    Ok(parameters.iter().find(|(key, _)| keys.contains(key)).map(|(_, value)| value.to_owned()))
+}
+
+/// Checks the name as written, and the tables that it resolves to, whose names may differ in case.
+pub(super) fn require(user: &Principal, permission: Permission, state: &State, name: &str) -> Result<(), ApiError> {
+    let allowed = user.may_on_all(permission)
+        || TableName::parse(name).is_ok_and(|name| user.may(permission, &name.raw()))
+            && state.resolve(name).iter().all(|table| user.may(permission, &table.raw_name()));
+    if allowed { Ok(()) } else { Err(denied(user, &format!("{permission} on table `{name}`"))) }
+}
+
+fn require_load(user: &Principal, state: &State, name: &str, replaces_all: bool) -> Result<(), ApiError> {
+    require(user, Create, state, name)?;
+    if replaces_all { require(user, Delete, state, name) } else { Ok(()) }
+}
+
+fn require_on_all(user: &Principal, permission: Permission) -> Result<(), ApiError> {
+    if user.may_on_all(permission) { Ok(()) } else { Err(denied(user, &format!("{permission} on all tables"))) }
+}
+
+pub(super) fn denied(user: &Principal, needed: &str) -> ApiError {
+    ApiError::new(StatusCode::FORBIDDEN, format!("permission denied: user `{}` needs {needed}", user.username))
+}

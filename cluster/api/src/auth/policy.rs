@@ -1,0 +1,130 @@
+//! Who may call which route. Administrators may call all.
+
+use cluster_auth::Permission::{self, Create, Delete, Read, Update};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Access {
+    Public,
+    AnyUser,
+    /// Any user; the handler plans with `caller::broker`, which checks the tables.
+    Sql,
+    /// Any user; the list or map at this JSON pointer keeps only readable tables.
+    Listing(&'static str),
+    /// The user who ran the query.
+    Cursor,
+    /// READ on all tables, because the response may name any.
+    ReadAll,
+    /// This permission on the table or schema that the path and the body name.
+    Table(Permission),
+    /// CREATE on the table that this query parameter names.
+    Load(&'static str),
+    /// What opening the push needed.
+    Push,
+    Admin,
+}
+
+/// A request body that names tables or may hold secrets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Document {
+    Schema,
+    Table,
+    SchemaAndTable,
+    ClusterConfig,
+}
+
+/// A method (GET for HEAD) and a path as the OpenAPI document writes it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Route<'a> {
+    pub method: &'a str,
+    pub path: &'a str,
+}
+
+impl Route<'_> {
+    pub(super) fn access(self) -> Access {
+        match (self.method, self.path) {
+            ("GET" | "POST", "/query/sql" | "/query" | "/sql") | ("POST", "/query/sql/validateSyntax") => Access::Sql,
+            ("GET", path) => read_access(path),
+            ("POST" | "DELETE", "/auth/session") => Access::Public,
+            ("DELETE", "/responseStore/{requestId}") => Access::Cursor,
+
+            ("POST", "/schemas/validate" | "/tables/validate" | "/tableConfigs/validate") => Access::Table(Read),
+            ("POST", "/schemas" | "/tables" | "/tableConfigs") => Access::Table(Create),
+            ("PUT", "/schemas/{schemaName}" | "/tables/{tableName}" | "/tableConfigs/{tableName}")
+            | ("PUT", "/tables/{tableName}/state")
+            | ("POST", "/tables/{tableName}/segments/reload" | "/segments/{tableName}/reload")
+            | ("POST", "/segments/{tableName}/{segmentName}/reload") => Access::Table(Update),
+            ("DELETE", "/schemas/{schemaName}" | "/tables/{tableName}" | "/tableConfigs/{tableName}")
+            | ("DELETE", "/segments/{tableName}" | "/segments/{tableName}/{segmentName}")
+            | ("POST", "/segments/{tableName}/delete" | "/tables/{tableName}/retention") => Access::Table(Delete),
+
+            ("POST", "/pushes" | "/segments" | "/v2/segments" | "/ingestFromFile/schema") => Access::Load("tableName"),
+            ("POST", "/ingestFromFile") => Access::Load("tableNameWithType"),
+            ("POST", "/pushes/{pushId}/reserve" | "/pushes/{pushId}/commit")
+            | ("PUT", "/pushes/{pushId}/segments/{segmentName}")
+            | ("DELETE", "/pushes/{pushId}") => Access::Push,
+            _ => Access::Admin,
+        }
+    }
+
+    /// Such a request is open to any user, for their own queries.
+    pub(super) fn cancels_by_client_id(self, query: Option<&str>) -> bool {
+        self.method == "DELETE"
+            && matches!((self.path, query), ("/clientQuery/{clientQueryId}", _) | ("/query/{id}", Some("client=true")))
+    }
+
+    pub(super) fn document(self) -> Option<Document> {
+        document_at(self.path).filter(|_| matches!(self.method, "POST" | "PUT"))
+    }
+
+    /// Whether the response may repeat a config. Elsewhere, keys are names that users chose.
+    pub(super) fn shows_configs(self) -> bool {
+        document_at(self.path).is_some_and(|document| document != Document::Schema)
+    }
+
+    /// Whether the audit log records the request.
+    pub(super) fn is_change(self) -> bool {
+        match self.access() {
+            Access::Public | Access::Sql | Access::Cursor | Access::Table(Read) => false,
+            Access::Push => self.path.ends_with("/commit"),
+            _ if self.method == "GET" => self.path == "/periodictask/run",
+            // Cancelling a query must work without a quorum.
+            _ => !["/query/", "/clientQuery/", "/ingestFromFile/schema"].iter().any(|path| self.path.starts_with(path)),
+        }
+    }
+}
+
+fn read_access(path: &str) -> Access {
+    match path {
+        "/" | "/console/{fileName}" | "/auth/info" | "/auth/verify" => Access::Public,
+        "/health" | "/health/liveness" | "/health/readiness" | "/pinot-controller/admin" => Access::Public,
+        "/version" | "/uptime" | "/start-time" | "/openapi.json" | "/help" | "/cluster/info" => Access::AnyUser,
+        // Clients find brokers with these.
+        "/instances" | "/instances/{instanceName}" | "/liveinstances" => Access::AnyUser,
+        "/tenants" | "/tenants/{tenantName}" => Access::AnyUser,
+        "/brokers/tenants" | "/brokers/tenants/{tenantName}" => Access::AnyUser,
+        "/v2/brokers/tenants" | "/v2/brokers/tenants/{tenantName}" => Access::AnyUser,
+        "/debug/routingTable/sql" => Access::Sql,
+        "/responseStore" | "/responseStore/{requestId}" | "/responseStore/{requestId}/results" => Access::Cursor,
+        "/schemas" | "/tableConfigs" | "/tables/livebrokers" => Access::Listing(""),
+        "/brokers/tables" | "/v2/brokers/tables" => Access::Listing(""),
+        "/tables" | "/tenants/{tenantName}/tables" | "/brokers" | "/v2/brokers" => Access::Listing("/tables"),
+        "/schemas/info" => Access::Listing("/schemasInfo"),
+        "/metrics" | "/databases" | "/leader/tables" | "/segments/segmentReloadStatus/{jobId}" => Access::ReadAll,
+        "/cluster/status" | "/cluster/configs" | "/cluster/unusedSettings" | "/deleted/tables" => Access::ReadAll,
+        "/safety/zoneLoss" | "/placement/explain" | "/periodictask/names" | "/debug/serverRoutingStats" => {
+            Access::ReadAll
+        }
+        _ if path.contains("{tableName}") || path.contains("{schemaName}") => Access::Table(Read),
+        _ => Access::Admin,
+    }
+}
+
+fn document_at(path: &str) -> Option<Document> {
+    match path {
+        "/schemas" | "/schemas/validate" | "/schemas/{schemaName}" => Some(Document::Schema),
+        "/tables" | "/tables/validate" | "/tables/{tableName}" => Some(Document::Table),
+        "/tableConfigs" | "/tableConfigs/validate" | "/tableConfigs/{tableName}" => Some(Document::SchemaAndTable),
+        "/cluster/configs" => Some(Document::ClusterConfig),
+        _ => None,
+    }
+}

@@ -1,0 +1,116 @@
+//! Verifies passwords, tokens and sessions.
+
+use crate::error::Error;
+use crate::password::Verifier;
+use crate::principal::Principal;
+use crate::records::{Account, Stored, Token};
+use crate::secret;
+use crate::sessions::{self, Sessions};
+use crate::user::Component;
+use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine};
+use cluster_catalog::{CatalogClient, State};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+/// Credentials that another node has just created get this long to arrive.
+const REPLICATION_GRACE: Duration = Duration::from_millis(200);
+
+/// One per node, shared by all protocols. `port` is the role of the port that the client used.
+pub struct Authenticator {
+    catalog: Arc<dyn CatalogClient>,
+    passwords: Verifier,
+    sessions: Mutex<Sessions>,
+}
+
+impl Authenticator {
+    pub fn new(catalog: Arc<dyn CatalogClient>) -> Authenticator {
+        Authenticator { catalog, passwords: Verifier::new(), sessions: Mutex::default() }
+    }
+
+    pub fn catalog(&self) -> &Arc<dyn CatalogClient> {
+        &self.catalog
+    }
+
+    /// Verifies the value of an `Authorization` header.
+    pub async fn header(&self, port: Component, value: Option<&[u8]>) -> Result<Principal, Error> {
+        let value = str::from_utf8(value.ok_or(Error::NoCredentials)?).map_err(|_| Error::BadCredentials)?;
+        match value.trim().split_once(' ') {
+            Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => self.token(port, token.trim()).await,
+            Some((scheme, encoded)) if scheme.eq_ignore_ascii_case("basic") => {
+                // Some clients leave out the padding.
+                let decoded = BASE64_STANDARD_NO_PAD.decode(encoded.trim().trim_end_matches('=')).ok();
+                let pair = decoded.and_then(|bytes| String::from_utf8(bytes).ok()).ok_or(Error::BadCredentials)?;
+                let (username, password) = pair.split_once(':').ok_or(Error::BadCredentials)?;
+                self.password(port, username, password).await
+            }
+            _ => Err(Error::NoCredentials),
+        }
+    }
+
+    /// One of the user's tokens is accepted as the password, for protocols that have no tokens.
+    pub async fn password(&self, port: Component, username: &str, password: &str) -> Result<Principal, Error> {
+        let attempt = |state: Arc<State>| async move {
+            if let Some(principal) = stored_token(&state, password).filter(|owner| owner.username == username) {
+                return Ok(Some(principal));
+            }
+            let account = [port, Component::All].into_iter().find_map(|c| Account::get(&state, &c.account(username)));
+            let hash = account.as_ref().map(|(account, _)| account.password_hash.as_str());
+            let correct = self.passwords.verify(password, hash).await?;
+            Ok(account.filter(|_| correct).map(|account| Principal::new(account, None)))
+        };
+        self.verify(port, attempt).await
+    }
+
+    /// Verifies a token or the secret of a session.
+    pub async fn token(&self, port: Component, token: &str) -> Result<Principal, Error> {
+        let attempt = |state: Arc<State>| async move {
+            if token.starts_with(sessions::PREFIX) {
+                let owner = self.sessions().resume(token, Instant::now());
+                return Ok(owner.filter(|owner| owner.is_current(&state)));
+            }
+            Ok(stored_token(&state, token))
+        };
+        self.verify(port, attempt).await
+    }
+
+    async fn verify<F>(&self, port: Component, attempt: impl Fn(Arc<State>) -> F) -> Result<Principal, Error>
+    where
+        F: Future<Output = Result<Option<Principal>, Error>>,
+    {
+        let state = self.catalog.snapshot();
+        let mut found = attempt(state.clone()).await?;
+        if found.is_none() {
+            tokio::time::sleep(REPLICATION_GRACE).await;
+            let newer = self.catalog.snapshot();
+            if !Arc::ptr_eq(&state, &newer) {
+                found = attempt(newer).await?;
+            }
+        }
+        found.filter(|principal| principal.component.covers(port)).ok_or(Error::BadCredentials)
+    }
+
+    /// False once the account has changed or the token has ended. A connection checks this before each request.
+    pub fn is_current(&self, principal: &Principal) -> bool {
+        principal.is_current(&self.catalog.snapshot())
+    }
+
+    /// Returns a secret that [`Authenticator::token`] accepts on this node.
+    pub fn open_session(&self, principal: Principal) -> String {
+        self.sessions().open(principal, Instant::now())
+    }
+
+    pub fn close_session(&self, session: &str) {
+        self.sessions().close(session);
+    }
+
+    fn sessions(&self) -> MutexGuard<'_, Sessions> {
+        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn stored_token(state: &State, token: &str) -> Option<Principal> {
+    let digest = secret::digest(token);
+    let id = Token::id(&digest);
+    let (token, _) = Token::get(state, id).filter(|(token, _)| token.digest == digest)?;
+    Some(Principal::new(token.owner(state)?, Some(id.to_owned())))
+}
