@@ -1,8 +1,8 @@
 //! The thread that runs the core against the real clock and network.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender, SyncSender};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -39,6 +39,24 @@ pub struct Published {
     pub status: watch::Sender<Status>,
 }
 
+/// The way in for the node's other threads.
+pub struct Handle {
+    pub inbox: Sender<Event>,
+    /// `None` once stopped.
+    driver: Arc<Mutex<Option<Driver>>>,
+}
+
+impl Handle {
+    /// Handles the event on the calling thread if the driver is idle, which saves two thread switches. Otherwise the
+    /// event joins the next group.
+    pub fn run_or_send(&self, event: Event) {
+        match self.driver.try_lock().as_deref_mut() {
+            Ok(Some(driver)) => driver.step([event], false),
+            _ => drop(self.inbox.send(event)),
+        }
+    }
+}
+
 struct Driver {
     node: NodeId,
     core: Core,
@@ -58,7 +76,7 @@ pub fn spawn(
     link: Arc<dyn Link>,
     controller: bool,
     published: Published,
-) -> std::io::Result<(Sender<Event>, JoinHandle<()>)> {
+) -> std::io::Result<(Handle, JoinHandle<()>)> {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).thread_name("catalog-io").enable_all().build()?;
     let (inbox, events) = mpsc::channel();
@@ -77,9 +95,15 @@ pub fn spawn(
     if controller {
         driver.network.serve();
     }
+    let status = driver.published.status.clone();
+    let shared = Arc::new(Mutex::new(Some(driver)));
+    let handle = Handle { inbox, driver: shared.clone() };
     let thread = std::thread::Builder::new().name("catalog".to_owned()).spawn(move || {
-        let status = driver.published.status.clone();
-        let panicked = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| driver.run(&events))).is_err();
+        let panicked = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| run(&shared, &events))).is_err();
+        let driver = shared.lock().unwrap_or_else(PoisonError::into_inner).take();
+        if let Some(Err(error)) = driver.filter(|_| !panicked).map(|driver| driver.core.close()) {
+            tracing::warn!(error = error.chain(), "cannot record the end of the catalog's log");
+        }
         status.send_modify(|status| {
             status.leader = None;
             if panicked {
@@ -87,31 +111,36 @@ pub fn spawn(
             }
         });
     })?;
-    Ok((inbox, thread))
+    Ok((handle, thread))
+}
+
+fn run(driver: &Mutex<Option<Driver>>, events: &Receiver<Event>) {
+    let mut next_tick = Instant::now();
+    loop {
+        let first = events.recv_timeout(next_tick.saturating_duration_since(Instant::now()));
+        let mut guard = driver.lock().expect("the core panicked on another thread");
+        let driver = guard.as_mut().expect("only this thread removes the driver");
+        let now = Instant::now();
+        let tick = now >= next_tick;
+        if tick {
+            next_tick = (next_tick + TICK).max(now + TICK / 2);
+        }
+        driver.step(first.into_iter().chain(events.try_iter()).take(GROUP_MAX), tick);
+        if driver.may_stop() {
+            return;
+        }
+    }
 }
 
 impl Driver {
-    fn run(mut self, events: &Receiver<Event>) {
-        let mut next_tick = Instant::now();
-        while !self.may_stop() {
-            let first = events.recv_timeout(next_tick.saturating_duration_since(Instant::now()));
-            let mut inputs = Vec::new();
-            for event in first.into_iter().chain(events.try_iter()).take(GROUP_MAX) {
-                self.accept(event, &mut inputs);
-            }
-            let now = Instant::now();
-            if now >= next_tick {
-                next_tick = (next_tick + TICK).max(now + TICK / 2);
-                inputs.push(Input::Tick);
-            }
-            let wall_ms = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as i64);
-            let outputs = self.core.step(inputs, wall_ms);
-            self.publish();
-            outputs.into_iter().for_each(|output| self.perform(output));
-        }
-        if let Err(error) = self.core.close() {
-            tracing::warn!(error = error.chain(), "cannot record the end of the catalog's log");
-        }
+    fn step(&mut self, events: impl IntoIterator<Item = Event>, tick: bool) {
+        let mut inputs = Vec::new();
+        events.into_iter().for_each(|event| self.accept(event, &mut inputs));
+        inputs.extend(tick.then_some(Input::Tick));
+        let wall_ms = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as i64);
+        let outputs = self.core.step(inputs, wall_ms);
+        self.publish();
+        outputs.into_iter().for_each(|output| self.perform(output));
     }
 
     /// A leader stays until it hears from its successor, which may need its vote.

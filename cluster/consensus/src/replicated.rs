@@ -2,7 +2,7 @@
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{self, RecvTimeoutError, Sender};
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -22,7 +22,7 @@ const STALL_SECONDS: u64 = 30;
 /// Stops when it is dropped.
 pub struct ReplicatedCatalog {
     node: NodeId,
-    events: Sender<Event>,
+    driver: driver::Handle,
     thread: Mutex<Option<JoinHandle<()>>>,
     published: Published,
     recovery: Recovery,
@@ -38,10 +38,10 @@ impl ReplicatedCatalog {
         let (core, recovery) = Core::open(disk, Config::new(node, mode, random()))?;
         let published =
             Published { state: watch::Sender::new(core.state().clone()), status: watch::Sender::new(core.status()) };
-        let (events, thread) = driver::spawn(core, link, controller, published.clone())
+        let (driver, thread) = driver::spawn(core, link, controller, published.clone())
             .map_err(|e| Error::io("start the thread", "catalog", e))?;
         let (thread, sequence) = (Mutex::new(Some(thread)), AtomicU64::new(0));
-        Ok(Arc::new(ReplicatedCatalog { node, events, thread, published, recovery, session: random(), sequence }))
+        Ok(Arc::new(ReplicatedCatalog { node, driver, thread, published, recovery, session: random(), sequence }))
     }
 
     /// Clone the state out of a borrow at once: a held borrow blocks the catalog's thread.
@@ -65,14 +65,20 @@ impl ReplicatedCatalog {
     /// Hands over leadership, ends the threads and releases the disk. The last state stays readable.
     pub fn stop(&self) {
         if let Some(thread) = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take() {
-            self.events.send(Event::Stop).ok();
+            self.driver.inbox.send(Event::Stop).ok();
             thread.join().ok();
         }
     }
 
     fn submit(&self, command: Option<Command>) -> Result<Applied> {
         let (done, result) = mpsc::sync_channel(1);
-        self.events.send(Event::Submit(command, done)).map_err(|_| Error::Stopped)?;
+        let event = Event::Submit(command, done);
+        // With other voters, heartbeats must never wait for a caller's thread.
+        if self.published.status.borrow().voters == [self.node] {
+            self.driver.run_or_send(event);
+        } else {
+            self.driver.inbox.send(event).map_err(|_| Error::Stopped)?;
+        }
         result.recv_timeout(Duration::from_secs(STALL_SECONDS)).map_err(|error| match error {
             RecvTimeoutError::Timeout => Error::NoQuorum { seconds: STALL_SECONDS },
             RecvTimeoutError::Disconnected => Error::Stopped,

@@ -29,6 +29,28 @@ fn any_controller_proposes_once_per_operation_and_reads_its_write() {
 }
 
 #[test]
+fn concurrent_proposals_on_a_sole_voter_all_last() {
+    let mut group = Group::new(&[1]);
+    std::thread::scope(|scope| {
+        for first in (0..200).step_by(25) {
+            let group = &group;
+            scope.spawn(move || {
+                for key in first..first + 25 {
+                    group.propose(1, set(key)).unwrap();
+                    assert!(has(&group.nodes[&1].snapshot(), key));
+                }
+            });
+        }
+    });
+    let stopped = group.nodes[&1].clone();
+    group.stop(1);
+    assert!(matches!(stopped.barrier(), Err(Error::Stopped)));
+    group.start(1);
+    assert!(group.nodes[&1].is_leader());
+    assert_eq!(group.nodes[&1].snapshot().configs().count(), 200);
+}
+
+#[test]
 fn forwarded_errors_keep_their_type() {
     let group = Group::new(&[1, 2, SERVER]);
     let schema = |bytes| Body::PutSchema(PutSchema { name: "s".into(), document: "x".repeat(bytes), if_version: None });
