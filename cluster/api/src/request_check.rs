@@ -82,7 +82,9 @@ impl Route {
             method,
             path: path.to_owned(),
             parameters: declared.map(|parameter| parameter.name.clone()).collect(),
-            destructive: method != "GET" && !is_query && !NOT_DESTRUCTIVE.contains(&(method, path)),
+            destructive: (method != "GET" || path == "/periodictask/run")
+                && !is_query
+                && !NOT_DESTRUCTIVE.contains(&(method, path)),
             has_body: operation.request_body.is_some(),
         }
     }

@@ -12,7 +12,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 
-const FILE: &str = "identity.json";
+const FILE: &str = "identity";
 pub(super) const TLS_DIR: &str = "tls";
 const JOIN_PATIENCE: Duration = Duration::from_secs(60);
 

@@ -20,6 +20,7 @@ mod hosts;
 mod ingest;
 mod ingestion_config;
 mod lifecycle;
+mod released_api;
 mod rest;
 mod slt;
 mod sources;

@@ -100,8 +100,7 @@ fn assert_error(reply: Reply, status: u16, message: &str) {
 /// Stops the node, logs `commands` in its catalog and restarts it.
 fn restart_after(node: &mut Node, commands: Vec<Body>) {
     node.kill();
-    let identity: Value =
-        serde_json::from_slice(&std::fs::read(node.data_dir().join("identity.json")).unwrap()).unwrap();
+    let identity: Value = serde_json::from_slice(&std::fs::read(node.data_dir().join("identity")).unwrap()).unwrap();
     let link = LocalNetwork::default().attach(NodeId(identity["node"].as_u64().unwrap()), Roles::ALL);
     let disk = Arc::new(FileDisk::open(&node.data_dir().join("catalog")).unwrap());
     let catalog = ReplicatedCatalog::open(disk, link, Mode::Bootstrap { cluster: ClusterId([1; 16]) }).unwrap();

@@ -32,7 +32,9 @@ fn every_route_refuses_or_reports_an_unknown_parameter() {
         let reply = send(&method, &format!("{url}?bogus=1"), &[], "");
         let refused = reply.status == 400 && reply.body.contains("`bogus`");
         assert_ne!(refused, reply.header(IGNORED) == Some("bogus"), "{method} {url}: {reply:?}");
-        if method == "GET" || operation["tags"][0] == "Query" {
+        if template.ends_with("/periodictask/run") {
+            assert!(refused, "{method} {url}");
+        } else if method == "GET" || operation["tags"][0] == "Query" {
             assert!(!refused, "{method} {url}");
         } else if method == "DELETE" || replacing.iter().any(|end| template.ends_with(end)) {
             assert!(refused, "{method} {url}");

@@ -1,5 +1,7 @@
 //! Adapters that connect the roles inside one process. They also carry the public one-node signatures.
 
+mod methods;
+
 use arc_swap::ArcSwap;
 use cluster_base::data_dir::DataDir;
 use cluster_broker::LeafService;
