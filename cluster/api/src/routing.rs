@@ -67,7 +67,12 @@ pub async fn server_stats(State(app): State<AppState>) -> Json<Value> {
 /// This broker's share of a table's query quota
 #[utoipa::path(get, path = "/debug/tables/queryQuota/{tableName}", tag = "Routing", params(("tableName" = String, Path)),
     responses((status = 200, description = "queries per second; 0 without a quota"), (status = 404, description = "no such table")))]
-pub async fn query_quota(State(app): State<AppState>, Path(name): Path<String>) -> Result<Json<f64>, ApiError> {
+pub async fn query_quota(
+    State(app): State<AppState>,
+    Path(name): Path<String>,
+    headers: HeaderMap,
+) -> Result<Json<f64>, ApiError> {
+    let name = in_database(&name, &headers)?;
     let view = app.broker.view();
     let table = view.table_named(&name).ok_or_else(|| no_table(view.state(), &name))?.table();
     let share = table.config().ok().and_then(|config| cluster_broker::quota::broker_share(view.state(), config));
