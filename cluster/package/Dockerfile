@@ -1,7 +1,7 @@
 # docker build -f cluster/package/Dockerfile -t gamay .
 # docker run -d --name gamay --network host -v gamay:/var/lib/gamay gamay
 #
-# A node listens on loopback only, since it has no login yet: only with the host's network can anything outside of the
+# A node listens on one address, by default loopback: only with the host's network can anything outside of the
 # container ask it. Options of `gamay start` go after the image's name, behind `start --data-dir /var/lib/gamay`.
 
 # The version that perf/profiles is for.
