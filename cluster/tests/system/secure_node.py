@@ -1,4 +1,5 @@
 """A node with TLS and login, and requests to it."""
+
 import base64
 import contextlib
 import http.client
@@ -55,15 +56,23 @@ class SecureNode:
 
     def start(self, *flags):
         with self.log.open("w") as log:
-            self.process = subprocess.Popen([self.binary, "start", "--data-dir", self.data, *flags], stdin=subprocess.DEVNULL,
-                                            stdout=log, stderr=log, env={**os.environ, "GAMAY_LOG": "warn,cluster=debug"})
+            self.process = subprocess.Popen(
+                [self.binary, "start", "--data-dir", self.data, *flags],
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                env={**os.environ, "GAMAY_LOG": "warn,cluster=debug"},
+            )
         try:
             eventually(lambda: self.process.poll() is not None or re.search(r"(?m)^ready", self.log.read_text()))
             assert self.process.poll() is None, self.log.read_text()
         except AssertionError:
             self.kill()
             raise
-        self.ports = {name.lower(): int(port) for name, port in re.findall(r"(?m)^(\w+).* [\w+]+://[\d.]+:(\d+)", self.log.read_text())}
+        self.ports = {
+            name.lower(): int(port)
+            for name, port in re.findall(r"(?m)^(\w+).* [\w+]+://[\d.]+:(\d+)", self.log.read_text())
+        }
         self.tls = ssl.create_default_context(cafile=self.ca)
         self.tls.verify_flags |= ssl.VERIFY_X509_STRICT
 
@@ -80,7 +89,9 @@ class SecureNode:
 
     def call(self, who, method, path, body=None, port="controller", headers=()):
         headers = {"Content-Type": "application/json", **({"Authorization": who} if who else {}), **dict(headers)}
-        with contextlib.closing(http.client.HTTPSConnection("127.0.0.1", self.ports[port], context=self.tls, timeout=120)) as https:
+        with contextlib.closing(
+            http.client.HTTPSConnection("127.0.0.1", self.ports[port], context=self.tls, timeout=120)
+        ) as https:
             https.request(method, path, body if body is None or isinstance(body, str) else json.dumps(body), headers)
             response = https.getresponse()
             return Reply(response.status, response.read().decode(errors="replace"), response.headers)
@@ -89,12 +100,29 @@ class SecureNode:
         return self.call(who, "POST", path, {"sql": sql}, "broker", headers).ok()
 
     def gamay(self, *arguments, fails=False, stdin="", **variables):
-        env = {**os.environ, "GAMAY_CONTROLLER": self.url(), "GAMAY_BROKER": self.url("broker"), "GAMAY_CA_FILE": self.ca,
-               "GAMAY_TOKEN": self.admin.split()[1], **variables}
-        run = subprocess.run([self.binary, *arguments], env=env, input=stdin, cwd=self.folder, capture_output=True, text=True,
-                             timeout=300, check=False)
+        env = {
+            **os.environ,
+            "GAMAY_CONTROLLER": self.url(),
+            "GAMAY_BROKER": self.url("broker"),
+            "GAMAY_CA_FILE": self.ca,
+            "GAMAY_TOKEN": self.admin.split()[1],
+            **variables,
+        }
+        run = subprocess.run(
+            [self.binary, *arguments],
+            env=env,
+            input=stdin,
+            cwd=self.folder,
+            capture_output=True,
+            text=True,
+            timeout=300,
+            check=False,
+        )
         assert (run.returncode != 0) == fails, (arguments, run.stdout, run.stderr)
         return run.stderr if fails else run.stdout.strip()
+
+    def joiner(self, role):
+        return SecureNode(self.binary, "--join", self.gamay("cluster", "token", "--roles", role, "--zone", "b"))
 
     def user(self, name, **grants):
         self.call(self.admin, "POST", "/users", {"username": name, "password": PASSWORD, "role": "USER", **grants}).ok()

@@ -1,20 +1,53 @@
 """Login and permissions over HTTPS and in the CLI."""
+
 import concurrent.futures
 import json
 import re
+import shutil
 import socket
+import subprocess
+import tempfile
 import urllib.parse
 
 from secure_node import PASSWORD, SecureNode, basic, eventually, sample_node
 
 READER = basic("reader")
 PRIVATE = re.compile(r"payroll|salary|classified|hr\.visits|argon2")
-PUBLIC = {"/", "/console/{fileName}", "/health", "/health/liveness", "/health/readiness", "/pinot-controller/admin",
-          "/auth/info", "/auth/verify", "/auth/session"}
+PUBLIC = {
+    "/",
+    "/console/{fileName}",
+    "/health",
+    "/health/liveness",
+    "/health/readiness",
+    "/pinot-controller/admin",
+    "/auth/info",
+    "/auth/verify",
+    "/auth/session",
+}
 # Not GET, yet open to a read-only user.
-READ_ONLY = {"/sql", "/query", "/query/sql", "/query/sql/validateSyntax", "/schemas/validate", "/tables/validate",
-             "/tableConfigs/validate", "/responseStore/{requestId}", "/clientQuery/{clientQueryId}", "/auth/session"}
-ADMIN_READS = {"/users", "/users/{username}", "/tokens", "/audit", "/queries", "/cluster/catalog", "/periodictask/run"}
+READ_ONLY = {
+    "/sql",
+    "/query",
+    "/query/sql",
+    "/query/sql/validateSyntax",
+    "/schemas/validate",
+    "/tables/validate",
+    "/tableConfigs/validate",
+    "/responseStore/{requestId}",
+    "/clientQuery/{clientQueryId}",
+    "/auth/session",
+}
+NEEDS_ALL_TABLES = {"/debug/tables/queryQuota/{tableName}"}
+ADMIN_READS = {
+    "/users",
+    "/users/{username}",
+    "/tokens",
+    "/audit",
+    "/queries",
+    "/cluster/catalog",
+    "/periodictask/run",
+    "/periodictask/status",
+}
 
 
 def operations(node):
@@ -36,6 +69,7 @@ def test_every_route(args):
         routes = list(operations(node))
         assert len(routes) > 120
         for port, method, path in routes:
+
             def call(who, table="visits", headers=(), route=(port, method, path)):
                 return node.call(who, route[1], fill(route[2], table), None, route[0], headers)
 
@@ -45,10 +79,23 @@ def test_every_route(args):
             forbidden = path in ADMIN_READS if method == "GET" else path not in READ_ONLY
             everything, limited = call(reads_all), call(READER)
             assert (everything.status == 403) == forbidden and everything.status < 500, (method, path, everything)
-            assert limited.status in (403, everything.status) and not PRIVATE.search(limited.text), (method, path, limited)
+            assert limited.status in (403, everything.status) and not PRIVATE.search(limited.text), (
+                method,
+                path,
+                limited,
+            )
             if re.search("{tableName}|{schemaName}", path):
-                assert limited.status == everything.status, (method, path, limited)
-                for table, headers in (("payroll", {}), ("PAYROLL_OFFLINE", {}), ("%70ayroll", {}), ("visits", {"Database": "hr"})):
+                assert limited.status == (403 if path in NEEDS_ALL_TABLES else everything.status), (
+                    method,
+                    path,
+                    limited,
+                )
+                for table, headers in (
+                    ("payroll", {}),
+                    ("PAYROLL_OFFLINE", {}),
+                    ("%70ayroll", {}),
+                    ("visits", {"Database": "hr"}),
+                ):
                     assert call(READER, table, headers).status == 403, (method, path, table)
                 if method == "GET":
                     # A handler that ignored the header would answer for the default database.
@@ -59,7 +106,14 @@ def test_every_route(args):
         assert node.call(READER, "GET", "/tables").ok() == {"tables": ["visits"]}
         assert [node.call(who, "HEAD", "/tables").status for who in (None, READER)] == [401, 200]
         assert [node.call(who, "GET", "/nothing").status for who in (None, READER)] == [401, 404]
-        for wrong in (basic("reader", "mistyped"), basic("nobody"), "Bearer gamay_0", "Bearer anyone", "Basic ?", "Digest x"):
+        for wrong in (
+            basic("reader", "mistyped"),
+            basic("nobody"),
+            "Bearer gamay_0",
+            "Bearer anyone",
+            "Basic ?",
+            "Digest x",
+        ):
             reply = node.call(wrong, "GET", "/tables")
             assert reply.status == 401 and reply.headers["WWW-Authenticate"].startswith("Basic"), reply
         print(f"     {len(routes)} routes")
@@ -68,44 +122,78 @@ def test_every_route(args):
 def test_sql_reads_only_granted_tables(args):
     with sample_node(args) as node:
         assert node.sql(READER, "SELECT sum(n) FROM visits")["resultTable"]["rows"] == [[3]]
-        for sql in ("SELECT * FROM payroll", "SELECT count(*) FROM PAYROLL", "SELECT * FROM payroll_OFFLINE", "SELECT * FROM hr.visits",
-                    "SELECT * FROM visits JOIN payroll USING (n)", "SELECT n FROM visits WHERE n IN (SELECT n FROM payroll)",
-                    "WITH visits AS (SELECT * FROM payroll) SELECT * FROM visits", "EXPLAIN SELECT * FROM payroll",
-                    "SELECT * FROM payroll WHERE 1 = 0", "SELECT * FROM payroll LIMIT 0", "DESCRIBE payroll",
-                    "SET database = 'hr'; SELECT * FROM visits"):
+        for sql in (
+            "SELECT * FROM payroll",
+            "SELECT count(*) FROM PAYROLL",
+            "SELECT * FROM payroll_OFFLINE",
+            "SELECT * FROM hr.visits",
+            "SELECT * FROM visits JOIN payroll USING (n)",
+            "SELECT n FROM visits WHERE n IN (SELECT n FROM payroll)",
+            "WITH visits AS (SELECT * FROM payroll) SELECT * FROM visits",
+            "EXPLAIN SELECT * FROM payroll",
+            "SELECT * FROM payroll WHERE 1 = 0",
+            "SELECT * FROM payroll LIMIT 0",
+            "DESCRIBE payroll",
+            "SET database = 'hr'; SELECT * FROM visits",
+        ):
             for port, path in (("broker", "/query"), ("broker", "/query/sql"), ("controller", "/sql")):
                 # The administrator's run puts the plan into the cache.
                 assert node.call(node.admin, "POST", path, {"sql": sql}, port).ok()["exceptions"] == [], sql
-                for reply in (node.call(READER, "POST", path, {"sql": sql}, port),
-                              node.call(READER, "GET", f"{path}?sql={urllib.parse.quote(sql)}", None, port)):
-                    assert [e["errorCode"] for e in reply.ok()["exceptions"]] == [180] and "salary" not in reply.text, (sql, reply)
+                for reply in (
+                    node.call(READER, "POST", path, {"sql": sql}, port),
+                    node.call(READER, "GET", f"{path}?sql={urllib.parse.quote(sql)}", None, port),
+                ):
+                    assert [e["errorCode"] for e in reply.ok()["exceptions"]] == [180] and "salary" not in reply.text, (
+                        sql,
+                        reply,
+                    )
         assert node.sql(READER, "SELECT * FROM visits", headers={"Database": "hr"})["exceptions"][0]["errorCode"] == 180
         assert node.sql(READER, "SELECT salary FROM payroll", "/query/sql/validateSyntax")["errorCode"] == 180
         routing = "/debug/routingTable/sql?query=SELECT+n+FROM+"
-        assert [node.call(READER, "GET", routing + table, port="broker").status for table in ("visits", "payroll")] == [200, 400]
-        listed = node.sql(node.admin, "SELECT table_schema, table_name FROM information_schema.tables")["resultTable"]["rows"]
+        assert [node.call(READER, "GET", routing + table, port="broker").status for table in ("visits", "payroll")] == [
+            200,
+            400,
+        ]
+        listed = node.sql(node.admin, "SELECT table_schema, table_name FROM information_schema.tables")["resultTable"][
+            "rows"
+        ]
         system = [f"{schema}.{name}" for schema, name in listed if schema in ("system", "information_schema")]
         assert "system.segments" in system, listed
-        for sql in ("SHOW TABLES", "SHOW SEGMENTS", "SELECT * FROM payrol", *(f"SELECT * FROM {table}" for table in system)):
+        for sql in (
+            "SHOW TABLES",
+            "SHOW SEGMENTS",
+            "SELECT * FROM payrol",
+            *(f"SELECT * FROM {table}" for table in system),
+        ):
             assert not PRIVATE.search(json.dumps(node.sql(READER, sql))), sql
 
 
 def test_cursors_and_running_queries_belong_to_their_user(args):
     with sample_node(args) as node, concurrent.futures.ThreadPoolExecutor() as pool:
         other = node.user("other")
-        cursors = [node.sql(READER, "SELECT * FROM visits", "/query?getCursor=true&numRows=1")["requestId"] for _ in range(9)]
-        assert [len(node.call(who, "GET", "/responseStore", port="broker").ok()) for who in (other, READER, node.admin)] == [0, 9, 9]
+        cursors = [
+            node.sql(READER, "SELECT * FROM visits", "/query?getCursor=true&numRows=1")["requestId"] for _ in range(9)
+        ]
+        assert [
+            len(node.call(who, "GET", "/responseStore", port="broker").ok()) for who in (other, READER, node.admin)
+        ] == [0, 9, 9]
         for method, suffix in (("GET", ""), ("GET", "/results?offset=1"), ("DELETE", "")):
             path = f"/responseStore/{cursors[0]}{suffix}"
             assert [node.call(who, method, path, port="broker").status for who in (other, READER)] == [404, 200]
 
         (node.folder / "many.csv").write_text("n\n" + "\n".join(map(str, range(200_000))))
         node.gamay("ingest", "many.csv", "--table", "many")
-        slow = {"sql": "SELECT count(*) FROM many a JOIN many b ON (a.n + b.n) % 7 = 1", "queryOptions": "clientQueryId=q;timeoutMs=100000"}
+        slow = {
+            "sql": "SELECT count(*) FROM many a JOIN many b ON (a.n + b.n) % 7 = 1",
+            "queryOptions": "clientQueryId=q;timeoutMs=100000",
+        }
         running = pool.submit(node.call, other, "POST", "/query", slow, "broker")
         eventually(lambda: node.call(node.admin, "GET", "/queries", port="broker").ok())
         assert "JOIN" not in json.dumps(node.sql(READER, "SELECT * FROM system.queries"))
-        assert [node.call(who, "DELETE", "/query/q?client=true", port="broker").status for who in (READER, other)] == [404, 200]
+        assert [node.call(who, "DELETE", "/query/q?client=true", port="broker").status for who in (READER, other)] == [
+            404,
+            200,
+        ]
         assert "cancelled" in running.result().text
         eventually(lambda: not node.call(node.admin, "GET", "/queries", port="broker").ok())
 
@@ -117,39 +205,66 @@ def test_writers_change_only_their_tables(args):
         assert node.sql(writer, "SELECT count(*) FROM own")["resultTable"]["rows"] == [[2]]
         foreign = node.call(node.admin, "GET", "/tableConfigs/payroll").ok()
         push = node.call(node.admin, "POST", "/pushes?tableName=payroll").ok()["pushId"]
-        for path, body in (("/schemas", foreign["schema"]), ("/tables", foreign["offline"]), ("/tableConfigs", foreign),
-                           ("/tables/validate", {"tableName": "own", "tableType": "OFFLINE", "segmentsConfig": {"schemaName": "payroll"}}),
-                           ("/schemas?force=true", {**foreign["schema"], "schemaName": "visits"}),
-                           ("/pushes?tableName=Payroll", None), ("/pushes?tableName=own&tableName=payroll", None),
-                           ("/pushes?tableName=own&mode=replaceAll", None), (f"/pushes/{push}/commit", None), ("/v2/segments", "x"),
-                           ("/ingestFromFile?tableNameWithType=payroll_OFFLINE", "n\n" + "1\n" * 1_000_000)):
+        for path, body in (
+            ("/schemas", foreign["schema"]),
+            ("/tables", foreign["offline"]),
+            ("/tableConfigs", foreign),
+            (
+                "/tables/validate",
+                {"tableName": "own", "tableType": "OFFLINE", "segmentsConfig": {"schemaName": "payroll"}},
+            ),
+            ("/schemas?force=true", {**foreign["schema"], "schemaName": "visits"}),
+            ("/pushes?tableName=Payroll", None),
+            ("/pushes?tableName=own&tableName=payroll", None),
+            ("/pushes?tableName=own&mode=replaceAll", None),
+            (f"/pushes/{push}/commit", None),
+            ("/v2/segments", "x"),
+            ("/ingestFromFile?tableNameWithType=payroll_OFFLINE", "n\n" + "1\n" * 1_000_000),
+        ):
             assert node.call(writer, "POST", path, body).status == 403, path
         schema = {**foreign["schema"], "schemaName": "own"}
         assert node.call(writer, "POST", "/schemas", schema, headers={"Database": "hr"}).status == 403
 
         owner = node.user("owner")
         local_file = f"/ingestFromURI?tableNameWithType=own_OFFLINE&sourceURIStr=file://{node.folder}/visits.csv"
-        for path, body in (("/cluster/configs", {"controller.ingestFromURI.allowLocalFileSystem": True}), (local_file, None)):
+        for path, body in (
+            ("/cluster/configs", {"controller.ingestFromURI.allowLocalFileSystem": True}),
+            (local_file, None),
+        ):
             assert [node.call(who, "POST", path, body).status for who in (owner, node.admin)] == [403, 200], path
         node.call(owner, "DELETE", "/tables/own").ok()
         newest = json.loads(node.gamay("audit", "--json"))[0]
-        assert [newest[key] for key in ("user", "client", "request", "status")] == ["owner", "127.0.0.1", "DELETE /tables/own", 200]
+        assert [newest[key] for key in ("user", "client", "request", "status")] == [
+            "owner",
+            "127.0.0.1",
+            "DELETE /tables/own",
+            200,
+        ]
 
 
 def test_secrets_are_masked_but_kept(args):
     with sample_node(args) as node:
+
         def admin(*request, **more):
             return node.call(node.admin, *request, **more)
 
         config = admin("GET", "/tableConfigs/visits").ok()
-        config["offline"] |= {"metadata": {"customConfigs": {"input.fs.prop.secretKey": "hush-1"}}, "unknownPassword": "hush-2"}
+        config["offline"] |= {
+            "metadata": {"customConfigs": {"input.fs.prop.secretKey": "hush-1"}},
+            "unknownPassword": "hush-2",
+        }
         assert "hush" not in json.dumps(admin("PUT", "/tableConfigs/visits", config).ok())
         admin("POST", "/cluster/configs", {"store.password": "hush-3"}).ok()
-        admin("POST", "/ingestFromURI?tableNameWithType=visits&sourceURIStr=file://me:hush-4@/x&batchConfigMapStr=%7Bhush-5")
+        admin(
+            "POST",
+            "/ingestFromURI?tableNameWithType=visits&sourceURIStr=file://me:hush-4@/x&batchConfigMapStr=%7Bhush-5",
+        )
         masked = admin("GET", "/tableConfigs/visits").ok()
         assert "hush" not in json.dumps(node.call(READER, "POST", "/tableConfigs/validate", masked).ok())
         admin("PUT", "/tableConfigs/visits", masked).ok()
-        secrets = re.compile("|".join(["hush", "argon2", PASSWORD, node.admin[7:], (node.data / "admin.password").read_text().strip()]))
+        secrets = re.compile(
+            "|".join(["hush", "argon2", PASSWORD, node.admin[7:], (node.data / "admin.password").read_text().strip()])
+        )
         for port, method, path in operations(node):
             assert method != "GET" or not secrets.search(admin(method, fill(path, "visits"), port=port).text), path
         assert not secrets.search(node.log.read_text())
@@ -175,11 +290,17 @@ def test_users_and_tokens(args):
         dead.bind(("127.0.0.1", 0))
         brokers = f"https://127.0.0.1:{dead.getsockname()[1]},https://localhost:{node.ports['broker']}"
         assert "classified" in node.gamay(*query, GAMAY_TOKEN=token, GAMAY_BROKER=brokers)
-        node.gamay("token", "revoke", next(t["id"] for t in json.loads(node.gamay("token", "list", "--json")) if t["username"] == "ada"))
+        node.gamay(
+            "token",
+            "revoke",
+            next(t["id"] for t in json.loads(node.gamay("token", "list", "--json")) if t["username"] == "ada"),
+        )
         assert "revoked" in node.gamay(*query, GAMAY_TOKEN=token, fails=True)
         assert "GAMAY_TOKEN" in node.gamay(*query, GAMAY_TOKEN="", fails=True)
         assert "GAMAY_CA_FILE" in node.gamay(*query, GAMAY_CA_FILE="", fails=True)
-        assert "requires TLS" in node.gamay(*query, GAMAY_BROKER=node.url("broker").replace("https", "http"), fails=True)
+        assert "requires TLS" in node.gamay(
+            *query, GAMAY_BROKER=node.url("broker").replace("https", "http"), fails=True
+        )
         node.gamay("user", "password", "ada", stdin="another password")
         drop = ("DeleteTable", "-tableName", "visits", "-user", "ada", "-password", "another password", "-exec")
         assert "user `ada` needs" in node.gamay(*drop, fails=True)
@@ -188,10 +309,24 @@ def test_users_and_tokens(args):
         assert "no administrator" in node.gamay("user", "delete", "admin", fails=True)
 
         pinot = node.user("pinot", component="broker", tables=None)
-        assert [node.call(pinot, "GET", "/version", port=port).status for port in ("broker", "controller")] == [200, 401]
+        assert [node.call(pinot, "GET", "/version", port=port).status for port in ("broker", "controller")] == [
+            200,
+            401,
+        ]
         assert node.call(node.admin, "GET", "/users/pinot?component=BROKER").ok()["pinot_BROKER"]["role"] == "USER"
-        for wrong in ({"table": ["visits"]}, {"password": "short"}, {"username": "a:b"}, {"tables": ["a b"]}, {"permissions": ["ALL"]}):
-            assert node.call(node.admin, "POST", "/users", {"username": "x", "password": PASSWORD, "role": "USER", **wrong}).status == 400
+        for wrong in (
+            {"table": ["visits"]},
+            {"password": "short"},
+            {"username": "a:b"},
+            {"tables": ["a b"]},
+            {"permissions": ["ALL"]},
+        ):
+            assert (
+                node.call(
+                    node.admin, "POST", "/users", {"username": "x", "password": PASSWORD, "role": "USER", **wrong}
+                ).status
+                == 400
+            )
 
 
 def test_restart_keeps_login_on_and_can_reset_the_administrator(args):
@@ -203,12 +338,18 @@ def test_restart_keeps_login_on_and_can_reset_the_administrator(args):
         for flags, old in (((), 200), (("--reset-admin",), 401)):
             node.kill()
             node.start(*flags)
-            assert [node.call(who, "GET", "/tables").status for who in (None, ada, node.admin, token, password)] == [401, 200, 200, old, old]
+            assert [node.call(who, "GET", "/tables").status for who in (None, ada, node.admin, token, password)] == [
+                401,
+                200,
+                200,
+                old,
+                old,
+            ]
         assert "POST /users" in node.gamay("audit")
 
 
 def test_a_joined_broker_checks_logins_without_a_controller(args):
-    with sample_node(args) as first, SecureNode(args.gamay, "--join", first.gamay("cluster", "token", "--roles", "broker")) as broker:
+    with sample_node(args) as first, first.joiner("broker") as broker:
         assert not (broker.data / "admin.token").exists() and not (broker.data / "tls/ca-key.pem").exists()
         eventually(lambda: broker.sql(READER, "SELECT sum(n) FROM visits").get("resultTable", {}).get("rows") == [[3]])
         first.gamay("user", "delete", "reader")
@@ -220,7 +361,7 @@ def test_a_joined_broker_checks_logins_without_a_controller(args):
 
 
 def test_any_controller_checks_the_table_of_a_push(args):
-    with sample_node(args) as first, SecureNode(args.gamay, "--join", first.gamay("cluster", "token", "--roles", "controller")) as second:
+    with sample_node(args) as first, first.joiner("controller") as second:
         assert not (second.data / "admin.token").exists()
         writer = first.user("writer", tables=["visits"])
         eventually(lambda: second.call(writer, "GET", "/version").status == 200)
@@ -228,3 +369,41 @@ def test_any_controller_checks_the_table_of_a_push(args):
             push = first.call(first.admin, "POST", f"/pushes?tableName={table}").ok()["pushId"]
             assert second.call(writer, "POST", f"/pushes/{push}/reserve", ["new"]).status == status
         eventually(lambda: second.url() in first.gamay("cluster", "status", "--json"))
+
+
+def test_leaving_loopback_turns_on_tls_and_login(args):
+    """In a network namespace of its own, so that no other host can reach the node."""
+    namespace = ["unshare", "--user", "--map-root-user", "--net"]
+    if (
+        not all(map(shutil.which, ("unshare", "ip", "curl")))
+        or subprocess.run([*namespace, "true"], check=False).returncode
+    ):
+        return "needs unshare, ip, curl and user namespaces"
+    script = """
+        ip link set lo up; ip address add 192.0.2.1/32 dev lo
+        trap 'kill $!; wait' EXIT
+        start() {
+            : >out; "$0" start --data-dir data "$@" >out &
+            until grep -q ^ready out; do kill -0 $!; sleep 0.1; done
+        }
+        get() { curl --silent --show-error --noproxy '*' --cacert data/tls/ca.pem "$@"; echo; }
+        start --zone a
+        printf 'n\\n1\\n' >kept.csv; "$0" ingest kept.csv --table kept >&2
+        kill $!; wait
+        start --listen 192.0.2.1 --allowed-host db.example
+        get --retry 5 --retry-all-errors https://192.0.2.1:9000/tables
+        get http://192.0.2.1:9000/tables
+        get --resolve db.example:9000:192.0.2.1 --user "admin:$(cat data/admin.password)" https://db.example:9000/tables
+    """
+    with tempfile.TemporaryDirectory() as folder:
+        output = subprocess.run(
+            [*namespace, "bash", "-ec", script, args.gamay],
+            cwd=folder,
+            capture_output=True,
+            text=True,
+            timeout=300,
+            check=False,
+        )
+    assert output.returncode == 0, output.stderr
+    anonymous, plain, admin = map(json.loads, output.stdout.splitlines())
+    assert (anonymous["code"], plain["code"], admin) == (401, 400, {"tables": ["kept"]})

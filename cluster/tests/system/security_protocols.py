@@ -1,4 +1,5 @@
 """Login and permissions with PostgreSQL clients, Flight SQL clients and a browser."""
+
 import contextlib
 import os
 import shutil
@@ -24,13 +25,26 @@ def test_postgres(args):
     import psycopg
 
     with sample_node(args) as node:
-        def connect(**changes):
-            settings = {"user": "reader", "password": PASSWORD, "sslmode": "verify-full", "sslrootcert": node.ca, **changes}
-            return psycopg.connect(host="127.0.0.1", port=node.ports["postgres"], dbname="gamay", autocommit=True, **settings)
 
-        for changes, message in (({"sslmode": "disable"}, "requires TLS"), ({"password": ""}, "no password"),
-                                 ({"password": "mistyped"}, "authentication failed"), ({"user": "admin"}, "authentication failed"),
-                                 ({"password": "x" * 20_000}, "16384")):
+        def connect(**changes):
+            settings = {
+                "user": "reader",
+                "password": PASSWORD,
+                "sslmode": "verify-full",
+                "sslrootcert": node.ca,
+                **changes,
+            }
+            return psycopg.connect(
+                host="127.0.0.1", port=node.ports["postgres"], dbname="gamay", autocommit=True, **settings
+            )
+
+        for changes, message in (
+            ({"sslmode": "disable"}, "requires TLS"),
+            ({"password": ""}, "no password"),
+            ({"password": "mistyped"}, "authentication failed"),
+            ({"user": "admin"}, "authentication failed"),
+            ({"password": "x" * 20_000}, "16384"),
+        ):
             with refused(psycopg.OperationalError, message):
                 connect(**changes)
         with socket.create_connection(("127.0.0.1", node.ports["postgres"])) as plain:
@@ -40,7 +54,10 @@ def test_postgres(args):
             with connect(password=password) as connection:
                 assert connection.execute("SELECT page FROM visits WHERE n = %s", [2]).fetchall() == [("shop",)]
                 assert len(connection.execute("SELECT repeat(page, 200000) FROM visits").fetchone()[0]) == 800_000
-                for sql, values in (("SELECT * FROM payroll", None), ("SELECT * FROM public.payroll WHERE n = %s", [1])):
+                for sql, values in (
+                    ("SELECT * FROM payroll", None),
+                    ("SELECT * FROM public.payroll WHERE n = %s", [1]),
+                ):
                     with refused(psycopg.errors.InsufficientPrivilege, "payroll"):
                         connection.execute(sql, values)
                 with refused(psycopg.errors.ReadOnlySqlTransaction, ""):
@@ -66,11 +83,17 @@ def test_flight(args):
             return dbapi.connect(url, {"adbc.flight.sql.client_option.tls_root_certs": ca, **settings}, autocommit=True)
 
         client, command = flight.FlightClient(url, tls_root_certs=ca), flight.FlightDescriptor.for_command(b"")
-        for call in (client.list_actions, lambda: list(client.list_flights()), lambda: client.get_flight_info(command),
-                     lambda: client.get_schema(command), lambda: client.do_get(flight.Ticket(b"")).read_all(),
-                     lambda: list(client.do_action("CancelFlightInfo")), lambda: client.do_exchange(command)[1].read_all(),
-                     lambda: client.authenticate_basic_token("reader", "mistyped")):
-            with refused(flight.FlightUnauthenticatedError, ""):
+        for call in (
+            client.list_actions,
+            lambda: list(client.list_flights()),
+            lambda: client.get_flight_info(command),
+            lambda: client.get_schema(command),
+            lambda: client.do_get(flight.Ticket(b"")).read_all(),
+            lambda: list(client.do_action("CancelFlightInfo")),
+            lambda: client.do_exchange(command)[1].read_all(),
+            lambda: client.authenticate_basic_token("reader", "mistyped"),
+        ):
+            with refused((flight.FlightUnauthenticatedError, OSError), "unauthenticated"):
                 call()
         with refused(flight.FlightUnavailableError, ""):
             flight.FlightClient(url.replace("+tls", "")).list_actions()
@@ -108,6 +131,11 @@ def test_console_login(args):
         node.call(None, "DELETE", "/auth/session", headers={"Cookie": cookie}).ok()
         assert node.call(*query, headers={"Cookie": cookie}).status == 401
 
-        env = {**os.environ, "NODE_PATH": os.path.join(args.node_modules, "node_modules"), "CONTROLLER": node.url(),
-               "BROWSER": browser, "PASSWORD": PASSWORD}
+        env = {
+            **os.environ,
+            "NODE_PATH": os.path.join(args.node_modules, "node_modules"),
+            "CONTROLLER": node.url(),
+            "BROWSER": browser,
+            "PASSWORD": PASSWORD,
+        }
         subprocess.run(["node", Path(__file__).with_name("console_login.js")], env=env, timeout=300, check=True)

@@ -105,7 +105,8 @@ async fn check_table(
         {
             return Err(denied(user, &format!("UPDATE on every table that uses schema `{schema}`")));
         }
-        *body = document.with_secrets(&state)?;
+        // A validation error could repeat a restored secret.
+        *body = if permission == Read { document.text.into() } else { document.with_secrets(&state)? };
     }
     Ok(names)
 }

@@ -15,7 +15,7 @@ pub(super) struct Received {
     /// Of tables and schemas, or the keys of a cluster config.
     pub names: Vec<String>,
     kind: Document,
-    text: String,
+    pub text: String,
     value: Value,
     schema: Option<Schema>,
     table: Option<String>,
