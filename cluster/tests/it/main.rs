@@ -22,6 +22,7 @@ mod ingestion_config;
 mod lifecycle;
 mod released_api;
 mod rest;
+mod single_node_placement;
 mod slt;
 mod sources;
 mod spill;
