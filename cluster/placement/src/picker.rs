@@ -106,6 +106,11 @@ impl Picker {
         }
     }
 
+    /// Ranks zones by their load after a pick. Otherwise small zones could pair up and leave a large one's servers idle.
+    pub(crate) fn prefer_large_zones(&mut self) {
+        self.zones.iter_mut().for_each(|zone| zone.load += 1);
+    }
+
     /// Narrows the candidates to those already in use, topped up to `count` across zones.
     pub(crate) fn limit(&mut self, count: usize) {
         let mut kept: Vec<NodeId> = self.candidates().filter(|r| r.relative_load > 0).map(|r| r.id).collect();

@@ -27,6 +27,7 @@ pub(crate) fn mirror_sets(slots: &Slots) -> BTreeMap<Vec<NodeId>, Vec<SlotId>> {
 
 /// Adds the slots that `shape` asks for, as far as the servers suffice. Existing slots stay as they are.
 pub(crate) fn create_missing(slots: &mut Slots, shape: &ReplicaGroups, replicator: &mut Replicator) {
+    replicator.picker.prefer_large_zones();
     let possible = (replicator.picker.live_candidates() / replicator.replication).max(1);
     let set_count = shape.servers_per_group.map_or(possible, |wanted| wanted.min(possible));
     let width = shape.servers_per_partition.unwrap_or(set_count).min(set_count).min(SLOTS_MAX / shape.partitions);

@@ -48,6 +48,15 @@ proptest! {
 }
 
 #[test]
+fn mirror_sets_use_every_server_of_a_larger_zone() {
+    let mut cluster = Cluster::even(4, 3);
+    for _ in 0..30 {
+        let table = cluster.placed(2, groups(json!({})), 2);
+        assert_eq!(cluster.loads(table).len(), 4);
+    }
+}
+
+#[test]
 fn load_follows_weight() {
     for config in [json!({}), groups(json!({}))] {
         let mut cluster = Cluster::new([server(0, 0), NodeSpec { weight: 300, ..server(1, 0) }]);
