@@ -26,8 +26,8 @@ export function ClusterPage() {
       <UnusedSettings settings={unused.value ?? []} />
       {status.value && <Topology status={status.value} />}
       <h2 class="section">Processes</h2>
-      {found.value?.map((node) => <NodeCard key={node.name} node={node} figures={now} />)}
-      <h2 class="section">Shards</h2>
+      {found.value?.map((node) => <NodeCard key={node.name} node={node} figures={status.value?.nodes.length === 1 ? now : undefined} />)}
+      <h2 class="section">Shards of this node</h2>
       <div class="shards">
         {shards.map((shard) => {
           const busy = rates(samples, `gamay_shard_busy_seconds_total{shard="${shard}"}`);
@@ -45,15 +45,23 @@ export function ClusterPage() {
   );
 }
 
-function NodeCard({ node, figures }: { node: Node; figures: Map<string, number> }) {
+/** A node opens no port for a role that it lacks. */
+function hasPort(address: string): boolean {
+  return /:[1-9]\d*$/.test(address);
+}
+
+function NodeCard({ node, figures }: { node: Node; figures: Map<string, number> | undefined }) {
   const facts = {
     Version: node.version,
     "Up for": duration(Date.now() - instant(node.started)),
-    Tables: count(figures.get("gamay_tables") ?? 0),
-    Segments: count(figures.get("gamay_segments") ?? 0),
-    Data: bytes(figures.get("gamay_segment_bytes") ?? 0),
-    Controller: node.controller,
-    Broker: node.broker,
+    // The metrics are those of the node that serves this page.
+    ...(figures && {
+      Tables: count(figures.get("gamay_tables") ?? 0),
+      Segments: count(figures.get("gamay_segments") ?? 0),
+      Data: bytes(figures.get("gamay_segment_bytes") ?? 0),
+    }),
+    ...(hasPort(node.controller) && { Controller: node.controller }),
+    ...(hasPort(node.broker) && { Broker: node.broker }),
   };
   return (
     <section class="card node" aria-label={node.name}>
