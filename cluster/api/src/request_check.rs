@@ -43,6 +43,8 @@ const HARMLESS: &[(&str, &[&str])] = &[
     ("ignoreActiveTasks", &["/tables/{tableName}", "/tableConfigs", "/tableConfigs/{tableName}"]),
     // Validation always runs.
     ("validationTypesToSkip", &["/tables/{tableName}", "/tableConfigs", "/tableConfigs/{tableName}"]),
+    // Broker lists always follow the tags.
+    ("updateBrokerResource", &["/instances/{instanceName}/updateTags"]),
     // Queries see a schema change without a reload.
     ("reload", &["/schemas/{schemaName}", "/tableConfigs/{tableName}"]),
 ];

@@ -17,9 +17,8 @@ pub(super) async fn names() -> Json<&'static [PeriodicTask]> {
     Json(PeriodicTask::ALL)
 }
 
-/// Unknown parameters are refused even on GET, because a misspelled `tableName` would widen the run.
 #[derive(Deserialize, IntoParams)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[serde(rename_all = "camelCase")]
 #[into_params(parameter_in = Query)]
 pub(super) struct RunParameters {
     /// One of /periodictask/names
