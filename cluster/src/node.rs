@@ -97,6 +97,11 @@ impl Node {
 
     /// [`Node::start`] with further options.
     pub fn start_with(options: NodeOptions, extra: ExtraOptions) -> Result<Node, Error> {
+        if tokio::runtime::Handle::try_current().is_ok() {
+            // A start blocks on its own runtimes, which tokio forbids inside the caller's.
+            let started = std::thread::spawn(|| Node::start_with(options, extra)).join();
+            return started.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        }
         let started = Instant::now();
         listener::check_specific(options.listen)?;
         let limits = machine(&options)?;
@@ -149,8 +154,7 @@ impl Node {
         let leaf_limits =
             LeafLimits { queries_max: options.queries_max, query_memory_bytes, memory_bytes, spill: spill.clone() };
         let residency = residency(&options, &limits);
-        let data = DataPlane::start(&member, &data_dir, &shards, residency, leaf_limits, &mut metrics, runtimes.edge())
-            .map_err(cluster_error)?;
+        let data = DataPlane::start(&member, &data_dir, &shards, residency, leaf_limits, &mut metrics, runtimes.edge());
         let metrics = Arc::new(metrics);
         let control = ControlPlane::start(&member, &data_dir, &data);
         let facts = NodeFacts {

@@ -351,6 +351,15 @@ impl State {
         if staged.as_ref().is_some_and(|s| s.mode != body.mode) {
             return Err(Rejection::PushMode);
         }
+        // Servers load staged segments by number, so two pushes must not share one. Older logs have no nodes.
+        if self.topology.nodes().len() > 0 {
+            let taken = table.staged_slots();
+            if let Some(s) =
+                body.segments.iter().find(|s| s.ordinal.zip(s.generation).is_some_and(|n| taken.contains(&n)))
+            {
+                return Err(invalid("segmentName", format!("`{}` is part of another push; push it again", s.name)));
+            }
+        }
         let before = staged.as_ref().map_or(0, |s| s.segments.len());
         check_count("the number of segments of the push", before + body.segments.len(), PUSH_MAX)?;
         for segment in &body.segments {

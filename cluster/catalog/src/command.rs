@@ -34,6 +34,7 @@ pub struct Command {
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[non_exhaustive]
 pub enum Body {
     PutSchema(PutSchema),
     DropSchema(DropSchema),

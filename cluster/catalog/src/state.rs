@@ -313,6 +313,11 @@ impl Table {
         self.staged.iter().map(|(push, s)| (push, &**s))
     }
 
+    /// The numbers that unfinished pushes use.
+    pub fn staged_slots(&self) -> std::collections::BTreeSet<(SegmentOrdinal, Generation)> {
+        self.staged.values().flat_map(|push| push.segments()).filter_map(|s| s.ordinal.zip(s.generation)).collect()
+    }
+
     fn keys(&self) -> Vec<Arc<str>> {
         let visible = self.segments.values().map(|s| s.key.clone());
         let staged = self.staged.values().flat_map(|push| push.segments.iter().map(|s| Arc::from(s.key.as_str())));

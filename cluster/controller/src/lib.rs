@@ -39,6 +39,7 @@ pub use segment_host::{LocalHost, SegmentHost, Servers};
 
 use cluster_base::data_dir::DataDir;
 use cluster_catalog::command::SetConfig;
+use cluster_catalog::deletion::Deletion;
 use cluster_catalog::{Body, CatalogClient, Command, Outcome, State};
 use cluster_deepstore::DeepStore;
 use cluster_ingest::TransformPlanner;
@@ -127,7 +128,19 @@ impl Controller {
     }
 
     fn propose_as(&self, operation: OperationId, body: Body) -> Result<Outcome> {
+        let restored = match &body {
+            Body::Deletion(Deletion::UndeleteSegments { table, .. }) => Some(*table),
+            Body::Deletion(Deletion::UndeleteTable { tombstone, .. }) => {
+                self.state().tombstone(*tombstone).map(|t| t.table)
+            }
+            _ => None,
+        };
         let applied = self.catalog.propose(Command::new(operation, fence::wrap(body)))?;
+        if let (Some(cluster), Some(table)) =
+            (self.distribution(), restored.and_then(|id| self.state().table(id).cloned()))
+        {
+            cluster.await_loaded(&table);
+        }
         self.server().follow(&self.catalog.snapshot());
         Ok(applied.outcome)
     }

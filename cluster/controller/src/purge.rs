@@ -1,8 +1,9 @@
 //! Deleting what a tombstone allows, once its window has passed.
 
 use super::{Controller, Error, Result};
-use cluster_catalog::Body;
 use cluster_catalog::command::{PurgeTombstones, ROWS_MAX};
+use cluster_catalog::{Body, Tombstone};
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 impl Controller {
@@ -12,21 +13,20 @@ impl Controller {
         // written, what was already due is still deleted, which may free the disk.
         let advanced = self.advance_log_time();
         let state = self.state();
-        let due: Vec<_> = state.deletable(state.log_time_ms()).take(ROWS_MAX).cloned().collect();
-        for tombstone in &due {
+        let due: Vec<_> = state.deletable(state.log_time_ms()).cloned().collect();
+        // Every batch is tried, so that a node that is down does not keep the others from freeing their disks.
+        due.chunks(ROWS_MAX).map(|batch| self.purge_batch(batch)).fold(advanced, Result::and)?;
+        Ok(due.len())
+    }
+
+    fn purge_batch(&self, due: &[Arc<Tombstone>]) -> Result<()> {
+        for tombstone in due {
             for key in tombstone.keys() {
                 self.deep_store().delete(&key)?;
             }
         }
-        if let Some(first) = due.first() {
-            self.server().drop_files(&due).map_err(Error::io("delete the files of", &first.table_name))?;
-        }
-        advanced?;
-        if due.is_empty() {
-            return Ok(0);
-        }
-        self.propose(Body::PurgeTombstones(PurgeTombstones { ids: due.iter().map(|t| t.id).collect() }))?;
-        Ok(due.len())
+        self.server().drop_files(due).map_err(Error::io("delete the files of", &due[0].table_name))?;
+        self.propose(Body::PurgeTombstones(PurgeTombstones { ids: due.iter().map(|t| t.id).collect() })).map(drop)
     }
 
     /// Logs an empty entry if the clock has passed a window that log time has not.

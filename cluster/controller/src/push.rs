@@ -121,11 +121,12 @@ impl Controller {
         let current = state.table(table.incarnation).cloned();
         let reserved: BTreeMap<_, _> =
             current.iter().flat_map(|t| t.reservations()).map(|(slot, r)| (*slot, r.name.clone())).collect();
+        let staged = current.as_ref().map(|table| table.staged_slots()).unwrap_or_default();
         let own_slot = |file: &SegmentFile, segment: &Segment| {
             let identity = &segment.info().identity;
             let slot = (SegmentOrdinal(identity.ordinal), Generation(identity.generation));
             let ours = identity.cluster_id == cluster.0 && identity.table_incarnation == table.incarnation.0;
-            (ours && reserved.get(&slot) == Some(&file.name)).then_some(slot)
+            (ours && !staged.contains(&slot) && reserved.get(&slot) == Some(&file.name)).then_some(slot)
         };
         let slots: Vec<_> = segments.iter().map(|(file, segment, _)| own_slot(file, segment)).collect();
         let without = segments.iter().zip(&slots).filter(|(_, slot)| slot.is_none());

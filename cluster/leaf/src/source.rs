@@ -13,8 +13,13 @@ pub trait SegmentSource: Send + Sync {
         generation: Generation,
     ) -> Option<Arc<SegmentHandle>>;
 
-    /// Changes whenever a segment is loaded or unloaded. Caches of handles must be checked again then.
+    /// Grows whenever a segment is loaded or unloaded. Caches of handles must be checked again then.
     fn epoch(&self) -> u64;
+
+    /// No segment of the table was loaded or unloaded after this epoch.
+    fn table_epoch(&self, _table: TableIncarnation) -> u64 {
+        self.epoch()
+    }
 
     /// Takes a scan's error; if it names a damaged copy, that copy is unloaded and downloaded again.
     fn report_corrupt(&self, error: &shard::Error);

@@ -1,7 +1,6 @@
 //! Connects the roles of one node to the segments of the whole cluster.
 
 use super::Member;
-use anyhow::Result;
 use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::get;
@@ -49,12 +48,16 @@ impl DataPlane {
         limits: LeafLimits,
         metrics: &mut Metrics,
         queries: &Handle,
-    ) -> Result<DataPlane> {
+    ) -> DataPlane {
         let Member { link, catalog, control, storage, .. } = member;
         let (state, store) = (catalog.snapshot(), DeepStore::local(dir.deep_store()));
         if member.roles() == Roles::ALL && state.topology().nodes().len() == 1 {
             // A migrated catalog has no assignments yet.
-            state.tables().try_for_each(|table| assign_table(&**catalog, table.incarnation))?;
+            for table in state.tables() {
+                if let Err(error) = assign_table(&**catalog, table.incarnation) {
+                    tracing::warn!(table = %table.name, %error, "cannot assign segments yet");
+                }
+            }
         }
         let (reports, mut observed) = watch::channel(Arc::<Observed>::default());
         let objects = Objects::serve(store.clone(), link.clone(), catalog.watch());
@@ -94,7 +97,7 @@ impl DataPlane {
         );
         let uploader = distribution.clone();
         storage.spawn(async move { uploader.backfill().await });
-        Ok(DataPlane { leaves, distribution, observed, server })
+        DataPlane { leaves, distribution, observed, server }
     }
 
     /// The HTTP routes of a node that is only a server.

@@ -221,7 +221,7 @@ fn open_catalog(
         true => Mode::Join { cluster, seeds },
         false => Mode::Subscribe { cluster, seeds },
     };
-    let catalog = ReplicatedCatalog::open(Arc::new(FileDisk::open(&dir.catalog())?), link, mode)?;
+    let catalog = ReplicatedCatalog::open(Arc::new(FileDisk::open(&dir.catalog())?.with_reserve()), link, mode)?;
     catalog.recovery().notes.iter().for_each(|note| tracing::warn!(%note, "catalog"));
     Ok(catalog)
 }

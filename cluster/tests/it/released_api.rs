@@ -5,6 +5,7 @@ use cluster::controller::Controller;
 use cluster::controller::ingest::BatchConfig;
 use cluster::data_dir::DataDir;
 use cluster::deepstore::DeepStore;
+use cluster::options::NodeOptions;
 use cluster::server::Server;
 use cluster::server::view::View;
 use cluster_catalog::{Catalog, ClusterInit};
@@ -61,4 +62,14 @@ fn a_directory_of_edition_2_opens() {
     assert_eq!(node.rows("SELECT sum(a) FROM kept"), json!([[3]]));
     node.post("/deleted/tables/dropped/undelete", &json!(null)).ok();
     assert_eq!(node.rows("SELECT sum(a) FROM dropped"), json!([[5]]));
+}
+
+#[test]
+fn a_node_starts_inside_an_async_program() {
+    let folder = tempfile::tempdir().unwrap();
+    let options = NodeOptions { controller_port: 0, broker_port: 0, ..NodeOptions::new(folder.path()) };
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let node = runtime.block_on(async { cluster::node::Node::start(options) }).unwrap();
+    assert_eq!(ureq::get(format!("http://{}/health", node.broker_address())).call().unwrap().status(), 200);
+    node.stop().unwrap();
 }

@@ -92,7 +92,7 @@ codes! {
     ServerNotResponding = 427, "SERVER_NOT_RESPONDING", "ServerNotResponding", 503,
         "A server is not responding.";
     TooManyRequests = 429, "TOO_MANY_REQUESTS", "TooManyRequests", 429,
-        "The query rate exceeds a quota. Gamay does not enforce quotas yet.";
+        "The query rate exceeds a quota. Retry later, or raise the table's quota.maxQueriesPerSecond.";
     Internal = 450, "INTERNAL", "InternalError", 500,
         "An internal error in Gamay. Please report it with the query.";
     MergeResponse = 500, "MERGE_RESPONSE", "MergeResponseError", 500,

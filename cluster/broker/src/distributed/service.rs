@@ -89,7 +89,7 @@ impl ClusterLeaves {
             let placement = |state: &State| state.topology().assignment(id).map(|assignment| assignment.version());
             let unchanged = old.filter(|(served, _)| {
                 same_nodes
-                    && before.epoch == epoch
+                    && self.cluster.source.as_ref().is_none_or(|source| source.table_epoch(id) <= before.epoch)
                     && served.table().version == table.version
                     && placement(before.view.state()) == placement(&state)
                     && reports(&before.observed, id).eq(reports(&observed, id))

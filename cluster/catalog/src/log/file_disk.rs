@@ -15,6 +15,9 @@ pub struct FileDisk {
 }
 
 const LOCK: &str = "lock";
+const RESERVE: &str = "reserve";
+const RESERVE_BYTES: u64 = 1 << 20;
+const RESERVE_STEP: u64 = 16 << 10;
 
 impl FileDisk {
     /// Opens the directory, making it where it is missing.
@@ -52,6 +55,20 @@ impl FileDisk {
     }
 }
 
+impl FileDisk {
+    /// Sets disk space aside, if there is any, that writes draw on when the disk is full. A node can then still start and
+    /// log the deletions that free the disk.
+    pub fn with_reserve(self) -> FileDisk {
+        let refill = |mut file: File| {
+            let missing = RESERVE_BYTES.saturating_sub(file.metadata()?.len());
+            io::copy(&mut io::repeat(1).take(missing), &mut file)
+        };
+        // On a full disk the reserve stays as small as it is.
+        let _ = OpenOptions::new().create(true).append(true).open(self.root.join(RESERVE)).and_then(refill);
+        self
+    }
+}
+
 impl Disk for FileDisk {
     fn list(&self) -> io::Result<Vec<String>> {
         std::fs::read_dir(&self.root)?
@@ -66,7 +83,7 @@ impl Disk for FileDisk {
     fn open(&self, name: &str, create: bool) -> io::Result<Box<dyn DiskFile>> {
         let path = self.root.join(name);
         let file = OpenOptions::new().read(true).write(true).create(create).truncate(false).open(path)?;
-        Ok(Box::new(RealFile(file)))
+        Ok(Box::new(RealFile(file, self.root.join(RESERVE))))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -82,7 +99,8 @@ impl Disk for FileDisk {
     }
 }
 
-struct RealFile(File);
+/// A file and the path of its directory's reserve.
+struct RealFile(File, PathBuf);
 
 impl DiskFile for RealFile {
     fn size(&self) -> io::Result<u64> {
@@ -94,7 +112,19 @@ impl DiskFile for RealFile {
     }
 
     fn write_at(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.0.write_all_at(bytes, offset)
+        let shrink_reserve = || {
+            let reserve = OpenOptions::new().write(true).open(&self.1).ok()?;
+            reserve
+                .set_len(reserve.metadata().ok()?.len().checked_sub(RESERVE_STEP)?)
+                .and_then(|()| reserve.sync_all())
+                .ok()
+        };
+        loop {
+            match self.0.write_all_at(bytes, offset) {
+                Err(error) if error.kind() == io::ErrorKind::StorageFull && shrink_reserve().is_some() => {}
+                written => return written,
+            }
+        }
     }
 
     fn set_size(&mut self, size: u64) -> io::Result<()> {

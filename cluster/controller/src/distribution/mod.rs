@@ -12,13 +12,12 @@ use cluster_catalog::{CatalogClient, State, Table, Tombstone};
 use cluster_deepstore::Objects;
 use cluster_routing::observed::Observed;
 use cluster_routing::reports::RELOAD;
-use cluster_types::{NodeRole, Plane, Roles, TableIncarnation, TableVersion};
+use cluster_types::{NodeRole, Plane, Roles, TableIncarnation};
 use futures_util::future::join_all;
 use rule::{Readiness, readiness};
 use serde::Serialize;
-use std::collections::HashMap;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -38,8 +37,6 @@ pub struct Distribution {
     objects: Arc<Objects>,
     observed: watch::Receiver<Arc<Observed>>,
     runtime: Handle,
-    /// The version of each table that was last seen loaded.
-    loaded: Mutex<HashMap<TableIncarnation, TableVersion>>,
 }
 
 impl Distribution {
@@ -78,7 +75,7 @@ impl Distribution {
                 purged.map_err(|error| RpcError::Failed(error.to_string()))
             }
         });
-        Arc::new(Distribution { catalog, link, objects, observed, runtime, loaded: Mutex::default() })
+        Arc::new(Distribution { catalog, link, objects, observed, runtime })
     }
 
     /// Calls every node that has one of `roles`, and returns one line per node that is down or failed.
@@ -101,7 +98,7 @@ impl Distribution {
     }
 
     /// Waits for segments that became visible without a push, as an undelete makes them.
-    fn await_loaded(&self, table: &Table) {
+    pub(crate) fn await_loaded(&self, table: &Table) {
         let id = table.incarnation;
         let state = self.catalog.snapshot();
         if table.segments().any(|segment| state.topology().replicas(id, segment.ordinal).is_empty())
@@ -126,15 +123,7 @@ impl Distribution {
 }
 
 impl SegmentHost for Distribution {
-    fn follow(&self, state: &Arc<State>) {
-        let loaded = || self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
-        for table in state.tables() {
-            if loaded().get(&table.incarnation) != Some(&table.version) {
-                self.await_loaded(table);
-                loaded().insert(table.incarnation, table.version);
-            }
-        }
-        loaded().retain(|table, _| state.table(*table).is_some());
+    fn follow(&self, _: &Arc<State>) {
         let index = self.catalog.snapshot().applied_index();
         for late in self.broadcast(Roles::BROKER.with(NodeRole::Controller), &AWAIT_INDEX, &index, SYNC_TIMEOUT) {
             tracing::debug!(%late, "a node has not seen the latest change");

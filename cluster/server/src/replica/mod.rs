@@ -40,6 +40,7 @@ pub struct Replicas {
     reconciler: Mutex<Reconciler>,
     handles: RwLock<Handles>,
     epoch: AtomicU64,
+    table_epochs: Mutex<HashMap<TableIncarnation, u64>>,
     started: Instant,
     loads: Semaphore,
     wake: Notify,
@@ -68,6 +69,7 @@ impl Replicas {
             reconciler: Mutex::new(Reconciler::new(link.local())),
             handles: RwLock::default(),
             epoch: AtomicU64::new(0),
+            table_epochs: Mutex::default(),
             started: Instant::now(),
             loads: Semaphore::new(LOADS_MAX),
             wake: Notify::new(),
@@ -144,7 +146,7 @@ impl Replicas {
         for action in actions {
             match action {
                 Action::Load { replica, suspect } => loads.push((replica, suspect)),
-                Action::Unload(id) => drop(self.change(|handles| handles.remove(&id))),
+                Action::Unload(id) => self.set_handle(id, None),
                 Action::Delete(Replica { id: (table, ordinal, generation), key, .. }) => {
                     self.files.forget(table, ordinal, generation);
                     if let Err(error) = self.files.deep_store.delete(&key) {
@@ -184,14 +186,21 @@ impl Replicas {
         }
         // Held while the handle is added, so that a report of damage cannot come in between.
         let mut reconciler = lock(&self.reconciler);
-        let outcome = outcome.map(|handle| drop(self.change(|handles| handles.insert(replica.id, handle))));
+        let outcome = outcome.map(|handle| self.set_handle(replica.id, Some(handle)));
         reconciler.finished(replica.id, outcome, self.now());
     }
 
-    fn change<T>(&self, change: impl FnOnce(&mut Handles) -> T) -> T {
-        let result = change(&mut self.handles.write().unwrap_or_else(PoisonError::into_inner));
-        self.epoch.fetch_add(1, Ordering::Release);
-        result
+    /// Adds or removes a handle. The old one is closed outside the lock.
+    fn set_handle(&self, id: ReplicaId, handle: Option<Arc<SegmentHandle>>) {
+        let _old = {
+            let mut handles = self.handles.write().unwrap_or_else(PoisonError::into_inner);
+            match handle {
+                Some(handle) => handles.insert(id, handle),
+                None => handles.remove(&id),
+            }
+        };
+        let mut table_epochs = lock(&self.table_epochs);
+        table_epochs.insert(id.0, self.epoch.fetch_add(1, Ordering::Release) + 1);
     }
 
     fn publish(&self) {
@@ -223,12 +232,18 @@ impl SegmentSource for Replicas {
         self.epoch.load(Ordering::Acquire)
     }
 
+    fn table_epoch(&self, table: TableIncarnation) -> u64 {
+        lock(&self.table_epochs).get(&table).copied().unwrap_or(0)
+    }
+
     fn report_corrupt(&self, error: &shard::Error) {
         let (shard::Error::Segment { file, .. } | shard::Error::Io { file, .. }) = error else { return };
         let mut reconciler = lock(&self.reconciler);
-        let damaged =
-            self.change(|handles| handles.extract_if(|_, handle| handle.path().to_string_lossy() == **file).next());
-        let Some((id, handle)) = damaged else { return };
+        let handles = self.handles.read().unwrap_or_else(PoisonError::into_inner);
+        let damaged = handles.iter().find(|(_, handle)| handle.path().to_string_lossy() == **file);
+        let Some((id, handle)) = damaged.map(|(id, handle)| (*id, handle.clone())) else { return };
+        drop(handles);
+        self.set_handle(id, None);
         tracing::error!(segment = handle.name(), %error, "a scan found a damaged segment");
         reconciler.finished(id, Err(error_chain(error)), self.now());
         drop(reconciler);

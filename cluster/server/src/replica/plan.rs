@@ -1,9 +1,11 @@
 //! Decides what a server loads, unloads and deletes. Pure: the simulator runs the same functions.
 
 use cluster_catalog::{State, Table};
+use cluster_deepstore::shared_store_url;
 use cluster_routing::observed::ServerReport;
-use cluster_types::{Generation, NodeId, SegmentOrdinal, TableIncarnation};
-use std::collections::BTreeMap;
+use cluster_types::{Generation, NodeId, NodeRole, SegmentOrdinal, TableIncarnation};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 pub type ReplicaId = (TableIncarnation, SegmentOrdinal, Generation);
 
@@ -11,6 +13,7 @@ pub type ReplicaId = (TableIncarnation, SegmentOrdinal, Generation);
 const RETIRE_MS: u64 = 120_000;
 /// The same on a single node, whose queries pin their segments when they start.
 const RETIRE_ALONE_MS: u64 = 500;
+const RETRY_MS_MIN: u64 = 100;
 const RETRY_MS_MAX: u64 = 30_000;
 
 /// A visible or staged segment generation.
@@ -56,19 +59,40 @@ struct Entry {
 pub struct Reconciler {
     node: NodeId,
     entries: BTreeMap<ReplicaId, Entry>,
+    /// The table and assignment version that were last reconciled, so that a step skips unchanged tables.
+    seen: BTreeMap<TableIncarnation, (Arc<Table>, Option<u64>)>,
+    /// When a table has work without a change of the catalog.
+    wakeups: BTreeMap<TableIncarnation, u64>,
 }
 
 impl Reconciler {
     pub fn new(node: NodeId) -> Reconciler {
-        Reconciler { node, entries: BTreeMap::new() }
+        Reconciler { node, entries: BTreeMap::new(), seen: BTreeMap::new(), wakeups: BTreeMap::new() }
     }
 
     /// A segment that the catalog does not list is unloaded, never deleted: only a tombstone or a release deletes.
     pub fn step(&mut self, state: &State, now: u64) -> Vec<Action> {
+        let mut changed: BTreeSet<_> = self.wakeups.extract_if(.., |_, at| *at <= now).map(|(id, _)| id).collect();
+        changed.extend(self.seen.extract_if(.., |id, _| state.table(*id).is_none()).map(|(id, _)| id));
+        for table in state.tables() {
+            let version = state.topology().assignment(table.incarnation).map(|assignment| assignment.version());
+            let before = self.seen.insert(table.incarnation, (table.clone(), version));
+            if before.is_none_or(|before| !Arc::ptr_eq(&before.0, table) || before.1 != version) {
+                changed.insert(table.incarnation);
+            }
+        }
+        changed.into_iter().flat_map(|table| self.step_table(state, table, now)).collect()
+    }
+
+    fn step_table(&mut self, state: &State, table: TableIncarnation, now: u64) -> Vec<Action> {
         let topology = state.topology();
-        let mut unassigned = std::mem::take(&mut self.entries);
+        // Without a shared store, a controller's copy may be the deep store's, which only a tombstone deletes.
+        let is_deep_store = shared_store_url(state).is_none()
+            && topology.node(self.node).is_some_and(|node| node.roles.contains(NodeRole::Controller));
+        let ids = (table, SegmentOrdinal(0), Generation(0))..=(table, SegmentOrdinal(u32::MAX), Generation(u32::MAX));
+        let mut unassigned: BTreeMap<_, _> = self.entries.extract_if(ids.clone(), |_, _| true).collect();
         let mut actions = Vec::new();
-        for (id, name, key, bytes, digest) in state.tables().flat_map(|table| generations(table)) {
+        for (id, name, key, bytes, digest) in state.table(table).into_iter().flat_map(|table| generations(table)) {
             let replica = || Replica { id, name: name.into(), key: key.into(), bytes, digest: digest.into() };
             let absent = Entry { phase: Phase::Deleted, failures: 0, reason: None };
             if topology.replicas(id.0, id.1).contains(&self.node) {
@@ -83,7 +107,7 @@ impl Reconciler {
                     }
                 }
                 self.entries.insert(id, entry);
-            } else if topology.released(id.0, id.1, self.node) {
+            } else if !is_deep_store && topology.released(id.0, id.1, self.node) {
                 match unassigned.get(&id).map(|entry| &entry.phase) {
                     Some(Phase::Loading) => continue,
                     Some(Phase::Loaded { unload_at }) if unload_at.is_none_or(|at| now < at) => continue,
@@ -108,38 +132,43 @@ impl Reconciler {
             }
             self.entries.insert(id, entry);
         }
+        let due = |(_, entry): (_, &Entry)| match entry.phase {
+            Phase::Loaded { unload_at } => unload_at,
+            Phase::Failed { retry_at } => Some(retry_at),
+            Phase::Loading | Phase::Deleted => None,
+        };
+        self.wakeups.remove(&table);
+        self.wakeups.extend(self.entries.range(ids).filter_map(due).min().map(|at| (table, at)));
         actions
     }
 
     /// Records the outcome of a load, or that a scan found a loaded copy damaged.
     pub fn finished(&mut self, id: ReplicaId, outcome: Result<(), String>, now: u64) {
         let Some(entry) = self.entries.get_mut(&id) else { return };
+        let wakeup = self.wakeups.entry(id.0).or_insert(u64::MAX);
+        *wakeup = (now + RETRY_MS_MIN).min(*wakeup);
         entry.reason = outcome.err();
         if entry.reason.is_none() {
             (entry.phase, entry.failures) = (Phase::Loaded { unload_at: None }, 0);
         } else {
-            entry.phase = Phase::Failed { retry_at: now + (100 << entry.failures.min(16)).min(RETRY_MS_MAX) };
+            entry.phase = Phase::Failed { retry_at: now + (RETRY_MS_MIN << entry.failures.min(16)).min(RETRY_MS_MAX) };
             entry.failures = entry.failures.saturating_add(1);
         }
     }
 
     /// Makes every failed load due.
     pub fn retry_now(&mut self) {
-        for entry in self.entries.values_mut() {
+        for (id, entry) in &mut self.entries {
             if let Phase::Failed { retry_at } = &mut entry.phase {
                 *retry_at = 0;
+                self.wakeups.insert(id.0, 0);
             }
         }
     }
 
     /// When `step` has work without a change of the catalog.
     pub fn next_wakeup(&self) -> Option<u64> {
-        let due = |entry: &Entry| match entry.phase {
-            Phase::Loaded { unload_at } => unload_at,
-            Phase::Failed { retry_at } => Some(retry_at),
-            Phase::Loading | Phase::Deleted => None,
-        };
-        self.entries.values().filter_map(due).min()
+        self.wakeups.values().copied().min()
     }
 
     pub(super) fn pending(&self) -> usize {

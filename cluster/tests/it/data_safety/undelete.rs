@@ -97,3 +97,19 @@ fn a_schema_that_was_not_saved_is_rebuilt_from_the_segments() {
     load(&node, "t", &[2]);
     assert_eq!(ages(&node, "t"), [0, 1, 2]);
 }
+
+#[test]
+fn a_node_restarts_with_a_segment_that_it_cannot_assign() {
+    let mut node = Node::start();
+    create(&node, "t", &[1]);
+    node.delete("/segments/t").ok();
+    let set_state = |node: &Node, state| {
+        node.put(&format!("/instances/Server_127.0.0.1_8098/state?state={state}"), &Value::Null).ok()
+    };
+    set_state(&node, "disable");
+    undelete(&node, "segments/t", "all=true").ok();
+    node.kill();
+    node.restart();
+    set_state(&node, "enable");
+    crate::harness::wait_for("the segment to be served", || node.count("t") == Some(1));
+}
