@@ -12,6 +12,7 @@ use crate::doors::{flight, postgres::Postgres};
 use crate::metrics::Metrics;
 use crate::net::{listener, serve};
 use crate::options::{DoorPort, ExecutorChoice, ExtraOptions, NodeOptions, ResidencyChoice};
+use crate::roles::removal::await_removal;
 use crate::roles::{ControlPlane, DataPlane, Member, security};
 use crate::runtimes::Runtimes;
 use crate::server::leaf_service::LeafLimits;
@@ -157,17 +158,24 @@ impl Node {
         let data = DataPlane::start(&member, &data_dir, &shards, residency, leaf_limits, &mut metrics, runtimes.edge());
         let metrics = Arc::new(metrics);
         let control = ControlPlane::start(&member, &data_dir, &data);
+        let shown = |address: SocketAddr| if address == closed { String::new() } else { address.to_string() };
+        let cluster_note = "this is one node of a cluster; `gamay cluster status` shows the quorum and the other nodes";
         let facts = NodeFacts {
             name: name(NodeRole::Server),
-            controller: controller_address.to_string(),
-            broker: broker_address.to_string(),
+            controller: shown(controller_address),
+            broker: shown(broker_address),
             postgres: postgres_address.map(|address| address.to_string()),
             flight: flight_address.map(|address| address.to_string()),
             started_ms: now_ms(),
             machine: limits.summary(),
             executor: shards.report().join("\n"),
             memory_bytes: memory(&options, &limits),
-            notes: limits.lines().to_vec(),
+            notes: limits
+                .lines()
+                .iter()
+                .cloned()
+                .chain(member.has_cluster_ports().then(|| cluster_note.to_owned()))
+                .collect(),
         };
         let broker = Arc::new(Broker::new(
             BrokerOptions {
@@ -229,8 +237,8 @@ impl Node {
             runtimes.edge().spawn(measure_wakeups(metrics, stopping)),
         ];
         tracing::info!(
-            controller = %controller_address,
-            broker = %broker_address,
+            controller = %shown(controller_address),
+            broker = %shown(broker_address),
             took_ms = started.elapsed().as_millis(),
             "ready"
         );
@@ -325,12 +333,13 @@ impl Node {
         })
     }
 
-    /// Waits for Ctrl-C or SIGTERM and returns its name.
+    /// Waits for Ctrl-C, SIGTERM or the node's removal from its cluster, and returns which it was.
     pub fn wait_for_signal(&self, mut signals: StopSignals) -> &'static str {
         self.runtimes.edge().block_on(async {
             tokio::select! {
                 _ = signals.terminate.recv() => "SIGTERM",
                 _ = signals.interrupt.recv() => "Ctrl-C",
+                () = await_removal(&self.member.link, &self.member.catalog) => "removed",
             }
         })
     }

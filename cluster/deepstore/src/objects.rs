@@ -99,7 +99,15 @@ impl Objects {
             sources.retain(|other| *other != source);
             match (first, source) {
                 (Some(Err(error)), Source::Shared) => failures.push(format!("; deep store: {error}")),
-                (Some(Err(error)), Source::Node(node)) => failures.push(format!("; node {node}: {error}")),
+                (Some(Err(error)), Source::Node(node)) => {
+                    let name = self
+                        .catalog
+                        .borrow()
+                        .topology()
+                        .node(node)
+                        .and_then(|n| Some(n.instance_name(n.roles.iter().next()?)));
+                    failures.push(format!("; {}: {error}", name.unwrap_or_else(|| node.to_string())));
+                }
                 (first, _) => return Ok(stream::iter(first).chain(rest).boxed()),
             }
         }

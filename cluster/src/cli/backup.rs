@@ -76,6 +76,11 @@ pub fn backup(args: BackupArgs) -> Result<()> {
     let names = chosen(all.clone(), &args.table)?;
     let info = controller.get("/cluster/info")?.success()?;
     let cluster = info["clusterId"].as_str().context("the controller reported no cluster id")?;
+    // That route needs READ on all tables. A table that is hidden from this user has not been dropped.
+    let restricted = controller.get("/cluster/configs")?.status == 403;
+    if restricted && args.table.is_empty() {
+        eprintln!("warning: only the tables that this user may read are backed up");
+    }
     let _lock = if args.dry_run { None } else { Some(backup_folder::lock(&args.folder)?) };
     let previous = Manifest::read(&args.folder)?.unwrap_or_else(|| Manifest::new(cluster, BTreeMap::new()));
     let live =
@@ -102,7 +107,9 @@ pub fn backup(args: BackupArgs) -> Result<()> {
             attempts += 1;
             // A push may replace segments while they are copied: then the table is looked at again.
             match copy(&controller, &name, &folder, args.dry_run) {
-                Err(error) if attempts == 3 => return Err(error.context(format!("copy table `{name}`"))),
+                Err(error) if attempts == 3 => {
+                    return Err(error.context(format!("copy table `{name}` (--table selects others)")));
+                }
                 Err(error) => tracing::info!(table = name, error = %format!("{error:#}"), "look at the table again"),
                 Ok(done) => break done,
             }
@@ -115,7 +122,7 @@ pub fn backup(args: BackupArgs) -> Result<()> {
     let manifest = Manifest::new(cluster, tables);
     let mut merged = previous.tables;
     merged.retain(|name, _| {
-        let kept = !args.table.is_empty() || all.contains(name);
+        let kept = restricted || !args.table.is_empty() || all.contains(name);
         if !kept {
             eprintln!("warning: table `{name}` no longer exists, so a full backup removes it from the manifest");
         }
@@ -189,7 +196,7 @@ pub fn restore(args: RestoreArgs) -> Result<()> {
         }
     }
     if !there.is_empty() && !args.replace {
-        bail!("there already: {}; --replace replaces their rows, --table chooses others", there.join(", "));
+        bail!("these tables exist: {}; --replace replaces their rows, --table chooses others", there.join(", "));
     }
     // Before the first change, so that a damaged backup is not half restored.
     for (name, segments) in &manifest.tables {

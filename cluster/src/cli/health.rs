@@ -37,5 +37,9 @@ pub fn run(args: HealthArgs) -> Result<()> {
     } else {
         lines.iter().for_each(|(role, url, _, text)| println!("{role} {url}: {text}"));
     }
-    if lines.iter().all(|(_, _, healthy, _)| *healthy) { Ok(()) } else { bail!("the node does not serve") }
+    if lines.iter().all(|(_, _, healthy, _)| *healthy) {
+        Ok(())
+    } else {
+        bail!("the node does not serve all of its tables")
+    }
 }

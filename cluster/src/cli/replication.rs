@@ -10,7 +10,7 @@ pub(super) struct ReplicationArgs {
     /// The table
     table: String,
     /// Number of replicas
-    #[arg(value_parser = clap::value_parser!(u32).range(1..=64))]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=100))]
     replicas: u32,
     /// Validate the new config and change nothing
     #[arg(long)]

@@ -46,9 +46,12 @@ pub fn run(args: StatusArgs) -> Result<()> {
     let total = |key: &str| tables.iter().map(|table| number(&table[key])).sum::<u64>();
     println!("node        {}, version {}, started {} UTC", text("name"), text("version"), text("started"));
     let (http, grpc) = if broker.base().starts_with("https") { ("https", "grpc+tls") } else { ("http", "grpc") };
-    println!("controller  {http}://{}", text("controller"));
-    println!("broker      {http}://{}", text("broker"));
-    for (door, scheme, key) in [("postgres  ", "postgresql", "postgres"), ("flight sql", grpc, "flight_sql")] {
+    for (door, scheme, key) in [
+        ("controller", http, "controller"),
+        ("broker    ", http, "broker"),
+        ("postgres  ", "postgresql", "postgres"),
+        ("flight sql", grpc, "flight_sql"),
+    ] {
         match text(key) {
             "" => println!("{door}  closed"),
             address => println!("{door}  {scheme}://{address}"),
@@ -89,7 +92,8 @@ pub fn run(args: StatusArgs) -> Result<()> {
         println!("degraded    segments that cannot be asked:\n");
         broken.print(false)?;
         println!(
-            "\n`gamay restore DIR --table T --replace` brings a table back from a backup; so does `gamay ingest` from its files"
+            "\nIf `gamay cluster status` shows a server as down, start it. If every copy is lost, \
+             `gamay restore DIR --table T --replace` brings a table back from a backup; so does `gamay ingest` from its files"
         );
     }
     Ok(())

@@ -96,6 +96,10 @@ fn found(dir: &DataDir, options: &ClusterOptions) -> Result<Identity> {
         roles.contains(NodeRole::Controller),
         "the first node of a cluster must be a controller; others need --join TOKEN"
     );
+    ensure!(
+        has_catalog(dir)? || !dir.root().join(TLS_DIR).join("node-key.pem").exists(),
+        "an earlier join did not finish; pass --join TOKEN again, or use an empty --data-dir for a new cluster"
+    );
     let mut cluster = [0; 16];
     std::fs::File::open("/dev/urandom")
         .and_then(|mut random| random.read_exact(&mut cluster))

@@ -2,6 +2,7 @@
 
 use super::identity::{Identity, TLS_DIR, has_catalog};
 use super::options::ClusterOptions;
+use super::removal;
 use anyhow::{Context, Result, bail, ensure};
 use cluster_base::data_dir::DataDir;
 use cluster_base::rpc::{Link, LocalNetwork, RpcError};
@@ -101,12 +102,16 @@ impl Member {
         let quic = QuicLink::bind(&credentials, address, Some(queries.clone()))?;
         let link: Arc<dyn Link> = quic.clone();
         quic.set_addresses(identity.seeds.clone());
+        removal::serve(&link);
         let authority = Authority::load(&tls)?;
         let catalog = open_catalog(dir, &identity, link.clone())?;
         let join = authority.map(|authority| serve_joins(&quic, JoinService { catalog: catalog.clone(), authority }));
         control.spawn(follow_addresses(quic.clone(), catalog.watch(), identity.clone(), dir.root().to_owned()));
         let states = catalog.watch();
-        let signers = move || controllers(&states.borrow()).into_iter().map(|(id, _)| id).collect();
+        // A node that has just joined knows only its seeds.
+        let seeds = identity.seeds.clone();
+        let signers =
+            move || controllers(&states.borrow()).into_iter().chain(seeds.clone()).map(|(id, _)| id).collect();
         control.spawn(renewal::run(link.clone(), credentials.clone(), tls, hosts, signers));
         Ok(Member {
             identity,
@@ -158,10 +163,7 @@ impl Member {
             ..defaults
         };
         let state = self.catalog.snapshot();
-        ensure!(
-            !state.topology().is_removed(spec.id),
-            "this node was removed from the cluster; join again with an empty --data-dir"
-        );
+        ensure!(!self.control.block_on(removal::is_removed(&self.link, &self.catalog)), removal::REMOVED);
         let known = state.topology().node(spec.id);
         if known.is_none_or(|node| node.spec != spec) {
             let command = Command::new(self.catalog.operation(), Body::Topology(TopologyChange::RegisterNode(spec)));

@@ -5,6 +5,7 @@ mod data_plane;
 mod identity;
 mod member;
 mod options;
+pub(crate) mod removal;
 pub(crate) mod security;
 
 pub(crate) use control_plane::ControlPlane;

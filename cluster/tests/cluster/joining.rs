@@ -38,6 +38,7 @@ fn a_token_admits_one_node_which_then_needs_only_its_data_directory() {
     assert_eq!(start(&cluster, &["--data-dir=one", &valid]).unwrap(), first);
 
     refused(&["--data-dir=two", &valid], "already been used");
+    refused(&["--data-dir=two"], "did not finish");
     refused(&["--data-dir=one", &expiring], "already belongs to a cluster");
     refused(&["--data-dir=one", "--zone=c"], "cannot change");
     refused(&["--data-dir=three", "--roles=server"], "must be a controller");
@@ -59,4 +60,18 @@ fn a_token_admits_one_node_which_then_needs_only_its_data_directory() {
         .map(|node| &node["sku"])
         .collect();
     assert_eq!(in_b, [&json!("nvme")]);
+}
+
+#[test]
+fn a_removed_node_stops_serving() {
+    let cluster = Playground::up(1, 2, 1);
+    let instance = cluster.node("broker-2")["instance"].clone();
+    cluster.gamay_json(&["cluster", "remove", instance.as_str().unwrap(), "--force", "--json"]);
+    wait_for("the broker to exit", || {
+        cluster.manage(&["status"]);
+        cluster.node("broker-2")["pid"].is_null()
+    });
+    let error = start(&cluster, &["--data-dir", cluster.data_dir("broker-2").to_str().unwrap()]).unwrap_err();
+    assert!(error.contains("was removed"), "{error}");
+    cluster.manage(&["up"]);
 }

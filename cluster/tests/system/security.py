@@ -37,7 +37,6 @@ READ_ONLY = {
     "/clientQuery/{clientQueryId}",
     "/auth/session",
 }
-NEEDS_ALL_TABLES = {"/debug/tables/queryQuota/{tableName}"}
 ADMIN_READS = {
     "/users",
     "/users/{username}",
@@ -85,7 +84,7 @@ def test_every_route(args):
                 limited,
             )
             if re.search("{tableName}|{schemaName}", path):
-                assert limited.status == (403 if path in NEEDS_ALL_TABLES else everything.status), (
+                assert limited.status == everything.status, (
                     method,
                     path,
                     limited,
@@ -407,3 +406,10 @@ def test_leaving_loopback_turns_on_tls_and_login(args):
     assert output.returncode == 0, output.stderr
     anonymous, plain, admin = map(json.loads, output.stdout.splitlines())
     assert (anonymous["code"], plain["code"], admin) == (401, 400, {"tables": ["kept"]})
+
+
+def test_a_restricted_backup_keeps_hidden_tables(args):
+    with sample_node(args) as node:
+        node.gamay("backup", "saved")
+        node.gamay("backup", "saved", GAMAY_TOKEN=READER)
+        node.gamay("restore", "saved", "--table", "payroll", "--replace")

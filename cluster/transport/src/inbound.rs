@@ -146,7 +146,8 @@ impl Inbound {
     }
 }
 
-pub(crate) fn removal_message(node: NodeId) -> String {
+/// The reason with which a removed node's calls are refused.
+pub fn removal_message(node: NodeId) -> String {
     format!("node {node} was removed from the cluster; it can join again with an empty data directory")
 }
 

@@ -20,6 +20,7 @@ mod wire;
 pub use authority::{Authority, CA_FILE, Certificate, Identity, PublicKey};
 pub use credentials::{Credentials, NodeKey, crypto_provider};
 pub use error::Error;
+pub use inbound::removal_message;
 pub use join::{Admission, JoinRequest, join};
 pub use link::QuicLink;
 pub use token::{JoinSecret, JoinToken};

@@ -114,8 +114,6 @@ fn read_access(path: &str) -> Access {
         "/safety/zoneLoss" | "/placement/explain" | "/periodictask/names" | "/debug/serverRoutingStats" => {
             Access::ReadAll
         }
-        // Its handler ignores the Database header, so a check by table would check the wrong one.
-        "/debug/tables/queryQuota/{tableName}" => Access::ReadAll,
         _ if path.contains("{tableName}") || path.contains("{schemaName}") => Access::Table(Read),
         _ => Access::Admin,
     }

@@ -68,7 +68,7 @@ impl Directory {
         self.instances()
             .filter(|instance| instance.name() == name || instance.node.id.to_string() == name)
             .max_by_key(|instance| (instance.node.up, instance.node.since_ms))
-            .ok_or_else(|| ApiError::not_found(format!("instance `{name}` does not exist; GET /instances lists them")))
+            .ok_or_else(|| ApiError::not_found(format!("instance `{name}` does not exist; see `gamay cluster status`")))
     }
 
     pub(crate) fn tenants(&self, role: NodeRole) -> BTreeSet<&str> {

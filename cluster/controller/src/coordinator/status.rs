@@ -97,12 +97,20 @@ impl Coordinator {
     }
 
     pub fn zone_loss(&self, state: &State) -> BTreeMap<String, ZoneLoss> {
-        let (observed, voters) = (self.observed(), self.catalog.status().voters);
+        let (observed, cluster_consensus::Status { voters, leader, .. }) = (self.observed(), self.catalog.status());
         let describe = |(zone, segments): (&str, Loss)| {
-            let remaining = |role| state.topology().nodes_with(role).filter(|node| node.up && node.zone != zone);
+            // Without a quorum no node is recorded as down, but a server's silence still shows.
+            let alive = |node: &Node| {
+                node.up && (!node.roles.contains(NodeRole::Server) || observed.servers.contains_key(&node.id))
+            };
+            let remaining =
+                |role| state.topology().nodes_with(role).filter(move |node| alive(node) && node.zone != zone);
             let votes = remaining(NodeRole::Controller).filter(|node| voters.contains(&node.id)).count();
             let remaining_brokers = remaining(NodeRole::Broker).filter(|node| node.enabled).count();
-            (zone.to_owned(), ZoneLoss { segments, keeps_quorum: votes * 2 > voters.len(), remaining_brokers })
+            (
+                zone.to_owned(),
+                ZoneLoss { segments, keeps_quorum: leader.is_some() && votes * 2 > voters.len(), remaining_brokers },
+            )
         };
         health::zone_loss(state, &|n, t, o, g| observed.has(n, t, o, g)).into_iter().map(describe).collect()
     }

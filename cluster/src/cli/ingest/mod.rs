@@ -62,7 +62,7 @@ pub struct IngestArgs {
     #[arg(long, value_name = "FILE")]
     pub table_config: Option<PathBuf>,
     /// Number of servers that hold each segment of a new table (default: 1)
-    #[arg(long, value_name = "N", conflicts_with_all = ["job", "table_config"], value_parser = clap::value_parser!(u32).range(1..=64))]
+    #[arg(long, value_name = "N", conflicts_with_all = ["job", "table_config"], value_parser = clap::value_parser!(u32).range(1..=100))]
     replication: Option<u32>,
     /// Columns to sort the rows by
     #[arg(long, value_delimiter = ',', value_name = "COLUMN,...")]

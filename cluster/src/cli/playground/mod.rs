@@ -4,6 +4,7 @@ mod process;
 
 use super::client::Client;
 use super::join_token;
+use crate::roles::removal::REMOVED;
 use anyhow::{Context, Result, bail, ensure};
 use cluster_types::NodeRole;
 use process::{POLL, Process};
@@ -159,7 +160,14 @@ impl Playground {
                 && (args.flags.is_empty() || args.flags == self.flags),
             "this playground was created with other settings; leave them out, use `gamay playground add`, or choose another --dir"
         );
-        self.nodes.iter().try_for_each(|node| self.start(node, &[]))?;
+        for node in &self.nodes {
+            match self.start(node, &[]) {
+                Err(error) if error.to_string().contains(REMOVED) => {
+                    eprintln!("{} was removed from the cluster", node.name)
+                }
+                started => started?,
+            }
+        }
         for (role, count) in
             [(NodeRole::Controller, controllers), (NodeRole::Broker, brokers), (NodeRole::Server, servers)]
         {
@@ -249,7 +257,12 @@ impl Playground {
         };
         let started = Instant::now();
         loop {
-            match self.nodes.iter().try_for_each(|node| check(node).with_context(|| node.name.clone())) {
+            match self
+                .nodes
+                .iter()
+                .filter(|node| node.pid(&self.dir).is_some())
+                .try_for_each(|node| check(node).with_context(|| node.name.clone()))
+            {
                 Err(_) if started.elapsed() < HEALTH_TIMEOUT => std::thread::sleep(5 * POLL),
                 checked => {
                     return checked
