@@ -13,7 +13,7 @@ use crate::metrics::Metrics;
 use crate::net::{listener, serve};
 use crate::options::{DoorPort, ExecutorChoice, ExtraOptions, NodeOptions, ResidencyChoice};
 use crate::roles::removal::await_removal;
-use crate::roles::{ControlPlane, DataPlane, Member, security};
+use crate::roles::{ControlPlane, DataPlane, Member, quic, security};
 use crate::runtimes::Runtimes;
 use crate::server::leaf_service::LeafLimits;
 use crate::server::shard_metrics::ShardCollector;
@@ -78,6 +78,7 @@ pub struct Node {
     broker_address: SocketAddr,
     postgres_address: Option<SocketAddr>,
     flight_address: Option<SocketAddr>,
+    pub(crate) quic_address: Option<SocketAddr>,
     /// Whether clients need TLS and credentials.
     pub(crate) secure: bool,
     // Last, so that the lock is held until all else has ended.
@@ -116,9 +117,9 @@ impl Node {
             Runtimes::start(shards.count(), options.queries_max, &edge_cpus).map_err(io_error("start the runtimes"))?;
 
         let names = extra.allowed_hosts.iter().map(|name| name.host().to_owned());
-        let names = [options.listen.to_string(), "localhost".to_owned()].into_iter().chain(names).collect();
-        let member =
-            Member::open(&data_dir, options.listen, names, &extra.cluster, runtimes.edge()).map_err(cluster_error)?;
+        let names: Vec<_> = [options.listen.to_string(), "localhost".to_owned()].into_iter().chain(names).collect();
+        let member = Member::open(&data_dir, options.listen, names.clone(), &extra.cluster, runtimes.edge())
+            .map_err(cluster_error)?;
         let open = |role, name, port| {
             open_door(name, options.listen, if member.roles().contains(role) { port } else { DoorPort::Closed })
         };
@@ -126,6 +127,8 @@ impl Node {
         let broker_socket = open(NodeRole::Broker, "broker", DoorPort::At(options.broker_port))?;
         let postgres_socket = open(NodeRole::Broker, "postgres", options.postgres_port)?;
         let flight_socket = open(NodeRole::Broker, "flight", options.flight_port)?;
+        let (quic_listener, quic_address) =
+            quic::bind(&member, extra.quic_port, &data_dir, &names, runtimes.edge()).map_err(cluster_error)?.unzip();
         let open_server = |port| open(NodeRole::Server, "server", DoorPort::At(port));
         let server_socket = match extra.cluster.server_port {
             Some(port) => open_server(port)?,
@@ -232,6 +235,10 @@ impl Node {
             let serving = flight::serve_with(broker.clone(), socket, security.clone(), stopping.clone());
             listeners.push(("flight", runtimes.edge().spawn(serving)));
         }
+        if let Some(listener) = quic_listener {
+            let login = security.as_ref().map(|security| security.authenticator.clone());
+            listeners.push(("quic", runtimes.edge().spawn(listener.serve(broker.clone(), login, stopping.clone()))));
+        }
         let background = vec![
             runtimes.bulk().spawn(sweep_cursors(broker.clone(), stopping.clone())),
             runtimes.edge().spawn(measure_wakeups(metrics, stopping)),
@@ -255,6 +262,7 @@ impl Node {
             broker_address,
             postgres_address,
             flight_address,
+            quic_address,
             secure: security.is_some(),
             _data_dir: data_dir,
         })

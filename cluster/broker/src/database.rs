@@ -43,7 +43,7 @@ pub(crate) fn check_option(header: Option<&str>, options: &QueryOptions) -> Resu
 }
 
 /// The catalog that a query with these options is planned against.
-pub(crate) fn catalog(view: &Arc<View>, options: &QueryOptions) -> Arc<dyn TableCatalog> {
+pub fn catalog(view: &Arc<View>, options: &QueryOptions) -> Arc<dyn TableCatalog> {
     match options.get("database") {
         None | Some("") => view.clone(),
         Some(database) => Arc::new(DatabaseCatalog { view: view.clone(), database: database.to_owned() }),

@@ -3,8 +3,10 @@
 
 #![forbid(unsafe_code)]
 
+mod batches;
 pub mod flight;
 pub mod postgres;
+pub mod quic;
 mod security;
 pub mod statement;
 pub mod types;

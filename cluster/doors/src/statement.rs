@@ -37,6 +37,11 @@ struct Mark {
 
 impl Prepared {
     pub fn new(sql: &str, tables: &dyn TableCatalog) -> Result<Prepared, SqlError> {
+        Prepared::within(sql, tables, usize::MAX)
+    }
+
+    /// [`Prepared::new`] with a limit on placeholders, repeated ones included.
+    pub(crate) fn within(sql: &str, tables: &dyn TableCatalog, placeholders_max: usize) -> Result<Prepared, SqlError> {
         let found = tokens(sql)?;
         let mut marks = Vec::new();
         for token in &found {
@@ -49,6 +54,11 @@ impl Prepared {
                 _ => None,
             };
             if let Some(number) = number {
+                if number.max(marks.len()) >= placeholders_max {
+                    return Err(SqlError::validation(format!(
+                        "a statement has at most {placeholders_max} placeholders"
+                    )));
+                }
                 if number >= PARAMETERS_MAX {
                     return Err(SqlError::validation(format!("a statement has at most {PARAMETERS_MAX} parameters")));
                 }
@@ -71,6 +81,11 @@ impl Prepared {
 
     /// The text with the parameters' values.
     pub fn bind(&self, values: &[Scalar]) -> Result<Bound, SqlError> {
+        self.bind_within(values, usize::MAX)
+    }
+
+    /// [`Prepared::bind`] with a limit on the result, because a repeated placeholder multiplies its value.
+    pub(crate) fn bind_within(&self, values: &[Scalar], bytes_max: usize) -> Result<Bound, SqlError> {
         if values.len() != self.types.len() {
             return Err(SqlError::validation(format!(
                 "the statement has {} parameters, and {} values came for them",
@@ -86,6 +101,9 @@ impl Prepared {
             write_literal(&values[mark.number], &mut bound.sql);
             bound.shifts.push((bound.sql.len(), mark.end));
             at = mark.end;
+            if bound.sql.len() + (self.text.len() - at) > bytes_max {
+                return Err(SqlError::validation(format!("with its values the statement exceeds {bytes_max} bytes")));
+            }
         }
         bound.sql.push_str(&self.text[at..]);
         Ok(bound)

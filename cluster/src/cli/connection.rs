@@ -52,6 +52,14 @@ impl PinotLogin {
     }
 }
 
+pub(super) fn ca_file() -> Option<PathBuf> {
+    CA_FILE.get().cloned().or_else(|| variable("GAMAY_CA_FILE").map(PathBuf::from))
+}
+
+pub(super) fn authorization() -> Option<String> {
+    AUTHORIZATION.get().cloned().or_else(|| Some(with_scheme(&variable("GAMAY_TOKEN")?)))
+}
+
 /// A Pinot token is `user:password` in Base64, with or without `Basic`.
 fn with_scheme(token: &str) -> String {
     match token.trim() {
@@ -102,14 +110,14 @@ fn agent(secure: bool) -> Result<Agent> {
     let mut config =
         Agent::config_builder().http_status_as_error(false).timeout_connect(Some(CONNECT_TIMEOUT)).max_redirects(0);
     if secure {
-        let roots = match CA_FILE.get().cloned().or_else(|| variable("GAMAY_CA_FILE").map(PathBuf::from)) {
+        let roots = match ca_file() {
             Some(path) => read_roots(&path).with_context(|| format!("read the CA file {}", path.display()))?,
             None => RootCerts::PlatformVerifier,
         };
         let provider = cluster_transport::crypto_provider();
         config = config
             .tls_config(TlsConfig::builder().root_certs(roots).unversioned_rustls_crypto_provider(provider).build());
-        if let Some(value) = AUTHORIZATION.get().cloned().or_else(|| Some(with_scheme(&variable("GAMAY_TOKEN")?))) {
+        if let Some(value) = authorization() {
             let mut value = HeaderValue::try_from(value).context("the token contains control characters")?;
             value.set_sensitive(true);
             config = config.middleware(move |mut request: Request<SendBody<'_>>, next: MiddlewareNext<'_>| {

@@ -24,6 +24,7 @@ pub mod segment;
 pub mod shell;
 pub mod signals;
 pub mod sql;
+mod sql_quic;
 pub mod start;
 mod start_flags;
 pub mod status;

@@ -2,7 +2,6 @@
 
 use super::answer::print::{Format, Look};
 use super::answer::table::Layout;
-use super::client::Client;
 use super::look::{self, literal};
 use super::reading::ReadArgs;
 use super::sql::{self, Asker, Output, counted};
@@ -97,7 +96,7 @@ A file can stand where a table does: SELECT * FROM 'trips.parquet' LIMIT 5;
 Ctrl-C cancels the query that runs, or clears the line. Tab completes keywords, tables, columns and functions.";
 
 pub fn run(asker: &Asker, runtime: &Runtime, to: &Output) -> Result<()> {
-    let names = known_names(asker.client());
+    let names = known_names(asker);
     if let Err(error) = &names {
         eprintln!("{}", crate::error_chain(error.as_ref()));
     }
@@ -151,7 +150,7 @@ pub fn run(asker: &Asker, runtime: &Runtime, to: &Output) -> Result<()> {
         }
         // Whoever looks at the tables may have made one meanwhile; if the node does not say, the names stay.
         if line.starts_with('\\')
-            && let Ok(names) = known_names(asker.client())
+            && let Ok(names) = known_names(asker)
         {
             editor.set_helper(Some(names));
         }
@@ -268,12 +267,15 @@ fn command(line: &str) -> Command {
 }
 
 /// The names of tables, and of columns, functions and schemas.
-fn known_names(broker: &Client) -> Result<Names> {
+fn known_names(asker: &Asker) -> Result<Names> {
     const TABLES: &str = "SELECT table_name AS name FROM information_schema.tables";
     const NAMES: &str = "SELECT schema_name AS name FROM information_schema.schemata \
                          UNION SELECT column_name FROM information_schema.columns \
                          UNION SELECT name FROM system.functions";
-    let ask = |sql| Ok::<_, anyhow::Error>(look::ask(broker, sql)?.texts(0).map(str::to_owned).collect());
+    let ask = |sql: &str| match &asker.quic {
+        Some(quic) => quic.strings(sql),
+        None => Ok(look::ask(asker.client(), sql)?.texts(0).map(str::to_owned).collect()),
+    };
     Ok(Names::new(ask(TABLES)?, ask(NAMES)?))
 }
 

@@ -7,6 +7,7 @@ use super::client::{self, Client, encode};
 use super::local_files::LocalFiles;
 use super::prompt;
 use super::reading::ReadArgs;
+use super::sql_quic::QuicBroker;
 use anyhow::{Context, Result, bail};
 use cluster_statement::lexer::tokens;
 use serde_json::{Value, json};
@@ -40,6 +41,9 @@ pub struct SqlArgs {
     /// Address of the broker; GAMAY_BROKER sets the default
     #[arg(long, default_value_t = client::broker_address())]
     broker: String,
+    /// Use the QUIC protocol; the port of --broker must be the broker's --quic-port. Needs GAMAY_CA_FILE
+    #[arg(long)]
+    quic: bool,
     /// A query option, for example timeoutMs=60000 or enableNullHandling=false; may be repeated
     #[arg(long = "option", value_name = "NAME=VALUE")]
     options: Vec<String>,
@@ -86,7 +90,11 @@ pub fn run(args: SqlArgs) -> Result<()> {
         .enable_all()
         .build()
         .context("start the runtime that watches for Ctrl-C")?;
-    let asker = |broker: &str| Ok::<_, anyhow::Error>(Asker::new(Client::broker(broker)?, args.options.clone()));
+    let asker = |broker: &str| {
+        let quic = args.quic.then(|| QuicBroker::new(broker, runtime.handle().clone())).transpose()?;
+        let client = Client::broker(quic.as_ref().map_or(broker, QuicBroker::first_address))?;
+        Ok::<_, anyhow::Error>(Asker { client, options: args.options.clone(), quic: quic.map(Arc::new) })
+    };
     let text = match args.query.as_deref() {
         None if io::stdin().is_terminal() => return prompt::run(&asker(&args.broker)?, &runtime, &args.to()),
         None | Some("-") => io::read_to_string(io::stdin()).context("read the query from standard input")?,
@@ -156,11 +164,13 @@ pub fn print_answer(broker: &str, query: &str) -> Result<()> {
 pub struct Asker {
     client: Client,
     options: Vec<String>,
+    /// Replaces `client` if present.
+    pub(super) quic: Option<Arc<QuicBroker>>,
 }
 
 impl Asker {
     pub fn new(client: Client, options: Vec<String>) -> Asker {
-        Asker { client, options }
+        Asker { client, options, quic: None }
     }
 
     pub fn client(&self) -> &Client {
@@ -181,9 +191,13 @@ impl Asker {
             signal = tokio::signal::ctrl_c() => signal.context("watch for Ctrl-C")?,
         }
         stopped.store(true, Ordering::Relaxed);
-        let client = self.client.clone();
-        let path = format!("/query/{}?client=true", encode(&id));
-        tokio::task::spawn_blocking(move || client.delete(&path)).await.context("the cancelling thread ended")??;
+        if self.quic.is_none() {
+            let client = self.client.clone();
+            let path = format!("/query/{}?client=true", encode(&id));
+            tokio::task::spawn_blocking(move || client.delete(&path))
+                .await
+                .context("the cancelling thread ended")??;
+        }
         asked.await.context("the query's thread ended")?
     }
 
@@ -192,11 +206,17 @@ impl Asker {
         let started = Instant::now();
         let mut options = vec!["useMultistageEngine=true".to_owned(), format!("clientQueryId={client_id}")];
         options.extend(self.options.iter().cloned());
-        let body = json!({"sql": sql, "queryOptions": options.join(";")});
-        let answer = self.client.post_streamed("/query/sql", &body)?;
-        let mut sink = to.sink()?;
-        let summary = answer::read(answer, &mut *sink, stopped)
-            .with_context(|| format!("read what {} answers", self.client.base()))?;
+        let mut sink;
+        let summary = if let Some(quic) = &self.quic {
+            sink = to.sink()?;
+            quic.query(sql, &options, &mut *sink, stopped)?
+        } else {
+            let body = json!({"sql": sql, "queryOptions": options.join(";")});
+            let answer = self.client.post_streamed("/query/sql", &body)?;
+            sink = to.sink()?;
+            answer::read(answer, &mut *sink, stopped)
+                .with_context(|| format!("read what {} answers", self.client.base()))?
+        };
         let took = started.elapsed();
         let Some(errors) = summary.errors() else { bail!("what answers at {} is not a broker", self.client.base()) };
         if !errors.is_empty() {

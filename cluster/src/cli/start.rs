@@ -45,6 +45,9 @@ pub struct NodeArgs {
     /// Arrow Flight SQL port; 0 picks a free port (default: 8815, if it is free)
     #[arg(long, value_name = "PORT")]
     flight_port: Option<u16>,
+    /// UDP port of the QUIC query protocol, usually the same number as --broker-port; 0 picks a free port (default: off)
+    #[arg(long, value_name = "PORT")]
+    quic_port: Option<u16>,
     /// Number of shards (default: one per usable core)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1024))]
     shards: Option<u32>,
@@ -93,7 +96,7 @@ impl NodeArgs {
     }
 
     fn start_member(self, data_dir: PathBuf, cluster: ClusterOptions) -> Result<Node> {
-        let extra = ExtraOptions { allowed_hosts: self.allowed_host.clone(), cluster };
+        let extra = ExtraOptions { allowed_hosts: self.allowed_host.clone(), quic_port: self.quic_port, cluster };
         Node::start_with(self.options(data_dir), extra).context("the node does not start")
     }
 
@@ -143,6 +146,9 @@ pub(super) fn run_with_flags(args: StartArgs, flags: toml::Table) -> Result<()> 
 
 /// The doors beside HTTP that are open.
 pub fn print_doors(node: &Node) {
+    if let Some(address) = node.quic_address {
+        println!("quic       quic://{address}");
+    }
     if let Some(address) = node.postgres_address() {
         println!("postgres   postgresql://{address}/gamay");
     }

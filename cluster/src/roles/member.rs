@@ -141,6 +141,11 @@ impl Member {
         spec.instance_name(self.roles().iter().min_by_key(|role| *role != preferred).unwrap_or(preferred))
     }
 
+    /// A node without cluster ports signs itself a new certificate at each start, always with the same CA.
+    pub fn ensure_credentials(&self, dir: &DataDir, hosts: &[String]) -> Result<Credentials> {
+        self.credentials.clone().map_or_else(|| found_authority(&dir.root().join(TLS_DIR), &self.identity, hosts), Ok)
+    }
+
     pub fn has_cluster_ports(&self) -> bool {
         matches!(self.network, Network::Quic(_))
     }

@@ -5,6 +5,7 @@ mod data_plane;
 mod identity;
 mod member;
 mod options;
+pub(crate) mod quic;
 pub(crate) mod removal;
 pub(crate) mod security;
 

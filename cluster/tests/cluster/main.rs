@@ -4,6 +4,7 @@ mod joining;
 mod lead_controllers;
 mod placement;
 mod playground;
+mod quic;
 mod routing;
 mod sql;
 mod storage;

@@ -23,6 +23,7 @@ import environments
 import full_disk
 import packages
 import prompt
+import quic_protocol
 import quickstart
 import random_requests
 import random_sql
@@ -42,7 +43,7 @@ args.gamay, args.sample_data = os.path.abspath(args.gamay), os.path.abspath(args
 
 passed, failed, skipped = 0, 0, 0
 for module in (quickstart, documents, prompt, clients, superset, console, console_cluster, doors, random_sql, random_requests, storage,
-               security, security_protocols, environments, full_disk, cluster_manual, cluster_faults, packages):
+               security, security_protocols, environments, full_disk, cluster_manual, cluster_faults, quic_protocol, packages):
     for name, test in list(vars(module).items()):
         if not name.startswith("test_") or args.only not in f"{module.__name__}.{name}":
             continue

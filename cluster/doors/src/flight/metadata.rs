@@ -1,6 +1,6 @@
 //! What clients ask about the node and its tables.
 
-use super::answer::schema_of;
+use crate::batches::schema_of;
 use crate::{DATABASE, SCHEMA, tables};
 use arrow_array::RecordBatch;
 use arrow_flight::error::FlightError;

@@ -1,8 +1,9 @@
 //! The calls of Flight SQL. Each stands for itself; the default of the others says that they are not there.
 
-use super::answer::{self, Batches, schema_of, status};
+use super::answer::{self, Batches, status};
 use super::handle::{self, Asked};
 use super::metadata::{self, SQL_INFO};
+use crate::batches::schema_of;
 use crate::statement::Prepared;
 use crate::types::type_of;
 use arrow_array::{Array, RecordBatch};

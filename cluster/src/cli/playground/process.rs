@@ -64,7 +64,13 @@ impl Process {
     /// The flag names of the node's ports, with their numbers.
     fn ports(&self) -> impl Iterator<Item = (&'static str, u16)> {
         let clients = if self.role == NodeRole::Broker { &["postgres", "flight"][..] } else { &[] };
-        ["query", self.role.name(), "control", "bulk"].into_iter().chain(clients.iter().copied()).zip(self.first_port..)
+        // UDP on the number of the HTTP port, so that one broker address serves both protocols.
+        let quic = (self.role == NodeRole::Broker).then_some(("quic", self.first_port + 1));
+        ["query", self.role.name(), "control", "bulk"]
+            .into_iter()
+            .chain(clients.iter().copied())
+            .zip(self.first_port..)
+            .chain(quic)
     }
 
     pub fn describe(&self, dir: &Path) -> Value {

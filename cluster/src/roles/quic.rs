@@ -1,0 +1,28 @@
+//! Opens the port of the QUIC query protocol.
+
+use super::Member;
+use anyhow::{Context, Result};
+use cluster_base::data_dir::DataDir;
+use cluster_base::net::tls::Tls;
+use cluster_doors::quic::Listener;
+use cluster_types::NodeRole;
+use std::net::SocketAddr;
+use tokio::runtime::Handle;
+
+/// `None` without a port and, as for the other client protocols, on a node that is not a broker.
+pub(crate) fn bind(
+    member: &Member,
+    port: Option<u16>,
+    dir: &DataDir,
+    hosts: &[String],
+    runtime: &Handle,
+) -> Result<Option<(Listener, SocketAddr)>> {
+    let Some(port) = port.filter(|_| member.roles().contains(NodeRole::Broker)) else { return Ok(None) };
+    let tls = Tls::new(member.ensure_credentials(dir, hosts)?.server_config());
+    let address = SocketAddr::new(member.address.ip, port);
+    let _entered = runtime.enter();
+    let listener = Listener::bind(address, &tls)
+        .with_context(|| format!("cannot listen on UDP {address}; choose another port with --quic-port"))?;
+    let bound = listener.address()?;
+    Ok(Some((listener, bound)))
+}
