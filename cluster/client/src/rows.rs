@@ -72,7 +72,7 @@ pub(crate) async fn read_frame(stream: &mut RecvStream, expected: &[u8]) -> Resu
     }
     if kind != frame::DATA {
         // Dropping a stream before its end would cost a STOP_SENDING packet.
-        let _ = stream.read_to_end(0).await;
+        let _ = stream.read(&mut [0]).await;
     }
     Ok((kind, payload))
 }

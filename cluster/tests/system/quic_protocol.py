@@ -1,6 +1,7 @@
 """The QUIC query protocol, through a second implementation of QUIC and Arrow."""
 import asyncio
 import datetime
+import signal
 
 import quic_client as quic
 from secure_node import SecureNode
@@ -55,6 +56,15 @@ async def check_cancel(client, node):
         await asyncio.sleep(0.05)
 
 
+async def check_retransmission(client, node):
+    """A paused broker acknowledges nothing, so it later finds several copies of the request."""
+    for n in range(3):
+        node.process.send_signal(signal.SIGSTOP)
+        asyncio.get_running_loop().call_later(0.5, node.process.send_signal, signal.SIGCONT)
+        table, _ = await client.query("SELECT ? AS v", n)
+        assert table.to_pylist() == [{"v": n}]
+
+
 async def check(node):
     address = ("127.0.0.1", node.ports["quic"], node.ca)
     reader = node.user("reader", tables=["t"], permissions=["READ"])
@@ -70,6 +80,7 @@ async def check(node):
             assert (await refusal(client.result(request)))["kind"] == kind
         assert (await refusal(client.query("SELECT nothing FROM t")))["errorCode"] == 710
         await check_cancel(client, node)
+        await check_retransmission(client, node)
         await check_results(client)
         await check_statements(client)
 

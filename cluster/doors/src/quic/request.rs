@@ -62,7 +62,10 @@ pub(super) async fn read(mut stream: RecvStream, bytes_max: usize, budget: &Budg
         }
         let reservation = budget.reserve(length)?;
         let payload = frame::read_payload(&mut stream, length).await.map_err(truncated)?;
-        stream.read_to_end(0).await.map_err(|_| malformed("the stream must end after one frame"))?;
+        // Not `read_to_end`: it switches to unordered reads, where quinn delivers retransmitted bytes a second time.
+        if !matches!(stream.read(&mut [0]).await, Ok(None)) {
+            return Err(malformed("the stream must end after one frame"));
+        }
         Ok(Request { kind, reservation, payload })
     };
     let read = tokio::time::timeout(READ_TIMEOUT, reading).await;
