@@ -45,11 +45,6 @@ export function ClusterPage() {
   );
 }
 
-/** A node opens no port for a role that it lacks. */
-function hasPort(address: string): boolean {
-  return /:[1-9]\d*$/.test(address);
-}
-
 function NodeCard({ node, figures }: { node: Node; figures: Map<string, number> | undefined }) {
   const facts = {
     Version: node.version,
@@ -60,8 +55,8 @@ function NodeCard({ node, figures }: { node: Node; figures: Map<string, number> 
       Segments: count(figures.get("gamay_segments") ?? 0),
       Data: bytes(figures.get("gamay_segment_bytes") ?? 0),
     }),
-    ...(hasPort(node.controller) && { Controller: node.controller }),
-    ...(hasPort(node.broker) && { Broker: node.broker }),
+    ...(node.controller !== "" && { Controller: node.controller }),
+    ...(node.broker !== "" && { Broker: node.broker }),
   };
   return (
     <section class="card node" aria-label={node.name}>
