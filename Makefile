@@ -100,7 +100,7 @@ lint: $(LINT)/ready $(CONSOLE)/dist/index.html.gz
 unit: $(CONSOLE)/dist/index.html.gz
 	@sh .ci/packages test
 	$(WITH_NODE) sh $(CONSOLE)/test.sh
-	cargo test --locked --workspace
+	cargo test --locked --workspace --no-fail-fast
 
 compat: dev
 	python3 cluster/tests/compat/check.py --gamay $(GAMAY_DEV)

@@ -91,7 +91,7 @@ def measure(args: argparse.Namespace, deployment: Deployment, backup: Path) -> d
         lookup = backup.with_name("lookup.csv")
         lookup.write_text("id,v\n" + "".join(f"{row // 10},{row}\n" for row in range(10 * LOOKUPS)))
         gamay("ingest", str(lookup), "-t", "lookup", "--sort", "id")
-        gamay("backup", str(backup))
+        gamay("backup", str(backup), "--broker", deployment.broker)
     lookups = [f"SELECT count(*), sum(v) FROM lookup WHERE id = {key}" for key in range(LOOKUPS)]
     figures["lookup p50, ms"] = statistics.median(deployment.run(lookups))
     for suite, _, _ in SUITES:
