@@ -8,6 +8,8 @@ mkdir -p "$2"
 CARGO_TARGET_DIR=$(cd "$2" && pwd)
 export CARGO_TARGET_DIR
 shift 2
+# Starts functions on cache lines. Otherwise an unrelated change can shift a kernel and slow it by a tenth.
+export RUSTFLAGS="${RUSTFLAGS:+$RUSTFLAGS }-Cllvm-args=-align-all-functions=6"
 if [ -e "$profile" ]; then
     # Named by content: cargo notices changed flags, but not a changed file.
     counts=$CARGO_TARGET_DIR/$(cksum <"$profile" | cut -d ' ' -f 1).profdata
