@@ -1,4 +1,4 @@
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useState } from "preact/hooks";
 import { degraded, version } from "./data/node";
 import { Help } from "./help";
 import { LogoutButton } from "./login/login";
@@ -22,7 +22,7 @@ export function Shell() {
   const { path } = route.use();
   const page = PAGES.find((p) => p.id === path[0]) ?? PAGES[0]!;
   const [help, setHelp] = useState(false);
-  useEffect(() => watchKeys(() => setHelp(true)), []);
+  useLayoutEffect(() => watchKeys(() => setHelp(true)), []);
   useEffect(() => {
     document.title = [...path.slice(1), page.title, "Gamay"].join(" · ");
   }, [path, page]);

@@ -40,6 +40,7 @@ parser.add_argument("--debian", help="folder with the .deb; a small Debian is ke
 parser.add_argument("--only", default="")
 args = parser.parse_args()
 args.gamay, args.sample_data = os.path.abspath(args.gamay), os.path.abspath(args.sample_data)
+args.debian = args.debian and os.path.abspath(args.debian)
 
 passed, failed, skipped = 0, 0, 0
 for module in (quickstart, documents, prompt, clients, superset, console, console_cluster, doors, random_sql, random_requests, storage,
