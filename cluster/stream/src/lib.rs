@@ -1,0 +1,1 @@
+//! Stream sources and message decoders for real-time tables.
