@@ -108,6 +108,7 @@ impl Node {
         listener::check_specific(options.listen)?;
         let limits = machine(&options)?;
         allow_descriptors();
+        shard::memory::MemoryPool::global().set_limit(memory(&options, &limits));
         let data_dir = DataDir::open(&options.data_dir)?;
         let registry = Arc::new(functions());
         let shards = Shards::start(shard_options(&options, &limits), registry.clone())?;

@@ -6,6 +6,9 @@
 //! over, and the query sees it at its next vector. What grows in one large step asks first ([`Budget::reserve`]).
 
 mod growing;
+mod pool;
+
+pub use pool::{MemoryPool, OutOfMemory, Purpose, Reservation};
 
 use crate::error::{Error, Result};
 use crate::io::spill::{QueryFile, SpillSpace};
