@@ -89,6 +89,7 @@ impl State {
             Body::CreateTable(body) => self.create_table(body),
             Body::UpdateTable(body) => self.update_table(body),
             Body::Deletion(body) => self.apply_deletion(body),
+            Body::Realtime(change) => self.change_realtime(change),
             Body::DropTable(body) => self.drop_table(body),
             Body::SetTableState(body) => self.set_table_state(body),
             Body::ReserveSegments(body) => self.reserve(body),
@@ -164,7 +165,7 @@ impl State {
         Err(Rejection::NoSchema { name: name.to_owned(), hint })
     }
 
-    fn create_table(&mut self, body: &CreateTable) -> Applied {
+    pub(crate) fn create_table(&mut self, body: &CreateTable) -> Applied {
         check_text("tableName", &body.name)?;
         check_document("table config", &body.document)?;
         if self.table_names.contains_key(&body.name) {
@@ -187,6 +188,7 @@ impl State {
             names: imbl::OrdMap::new(),
             reserved: imbl::OrdMap::new(),
             staged: imbl::OrdMap::new(),
+            stream: Default::default(),
             rows: 0,
             bytes: 0,
         };
@@ -565,7 +567,9 @@ pub(crate) fn insert(
             let (generation, visible) = (slot.1, old.generation);
             return Err(Rejection::OldGeneration { name: new.name.clone(), generation, visible });
         }
+        let offsets = table.stream.offsets(old.ordinal);
         remove(table, old);
+        offsets.into_iter().for_each(|offsets| table.stream.insert(slot.0, offsets));
     }
     let name: Arc<str> = Arc::from(new.name.as_str());
     let segment = Segment {
@@ -596,11 +600,12 @@ pub(crate) fn insert(
 fn remove(table: &mut Table, segment: &Segment) {
     table.segments.remove(&segment.ordinal);
     table.names.remove(&segment.name);
+    table.stream.remove(segment.ordinal);
     table.rows = table.rows.saturating_sub(segment.rows);
     table.bytes = table.bytes.saturating_sub(segment.bytes);
 }
 
-fn require_segment(table: &Table, name: &str) -> Result<Arc<Segment>, Rejection> {
+pub(crate) fn require_segment(table: &Table, name: &str) -> Result<Arc<Segment>, Rejection> {
     table.segment(name).cloned().ok_or_else(|| Rejection::NoSegment {
         table: table.name.clone(),
         name: name.to_owned(),

@@ -12,6 +12,7 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use crate::deletion::Deletion;
+use crate::realtime::RealtimeChange as Realtime;
 pub use crate::records::PutRecord;
 use crate::topology::{Fenced, TopologyChange as Topology};
 use crate::{Error, Result};
@@ -42,6 +43,7 @@ pub enum Body {
     UpdateTable(UpdateTable),
     DropTable(DropTable),
     Deletion(Deletion),
+    Realtime(Realtime),
     SetTableState(SetTableState),
     ReserveSegments(ReserveSegments),
     PushSegments(PushSegments),
@@ -406,6 +408,7 @@ bodies! {
     UpdateTable = "updateTable";
     DropTable = "dropTable";
     Deletion = "deletion";
+    Realtime = "realtime";
     SetTableState = "setTableState";
     ReserveSegments = "reserveSegments";
     PushSegments = "pushSegments";

@@ -21,6 +21,7 @@ pub mod command;
 pub mod deletion;
 mod error;
 pub mod log;
+pub mod realtime;
 pub mod records;
 pub mod snapshot;
 pub mod state;

@@ -39,6 +39,7 @@ enum Chunk {
     /// Rows of the table before it.
     Segments(Vec<SegmentDump>),
     Reservations(Vec<(SegmentOrdinal, Generation, String, i64)>),
+    Stream(crate::realtime::snapshot::Chunk),
     Staged(StagedDump),
     /// Rows of the staged push before it.
     StagedSegments(Vec<NewSegment>),
@@ -296,7 +297,11 @@ fn table_chunks(table: &Arc<Table>, tombstone: Option<TombstoneDump>) -> impl It
         let rows = rows.map(Chunk::StagedSegments);
         std::iter::once(Chunk::Staged(head)).chain(rows)
     });
-    std::iter::once(head).chain(segments).chain(reservations).chain(staged)
+    std::iter::once(head)
+        .chain(segments)
+        .chain(reservations)
+        .chain(staged)
+        .chain(table.stream.chunks().map(Chunk::Stream))
 }
 
 fn dump(tombstone: &Arc<Tombstone>) -> TombstoneDump {
@@ -391,6 +396,7 @@ impl Decoder {
                     table.reserved.insert((ordinal, generation), Arc::new(Reservation { name, since_ms }));
                 }
             }
+            Chunk::Stream(chunk) => self.table.as_mut().ok_or("a stream without a table")?.0.stream.add_chunk(chunk),
             Chunk::Staged(row) => {
                 let push =
                     StagedPush { mode: row.mode, since_ms: row.since_ms, parts: row.parts, segments: Vec::new() };
@@ -491,6 +497,7 @@ fn from_table(row: TableDump) -> (Table, Option<TombstoneDump>) {
         names: imbl::OrdMap::new(),
         reserved: imbl::OrdMap::new(),
         staged: imbl::OrdMap::new(),
+        stream: Default::default(),
         rows: 0,
         bytes: 0,
     };

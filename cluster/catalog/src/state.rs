@@ -15,7 +15,7 @@ use imbl::{OrdMap, OrdSet};
 use crate::command::{NewSegment, Outcome, PushMode, SegmentPartition};
 
 /// The feature levels that this version can apply.
-pub const LEVEL_MAX: u32 = 1;
+pub const LEVEL_MAX: u32 = 2;
 
 /// All that the log has led to, up to [`State::applied_index`].
 #[derive(Debug, Clone)]
@@ -127,6 +127,7 @@ pub struct Table {
     pub(crate) names: OrdMap<Arc<str>, SegmentOrdinal>,
     pub(crate) reserved: OrdMap<(SegmentOrdinal, Generation), Arc<Reservation>>,
     pub(crate) staged: OrdMap<OperationId, Arc<StagedPush>>,
+    pub(crate) stream: crate::realtime::Stream,
     pub(crate) rows: u64,
     pub(crate) bytes: u64,
 }
@@ -366,6 +367,18 @@ impl State {
 
     pub fn feature_level(&self) -> u32 {
         self.feature_level
+    }
+
+    /// Rejects a feature that older nodes of the cluster may not understand.
+    pub fn require_level(&self, level: u32, feature: &str) -> Result<(), crate::Rejection> {
+        if self.feature_level >= level {
+            return Ok(());
+        }
+        let reason = format!(
+            "the cluster is at feature level {} and needs level {level}; upgrade all nodes, then run `gamay cluster finalize`",
+            self.feature_level
+        );
+        Err(crate::check::invalid(feature, reason))
     }
 
     /// The index of the last entry of the log that is in this state.

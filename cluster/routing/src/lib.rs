@@ -4,6 +4,7 @@
 
 mod load;
 pub mod observed;
+pub mod partitions;
 mod rate;
 pub mod reports;
 mod select;

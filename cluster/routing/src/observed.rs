@@ -1,5 +1,7 @@
 //! What servers report that they hold: Pinot's external view. Reports never enter the Raft log.
 
+use crate::partitions::Freshness;
+use cluster_catalog::realtime::ordinal_partition;
 use cluster_types::{Generation, NodeId, SegmentOrdinal, TableIncarnation, hex};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
@@ -63,6 +65,9 @@ pub struct TableReport {
     pub loaded: SegmentSet,
     /// Assigned segments whose last load failed, with the reason. The server keeps trying.
     pub failed: Vec<(SegmentOrdinal, Generation, String)>,
+    /// The stream partitions that the server consumes.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub partitions: BTreeMap<u32, Freshness>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -73,7 +78,15 @@ pub struct ServerReport {
 }
 
 impl ServerReport {
+    pub fn freshness(&self, table: TableIncarnation, partition: u32) -> Option<Freshness> {
+        self.tables.get(&table)?.partitions.get(&partition).copied()
+    }
+
+    /// Whether the segment is loaded or, for the ordinal of a stream partition, whether its consumer has caught up.
     pub fn has(&self, table: TableIncarnation, ordinal: SegmentOrdinal, generation: Generation) -> bool {
+        if let Some(partition) = ordinal_partition(ordinal) {
+            return self.freshness(table, partition) == Some(Freshness::Fresh);
+        }
         self.tables.get(&table).is_some_and(|report| report.loaded.contains(ordinal, generation))
     }
 }

@@ -182,7 +182,19 @@ impl Member {
         if is_secure() != https {
             return self.register(options, controller_port, broker_port);
         }
+        self.finalize_if_alone();
         options.deep_store.as_deref().map_or(Ok(()), |url| self.set_deep_store(url))
+    }
+
+    /// No older node can exist in a cluster of one.
+    fn finalize_if_alone(&self) {
+        let (state, level) = (self.catalog.snapshot(), cluster_catalog::state::LEVEL_MAX);
+        if state.feature_level() < level && state.topology().nodes().len() == 1 && self.identity.seeds.is_empty() {
+            let body = Body::Finalize(cluster_catalog::command::Finalize { level });
+            if let Err(error) = self.catalog.propose(Command::new(self.catalog.operation(), body)) {
+                tracing::warn!(%error, "cannot raise the feature level; the next start tries again");
+            }
+        }
     }
 
     fn set_deep_store(&self, url: &str) -> Result<()> {

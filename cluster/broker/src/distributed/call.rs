@@ -86,6 +86,8 @@ impl LeafCall<'_> {
                 table: table.incarnation,
                 cache_version: self.cache_segments.then_some(table.version),
                 segments: SegmentSet::clone(&segments),
+                partitions: Vec::new(),
+                skip_upsert: false,
                 plan_hash: plan.hash,
                 mode,
                 remaining_micros: self.query.deadline.saturating_duration_since(Instant::now()).as_micros() as u64,

@@ -160,6 +160,13 @@ impl Topology {
         Ok(())
     }
 
+    /// Places a newly committed segment with the consumers of its partition.
+    pub(crate) fn assign_to_slot(&mut self, table: TableIncarnation, ordinal: SegmentOrdinal, slot: super::SlotId) {
+        let assignment = self.tables.entry(table).or_default();
+        assignment.segments.insert(ordinal, Target::Slot(slot));
+        assignment.version += 1;
+    }
+
     /// Checks only the servers being added: the others may since have been removed or have changed hosts.
     fn check_replicas(&self, before: &[NodeId], after: &[NodeId]) -> Result<(), Rejection> {
         check_count("the number of replicas", after.len(), REPLICAS_MAX)?;

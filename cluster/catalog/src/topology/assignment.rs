@@ -7,6 +7,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::Assign;
+use crate::realtime::{ordinal_partition, partition_slot};
 
 /// A mirror set: one server from each replica group, all holding the same segments.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -55,7 +56,10 @@ impl TableAssignment {
         match self.segments.get(&ordinal) {
             Some(Target::Servers(servers)) => servers.as_slice(),
             Some(Target::Slot(slot)) => self.slots.get(slot).map(Vec::as_slice).unwrap_or_default(),
-            None => &[],
+            None => {
+                let slot = ordinal_partition(ordinal).and_then(|partition| self.slots.get(&partition_slot(partition)));
+                slot.map(Vec::as_slice).unwrap_or_default()
+            }
         }
     }
 

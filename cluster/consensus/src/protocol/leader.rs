@@ -183,6 +183,8 @@ impl Core {
 
 fn may_propose(caller: Caller, body: &Body) -> bool {
     caller.roles.contains(NodeRole::Controller)
+        || matches!(body, Body::Realtime(change)
+            if change.server() == Some(caller.node) && caller.roles.contains(NodeRole::Server))
         || matches!(body, Body::Topology(TopologyChange::RegisterNode(spec))
             if spec.id == caller.node && spec.roles.iter().all(|role| caller.roles.contains(role)))
 }

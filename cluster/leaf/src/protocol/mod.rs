@@ -8,8 +8,10 @@ mod response;
 #[cfg(test)]
 mod tests;
 
-pub use request::{AggregateMode, EncodedPlan, ExecuteHeader, ExecuteRequest, decode_params, encode_params};
-pub use response::{ResponseDecoder, Summary, encode_failure, encode_response};
+pub use request::{
+    AggregateMode, EncodedPlan, ExecuteHeader, ExecuteRequest, PartitionRead, decode_params, encode_params,
+};
+pub use response::{ConsumingStats, ResponseDecoder, Summary, encode_failure, encode_response};
 
 use bytes::{Buf, BufMut, Bytes};
 use cluster_base::rpc::Method;

@@ -29,10 +29,25 @@ pub struct ExecuteHeader {
     /// The version that `segments` were chosen from, if the server should cache this set for later queries.
     pub cache_version: Option<TableVersion>,
     pub segments: SegmentSet,
+    /// Read in addition to `segments`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub partitions: Vec<PartitionRead>,
+    /// Also read the rows that an upsert has replaced.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skip_upsert: bool,
     pub plan_hash: u128,
     pub mode: AggregateMode,
     pub remaining_micros: u64,
     pub profile: bool,
+}
+
+/// The committed, sealed and consuming segments of a stream partition from one sequence on, in one snapshot of the
+/// server's. A server that lacks some of them reports the partition's ordinal as [`Failure::Missing`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionRead {
+    pub partition: u32,
+    /// Always 0 for an upsert table.
+    pub from_sequence: u64,
 }
 
 #[derive(Debug, Clone, PartialEq)]

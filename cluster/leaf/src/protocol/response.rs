@@ -18,6 +18,18 @@ pub struct Summary {
     #[serde(with = "WireStats")]
     pub stats: LeafStats,
     pub peak_memory_bytes: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consuming: Option<ConsumingStats>,
+}
+
+/// The in-memory segments among those that a request read.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConsumingStats {
+    pub queried: u64,
+    pub processed: u64,
+    pub matched: u64,
+    /// The lowest, over the partitions, of the stream's timestamp of the newest consumed message.
+    pub min_freshness_ms: Option<i64>,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -46,6 +46,8 @@ proptest! {
         ordinals.into_iter().for_each(|(ordinal, at)| segments.insert(SegmentOrdinal(ordinal), Generation(at)));
         let plan = encode(&plan(0));
         let header = ExecuteHeader {
+            partitions: vec![super::PartitionRead { partition: 3, from_sequence: 7 }],
+            skip_upsert: true,
             table: TableIncarnation(1),
             cache_version: None,
             segments,

@@ -70,7 +70,7 @@ impl Response {
             finalizer: needs_values.then(|| Finalizer::new(plan, registry)).transpose()?,
             top,
             cutoff: None,
-            summary: Summary { finalized, stats, peak_memory_bytes: request.budget.most() },
+            summary: Summary { finalized, stats, peak_memory_bytes: request.budget.most(), consuming: None },
             _permit: permit,
         })
     }
