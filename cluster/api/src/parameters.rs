@@ -70,23 +70,7 @@ pub(crate) fn flag(name: &str, value: Option<&str>, default: bool) -> Result<boo
 pub fn pairs(query: Option<&str>) -> Vec<(String, String)> {
     let decode = |text: &str| {
         let text = text.replace('+', " ");
-        let bytes = text.as_bytes();
-        let (mut out, mut at) = (Vec::with_capacity(bytes.len()), 0);
-        while at < bytes.len() {
-            let hex =
-                bytes.get(at + 1..at + 3).and_then(|hex| u8::from_str_radix(std::str::from_utf8(hex).ok()?, 16).ok());
-            match (bytes[at], hex) {
-                (b'%', Some(byte)) => {
-                    out.push(byte);
-                    at += 3;
-                }
-                (byte, _) => {
-                    out.push(byte);
-                    at += 1;
-                }
-            }
-        }
-        String::from_utf8(out).ok()
+        String::from_utf8(percent_encoding::percent_decode_str(&text).collect()).ok()
     };
     let parts = query.unwrap_or_default().split('&').filter(|part| !part.is_empty());
     parts

@@ -197,7 +197,7 @@ fn files_are_ingested_by_the_controller() {
 }
 
 fn url_encode(text: &str) -> String {
-    text.bytes().map(|b| format!("%{b:02X}")).collect()
+    percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC).to_string()
 }
 
 #[test]

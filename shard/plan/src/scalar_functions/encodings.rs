@@ -8,10 +8,11 @@ use crate::eval::value::{Binaries, Strings};
 use crate::function::{Kernel, Registry};
 use crate::types::Type;
 use arrow_array::BinaryArray;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use md5::Md5;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use sha2::{Digest, Sha224, Sha256, Sha512};
 use std::borrow::Cow;
-use std::fmt::Write;
 use std::sync::Arc;
 
 pub(super) fn register(r: &mut Registry) {
@@ -63,79 +64,29 @@ fn from_bytes(f: fn(&[u8]) -> Result<String>) -> Result<Arc<dyn Kernel>> {
     })
 }
 
-const BASE64: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-
 /// Standard alphabet with padding.
 fn base64(bytes: &[u8]) -> String {
-    let mut out = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let group = chunk.iter().fold(0u32, |g, b| g << 8 | u32::from(*b)) << (8 * (3 - chunk.len()));
-        for place in 0..4 {
-            let digit = (group >> (18 - 6 * place)) as usize & 63;
-            out.push(if place <= chunk.len() { BASE64[digit] as char } else { '=' });
-        }
-    }
-    out
+    BASE64_STANDARD.encode(bytes)
 }
 
 fn from_base64(text: &str) -> Option<Vec<u8>> {
-    let bytes = text.as_bytes();
-    if !bytes.len().is_multiple_of(4) {
-        return None;
-    }
-    let padding = bytes.iter().rev().take(2).take_while(|b| **b == b'=').count();
-    let digits = &bytes[..bytes.len() - padding];
-    let mut out = Vec::with_capacity(bytes.len() / 4 * 3);
-    for chunk in digits.chunks(4) {
-        let mut group = 0u32;
-        for b in chunk {
-            group = group << 6 | BASE64.iter().position(|d| d == b)? as u32;
-        }
-        group <<= 6 * (4 - chunk.len());
-        // Digits past the last byte must be zero: one text per value.
-        let kept = chunk.len() * 6 / 8;
-        let whole = group.to_be_bytes();
-        if whole[1 + kept..].iter().any(|b| *b != 0) {
-            return None;
-        }
-        out.extend_from_slice(&whole[1..=kept]);
-    }
-    Some(out)
+    BASE64_STANDARD.decode(text).ok()
 }
 
 /// application/x-www-form-urlencoded, as Java's URLEncoder.
 fn encode_url(s: &str) -> String {
-    s.bytes().fold(String::with_capacity(s.len()), |mut out, b| {
-        match b {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'.' | b'-' | b'*' | b'_' => out.push(b as char),
-            b' ' => out.push('+'),
-            // Writing to a String cannot fail.
-            _ => {
-                let _ = write!(out, "%{b:02X}");
-            }
-        }
-        out
-    })
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'*').remove(b'_');
+    utf8_percent_encode(s, ESCAPED).map(|part| if part == "%20" { "+" } else { part }).collect()
 }
 
 fn decode_url(s: &str) -> Result<String> {
     let bad = || Error::evaluation(format!("'{}' is not percent-encoded UTF-8", shown(s)));
-    let bytes = s.as_bytes();
-    let mut out = Vec::with_capacity(bytes.len());
-    let mut at = 0;
-    while at < bytes.len() {
-        match bytes[at] {
-            b'+' => out.push(b' '),
-            b'%' => {
-                let pair = s.get(at + 1..at + 3).and_then(parse_hex).ok_or_else(bad)?;
-                out.extend(pair);
-                at += 2;
-            }
-            b => out.push(b),
-        }
-        at += 1;
+    // The crate passes a malformed escape through, but Java refuses it.
+    let is_escape = |rest: &str| rest.as_bytes().get(..2).is_some_and(|pair| pair.iter().all(u8::is_ascii_hexdigit));
+    if !s.split('%').skip(1).all(is_escape) {
+        return Err(bad());
     }
-    String::from_utf8(out).map_err(|_| bad())
+    percent_decode_str(&s.replace('+', " ")).decode_utf8().map(Cow::into_owned).map_err(|_| bad())
 }
 
 #[cfg(test)]
