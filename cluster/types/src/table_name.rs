@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Error, Result};
 
 /// Where a table's segments come from.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum TableType {
     /// Pushed in whole segments.
@@ -30,6 +30,16 @@ impl TableType {
             TableType::Offline => "_OFFLINE",
             TableType::Realtime => "_REALTIME",
         }
+    }
+}
+
+/// Ignores case, as Pinot does.
+impl<'de> Deserialize<'de> for TableType {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> std::result::Result<TableType, D::Error> {
+        let name = String::deserialize(deserializer)?;
+        let found =
+            [TableType::Offline, TableType::Realtime].into_iter().find(|t| t.name().eq_ignore_ascii_case(&name));
+        found.ok_or_else(|| serde::de::Error::unknown_variant(&name, &["OFFLINE", "REALTIME"]))
     }
 }
 
