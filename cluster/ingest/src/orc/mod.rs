@@ -2,6 +2,7 @@
 
 mod numbers;
 mod reader;
+mod tail;
 mod time;
 
 pub(crate) use reader::OrcReader;
@@ -12,12 +13,11 @@ use std::os::unix::fs::FileExt;
 
 use arrow_schema::Fields;
 use orc_rust::reader::ChunkReader;
-use orc_rust::reader::metadata::{FileMetadata, read_metadata};
+use orc_rust::reader::metadata::FileMetadata;
 use orc_rust::{ArrowSchemaOptions, TimestampPrecision};
 
 use crate::error::{Error, Result};
 use crate::fields;
-use crate::guard::guarded;
 use crate::infer::Inferred;
 use crate::source::Source;
 
@@ -67,14 +67,8 @@ fn open(source: &Source) -> Result<Opened> {
     if length == 0 {
         return Err(Error::file(&source.name, "the file is empty (0 bytes)"));
     }
-    let mut bytes = Bytes { file, length };
-    // The last byte is the length of what stands in front of it, which ends with the format's name.
-    let end = length.checked_sub(4).and_then(|at| bytes.get_bytes(at, 3).ok());
-    if end.is_none_or(|end| end != "ORC") {
-        let reason = "not a readable ORC file: its end is missing (cut short?), or it is of another format";
-        return Err(Error::file(&source.name, reason));
-    }
-    let metadata = guarded(&source.name, "ORC", || read_metadata(&mut bytes))?;
+    let bytes = Bytes { file, length };
+    let metadata = tail::read(&bytes, &source.name)?;
     Ok(Opened { bytes, metadata })
 }
 

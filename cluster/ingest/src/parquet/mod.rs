@@ -3,6 +3,7 @@
 //! Types come from Parquet's own schema (the Arrow schema that some writers embed is not trusted). INT96 timestamps are read
 //! as milliseconds, since nanoseconds in 64 bits end in the year 2262.
 
+mod footer;
 mod infer;
 mod reader;
 mod texts;
@@ -46,7 +47,7 @@ pub(crate) fn open(source: &Source) -> Result<Opened> {
     }
     let (metadata, fields) = guarded(&source.name, "Parquet", || {
         let options = ArrowReaderOptions::new().with_skip_arrow_metadata(true);
-        let mut plain = ArrowReaderMetadata::load(&file, options.clone())?;
+        let mut plain = ArrowReaderMetadata::try_new(Arc::new(footer::read(&file)?), options.clone())?;
         let leaves = plain.parquet_schema().columns().to_vec();
         if let Some(metadata) = texts::without_intervals(plain.metadata())? {
             plain = ArrowReaderMetadata::try_new(Arc::new(metadata), options.clone())?;
