@@ -71,7 +71,7 @@ pub async fn from_file(
         Ok(name) => {
             let cancel = work.0.clone();
             let ingest = move |controller: &Controller| {
-                controller.ingest_file(&table, &path, name.as_deref(), &config, staging.path(), &cancel)
+                controller.ingest_file_with_notes(&table, &path, name.as_deref(), &config, staging.path(), &cancel)
             };
             app.control(ingest).await
         }
@@ -98,7 +98,7 @@ pub struct SchemaParameters {
 /// The file comes as for /ingestFromFile. All of its rows are looked at, and nothing is kept.
 #[utoipa::path(post, path = "/ingestFromFile/schema", tag = "Ingestion", params(SchemaParameters),
     request_body(content = Vec<u8>, content_type = "multipart/form-data"), responses(
-    (status = 200, description = "the schema, as /schemas takes it"), (status = 400, description = "what is wrong and where")))]
+    (status = 200, description = "the schema, as /schemas takes it, with `notes` if there are any"), (status = 400, description = "what is wrong and where")))]
 pub async fn schema_of_file(
     State(app): State<AppState>,
     Query(parameters): Query<SchemaParameters>,
@@ -106,6 +106,7 @@ pub async fn schema_of_file(
 ) -> Result<Json<Value>, ApiError> {
     let table = in_database(&parameters.table_name, request.headers())?;
     let config = batch_config(parameters.batch_config_map_str.as_deref())?;
+    let unused = unused_keys(&app, &config).await?;
     let options = InferOptions {
         time_column: parameters.time_column.filter(|column| !column.is_empty()),
         time_format: parameters.time_format.filter(|format| !format.is_empty()),
@@ -117,11 +118,17 @@ pub async fn schema_of_file(
     let work = EndsWithRequest::default();
     let cancel = work.0.clone();
     let infer = move |controller: &Controller| {
-        let found = controller.infer_schema(&table, &path, name.as_deref(), &config, options, &cancel);
+        let found = controller.infer_schema_with_notes(&table, &path, name.as_deref(), &config, options, &cancel);
         drop(staging);
         found
     };
-    Ok(Json(config_value(&app.control(infer).await?.to_json())))
+    let mut found = app.control(infer).await?;
+    found.notes.extend(unused.iter().map(UnusedSetting::to_string));
+    let mut schema = config_value(&found.schema.to_json());
+    if !found.notes.is_empty() {
+        schema["notes"] = json!(found.notes);
+    }
+    Ok(Json(schema))
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -159,7 +166,7 @@ pub async fn from_uri(
     let cancel = work.0.clone();
     let ingest = move |controller: &Controller| {
         let name = path.file_name().map(|name| name.to_string_lossy().into_owned());
-        controller.ingest_file(&table, &path, name.as_deref(), &config, staging.path(), &cancel)
+        controller.ingest_file_with_notes(&table, &path, name.as_deref(), &config, staging.path(), &cancel)
     };
     let pushed = app.control(ingest).await;
     answer(&app, pushed, &unused, &format!("file: {} into table: {table_name}", parameters.source_uri_str))
@@ -179,12 +186,20 @@ async fn unused_keys(app: &AppState, config: &BatchConfig) -> Result<Vec<UnusedS
 
 fn answer(
     app: &AppState,
-    pushed: Result<push::Pushed, ApiError>,
+    pushed: Result<(push::Pushed, Vec<String>), ApiError>,
     unused: &[UnusedSetting],
     what: &str,
 ) -> Result<Json<Value>, ApiError> {
+    let (pushed, mut notes) = match pushed {
+        Ok((pushed, notes)) => (Ok(pushed), notes),
+        Err(error) => (Err(error), Vec::new()),
+    };
     uploads::count(app, &pushed);
     let pushed = pushed?;
+    if pushed.replaced > 0 {
+        let segments = if pushed.replaced == 1 { "segment" } else { "segments" };
+        notes.push(format!("replaced {} {segments} of an earlier upload instead of adding rows", pushed.replaced));
+    }
     let status = format!("Successfully ingested {what}");
     Ok(Json(json!({
         "status": status,
@@ -192,6 +207,7 @@ fn answer(
         "rows": pushed.rows,
         "bytes": pushed.bytes,
         "replaced": pushed.replaced,
+        "notes": notes,
         "unusedSettings": unused,
     })))
 }

@@ -7,7 +7,8 @@ use cluster_catalog::{PushMode, Table};
 use cluster_ingest::file_push;
 use cluster_ingest::table_settings::PushSettings;
 use cluster_ingest::{
-    Cancel, Format, InferOptions, IngestJob, IngestOptions, ReadOptions, SegmentNames, Source, infer_schema,
+    Cancel, Format, InferOptions, Inference, IngestJob, IngestOptions, ParseOptions, ReadOptions, SegmentNames, Source,
+    infer_schema_with,
 };
 use cluster_types::Schema;
 use segfmt::Identity;
@@ -51,7 +52,17 @@ impl BatchConfig {
             let naming =
                 config.get(POSTFIX).map(|postfix| (postfix, config.flag(APPEND_UUID), config.flag(EXCLUDE_TIME)));
             let simple = config.get(GENERATOR) == Some("simple");
-            format!("{:?}", (config.format(), config.read_options(), config.flag(IGNORE_UNKNOWN), naming, simple))
+            format!(
+                "{:?}",
+                (
+                    config.format(),
+                    config.read_options(),
+                    config.parse_options(),
+                    config.flag(IGNORE_UNKNOWN),
+                    naming,
+                    simple
+                )
+            )
         })
     }
 
@@ -81,9 +92,20 @@ impl BatchConfig {
     }
 
     fn read_options(&self) -> Result<ReadOptions> {
+        self.reader_properties(ReadOptions::from_properties)
+    }
+
+    fn parse_options(&self) -> Result<ParseOptions> {
+        self.reader_properties(ParseOptions::from_properties)
+    }
+
+    fn reader_properties<T>(
+        &self,
+        read: impl Fn(&BTreeMap<String, String>) -> std::result::Result<T, String>,
+    ) -> Result<T> {
         let of_reader = |(key, value): (&String, &String)| Some((key.strip_prefix(READER)?.to_owned(), value.clone()));
         let properties = self.0.iter().filter_map(of_reader).collect();
-        ReadOptions::from_properties(&properties).map_err(|e| Error::Invalid(format!("{READER}{e}")))
+        read(&properties).map_err(|e| Error::Invalid(format!("{READER}{e}")))
     }
 }
 
@@ -138,9 +160,22 @@ impl Controller {
         options: InferOptions,
         cancel: &Cancel,
     ) -> Result<Schema> {
+        Ok(self.infer_schema_with_notes(table, file, name, config, options, cancel)?.schema)
+    }
+
+    /// As [`Controller::infer_schema`], with notes on how the file was interpreted.
+    pub fn infer_schema_with_notes(
+        &self,
+        table: &str,
+        file: &Path,
+        name: Option<&str>,
+        config: &BatchConfig,
+        options: InferOptions,
+        cancel: &Cancel,
+    ) -> Result<Inference> {
         let source = Source::named(file, name.unwrap_or("the request's body"), config.format()?)?;
         let options = InferOptions { read: config.read_options()?, ..options };
-        Ok(infer_schema(table, &[source], &options, &|_| {}, cancel)?.schema)
+        Ok(infer_schema_with(table, &[source], &options, &config.parse_options()?, &|_| {}, cancel)?)
     }
 
     /// Builds segments of a file in `folder` and makes them visible. A segment of the same name (the same file under the
@@ -154,6 +189,19 @@ impl Controller {
         folder: &Path,
         cancel: &Cancel,
     ) -> Result<Pushed> {
+        Ok(self.ingest_file_with_notes(table, file, name, config, folder, cancel)?.0)
+    }
+
+    /// As [`Controller::ingest_file`], with notes on how the file was interpreted.
+    pub fn ingest_file_with_notes(
+        &self,
+        table: &Table,
+        file: &Path,
+        name: Option<&str>,
+        config: &BatchConfig,
+        folder: &Path,
+        cancel: &Cancel,
+    ) -> Result<(Pushed, Vec<String>)> {
         let schema = self.schema_of(table)?;
         let format = config.format()?;
         if config.get(GENERATOR) == Some("fixed") {
@@ -203,14 +251,15 @@ impl Controller {
         options.transforms =
             self.transforms.plan(&schema, &table_config, &sources, &options.read, cancel).map_err(Error::Invalid)?;
         let job = IngestJob { sources, schema, table_config, options };
-        let report = job.run(&|_| {}, cancel).map_err(|error| match error {
+        let built = job.run_with(&config.parse_options()?, &|_| Ok(()), &|_| {}, cancel);
+        let (report, notes) = built.map_err(|error| match error {
             cluster_ingest::Error::Repeated { .. } => {
                 Error::Invalid(format!("{error}; with a `{POSTFIX}` in batchConfigMapStr they are added once more"))
             }
             other => other.into(),
         })?;
         if report.segments.is_empty() {
-            return Ok(Pushed { segments: 0, rows: 0, bytes: 0, replaced: 0 });
+            return Ok((Pushed { segments: 0, rows: 0, bytes: 0, replaced: 0 }, notes));
         }
         let files =
             report.segments.into_iter().map(|built| SegmentFile { name: built.name, path: built.path, checked: false });
@@ -227,7 +276,7 @@ impl Controller {
             }
         }
         let inputs = file_push::input_names(&report.contents);
-        self.push(table, files, inputs, PushMode::ReplaceByName)
+        Ok((self.push(table, files, inputs, PushMode::ReplaceByName)?, notes))
     }
 }
 

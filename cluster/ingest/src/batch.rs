@@ -10,6 +10,7 @@ use std::sync::Arc;
 use arrow_array::ArrayRef;
 
 use crate::error::{Error, Result, did_you_mean};
+use crate::parse_options::{Parsing, property};
 
 /// What a cell of a text format is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,6 +60,11 @@ impl TextColumn {
 
     pub fn is_empty(&self) -> bool {
         self.kinds.is_empty()
+    }
+
+    pub(crate) fn cells(&self) -> impl Iterator<Item = &[u8]> {
+        let mut start = 0;
+        self.ends.iter().map(move |end| &self.data[std::mem::replace(&mut start, *end as usize)..*end as usize])
     }
 
     pub(crate) fn truncate(&mut self, rows: usize) {
@@ -183,6 +189,9 @@ impl Default for ReadOptions {
 }
 
 impl ReadOptions {
+    /// As `quote`, turns quoting off: UTF-8 text never has this byte.
+    pub const NO_QUOTE: u8 = 0xFF;
+
     /// What Pinot's record readers are told: `delimiter`, `multiValueDelimiter`, `nullStringValue`, `header` and the like.
     pub fn from_properties(properties: &BTreeMap<String, String>) -> Result<Self, String> {
         let mut options = Self::default();
@@ -218,7 +227,11 @@ impl ReadOptions {
             options.header = Some(header.split(delimiter).map(|name| name.trim().to_owned()).collect());
             options.skip_header = get("skipHeader") == Some("true");
         }
-        options.quote = byte("quoteCharacter")?.unwrap_or(options.quote);
+        options.quote = match get("quoteCharacter") {
+            Some("none") => Self::NO_QUOTE,
+            _ => byte("quoteCharacter")?.unwrap_or(options.quote),
+        };
+        options.skip_lines = property(properties, "skipLines")?.unwrap_or(0);
         options.escape = byte("escapeCharacter")?.or(options.escape);
         options.comment = byte("commentMarker")?;
         Ok(options)
@@ -231,12 +244,17 @@ pub struct Wanted {
     pub(crate) names: Arc<[String]>,
     pub(crate) index: Arc<HashMap<String, usize>>,
     pub(crate) ignore_unknown: bool,
+    pub(crate) parsing: Parsing,
 }
 
 impl Wanted {
     pub fn new(names: Vec<String>, ignore_unknown: bool) -> Self {
         let index = names.iter().enumerate().map(|(i, n)| (n.clone(), i)).collect();
-        Self { names: names.into(), index: Arc::new(index), ignore_unknown }
+        Self { names: names.into(), index: Arc::new(index), ignore_unknown, parsing: Parsing::default() }
+    }
+
+    pub(crate) fn with(self, parsing: &Parsing) -> Self {
+        Self { parsing: parsing.clone(), ..self }
     }
 
     pub fn names(&self) -> &[String] {

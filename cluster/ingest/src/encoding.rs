@@ -43,6 +43,18 @@ pub fn encoding_named(name: &str) -> Result<&'static Encoding, String> {
     })
 }
 
+/// Reads a schema, config or job spec in UTF-8 or UTF-16, with or without a byte order mark.
+pub fn read_document(path: impl AsRef<std::path::Path>) -> std::io::Result<String> {
+    let bytes = std::fs::read(path)?;
+    match found(&bytes).unwrap_or(encoding_rs::UTF_8).decode(&bytes) {
+        (text, _, false) => Ok(text.into_owned()),
+        (_, encoding, true) => {
+            let reason = format!("the text is not valid {}; save it as UTF-8", encoding.name());
+            Err(std::io::Error::new(std::io::ErrorKind::InvalidData, reason))
+        }
+    }
+}
+
 /// Makes UTF-8 of a text.
 pub(crate) struct Recoder {
     decoder: Decoder,

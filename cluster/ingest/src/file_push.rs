@@ -3,7 +3,8 @@
 //! Segments are named after their table and the content of the files, so that pushing the same files again finds their
 //! names taken: the catalog itself refuses it, or replaces them, whatever happened in between.
 
-use crate::{Cancel, Compression, Format, SegmentNames, Source};
+use crate::batch::Wanted;
+use crate::{Cancel, Compression, Format, SegmentNames, Source, partition};
 use std::fs::File;
 use std::io::{self, Read};
 use xxhash_rust::xxh3::Xxh3;
@@ -30,6 +31,16 @@ pub fn fingerprint(sources: &[Source], cancel: &Cancel) -> io::Result<String> {
         }
     }
     Ok(format!("{:016x}", hash.digest()))
+}
+
+/// The digest that a load of these columns records for a file, computed without parsing it.
+pub fn content_digest(source: &Source, columns: Vec<String>, cancel: &Cancel) -> crate::Result<u64> {
+    let (mut input, mut buffer) = (source.open(&Default::default())?, vec![0; 1 << 20]);
+    while input.read(&mut buffer)? > 0 {
+        cancel.check()?;
+    }
+    let values = partition::wanted_values(&source.partition, &Wanted::new(columns, true));
+    Ok(partition::digest(&values, input.digest()))
 }
 
 /// Digests of what files hold, as the catalog keeps them.

@@ -13,6 +13,7 @@ use crate::build::{
     rows_per_segment,
 };
 use crate::error::{Error, Result, did_you_mean};
+use crate::parse_options::{ParseOptions, Parsing};
 use crate::progress::{Cancel, OnProgress, Phase, Progress};
 use crate::reject::{self, OnError, Rejects};
 use crate::source::Source;
@@ -112,6 +113,18 @@ impl IngestJob {
         on_progress: &OnProgress<'_>,
         cancel: &Cancel,
     ) -> Result<IngestReport> {
+        Ok(self.run_with(&ParseOptions::default(), on_segment, on_progress, cancel)?.0)
+    }
+
+    /// As [`IngestJob::run_giving`]. Also returns notes on how the files were interpreted.
+    pub fn run_with(
+        &self,
+        parse: &ParseOptions,
+        on_segment: &OnSegment<'_>,
+        on_progress: &OnProgress<'_>,
+        cancel: &Cancel,
+    ) -> Result<(IngestReport, Vec<String>)> {
+        let parsing = Parsing { options: parse.clone(), ..Parsing::default() };
         let plan = self.plan()?;
         let types: Arc<[DataType]> = plan.types.clone().into();
         let threads = self.options.threads.max(1);
@@ -126,7 +139,8 @@ impl IngestJob {
         // Sort columns are compared by their strings all the time.
         let sorted_by = order.as_ref().map(|o| o.columns().to_vec()).unwrap_or_default();
         let mut store = RowStore::new(order, types, Arc::clone(&dir), limits.run, threads);
-        let contents = self.read(&mut store, &sorted_by, &plan, &mut rejects, input_bytes, on_progress, cancel)?;
+        let contents =
+            self.read(&mut store, &sorted_by, &plan, &mut rejects, input_bytes, &parsing, on_progress, cancel)?;
         let (rows, rows_rejected) = (store.rows(), rejects.count);
         let rows_per_segment =
             rows_per_segment(rows, store.bytes(), store.largest_column_bytes(), self.options.rows_per_segment);
@@ -162,7 +176,7 @@ impl IngestJob {
                 on_built: &on_built,
             },
         )?;
-        Ok(IngestReport { segments, rows, rows_rejected, reject_files, contents, input_bytes })
+        Ok((IngestReport { segments, rows, rows_rejected, reject_files, contents, input_bytes }, parsing.notes.take()))
     }
 
     fn plan(&self) -> Result<SegmentPlan> {

@@ -51,10 +51,7 @@ pub(crate) struct PartitionReader {
 impl PartitionReader {
     /// `inner` itself where no folder says anything that is wanted.
     pub(crate) fn around(inner: Box<dyn RowReader>, partition: &Partition, wanted: &Wanted) -> Box<dyn RowReader> {
-        let names: Vec<String> = partition.iter().map(|(name, _)| name.clone()).collect();
-        let wanted = wanted.as_written(&names);
-        let place = |(name, value): &(String, Option<String>)| Some((*wanted.index.get(name)?, value.clone()));
-        let values: Vec<_> = partition.iter().filter_map(place).collect();
+        let values = wanted_values(partition, wanted);
         if values.is_empty() { inner } else { Box::new(Self { inner, values }) }
     }
 }
@@ -80,9 +77,20 @@ impl RowReader for PartitionReader {
 
     /// The same text below another folder is other rows.
     fn digest(&self) -> Result<u64> {
-        let values: Vec<_> = self.values.iter().map(|(_, value)| value).collect();
-        Ok(xxh3_64_with_seed(format!("{values:?}").as_bytes(), self.inner.digest()?))
+        Ok(digest(&self.values, self.inner.digest()?))
     }
+}
+
+pub(crate) fn wanted_values(partition: &Partition, wanted: &Wanted) -> Vec<(usize, Option<String>)> {
+    let names: Vec<String> = partition.iter().map(|(name, _)| name.clone()).collect();
+    let wanted = wanted.as_written(&names);
+    let place = |(name, value): &(String, Option<String>)| Some((*wanted.index.get(name)?, value.clone()));
+    partition.iter().filter_map(place).collect()
+}
+
+pub(crate) fn digest(values: &[(usize, Option<String>)], of_file: u64) -> u64 {
+    let values: Vec<_> = values.iter().map(|(_, value)| value).collect();
+    if values.is_empty() { of_file } else { xxh3_64_with_seed(format!("{values:?}").as_bytes(), of_file) }
 }
 
 #[cfg(test)]

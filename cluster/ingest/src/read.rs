@@ -4,22 +4,26 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 
 use crate::avro::{AvroReader, Defaults};
-use crate::batch::{BadRow, Batch, RawColumn, ReadOptions, RowReader, Wanted};
+use crate::batch::{BadRow, Batch, OnBadRow, RawColumn, ReadOptions, RowReader, Wanted};
 use crate::build::{RowStore, SegmentPlan};
 use crate::complex::{ComplexReader, Shape};
 use crate::contents::Contents;
-use crate::convert::{Target, convert};
+use crate::convert::suspect::Check;
+use crate::convert::{Target, bad_row, convert};
 use crate::csv::CsvReader;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, Shown};
 use crate::intern::Interner;
 use crate::job::IngestJob;
 use crate::json::JsonReader;
+use crate::normalize::Normalizer;
 use crate::orc::OrcReader;
 use crate::parquet::ParquetReader;
+use crate::parse_options::Parsing;
 use crate::partition::PartitionReader;
 use crate::progress::{Cancel, OnProgress, Phase, Progress};
 use crate::reject::{OnError, Rejects};
 use crate::source::{Format, Source};
+use crate::time_format::TimeConversion;
 use crate::transform::Running;
 
 impl IngestJob {
@@ -32,6 +36,7 @@ impl IngestJob {
         plan: &SegmentPlan,
         rejects: &mut Rejects<'_>,
         input_bytes: u64,
+        parsing: &Parsing,
         on_progress: &OnProgress<'_>,
         cancel: &Cancel,
     ) -> Result<Vec<u64>> {
@@ -40,11 +45,19 @@ impl IngestJob {
         let settings = self.settings();
         let (has_nulls, checks_times) = (settings.keeps_nulls, settings.checks_row_times);
         let target = |field| Target::new(field, self.options.read.list_delimiter, !has_nulls);
-        let targets: Vec<Target> = fields.map(target).collect();
+        let mut targets: Vec<Target> = fields.clone().map(target).collect();
+        let times = fields.map(|field| TimeConversion::of(field, &self.schema, &parsing.options));
+        let times = times.collect::<Result<Vec<_>>>()?;
+        let mut warnings: Vec<_> =
+            self.schema.columns().iter().map(|field| Check::of(field, &parsing.options)).collect();
+        if settings.has_inferred_schema {
+            targets.iter_mut().zip(&mut warnings).for_each(|(target, check)| target.check = check.take());
+        }
         let running = Running::new(transforms, &targets, plan.time.as_ref().filter(|_| checks_times))?;
         let reshapes = self.table_config.reshapes_rows(&self.schema);
         let ignore_unknown = self.options.ignore_unknown || reshapes;
-        let wanted = Wanted::new(targets.iter().map(|target| target.name.clone()).collect(), ignore_unknown);
+        let wanted =
+            Wanted::new(targets.iter().map(|target| target.name.clone()).collect(), ignore_unknown).with(parsing);
         let shape = settings.complex_types.as_ref().map(Shape::new);
         // A sort compares strings, functions read and make them.
         let is_numbered =
@@ -72,6 +85,8 @@ impl IngestJob {
                 shape: shape.as_ref(),
                 threads,
             };
+            let mut normalizer = Normalizer::new(&opening, &targets, &times);
+            let mut absent: Vec<usize> = (0..self.schema.columns().len()).collect();
             // Decoding runs ahead of conversion by a few batches, in order.
             let (give, take) = mpsc::sync_channel(BATCHES_AHEAD);
             std::thread::scope(|scope| {
@@ -85,7 +100,7 @@ impl IngestJob {
                 // The receiver goes with the loop, so that an error here ends the thread.
                 for decoded in take {
                     cancel.check()?;
-                    let batch = match decoded {
+                    let mut batch = match decoded {
                         Decoded::Batch(batch) => batch,
                         Decoded::Bad(bad) => {
                             rejects.take(bad)?;
@@ -100,8 +115,25 @@ impl IngestJob {
                     known = known || batch.columns.iter().zip(wanted.names()).any(is_own);
                     let mut on_bad_row = |bad: BadRow| rejects.take(bad);
                     let pass_over = self.table_config.continue_on_error();
-                    let (mut chunk, rows) =
-                        convert(&batch, &targets, pass_over, &mut interners, threads, &source.name, &mut on_bad_row)?;
+                    absent.retain(|column| matches!(batch.columns[*column], RawColumn::Missing));
+                    for (column, time) in batch.columns.iter_mut().zip(&times) {
+                        if let Some(converted) = time.as_ref().and_then(|time| time.apply(column)) {
+                            *column = converted;
+                        }
+                    }
+                    let mut typed = |batch: &Batch, pass_over, on_bad_row: &mut OnBadRow<'_>| {
+                        convert(batch, &targets, pass_over, &mut interners, threads, &source.name, on_bad_row)
+                    };
+                    let plain =
+                        normalizer.assumes_plain(&batch).then(|| typed(&batch, false, &mut |bad| Err(bad.error)));
+                    let (mut chunk, rows) = match plain {
+                        Some(Ok(converted)) => converted,
+                        _ => {
+                            normalizer.apply(&mut batch, cancel)?;
+                            typed(&batch, pass_over, &mut on_bad_row)?
+                        }
+                    };
+                    warn_once(&mut warnings, &batch, &targets, &source.name, parsing);
                     if !running.is_idle() {
                         let rows = rows.as_deref();
                         chunk = running.run(chunk, rows, &batch, &source.name, pass_over, &mut on_bad_row)?;
@@ -126,6 +158,12 @@ impl IngestJob {
                 );
                 return Err(Error::file(&source.name, reason));
             }
+            absent.retain(|column| !transforms.columns.iter().any(|(derived, _)| *derived == targets[*column].name));
+            if !absent.is_empty() && store.rows() > before {
+                let names: Vec<_> =
+                    absent.iter().map(|column| Shown(targets[*column].name.as_bytes()).to_string()).collect();
+                parsing.notes.add(format!("{}: missing columns are NULL: {}", source.name, names.join(", ")));
+            }
             // Files that give no rows are alike without doubling anything.
             if let Some(digest) = digest.filter(|_| store.rows() > before) {
                 contents.add(&source.name, digest)?;
@@ -133,6 +171,16 @@ impl IngestJob {
         }
         cancel.check()?;
         Ok(contents.digests())
+    }
+}
+
+/// Notes the first suspect value of each column and then stops checking that column.
+fn warn_once(checks: &mut [Option<Check>], batch: &Batch, targets: &[Target], file: &str, parsing: &Parsing) {
+    for (column, check) in checks.iter_mut().enumerate() {
+        if let Some(found) = check.as_ref().and_then(|check| check.find(&batch.columns[column], 1).pop()) {
+            parsing.notes.add(bad_row(batch, found.row, file, targets, Some(column), found.reason).error.to_string());
+            *check = None;
+        }
     }
 }
 

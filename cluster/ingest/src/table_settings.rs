@@ -2,11 +2,16 @@
 
 use cluster_types::{ComplexTypeConfig, Schema, TableConfig};
 
+/// The key of `metadata.customConfigs` that is "true" if the table's schema was inferred. Nobody chose such a table's
+/// types, so a later value that contradicts them is an error instead of a note.
+pub const INFERRED_SCHEMA: &str = "inferredSchema";
+
 /// How rows become segments.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct BuildSettings<'a> {
     pub keeps_nulls: bool,
+    pub has_inferred_schema: bool,
     pub checks_row_times: bool,
     pub checks_segment_times: bool,
     pub continues_on_error: bool,
@@ -24,6 +29,10 @@ impl<'a> BuildSettings<'a> {
             |complex: &ComplexTypeConfig| ComplexTypeConfig { other: Default::default(), ..complex.clone() };
         BuildSettings {
             keeps_nulls: schema.column_based_null_handling() || indexing.null_handling_enabled != Some(false),
+            has_inferred_schema: config
+                .metadata
+                .get("customConfigs")
+                .is_some_and(|custom| custom[INFERRED_SCHEMA] == "true"),
             checks_row_times: ingestion.and_then(|i| i.row_time_value_check) == Some(true),
             checks_segment_times: ingestion.and_then(|i| i.segment_time_value_check) == Some(true),
             continues_on_error: config.continue_on_error(),

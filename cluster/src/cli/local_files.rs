@@ -13,7 +13,8 @@ use cluster_statement::lexer::{Kind, Token, tokens};
 use std::path::Path;
 
 /// Endings of files that have rows; a packed one has another before it.
-const ENDINGS: [&str; 10] = ["csv", "tsv", "json", "jsonl", "ndjson", "parquet", "avro", "orc", "gz", "zst"];
+const ENDINGS: [&str; 15] =
+    ["csv", "tsv", "tab", "psv", "txt", "json", "jsonl", "ndjson", "parquet", "parq", "pq", "avro", "orc", "gz", "zst"];
 
 /// The files of a query, loaded.
 pub struct LocalFiles {
@@ -41,6 +42,7 @@ impl LocalFiles {
         for (table, file) in &tables {
             let mut args = ingest::arguments(&[file, "--table", table, "--controller", &controller, "--json"])?;
             args.reading = reading.clone();
+            args.keep_column_order = true;
             ingest::ingest(&args)?;
         }
         Ok(Some(LocalFiles { node, sql, _folder: folder }))

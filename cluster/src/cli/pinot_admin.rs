@@ -322,8 +322,9 @@ pub fn run(verb: Verb) -> Result<()> {
         }
         Verb::LaunchJob(args) => {
             args.login.apply();
-            let read =
-                |file: &PathBuf| std::fs::read_to_string(file).with_context(|| format!("read {}", file.display()));
+            let read = |file: &PathBuf| {
+                cluster_ingest::read_document(file).with_context(|| format!("read {}", file.display()))
+            };
             let text = args.properties.as_ref().map(read).transpose()?.unwrap_or_default();
             let of_file = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
             let mut line = vec!["--job", args.job.as_str()];
@@ -357,7 +358,7 @@ fn change(to: &ControllerArgs, what: &str, make: impl FnOnce(&Client) -> Result<
 }
 
 fn document(path: &Path) -> Result<Value> {
-    let text = std::fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
+    let text = cluster_ingest::read_document(path).with_context(|| format!("read {}", path.display()))?;
     serde_json::from_str(text.trim_start_matches('\u{feff}')).with_context(|| path.display().to_string())
 }
 

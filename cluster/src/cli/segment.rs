@@ -2,6 +2,7 @@
 
 use super::answer::table::{self, Rows};
 use super::client::{self, Client};
+use super::ingest::bar::Bar;
 use super::ingest::find::{find, left_out};
 use super::look::{ask, literal};
 use super::reading::ReadArgs;
@@ -12,11 +13,11 @@ use crate::controller::push;
 use crate::{segment_value, transforms};
 use anyhow::{Context, Result, bail};
 use cluster_ingest::locate::{self, Place, S3Access};
-use cluster_ingest::{Cancel, Format, InferOptions, IngestJob, IngestOptions, infer_schema};
+use cluster_ingest::{Cancel, Format, InferOptions, IngestJob, IngestOptions, infer_schema_with};
 use cluster_types::{Schema, TableConfig, TableName, TableType, hex};
 use segfmt::{RegionKind, RowSet};
 use serde_json::{Value, json};
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -149,7 +150,7 @@ fn show(args: ShowArgs) -> Result<()> {
 
 /// Builds segments from the files of a folder, for the table of a config; with `format` from those of that format alone.
 pub fn build_folder(data: &Path, format: Option<Format>, out: &Path, config: &Path, schema: &Path) -> Result<()> {
-    let text = fs::read_to_string(config).with_context(|| format!("read {}", config.display()))?;
+    let text = cluster_ingest::read_document(config).with_context(|| format!("read {}", config.display()))?;
     let table = TableConfig::from_json(&text).with_context(|| config.display().to_string())?.table_name;
     let say = |text: &str| eprintln!("{text}");
     let mut places = find(&[data.display().to_string()], None, &say, &Cancel::new())?;
@@ -187,7 +188,9 @@ fn build_places(args: BuildArgs, places: &[Place]) -> Result<()> {
     let folder = WorkFolder::create()?;
     let sources = locate::open(places, None, folder.path(), &S3Access::default(), &|_| {}, &Cancel::new())?;
     let read = args.reading.options();
-    let read_text = |path: &Path| fs::read_to_string(path).with_context(|| format!("read {}", path.display()));
+    let (parse, bar) = (args.reading.parse_options(), Bar::new(true));
+    let read_text =
+        |path: &Path| cluster_ingest::read_document(path).with_context(|| format!("read {}", path.display()));
     let config = match &args.table_config {
         Some(path) => TableConfig::from_json(&read_text(path)?).with_context(|| path.display().to_string())?,
         None => TableConfig::new(&name, TableType::Offline),
@@ -197,8 +200,8 @@ fn build_places(args: BuildArgs, places: &[Place]) -> Result<()> {
         None => {
             let complex_types = config.complex_types().cloned();
             let options = InferOptions { read: read.clone(), complex_types, ..InferOptions::default() };
-            let found = infer_schema(&raw, &sources, &options, &|_| {}, &Cancel::new())?;
-            found.notes.iter().for_each(|note| eprintln!("{note}"));
+            let found = infer_schema_with(&raw, &sources, &options, &parse, &|_| {}, &Cancel::new())?;
+            found.notes.iter().for_each(|note| bar.note(note));
             found.schema
         }
     };
@@ -210,7 +213,9 @@ fn build_places(args: BuildArgs, places: &[Place]) -> Result<()> {
     options.threads = std::thread::available_parallelism().map_or(1, usize::from);
     options.transforms = transforms::plan(&schema, &config, &sources, &read, &|_| {}, &Cancel::new())?;
     options.read = read;
-    let report = IngestJob { sources, schema, table_config: config, options }.run(&|_| {}, &Cancel::new())?;
+    let job = IngestJob { sources, schema, table_config: config, options };
+    let (report, notes) = job.run_with(&parse, &|_| Ok(()), &|_| {}, &Cancel::new())?;
+    notes.iter().for_each(|note| bar.note(note));
     if report.segments.is_empty() {
         bail!("the files hold no rows");
     }

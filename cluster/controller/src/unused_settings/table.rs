@@ -118,7 +118,16 @@ pub fn of_schema(schema: &Schema) -> Vec<UnusedSetting> {
         // Only validated, and a validation error would pass for an effect.
         document["primaryKeyColumns"] = Value::Null;
         match Schema::deserialize(document) {
-            Ok(s) => format!("{:?}", (s.name(), s.columns(), s.unsupported(), s.column_based_null_handling())),
+            Ok(s) => format!(
+                "{:?}",
+                (
+                    s.name(),
+                    s.columns(),
+                    s.unsupported(),
+                    s.column_based_null_handling(),
+                    cluster_ingest::input_time_formats(&s)
+                )
+            ),
             Err(error) => error.to_string(),
         }
     })

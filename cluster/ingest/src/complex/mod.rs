@@ -58,7 +58,7 @@ impl Shape {
         }
         roots.sort();
         roots.dedup();
-        Wanted::new(roots, true)
+        Wanted::new(roots, true).with(&wanted.parsing)
     }
 
     fn renamed(&self, name: &str) -> Option<String> {

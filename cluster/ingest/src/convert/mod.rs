@@ -11,6 +11,7 @@ mod arrow;
 pub(crate) mod arrow_json;
 pub(crate) mod length;
 mod scalar;
+pub(crate) mod suspect;
 mod text;
 
 use std::collections::HashSet;
@@ -37,6 +38,8 @@ pub(crate) struct Target {
     pub(crate) empty_list_is_null: bool,
     pub(crate) max_length: Option<u32>,
     pub(crate) max_length_exceed: MaxLengthExceedStrategy,
+    /// Refuses values that the type could hold.
+    pub(crate) check: Option<suspect::Check>,
 }
 
 impl Target {
@@ -57,6 +60,7 @@ impl Target {
             empty_list_is_null,
             max_length: field.max_length,
             max_length_exceed: field.max_length_exceed_strategy,
+            check: None,
         }
     }
 }
@@ -107,6 +111,7 @@ pub(crate) fn convert(
             RawColumn::Text(text) => text::convert(text, target, &mut misfits),
             RawColumn::Arrow(array) => arrow::convert(array, target, interner.as_mut(), &mut misfits),
         };
+        misfits.extend(target.check.iter().flat_map(|check| check.find(raw, usize::MAX)));
         length::apply(&mut column, target, &mut misfits);
         column = take_misfits(column, target, continue_on_error, &mut misfits);
         if let Some(interner) = interner {

@@ -49,6 +49,9 @@ fn lists(text: &TextColumn, target: &Target, misfits: &mut Misfits) -> Column {
     let mut scratch = Vec::new();
     for row in 0..rows {
         let (kind, bytes) = text.cell(row);
+        // CSV exports write a list as a JSON array.
+        let is_array = !text.from_json && bytes.starts_with(b"[") && crate::json::check_document(bytes).is_ok();
+        let kind = if is_array { CellKind::List } else { kind };
         let before = data.len();
         let mut push =
             |kind: CellKind, bytes: &[u8]| scalar::push(kind, bytes, target.data_type, &mut data, &mut scratch);

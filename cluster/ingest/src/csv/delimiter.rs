@@ -1,18 +1,20 @@
 //! What separates the cells of a file, where nobody says it.
 
-use super::scan::{Dialect, LineEnd, Scan, scan};
+use super::sample::{self, Row};
+use super::scan::Dialect;
 
-const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
-
-/// Records that are looked at.
-const RECORDS: usize = 200;
+pub(super) const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
 
 /// Finds the delimiter: `own`, which the file's name promises, unless the first records have the same number of cells, and
 /// more than one, by another and not by it. An error has both of two that would do.
-pub(super) fn find(bytes: &[u8], eof: bool, own: Dialect) -> Result<u8, [u8; 2]> {
+pub(super) fn find(bytes: &[u8], eof: bool, own: Dialect, comment: Option<u8>) -> Result<u8, [u8; 2]> {
     let others = DELIMITERS.into_iter().filter(|other| *other != own.delimiter);
     let all = std::iter::once(own.delimiter).chain(others);
-    let fits: Vec<u8> = all.filter(|d| is_table(bytes, eof, Dialect { delimiter: *d, ..own })).collect();
+    let is_table = |dialect| is_table(&sample::rows(bytes, eof, dialect, comment));
+    let mut fits: Vec<u8> = all.filter(|d| is_table(Dialect { delimiter: *d, ..own })).collect();
+    if fits.is_empty() {
+        fits.extend(b"\t|".iter().filter(|d| is_table(Dialect { delimiter: **d, ..own.unquoted() })));
+    }
     match fits.as_slice() {
         [] => Ok(own.delimiter),
         [one] => Ok(*one),
@@ -20,25 +22,10 @@ pub(super) fn find(bytes: &[u8], eof: bool, own: Dialect) -> Result<u8, [u8; 2]>
     }
 }
 
-fn is_table(bytes: &[u8], eof: bool, dialect: Dialect) -> bool {
-    let (mut rest, mut line_end, mut fields) = (bytes, LineEnd::Unknown, Vec::new());
-    let mut width = None;
-    for _ in 0..RECORDS {
-        if rest.is_empty() {
-            break;
-        }
-        let Scan::Record { len, problem } = scan(rest, eof, dialect, &mut line_end, &mut fields) else {
-            break;
-        };
-        rest = &rest[len..];
-        if fields.iter().all(|field| field.start == field.end && !field.quoted) && fields.len() == 1 {
-            continue;
-        }
-        if problem.is_some() || *width.get_or_insert(fields.len()) != fields.len() {
-            return false;
-        }
-    }
-    width.is_some_and(|width| width > 1)
+fn is_table(rows: &[Row]) -> bool {
+    let Some(header) = rows.first() else { return false };
+    let fits = |row: &Row| row.cells.len() >= header.used().max(2) && row.used() <= header.cells.len();
+    rows.iter().all(|row| !row.is_malformed && fits(row))
 }
 
 /// The delimiter that Excel's first line names, `sep=;`, and the length of that line.
@@ -68,7 +55,7 @@ mod tests {
             ("\"a;b\",c\n\"1;2\",3\n", b',', Ok(b',')),
             ("name;price, EUR\nx;1,5\n", b',', Err([b',', b';'])),
         ] {
-            assert_eq!(find(text.as_bytes(), true, own.into()), want, "{text:?}");
+            assert_eq!(find(text.as_bytes(), true, own.into(), None), want, "{text:?}");
         }
         assert_eq!(named(b"sep=;\r\na;b"), Some((b';', 7)));
         assert_eq!(named(b"SEP=|\na|b"), Some((b'|', 6)));

@@ -1,10 +1,9 @@
 //! The line that names the columns, and lines that only look like one.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
-use super::scan::{Dialect, Field, LineEnd, Scan, scan};
-use crate::number::{Look, look, trim};
-use crate::timestamp;
+use super::scan::{Dialect, Field};
+use crate::number::trim;
 
 /// What a header line says.
 #[derive(Debug, Default)]
@@ -45,36 +44,6 @@ impl Header {
 
     pub(super) fn said(names: &[String]) -> Self {
         Self { names: names.to_vec(), nameless: vec![false; names.len()] }
-    }
-
-    /// Whether this is a title above the real header, as spreadsheets have it: most columns are without a name, and the next line
-    /// that says anything has a word for each. Gives how many lines below it stands.
-    pub(super) fn is_title(&self, below: &[u8], eof: bool, dialect: Dialect, mut line_end: LineEnd) -> Option<u64> {
-        let nameless = self.nameless.iter().skip(1).filter(|nameless| **nameless).count();
-        if nameless < 2 {
-            return None;
-        }
-        let (mut rest, mut lines, mut fields, mut scratch) = (below, 1, Vec::new(), Vec::new());
-        loop {
-            let Scan::Record { len, problem: None } = scan(rest, eof, dialect, &mut line_end, &mut fields) else {
-                return None;
-            };
-            if len == 0 {
-                return None;
-            }
-            if fields.iter().all(|field| trim(&rest[field.start..field.end]).is_empty()) {
-                (rest, lines) = (&rest[len..], lines + 1);
-                continue;
-            }
-            let mut words = HashSet::new();
-            let is_header = fields.len() == self.names.len()
-                && fields.iter().all(|field| {
-                    let cell = trim(field.bytes(rest, dialect, &mut scratch));
-                    let is_word = look(cell) == Look::Other && timestamp::millis(cell).is_none() && !cell.is_empty();
-                    is_word && words.insert(cell.to_vec())
-                });
-            return is_header.then_some(lines);
-        }
     }
 }
 

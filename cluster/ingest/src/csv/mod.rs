@@ -10,8 +10,9 @@
 
 mod delimiter;
 mod header;
+mod layout;
 mod reader;
+mod sample;
 mod scan;
 
-pub(crate) use header::Header;
-pub(crate) use reader::{CsvReader, header};
+pub(crate) use reader::CsvReader;

@@ -1,5 +1,8 @@
 //! Reads a CSV file in batches of text columns.
 
+mod detect;
+
+use self::detect::Tally;
 use super::delimiter;
 use super::header::{Header, has_spaces};
 use super::scan::{Dialect, Field, LineEnd, Problem, Scan, scan};
@@ -15,6 +18,8 @@ use std::sync::Arc;
 
 /// UTF-8's byte order mark.
 const MARK: &[u8] = b"\xEF\xBB\xBF";
+
+const UNQUOTED: &str = "; if quotes are plain text, use --quote none";
 
 /// More columns than this are taken for a file that is no CSV.
 const COLUMNS_MAX: usize = 10_000;
@@ -39,16 +44,19 @@ pub(crate) struct CsvReader {
     fields: Vec<Field>,
     scratch: Vec<u8>,
     rows_read: u64,
-}
-
-/// The column names of a file.
-pub(crate) fn header(input: Input, delimiter: u8, options: &ReadOptions) -> Result<Header> {
-    Ok(CsvReader::start(input, delimiter, options)?.header)
+    /// The header's width without trailing nameless columns, which rows may omit.
+    named_width: usize,
+    /// For each column of the file, whether an unquoted value was read.
+    has_unquoted: Vec<bool>,
+    quoting_undecided: bool,
+    noted_joined_rows: std::cell::Cell<bool>,
+    empty_rows: Tally,
+    repeated_headers: Tally,
 }
 
 impl CsvReader {
     pub(crate) fn open(input: Input, delimiter: u8, options: &ReadOptions, wanted: &Wanted) -> Result<Self> {
-        let mut reader = Self::start(input, delimiter, options)?;
+        let mut reader = Self::start(input, delimiter, options, wanted)?;
         let wanted = &wanted.as_written(&reader.header.names);
         for (i, name) in reader.header.names.iter().enumerate() {
             let target = wanted.index.get(name).copied();
@@ -64,7 +72,27 @@ impl CsvReader {
         Ok(reader)
     }
 
-    fn start(input: Input, delimiter: u8, options: &ReadOptions) -> Result<Self> {
+    /// Yields every column of the file. The names in `known` only help to find the header.
+    pub(crate) fn open_all(input: Input, delimiter: u8, options: &ReadOptions, known: &Wanted) -> Result<Self> {
+        let mut reader = Self::start(input, delimiter, options, known)?;
+        reader.targets = (0..reader.header.names.len()).map(Some).collect();
+        reader.wanted = Wanted::new(reader.header.names.clone(), false).with(&known.parsing);
+        Ok(reader)
+    }
+
+    pub(crate) fn header(&self) -> &Header {
+        &self.header
+    }
+
+    pub(crate) fn delimiter(&self) -> u8 {
+        self.dialect.delimiter
+    }
+
+    pub(crate) fn has_unquoted(&self, column: usize) -> bool {
+        self.has_unquoted[column]
+    }
+
+    fn start(input: Input, delimiter: u8, options: &ReadOptions, wanted: &Wanted) -> Result<Self> {
         let delimiter = options.delimiter.unwrap_or(delimiter);
         if delimiter == options.quote || matches!(delimiter, b'\r' | b'\n') || !delimiter.is_ascii() {
             return Err(Error::Option {
@@ -86,10 +114,16 @@ impl CsvReader {
             with_texts: options.with_texts,
             targets: Vec::new(),
             empty: Vec::new(),
-            wanted: Wanted::new(Vec::new(), true),
+            wanted: wanted.clone(),
             fields: Vec::new(),
             scratch: Vec::new(),
             rows_read: 0,
+            named_width: 0,
+            has_unquoted: Vec::new(),
+            quoting_undecided: false,
+            noted_joined_rows: false.into(),
+            empty_rows: Tally::default(),
+            repeated_headers: Tally::default(),
         };
         reader.window.begin(options.encoding)?;
         reader.skip_lines(options.skip_lines)?;
@@ -101,11 +135,15 @@ impl CsvReader {
             reader.header = Header::said(names);
             let delimiter = char::from(reader.dialect.delimiter).to_string();
             reader.header_text = format!("{}\n", names.join(&delimiter)).into_bytes().into();
-            return Ok(reader);
-        }
-        if options.delimiter.is_none() {
+        } else if options.delimiter.is_none() {
             reader.check_delimiter()?;
         }
+        let width = reader.header.names.len();
+        reader.named_width =
+            reader.header.nameless.iter().rposition(|nameless| !nameless).map_or(width, |last| last + 1);
+        reader.has_unquoted = vec![false; width];
+        reader.quoting_undecided = reader.may_be_unquoted() && !reader.fields.iter().any(|field| field.quoted);
+        reader.dialect.with_spaces |= wanted.parsing.options.trim && reader.dialect.delimiter != b' ';
         Ok(reader)
     }
 
@@ -136,12 +174,20 @@ impl CsvReader {
             self.window.consume(length, 1);
         }
         if options.delimiter.is_some() {
-            return Ok(());
+            return self.skip_title(options, false);
         }
         if let Some((delimiter, _)) = named {
             self.dialect.delimiter = delimiter;
-        } else if options.header.is_none() {
-            let found = delimiter::find(self.window.bytes(), self.window.at_eof(), self.dialect);
+        } else if let Some(names) = &options.header {
+            let own = self.dialect;
+            let fits = |delimiter: &u8| {
+                self.sample(Dialect { delimiter: *delimiter, ..own }).iter().all(|row| row.cells.len() == names.len())
+            };
+            if names.len() > 1 && !fits(&own.delimiter) {
+                self.dialect.delimiter = delimiter::DELIMITERS.into_iter().find(fits).unwrap_or(own.delimiter);
+            }
+        } else {
+            let found = delimiter::find(self.window.bytes(), self.window.at_eof(), self.dialect, self.comment);
             let found = found.map_err(|[one, other]| {
                 let (one, other) = (Shown(from_ref(&one)).to_string(), Shown(from_ref(&other)).to_string());
                 let reason = format!(
@@ -151,7 +197,7 @@ impl CsvReader {
             })?;
             self.dialect.delimiter = found;
         }
-        Ok(())
+        self.skip_title(options, named.is_none())
     }
 
     fn read_header(&mut self) -> Result<()> {
@@ -184,17 +230,9 @@ impl CsvReader {
             let reason = format!("the header has {} columns, more than {COLUMNS_MAX}", self.fields.len());
             return Err(Error::data(Place::line(self.window.name(), line), reason));
         }
-        let (text, below) = self.window.bytes().split_at(record.len);
+        let text = &self.window.bytes()[..record.len];
         self.header = Header::read(text, &self.fields, self.dialect)
             .map_err(|(name, reason)| Error::data(Place::line(self.window.name(), line).column(&name), reason))?;
-        if let Some(lines) = self.header.is_title(below, self.window.at_eof(), self.dialect, self.line_end) {
-            let above = line + record.newlines.max(1) + lines - 2;
-            let reason = format!(
-                "this line names few of the columns, and line {} names them all; pass over what stands above it with --skip-lines {above}",
-                above + 1
-            );
-            return Err(Error::data(Place::line(self.window.name(), line), reason));
-        }
         self.header_text = Arc::from(text);
         self.window.consume(record.len, record.newlines);
         Ok(())
@@ -292,7 +330,7 @@ impl CsvReader {
                 true => format!("not closed within the limit of {} bytes", self.window.limit()),
                 false => "never closed".to_owned(),
             };
-            return Some((at(offset), format!("the quote that opens here is {closed}")));
+            return Some((at(offset), format!("the quote that opens here is {closed}{UNQUOTED}")));
         }
         if let Err(e) = simdutf8::compat::from_utf8(bytes) {
             let offset = e.valid_up_to();
@@ -305,11 +343,17 @@ impl CsvReader {
             let end = rest.iter().position(|c| matches!(c, b'\r' | b'\n')).unwrap_or(rest.len());
             // The closing quote is the byte before.
             let is_escaped = self.dialect.escape.is_none() && bytes[..offset - 1].ends_with(b"\\");
-            let hint =
-                if is_escaped { "; if a backslash stands before quotes that are data, say --escape '\\'" } else { "" };
+            let hint = if is_escaped {
+                "; if a backslash stands before quotes that are data, say --escape '\\'"
+            } else {
+                UNQUOTED
+            };
             return Some((at(offset), format!("text follows a closing quote: {}{hint}", Shown(&rest[..end]))));
         }
         let width = width?;
+        if let Some(reason) = self.check_joined_rows(record) {
+            return Some((Place::line(self.window.name(), self.window.line), reason));
+        }
         // Delimiters behind the last cell separate nothing.
         let is_data = |field: &Field| field.quoted || field.start < field.end;
         let found = self
@@ -358,12 +402,20 @@ impl RowReader for CsvReader {
         let mut lines = Vec::new();
         let mut texts = self.with_texts.then(|| Texts { header: Arc::clone(&self.header_text), ..Texts::default() });
         let first_row = self.rows_read;
+        let trims = self.wanted.parsing.options.trim;
         let mut bytes_held = 0;
         while lines.len() < BATCH_ROWS_MAX && bytes_held < BATCH_BYTES {
             let Some(record) = self.next_record()? else { break };
-            if self.is_blank() && width > 1 {
+            if self.quoting_undecided && self.fields.iter().any(|field| field.quoted) {
+                self.decide_quoting();
+                continue;
+            }
+            if (self.is_blank() && width > 1) || self.skips(&record) {
                 self.window.consume(record.len, record.newlines);
                 continue;
+            }
+            if (self.named_width..width).contains(&self.fields.len()) {
+                self.fields.resize(width, Field { start: record.len, end: record.len, quoted: false, escaped: false });
             }
             self.rows_read += 1;
             let record = self.up_to_stray_quote(record);
@@ -374,13 +426,15 @@ impl RowReader for CsvReader {
                 continue;
             }
             let bytes = &self.window.bytes()[..record.len];
-            for (field, target) in self.fields.iter().zip(&self.targets) {
+            for ((field, target), has_unquoted) in self.fields.iter().zip(&self.targets).zip(&mut self.has_unquoted) {
                 let Some(column) = target.and_then(|t| columns[t].as_mut()) else { continue };
                 let cell = field.bytes(bytes, self.dialect, &mut self.scratch);
+                let cell = if trims && !field.quoted { crate::number::trim(cell) } else { cell };
                 let null = !field.quoted && (cell.is_empty() || self.null_tokens.iter().any(|t| t == cell));
                 if null {
                     column.push(CellKind::Null, b"");
                 } else {
+                    *has_unquoted |= !field.quoted;
                     column.push(CellKind::Text, cell);
                 }
             }
@@ -390,6 +444,9 @@ impl RowReader for CsvReader {
             bytes_held += record.len;
             lines.push(self.window.line);
             self.window.consume(record.len, record.newlines);
+        }
+        if self.window.at_eof() && self.window.bytes().is_empty() {
+            self.finish(&mut columns, &mut lines);
         }
         let rows = lines.len();
         if rows == 0 {

@@ -47,6 +47,10 @@ pub(super) struct Dialect {
 }
 
 impl Dialect {
+    pub(super) fn unquoted(self) -> Self {
+        Self { quote: crate::ReadOptions::NO_QUOTE, ..self }
+    }
+
     fn needs_escape(&self, c: u8) -> bool {
         c == self.delimiter || c == self.quote || Some(c) == self.escape || matches!(c, b'\r' | b'\n')
     }

@@ -5,105 +5,34 @@ use std::sync::atomic::AtomicU64;
 
 use segfmt::DataType;
 
-use super::{Inferred, Seen};
-use crate::batch::{Batch, CellKind, OnBadRow, RawColumn, ReadOptions, RowReader as _, TextColumn, Wanted};
-use crate::csv::{CsvReader, Header, header};
-use crate::error::{Error, Result, Shown};
-use crate::number::{Look, int, look};
+use super::cells::{Cells, Count, STRAY_TEXTS_MAX};
+use super::{InferOptions, Inferred, Profile, Seen};
+use crate::DecimalMark;
+use crate::batch::{OnBadRow, Wanted};
+use crate::csv::CsvReader;
+use crate::error::{Error, Place, Result, Shown};
+use crate::locale::is_value;
+use crate::number::int;
+use crate::parse_options::Parsing;
 use crate::source::Source;
-
-/// So many texts among numbers may be a slip; more are what the column holds.
-const SLIPS_MAX: usize = 3;
 
 /// Cells of a first line that a message shows, at most.
 const VALUES_SHOWN: usize = 5;
 
-/// What one column was seen to hold.
-#[derive(Default)]
-struct Column {
-    seen: Seen,
-    /// Cells that are numbers, times, true or false.
-    others: u64,
-    /// The first texts, with their lines.
-    texts: Vec<(u64, String)>,
-    /// How many of them are numbers with a comma before the fraction.
-    commas: usize,
-    /// A code with a leading zero makes the column text for good.
-    codes: bool,
-}
-
-impl Column {
-    fn add(&mut self, text: &TextColumn, lines: &[u64]) {
-        for (row, line) in lines.iter().enumerate() {
-            if self.codes || self.texts.len() > SLIPS_MAX {
-                return;
-            }
-            let (kind, bytes) = text.cell(row);
-            if kind == CellKind::Null || bytes.is_empty() {
-                continue;
-            }
-            if self.seen.csv_cell(kind, bytes) {
-                self.codes |= look(bytes) == Look::Code;
-                self.texts.push((*line, Shown(bytes).to_string()));
-                self.commas += usize::from(has_decimal_comma(bytes));
-            } else {
-                self.others += 1;
-            }
-        }
-    }
-
-    /// Where a few cells make a text of a column of numbers, which are they? Or are all of them written with a comma?
-    fn slip(&self, file: &str, name: &str) -> Option<String> {
-        let [(line, value), more @ ..] = self.texts.as_slice() else { return None };
-        if self.commas == self.texts.len() {
-            let name = Shown(name.as_bytes());
-            return Some(format!(
-                "{file}: column {name} is text because its numbers have a comma, as {value} in line {line}"
-            ));
-        }
-        let few = !self.codes && self.texts.len() <= SLIPS_MAX && self.others > self.texts.len() as u64;
-        let more = if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
-        few.then(|| {
-            format!(
-                "{file}: column {} is text because of {value} in line {line}{more}; its {} other cells are none (--null-token {value} makes a NULL of it)",
-                Shown(name.as_bytes()),
-                self.others
-            )
-        })
-    }
-}
-
 pub(super) fn infer(
     source: &Source,
     delimiter: u8,
-    options: &ReadOptions,
+    options: &InferOptions,
     consumed: &Arc<AtomicU64>,
     tick: &mut dyn FnMut(u64) -> Result<()>,
     on_bad_row: &mut OnBadRow<'_>,
-    notes: &mut Vec<String>,
+    parsing: &Parsing,
 ) -> Result<Vec<Inferred>> {
-    let Header { names, nameless } = header(source.open(&Arc::default())?, delimiter, options)?;
-    let wanted = Wanted::new(names.clone(), false);
-    let mut reader = CsvReader::open(source.open(consumed)?, delimiter, options, &wanted)?;
-    let mut columns: Vec<Column> = names.iter().map(|_| Column::default()).collect();
-    let (mut empty_rows, mut first_empty) = (0u64, None);
-    while let Some(batch) = reader.next_batch(on_bad_row)? {
-        tick(batch.rows as u64)?;
-        for (text, column) in batch.columns.iter().zip(&mut columns) {
-            if let RawColumn::Text(text) = text {
-                column.add(text, &batch.lines);
-            }
-        }
-        for row in (0..batch.rows).filter(|row| names.len() > 1 && is_empty(&batch, *row)) {
-            empty_rows += 1;
-            first_empty.get_or_insert(batch.lines[row]);
-        }
-    }
-    if let Some(line) = first_empty {
-        let rows = if empty_rows == 1 { "row has" } else { "rows have" };
-        notes.push(format!("{}: {empty_rows} {rows} no value at all, the first in line {line}", source.name));
-    }
-    if options.header.is_none() && is_row(&names, &nameless, &columns) {
+    let known = Wanted::new(Vec::new(), true).with(parsing);
+    let reader = CsvReader::open_all(source.open(consumed)?, delimiter, &options.read, &known)?;
+    let profile = Profile::scan(reader, &source.name, parsing, tick, on_bad_row)?;
+    let Profile { names, nameless, columns, .. } = &profile;
+    if options.read.header.is_none() && is_row(names, nameless, columns) {
         let values = names.iter().take(VALUES_SHOWN).map(|name| Shown(name.as_bytes()).to_string());
         let reason = format!(
             "its first line has values ({}) where the names of the columns should be; say the names with --header \
@@ -112,26 +41,113 @@ pub(super) fn infer(
         );
         return Err(Error::file(&source.name, reason));
     }
-    notes.extend(columns.iter().zip(&names).filter_map(|(column, name)| column.slip(&source.name, name)));
+    if let Some(line) = second_header(columns).filter(|_| !parsing.options.keep_text && !parsing.options.keep_all_rows)
+    {
+        let reason = format!(
+            "this line has only text above columns of numbers or dates; use --skip-lines {} if it is the header, \
+             --skip-lines {line} --header NAME,... if it holds units, or --keep-all-rows if it is data",
+            line - 1
+        );
+        return Err(Error::data(Place::line(&source.name, line), reason));
+    }
     // What spreadsheets leave behind the last column is none.
-    let there = names.iter().zip(&columns).zip(nameless);
-    let there = there.filter(|((_, column), nameless)| !nameless || !column.seen.is_empty());
-    Ok(there.map(|((name, column), _)| Inferred::seen(name, &column.seen, false)).collect())
+    let there = (0..names.len()).filter(|i| !nameless[*i] || !columns[*i].samples.is_empty());
+    let inferred = there.map(|i| {
+        let has_format = options.time_format.is_some() && options.time_column.as_ref() == Some(&names[i]);
+        let keep_text = parsing.options.keep_text || (has_format && columns[i].dates.any());
+        Ok(Inferred::seen(&names[i], &kinds(&profile, i, keep_text)?, false))
+    });
+    inferred.collect()
+}
+
+/// The kinds of a column's values once they are in plain formats.
+fn kinds(profile: &Profile, column: usize, keep_text: bool) -> Result<Seen> {
+    let (cells, text) = (&profile.columns[column], Seen::of_type(DataType::String));
+    if cells.is_text() {
+        if let Some(reason) = why_text(cells) {
+            profile.note(column, &format!("is text because {reason}"));
+        }
+        return Ok(text);
+    }
+    if cells.are_versions() && profile.columns.iter().any(|other| other.has_unquoted) {
+        profile.note(column, "is text because its quoted values look like versions, such as 1.1 and 1.10");
+        return Ok(text);
+    }
+    if keep_text {
+        return Ok(if cells.numbers.any() || cells.dates.any() || cells.missing.any() { text } else { cells.plain });
+    }
+    let seen = if cells.dates.any() {
+        profile.date_order(column)?;
+        Seen::of_type(DataType::Timestamp)
+    } else {
+        match profile.decimal_mark(column)? {
+            DecimalMark::Comma if !cells.marks.only[0].any() => {
+                cells.plain.with_grouping_points().and(cells.formatted[1])
+            }
+            DecimalMark::Point if !cells.marks.only[1].any() => cells.plain.and(cells.formatted[0]),
+            mark => {
+                let Count { line, example, .. } = &cells.marks.only[1 - mark as usize];
+                profile.note(column, &format!("is text because {example} in line {line} does not fit --decimal-mark"));
+                text
+            }
+        }
+    };
+    if seen.data_type() != DataType::String || seen.are_dates() {
+        profile.note_missing(column);
+    }
+    Ok(seen)
+}
+
+/// Explains a text column that the user probably expects to hold numbers or dates.
+fn why_text(cells: &Cells) -> Option<String> {
+    let at = |count: &Count| format!("{} in line {}", count.example, count.line);
+    let (texts, values) = (&cells.texts, cells.values());
+    if !texts.any() {
+        return match [&cells.marks, &cells.orders].into_iter().find(|votes| votes.is_mixed()) {
+            Some(votes) => Some(format!("it mixes formats: {} and {}", at(&votes.only[0]), at(&votes.only[1]))),
+            None => cells.numbers.any().then(|| format!("{} may be a code", at(&cells.numbers))),
+        };
+    }
+    let has_unit = |cell: &Vec<u8>| {
+        let end = cell.iter().rposition(u8::is_ascii_digit).map_or(0, |last| last + 1);
+        is_value(&cell[..end]) && matches!(&cell[end..], [b'%'] | [b' ', _] | [b' ', _, _] | [b' ', _, _, _])
+    };
+    if cells.samples.iter().all(has_unit) {
+        return Some(format!("its numbers have a unit, such as {}", at(texts)));
+    }
+    let more = match texts.cells {
+        1 => String::new(),
+        count @ ..=STRAY_TEXTS_MAX => format!(" and {} more", count - 1),
+        _ => " and more".to_owned(),
+    };
+    (!cells.has_leading_zeros && values > texts.cells)
+        .then(|| format!("of {}{more} (--null-token {} makes a NULL of it)", at(texts), texts.example))
+}
+
+/// The first row, if it has no value and is all that keeps several columns from having a type.
+fn second_header(columns: &[Cells]) -> Option<u64> {
+    let line = columns.iter().filter(|cells| !cells.samples.is_empty()).map(|cells| cells.first_line).min()?;
+    let filled: Vec<&Cells> = columns.iter().filter(|cells| cells.first_line == line).collect();
+    let is_label =
+        |cells: &&Cells| [cells.texts.line, cells.missing.line].contains(&line) && !is_value(&cells.samples[0]);
+    let spoiled = filled.iter().filter(|c| c.texts.cells == 1 && c.texts.line == line && c.values() > 1).count();
+    let is_enough = spoiled > 1 || (spoiled == filled.len() && columns.len() > 1);
+    (is_enough && filled.iter().all(is_label)).then_some(line)
 }
 
 /// Whether the header is likely a row: in each column that is no text, its cell is a value like those below.
-fn is_row(names: &[String], nameless: &[bool], columns: &[Column]) -> bool {
+fn is_row(names: &[String], nameless: &[bool], columns: &[Cells]) -> bool {
     let named = names.iter().zip(columns).zip(nameless).filter(|(_, nameless)| !**nameless);
-    let typed = named.map(|(column, _)| column).filter(|(_, column)| column.seen.data_type() != DataType::String);
-    let typed: Vec<(&String, &Column)> = typed.collect();
-    let is_value = |(name, column): &(&String, &Column)| {
-        let mut seen = column.seen;
-        // A column may well be called `inf`.
-        look(name.as_bytes()) != Look::Special
-            && !seen.csv_cell(CellKind::Text, name.as_bytes())
-            && seen.data_type() != DataType::String
+    let typed: Vec<_> =
+        named.filter_map(|((name, cells), _)| Some((name, cells, cells.resembles(name.as_bytes())?))).collect();
+    // Dates above numbers name the columns of a cross table.
+    let is_date = |name: &str| {
+        crate::timestamp::millis(name.as_bytes()).is_some() || crate::locale::Date::parse(name.as_bytes()).is_some()
     };
-    !typed.is_empty() && typed.iter().all(is_value) && !are_counted(typed.iter().map(|(name, _)| name.as_str()))
+    let is_period = |name: &str, cells: &Cells| is_date(name) && !cells.dates.any() && !cells.plain.time_like();
+    !typed.is_empty()
+        && typed.iter().all(|(name, cells, resembles)| *resembles && !is_period(name, cells))
+        && !are_counted(typed.iter().map(|(name, ..)| name.as_str()))
 }
 
 /// Whether numbers are names after all: years, as tables with a column for each have them, or numbers that count the columns.
@@ -140,14 +156,4 @@ fn are_counted<'a>(names: impl Iterator<Item = &'a str>) -> bool {
     let Some(numbers) = names.map(|name| int(name.as_bytes())).collect::<Option<Vec<i64>>>() else { return false };
     let in_a_row = numbers.len() > 2 && numbers.windows(2).all(|pair| pair[0].checked_add(1) == Some(pair[1]));
     in_a_row || numbers.iter().all(|number| YEARS.contains(number))
-}
-
-/// `9,50` and `1.234,50`.
-fn has_decimal_comma(bytes: &[u8]) -> bool {
-    let plain = bytes.iter().filter(|c| **c != b'.').map(|c| if *c == b',' { b'.' } else { *c });
-    bytes.contains(&b',') && matches!(look(&plain.collect::<Vec<u8>>()), Look::Fraction | Look::LongFraction)
-}
-
-fn is_empty(batch: &Batch, row: usize) -> bool {
-    batch.columns.iter().all(|column| !matches!(column, RawColumn::Text(text) if text.cell(row).0 != CellKind::Null))
 }

@@ -3,9 +3,11 @@
 //! A type is chosen so that nothing is lost: every value of the column must come back as it was written (numbers by value).
 //! So one code with a leading zero makes its column STRING, one integer past 64 bits makes it BIG_DECIMAL, and a text
 //! timestamp finer than a millisecond stays STRING. In JSON the quotes are the type: "5" is text. Text that is a full
-//! timestamp in every row becomes TIMESTAMP; dates alone stay STRING unless the column is the time column.
+//! timestamp in every row becomes TIMESTAMP; so do dates, unless `ParseOptions::keep_text` is set.
 
+mod cells;
 mod csv;
+mod profile;
 mod schema;
 mod seen;
 mod time;
@@ -23,12 +25,14 @@ use arrow_schema::DataType as Arrow;
 use cluster_types::{ComplexTypeConfig, Schema};
 use segfmt::DataType;
 
+pub(crate) use profile::Profile;
 pub(crate) use seen::Seen;
 
 use crate::avro::Defaults;
 use crate::batch::{BadRow, OnBadRow, ReadOptions, Wanted};
 use crate::complex::Shape;
 use crate::error::{Error, Result, did_you_mean};
+use crate::parse_options::{ParseOptions, Parsing};
 use crate::progress::{Cancel, OnProgress, Phase, Progress};
 use crate::read::Opening;
 use crate::source::{Format, Source, names};
@@ -157,7 +161,8 @@ pub struct Inference {
     pub notes: Vec<String>,
 }
 
-/// A schema named `table` for all columns of all files.
+/// A schema named `table` for all columns of all files, with [`ParseOptions::keep_text`]: transform functions
+/// parse dates and formatted numbers themselves.
 pub fn infer_schema(
     table: &str,
     sources: &[Source],
@@ -165,7 +170,20 @@ pub fn infer_schema(
     on_progress: &OnProgress<'_>,
     cancel: &Cancel,
 ) -> Result<Inference> {
-    let mut notes = Vec::new();
+    let parse = ParseOptions { keep_text: true, ..ParseOptions::default() };
+    infer_schema_with(table, sources, options, &parse, on_progress, cancel)
+}
+
+/// A schema named `table` for all columns of all files.
+pub fn infer_schema_with(
+    table: &str,
+    sources: &[Source],
+    options: &InferOptions,
+    parse: &ParseOptions,
+    on_progress: &OnProgress<'_>,
+    cancel: &Cancel,
+) -> Result<Inference> {
+    let parsing = Parsing { options: parse.clone(), ..Parsing::default() };
     let mut files: Vec<Vec<Inferred>> = Vec::new();
     let bytes_total = sources.iter().map(Source::file_bytes).sum::<Result<u64>>()?;
     let consumed = Arc::new(AtomicU64::new(0));
@@ -186,9 +204,13 @@ pub fn infer_schema(
             Ok(())
         };
         let mut on_bad_row = |bad: BadRow| if options.skip_bad_rows { Ok(()) } else { Err(bad.error) };
-        let mut found = infer_source(source, options, &consumed, &mut tick, &mut on_bad_row, &mut notes)?;
+        let mut found = infer_source(source, options, &consumed, &mut tick, &mut on_bad_row, &parsing)?;
         if let Some(shape) = &shape {
             found = complex::infer(source, shape, &found, &options.read, &mut tick, &mut on_bad_row)?;
+        }
+        for column in found.iter_mut().filter(|column| !parse.keep_text && !column.whole && column.kinds().are_dates())
+        {
+            (column.data_type, column.seen) = (DataType::Timestamp, Some(Seen::of_type(DataType::Timestamp)));
         }
         partition::add_columns(&source.partition, &mut found);
         files.push(found);
@@ -213,11 +235,12 @@ pub fn infer_schema(
             let hint = did_you_mean(name, columns.iter().map(|column| column.name.as_str()));
             Error::Schema(format!("the files have no time column '{name}'{hint}"))
         })?;
-        time::field(column, options.time_format.as_deref(), || {
-            time_range(name, sources, options, shape.as_ref(), cancel)
+        time::field(column, options.time_format.as_deref(), parse.keep_text, || {
+            time_range(name, sources, options, shape.as_ref(), &parsing, cancel)
         })
     });
-    Ok(Inference { schema: schema::build(table, columns, time.transpose()?)?, notes })
+    let schema = schema::build(table, columns, time.transpose()?, parse.keep_column_order)?;
+    Ok(Inference { schema, notes: parsing.notes.take() })
 }
 
 /// Whether there are whole numbers that a double would round.
@@ -287,10 +310,11 @@ fn time_range(
     sources: &[Source],
     options: &InferOptions,
     shape: Option<&Shape>,
+    parsing: &Parsing,
     cancel: &Cancel,
 ) -> Result<time::Range> {
     let (mut range, defaults) = (time::Range::default(), Defaults::default());
-    let wanted = Wanted::new(vec![name.to_owned()], true);
+    let wanted = Wanted::new(vec![name.to_owned()], true).with(parsing);
     for source in sources {
         let opening =
             Opening { source, options: &options.read, wanted: &wanted, defaults: &defaults, shape, threads: 1 };
@@ -311,7 +335,7 @@ fn infer_source(
     consumed: &Arc<AtomicU64>,
     tick: &mut dyn FnMut(u64) -> Result<()>,
     on_bad_row: &mut OnBadRow<'_>,
-    notes: &mut Vec<String>,
+    parsing: &Parsing,
 ) -> Result<Vec<Inferred>> {
     match source.format {
         Format::Parquet => values::check(source, parquet::infer(source)?, tick),
@@ -327,6 +351,6 @@ fn infer_source(
             let stats = json::infer_places(source.open(consumed)?, lines, &options.read, &mut on_record, on_bad_row)?;
             Ok(json::columns(&stats))
         }
-        Format::Csv { delimiter } => csv::infer(source, delimiter, &options.read, consumed, tick, on_bad_row, notes),
+        Format::Csv { delimiter } => csv::infer(source, delimiter, options, consumed, tick, on_bad_row, parsing),
     }
 }

@@ -10,7 +10,7 @@ use super::Inferred;
 use crate::error::{Error, Result, Shown};
 
 /// `time` is the field of the column that has its name.
-pub(super) fn build(table: &str, columns: Vec<Inferred>, time: Option<FieldJson>) -> Result<Schema> {
+pub(super) fn build(table: &str, columns: Vec<Inferred>, time: Option<FieldJson>, keep_order: bool) -> Result<Schema> {
     let mut schema = SchemaJson { schema_name: table.to_owned(), ..SchemaJson::default() };
     for column in columns {
         if time.as_ref().is_some_and(|time| time.name == column.name) {
@@ -27,7 +27,8 @@ pub(super) fn build(table: &str, columns: Vec<Inferred>, time: Option<FieldJson>
         let mut field = FieldJson::new(&column.name, column.data_type.pinot_name());
         field.single_value_field = !column.multi_value;
         let metric = matches!(column.data_type, DataType::Float | DataType::Double | DataType::BigDecimal)
-            && !column.multi_value;
+            && !column.multi_value
+            && !keep_order;
         if metric { &mut schema.metric_field_specs } else { &mut schema.dimension_field_specs }.push(field);
     }
     schema.date_time_field_specs.extend(time);

@@ -122,6 +122,20 @@ impl Seen {
         };
     }
 
+    pub(super) fn has_fractions(self) -> bool {
+        self.0 & (FRACTION | LONG_FRACTION) != 0
+    }
+
+    /// The kinds if every fraction is an integer with a point between its thousands.
+    pub(super) fn with_grouping_points(self) -> Self {
+        if self.0 & FRACTION == 0 { self } else { Self(self.0 & !FRACTION | INT) }
+    }
+
+    /// Dates, alone or beside timestamps that a TIMESTAMP holds exactly.
+    pub(super) fn are_dates(self) -> bool {
+        self.0 & !TIMESTAMP == DATE
+    }
+
     /// Timestamps and dates only.
     pub(crate) fn time_like(self) -> bool {
         self.0 != 0 && self.0 & !(TIMESTAMPS | DATE) == 0

@@ -10,35 +10,47 @@ use super::Inferred;
 use crate::batch::{Batch, CellKind, RawColumn};
 use crate::error::{Error, Result};
 use crate::number;
-use crate::transform::VALID_TIMES;
-
-const UNITS: [&str; 4] = ["SECONDS", "MILLISECONDS", "MICROSECONDS", "NANOSECONDS"];
+use crate::time_format::{INPUT_FORMAT, compact_date_pattern, likely_unit};
 
 /// The column's field of the schema. `said` is Pinot's `format`; `range` looks at the numbers of a column that has such.
-pub(super) fn field(column: &Inferred, said: Option<&str>, range: impl FnOnce() -> Result<Range>) -> Result<FieldJson> {
+pub(super) fn field(
+    column: &Inferred,
+    said: Option<&str>,
+    keep_text: bool,
+    range: impl FnOnce() -> Result<Range>,
+) -> Result<FieldJson> {
     let refuse = |why: String| Err(Error::Schema(format!("column '{}' cannot be the time column: {why}", column.name)));
     if column.multi_value {
         return refuse("it has many values a row".to_owned());
     }
     let is_integer = matches!(column.data_type, DataType::Int | DataType::Long);
+    let is_fraction = matches!(column.data_type, DataType::Double | DataType::BigDecimal);
     let (data_type, format) = match said {
         Some(said) => {
             let format = DateTimeFormat::parse("the time format", said).map_err(|e| Error::Schema(e.to_string()))?;
             let data_type = match format {
                 DateTimeFormat::Epoch { .. } if is_integer => DataType::Long,
+                DateTimeFormat::Epoch { .. } if is_fraction => return Ok(converted(column, said)),
                 DateTimeFormat::Timestamp if is_integer || column.time_like => DataType::Timestamp,
                 DateTimeFormat::SimpleDate { .. } if is_integer => DataType::Long,
                 DateTimeFormat::SimpleDate { .. } if column.typed_time => {
                     return refuse(format!("the files have it as timestamps, which are not written as `{said}`"));
                 }
+                DateTimeFormat::SimpleDate { .. } if !keep_text => return Ok(converted(column, said)),
                 DateTimeFormat::SimpleDate { .. } => DataType::String,
                 _ => return refuse(format!("its values are {}, which is not `{said}`", column.data_type)),
             };
             (data_type, said.to_owned())
         }
-        None if is_integer => {
+        None if is_integer || is_fraction => {
             let range = range()?;
+            if let (Some(unit), Some(pattern)) = (range.unit(), range.date_pattern().filter(|_| is_integer)) {
+                return refuse(format!(
+                    "its numbers fit two formats; use --time-format 1:HOURS:SIMPLE_DATE_FORMAT:{pattern} or --time-format 1:{unit}:EPOCH"
+                ));
+            }
             match range.unit() {
+                Some(unit) if is_fraction => return Ok(converted(column, &format!("1:{unit}:EPOCH"))),
                 Some(unit) => (DataType::Long, format!("1:{unit}:EPOCH")),
                 None => return refuse(range.explain()),
             }
@@ -63,6 +75,14 @@ pub(super) fn field(column: &Inferred, said: Option<&str>, range: impl FnOnce() 
     Ok(field)
 }
 
+/// A TIMESTAMP field that records the format of its input, for this load and later ones.
+fn converted(column: &Inferred, input_format: &str) -> FieldJson {
+    let mut field = FieldJson::new(&column.name, "TIMESTAMP");
+    (field.format, field.granularity) = (Some("TIMESTAMP".to_owned()), Some("1:MILLISECONDS".to_owned()));
+    field.other.insert(INPUT_FORMAT.to_owned(), input_format.into());
+    field
+}
+
 /// The smallest and the greatest number of a column. Zero is left out: it is 1970 in every unit, and often stands for nothing.
 #[derive(Debug, Default)]
 pub(super) struct Range(Option<(i64, i64)>);
@@ -79,7 +99,8 @@ impl Range {
                 let cells = (0..text.len()).map(|row| text.cell(row));
                 let numbers = cells
                     .filter(|(kind, _)| *kind != CellKind::Null)
-                    .filter_map(|(_, b)| number::whole(number::trim(b)));
+                    .map(|(_, b)| number::trim(b))
+                    .filter_map(|b| number::whole(b).or_else(|| number::double(b).map(|v| v as i64)));
                 numbers.filter(|value| *value != 0).for_each(&mut add);
             }
             Some(RawColumn::Arrow(array)) => {
@@ -94,10 +115,12 @@ impl Range {
     /// The one unit in which all of them are likely times.
     fn unit(&self) -> Option<&'static str> {
         let (min, max) = self.0?;
-        UNITS.into_iter().find(|unit| {
-            let format = DateTimeFormat::parse("format", &format!("1:{unit}:EPOCH")).expect("it is a format");
-            [min, max].iter().all(|v| format.epoch_to_millis(*v).is_some_and(|time| VALID_TIMES.contains(&time)))
-        })
+        likely_unit(min).filter(|unit| likely_unit(max) == Some(unit))
+    }
+
+    fn date_pattern(&self) -> Option<&'static str> {
+        let (min, max) = self.0?;
+        compact_date_pattern(min).filter(|pattern| compact_date_pattern(max) == Some(pattern))
     }
 
     fn explain(&self) -> String {

@@ -22,7 +22,7 @@ impl JobSpec {
         };
         let creation = spec.job_type.creates().then(|| {
             let patterns = (&spec.include_file_name_pattern, &spec.exclude_file_name_pattern);
-            let input = (&spec.input_dir_uri, patterns, spec.search_recursively, spec.reading());
+            let input = (&spec.input_dir_uri, patterns, spec.search_recursively, spec.reading(), spec.parse_options());
             (input, spec.name_generator(), spec.overwrite_output, spec.fail_on_empty_segment)
         });
         let push = spec.job_type.pushes().then(|| (spec.push_pattern(), spec.clean_up_output_dir));

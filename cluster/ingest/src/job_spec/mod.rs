@@ -225,6 +225,12 @@ impl JobSpec {
         Ok((format, options))
     }
 
+    pub fn parse_options(&self) -> Result<crate::ParseOptions> {
+        let configs = self.record_reader_spec.as_ref().and_then(|spec| spec.configs.as_ref());
+        crate::ParseOptions::from_properties(&texts(configs))
+            .map_err(|reason| Error::file("job spec", format!("recordReaderSpec: {reason}")))
+    }
+
     pub fn name_generator(&self) -> Result<NameGenerator> {
         let spec = &self.segment_name_generator_spec;
         NameGenerator::new(spec.kind.as_deref(), &texts(spec.configs.as_ref()))

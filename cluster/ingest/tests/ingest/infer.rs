@@ -119,17 +119,22 @@ fn slips_are_named() {
     let folder = tempfile::tempdir().expect("a folder");
     let notes = |text: &str| {
         let source = text_source(folder.path(), "t.csv", text.as_bytes());
-        let found = infer_schema("t", &[source], &InferOptions::default(), &|_| {}, &Cancel::new());
+        let found = cluster_ingest::infer_schema_with(
+            "t",
+            &[source],
+            &InferOptions::default(),
+            &Default::default(),
+            &|_| {},
+            &Cancel::new(),
+        );
         found.expect("a schema").notes
     };
-    let said = notes("id,price,zip\n1,5,01234\n2,7.5,12345\n3,n/a,12346\n,,\nTotal,12.5,\n");
+    let said = notes("id,price,zip\n1,5,01234\n2,7.5,12345\n3,tbd,12346\n,,\nRest,12.5,\n");
     assert_eq!(said.len(), 3, "{said:?}");
     assert!(said[0].contains("1 row has no value at all, the first in line 5"), "{said:?}");
-    assert!(said[1].contains("'id' is text because of 'Total' in line 6"), "{said:?}");
-    assert!(said[2].contains("'price' is text because of 'n/a' in line 4"), "{said:?}");
+    assert!(said[1].contains("'id' is text because of 'Rest' in line 6"), "{said:?}");
+    assert!(said[2].contains("'price' is text because of 'tbd' in line 4"), "{said:?}");
     assert_eq!(notes("id,name\n1,a\n2,b\n"), Vec::<String>::new());
     let said = notes("id;price\n1;9,50\n2;10\n3;1.234,50\n");
-    assert!(
-        said.len() == 1 && said[0].contains("'price' is text because its numbers have a comma, as '9,50' in line 2")
-    );
+    assert!(said.len() == 1 && said[0].contains("'price' has numbers such as '9,50', read with --decimal-mark comma"));
 }

@@ -3,10 +3,12 @@
 use crate::cli::sql::grouped;
 use cluster_ingest::{Phase, Progress};
 use indicatif::{ProgressBar, ProgressStyle};
+use std::collections::HashSet;
+use std::sync::{Mutex, PoisonError};
 
 /// The progress bar on stderr; nothing where stderr is not a terminal.
 #[derive(Debug)]
-pub struct Bar(ProgressBar);
+pub struct Bar(ProgressBar, Mutex<HashSet<String>>);
 
 impl Bar {
     pub fn new(quiet: bool) -> Bar {
@@ -14,7 +16,7 @@ impl Bar {
         let style =
             ProgressStyle::with_template("{msg:32} [{bar:30}] {percent:>3}% {elapsed}").expect("the template is valid");
         bar.set_style(style.progress_chars("=> "));
-        Bar(bar)
+        Bar(bar, Mutex::default())
     }
 
     pub fn show(&self, progress: &Progress) {
@@ -39,6 +41,13 @@ impl Bar {
     /// Prints lines above the bar.
     pub fn print(&self, text: &str) {
         if self.0.is_hidden() { eprintln!("{text}") } else { self.0.suspend(|| eprintln!("{text}")) }
+    }
+
+    /// Prints a note once, though inference and each build report it.
+    pub(in crate::cli) fn note(&self, text: &str) {
+        if self.1.lock().unwrap_or_else(PoisonError::into_inner).insert(text.to_owned()) {
+            self.print(text);
+        }
     }
 
     pub fn finish(&self) {

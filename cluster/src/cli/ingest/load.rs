@@ -69,15 +69,20 @@ impl Load<'_> {
             table_config: self.table.config.clone(),
             options,
         };
-        let report = job.run_giving(on_segment, &|progress| self.bar.show(progress), self.cancel).map_err(|error| {
+        let parse = self.args.parse_options(self.table.inferred);
+        let built = job.run_with(&parse, on_segment, &|progress| self.bar.show(progress), self.cancel);
+        let (report, notes) = built.map_err(|error| {
             let repeated = matches!(error, cluster_ingest::Error::Repeated { .. });
             let error = anyhow::Error::new(error);
             match (repeated, self.args.replace) {
                 (false, _) => error,
                 (true, true) => anyhow!("{error}; leave the file out"),
-                (true, false) => anyhow!("{error}; leave the file out, or load the rows once more with --append"),
+                (true, false) => {
+                    anyhow!("{error}; leave the file out with --skip-loaded, or load the rows once more with --append")
+                }
             }
         })?;
+        notes.iter().for_each(|note| self.bar.note(note));
         if report.segments.is_empty() {
             let names: Vec<&str> = self.sources.iter().map(|source| source.name.as_str()).collect();
             let rejected = match report.reject_files.as_slice() {

@@ -22,7 +22,7 @@ use anyhow::{Context, Result, bail};
 use clap::builder::ArgPredicate;
 use cluster_catalog::command::INPUTS_MAX;
 use cluster_ingest::locate::{self, S3Access};
-use cluster_ingest::{Cancel, Compression, Format, Progress, Source};
+use cluster_ingest::{Cancel, Compression, Format, ParseOptions, Progress, Source};
 use serde_json::Value;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -85,6 +85,17 @@ pub struct IngestArgs {
     /// Replace all rows of the table
     #[arg(long)]
     pub replace: bool,
+    /// Load only the files whose rows are not in the table yet
+    #[arg(long, conflicts_with_all = ["append", "replace", "job"])]
+    skip_loaded: bool,
+    /// Accept numeric times that are outside 1971 to 2071 in their column's unit
+    #[arg(long, conflicts_with = "job")]
+    allow_any_time: bool,
+    /// Accept values such as 007 in a numeric column
+    #[arg(long, conflicts_with = "job")]
+    drop_leading_zeros: bool,
+    #[arg(skip)]
+    pub(super) keep_column_order: bool,
     /// On a bad row, `fail` the load or `reject` the row to a file (reject=FILE) that can be repaired and loaded;
     /// FILE.reasons lists the errors
     #[arg(long, default_value = "fail", value_name = "fail|reject[=FILE]")]
@@ -104,6 +115,16 @@ pub struct IngestArgs {
 }
 
 impl IngestArgs {
+    fn parse_options(&self, is_first_load: bool) -> ParseOptions {
+        let mut options = self.reading.parse_options();
+        options.keep_column_order = self.keep_column_order;
+        options.drop_leading_zeros = self.drop_leading_zeros;
+        // Inference has just checked the times, or the user has given their format.
+        options.allow_any_time = self.allow_any_time || is_first_load;
+        options.time_format = self.time_column.clone().zip(self.time_format.clone());
+        options
+    }
+
     /// The file for rejected rows, if they are to be rejected.
     pub fn on_error(&self, sources: &[Source]) -> Result<Option<PathBuf>> {
         match self.on_error.split_once('=').map_or((self.on_error.as_str(), None), |(how, file)| (how, Some(file))) {
@@ -179,18 +200,35 @@ pub fn ingest(args: &IngestArgs) -> Result<Outcome> {
         bail!("{} files, and one push takes {INPUTS_MAX}; load them in parts", places.len());
     }
     let on_bytes = |progress: &Progress| bar.show(progress);
-    let sources = locate::open(&places, args.format, folder.path(), &S3Access::default(), &on_bytes, &cancel)?;
+    let mut sources = locate::open(&places, args.format, folder.path(), &S3Access::default(), &on_bytes, &cancel)?;
     let on_error = args.on_error(&sources)?;
-    let fingerprint = file_push::fingerprint(&sources, &cancel).context("read the files")?;
     let table = TablePlan::make(args, &controller, &sources, &|progress| bar.show(progress), &cancel)?;
     if !args.json && table.inferred {
         bar.print(&format!("columns of `{}`, found by reading the files:\n{}", table.raw_name, table.describe()));
     }
-    table.notes.iter().for_each(|note| bar.print(note));
+    table.notes.iter().for_each(|note| bar.note(note));
+    if args.skip_loaded {
+        sources = new_sources(sources, &controller, &table, &bar, &cancel)?;
+        if sources.is_empty() {
+            bar.finish();
+            return Ok(Outcome {
+                table: table.raw_name.clone(),
+                schema: serde_json::to_value(&table.schema).context("write the schema")?,
+                segments: 0,
+                rows: 0,
+                bytes: 0,
+                rows_rejected: 0,
+                reject_files: Vec::new(),
+                seconds: started.elapsed().as_secs_f64(),
+                advice: None,
+            });
+        }
+    }
+    let fingerprint = file_push::fingerprint(&sources, &cancel).context("read the files")?;
     let loaded = match (args.append, args.replace || !table.exists) {
         (true, _) => None,
         (false, true) => Some(HashMap::new()),
-        (false, false) => Some(loaded(&controller, &table.raw_name, &fingerprint)?),
+        (false, false) => Some(loaded(&controller, &table.raw_name, Some(&fingerprint))?),
     };
     for setting in super::unused_settings::of_documents(&table.config, &table.schema) {
         bar.print(&format!("warning: {setting}"));
@@ -234,14 +272,35 @@ pub fn ingest(args: &IngestArgs) -> Result<Outcome> {
     })
 }
 
+/// Drops the files that the table has, and copies of earlier files in the list.
+fn new_sources(
+    sources: Vec<Source>,
+    controller: &Client,
+    table: &TablePlan,
+    bar: &Bar,
+    cancel: &Cancel,
+) -> Result<Vec<Source>> {
+    let mut known = if table.exists { loaded(controller, &table.raw_name, None)? } else { HashMap::new() };
+    let (mut new, mut skipped) = (Vec::new(), Vec::new());
+    for source in sources {
+        let columns = table.schema.columns().iter().map(|column| column.name.clone()).collect();
+        match known.insert(file_push::content_digest(&source, columns, cancel)?, source.name.clone()) {
+            None => new.push(source),
+            Some(_) => skipped.push(source.name),
+        }
+    }
+    find::left_out(&skipped, "rows are loaded already", &|text| bar.print(text));
+    Ok(new)
+}
+
 /// The files whose rows are in the table, by the digest of what they hold, and where. The very same files are refused at once:
 /// the catalog would do it as well, when all is built.
-fn loaded(controller: &Client, raw_name: &str, fingerprint: &str) -> Result<HashMap<u64, String>> {
-    let prefix = format!("{}_", file_push::name_prefix(raw_name, fingerprint));
+fn loaded(controller: &Client, raw_name: &str, fingerprint: Option<&str>) -> Result<HashMap<u64, String>> {
+    let prefix = fingerprint.map(|fingerprint| format!("{}_", file_push::name_prefix(raw_name, fingerprint)));
     let segments = controller.get(&format!("/segments/{}/metadata?type=OFFLINE", encode(raw_name)))?.success()?;
     let mut loaded = HashMap::new();
     for (name, segment) in segments.as_object().context("the controller's list of segments is damaged")? {
-        if name.starts_with(&prefix) {
+        if prefix.as_ref().is_some_and(|prefix| name.starts_with(prefix)) {
             bail!(
                 "the same data is in table `{raw_name}` already (segment {name}); --append adds it once more, --replace replaces all rows of the table"
             );

@@ -3,10 +3,10 @@
 use super::IngestArgs;
 use crate::cli::client::{Client, encode};
 use anyhow::{Context, Result, bail};
-use cluster_ingest::{Cancel, InferOptions, Inference, OnProgress, Source, infer_schema};
+use cluster_ingest::table_settings::INFERRED_SCHEMA;
+use cluster_ingest::{Cancel, InferOptions, Inference, OnProgress, Source, infer_schema_with};
 use cluster_types::{DateTimeFormat, Role, Schema, TableConfig, TableName, TableType};
 use serde_json::{Map, Value, json};
-use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -59,7 +59,10 @@ impl TablePlan {
                     schema.name()
                 );
             }
-            let config = given_config.unwrap_or_else(|| default_config(&name, &schema, args));
+            let mut config = given_config.unwrap_or_else(|| default_config(&name, &schema, args));
+            if inferred && let Value::Object(custom) = config.metadata.entry("customConfigs").or_insert(json!({})) {
+                custom.entry(INFERRED_SCHEMA).or_insert(json!("true"));
+            }
             check_name(&config, &raw_name)?;
             config.validate(&schema)?;
             return Ok(TablePlan {
@@ -159,7 +162,7 @@ impl TablePlan {
 
 fn read_document<T>(path: Option<&std::path::Path>, parse: fn(&str) -> cluster_types::Result<T>) -> Result<Option<T>> {
     let Some(path) = path else { return Ok(None) };
-    let text = fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
+    let text = cluster_ingest::read_document(path).with_context(|| format!("read {}", path.display()))?;
     parse(&text).map(Some).with_context(|| path.display().to_string())
 }
 
@@ -187,7 +190,7 @@ fn infer(
         complex_types: config.and_then(TableConfig::complex_types).cloned(),
         skip_bad_rows: args.on_error(sources)?.is_some(),
     };
-    Ok(infer_schema(raw_name, sources, &options, on_progress, cancel)?)
+    Ok(infer_schema_with(raw_name, sources, &options, &args.parse_options(true), on_progress, cancel)?)
 }
 
 /// Standard nulls, the time column and the sort order that were asked for; the rest is Pinot's default.
