@@ -79,12 +79,14 @@ fn a_file_of_the_web_is_whole_or_an_error() {
         format!("HTTP/1.1 200 OK\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{body}")
     };
     let rows = "id,n\n1,a\n2,b\n";
-    let server = web(vec![
+    let answers = [
         answer(rows.len(), rows),
         answer(rows.len() + 5, rows),
         format!("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n{:x}\r\n{rows}\r\n", rows.len()),
         "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\nConnection: close\r\n\r\n".to_owned(),
-    ]);
+    ];
+    // A cut download is tried six times.
+    let server = web(answers.into_iter().zip([1, 6, 6, 1]).flat_map(|(answer, times)| vec![answer; times]).collect());
     let outcome = ingest(&node, &format!("{server}/x.csv?token=secret"), "t", &[]);
     assert_eq!(outcome.unwrap()["rows"], 2);
     for (table, words) in [("cut", "cut"), ("chunk", "cut"), ("gone", "404")] {

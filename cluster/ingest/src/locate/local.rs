@@ -63,11 +63,7 @@ fn walk(folder: &Path, found: &mut Found) -> Result<()> {
         () => None,
     };
     if let Some(kind) = kind {
-        let reason = format!(
-            "this is a table of {kind}, and only its log says which of its files have rows that still count; write its rows to \
-             Parquet with a program that reads {kind}, and load that"
-        );
-        return Err(Error::file(&folder.display().to_string(), reason));
+        return Err(table_format_error(&folder.display().to_string(), kind));
     }
     for entry in entries {
         let path = entry.path();
@@ -85,6 +81,14 @@ fn walk(folder: &Path, found: &mut Found) -> Result<()> {
         }
     }
     Ok(())
+}
+
+pub(super) fn table_format_error(folder: &str, kind: &str) -> Error {
+    let reason = format!(
+        "this is a table of {kind}, and only its log says which of its files have rows that still count; write its rows to \
+         Parquet with a program that reads {kind}, and load that"
+    );
+    Error::file(folder, reason)
 }
 
 fn has_iceberg(metadata: &Path) -> bool {

@@ -5,6 +5,8 @@
 
 mod local;
 mod remote;
+mod retry;
+mod s3;
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -36,7 +38,7 @@ impl Place {
         match self {
             Place::Stdin => "standard input".to_owned(),
             Place::Local(path) => path.display().to_string(),
-            Place::Web(url) => url.split(['?', '#']).next().unwrap_or(url).to_owned(),
+            Place::Web(url) => redacted(url),
             Place::Object { bucket, key } => format!("s3://{bucket}/{key}"),
         }
     }
@@ -45,6 +47,20 @@ impl Place {
     pub fn has_known_format(&self) -> bool {
         Format::of_file(&self.name()).is_some()
     }
+}
+
+/// A URL without its credentials and query, for messages. Other text is unchanged.
+pub fn redacted(text: &str) -> String {
+    let Some((scheme, rest)) = text.split_once("://") else { return text.to_owned() };
+    let authority = rest.split(['/', '?', '#']).next().unwrap_or(rest);
+    // A password with an unescaped `/`, `?` or `#` makes the authority end in what is not a port.
+    let is_cut =
+        authority.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_err() && !port.contains(['@', ']']));
+    let (mask, rest) = match if is_cut { rest } else { authority }.rfind('@') {
+        Some(at) => ("***", &rest[at..]),
+        None => ("", rest),
+    };
+    format!("{scheme}://{mask}{}", rest.split(['?', '#']).next().unwrap_or(rest))
 }
 
 /// Where S3 is and who asks; what is not said here the usual `AWS_*` variables say.
@@ -83,7 +99,7 @@ pub fn expand(text: &str, s3: &S3Access, cancel: &Cancel) -> Result<Found> {
             "file" => local::expand(Path::new(rest.strip_prefix("localhost").unwrap_or(rest))),
             "http" | "https" => Ok(Found::one(Place::Web(text.to_owned()))),
             "s3" | "s3a" => remote::expand(text, rest, s3, cancel),
-            _ => Err(Error::file(text, format!("{scheme}:// is not read; file, http, https and s3 are"))),
+            _ => Err(Error::file(&redacted(text), format!("{scheme}:// is not read; file, http, https and s3 are"))),
         },
         // `file:/x` is how Java writes it.
         None => local::expand(Path::new(text.strip_prefix("file:").unwrap_or(text))),
@@ -178,21 +194,21 @@ fn common_folder(places: &[Place]) -> Option<&Path> {
 /// A small text: a schema, a config.
 pub fn read_text(text: &str, s3: &S3Access, cancel: &Cancel) -> Result<String> {
     const BYTES_MAX: u64 = 16 << 20;
-    let too_large = || Error::file(text, format!("the document is larger than {BYTES_MAX} bytes"));
+    let too_large = || Error::file(&redacted(text), format!("the document is larger than {BYTES_MAX} bytes"));
     let place = match expand(text, s3, cancel)?.places.as_slice() {
         [place @ (Place::Web(_) | Place::Object { .. })] => place.clone(),
         [Place::Local(path)] => {
-            let read = std::fs::metadata(path).and_then(|m| Ok((m.len(), std::fs::read_to_string(path)?)));
+            let read = std::fs::metadata(path).and_then(|m| Ok((m.len(), crate::read_document(path)?)));
             let (bytes, document) = read.map_err(Error::io("cannot read", path))?;
             return if bytes <= BYTES_MAX { Ok(document) } else { Err(too_large()) };
         }
-        _ => return Err(Error::file(text, "it is not one document")),
+        _ => return Err(Error::file(&redacted(text), "it is not one document")),
     };
     let folder = tempfile::tempdir().map_err(Error::io("cannot make a folder in", std::env::temp_dir()))?;
     let copy = folder.path().join("document");
     let on_bytes = |bytes: u64, _: Option<u64>| if bytes <= BYTES_MAX { Ok(()) } else { Err(too_large()) };
     remote::Client::new(s3)?.copy(&place, &copy, &on_bytes, cancel)?;
-    std::fs::read_to_string(&copy).map_err(|e| Error::file(text, e.to_string()))
+    crate::read_document(&copy).map_err(|e| Error::file(&redacted(text), e.to_string()))
 }
 
 /// Told the bytes that were copied, and how many there are where that is known; an error stops the copy.

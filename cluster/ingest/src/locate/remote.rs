@@ -3,18 +3,20 @@
 use std::collections::HashMap;
 use std::fs::File;
 use std::future::Future;
-use std::io::Write;
+use std::io::{Seek, Write};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
-use object_store::path::Path as Key;
-use object_store::{ClientOptions, ObjectStore, ObjectStoreExt, RetryConfig};
+use object_store::aws::AmazonS3;
+use object_store::{ClientOptions, GetOptions, GetRange, ObjectStore};
+use reqwest::StatusCode;
+use reqwest::header::{CONTENT_RANGE, ETAG, IF_RANGE, LAST_MODIFIED, RANGE};
 use tokio::runtime::Runtime;
 
-use super::{Found, OnBytes, Place, S3Access, local};
+use super::retry::Backoff;
+use super::{Found, OnBytes, Place, S3Access, local, redacted, s3};
 use crate::error::{Error, Result};
 use crate::progress::Cancel;
 
@@ -43,19 +45,21 @@ impl Client {
     pub(super) fn copy(&mut self, from: &Place, to: &Path, on_bytes: &OnBytes<'_>, cancel: &Cancel) -> Result<()> {
         let name = from.name();
         let file = File::create(to).map_err(Error::io("cannot make", to))?;
-        let mut out = Copy { file, to, name: &name, bytes: 0, total: None, on_bytes };
+        let mut out = Copy { file, to, name: &name, bytes: 0, total: None, version: None, on_bytes };
         match from {
             Place::Web(url) => {
                 let client = self.web()?;
-                self.runtime.block_on(copy_web(&client, url, &mut out, cancel))?;
+                let download = out.download(async |out| copy_web(&client, url, out).await);
+                self.runtime.block_on(unless_cancelled(download, cancel))??;
             }
             Place::Object { bucket, key } => {
                 let store = self.bucket(bucket)?;
-                self.runtime.block_on(copy_object(&store, key, &mut out, cancel))?;
+                let download = out.download(async |out| copy_object(&store, key, out).await);
+                self.runtime.block_on(unless_cancelled(download, cancel))??;
             }
             Place::Local(_) | Place::Stdin => unreachable!("these are not remote"),
         }
-        out.finish()
+        Ok(())
     }
 
     fn web(&mut self) -> Result<reqwest::Client> {
@@ -77,24 +81,8 @@ impl Client {
             .with_read_timeout(SILENCE_MAX)
             // Plain HTTP is what a server of one's own often speaks; AWS itself is asked by HTTPS.
             .with_allow_http(true);
-        let retry = RetryConfig { max_retries: 3, retry_timeout: Duration::from_secs(30), ..RetryConfig::default() };
-        let mut store = AmazonS3Builder::from_env();
-        for (key, value) in [
-            (AmazonS3ConfigKey::Region, &self.s3.region),
-            (AmazonS3ConfigKey::Endpoint, &self.s3.endpoint),
-            (AmazonS3ConfigKey::AccessKeyId, &self.s3.access_key),
-            (AmazonS3ConfigKey::SecretAccessKey, &self.s3.secret_key),
-        ] {
-            if let Some(value) = value {
-                store = store.with_config(key, value);
-            }
-        }
-        let store = store
-            .with_bucket_name(bucket)
-            .with_client_options(options)
-            .with_retry(retry)
-            .build()
-            .map_err(|e| Error::file(&format!("s3://{bucket}"), reason(&e)))?;
+        let store =
+            s3::store(bucket, &self.s3, options).map_err(|e| Error::file(&format!("s3://{bucket}"), reason(&e)))?;
         let store = Arc::new(store);
         self.buckets.insert(bucket.to_owned(), Arc::clone(&store));
         Ok(store)
@@ -104,8 +92,8 @@ impl Client {
 /// The objects that `s3://bucket/key` means: below a key that ends with a slash, or fitting a pattern.
 pub(super) fn expand(text: &str, rest: &str, s3: &S3Access, cancel: &Cancel) -> Result<Found> {
     let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
-    if bucket.is_empty() {
-        return Err(Error::file(text, "an address of S3 is s3://BUCKET/KEY"));
+    if bucket.is_empty() || bucket.contains('@') || (bucket.contains(':') && key.contains('@')) {
+        return Err(Error::file(&redacted(text), "an address of S3 is s3://BUCKET/KEY"));
     }
     let is_pattern = key.contains(['*', '?', '[']);
     if !is_pattern && !key.is_empty() && !key.ends_with('/') {
@@ -117,18 +105,23 @@ pub(super) fn expand(text: &str, rest: &str, s3: &S3Access, cancel: &Cancel) -> 
         None
     };
     let fixed = key.find(['*', '?', '[']).unwrap_or(key.len());
-    let folder = key[..fixed].rfind('/').map_or("", |slash| &key[..slash]);
+    let folder = key[..fixed].rfind('/').map_or("", |slash| &key[..=slash]);
     let mut client = Client::new(s3)?;
     let store = client.bucket(bucket)?;
     let listed = client.runtime.block_on(async {
-        let prefix = (!folder.is_empty()).then(|| Key::from(folder));
+        let prefix = (!folder.is_empty()).then(|| s3::path(folder)).transpose();
+        let prefix = prefix.map_err(|e| Error::file(text, reason(&e)))?;
         let mut objects = store.list(prefix.as_ref());
         let mut keys = Vec::new();
         while let Some(object) = unless_cancelled(objects.next(), cancel).await? {
             let object = object.map_err(|e| Error::file(text, format!("cannot be listed: {}", reason(&e))))?;
+            let key = s3::key(&object.location);
+            if let (None, Some(kind)) = (&pattern, key.get(folder.len()..).and_then(table_format)) {
+                return Err(local::table_format_error(text, kind));
+            }
             // What consoles make for a folder, and parts without a row.
-            if object.size > 0 {
-                keys.push(object.location.to_string());
+            if object.size > 0 && key.starts_with(folder) {
+                keys.push(key);
             }
         }
         Ok::<_, Error>(keys)
@@ -148,35 +141,89 @@ pub(super) fn expand(text: &str, rest: &str, s3: &S3Access, cancel: &Cancel) -> 
     Ok(Found { places, listed: true, hidden })
 }
 
-async fn copy_web(client: &reqwest::Client, url: &str, out: &mut Copy<'_>, cancel: &Cancel) -> Result<()> {
-    let answer = unless_cancelled(client.get(url).send(), cancel).await?;
-    let mut answer = answer.map_err(|e| Error::file(out.name, reason(&e.without_url())))?;
-    if !answer.status().is_success() {
-        return Err(Error::file(out.name, format!("the server answers {}", answer.status())));
-    }
-    out.total = answer.content_length();
-    while let Some(part) =
-        unless_cancelled(answer.chunk(), cancel).await?.map_err(|e| out.cut(&reason(&e.without_url())))?
-    {
-        out.write(&part)?;
-    }
-    Ok(())
+/// The table format whose log a key belongs to.
+fn table_format(key: &str) -> Option<&'static str> {
+    key.split('/').find_map(|folder| match folder {
+        "_delta_log" => Some("Delta Lake"),
+        ".hoodie" => Some("Hudi"),
+        "metadata" if key.ends_with(".metadata.json") => Some("Iceberg"),
+        _ => None,
+    })
 }
 
-async fn copy_object(store: &AmazonS3, key: &str, out: &mut Copy<'_>, cancel: &Cancel) -> Result<()> {
-    let path = Key::parse(key).unwrap_or_else(|_| Key::from(key));
-    let object = unless_cancelled(store.get(&path), cancel).await?.map_err(|e| match e {
-        object_store::Error::NotFound { .. } => {
-            Error::file(out.name, "there is no such object or bucket; for all below a folder end it with a slash")
+/// How one request of a download ended, unless its error is final.
+enum Attempt {
+    Ended,
+    Interrupted(String),
+}
+
+async fn copy_web(client: &reqwest::Client, url: &str, out: &mut Copy<'_>) -> Result<Attempt> {
+    let mut backoff = Backoff::for_throttling();
+    let mut response = loop {
+        let mut request = client.get(url);
+        if let Some(version) = out.resumable() {
+            request = request.header(RANGE, format!("bytes={}-", out.bytes)).header(IF_RANGE, version);
         }
-        e => Error::file(out.name, reason(&e)),
-    })?;
-    out.total = Some(object.meta.size);
-    let mut parts = object.into_stream();
-    while let Some(part) = unless_cancelled(parts.next(), cancel).await? {
-        out.write(&part.map_err(|e| out.cut(&reason(&e)))?)?;
+        match request.send().await {
+            Err(e) if e.is_builder() || e.is_redirect() => return Err(Error::file(out.name, reason(&e.without_url()))),
+            Err(e) => return Ok(Attempt::Interrupted(reason(&e.without_url()))),
+            Ok(response) if backoff.retries(response.status(), response.headers()).await => {}
+            Ok(response) => break response,
+        }
+    };
+    let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok());
+    let version = header(ETAG).filter(|tag| !tag.starts_with("W/")).or(header(LAST_MODIFIED)).map(str::to_owned);
+    match response.status() {
+        StatusCode::PARTIAL_CONTENT | StatusCode::RANGE_NOT_SATISFIABLE => {
+            let range = header(CONTENT_RANGE).filter(|range| range.starts_with(&format!("bytes {}-", out.bytes)));
+            let Some(range) = range.filter(|_| version.is_none() || out.bytes == 0 || version == out.version) else {
+                out.version = None;
+                return Ok(Attempt::Interrupted("the server sent another range or version of the file".to_owned()));
+            };
+            out.total = out.total.or_else(|| range.rsplit('/').next()?.parse().ok());
+        }
+        status if status.is_success() => out.restart(response.content_length(), version)?,
+        status => return Err(Error::file(out.name, format!("the server answers {status}"))),
     }
-    Ok(())
+    loop {
+        match response.chunk().await {
+            Ok(Some(part)) => out.write(&part)?,
+            Ok(None) => return Ok(Attempt::Ended),
+            Err(e) => return Ok(Attempt::Interrupted(reason(&e.without_url()))),
+        }
+    }
+}
+
+async fn copy_object(store: &AmazonS3, key: &str, out: &mut Copy<'_>) -> Result<Attempt> {
+    let path = s3::path(key).map_err(|e| Error::file(out.name, reason(&e)))?;
+    let if_match = out.resumable().map(str::to_owned);
+    let range = if_match.is_some().then_some(GetRange::Offset(out.bytes));
+    let object = match store.get_opts(&path, GetOptions { if_match, range, ..GetOptions::default() }).await {
+        Ok(object) => object,
+        Err(object_store::Error::NotFound { .. }) => {
+            return Err(Error::file(
+                out.name,
+                "there is no such object or bucket; for all below a folder end it with a slash",
+            ));
+        }
+        Err(object_store::Error::Precondition { .. }) => {
+            out.version = None;
+            return Ok(Attempt::Interrupted("the object was replaced during the download".to_owned()));
+        }
+        Err(e) if out.total.is_some() => return Ok(Attempt::Interrupted(reason(&e))),
+        Err(e) => return Err(Error::file(out.name, reason(&e))),
+    };
+    if object.range.start == 0 {
+        out.restart(Some(object.meta.size), object.meta.e_tag.clone())?;
+    }
+    let mut parts = object.into_stream();
+    while let Some(part) = parts.next().await {
+        match part {
+            Ok(part) => out.write(&part)?,
+            Err(e) => return Ok(Attempt::Interrupted(reason(&e))),
+        }
+    }
+    Ok(Attempt::Ended)
 }
 
 /// The file that a remote one is copied to.
@@ -186,6 +233,8 @@ struct Copy<'a> {
     name: &'a str,
     bytes: u64,
     total: Option<u64>,
+    /// The ETag or modification time. Without one, resuming could join two versions of the file.
+    version: Option<String>,
     on_bytes: &'a OnBytes<'a>,
 }
 
@@ -201,10 +250,30 @@ impl Copy<'_> {
         Error::file(self.name, format!("the connection was cut after {}{of} bytes: {reason}", self.bytes))
     }
 
-    fn finish(self) -> Result<()> {
-        match self.total {
-            Some(total) if total != self.bytes => Err(self.cut("the server promised another length")),
-            _ => Ok(()),
+    fn resumable(&self) -> Option<&str> {
+        self.version.as_deref().filter(|_| self.bytes > 0)
+    }
+
+    fn restart(&mut self, total: Option<u64>, version: Option<String>) -> Result<()> {
+        (self.bytes, self.total, self.version) = (0, total, version);
+        self.file.set_len(0).and_then(|()| self.file.rewind()).map_err(Error::io("cannot write", self.to))
+    }
+
+    /// Repeats `attempt` until the file is complete. Getting further than before renews the retry budget.
+    async fn download(&mut self, attempt: impl AsyncFn(&mut Self) -> Result<Attempt>) -> Result<()> {
+        let (mut backoff, mut furthest) = (Backoff::for_connections(), 0);
+        loop {
+            let reason = match attempt(self).await? {
+                Attempt::Ended if self.total.is_none_or(|total| total == self.bytes) => return Ok(()),
+                Attempt::Ended => "the server promised another length".to_owned(),
+                Attempt::Interrupted(reason) => reason,
+            };
+            if self.bytes > furthest {
+                (backoff, furthest) = (Backoff::for_connections(), self.bytes);
+            }
+            if !backoff.wait(Duration::ZERO).await {
+                return Err(if furthest == 0 { Error::file(self.name, reason) } else { self.cut(&reason) });
+            }
         }
     }
 }
@@ -222,5 +291,5 @@ async fn unless_cancelled<T>(answer: impl Future<Output = T>, cancel: &Cancel) -
 
 /// An error and its causes on one line, each said once.
 fn reason(error: &dyn std::error::Error) -> String {
-    crate::guard::one_line(error)
+    crate::guard::one_line(error).split(' ').map(redacted).collect::<Vec<_>>().join(" ")
 }

@@ -76,12 +76,12 @@ fn filled(text: &str, values: &[(String, String)]) -> String {
 
 pub fn run(args: &IngestArgs, path: &Path, bar: &Bar, cancel: &Cancel) -> Result<Outcome> {
     let started = Instant::now();
-    let text = fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
-    let text = filled(text.trim_start_matches('\u{feff}'), &args.values);
+    let text = cluster_ingest::read_document(path).with_context(|| format!("read {}", path.display()))?;
+    let text = filled(&text, &args.values);
     let spec = JobSpec::parse(&path.display().to_string(), &text)?;
     if spec.job_type.creates() {
         // An invalid value would hide the effect of the keys next to it.
-        spec.reading().and_then(|_| spec.name_generator())?;
+        spec.reading().and(spec.parse_options()).and_then(|_| spec.name_generator())?;
     }
     let unused = unused_settings::find("job spec", &JobSpec::document(&text)?, JobSpec::effect);
     let controllers = controllers(args, &spec)?;
@@ -230,6 +230,7 @@ impl Job<'_> {
             }
         }
         if taken.is_empty() {
+            let uri = locate::redacted(uri);
             bail!("inputDirURI `{uri}`: no file there fits includeFileNamePattern and excludeFileNamePattern");
         }
         Ok(taken)
@@ -244,7 +245,9 @@ impl Job<'_> {
         output: Option<&Path>,
         made: &mut Made,
     ) -> Result<()> {
-        let report = job.run(&|progress| self.bar.show(progress), self.cancel)?;
+        let (report, notes) =
+            job.run_with(&self.spec.parse_options()?, &|_| Ok(()), &|progress| self.bar.show(progress), self.cancel)?;
+        notes.iter().for_each(|note| self.bar.note(note));
         if report.segments.is_empty() && self.spec.fail_on_empty_segment {
             bail!("{input}: it has no rows, and failOnEmptySegment is true");
         }
