@@ -24,3 +24,11 @@ test("rows are saved as they are", () => {
   const back = parse(json(columns, rows));
   assert.deepEqual(back, [{ id: 9007199254740993n, 'a "b"': 'x,"y"\n', tags: ["a", "b"] }, { id: null, 'a "b"': "", tags: [] }]);
 });
+
+test("text that looks like a formula stays text in a spreadsheet", () => {
+  const columns = [{ name: "=a", type: "STRING" }, { name: "n", type: "BIG_DECIMAL" }];
+  for (const text of ["=1+1", "+49 30", "-2+3", "@home", "-2"]) {
+    assert.equal(csv(columns, [[text, "-1.5"]]), `'=a,n\r\n'${text},-1.5\r\n`);
+    assert.equal(tsv([[text, "-1.5", -2]], columns), `'${text}\t-1.5\t-2`);
+  }
+});

@@ -32,6 +32,9 @@ pub struct SqlArgs {
     /// Print rows as CSV with a header
     #[arg(long)]
     csv: bool,
+    /// Write CSV for a spreadsheet: a byte order mark, and an apostrophe before text that starts with =, +, - or @
+    #[arg(long, conflicts_with_all = ["json", "records"])]
+    spreadsheet: bool,
     /// Print one line per column; automatic for short results that are wider than the terminal
     #[arg(long, short = 'x', conflicts_with_all = ["json", "csv"])]
     records: bool,
@@ -59,17 +62,19 @@ pub enum Output {
 }
 
 impl Output {
-    fn sink(&self) -> Result<Box<dyn Sink>> {
+    fn sink(&self, spreadsheet: bool) -> Result<Box<dyn Sink>> {
+        let out = || BufWriter::with_capacity(1 << 16, io::stdout());
         match self {
-            Output::Print(format) => Ok(format.printer(BufWriter::with_capacity(1 << 16, io::stdout()))),
-            Output::File(path) => answer::file::create(path),
+            Output::Print(Format::Csv) => Ok(answer::print::csv(out(), spreadsheet)),
+            Output::Print(format) => Ok(format.printer(out())),
+            Output::File(path) => answer::file::create_for(path, spreadsheet),
         }
     }
 }
 
 impl SqlArgs {
     fn to(&self) -> Output {
-        match (&self.output, self.json, self.csv) {
+        match (&self.output, self.json, self.csv || self.spreadsheet) {
             (Some(path), ..) => Output::File(path.clone()),
             (_, true, _) => Output::Print(Format::Json),
             (_, _, true) => Output::Print(Format::Csv),
@@ -93,7 +98,12 @@ pub fn run(args: SqlArgs) -> Result<()> {
     let asker = |broker: &str| {
         let quic = args.quic.then(|| QuicBroker::new(broker, runtime.handle().clone())).transpose()?;
         let client = Client::broker(quic.as_ref().map_or(broker, QuicBroker::first_address))?;
-        Ok::<_, anyhow::Error>(Asker { client, options: args.options.clone(), quic: quic.map(Arc::new) })
+        Ok::<_, anyhow::Error>(Asker {
+            client,
+            options: args.options.clone(),
+            quic: quic.map(Arc::new),
+            spreadsheet: args.spreadsheet,
+        })
     };
     let text = match args.query.as_deref() {
         None if io::stdin().is_terminal() => return prompt::run(&asker(&args.broker)?, &runtime, &args.to()),
@@ -120,7 +130,7 @@ pub fn answer(runtime: &Runtime, asker: &Asker, query: &str, reading: &ReadArgs,
     let Some(files) = LocalFiles::load(query, reading)? else {
         return runtime.block_on(asker.ask_or_cancel(query, to));
     };
-    let own = Asker::new(Client::broker(&files.broker())?, asker.options.clone());
+    let own = Asker { client: Client::broker(&files.broker())?, quic: None, ..asker.clone() };
     let answer = runtime.block_on(own.ask_or_cancel(&files.sql, to));
     files.stop()?;
     answer
@@ -166,11 +176,12 @@ pub struct Asker {
     options: Vec<String>,
     /// Replaces `client` if present.
     pub(super) quic: Option<Arc<QuicBroker>>,
+    spreadsheet: bool,
 }
 
 impl Asker {
     pub fn new(client: Client, options: Vec<String>) -> Asker {
-        Asker { client, options, quic: None }
+        Asker { client, options, quic: None, spreadsheet: false }
     }
 
     pub fn client(&self) -> &Client {
@@ -208,12 +219,12 @@ impl Asker {
         options.extend(self.options.iter().cloned());
         let mut sink;
         let summary = if let Some(quic) = &self.quic {
-            sink = to.sink()?;
+            sink = to.sink(self.spreadsheet)?;
             quic.query(sql, &options, &mut *sink, stopped)?
         } else {
             let body = json!({"sql": sql, "queryOptions": options.join(";")});
             let answer = self.client.post_streamed("/query/sql", &body)?;
-            sink = to.sink()?;
+            sink = to.sink(self.spreadsheet)?;
             answer::read(answer, &mut *sink, stopped)
                 .with_context(|| format!("read what {} answers", self.client.base()))?
         };

@@ -46,7 +46,7 @@ const checks = {
     assert.equal(await page.evaluate(() => navigator.clipboard.readText()), "9007199254740992\tb\n9007199254740993\ta");
     const saved = page.waitForEvent("download");
     await page.getByRole("button", { name: "CSV" }).click();
-    assert.match(fs.readFileSync(await (await saved).path(), "utf8"), /9007199254740993,a\r\n/);
+    assert.match(fs.readFileSync(await (await saved).path(), "utf8"), /^\uFEFF.*9007199254740993,a\r\n/s);
   },
 
   async "an answer of fewer columns takes the place of a wider one"({ page }) {
@@ -196,11 +196,11 @@ const checks = {
 
   async "a choice that failed is made otherwise"({ page }) {
     await page.goto(`${controller}/#/load`);
-    await drop(page, { "german.csv": "id,day,name\n1,31.12.2023,a\n2,01.01.2024,b\n" });
+    await drop(page, { "german.csv": "id,day,name\n1,31_12_2023,a\n2,01_01_2024,b\n" });
     await page.getByLabel("Time column").selectOption("day");
     await page.getByRole("alert").filter({ hasText: "“Time format”" }).waitFor();
     assert.equal(await page.getByLabel("Time column").inputValue(), "day");
-    await page.getByLabel("Time format").fill("1:DAYS:SIMPLE_DATE_FORMAT:dd.MM.yyyy");
+    await page.getByLabel("Time format").fill("1:DAYS:SIMPLE_DATE_FORMAT:dd_MM_yyyy");
     await page.keyboard.press("Tab");
     await page.getByLabel("Type of name").selectOption("INT");
     await page.getByRole("button", { name: "Load the file" }).click();
@@ -208,6 +208,19 @@ const checks = {
     await page.getByLabel("Type of name").selectOption("STRING");
     await page.getByRole("button", { name: "Try again" }).click();
     await page.getByText("2 rows are in german").waitFor();
+  },
+
+  async "each option that an error or a note names has a field"({ page }) {
+    await page.goto(`${controller}/#/load`);
+    await drop(page, { "staff.csv": "Staff;;\n001;Ann;9,5\n002;Bob;2,5\n003;Cy;1\n" });
+    for (const [label, value] of [["Lines to skip", "1"], ["Column names", "id,name,rate"]]) {
+      await page.getByLabel(label).fill(value);
+      await page.keyboard.press("Tab");
+    }
+    await page.getByRole("note").filter({ hasText: "“Decimal mark” comma" }).waitFor();
+    assert.equal(await page.getByLabel("Type of rate").inputValue(), "DOUBLE");
+    await page.getByRole("button", { name: "Load the file" }).click();
+    await page.getByText("3 rows are in staff").waitFor();
   },
 
   async "several files are loaded one after another, parts of a table together"({ page }) {

@@ -55,8 +55,20 @@ export const HINTS = {
   "--delimiter": { title: "Delimiter", example: ";", property: "recordReader.prop.delimiter" },
   "--escape": { title: "Escape", example: "\\", property: "recordReader.prop.escapeCharacter" },
   "--format": { title: "Format", example: "csv", property: "inputFormat" },
+  "--skip-lines": { title: "Lines to skip", example: "2", property: "recordReader.prop.skipLines" },
+  "--header": { title: "Column names", example: "id,city,price", property: "recordReader.prop.header" },
+  "--null-token": { title: "NULL marker", example: "unknown", property: "recordReader.prop.nullStringValue" },
+  "--quote": { title: "Quote", example: "none", property: "recordReader.prop.quoteCharacter" },
+  "--decimal-mark": { title: "Decimal mark", example: "comma", property: "recordReader.prop.decimalMark" },
+  "--date-order": { title: "Date order", example: "dmy", property: "recordReader.prop.dateOrder" },
+  "--time-column": { title: "Column to convert", example: "ts", property: "recordReader.prop.timeColumn" },
   // Said with yes or no.
   "--ignore-unknown-columns": { title: "Pass over unknown columns", example: undefined, property: "ignoreUnknownColumns" },
+  "--keep-text": { title: "Keep as text", example: undefined, property: "recordReader.prop.keepText" },
+  "--keep-all-rows": { title: "Keep all rows", example: undefined, property: "recordReader.prop.keepAllRows" },
+  "--skip-empty-rows": { title: "Skip empty rows", example: undefined, property: "recordReader.prop.skipEmptyRows" },
+  "--allow-any-time": { title: "Allow any time", example: undefined, property: "recordReader.prop.allowAnyTime" },
+  "--drop-leading-zeros": { title: "Drop leading zeros", example: undefined, property: "recordReader.prop.dropLeadingZeros" },
 } as const;
 export type Hint = keyof typeof HINTS;
 export type Hints = Partial<Record<Hint, string>>;
@@ -76,6 +88,10 @@ export function withTitles(message: string): string {
 /** How to read a file, as the node takes it. */
 export function readingOf(hints: Hints): { [parameter: string]: string } {
   const said = (Object.entries(hints) as [Hint, string][]).flatMap(([hint, value]) => (value && HINTS[hint].property ? [[HINTS[hint].property, value]] : []));
+  if (hints["--time-column"] && hints["--time-format"]) said.push(["recordReader.prop.timeFormat", hints["--time-format"]]);
+  // The node splits the names at the delimiter, as Pinot does.
+  const delimiter = hints["--delimiter"]?.replace("\\t", "\t");
+  if (hints["--header"] && delimiter) said.push([HINTS["--header"].property, hints["--header"].split(",").join(delimiter)]);
   return said.length > 0 ? { batchConfigMapStr: JSON.stringify(Object.fromEntries(said)) } : {};
 }
 
@@ -99,6 +115,11 @@ export function loaded(answer: Json): Loaded {
   return { rows: Number(said["rows"]), segments: Number(said["segments"]), bytes: Number(said["bytes"]) };
 }
 
+/** How the node interpreted a file. */
+export function notesOf(response: Json): string[] {
+  return isObject(response) && Array.isArray(response["notes"]) ? response["notes"].map(String) : [];
+}
+
 /** What a table needs beside its schema. */
 export function tableConfig(table: string, timeColumn: string, sortColumn: string): Json {
   return {
@@ -107,7 +128,7 @@ export function tableConfig(table: string, timeColumn: string, sortColumn: strin
     segmentsConfig: { replication: "1", ...(timeColumn ? { timeColumnName: timeColumn } : {}) },
     tableIndexConfig: { loadMode: "MMAP", nullHandlingEnabled: true, ...(sortColumn ? { sortedColumn: [sortColumn] } : {}) },
     tenants: {},
-    metadata: {},
+    metadata: { customConfigs: { inferredSchema: "true" } },
   };
 }
 

@@ -42,6 +42,7 @@ export function FileCard({ entry, alone }: { entry: Entry; alone: boolean }) {
       {busy && <Progress what={state.at === "looking" ? "Looking at every row for its columns' types" : `Loading into ${table}`} share={state.share} />}
       {(state.at === "new" || state.at === "waiting") && <p class="muted" role="status">Waits for its turn</p>}
       {state.at === "failed" && <pre class="file-error" role="alert">{withTitles(state.why)}</pre>}
+      {entry.notes.map((note) => <p key={note} class="muted" role="note">{withTitles(note)}</p>)}
       {isOpen && <HintFields entry={entry} />}
       {state.at === "done" && (
         <>
@@ -72,8 +73,8 @@ export function FileCard({ entry, alone }: { entry: Entry; alone: boolean }) {
 }
 
 /** What the node asked for, and what it was told. */
-function HintFields({ entry: { id, state, hints } }: { entry: Entry }) {
-  const asked = state.at === "failed" ? hintsIn(state.why) : [];
+function HintFields({ entry: { id, state, hints, notes } }: { entry: Entry }) {
+  const asked = hintsIn([state.at === "failed" ? state.why : "", ...notes].join(" "));
   const shown = (Object.keys(HINTS) as Hint[]).filter((hint) => hints[hint] || asked.includes(hint));
   if (shown.length === 0) return null;
   const say = (hint: Hint, value: string) => lookAgain(id, { hints: { ...hints, [hint]: value } });

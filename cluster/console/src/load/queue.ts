@@ -1,6 +1,6 @@
 /** The files that are being loaded. They go on while other pages are seen, one after another: a load uses the whole node. */
 import { call, messageOf } from "../data/http";
-import { ingest, inferSchema, joinSchemas, loaded, nameFor, sameColumns, sharedName, Stopped, tableConfig, type Hints, type Loaded, type Schema, type Sending } from "../data/ingest";
+import { ingest, inferSchema, joinSchemas, loaded, nameFor, notesOf, sameColumns, sharedName, Stopped, tableConfig, type Hints, type Loaded, type Schema, type Sending } from "../data/ingest";
 import { write } from "../data/json";
 import { loadNames, names } from "../data/names";
 import { Store } from "../ui/store";
@@ -25,6 +25,7 @@ export interface Entry {
   timeColumn: string;
   sortColumn: string;
   hints: Hints;
+  notes: string[];
   schema: Schema | undefined;
   state: State;
 }
@@ -40,7 +41,7 @@ export function change(id: number, what: Partial<Entry>): void {
 /** Adds files: to the table that is given at once, else to be looked at first. */
 export function add(files: readonly File[], given: string): void {
   const entries = files.map((file): Entry => ({
-    id: ++last, file, table: given, named: given !== "", timeColumn: "", sortColumn: "", hints: {}, schema: undefined, state: { at: given ? "waiting" : "new" },
+    id: ++last, file, table: given, named: given !== "", timeColumn: "", sortColumn: "", hints: {}, notes: [], schema: undefined, state: { at: given ? "waiting" : "new" },
   }));
   queue.set([...queue.get(), ...entries]);
   void work();
@@ -54,7 +55,7 @@ export function remove(id: number): void {
 
 /** Looks at a file again, for its schema depends on how it is read, and on the time column's format. */
 export function lookAgain(id: number, what: Partial<Pick<Entry, "timeColumn" | "hints">>): void {
-  change(id, { ...what, state: { at: "new" } });
+  change(id, { ...what, notes: [], state: { at: "new" } });
   void work();
 }
 
@@ -108,7 +109,9 @@ async function look(entry: Entry): Promise<void> {
   try {
     if (names.get().tables.length === 0) await loadNames();
     const schema = (await follow(entry, "looking", (onProgress) => inferSchema(entry.table || "t", entry.file, entry.timeColumn, entry.hints, onProgress))) as Schema;
-    change(entry.id, { schema, state: { at: "ready" } });
+    const notes = notesOf(schema);
+    delete schema["notes"];
+    change(entry.id, { schema, notes, state: { at: "ready" } });
     if (!entry.named) propose(entry.id, schema);
   } catch (error) {
     change(entry.id, { state: { at: "failed", why: messageOf(error), then: "look" } });
@@ -141,7 +144,7 @@ async function load(entry: Entry): Promise<void> {
       made = true;
     }
     const answer = await follow(entry, "loading", (onProgress) => ingest(table, entry.file, entry.hints, onProgress));
-    change(entry.id, { state: { at: "done", rows: loaded(answer), ms: performance.now() - started } });
+    change(entry.id, { notes: notesOf(answer), state: { at: "done", rows: loaded(answer), ms: performance.now() - started } });
   } catch (error) {
     // A table that could not be filled is taken back, so that the next try begins anew.
     if (made) await call("DELETE", `/tableConfigs/${encodeURIComponent(table)}`).catch(() => undefined);

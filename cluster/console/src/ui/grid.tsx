@@ -83,7 +83,7 @@ export function Grid({ label, columns, rows }: { label: string; columns: Column[
     const step = steps[event.key];
     if (event.target !== grid.current) return;
     if (step) moveTo({ row: focus.row + step[0], column: focus.column + step[1] }, event.shiftKey);
-    else if (mod && key === "c") void copyText(tsv(cellsOf(sorted, range)));
+    else if (mod && key === "c") void copyText(tsv(cellsOf(sorted, range), columns.slice(range.left)));
     else if (mod && key === "a") {
       setAnchor({ row: 0, column: 0 });
       setFocus({ row: rows.length - 1, column: columns.length - 1 });

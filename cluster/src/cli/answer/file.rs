@@ -1,7 +1,7 @@
 //! `gamay sql -o FILE`: an answer as CSV, JSON or Parquet, whole or not there.
 
 use super::parquet::Parquet;
-use super::print::Format;
+use super::print::csv;
 use super::{Columns, Sink};
 use anyhow::{Context, Result, bail};
 use serde_json::value::RawValue;
@@ -19,6 +19,10 @@ struct Finished {
 
 /// Writes an answer in the format that the file's ending names.
 pub fn create(path: &Path) -> Result<Box<dyn Sink>> {
+    create_for(path, false)
+}
+
+pub(in crate::cli) fn create_for(path: &Path, spreadsheet: bool) -> Result<Box<dyn Sink>> {
     let ending = path.extension().and_then(|ending| ending.to_str()).unwrap_or_default().to_lowercase();
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let failed = || format!("write {}", path.display());
@@ -26,7 +30,8 @@ pub fn create(path: &Path) -> Result<Box<dyn Sink>> {
     let out = |file: File| BufWriter::with_capacity(1 << 16, file);
     let file = written.reopen().with_context(failed)?;
     let sink: Box<dyn Sink> = match ending.as_str() {
-        "csv" => Format::Csv.printer(out(file)),
+        "csv" => csv(out(file), spreadsheet),
+        _ if spreadsheet => bail!("--spreadsheet writes CSV, but {} does not end with .csv", path.display()),
         "json" => Box::new(Objects { out: out(file), names: Vec::new(), rows: 0, array: true }),
         "jsonl" | "ndjson" => Box::new(Objects { out: out(file), names: Vec::new(), rows: 0, array: false }),
         "parquet" => Box::new(Parquet::new(file)),

@@ -39,7 +39,7 @@ impl Format {
     pub fn printer<'o>(self, out: impl Write + 'o) -> Box<dyn Sink + 'o> {
         match self {
             Format::Table(look) => Box::new(Aligned { look, table: None, out: Some(out), rows: 0 }),
-            Format::Csv => Box::new(Csv { out }),
+            Format::Csv => csv(out, false),
             Format::Json => Box::new(Json { out, fields: 0, rows: None }),
         }
     }
@@ -106,6 +106,19 @@ impl<W: Write> Sink for Aligned<W> {
 /// RFC 4180 with line feeds. NULL is an empty cell and the empty string `""`, which is how `gamay ingest` tells them apart.
 struct Csv<W> {
     out: W,
+    /// Writes a byte order mark, and an apostrophe before text that looks like a formula.
+    for_spreadsheet: bool,
+    /// Decimals and infinities come as strings, but are not text.
+    is_number: Vec<bool>,
+    unescaped_formulas: u64,
+}
+
+pub(in crate::cli) fn csv<'o>(out: impl Write + 'o, for_spreadsheet: bool) -> Box<dyn Sink + 'o> {
+    Box::new(Csv { out, for_spreadsheet, is_number: Vec::new(), unescaped_formulas: 0 })
+}
+
+fn is_formula(text: &str) -> bool {
+    text.starts_with(['\t', '\r']) || text.trim_start().starts_with(['=', '+', '-', '@'])
 }
 
 impl<W: Write> Csv<W> {
@@ -114,12 +127,21 @@ impl<W: Write> Csv<W> {
             if column > 0 {
                 self.out.write_all(b",")?;
             }
-            match cell {
-                None => {}
-                Some(cell) if cell.is_empty() || cell.contains(['"', ',', '\n', '\r']) => {
-                    write!(self.out, "\"{}\"", cell.replace('"', "\"\""))?;
+            let Some(mut cell) = cell else { continue };
+            if self.is_number.get(column) != Some(&true) && is_formula(&cell) {
+                if self.for_spreadsheet {
+                    cell.to_mut().insert(0, '\'');
+                } else {
+                    self.unescaped_formulas += 1;
                 }
-                Some(cell) => self.out.write_all(cell.as_bytes())?,
+            }
+            // Readers may trim unquoted cells, and spreadsheets may split them at semicolons and tabs.
+            let is_padded = cell.trim_matches([' ', '\t']).len() < cell.len();
+            let may_split = self.for_spreadsheet && cell.contains([';', '\t']);
+            if cell.is_empty() || is_padded || may_split || cell.contains(['"', ',', '\n', '\r']) {
+                write!(self.out, "\"{}\"", cell.replace('"', "\"\""))?;
+            } else {
+                self.out.write_all(cell.as_bytes())?;
             }
         }
         self.out.write_all(b"\n")
@@ -128,7 +150,13 @@ impl<W: Write> Csv<W> {
 
 impl<W: Write> Sink for Csv<W> {
     fn columns(&mut self, columns: &Columns) -> Result<()> {
-        Ok(self.line(columns.column_names.iter().map(|name| Some(Cow::Borrowed(name.as_str()))))?)
+        if self.for_spreadsheet {
+            self.out.write_all("\u{feff}".as_bytes())?;
+        }
+        self.line(columns.column_names.iter().map(|name| Some(Cow::Borrowed(name.as_str()))))?;
+        let is_number = |name: &String| matches!(name.as_str(), "INT" | "LONG" | "FLOAT" | "DOUBLE" | "BIG_DECIMAL");
+        self.is_number = columns.column_data_types.iter().map(is_number).collect();
+        Ok(())
     }
 
     fn row(&mut self, row: &RawValue) -> Result<()> {
@@ -140,7 +168,12 @@ impl<W: Write> Sink for Csv<W> {
     }
 
     fn end(&mut self) -> Result<()> {
-        Ok(self.out.flush()?)
+        self.out.flush()?;
+        if self.unescaped_formulas > 0 {
+            let cells = counted(self.unescaped_formulas, "text cell");
+            eprintln!("warning: a spreadsheet may run {cells} as a formula; --spreadsheet writes such cells as text");
+        }
+        Ok(())
     }
 }
 
