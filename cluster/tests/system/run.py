@@ -20,6 +20,8 @@ import console_cluster
 import documents
 import doors
 import environments
+import file_formats
+import file_loads
 import full_disk
 import packages
 import prompt
@@ -27,6 +29,7 @@ import quic_protocol
 import quickstart
 import random_requests
 import random_sql
+import remote_files
 import security
 import security_protocols
 import storage
@@ -44,6 +47,7 @@ args.debian = args.debian and os.path.abspath(args.debian)
 
 passed, failed, skipped = 0, 0, 0
 for module in (quickstart, documents, prompt, clients, superset, console, console_cluster, doors, random_sql, random_requests, storage,
+               file_formats, file_loads, remote_files,
                security, security_protocols, environments, full_disk, cluster_manual, cluster_faults, quic_protocol, packages):
     for name, test in list(vars(module).items()):
         if not name.startswith("test_") or args.only not in f"{module.__name__}.{name}":
