@@ -41,7 +41,7 @@ impl From<controller::Error> for ApiError {
         use controller::Error;
         let status = match &error {
             Error::NotFound { .. } => StatusCode::NOT_FOUND,
-            Error::Exists { .. } => StatusCode::CONFLICT,
+            Error::Exists { .. } | Error::Refused(_) => StatusCode::CONFLICT,
             Error::Invalid(_) | Error::Document(_) | Error::Segment { .. } | Error::Ingest(_) => {
                 StatusCode::BAD_REQUEST
             }
@@ -82,6 +82,7 @@ fn of_catalog(error: &cluster_catalog::Error) -> StatusCode {
             | Rejection::TableVersion { .. }
             | Rejection::SegmentExists { .. }
             | Rejection::OldGeneration { .. }
+            | Rejection::Locked { .. }
             | Rejection::KeyTaken { .. }
             | Rejection::RetentionHeld { .. }
             | Rejection::NeedsApproval { .. } => StatusCode::CONFLICT,

@@ -82,7 +82,7 @@ impl State {
         Ok(outcome)
     }
 
-    fn dispatch(&mut self, body: &Body) -> Applied {
+    pub(crate) fn dispatch(&mut self, body: &Body) -> Applied {
         match body {
             Body::PutSchema(body) => self.put_schema(body),
             Body::DropSchema(body) => self.drop_schema(body),
@@ -98,6 +98,7 @@ impl State {
             Body::DropSegments(body) => self.drop_segments(body),
             Body::PurgeTombstones(body) => self.purge(body),
             Body::SetConfig(body) => self.set_config(body),
+            Body::Transaction(body) => self.transact(body),
             Body::Topology(change) => self.change_topology(change),
             Body::Fenced(fenced) => self.check_fence(fenced).and_then(|()| self.dispatch(&fenced.body)),
             Body::PutRecord(body) => self.put_record(body),

@@ -12,6 +12,7 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use crate::deletion::Deletion;
+use crate::jobs::Transaction;
 use crate::realtime::RealtimeChange as Realtime;
 pub use crate::records::PutRecord;
 use crate::topology::{Fenced, TopologyChange as Topology};
@@ -51,6 +52,7 @@ pub enum Body {
     DropSegments(DropSegments),
     PurgeTombstones(PurgeTombstones),
     SetConfig(SetConfig),
+    Transaction(Transaction),
     Topology(Topology),
     Fenced(Fenced),
     PutRecord(PutRecord),
@@ -326,6 +328,10 @@ pub enum Rejection {
     RetentionHeld { table: String, segments: u64, of: u64 },
     #[error("deletion {id} is past its recovery window or has already been undone")]
     NotRecoverable { id: u64 },
+    #[error("{lock} is locked by job `{job}`; wait for it to finish, or run `gamay jobs cancel {job}`")]
+    Locked { lock: String, job: String },
+    #[error("maintenance claim `{claim}` relies on this replica; wait until the claim ends")]
+    Claimed { claim: String },
     #[error("there is no tombstone {id}")]
     NoTombstone { id: u64 },
     #[error("tombstone {id} keeps its files for another {remaining_ms} ms")]
@@ -416,6 +422,7 @@ bodies! {
     DropSegments = "dropSegments";
     PurgeTombstones = "purgeTombstones";
     SetConfig = "setConfig";
+    Transaction = "transaction";
     Topology = "topology";
     Fenced = "fenced";
     PutRecord = "putRecord";

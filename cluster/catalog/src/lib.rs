@@ -20,6 +20,7 @@ mod client;
 pub mod command;
 pub mod deletion;
 mod error;
+pub mod jobs;
 pub mod log;
 pub mod realtime;
 pub mod records;

@@ -32,6 +32,7 @@ enum Chunk {
     /// One a chunk, as it may have 256 KiB.
     Schema(SchemaDump),
     Deletion(crate::deletion::DeletionChunk),
+    Jobs(crate::jobs::snapshot::Chunk),
     Configs(Vec<(String, String)>),
     Operations(Vec<OperationDump>),
     Table(TableDump),
@@ -202,6 +203,7 @@ impl State {
         std::iter::once(head)
             .chain(schemas)
             .chain(self.deletion.chunks().map(Chunk::Deletion))
+            .chain(self.jobs.chunks().map(Chunk::Jobs))
             .chain(configs)
             .chain(operations)
             .chain(tables)
@@ -363,6 +365,7 @@ impl Decoder {
             }
             Chunk::Deletion(chunk) => self.state()?.deletion.load(chunk),
             Chunk::Configs(rows) => self.state()?.configs.extend(rows),
+            Chunk::Jobs(chunk) => self.state()?.jobs.add_chunk(chunk)?,
             Chunk::Topology(chunk) => self.state()?.topology.add_chunk(chunk),
             Chunk::Records(chunk) => self.state()?.add_record_chunk(chunk),
             Chunk::Operations(rows) => {

@@ -34,6 +34,7 @@ pub struct State {
     pub(crate) deletion: crate::deletion::DeletionState,
     /// Every deep-store key that a segment, a push in parts or a tombstone holds.
     pub(crate) keys: OrdSet<Arc<str>>,
+    pub(crate) jobs: crate::jobs::Jobs,
     pub(crate) configs: OrdMap<String, String>,
     pub(crate) topology: crate::topology::Topology,
     pub(crate) records: crate::records::Records,
@@ -343,6 +344,7 @@ impl State {
             tombstones: OrdMap::new(),
             deletion: Default::default(),
             keys: OrdSet::new(),
+            jobs: Default::default(),
             configs: OrdMap::new(),
             topology: Default::default(),
             records: OrdMap::new(),

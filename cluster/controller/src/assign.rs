@@ -38,8 +38,13 @@ pub(crate) fn propose(catalog: &dyn CatalogClient, change: TopologyChange) -> Re
 
 /// Whether a change was rejected because it was planned from an outdated state.
 pub(crate) fn is_stale(error: &Error) -> bool {
-    use Rejection::{Conflict, NoNode, NoTable};
-    matches!(error, Error::Catalog(cluster_catalog::Error::Rejected(Conflict { .. } | NoNode { .. } | NoTable { .. })))
+    use Rejection::{Claimed, Conflict, NoNode, NoTable};
+    matches!(
+        error,
+        Error::Catalog(cluster_catalog::Error::Rejected(
+            Claimed { .. } | Conflict { .. } | NoNode { .. } | NoTable { .. }
+        ))
+    )
 }
 
 /// The placement and quota settings that this cluster cannot follow.

@@ -21,6 +21,9 @@ pub enum Error {
     /// The cluster's configs forbid it.
     #[error("{0}")]
     Forbidden(String),
+    /// The request is valid, but the state of the cluster does not allow it.
+    #[error("{0}")]
+    Refused(String),
     #[error("{0}")]
     Busy(String),
     #[error(transparent)]

@@ -14,6 +14,7 @@ mod fence;
 #[cfg(test)]
 mod housekeeping_tests;
 pub mod ingest;
+pub mod jobs;
 pub mod join;
 pub mod leads;
 mod postfix_names;

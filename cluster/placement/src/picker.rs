@@ -48,7 +48,8 @@ impl Picker {
             let (zone, host) = (intern(&mut zone_ids, &node.zone), intern(&mut host_ids, &node.host_id));
             let weight = u64::from(node.weight);
             let tie_break = xxh3_64_with_seed(&node.id.0.to_le_bytes(), seed) / weight;
-            let rank = Rank { down: !node.up, relative_load: 0, tie_break, id: node.id, host };
+            let down = !node.up || topology.is_claimed(node.id);
+            let rank = Rank { down, relative_load: 0, tie_break, id: node.id, host };
             servers.insert(node.id, Server { zone, host, weight, load: 0, lost: lost.contains(&node.id), rank });
         }
         let mut zones: Vec<Zone> = zone_ids.iter().map(|_| Zone::default()).collect();

@@ -82,6 +82,7 @@ impl ClusterLeaves {
         let ((state, observed), epoch) = (self.cluster.newest(), self.epoch());
         let (mut served_tables, mut routed_tables) = (HashMap::new(), HashMap::new());
         let same_nodes = before.view.state().topology().nodes().eq(state.topology().nodes())
+            && before.view.state().topology().claimed().eq(state.topology().claimed())
             && liveness(&before.observed).eq(liveness(&observed));
         for table in state.tables() {
             let id = table.incarnation;

@@ -146,7 +146,9 @@ impl RoutedTable {
             partition: segment.partition.as_ref().filter(|of| of.ids.len() == 1).map(|of| of.ids[0]),
             assigned: topology.replicas(table, segment.ordinal),
         });
-        RoutingTable::new(table, placed, &observed, |node| topology.node(node).is_some_and(|node| node.enabled))
+        RoutingTable::new(table, placed, &observed, |node| {
+            topology.node(node).is_some_and(|node| node.enabled && !topology.is_claimed(node.id))
+        })
     }
 }
 

@@ -119,6 +119,7 @@ impl Topology {
             return Err(invalid("node", "the last controller cannot be removed"));
         }
         self.removed.insert(id);
+        self.claims.release(id);
         Ok(())
     }
 
@@ -155,7 +156,9 @@ impl Topology {
                 }
             }
         }
+        let before = assignment.clone();
         assignment.update(change, now_ms);
+        self.check_claims(&before, &assignment, change)?;
         self.tables.insert(change.table, assignment);
         Ok(())
     }

@@ -3,6 +3,7 @@
 mod apply;
 mod assignment;
 mod change;
+mod claims;
 mod node;
 pub(crate) mod snapshot;
 
@@ -14,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 pub use assignment::{SlotId, TableAssignment, Target};
 pub use change::{Assign, Fenced, TopologyChange};
+pub use claims::{CLAIM_NODES_MAX, Claim, ClaimChange, ClaimPhase, Grant};
 pub use node::{ControllerMode, DEFAULT_TENANT, DEFAULT_WEIGHT, Node, NodeSpec};
 
 use crate::State;
@@ -40,6 +42,7 @@ pub struct Topology {
     nodes: OrdMap<NodeId, Arc<Node>>,
     removed: OrdSet<NodeId>,
     leads: OrdMap<u32, Lead>,
+    claims: claims::Claims,
     tables: OrdMap<TableIncarnation, TableAssignment>,
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cluster_types::{NodeId, SegmentOrdinal, TableIncarnation};
 use serde::{Deserialize, Serialize};
 
-use super::{Lead, Node, SlotId, TableAssignment, Target, Topology};
+use super::{Claim, Lead, Node, SlotId, TableAssignment, Target, Topology};
 use crate::snapshot::{CHUNK_ROWS, batches};
 
 /// A node with the most and longest tags takes about 100 KiB.
@@ -16,6 +16,7 @@ pub(crate) enum Chunk {
     Nodes(Vec<Node>),
     Removed(Vec<NodeId>),
     Leads(Vec<(u32, Lead)>),
+    Claim(Claim),
     Version(TableIncarnation, u64),
     Slots(TableIncarnation, Vec<(SlotId, Vec<NodeId>)>),
     Segments(TableIncarnation, Vec<(SegmentOrdinal, Target)>),
@@ -28,6 +29,7 @@ impl Topology {
             .map(Chunk::Nodes)
             .chain(batches(self.removed.iter(), CHUNK_ROWS, |id| *id).map(Chunk::Removed))
             .chain(batches(self.leads.iter(), CHUNK_ROWS, owned).map(Chunk::Leads))
+            .chain(self.claims().cloned().map(Chunk::Claim))
             .chain(self.tables.iter().flat_map(|(table, assignment)| table_chunks(*table, assignment)))
     }
 
@@ -40,6 +42,7 @@ impl Topology {
             }
             Chunk::Removed(rows) => self.removed.extend(rows),
             Chunk::Leads(rows) => self.leads.extend(rows),
+            Chunk::Claim(claim) => self.claims.insert(claim),
             Chunk::Version(table, version) => self.tables.entry(table).or_default().version = version,
             Chunk::Slots(table, rows) => self.tables.entry(table).or_default().slots.extend(rows),
             Chunk::Segments(table, rows) => self.tables.entry(table).or_default().segments.extend(rows),

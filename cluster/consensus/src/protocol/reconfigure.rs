@@ -118,7 +118,7 @@ impl Core {
                 voter,
             }
         };
-        staying.map(describe).collect()
+        staying.filter(|id| !topology.is_retiring(*id)).map(describe).collect()
     }
 
     fn propose_members(&mut self, transition: ConfChangeTransition, changes: Vec<(ConfChangeType, NodeId)>) {

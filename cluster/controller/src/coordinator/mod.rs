@@ -1,6 +1,7 @@
 //! Connects the controller to the cluster: drives the supervisor and the periodic tasks, and serves operators.
 
 mod admin;
+mod jobs;
 mod periodic;
 mod status;
 mod supervise;

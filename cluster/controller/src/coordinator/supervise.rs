@@ -15,11 +15,11 @@ use crate::supervisor::Supervisor;
 
 static PROBE: Method = Method { name: "lease.probe", plane: Plane::Control, callers: Roles::CONTROLLER };
 
-const STEP_INTERVAL: Duration = Duration::from_millis(250);
+pub(super) const STEP_INTERVAL: Duration = Duration::from_millis(250);
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Older decisions are planned again, because the server reports behind them may no longer hold.
-const PLAN_LIFETIME: Duration = Duration::from_secs(2);
+pub(super) const PLAN_LIFETIME: Duration = Duration::from_secs(2);
 
 /// The nodes that answered a probe since the last step.
 type Answers = Arc<Mutex<BTreeSet<NodeId>>>;
@@ -39,6 +39,7 @@ impl Coordinator {
             if let Some(term) = self.leading_term() {
                 let answers = Answers::default();
                 tokio::select! {
+                    () = self.run_jobs(term) => {}
                     () = self.probe_nodes(&answers) => {}
                     () = self.lead(term, &answers) => {}
                 }
@@ -47,7 +48,7 @@ impl Coordinator {
         }
     }
 
-    fn leading_term(&self) -> Option<u64> {
+    pub(super) fn leading_term(&self) -> Option<u64> {
         let status = self.catalog.status();
         (status.leader == Some(self.link.local())).then_some(status.term)
     }

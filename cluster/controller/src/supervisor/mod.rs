@@ -24,16 +24,24 @@ type TableInputs = (TableVersion, Option<u64>, Vec<(OperationId, u32)>);
 pub struct Supervisor {
     leader: NodeId,
     leases: Leases,
-    /// Tables that need no planning until their inputs, `nodes` or `lost` change.
+    /// Tables that need no planning until their inputs, `nodes`, `lost` or `claimed` change.
     settled: BTreeMap<TableIncarnation, TableInputs>,
     nodes: Vec<Node>,
     lost: BTreeSet<NodeId>,
+    claimed: Vec<NodeId>,
 }
 
 impl Supervisor {
     pub fn new(leader: NodeId, now_ms: u64) -> Supervisor {
         let leases = Leases::new(now_ms);
-        Supervisor { leader, leases, settled: BTreeMap::new(), nodes: Vec::new(), lost: BTreeSet::new() }
+        Supervisor {
+            leader,
+            leases,
+            settled: BTreeMap::new(),
+            nodes: Vec::new(),
+            lost: BTreeSet::new(),
+            claimed: Vec::new(),
+        }
     }
 
     /// Records that a node has answered.
@@ -55,15 +63,19 @@ impl Supervisor {
         let expired = self.leases.down_for(settings.lead_move_delay_ms, 0);
         let moves = leads::plan(state.topology(), settings.lead_partitions_enabled, self.leader, &expired);
         let moves = (!moves.is_empty()).then_some(TopologyChange::SetLeads(moves));
-        let lost = self.leases.down_for(settings.repair_delay_ms, settings.mass_failure_delay_ms);
+        let mut lost = self.leases.down_for(settings.repair_delay_ms, settings.mass_failure_delay_ms);
+        // A server under maintenance is expected back with its data.
+        lost.retain(|node| !state.topology().is_claimed(*node));
         moves.into_iter().chain(self.repair(state, observed, lost)).collect()
     }
 
     fn repair(&mut self, state: &State, observed: &Observed, lost: BTreeSet<NodeId>) -> Vec<TopologyChange> {
-        if lost != self.lost || !state.topology().nodes().eq(&self.nodes) {
+        let claimed: Vec<NodeId> = state.topology().claimed().collect();
+        if lost != self.lost || claimed != self.claimed || !state.topology().nodes().eq(&self.nodes) {
             self.settled.clear();
             self.nodes = state.topology().nodes().cloned().collect();
             self.lost = lost;
+            self.claimed = claimed;
         }
         self.settled.retain(|table, _| state.table(*table).is_some());
         // A draining server is about to stop, so its copy justifies no release.

@@ -1,0 +1,78 @@
+//! Drives the job [`Engine`] while this node is the Raft leader.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use cluster_catalog::jobs::Transaction;
+use cluster_catalog::{Body, CatalogClient, Command};
+use cluster_types::error_chain;
+
+use super::Coordinator;
+use super::supervise::{PLAN_LIFETIME, STEP_INTERVAL};
+use crate::assign::is_stale;
+use crate::jobs::{Context, Engine, Runner};
+use crate::{Error, Result};
+
+const ATTEMPTS_MAX: usize = 50;
+
+impl Coordinator {
+    fn runners(&self) -> Vec<Box<dyn Runner>> {
+        vec![]
+    }
+
+    /// Plans a change from the latest state and commits it, planning again after a conflict. An empty transaction makes
+    /// it a consistent read. Blocks.
+    pub fn transact<T>(&self, mut plan: impl FnMut(Context<'_>) -> Result<(Transaction, T)>) -> Result<T> {
+        for _ in 0..ATTEMPTS_MAX {
+            self.catalog.barrier()?;
+            let (changes, value) = plan(Context::new(&self.state(), &self.observed(), wall_ms()))?;
+            match self.commit_transaction(changes) {
+                Err(error) if is_stale(&error) => {}
+                result => return result.map(|()| value),
+            }
+        }
+        Err(Error::Busy("other changes keep conflicting with this one; try again".to_owned()))
+    }
+
+    fn commit_transaction(&self, changes: Transaction) -> Result<()> {
+        if !changes.is_empty() {
+            self.catalog.propose(Command::new(self.catalog.operation(), Body::Transaction(changes)))?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn run_jobs(self: &Arc<Self>, term: u64) {
+        let mut engine = Engine::new(self.runners());
+        while self.leading_term() == Some(term) {
+            let this = self.clone();
+            let step = tokio::task::spawn_blocking(move || {
+                this.step_jobs(&mut engine, term);
+                engine
+            });
+            engine = step.await.unwrap_or_else(|error| {
+                tracing::error!(%error, "the job engine stopped and starts again");
+                Engine::new(self.runners())
+            });
+            tokio::time::sleep(STEP_INTERVAL).await;
+        }
+    }
+
+    fn step_jobs(&self, engine: &mut Engine, term: u64) {
+        let all = engine.step(Context::new(&self.state(), &self.observed(), wall_ms()));
+        let planned = Instant::now();
+        for changes in all {
+            if planned.elapsed() > PLAN_LIFETIME || self.leading_term() != Some(term) {
+                return;
+            }
+            if let Err(error) = self.commit_transaction(changes)
+                && !is_stale(&error)
+            {
+                tracing::warn!(error = %error_chain(&error), "cannot advance a job");
+            }
+        }
+    }
+}
+
+pub(super) fn wall_ms() -> i64 {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap_or(Duration::ZERO).as_millis() as i64
+}
