@@ -1,0 +1,102 @@
+//! Plans and checks a rebalance. A dry run and the job itself share this code.
+
+use std::collections::BTreeMap;
+
+use cluster_catalog::Table;
+use cluster_placement::Policy;
+use cluster_placement::rebalance::{Goal, Move, Request, plan};
+use cluster_routing::partitions::PartitionStatus;
+use cluster_types::NodeId;
+use serde_json::{Value, json};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::Options;
+use super::checks::{Check, Checker, Status};
+use super::contents::lost_servers;
+use super::options::Minimize;
+use super::progress::Counts;
+use super::summary::Summary;
+use crate::jobs::Context;
+
+/// Previews the tables of one request in turn, and adds up their use of the disks.
+pub struct Previewer<'a> {
+    context: Context<'a>,
+    options: &'a Options,
+    request: Request,
+    growth: BTreeMap<NodeId, i64>,
+}
+
+pub struct Preview<'a> {
+    options: &'a Options,
+    pub(super) summary: Summary<'a>,
+    pub(super) checks: BTreeMap<&'static str, Check>,
+    pub(super) plan_id: String,
+}
+
+impl<'a> Previewer<'a> {
+    pub fn new(context: Context<'a>, goal: Goal, options: &'a Options) -> Previewer<'a> {
+        let request = Request {
+            goal,
+            excluded: lost_servers(context),
+            now_ms: context.now_ms,
+            skip_partitions: !options.include_consuming,
+            keep_instances: !options.reassign_instances,
+            fresh_instances: options.minimize_data_movement == Minimize::Disable,
+            bootstrap: options.bootstrap,
+        };
+        Previewer { context, options, request, growth: BTreeMap::new() }
+    }
+
+    /// Fails with the cause and the remedy if there is no plan.
+    pub fn preview(&mut self, table: &'a Table) -> Result<Preview<'a>, String> {
+        let (context, options) = (self.context, self.options);
+        let moves = plan(context.state, table, &self.request).map_err(|cause| format!("table `{}`: {cause}", table.name))?;
+        let summary = Summary::new(context, table, moves);
+        let (policy, moves, traffic) = (Policy::of_table(table), &summary.moves, &summary.traffic);
+        let checks = Checker { context, table, policy, options, moves, traffic, growth: &self.growth }.run();
+        traffic.iter().for_each(|(id, traffic)| *self.growth.entry(*id).or_default() += traffic.growth());
+        let plan_id = format!("{:016X}", xxh3_64(&serde_json::to_vec(moves).expect("moves have no maps")));
+        Ok(Preview { options, summary, checks, plan_id })
+    }
+}
+
+impl Preview<'_> {
+    pub fn moves(&self) -> &[Move] {
+        &self.summary.moves
+    }
+
+    pub fn counts(&self) -> Counts {
+        self.summary.counts()
+    }
+
+    /// Fails with the reason why the plan must not run.
+    pub fn check(&self) -> Result<(), String> {
+        let (table, expected) = (&self.summary.table.name, &self.options.plan_id);
+        if !expected.is_empty() && *expected != self.plan_id {
+            return Err(format!("table `{table}`: the plan is no longer {expected}; repeat the dry run"));
+        }
+        let error = self.checks.values().find(|check| check.status == Status::Error && !self.options.force);
+        error.map_or(Ok(()), |check| Err(format!("table `{table}`: {}", check.message)))
+    }
+
+    /// Pinot's `RebalanceResult`. Without a job, it is that of a dry run or of a table that needs no move.
+    pub fn result(&self, job: Option<&str>, offsets: &[(NodeId, PartitionStatus)]) -> Value {
+        let (status, description) = match (job, self.check()) {
+            (_, Err(refusal)) => ("FAILED", refusal),
+            _ if self.moves().is_empty() => ("NO_OP", "The table is already balanced".to_owned()),
+            (Some(id), _) => ("IN_PROGRESS", format!("Started; see GET /rebalanceStatus/{id}")),
+            (None, _) => ("DONE", "Dry run: nothing was changed".to_owned()),
+        };
+        let mut result = json!({"jobId": job, "status": status, "description": description, "planId": self.plan_id});
+        if self.options.pre_checks {
+            result["preChecksResult"] = json!(self.checks);
+        }
+        if !self.options.disable_summary {
+            result["rebalanceSummaryResult"] = self.summary.to_json(offsets);
+        }
+        if self.options.verbose_result {
+            result["segmentAssignment"] = self.summary.target_assignment();
+        }
+        result
+    }
+}

@@ -1,0 +1,88 @@
+//! Moves the replicas off some servers and leaves all others alone.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster_types::{NodeId, NodeRole};
+use serde::{Deserialize, Serialize};
+
+use super::layout::{Layout, Move};
+use crate::picker::Picker;
+use crate::slots::{Slots, mirror_sets};
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Evacuation {
+    pub servers: BTreeSet<NodeId>,
+    /// Old and new servers. The new one takes every replica that its tags, host and zone allow.
+    pub replacements: Vec<(NodeId, NodeId)>,
+    /// Moves only what has no second replica.
+    pub sole_replicas_only: bool,
+}
+
+impl Evacuation {
+    pub fn affects(&self, replicas: &[NodeId]) -> bool {
+        replicas.iter().any(|id| self.servers.contains(id)) && (replicas.len() == 1 || !self.sole_replicas_only)
+    }
+
+    pub(super) fn plan(&self, layout: &Layout<'_>, excluded: &BTreeSet<NodeId>) -> Result<Vec<Move>, String> {
+        let excluded = excluded | &self.servers;
+        let picker = |tier| Picker::new(layout.topology, &layout.candidates(tier, &excluded), &BTreeSet::new(), layout.seed);
+        let (mut slots, mut set_picker, sets) = (Slots::new(), picker(None), mirror_sets(&layout.slots));
+        count_load(&mut set_picker, sets.keys().map(Vec::as_slice));
+        for (from, ids) in sets.iter().filter(|(from, _)| self.affects(from)) {
+            let to = self.replace(layout, None, &mut set_picker, from)?;
+            slots.extend(ids.iter().map(|slot| (*slot, to.clone())));
+        }
+        let mut moves: Vec<Move> = layout.slot_moves(&slots).collect();
+        for (tier, segments) in &layout.segments {
+            let mut picker = picker(*tier);
+            count_load(&mut picker, segments.iter().map(|placed| placed.servers));
+            for placed in segments.iter().filter(|placed| self.affects(placed.servers)) {
+                moves.extend(match placed.slot {
+                    Some(_) if layout.is_stream => None,
+                    Some(slot) => placed.move_to(Some(slot), &slots[&slot]),
+                    None => placed.move_to(None, &self.replace(layout, *tier, &mut picker, placed.servers)?),
+                });
+            }
+        }
+        Ok(moves)
+    }
+
+    fn replace(
+        &self,
+        layout: &Layout<'_>,
+        tier: Option<&str>,
+        picker: &mut Picker,
+        from: &[NodeId],
+    ) -> Result<Vec<NodeId>, String> {
+        let host = |id: NodeId| layout.topology.node(id).map(|node| &node.host_id);
+        let mut to: Vec<NodeId> = from.iter().copied().filter(|id| !self.servers.contains(id)).collect();
+        for (position, old) in from.iter().enumerate().filter(|(_, id)| self.servers.contains(id)) {
+            if to.len() >= layout.policy.replication {
+                break;
+            }
+            let fits = |new: &NodeId| {
+                let zone = picker.zone(*new);
+                let keeps_spread = zone == picker.zone(*old) || to.iter().all(|id| picker.zone(*id) != zone);
+                zone.is_some() && picker.all_eligible(&[*new]) && keeps_spread && to.iter().all(|id| host(*id) != host(*new))
+            };
+            let named = self.replacements.iter().find(|(replaced, _)| replaced == old).map(|(_, new)| *new).filter(fits);
+            let Some(new) = named.inspect(|id| picker.add_load(*id, 1)).or_else(|| picker.pick(&to, true)) else {
+                let name = layout.topology.node(*old).map_or(old.to_string(), |n| n.instance_name(NodeRole::Server));
+                return Err(format!(
+                    "no other host with the tag `{}` can take the replicas of {name}; add, tag or enable a server, or \
+                     lower the replication",
+                    tier.unwrap_or(&layout.policy.server_tag)
+                ));
+            };
+            to.insert(position.min(to.len()), new);
+        }
+        Ok(to)
+    }
+}
+
+fn count_load<'a>(picker: &mut Picker, lists: impl Iterator<Item = &'a [NodeId]>) {
+    let mut loads = BTreeMap::new();
+    lists.flatten().for_each(|id| *loads.entry(*id).or_default() += 1);
+    loads.into_iter().for_each(|(id, load)| picker.add_load(id, load));
+}

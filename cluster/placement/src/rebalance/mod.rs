@@ -1,0 +1,184 @@
+//! Plans where a table's replicas should be after a change of servers, replication, tags, tiers or strategy.
+
+mod balancer;
+mod evacuate;
+mod groups;
+mod layout;
+mod pool;
+
+use std::collections::BTreeSet;
+
+use cluster_catalog::topology::SlotId;
+use cluster_catalog::{State, Table};
+use cluster_types::NodeId;
+use serde::{Deserialize, Serialize};
+
+pub use evacuate::Evacuation;
+pub use layout::{Item, Move};
+
+use crate::replicas::REPLICATION_MAX;
+use crate::slots::{Slots, partition_of};
+use crate::{Policy, ReplicaGroups, Strategy};
+use groups::MirrorSets;
+use layout::{Layout, Placed};
+use pool::Pool;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Goal {
+    /// Follow the table's policy, and give each server its share.
+    #[default]
+    Balance,
+    /// Move only the segments that are not on the servers of their tier.
+    Relocate,
+    Evacuate(Evacuation),
+}
+
+#[derive(Debug, Clone, Default)]
+pub struct Request {
+    pub goal: Goal,
+    /// Servers to treat as disabled.
+    pub excluded: BTreeSet<NodeId>,
+    /// The time that decides the age of segments.
+    pub now_ms: i64,
+    /// Leaves stream partitions where they are.
+    pub skip_partitions: bool,
+    /// Where the config selects some of the tagged servers, uses no new ones.
+    pub keep_instances: bool,
+    /// Makes that selection without regard to the servers in use.
+    pub fresh_instances: bool,
+    /// Places segments without regard to where they are.
+    pub bootstrap: bool,
+}
+
+/// The moves, ordered by item, or why the goal cannot be reached and what would help.
+pub fn plan(state: &State, table: &Table, request: &Request) -> Result<Vec<Move>, String> {
+    let policy = Policy::of_table(table);
+    let planner = Planner { layout: Layout::new(state, table, &policy, request.now_ms), request };
+    let mut moves = match &request.goal {
+        Goal::Balance => planner.untiered()?.into_iter().chain(planner.tiered()?).collect(),
+        Goal::Relocate => planner.tiered()?,
+        Goal::Evacuate(evacuation) => evacuation.plan(&planner.layout, &request.excluded)?,
+    };
+    moves.sort_unstable_by_key(|step| step.item);
+    Ok(moves)
+}
+
+/// No plan that ends with the same number of replicas on each server can copy fewer segments.
+pub fn lower_bound(moves: &[Move]) -> u64 {
+    let mut gains = std::collections::BTreeMap::<NodeId, i64>::new();
+    for step in moves.iter().filter(|step| !matches!(step.item, Item::Slot(_))) {
+        step.added().for_each(|id| *gains.entry(id).or_default() += 1);
+        step.removed().for_each(|id| *gains.entry(id).or_default() -= 1);
+    }
+    gains.into_values().map(|gain| gain.max(0) as u64).sum()
+}
+
+struct Planner<'a> {
+    layout: Layout<'a>,
+    request: &'a Request,
+}
+
+impl<'a> Planner<'a> {
+    fn pool(&self, tier: Option<&'a str>) -> Pool<'a> {
+        let Layout { topology, policy, seed, .. } = self.layout;
+        let nodes = self.layout.candidates(tier, &self.request.excluded);
+        Pool::new(topology, nodes, tier.unwrap_or(&policy.server_tag), policy.replication.min(REPLICATION_MAX), seed)
+    }
+
+    fn origins<'b>(&self, lists: impl Iterator<Item = &'b [NodeId]>) -> Vec<&'b [NodeId]> {
+        lists.map(|servers| if self.request.bootstrap { &[] } else { servers }).collect()
+    }
+
+    fn balanced(&self, pool: &Pool<'_>, segments: &[&Placed<'_>]) -> Result<Vec<Move>, String> {
+        let before = self.origins(segments.iter().map(|placed| placed.servers));
+        let after = pool.assign(&before, self.request.goal == Goal::Balance)?;
+        Ok(segments.iter().zip(after).filter_map(|(placed, to)| placed.move_to(None, &to)).collect())
+    }
+
+    fn tiered(&self) -> Result<Vec<Move>, String> {
+        let mut moves = Vec::new();
+        for (tier, segments) in self.layout.segments.iter().filter(|(tier, _)| tier.is_some()) {
+            let pool = self.pool(*tier);
+            // A tier's server that is only disabled or down is no reason to relocate.
+            let is_outside = |id: &NodeId| self.layout.topology.node(*id).is_some_and(|n| !n.tags.contains(pool.tag));
+            let wanted = |servers: &[NodeId]| self.request.goal == Goal::Balance || servers.iter().any(is_outside);
+            if segments.iter().any(|placed| wanted(placed.servers)) {
+                let planned = self.balanced(&pool, &segments.iter().collect::<Vec<_>>())?;
+                moves.extend(planned.into_iter().filter(|step| wanted(&step.from)));
+            }
+        }
+        Ok(moves)
+    }
+
+    fn untiered(&self) -> Result<Vec<Move>, String> {
+        let layout = &self.layout;
+        let mut segments: Vec<&Placed<'_>> = layout.segments.get(&None).into_iter().flatten().collect();
+        let pool = self.select_instances(&segments);
+        if layout.is_stream {
+            segments.retain(|placed| placed.slot.is_none());
+            return Ok([self.partitions(&pool)?, self.balanced(&pool, &segments)?].concat());
+        }
+        match &layout.policy.strategy {
+            Strategy::ReplicaGroups(shape) if !segments.is_empty() || !layout.slots.is_empty() => {
+                self.in_groups(&pool, shape, &segments)
+            }
+            _ => self.balanced(&pool, &segments),
+        }
+    }
+
+    fn select_instances(&self, segments: &[&Placed<'_>]) -> Pool<'a> {
+        let (mut pool, strategy) = (self.pool(None), &self.layout.policy.strategy);
+        if *strategy == (Strategy::Balanced { servers: None }) {
+            return pool;
+        }
+        let mut in_use = BTreeSet::new();
+        in_use.extend(segments.iter().flat_map(|placed| placed.servers).copied());
+        if self.layout.is_stream || matches!(strategy, Strategy::ReplicaGroups(_)) {
+            in_use.extend(self.layout.slots.values().flatten().copied());
+        }
+        if self.request.keep_instances {
+            pool.nodes.retain(|node| in_use.contains(&node.id));
+        }
+        if let Strategy::Balanced { servers: Some(count) } = strategy {
+            pool.limit(*count, &if self.request.fresh_instances { pool.ids() } else { in_use });
+        }
+        pool
+    }
+
+    fn mirror_sets(&self, pool: &Pool<'_>, shape: &ReplicaGroups) -> Result<MirrorSets, String> {
+        let none = Slots::new();
+        MirrorSets::new(pool, shape, if self.request.fresh_instances { &none } else { &self.layout.slots })
+    }
+
+    fn partitions(&self, pool: &Pool<'_>) -> Result<Vec<Move>, String> {
+        let slots = &self.layout.slots;
+        if self.request.skip_partitions || slots.is_empty() {
+            return Ok(Vec::new());
+        }
+        let before = self.origins(slots.values().map(Vec::as_slice));
+        let after = match &self.layout.policy.strategy {
+            Strategy::Balanced { .. } => pool.assign(&before, true)?,
+            Strategy::ReplicaGroups(shape) => self.mirror_sets(pool, shape)?.assign(&before),
+        };
+        Ok(self.layout.slot_moves(&slots.keys().copied().zip(after).collect()).collect())
+    }
+
+    fn in_groups(&self, pool: &Pool<'_>, shape: &ReplicaGroups, segments: &[&Placed<'_>]) -> Result<Vec<Move>, String> {
+        let mirror_sets = self.mirror_sets(pool, shape)?;
+        let sets = mirror_sets.by_partition(shape, &self.layout.slots);
+        let mut moves: Vec<Move> = self.layout.slot_moves(&groups::slots_for(&sets, &self.layout.slots)).collect();
+        let mut by_partition = vec![Vec::new(); sets.len()];
+        for placed in segments {
+            let partition = partition_of(shape, placed.segment.ordinal, placed.segment.partition.as_ref());
+            by_partition[partition as usize].push(placed);
+        }
+        for ((sets, segments), partition) in sets.iter().zip(by_partition).zip(0..) {
+            let before = self.origins(segments.iter().map(|placed| placed.servers));
+            for (placed, index) in segments.iter().zip(mirror_sets.spread(sets, &before)) {
+                moves.extend(placed.move_to(Some(SlotId { partition, index: index as u32 }), &sets[index]));
+            }
+        }
+        Ok(moves)
+    }
+}
