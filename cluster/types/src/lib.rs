@@ -29,6 +29,7 @@ pub mod star_tree;
 pub mod suggest;
 pub mod table_config;
 pub mod table_name;
+pub mod upsert_config;
 
 pub use date_time::{DateTimeFormat, TimeUnit};
 pub use error::{Error, Result};
