@@ -160,8 +160,9 @@ impl Node {
             LeafLimits { queries_max: options.queries_max, query_memory_bytes, memory_bytes, spill: spill.clone() };
         let residency = residency(&options, &limits);
         let data = DataPlane::start(&member, &data_dir, &shards, residency, leaf_limits, &mut metrics, runtimes.edge());
-        let metrics = Arc::new(metrics);
         let control = ControlPlane::start(&member, &data_dir, &data);
+        control.register_metrics(&member, &mut metrics);
+        let metrics = Arc::new(metrics);
         let shown = |address: SocketAddr| if address == closed { String::new() } else { address.to_string() };
         let cluster_note = "this is one node of a cluster; `gamay cluster status` shows the quorum and the other nodes";
         let facts = NodeFacts {

@@ -30,7 +30,7 @@ pub async fn set(State(app): State<AppState>, request: Request) -> Result<Json<V
             }
         };
         cluster_controller::settings::Settings::check(&key, &text)?;
-        cluster_server::replica::download_rate([(&*key, &*text)]).map_err(ApiError::bad_request)?;
+        cluster_server::replica::Settings::check(&key, &text).map_err(ApiError::bad_request)?;
         texts.push((key, text));
     }
     app.control(move |controller| texts.into_iter().try_for_each(|(key, text)| controller.set_config(key, Some(text))))

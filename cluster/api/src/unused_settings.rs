@@ -21,7 +21,7 @@ fn table_readers() -> TableReaders {
 fn read_cluster_configs(configs: &[(&str, &str)]) -> String {
     let configs = || configs.iter().copied();
     let controller = cluster_controller::settings::Settings::of(configs());
-    format!("{:?}", (controller, allows_local_files(configs()), cluster_server::replica::download_rate(configs())))
+    format!("{:?}", (controller, allows_local_files(configs()), cluster_server::replica::Settings::of(configs())))
 }
 
 /// The unused keys of a table config and of its schema.

@@ -4,6 +4,7 @@
 
 pub mod crash_point;
 pub mod data_dir;
+pub mod gauges;
 pub mod metrics;
 pub mod net;
 mod ownership;

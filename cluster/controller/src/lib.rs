@@ -21,6 +21,7 @@ mod postfix_names;
 pub mod purge;
 pub mod push;
 pub mod quota;
+pub mod rebalance;
 pub mod reload;
 pub mod retention;
 mod retention_hold;

@@ -17,6 +17,8 @@ pub struct Settings {
     pub(crate) retention_period_ms: Option<u64>,
     pub(crate) purge_period_ms: Option<u64>,
     pub(crate) status_period_ms: Option<u64>,
+    pub(crate) relocation_period_ms: Option<u64>,
+    pub(crate) rebalance_disk_permille: u32,
 }
 
 impl Default for Settings {
@@ -30,6 +32,8 @@ impl Default for Settings {
             retention_period_ms: Some(60 * MINUTE),
             purge_period_ms: Some(MINUTE),
             status_period_ms: Some(5 * MINUTE),
+            relocation_period_ms: Some(5 * MINUTE),
+            rebalance_disk_permille: 900,
         }
     }
 }
@@ -66,6 +70,11 @@ impl Settings {
             "controller.retention.frequencyPeriod" => self.retention_period_ms = frequency()?,
             "controller.purge.frequencyPeriod" => self.purge_period_ms = frequency()?,
             "controller.statuschecker.frequencyPeriod" => self.status_period_ms = frequency()?,
+            "controller.segment.relocator.frequencyPeriod" => self.relocation_period_ms = frequency()?,
+            "controller.rebalance.disk.utilization.threshold" => {
+                let share = value.parse::<f64>().ok().filter(|share| (0.0..=1.0).contains(share));
+                self.rebalance_disk_permille = (share.ok_or("a number from 0 to 1")? * 1000.0).round() as u32;
+            }
             _ => {}
         }
         Ok(())

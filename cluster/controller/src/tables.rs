@@ -5,6 +5,7 @@ use super::{Controller, Error, Result};
 use cluster_catalog::command::{CreateTable, DropSegments, DropTable, SetTableState, UpdateTable};
 use cluster_catalog::deletion::Deletion;
 use cluster_catalog::{Body, Outcome, State, Table};
+pub(crate) use cluster_types::period::parse_period;
 use cluster_types::{Schema, TableConfig, TableName, TableType, did_you_mean};
 use std::sync::Arc;
 
@@ -151,31 +152,6 @@ pub fn no_table(state: &State, name: &str) -> Error {
     let names: Vec<String> = state.tables().map(|table| table.raw_name()).collect();
     let raw = TableName::parse(name).map_or_else(|_| name.to_owned(), |name| name.raw());
     Error::not_found("table", name, did_you_mean(&raw, names.iter().map(String::as_str)))
-}
-
-/// `7d`, `1d12h`, `-1d` (Pinot's way to say: at once), in milliseconds.
-pub(crate) fn parse_period(text: &str) -> Option<u64> {
-    let text = text.trim();
-    if let Some(length) = text.strip_prefix('-') {
-        return parse_period(length).map(|_| 0);
-    }
-    let (mut total, mut digits) = (0u64, String::new());
-    for c in text.chars() {
-        if c.is_ascii_digit() {
-            digits.push(c);
-            continue;
-        }
-        let unit = match c.to_ascii_lowercase() {
-            'd' => 24 * 3600 * 1000,
-            'h' => 3600 * 1000,
-            'm' => 60 * 1000,
-            's' => 1000,
-            _ => return None,
-        };
-        total = total.checked_add(digits.parse::<u64>().ok()?.checked_mul(unit)?)?;
-        digits.clear();
-    }
-    (digits.is_empty() && !text.is_empty()).then_some(total)
 }
 
 #[cfg(test)]

@@ -10,9 +10,11 @@ pub mod health;
 mod picker;
 mod plan;
 mod policy;
+pub mod rebalance;
 mod replicas;
 mod slots;
 pub mod tenants;
+pub mod tiers;
 
 pub use plan::{Plan, Repair, plan_table};
 pub use policy::{Policy, ReplicaGroups, Strategy};

@@ -156,7 +156,7 @@ pub(crate) fn relative_load(load: u64, weight: u64) -> u64 {
     load * SCALE / weight
 }
 
-fn intern<'a>(ids: &mut BTreeMap<&'a str, usize>, name: &'a str) -> usize {
+pub(crate) fn intern<'a>(ids: &mut BTreeMap<&'a str, usize>, name: &'a str) -> usize {
     let next = ids.len();
     *ids.entry(name).or_insert(next)
 }

@@ -55,6 +55,7 @@ pub fn plan_table(state: &State, table: &Table, repair: Option<Repair<'_>>) -> P
     planner.count_load(&policy, &listed);
     if let Some(repair) = repair {
         planner.repair_slots(&by_slot, repair.is_loaded);
+        planner.repair_tiers(state, &policy, &mut listed, repair);
         planner.repair_segments(&listed, repair.is_loaded);
     }
     let repaired = planner.segments.len();
@@ -168,6 +169,21 @@ impl<'a> Planner<'a> {
             let serving = |id| segments().all(|segment| is_loaded(id, table, segment.ordinal, segment.generation));
             self.waiting |= self.replicator.repair(&mut servers, serving);
             self.slots.extend(slots.iter().map(|slot| (*slot, servers.clone())));
+        }
+    }
+
+    /// Takes the segments that belong to a tier out of `listed`, and repairs them with the tier's servers.
+    fn repair_tiers(&mut self, state: &State, policy: &Policy, listed: &mut Vec<Listed<'_>>, repair: Repair<'_>) {
+        let (topology, table, tiers) = (state.topology(), self.table, policy.tiers_in(state.topology()));
+        let tier_of = |ordinal| tiers.of(table.segment_by_ordinal(ordinal)?, state.log_time_ms());
+        for tier in &policy.tiers {
+            let own: Vec<_> = listed.extract_if(.., |(segment, _)| tier_of(segment[0].ordinal) == Some(tier)).collect();
+            let members = crate::tenants::tagged(topology, NodeRole::Server, &tier.server_tag);
+            let mut picker = Picker::new(topology, &members, repair.lost, table.incarnation.0);
+            own.iter().flat_map(|(_, servers)| *servers).for_each(|id| picker.add_load(*id, 1));
+            let untiered = std::mem::replace(&mut self.replicator.picker, picker);
+            self.repair_segments(&own, repair.is_loaded);
+            self.replicator.picker = untiered;
         }
     }
 

@@ -5,6 +5,8 @@ use cluster_catalog::topology::DEFAULT_TENANT;
 use cluster_types::{TableConfig, TableName, TableType};
 use serde_json::{Value, json};
 
+use crate::tiers::{self, Tier};
+
 /// The largest count of servers, replica groups or partitions in a config.
 const COUNT_MAX: usize = 10_000;
 
@@ -15,6 +17,8 @@ pub struct Policy {
     pub server_tag: String,
     pub broker_tag: String,
     pub strategy: Strategy,
+    /// In order of precedence.
+    pub tiers: Vec<Tier>,
     /// The valid named options, including those that select the default behaviour.
     pub choices: Vec<&'static str>,
     /// Invalid settings, for which the defaults apply. Stored tables must stay placeable whatever their config holds.
@@ -68,6 +72,12 @@ impl Policy {
         let mut tag = |key, suffix| format!("{}_{suffix}", keys.text(key).as_deref().unwrap_or(DEFAULT_TENANT));
         let broker_tag = tag("tenants.broker", "BROKER");
         let tenant_tag = tag("tenants.server", config.table_type.name());
+        let mut tag_override = |key| keys.text(key).filter(|_| config.table_type == TableType::Realtime);
+        let completed_tag = tag_override("instanceAssignmentConfigMap.COMPLETED.tagPoolConfig.tag")
+            .or_else(|| tag_override("tenants.tagOverrideConfig.realtimeCompleted"));
+        let consuming_tag = tag_override("tenants.tagOverrideConfig.realtimeConsuming");
+        let completed_tag = completed_tag.or(consuming_tag.as_ref().map(|_| tenant_tag.clone()));
+        let tenant_tag = consuming_tag.unwrap_or(tenant_tag);
         let server_tag = keys.text(&format!("{instances}.tagPoolConfig.tag")).unwrap_or(tenant_tag);
         let mirrored = keys.choice(&format!("{instances}.partitionSelector"), &SELECTORS) == Some(MIRROR_SELECTOR);
         let named = keys
@@ -95,7 +105,8 @@ impl Policy {
         {
             keys.problems.push(format!("partitionColumn: add `{column}` to tableIndexConfig.segmentPartitionConfig"));
         }
-        Policy { replication, server_tag, broker_tag, strategy, choices: keys.choices, problems: keys.problems }
+        let tiers = tiers::read(config, completed_tag.filter(|tag| *tag != server_tag), &mut keys.problems);
+        Policy { replication, server_tag, broker_tag, strategy, tiers, choices: keys.choices, problems: keys.problems }
     }
 }
 

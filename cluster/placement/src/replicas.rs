@@ -6,7 +6,7 @@ use cluster_types::NodeId;
 use crate::picker::Picker;
 
 /// Leaves room in a server list for replacements.
-const REPLICATION_MAX: usize = 100;
+pub(crate) const REPLICATION_MAX: usize = 100;
 
 pub(crate) struct Replicator {
     pub(crate) picker: Picker,

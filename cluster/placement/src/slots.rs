@@ -12,7 +12,7 @@ use crate::picker::relative_load;
 use crate::replicas::Replicator;
 
 /// The most slots of one table. Partitions get fewer servers than they ask for beyond it.
-const SLOTS_MAX: usize = 100_000;
+pub(crate) const SLOTS_MAX: usize = 100_000;
 
 pub(crate) type Slots = BTreeMap<SlotId, Vec<NodeId>>;
 
@@ -77,7 +77,9 @@ struct Entry {
 impl SlotQueue {
     pub(crate) fn new(slots: &Slots, load_of: impl Fn(SlotId) -> u64, replicator: &Replicator) -> SlotQueue {
         let mut partitions: BTreeMap<u32, BTreeSet<Entry>> = BTreeMap::new();
-        for (slot, servers) in slots {
+        // A slot that a rebalance has made surplus repeats the servers of an earlier one.
+        let mut seen = BTreeSet::new();
+        for (slot, servers) in slots.iter().filter(|(slot, servers)| seen.insert((slot.partition, *servers))) {
             let (load, weight) = (load_of(*slot), replicator.picker.min_weight(servers));
             partitions.entry(slot.partition).or_default().insert(Entry {
                 missing_live: replicator.live_needed().saturating_sub(replicator.picker.count_up(servers)),
@@ -99,6 +101,6 @@ impl SlotQueue {
     }
 }
 
-fn of_partition(slots: &Slots, partition: u32) -> impl Iterator<Item = (&SlotId, &Vec<NodeId>)> {
+pub(crate) fn of_partition(slots: &Slots, partition: u32) -> impl Iterator<Item = (&SlotId, &Vec<NodeId>)> {
     slots.range(SlotId { partition, index: 0 }..=SlotId { partition, index: u32::MAX })
 }

@@ -46,6 +46,9 @@ impl Policy {
                 warnings.push(format!("no {role} has the tag `{tag}`; tag one, or use the tenant {DEFAULT_TENANT}"));
             }
         }
+        for tier in self.tiers.iter().filter(|tier| tagged(topology, NodeRole::Server, &tier.server_tag).is_empty()) {
+            warnings.push(format!("no server has the tag `{}` of tier `{}`; tag one", tier.server_tag, tier.name));
+        }
         warnings
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use cluster_catalog::Segment;
 use cluster_catalog::topology::Topology;
+use cluster_types::period::parse_period;
 use cluster_types::{NodeRole, TableConfig, TableType};
 use serde_json::{Value, json};
 
@@ -42,6 +43,11 @@ impl<'a> Tiers<'a> {
 }
 
 impl Policy {
+    /// The table's own tag, then those of its tiers.
+    pub fn server_tags(&self) -> impl Iterator<Item = &str> {
+        [&*self.server_tag].into_iter().chain(self.tiers.iter().map(|tier| &*tier.server_tag))
+    }
+
     pub fn tiers_in(&self, topology: &Topology) -> Tiers<'_> {
         let has_servers =
             |tier: &&Tier| topology.nodes_with(NodeRole::Server).any(|node| node.tags.contains(&tier.server_tag));

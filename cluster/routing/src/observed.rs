@@ -75,6 +75,15 @@ pub struct ServerReport {
     /// The server is about to stop: it still answers, but brokers should prefer any other replica.
     pub draining: bool,
     pub tables: BTreeMap<TableIncarnation, TableReport>,
+    #[serde(default)]
+    pub disk: Option<DiskUsage>,
+}
+
+/// The file system of a server's segments.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiskUsage {
+    pub used_bytes: u64,
+    pub total_bytes: u64,
 }
 
 impl ServerReport {

@@ -5,6 +5,7 @@ use axum::{Extension, Router};
 use cluster_api::one_node::Controller;
 use cluster_api::{AppState, forward, router};
 use cluster_base::data_dir::DataDir;
+use cluster_base::gauges::{OnScrape, ProcessUsage};
 use cluster_broker::transforms::SqlTransformPlanner;
 use cluster_controller::{Coordinator, Servers};
 use cluster_deepstore::DeepStore;
@@ -42,6 +43,13 @@ impl ControlPlane {
             if member.has_cluster_ports() { drop(member.control.spawn_blocking(settle)) } else { settle() }
         }
         ControlPlane { controller, coordinator }
+    }
+
+    pub fn register_metrics(&self, member: &Member, metrics: &mut cluster_base::metrics::Metrics) {
+        metrics.collect(ProcessUsage);
+        if member.roles().contains(NodeRole::Controller) {
+            metrics.collect(OnScrape(self.coordinator.metrics(member.control.clone())));
+        }
     }
 
     pub fn controller_routes(&self, member: &Member, app: AppState) -> Router {

@@ -6,6 +6,7 @@ use axum::http::StatusCode;
 use axum::routing::get;
 use cluster_api::{AppState, health};
 use cluster_base::data_dir::DataDir;
+use cluster_base::gauges::OnScrape;
 use cluster_base::metrics::Metrics;
 use cluster_broker::ClusterLeaves;
 use cluster_catalog::CatalogClient;
@@ -70,6 +71,10 @@ impl DataPlane {
             metrics.collect(service.metrics());
             metrics.register("segment_download_bytes", "Bytes of segments downloaded", replicas.downloaded_bytes());
             storage.spawn(replicas.clone().run());
+            let measured = Arc::downgrade(&replicas);
+            metrics.collect(OnScrape(move || measured.upgrade().map(|replicas| replicas.gauges()).unwrap_or_default()));
+            service.report_latency_to(replicas.throttles().clone());
+            storage.spawn(replicas.throttles().clone().run());
             storage.spawn(service.clone().run());
             (replicas, service)
         });

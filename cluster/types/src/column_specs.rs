@@ -76,7 +76,7 @@ impl TableConfig {
                 notes.push(format!("tableIndexConfig.{key} is kept in the config and not built; queries scan instead"));
             }
         }
-        for key in ["upsertConfig", "dedupConfig", "tierConfigs", "task"] {
+        for key in ["upsertConfig", "dedupConfig", "task"] {
             if self.other.get(key).is_some_and(|v| !v.is_null()) {
                 notes.push(format!("{key} is kept in the config and not acted on"));
             }

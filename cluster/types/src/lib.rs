@@ -21,6 +21,7 @@ pub mod ingestion_config;
 mod json;
 mod lenient;
 mod node;
+pub mod period;
 pub mod response;
 pub mod schema;
 pub mod schema_json;

@@ -17,7 +17,7 @@ const ATTEMPTS_MAX: usize = 50;
 
 impl Coordinator {
     fn runners(&self) -> Vec<Box<dyn Runner>> {
-        vec![]
+        crate::rebalance::runners()
     }
 
     /// Plans a change from the latest state and commits it, planning again after a conflict. An empty transaction makes

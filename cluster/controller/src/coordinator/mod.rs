@@ -2,6 +2,7 @@
 
 mod admin;
 mod jobs;
+mod metrics;
 mod periodic;
 mod status;
 mod supervise;

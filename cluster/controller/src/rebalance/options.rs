@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 const ATTEMPTS_MAX: u32 = 20;
-const DEFAULT_DISK_THRESHOLD: f64 = 0.9;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
@@ -137,7 +136,7 @@ impl Options {
     }
 
     pub(super) fn disk_threshold(&self, settings: &crate::settings::Settings) -> f64 {
-        let configured = settings.rebalance_disk_permille.map(|permille| f64::from(permille) / 1000.0);
-        Some(self.disk_utilization_threshold).filter(|own| *own >= 0.0).or(configured).unwrap_or(DEFAULT_DISK_THRESHOLD)
+        let configured = f64::from(settings.rebalance_disk_permille) / 1000.0;
+        if self.disk_utilization_threshold < 0.0 { configured } else { self.disk_utilization_threshold }
     }
 }

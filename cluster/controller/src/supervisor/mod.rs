@@ -14,6 +14,7 @@ use cluster_routing::observed::Observed;
 use cluster_types::{NodeId, OperationId, TableIncarnation, TableVersion};
 
 use crate::leads;
+use crate::rebalance::moving_job;
 use crate::settings::Settings;
 use leases::Leases;
 
@@ -87,6 +88,13 @@ impl Supervisor {
             let assignment = state.topology().assignment(table.incarnation).map(TableAssignment::version);
             let inputs = (table.version, assignment, table.staged().map(|(id, push)| (*id, push.parts)).collect());
             if self.settled.get(&table.incarnation) == Some(&inputs) {
+                continue;
+            }
+            if moving_job(state, table).is_some() {
+                // The job decides which replicas are surplus. Repair only replaces those of lost servers.
+                let repair = Repair { lost: &self.lost, is_loaded: &|_, _, _, _| false };
+                let plan = plan_table(state, table, (!self.lost.is_empty()).then_some(repair));
+                changes.extend(plan.commands.into_iter().map(TopologyChange::Assign));
                 continue;
             }
             let plan = plan_table(state, table, Some(Repair { lost: &self.lost, is_loaded: &is_loaded }));

@@ -5,6 +5,7 @@ mod plans;
 mod response;
 mod snapshots;
 
+use crate::replica::Throttles;
 use admission::Admission;
 use bytes::Bytes;
 use cluster_base::rpc::{Frames, Link, Method, Request, from_json, to_json};
@@ -47,6 +48,7 @@ pub struct LeafServer {
     admission: Admission,
     plans: PlanCache,
     snapshots: SnapshotCache,
+    throttles: std::sync::OnceLock<Arc<Throttles>>,
     counters: Counters,
     requests: Counter,
     sent_bytes: Counter,
@@ -65,6 +67,7 @@ impl LeafServer {
         let server = Arc::new(LeafServer {
             admission: Admission::new(limits.queries_max, limits.memory_bytes),
             plans: PlanCache::default(),
+            throttles: Default::default(),
             snapshots: SnapshotCache::new(source.clone()),
             requests: counters.add("leaf_requests", "Leaf requests received from brokers"),
             sent_bytes: counters.add("leaf_sent_bytes", "Bytes of leaf responses sent to brokers"),
@@ -91,6 +94,11 @@ impl LeafServer {
         self.admission.in_flight()
     }
 
+    /// Lets background work back off when scans get slower.
+    pub fn report_latency_to(&self, throttles: Arc<Throttles>) {
+        self.throttles.get_or_init(|| throttles);
+    }
+
     pub fn metrics(&self) -> Counters {
         self.counters.clone()
     }
@@ -98,7 +106,12 @@ impl LeafServer {
     fn respond(self: Arc<Self>, body: Bytes) -> Frames {
         self.requests.inc();
         let sent_bytes = self.sent_bytes.clone();
-        let frames = stream::once(async move { self.execute(body).await.map(Response::into_frames) }).try_flatten();
+        let execute = async move {
+            let (started, response) = (Instant::now(), self.execute(body).await);
+            self.throttles.get().inspect(|throttles| throttles.observe_query(started.elapsed()));
+            response.map(Response::into_frames)
+        };
+        let frames = stream::once(execute).try_flatten();
         let send = move |frame: Result<Bytes, Failure>| {
             let frame = frame.unwrap_or_else(protocol::encode_failure);
             sent_bytes.inc_by(frame.len() as u64);

@@ -1,45 +1,41 @@
 //! Verified, throttled downloads into this node's object directory.
 
 use super::plan::Replica;
+use super::throttle::{Lane, Throttles};
 use cluster_base::data_dir::sync_dir;
 use cluster_catalog::State;
 use cluster_deepstore::{Chunks, Expected, Objects};
+use cluster_routing::observed::DiskUsage;
 use futures_util::TryStreamExt;
 use prometheus_client::metrics::counter::Counter;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::sync::Arc;
 use tempfile::TempPath;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::watch;
-use tokio::time::Instant;
-
-/// The cluster config that limits each server's downloads.
-const DOWNLOAD_RATE_KEY: &str = "gamay.server.download.bytesPerSecond";
-const DEFAULT_RATE: u64 = 200 << 20;
 
 pub(super) struct Downloader {
     objects: Arc<Objects>,
     catalog: watch::Receiver<Arc<State>>,
     scratch: PathBuf,
-    /// When the bytes received so far are paid for at the configured rate.
-    paid_until: Mutex<Instant>,
+    pub(super) throttles: Arc<Throttles>,
     pub(super) bytes: Counter,
 }
 
 impl Downloader {
     pub(super) fn new(objects: Arc<Objects>, catalog: watch::Receiver<Arc<State>>, scratch: PathBuf) -> Downloader {
-        Downloader { objects, catalog, scratch, paid_until: Mutex::new(Instant::now()), bytes: Counter::default() }
+        let throttles = Arc::new(Throttles::new(catalog.clone()));
+        Downloader { objects, catalog, scratch, throttles, bytes: Counter::default() }
     }
 
     /// Tries each source in turn. The local copy is replaced only by one that has been verified.
-    pub(super) async fn fetch(&self, replica: &Replica) -> io::Result<()> {
+    pub(super) async fn fetch(&self, replica: &Replica, lane: Lane) -> io::Result<()> {
         let state = self.catalog.borrow().clone();
         let mut sources = self.objects.sources(state.topology().replicas(replica.id.0, replica.id.1));
         loop {
             let chunks = self.objects.open(&mut sources, &replica.key, 0..replica.bytes).await?;
-            match self.receive(replica, chunks).await {
+            match self.receive(replica, lane, chunks).await {
                 Err(error) if !sources.is_empty() && error.kind() != io::ErrorKind::StorageFull => {
                     tracing::warn!(segment = %replica.name, %error, "a download failed; trying another copy");
                 }
@@ -48,7 +44,7 @@ impl Downloader {
         }
     }
 
-    async fn receive(&self, replica: &Replica, mut chunks: Chunks) -> io::Result<()> {
+    async fn receive(&self, replica: &Replica, lane: Lane, mut chunks: Chunks) -> io::Result<()> {
         tokio::fs::create_dir_all(&self.scratch).await?;
         let (file, partial) = tempfile::NamedTempFile::new_in(&self.scratch)?.into_parts();
         let mut file = tokio::fs::File::from_std(file);
@@ -57,33 +53,23 @@ impl Downloader {
             left = left.checked_sub(chunk.len() as u64).ok_or_else(|| io::Error::other("the copy is too long"))?;
             file.write_all(&chunk).await?;
             self.bytes.inc_by(chunk.len() as u64);
-            tokio::time::sleep_until(self.pay(chunk.len())).await;
+            self.throttles.pace(lane, chunk.len()).await;
         }
         file.flush().await?;
         file.sync_all().await?;
         let (target, replica) = (self.objects.local().path(&replica.key).map_err(io::Error::other)?, replica.clone());
+        let _permit = self.throttles.build(lane).await;
         tokio::task::spawn_blocking(move || install(partial, target, &replica)).await?
     }
 
-    fn pay(&self, bytes: usize) -> Instant {
-        let state = self.catalog.borrow().clone();
-        // The REST API refuses an invalid rate.
-        let rate = download_rate(state.configs()).unwrap_or(DEFAULT_RATE);
-        let mut until = self.paid_until.lock().unwrap_or_else(PoisonError::into_inner);
-        // The slack absorbs timer granularity, which would otherwise cap high rates.
-        let earliest = Instant::now() - Duration::from_millis(20);
-        *until = (*until).max(earliest) + Duration::from_secs_f64(bytes as f64 / rate as f64);
-        *until
+    /// As `df` counts it. Keeps `last` after a small change, because every new report makes brokers rebuild their routes.
+    pub(super) fn disk_usage(&self, last: Option<DiskUsage>) -> Option<DiskUsage> {
+        let disk = self.scratch.ancestors().find_map(|folder| rustix::fs::statvfs(folder).ok())?;
+        let used_bytes = disk.f_blocks.saturating_sub(disk.f_bfree) * disk.f_frsize;
+        let total_bytes = used_bytes + disk.f_bavail * disk.f_frsize;
+        let change = |last: &DiskUsage| last.used_bytes.abs_diff(used_bytes) + last.total_bytes.abs_diff(total_bytes);
+        last.filter(|last| change(last) < total_bytes / 500).or(Some(DiskUsage { used_bytes, total_bytes }))
     }
-}
-
-/// Reads the download limit from cluster configs.
-pub fn download_rate<'a>(configs: impl IntoIterator<Item = (&'a str, &'a str)>) -> Result<u64, String> {
-    let Some((_, value)) = configs.into_iter().find(|(key, _)| *key == DOWNLOAD_RATE_KEY) else {
-        return Ok(DEFAULT_RATE);
-    };
-    let rate = value.parse().ok().filter(|rate| *rate >= 1024);
-    rate.ok_or_else(|| format!("{DOWNLOAD_RATE_KEY} is `{value}`; use a whole number of at least 1024"))
 }
 
 fn install(partial: TempPath, target: PathBuf, replica: &Replica) -> io::Result<()> {

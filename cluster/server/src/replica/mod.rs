@@ -1,11 +1,16 @@
 //! Keeps a server's segments equal to its assignment: `plan` decides, `download` copies, this file runs both.
 
+mod backoff;
 mod download;
 pub mod plan;
+mod settings;
+mod throttle;
 
-pub use download::download_rate;
+pub use settings::Settings;
+pub use throttle::{Permit, Throttles};
 
 use crate::Server;
+use cluster_base::gauges::Gauges;
 use cluster_base::rpc::{Link, RpcError};
 use cluster_catalog::State;
 use cluster_deepstore::{Expected, Objects, PreparedSegment};
@@ -23,11 +28,11 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::{Duration, Instant};
-use tokio::sync::{Notify, Semaphore, oneshot, watch};
+use throttle::Lane;
+use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinSet;
 
-/// Segments that one server opens or downloads at once.
-const LOADS_MAX: usize = 4;
+const DISK_REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 type Handles = HashMap<ReplicaId, Arc<SegmentHandle>>;
 
@@ -42,7 +47,6 @@ pub struct Replicas {
     epoch: AtomicU64,
     table_epochs: Mutex<HashMap<TableIncarnation, u64>>,
     started: Instant,
-    loads: Semaphore,
     wake: Notify,
     draining: AtomicBool,
     reloads: Mutex<Vec<oneshot::Sender<()>>>,
@@ -71,7 +75,6 @@ impl Replicas {
             epoch: AtomicU64::new(0),
             table_epochs: Mutex::default(),
             started: Instant::now(),
-            loads: Semaphore::new(LOADS_MAX),
             wake: Notify::new(),
             draining: AtomicBool::new(false),
             reloads: Mutex::default(),
@@ -118,6 +121,7 @@ impl Replicas {
                 changed = catalog.changed() => if changed.is_err() { return },
                 Some(_) = loading.join_next() => {}
                 () = self.wake.notified() => {}
+                () = tokio::time::sleep(DISK_REPORT_INTERVAL) => {}
                 () = tokio::time::sleep_until(due.into()), if wakeup.is_some() => {}
             }
         }
@@ -132,6 +136,23 @@ impl Replicas {
     /// How many assigned segments are not loaded.
     pub fn pending(&self) -> usize {
         lock(&self.reconciler).pending()
+    }
+
+    pub fn throttles(&self) -> &Arc<Throttles> {
+        &self.downloader.throttles
+    }
+
+    pub fn gauges(&self) -> Gauges {
+        let (report, mut out) = (self.report.borrow().clone(), Gauges::default());
+        let loaded: u64 = report.tables.values().map(|table| table.loaded.len()).sum();
+        out.set("replicas_loaded", "Segments that this server has open", &[], loaded as f64);
+        out.set("replicas_pending", "Assigned segments that are not loaded", &[], self.pending() as f64);
+        if let Some(disk) = report.disk {
+            let share = disk.used_bytes as f64 / disk.total_bytes.max(1) as f64;
+            out.set("server_disk_used_ratio", "How full the disk of the segments is", &[], share);
+        }
+        self.throttles().measure(&mut out);
+        out
     }
 
     pub fn downloaded_bytes(&self) -> Counter {
@@ -159,7 +180,8 @@ impl Replicas {
     }
 
     async fn load(self: &Arc<Self>, replica: &Replica, suspect: bool) -> io::Result<Arc<SegmentHandle>> {
-        let _permit = self.loads.acquire().await;
+        let lane = if lock(&self.reconciler).is_new(replica.id) { Lane::New } else { Lane::Background };
+        let _permit = self.throttles().download(lane).await;
         let open = |verify| {
             let (this, replica) = (self.clone(), replica.clone());
             tokio::task::spawn_blocking(move || this.open_local(&replica, verify))
@@ -168,7 +190,11 @@ impl Replicas {
             Ok(handle) => return Ok(handle),
             Err(error) => error,
         };
-        self.downloader.fetch(replica).await.map_err(|error| io::Error::other(format!("{local}; {error}")))?;
+        if !self.catalog.borrow().topology().replicas(replica.id.0, replica.id.1).contains(&self.node) {
+            return Err(io::Error::new(io::ErrorKind::Interrupted, "its move was cancelled"));
+        }
+        self.downloader.fetch(replica, lane).await.map_err(|error| io::Error::other(format!("{local}; {error}")))?;
+        let _permit = self.throttles().build(lane).await;
         open(false).await?
     }
 
@@ -179,8 +205,11 @@ impl Replicas {
     }
 
     fn finish(&self, replica: &Replica, opened: io::Result<Arc<SegmentHandle>>) {
+        let cancelled = opened.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::Interrupted);
         let outcome = opened.map_err(|error| error_chain(&error));
-        if let Err(reason) = &outcome {
+        if let Err(reason) = &outcome
+            && !cancelled
+        {
             let table = self.catalog.borrow().table(replica.id.0).map(|table| table.name.clone()).unwrap_or_default();
             tracing::error!(%table, segment = %replica.name, %reason, "a segment cannot be served");
         }
@@ -206,7 +235,8 @@ impl Replicas {
     fn publish(&self) {
         // Held to the end, so that reports are sent in order.
         let reconciler = lock(&self.reconciler);
-        let report = Arc::new(ServerReport { draining: self.draining.load(Ordering::Relaxed), ..reconciler.report() });
+        let disk = self.downloader.disk_usage(self.report.borrow().disk);
+        let report = Arc::new(ServerReport { draining: self.draining.load(Ordering::Relaxed), disk, ..reconciler.report() });
         if *self.report.borrow() != report {
             reports::record(&self.observed, self.node, report.clone());
             self.report.send_replace(report);

@@ -1,5 +1,6 @@
 //! Decides what a server loads, unloads and deletes. Pure: the simulator runs the same functions.
 
+use super::Settings;
 use cluster_catalog::{State, Table};
 use cluster_deepstore::shared_store_url;
 use cluster_routing::observed::ServerReport;
@@ -9,7 +10,7 @@ use std::sync::Arc;
 
 pub type ReplicaId = (TableIncarnation, SegmentOrdinal, Generation);
 
-/// How long a segment stays loaded after it stops being assigned, for brokers that still route by an older version.
+/// How long a segment stays loaded after it is replaced or dropped, for brokers that still route by an older version.
 const RETIRE_MS: u64 = 120_000;
 /// The same on a single node, whose queries pin their segments when they start.
 const RETIRE_ALONE_MS: u64 = 500;
@@ -52,6 +53,8 @@ struct Entry {
     phase: Phase,
     failures: u32,
     reason: Option<String>,
+    /// It came with a push or commit rather than a move or repair.
+    is_new: bool,
 }
 
 /// Moves one server towards its assignment. Times are milliseconds on a monotonic clock.
@@ -74,17 +77,19 @@ impl Reconciler {
     pub fn step(&mut self, state: &State, now: u64) -> Vec<Action> {
         let mut changed: BTreeSet<_> = self.wakeups.extract_if(.., |_, at| *at <= now).map(|(id, _)| id).collect();
         changed.extend(self.seen.extract_if(.., |id, _| state.table(*id).is_none()).map(|(id, _)| id));
+        let mut previous = BTreeMap::new();
         for table in state.tables() {
             let version = state.topology().assignment(table.incarnation).map(|assignment| assignment.version());
             let before = self.seen.insert(table.incarnation, (table.clone(), version));
-            if before.is_none_or(|before| !Arc::ptr_eq(&before.0, table) || before.1 != version) {
+            if before.as_ref().is_none_or(|before| !Arc::ptr_eq(&before.0, table) || before.1 != version) {
                 changed.insert(table.incarnation);
+                previous.extend(before.map(|before| (table.incarnation, before.0)));
             }
         }
-        changed.into_iter().flat_map(|table| self.step_table(state, table, now)).collect()
+        changed.into_iter().flat_map(|table| self.step_table(state, table, previous.get(&table), now)).collect()
     }
 
-    fn step_table(&mut self, state: &State, table: TableIncarnation, now: u64) -> Vec<Action> {
+    fn step_table(&mut self, state: &State, table: TableIncarnation, previous: Option<&Arc<Table>>, now: u64) -> Vec<Action> {
         let topology = state.topology();
         // Without a shared store, a controller's copy may be the deep store's, which only a tombstone deletes.
         let is_deep_store = shared_store_url(state).is_none()
@@ -94,7 +99,7 @@ impl Reconciler {
         let mut actions = Vec::new();
         for (id, name, key, bytes, digest) in state.table(table).into_iter().flat_map(|table| generations(table)) {
             let replica = || Replica { id, name: name.into(), key: key.into(), bytes, digest: digest.into() };
-            let absent = Entry { phase: Phase::Deleted, failures: 0, reason: None };
+            let absent = Entry { phase: Phase::Deleted, failures: 0, reason: None, is_new: false };
             if topology.replicas(id.0, id.1).contains(&self.node) {
                 let mut entry = unassigned.remove(&id).unwrap_or(absent);
                 match &mut entry.phase {
@@ -102,6 +107,8 @@ impl Reconciler {
                     Phase::Loaded { unload_at } => *unload_at = None,
                     Phase::Failed { retry_at } if now < *retry_at => {}
                     Phase::Failed { .. } | Phase::Deleted => {
+                        let lacks = |table: &Arc<Table>| table.segment_by_ordinal(id.1).is_none_or(|s| s.generation != id.2);
+                        entry.is_new |= previous.or(state.table(table)).is_some_and(lacks);
                         entry.phase = Phase::Loading;
                         actions.push(Action::Load { replica: replica(), suspect: entry.failures > 0 });
                     }
@@ -120,7 +127,10 @@ impl Reconciler {
             }
         }
         let grace = if topology.nodes().len() > 1 { RETIRE_MS } else { RETIRE_ALONE_MS };
+        // Brokers find a moved segment from the reports of its new servers, even with an old catalog.
+        let release_delay = Settings::of(state.configs()).release_delay_ms;
         for (id, mut entry) in unassigned {
+            let grace = if topology.released(id.0, id.1, self.node) { release_delay } else { grace };
             match &mut entry.phase {
                 Phase::Loaded { unload_at: Some(at) } if now >= *at => {
                     actions.push(Action::Unload(id));
@@ -169,6 +179,10 @@ impl Reconciler {
     /// When `step` has work without a change of the catalog.
     pub fn next_wakeup(&self) -> Option<u64> {
         self.wakeups.values().copied().min()
+    }
+
+    pub(super) fn is_new(&self, id: ReplicaId) -> bool {
+        self.entries.get(&id).is_some_and(|entry| entry.is_new)
     }
 
     pub(super) fn pending(&self) -> usize {
