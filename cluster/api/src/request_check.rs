@@ -11,6 +11,7 @@ use axum::extract::{MatchedPath, Query, Request, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method};
 use axum::middleware::Next;
 use axum::response::Response;
+use cluster_controller::rebalance;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use utoipa::openapi::OpenApi;
@@ -100,7 +101,8 @@ impl Route {
             return None;
         }
         let harmless =
-            |name: &str| HARMLESS.iter().any(|(known, paths)| *known == name && paths.contains(&&*self.path));
+            |name: &str| HARMLESS.iter().any(|(known, paths)| *known == name && paths.contains(&&*self.path))
+            || (self.path == "/tables/{tableName}/rebalance" && rebalance::Options::IGNORED.contains(&name));
         let refused: BTreeSet<&str> = unknown.iter().copied().filter(|name| !harmless(name)).collect();
         let what = if !refused.is_empty() {
             let supported = if self.parameters.is_empty() { "none".to_owned() } else { self.parameters.join(", ") };

@@ -10,6 +10,7 @@ pub mod assign;
 pub mod coordinator;
 pub mod distribution;
 pub mod error;
+pub mod export;
 mod fence;
 #[cfg(test)]
 mod housekeeping_tests;

@@ -18,6 +18,12 @@ impl SegmentSet {
         self.0.entry(generation).or_default().insert(ordinal.0);
     }
 
+    pub fn remove(&mut self, ordinal: SegmentOrdinal, generation: Generation) {
+        if let Some(ordinals) = self.0.get_mut(&generation) {
+            ordinals.remove(ordinal.0);
+        }
+    }
+
     pub fn contains(&self, ordinal: SegmentOrdinal, generation: Generation) -> bool {
         self.0.get(&generation).is_some_and(|ordinals| ordinals.contains(ordinal.0))
     }

@@ -18,11 +18,13 @@ mod playground;
 pub mod prompt;
 pub mod quickstart;
 pub mod reading;
+mod rebalance;
 pub mod reference;
 mod replication;
 pub mod segment;
 pub mod shell;
 pub mod signals;
+mod simulate;
 pub mod sql;
 mod sql_quic;
 pub mod start;
@@ -62,6 +64,8 @@ enum Command {
     Cluster(cluster::ClusterArgs),
     Catalog(cluster::CatalogArgs),
     Playground(playground::PlaygroundArgs),
+    Rebalance(rebalance::RebalanceArgs),
+    Simulate(simulate::SimulateArgs),
     Health(health::HealthArgs),
     Backup(backup::BackupArgs),
     Restore(backup::RestoreArgs),
@@ -113,6 +117,8 @@ pub fn main() -> ExitCode {
         Command::Cluster(args) => cluster::run(args),
         Command::Catalog(args) => cluster::run_catalog(args),
         Command::Playground(args) => playground::run(args),
+        Command::Rebalance(args) => rebalance::run(args),
+        Command::Simulate(args) => simulate::run(args),
         Command::Health(args) => health::run(args),
         Command::Backup(args) => backup::backup(args),
         Command::Restore(args) => backup::restore(args),

@@ -108,6 +108,8 @@ fn read_access(path: &str) -> Access {
         "/schemas" | "/tableConfigs" | "/tables/livebrokers" => Access::Listing(""),
         "/brokers/tables" | "/v2/brokers/tables" => Access::Listing(""),
         "/tables" | "/tenants/{tenantName}/tables" | "/brokers" | "/v2/brokers" => Access::Listing("/tables"),
+        "/rebalanceStatus/{jobId}" | "/tenants/rebalanceStatus/{jobId}" => Access::ReadAll,
+        "/tenants/{tenantName}/rebalanceJobs" => Access::ReadAll,
         "/schemas/info" => Access::Listing("/schemasInfo"),
         "/metrics" | "/databases" | "/leader/tables" | "/segments/segmentReloadStatus/{jobId}" => Access::ReadAll,
         "/cluster/status" | "/cluster/configs" | "/cluster/unusedSettings" | "/deleted/tables" => Access::ReadAll,

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use cluster_catalog::log::{Disk, Log, LogOptions};
-use cluster_catalog::{Catalog, ClusterInit, Error, Options, Result};
+use cluster_catalog::{Catalog, ClusterInit, Error, Options, Result, State};
 use cluster_types::{ClusterId, NodeId};
 
 use super::log_file::LogFile;
@@ -47,6 +47,13 @@ pub fn ensure_format(disk: &Arc<dyn Disk>, cluster: ClusterId, node: NodeId, boo
     }
     create(&**disk, node, &snapshot)?;
     Ok(notes)
+}
+
+/// Fills an empty directory with `state`, and makes `node` its only voter.
+pub fn create_with_state(disk: &dyn Disk, node: NodeId, state: Arc<State>) -> Result<()> {
+    let mut snapshot = Snapshot { index: state.applied_index() + 1, term: 1, members: Default::default(), state };
+    snapshot.members.voters = vec![node.0];
+    create(disk, node, &snapshot)
 }
 
 pub fn remove_format_1(disk: &dyn Disk) -> Result<()> {

@@ -24,6 +24,7 @@ use cluster_catalog::{Error, Result};
 use cluster_types::{ClusterId, NodeId};
 use raft::eraftpb::Entry;
 
+pub use create::create_with_state;
 pub use log_file::Batch;
 use log_file::LogFile;
 pub use memory::MemoryLog;

@@ -69,14 +69,22 @@ impl Preview<'_> {
         self.summary.counts()
     }
 
+    /// No plan that ends with the same number of replicas on each server can copy fewer.
+    pub fn lower_bound(&self) -> u64 {
+        self.summary.traffic.values().map(|traffic| traffic.added.saturating_sub(traffic.removed)).sum()
+    }
+
+    pub fn errors(&self) -> impl Iterator<Item = &str> {
+        self.checks.values().filter(|check| check.status == Status::Error).map(|check| check.message.as_str())
+    }
+
     /// Fails with the reason why the plan must not run.
     pub fn check(&self) -> Result<(), String> {
         let (table, expected) = (&self.summary.table.name, &self.options.plan_id);
         if !expected.is_empty() && *expected != self.plan_id {
             return Err(format!("table `{table}`: the plan is no longer {expected}; repeat the dry run"));
         }
-        let error = self.checks.values().find(|check| check.status == Status::Error && !self.options.force);
-        error.map_or(Ok(()), |check| Err(format!("table `{table}`: {}", check.message)))
+        self.errors().find(|_| !self.options.force).map_or(Ok(()), |error| Err(format!("table `{table}`: {error}")))
     }
 
     /// Pinot's `RebalanceResult`. Without a job, it is that of a dry run or of a table that needs no move.

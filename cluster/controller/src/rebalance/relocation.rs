@@ -38,7 +38,8 @@ impl Runner for Relocator {
         let running = || state.jobs().unfinished().filter(|job| job.kind == RELOCATION_KIND).count();
         let table = self.queue.pop_if(|_| running() < CONCURRENT_JOBS_MAX).and_then(|table| state.table(table));
         let Some(table) = table.filter(|table| moving_job(state, table).is_none()) else { return Vec::new() };
-        let (options, mut changes) = (Options::default(), Transaction::default());
+        // The table config asks for the tier even if that has fewer zones.
+        let (options, mut changes) = (Options { force: true, ..Options::default() }, Transaction::default());
         // An impossible relocation becomes a failed job, where operators and alerts see it.
         if !Previewer::new(context, Goal::Relocate, &options).preview(table).is_ok_and(|plan| plan.moves().is_empty()) {
             changes.create(TableParams::job(&state.new_id(RELOCATION_KIND), table, Goal::Relocate, &options));

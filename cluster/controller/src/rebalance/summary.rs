@@ -24,7 +24,7 @@ const OUTDATED_TAG: &str = "OUTDATED_SERVERS";
 pub(super) struct Traffic {
     before: u64,
     pub added: u64,
-    removed: u64,
+    pub removed: u64,
     pub added_bytes: u64,
     removed_bytes: u64,
 }

@@ -9,7 +9,6 @@ use cluster_placement::rebalance::{Goal, Move};
 use cluster_types::{NodeId, TableIncarnation};
 use serde::{Deserialize, Serialize};
 
-use super::checks::Status;
 use super::contents::{lost_servers, server_name};
 use super::mover::{Mover, Survey};
 use super::progress::{Cause, Estimator, PROGRESS_KEY, Progress};
@@ -159,9 +158,7 @@ impl Step<'_> {
         // A job that has been accepted waits for servers and disks instead of failing.
         preview.checks.retain(|name, _| *name == "zoneSpread");
         preview.check()?;
-        for check in preview.checks.values().filter(|check| check.status == Status::Error) {
-            self.changes.event(&self.job.id, format!("forced past a pre-check: {}", check.message));
-        }
+        preview.errors().for_each(|error| self.changes.event(&self.job.id, format!("warning: {error}")));
         let (counts, moves, progress) = (preview.counts(), preview.moves().len(), &mut self.progress);
         progress.total = progress.total.combine(progress.remaining, u64::saturating_sub).combine(counts, u64::saturating_add);
         progress.total_moves = progress.total_moves.saturating_sub(progress.remaining_moves) + moves;

@@ -64,16 +64,6 @@ pub fn plan(state: &State, table: &Table, request: &Request) -> Result<Vec<Move>
     Ok(moves)
 }
 
-/// No plan that ends with the same number of replicas on each server can copy fewer segments.
-pub fn lower_bound(moves: &[Move]) -> u64 {
-    let mut gains = std::collections::BTreeMap::<NodeId, i64>::new();
-    for step in moves.iter().filter(|step| !matches!(step.item, Item::Slot(_))) {
-        step.added().for_each(|id| *gains.entry(id).or_default() += 1);
-        step.removed().for_each(|id| *gains.entry(id).or_default() -= 1);
-    }
-    gains.into_values().map(|gain| gain.max(0) as u64).sum()
-}
-
 struct Planner<'a> {
     layout: Layout<'a>,
     request: &'a Request,

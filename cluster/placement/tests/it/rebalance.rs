@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_catalog::topology::{Assign, NodeSpec, Target, TopologyChange};
 use cluster_placement::plan_table;
-use cluster_placement::rebalance::{Evacuation, Goal, Item, Move, Request, lower_bound, plan};
+use cluster_placement::rebalance::{Evacuation, Goal, Item, Move, Request, plan};
 use cluster_types::{NodeId, TableIncarnation};
 use proptest::prelude::*;
 use serde_json::{Value, json};
@@ -39,6 +39,16 @@ fn rebalance(cluster: &mut Cluster, table: TableIncarnation, request: &Request) 
 
 fn copies(moves: &[Move]) -> u64 {
     moves.iter().filter(|step| !matches!(step.item, Item::Slot(_))).map(|step| step.added().count() as u64).sum()
+}
+
+/// No plan that ends with the same number of replicas on each server can copy fewer segments.
+fn lower_bound(moves: &[Move]) -> u64 {
+    let mut gains = BTreeMap::<NodeId, i64>::new();
+    for step in moves.iter().filter(|step| !matches!(step.item, Item::Slot(_))) {
+        step.added().for_each(|id| *gains.entry(id).or_default() += 1);
+        step.removed().for_each(|id| *gains.entry(id).or_default() -= 1);
+    }
+    gains.into_values().map(|gain| gain.max(0) as u64).sum()
 }
 
 fn lists(cluster: &Cluster, table: TableIncarnation) -> Vec<Vec<NodeId>> {
