@@ -100,9 +100,10 @@ impl Route {
         if !self.destructive {
             return None;
         }
-        let harmless =
-            |name: &str| HARMLESS.iter().any(|(known, paths)| *known == name && paths.contains(&&*self.path))
-            || (self.path == "/tables/{tableName}/rebalance" && rebalance::Options::IGNORED.contains(&name));
+        let harmless = |name: &str| {
+            HARMLESS.iter().any(|(known, paths)| *known == name && paths.contains(&&*self.path))
+                || (self.path == "/tables/{tableName}/rebalance" && rebalance::Options::IGNORED.contains(&name))
+        };
         let refused: BTreeSet<&str> = unknown.iter().copied().filter(|name| !harmless(name)).collect();
         let what = if !refused.is_empty() {
             let supported = if self.parameters.is_empty() { "none".to_owned() } else { self.parameters.join(", ") };

@@ -38,7 +38,9 @@ impl<F: Fn() -> Gauges + Send + Sync + 'static> Collector for OnScrape<F> {
             let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
             match &series[..] {
                 [(labels, value)] if labels.is_empty() => ConstGauge::new(*value).encode(family)?,
-                _ => series.iter().try_for_each(|(labels, value)| ConstGauge::new(*value).encode(family.encode_family(labels)?))?,
+                _ => series
+                    .iter()
+                    .try_for_each(|(labels, value)| ConstGauge::new(*value).encode(family.encode_family(labels)?))?,
             }
         }
         Ok(())
@@ -66,8 +68,18 @@ pub struct ProcessUsage;
 impl Collector for ProcessUsage {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         if let Some((seconds, bytes)) = process_cpu_seconds().zip(process_bytes("VmRSS")) {
-            ConstCounter::new(seconds).encode(encoder.encode_descriptor("process_cpu_seconds", "CPU time", None, MetricType::Counter)?)?;
-            let memory = encoder.encode_descriptor("process_resident_memory_bytes", "Resident memory", None, MetricType::Gauge)?;
+            ConstCounter::new(seconds).encode(encoder.encode_descriptor(
+                "process_cpu_seconds",
+                "CPU time",
+                None,
+                MetricType::Counter,
+            )?)?;
+            let memory = encoder.encode_descriptor(
+                "process_resident_memory_bytes",
+                "Resident memory",
+                None,
+                MetricType::Gauge,
+            )?;
             ConstGauge::new(bytes as f64).encode(memory)?;
         }
         Ok(())

@@ -10,9 +10,15 @@ use crate::{Error, Result};
 
 /// An export is built in memory, at about 500 bytes per segment.
 const SEGMENTS_MAX: usize = 2_000_000;
-const TABLE_KEYS: [&str; 5] = ["tableName", "tableType", "tenants", "instanceAssignmentConfigMap", "segmentAssignmentConfigMap"];
-const SEGMENTS_KEYS: [&str; 5] =
-    ["replication", "replicasPerPartition", "timeColumnName", "segmentAssignmentStrategy", "replicaGroupStrategyConfig"];
+const TABLE_KEYS: [&str; 5] =
+    ["tableName", "tableType", "tenants", "instanceAssignmentConfigMap", "segmentAssignmentConfigMap"];
+const SEGMENTS_KEYS: [&str; 5] = [
+    "replication",
+    "replicasPerPartition",
+    "timeColumnName",
+    "segmentAssignmentStrategy",
+    "replicaGroupStrategyConfig",
+];
 const TIER_KEYS: [&str; 6] = ["name", "segmentSelectorType", "segmentAge", "segmentList", "storageType", "serverTag"];
 
 #[derive(Serialize, Deserialize)]
@@ -46,7 +52,9 @@ pub struct ExportedSegment {
 impl Export {
     pub fn of(state: &State) -> Result<Export> {
         if state.tables().map(|table| table.segment_count()).sum::<usize>() > SEGMENTS_MAX {
-            return Err(Error::Refused(format!("an export holds at most {SEGMENTS_MAX} segments; simulate a synthetic cluster")));
+            return Err(Error::Refused(format!(
+                "an export holds at most {SEGMENTS_MAX} segments; simulate a synthetic cluster"
+            )));
         }
         let tables = state.tables().map(|table| export_table(state, table)).collect::<Result<_>>()?;
         Ok(Export { time_ms: state.log_time_ms(), nodes: state.topology().nodes().cloned().collect(), tables })
@@ -61,7 +69,8 @@ fn export_table(state: &State, table: &Table) -> Result<ExportedTable> {
     let mut config = pick(&full, &TABLE_KEYS);
     config["segmentsConfig"] = pick(&full["segmentsConfig"], &SEGMENTS_KEYS);
     config["tableIndexConfig"] = pick(&full["tableIndexConfig"], &["segmentPartitionConfig"]);
-    config["tierConfigs"] = full["tierConfigs"].as_array().into_iter().flatten().map(|tier| pick(tier, &TIER_KEYS)).collect();
+    config["tierConfigs"] =
+        full["tierConfigs"].as_array().into_iter().flatten().map(|tier| pick(tier, &TIER_KEYS)).collect();
     let assignment = state.topology().assignment(table.incarnation).cloned().unwrap_or_default();
     let segments = table.segments().map(|segment| ExportedSegment {
         name: segment.name.to_string(),

@@ -36,7 +36,9 @@ impl<'a> Tiers<'a> {
     pub fn of(&self, segment: &Segment, now_ms: i64) -> Option<&'a Tier> {
         self.0.iter().copied().find(|tier| match &tier.selector {
             Selector::Named(names) => names.contains(&*segment.name) || names.contains("*"),
-            Selector::OlderThanMs(age) => segment.max_time_ms.is_some_and(|end| end.saturating_add_unsigned(age.0) < now_ms),
+            Selector::OlderThanMs(age) => {
+                segment.max_time_ms.is_some_and(|end| end.saturating_add_unsigned(age.0) < now_ms)
+            }
             Selector::Completed => true,
         })
     }
@@ -94,7 +96,8 @@ fn read_tier(config: &TableConfig, entry: &Value) -> Result<Tier, String> {
             Selector::OlderThanMs(Reverse(age))
         }
         "fixed" => Selector::Named(
-            serde_json::from_value(json!(entry["segmentList"])).or(Err("segmentList must be a list of segment names"))?,
+            serde_json::from_value(json!(entry["segmentList"]))
+                .or(Err("segmentList must be a list of segment names"))?,
         ),
         _ => return Err("segmentSelectorType must be time or fixed".to_owned()),
     };

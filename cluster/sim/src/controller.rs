@@ -1,10 +1,13 @@
 //! A controller's work: supervising while it leads, and pushing segments in the order of a real push.
 
 use cluster_catalog::command::{AbortPush, PurgeTombstones, PushSegments, ReserveSegments};
+use cluster_catalog::jobs::Op;
 use cluster_catalog::state::{Subject, deep_store_key};
 use cluster_catalog::topology::TopologyChange;
 use cluster_catalog::{Body, NewSegment, Outcome, PushMode, State};
 use cluster_controller::distribution::rule::{Readiness, readiness};
+use cluster_controller::jobs::{Context, Engine};
+use cluster_controller::rebalance;
 use cluster_controller::supervisor::Supervisor;
 use cluster_placement::plan_table;
 use cluster_routing::observed::Observed;
@@ -21,7 +24,7 @@ const TOMBSTONE_WINDOW_MS: u64 = 10_000;
 pub struct Controller {
     id: NodeId,
     /// With its term.
-    supervisor: Option<(u64, Supervisor)>,
+    supervisor: Option<(u64, Supervisor, Engine)>,
     /// Tickets of the supervisor's last step.
     proposed: Vec<u64>,
     pub push: Option<Push>,
@@ -61,14 +64,22 @@ impl Controller {
         self.proposed.retain(|ticket| !cluster.results.contains_key(ticket));
         let Some(term) = cluster.leading_term(self.id).filter(|_| self.proposed.is_empty()) else { return };
         let now = cluster.monotonic_ms(self.id);
-        self.supervisor.take_if(|(led, _)| *led != term);
-        let (_, supervisor) = self.supervisor.get_or_insert_with(|| (term, Supervisor::new(self.id, now)));
+        self.supervisor.take_if(|(led, ..)| *led != term);
+        let (_, supervisor, engine) = self
+            .supervisor
+            .get_or_insert_with(|| (term, Supervisor::new(self.id, now), Engine::new(rebalance::runners())));
         for node in state.topology().nodes().filter(|node| cluster.reaches(self.id, node.id)) {
             supervisor.renew(node.id, now);
         }
         for change in supervisor.step(state, observed, now) {
             cluster.note("supervisor", format!("{change:?}"));
             self.proposed.push(cluster.submit(self.id, Some(Body::Topology(change))));
+        }
+        let wall_ms = cluster.now as i64 + cluster.node(self.id).clock.wall_offset_ms;
+        for changes in engine.step(Context::new(state, observed, wall_ms)) {
+            let assigns = changes.ops.iter().any(|op| matches!(op, Op::Command(_)));
+            cluster.note(if assigns { "job assigns" } else { "job" }, format!("{changes:?}"));
+            self.proposed.push(cluster.submit(self.id, Some(Body::Transaction(changes))));
         }
     }
 

@@ -15,6 +15,7 @@ mod history;
 mod invariants;
 mod network;
 mod node;
+mod rebalance;
 mod scenario;
 mod seeds;
 mod server;

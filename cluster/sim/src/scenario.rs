@@ -20,7 +20,7 @@ use crate::world::{Bug, Observer, World};
 
 const ZONES: [&str; 3] = ["a", "b", "c"];
 /// The roles act at this interval; consensus runs by the millisecond in between.
-const STEP_MS: u64 = 200;
+pub const STEP_MS: u64 = 200;
 const FAULTS_MS: u64 = 40_000;
 const RECOVERY_MS_MAX: u64 = 90_000;
 /// Short enough for repairs to happen within a run.
@@ -31,24 +31,22 @@ const SETTINGS: [(&str, &str); 4] = [
     ("controller.lead.moveDelay", "2s"),
 ];
 
-enum Role {
+pub enum Role {
     Controller(Box<Controller>, Observer),
     Broker(Observer),
     Server(Server),
 }
 
-struct Scenario {
-    world: World,
-    faults: Faults,
+pub struct Scenario {
+    pub world: World,
+    pub faults: Faults,
     /// With the boot count that each belongs to.
-    roles: BTreeMap<NodeId, (u64, Role)>,
+    pub roles: BTreeMap<NodeId, (u64, Role)>,
     checked_states: usize,
 }
 
 pub fn run(seed: u64, bug: Option<Bug>) -> Checked<Trace> {
-    let world = World::new(Cluster::new(seed), bug);
-    let mut scenario = Scenario { world, faults: Faults::default(), roles: BTreeMap::new(), checked_states: 0 };
-    scenario.form()?;
+    let mut scenario = Scenario::formed(seed, bug)?;
     for _ in 0..FAULTS_MS / STEP_MS {
         if scenario.world.cluster.rng.u8(..9) == 0 {
             scenario.faults.inject(&mut scenario.world);
@@ -64,6 +62,13 @@ pub fn run(seed: u64, bug: Option<Bug>) -> Checked<Trace> {
 }
 
 impl Scenario {
+    pub fn formed(seed: u64, bug: Option<Bug>) -> Checked<Scenario> {
+        let world = World::new(Cluster::new(seed), bug);
+        let mut scenario = Scenario { world, faults: Faults::default(), roles: BTreeMap::new(), checked_states: 0 };
+        scenario.form()?;
+        Ok(scenario)
+    }
+
     fn form(&mut self) -> Checked {
         let cluster = &mut self.world.cluster;
         for (roles, count) in [(Roles::CONTROLLER, cluster.rng.usize(3..=5)), (Roles::BROKER, 2), (Roles::SERVER, 6)] {
@@ -86,7 +91,7 @@ impl Scenario {
         Ok(())
     }
 
-    fn step(&mut self) -> Checked {
+    pub fn step(&mut self) -> Checked {
         let world = &mut self.world;
         self.faults.follow_up(&mut world.cluster);
         world.cluster.run_for(STEP_MS)?;
@@ -146,7 +151,7 @@ impl Scenario {
         Ok(())
     }
 
-    fn recover(&mut self) -> Checked {
+    pub fn recover(&mut self) -> Checked {
         let deadline = self.world.cluster.now + RECOVERY_MS_MAX;
         self.step()?;
         while let Err(reason) = self.check_recovered() {
@@ -222,7 +227,7 @@ impl Scenario {
         Ok(())
     }
 
-    fn all_queries_complete(&mut self) -> Checked<bool> {
+    pub fn all_queries_complete(&mut self) -> Checked<bool> {
         let mut complete = true;
         for (id, (_, role)) in &self.roles {
             let Role::Broker(observer) = role else { continue };

@@ -13,7 +13,7 @@ pub struct Server {
     id: NodeId,
     reconciler: Reconciler,
     /// With the time at which each ends.
-    loads: Vec<(u64, ReplicaId)>,
+    pub loads: Vec<(u64, ReplicaId)>,
     /// The applied index that the reconciler is up to date with.
     reconciled: Option<u64>,
 }
@@ -77,6 +77,9 @@ impl Server {
 }
 
 fn load(world: &mut World, id: NodeId, segment: ReplicaId) -> Result<(), String> {
+    if world.full_disks.contains(&id) && !world.files.contains(&(segment, id)) {
+        return Err("the disk is full".to_owned());
+    }
     let from_node = world.holders(segment).any(|holder| world.cluster.reaches(id, holder));
     if from_node || (world.in_deep_store(segment) && world.deep_store_is_up()) {
         for copies in [&mut world.files, &mut world.open, &mut world.once_loaded] {

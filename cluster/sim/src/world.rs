@@ -35,14 +35,27 @@ pub struct World {
     pub once_loaded: BTreeSet<(ReplicaId, NodeId)>,
     /// The push that first staged each segment generation.
     pub staged_by: BTreeMap<ReplicaId, OperationId>,
+    /// Servers whose downloads fail.
+    pub full_disks: BTreeSet<NodeId>,
     pub reports: BTreeMap<NodeId, Arc<ServerReport>>,
 }
 
 impl World {
     pub fn new(mut cluster: Cluster, bug: Option<Bug>) -> World {
-        let (files, open, once_loaded, staged_by, reports) = Default::default();
+        let (files, open, once_loaded, staged_by, full_disks, reports) = Default::default();
         let deep_store = cluster.rng.bool().then(BTreeSet::new);
-        World { cluster, bug, files, deep_store, deep_store_down_until: 0, open, once_loaded, staged_by, reports }
+        World {
+            cluster,
+            bug,
+            files,
+            deep_store,
+            deep_store_down_until: 0,
+            open,
+            once_loaded,
+            staged_by,
+            full_disks,
+            reports,
+        }
     }
 
     pub fn holders(&self, segment: ReplicaId) -> impl Iterator<Item = NodeId> {

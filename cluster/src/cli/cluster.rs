@@ -175,7 +175,7 @@ fn print_fields(objects: &Value, columns: &[(&str, &str)]) -> Result<()> {
     print_table(&columns.iter().map(|(heading, _)| *heading).collect::<Vec<_>>(), rows)
 }
 
-fn print_table(headings: &[&str], rows: impl Iterator<Item = Value>) -> Result<()> {
+pub(super) fn print_table(headings: &[&str], rows: impl Iterator<Item = Value>) -> Result<()> {
     let rows: Vec<Value> = rows.collect();
     let Some(first) = rows.first() else { return Ok(()) };
     let names: Vec<String> = headings.iter().map(ToString::to_string).collect();
@@ -187,12 +187,12 @@ fn print_table(headings: &[&str], rows: impl Iterator<Item = Value>) -> Result<(
     Ok(())
 }
 
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
+pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
 /// Control characters from configs must not reach the terminal.
-fn text(value: &Value) -> String {
+pub(super) fn text(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::String(text) => text.replace(char::is_control, " "),

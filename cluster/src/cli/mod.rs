@@ -18,7 +18,6 @@ mod playground;
 pub mod prompt;
 pub mod quickstart;
 pub mod reading;
-mod rebalance;
 pub mod reference;
 mod replication;
 pub mod segment;
@@ -64,7 +63,6 @@ enum Command {
     Cluster(cluster::ClusterArgs),
     Catalog(cluster::CatalogArgs),
     Playground(playground::PlaygroundArgs),
-    Rebalance(rebalance::RebalanceArgs),
     Simulate(simulate::SimulateArgs),
     Health(health::HealthArgs),
     Backup(backup::BackupArgs),
@@ -117,7 +115,6 @@ pub fn main() -> ExitCode {
         Command::Cluster(args) => cluster::run(args),
         Command::Catalog(args) => cluster::run_catalog(args),
         Command::Playground(args) => playground::run(args),
-        Command::Rebalance(args) => rebalance::run(args),
         Command::Simulate(args) => simulate::run(args),
         Command::Health(args) => health::run(args),
         Command::Backup(args) => backup::backup(args),

@@ -226,7 +226,7 @@ const INSTEAD: &[(&[&str], &str)] = &[
     ),
     (
         &["RebalanceTable", "MoveReplicaGroup", "ChangeNumReplicas"],
-        "one node holds all segments, so that none has to move",
+        "change the table config, then run `gamay rebalance TABLE`",
     ),
 ];
 

@@ -50,7 +50,8 @@ pub(super) fn run(args: RebalanceArgs) -> Result<()> {
     let options = (args.options.iter().map(|(name, value)| (name.as_str(), value.as_str())))
         .chain(flags.map(|(name, _)| (name, "true")))
         .chain(args.plan_id.as_deref().map(|id| ("planId", id)));
-    for (name, _) in options.clone().filter(|(name, _)| cluster_controller::rebalance::Options::IGNORED.contains(name)) {
+    for (name, _) in options.clone().filter(|(name, _)| cluster_controller::rebalance::Options::IGNORED.contains(name))
+    {
         eprintln!("warning: {name} has no effect");
     }
     let response = if let Some(tenant) = &args.tenant {
@@ -60,7 +61,8 @@ pub(super) fn run(args: RebalanceArgs) -> Result<()> {
         client.post(&format!("/tables/{}/rebalance?{}", encode(&table), query.join("&")), &json!({}))
     };
     let mut answer = response?.success()?;
-    let results = answer["rebalanceTableResults"].as_object().map_or(vec![(&table, &answer)], |all| all.iter().collect());
+    let results =
+        answer["rebalanceTableResults"].as_object().map_or(vec![(&table, &answer)], |all| all.iter().collect());
     if !args.json {
         results.iter().try_for_each(|(table, result)| print_result(table, result))?;
     }
@@ -103,16 +105,30 @@ fn print_summary(summary: &Value) -> Result<()> {
     let size = |bytes: &Value| HumanBytes(bytes.as_u64().unwrap_or(0)).to_string();
     let segments = &summary["segmentInfo"];
     let (added, removed) = (&segments["totalSegmentsToBeMoved"], &segments["totalSegmentsToBeDeleted"]);
-    println!("{added} replicas to add ({}), {removed} to remove", size(&segments["totalEstimatedDataToBeMovedInBytes"]));
+    println!(
+        "{added} replicas to add ({}), {removed} to remove",
+        size(&segments["totalEstimatedDataToBeMovedInBytes"])
+    );
     let servers = entries(&summary["serverInfo"]["serverSegmentChangeInfo"]).map(|(name, change)| {
         let (before, after) = (&change["totalSegmentsBeforeRebalance"], &change["totalSegmentsAfterRebalance"]);
-        json!([name, change["zone"], before, after, change["segmentsAdded"], change["segmentsDeleted"], size(&change["bytesAdded"])])
+        json!([
+            name,
+            change["zone"],
+            before,
+            after,
+            change["segmentsAdded"],
+            change["segmentsDeleted"],
+            size(&change["bytesAdded"])
+        ])
     });
     print_table(&["server", "zone", "before", "after", "added", "removed", "download"], servers)?;
-    let tags = items(&summary["tagsInfo"])
-        .map(|tag| json!([tag["tagName"], tag["numServerParticipants"], tag["numSegmentsUnchanged"], tag["numSegmentsToDownload"]]));
+    let tags = items(&summary["tagsInfo"]).map(|tag| {
+        json!([tag["tagName"], tag["numServerParticipants"], tag["numSegmentsUnchanged"], tag["numSegmentsToDownload"]])
+    });
     print_table(&["tag", "servers", "unchanged", "added"], tags)?;
-    let consuming = entries(&segments["consumingSegmentToBeMovedSummary"]["serverConsumingSegmentSummary"])
-        .map(|(name, to)| json!([name, to["numConsumingSegmentsToBeAdded"], to["totalOffsetsToCatchUpAcrossAllConsumingSegments"]]));
+    let consuming =
+        entries(&segments["consumingSegmentToBeMovedSummary"]["serverConsumingSegmentSummary"]).map(|(name, to)| {
+            json!([name, to["numConsumingSegmentsToBeAdded"], to["totalOffsetsToCatchUpAcrossAllConsumingSegments"]])
+        });
     print_table(&["server", "new partitions", "offsets to catch up"], consuming)
 }

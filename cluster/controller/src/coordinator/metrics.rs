@@ -84,7 +84,11 @@ fn add_jobs(state: &State, out: &mut Gauges) {
         for (name, help, value) in [
             ("rebalance_running", "1 until the job has finished", u64::from(!job.status.is_finished())),
             ("rebalance_failed", "1 if the job has failed", u64::from(job.status == JobStatus::Failed)),
-            ("rebalance_stuck", "1 while it makes no progress", u64::from(progress.stuck && job.status == JobStatus::Running)),
+            (
+                "rebalance_stuck",
+                "1 while it makes no progress",
+                u64::from(progress.stuck && job.status == JobStatus::Running),
+            ),
             ("rebalance_retries", "Attempts after the first", u64::from(status::attempts(job, &params, &progress) - 1)),
             ("rebalance_elapsed_seconds", "The job's duration", (ended_ms - job.created_ms).max(0) as u64 / 1000),
             ("rebalance_remaining_additions", "Replicas yet to load", progress.remaining.additions),
@@ -95,10 +99,20 @@ fn add_jobs(state: &State, out: &mut Gauges) {
         ] {
             out.set(name, help, &labels, value as f64);
         }
-        out.set("rebalance_progress_ratio", "The share that is done", &labels, job.done as f64 / job.total.max(1) as f64);
+        out.set(
+            "rebalance_progress_ratio",
+            "The share that is done",
+            &labels,
+            job.done as f64 / job.total.max(1) as f64,
+        );
         let bounds = progress.eta_seconds.map(|eta| [("low", eta.low), ("expected", eta.expected), ("high", eta.high)]);
         for (bound, seconds) in bounds.into_iter().flatten() {
-            out.set("rebalance_eta_seconds", "Time left to copy", &[labels[0], labels[1], ("bound", bound)], seconds as f64);
+            out.set(
+                "rebalance_eta_seconds",
+                "Time left to copy",
+                &[labels[0], labels[1], ("bound", bound)],
+                seconds as f64,
+            );
         }
     }
     for ((kind, status), count) in counts {

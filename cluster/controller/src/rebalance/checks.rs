@@ -124,7 +124,8 @@ impl Checker<'_> {
         let contents = Contents::new(self.context, self.table, self.moves);
         let (mut older, mut rows) = (0, 0);
         for step in self.moves.iter().filter(|step| step.added().next().is_some()) {
-            for segment in contents.of(step.item).iter().filter_map(|part| self.table.segment_by_ordinal(part.ordinal)) {
+            for segment in contents.of(step.item).iter().filter_map(|part| self.table.segment_by_ordinal(part.ordinal))
+            {
                 older += u64::from(u64::from(segment.index_version) < self.table.config_version);
                 rows += if matches!(step.item, Item::Partition(_)) { segment.rows } else { 0 };
             }
@@ -161,7 +162,11 @@ impl Checker<'_> {
         ];
         let mut found: Vec<String> = risks.iter().filter(|risk| risk.0).map(|risk| risk.1.to_owned()).collect();
         found.extend(self.policy.warnings(self.context.state.topology()));
-        if found.is_empty() { Status::Pass.because("No risky option is set") } else { Status::Warn.because(found.join("; ")) }
+        if found.is_empty() {
+            Status::Pass.because("No risky option is set")
+        } else {
+            Status::Warn.because(found.join("; "))
+        }
     }
 
     fn movement(&self) -> Check {
@@ -174,8 +179,14 @@ impl Checker<'_> {
     fn groups(&self) -> Check {
         match &self.policy.strategy {
             Strategy::Balanced { .. } => Status::Pass.because("The table has no replica groups"),
-            _ if !self.options.reassign_instances => Status::Warn.because("Without reassignInstances, no new server joins a group"),
-            strategy => Status::Pass.because(format!("{} replica groups, strategy {}", self.policy.replication, strategy.name())),
+            _ if !self.options.reassign_instances => {
+                Status::Warn.because("Without reassignInstances, no new server joins a group")
+            }
+            strategy => Status::Pass.because(format!(
+                "{} replica groups, strategy {}",
+                self.policy.replication,
+                strategy.name()
+            )),
         }
     }
 }

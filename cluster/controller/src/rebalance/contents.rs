@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_catalog::{Segment, Table};
 use cluster_catalog::realtime::{ordinal_partition, partition_ordinal, partition_slot};
 use cluster_catalog::topology::{SlotId, Target};
+use cluster_catalog::{Segment, Table};
 use cluster_placement::rebalance::{Item, Move};
 use cluster_types::{Generation, NodeId, NodeRole, SegmentOrdinal};
 
@@ -51,7 +51,9 @@ impl<'a> Contents<'a> {
     pub fn of(&self, item: Item) -> Vec<Part<'a>> {
         match item {
             Item::Slot(_) => Vec::new(),
-            Item::Segment(ordinal, _) => self.table.segment_by_ordinal(ordinal).map(|s| part_of(s)).into_iter().collect(),
+            Item::Segment(ordinal, _) => {
+                self.table.segment_by_ordinal(ordinal).map(|s| part_of(s)).into_iter().collect()
+            }
             Item::Partition(slot) => self.partitions.get(&slot).cloned().unwrap_or_default(),
         }
     }

@@ -81,7 +81,8 @@ pub fn preview_evacuation(
     sole_replicas_only: bool,
 ) -> Result<Totals, String> {
     let (evacuation, options) = (evacuation(from, to, sole_replicas_only), Options::default());
-    let (mut previewer, mut totals) = (Previewer::new(context, Goal::Evacuate(evacuation.clone()), &options), Totals::default());
+    let (mut previewer, mut totals) =
+        (Previewer::new(context, Goal::Evacuate(evacuation.clone()), &options), Totals::default());
     for table in affected(context.state, &evacuation) {
         let preview = previewer.preview(table)?;
         preview.check()?;
@@ -112,7 +113,11 @@ pub fn evacuate(
 /// The job's tables in order, each with its child job once that has started.
 pub(super) fn members<'a>(state: &'a State, job: &Job) -> serde_json::Result<Vec<(TableIncarnation, Option<&'a Job>)>> {
     let tables: Vec<TableIncarnation> = job.step(TABLES_KEY)?.unwrap_or_default();
-    Ok(tables.into_iter().zip(0..).map(|(table, at)| (table, state.jobs().get(&GroupParams::child_id(&job.id, at)))).collect())
+    Ok(tables
+        .into_iter()
+        .zip(0..)
+        .map(|(table, at)| (table, state.jobs().get(&GroupParams::child_id(&job.id, at))))
+        .collect())
 }
 
 pub(super) struct GroupRunner;
@@ -160,10 +165,20 @@ impl Runner for GroupRunner {
     }
 }
 
-fn conclude(context: Context<'_>, job: &Job, goal: &Goal, members: &[(TableIncarnation, Option<&Job>)], changes: &mut Transaction) {
+fn conclude(
+    context: Context<'_>,
+    job: &Job,
+    goal: &Goal,
+    members: &[(TableIncarnation, Option<&Job>)],
+    changes: &mut Transaction,
+) {
     let state = context.state;
     if let Some(child) = members.iter().filter_map(|(_, child)| *child).find(|child| child.status != JobStatus::Done) {
-        return changes.set_status(&job.id, JobStatus::Failed, format!("job {} {}: {}", child.id, child.status, child.message));
+        return changes.set_status(
+            &job.id,
+            JobStatus::Failed,
+            format!("job {} {}: {}", child.id, child.status, child.message),
+        );
     }
     if let Goal::Evacuate(evacuation) = goal {
         // Also finds the segments of pushes that were under way when the servers were disabled.
@@ -172,9 +187,11 @@ fn conclude(context: Context<'_>, job: &Job, goal: &Goal, members: &[(TableIncar
         if tables.len() > members.len() {
             return changes.put_step(&job.id, TABLES_KEY, &tables);
         }
-        let finished_ms = members.iter().filter_map(|(_, child)| child.map(|child| child.updated_ms)).fold(job.created_ms, i64::max);
+        let finished_ms =
+            members.iter().filter_map(|(_, child)| child.map(|child| child.updated_ms)).fold(job.created_ms, i64::max);
         let is_pushing = |table: &Table| {
-            stored_pushes(table).any(|(ordinal, _)| evacuation.affects(state.topology().replicas(table.incarnation, ordinal)))
+            stored_pushes(table)
+                .any(|(ordinal, _)| evacuation.affects(state.topology().replicas(table.incarnation, ordinal)))
         };
         if context.now_ms - finished_ms < PUSH_WAIT_MS && state.tables().any(|table| is_pushing(table)) {
             return;

@@ -70,7 +70,12 @@ impl Moving<'_, '_> {
 
 impl<'a> Mover<'a> {
     /// `None` for a table that was never placed.
-    pub fn new(context: Context<'a>, table: &'a Table, options: &'a Options, lost: &'a BTreeSet<NodeId>) -> Option<Self> {
+    pub fn new(
+        context: Context<'a>,
+        table: &'a Table,
+        options: &'a Options,
+        lost: &'a BTreeSet<NodeId>,
+    ) -> Option<Self> {
         let topology = context.state.topology();
         let assignment = topology.assignment(table.incarnation)?;
         Some(Mover {
@@ -193,7 +198,8 @@ impl<'a> Mover<'a> {
         let moves: Vec<_> = moves.iter().map(|plan| self.moving(plan, contents)).collect();
         let (assigned, mut waiting): (Vec<_>, Vec<_>) = moves.into_iter().partition(|m| m.missing().next().is_none());
         for moving in assigned {
-            if !self.is_written(&moving) && (moving.current.len() == moving.plan.to.len() || self.may_release(&moving)) {
+            if !self.is_written(&moving) && (moving.current.len() == moving.plan.to.len() || self.may_release(&moving))
+            {
                 self.write(moving.plan.item, moving.current, &moving.plan.to);
             }
         }
@@ -325,7 +331,8 @@ impl<'a> Mover<'a> {
     }
 
     fn explain(&mut self, id: NodeId, part: &Part<'_>) {
-        let report = self.context.observed.servers.get(&id).and_then(|report| report.tables.get(&self.table.incarnation));
+        let report =
+            self.context.observed.servers.get(&id).and_then(|report| report.tables.get(&self.table.incarnation));
         let failure = report.and_then(|report| report.failed.iter().find(|(ordinal, ..)| *ordinal == part.ordinal));
         match (self.absence(id), failure) {
             (Some(cause), _) => self.wait(cause, id, ""),

@@ -50,7 +50,8 @@ impl<'a> Previewer<'a> {
     /// Fails with the cause and the remedy if there is no plan.
     pub fn preview(&mut self, table: &'a Table) -> Result<Preview<'a>, String> {
         let (context, options) = (self.context, self.options);
-        let moves = plan(context.state, table, &self.request).map_err(|cause| format!("table `{}`: {cause}", table.name))?;
+        let moves =
+            plan(context.state, table, &self.request).map_err(|cause| format!("table `{}`: {cause}", table.name))?;
         let summary = Summary::new(context, table, moves);
         let (policy, moves, traffic) = (Policy::of_table(table), &summary.moves, &summary.traffic);
         let checks = Checker { context, table, policy, options, moves, traffic, growth: &self.growth }.run();

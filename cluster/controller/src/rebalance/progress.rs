@@ -56,7 +56,9 @@ impl Wait {
         let message = match cause {
             Cause::LoadFailed => format!("{server} cannot load {subject}"),
             Cause::ServerDown => format!("{server} does not respond; start it, or disable it to plan without it"),
-            Cause::DiskFull => format!("the disk of {server} is too full; free space, or disable it to plan without it"),
+            Cause::DiskFull => {
+                format!("the disk of {server} is too full; free space, or disable it to plan without it")
+            }
             Cause::SameHost => format!("{server} shares its host with a replica that must keep serving; add a host"),
             Cause::Maintenance => format!("{server} is claimed for maintenance"),
             Cause::Loading => format!("{server} is loading {subject}"),
@@ -140,7 +142,8 @@ mod tests {
     fn the_bounds_hold_for_nine_in_ten_estimates_of_uneven_downloads() {
         let (mut inside, mut estimates) = (0, 0);
         for job in 0..200u64 {
-            let duration = |segment: u64| 500 + xxhash_rust::xxh3::xxh3_64_with_seed(&segment.to_le_bytes(), job) % 4000;
+            let duration =
+                |segment: u64| 500 + xxhash_rust::xxh3::xxh3_64_with_seed(&segment.to_le_bytes(), job) % 4000;
             let (mut estimator, segments) = (Estimator::default(), 10 + job);
             for done in 0..segments {
                 let Some(eta) = estimator.update((0..done).map(duration).sum(), segments - done) else { continue };

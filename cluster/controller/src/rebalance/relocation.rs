@@ -31,7 +31,8 @@ impl Runner for Relocator {
     fn background(&mut self, context: Context<'_>) -> Vec<Transaction> {
         let state = context.state;
         let Some(period_ms) = Settings::of(state.configs()).relocation_period_ms else { return Vec::new() };
-        if self.queue.is_empty() && self.round_started_ms.is_none_or(|then| context.now_ms.abs_diff(then) >= period_ms) {
+        if self.queue.is_empty() && self.round_started_ms.is_none_or(|then| context.now_ms.abs_diff(then) >= period_ms)
+        {
             self.round_started_ms = Some(context.now_ms);
             self.queue.extend(state.tables().filter(|t| !Policy::of_table(t).tiers.is_empty()).map(|t| t.incarnation));
         }

@@ -44,7 +44,8 @@ pub fn of_table_job(job: &Job, now_ms: i64) -> serde_json::Result<Value> {
         "totalEstimatedDataToBeMovedInBytes": total.bytes,
         "startTimeMs": job.created_ms,
     });
-    let convergence = |moves: usize, replicas: u64| json!({"segmentsToRebalance": moves, "replicasToRebalance": replicas});
+    let convergence =
+        |moves: usize, replicas: u64| json!({"segmentsToRebalance": moves, "replicasToRebalance": replicas});
     Ok(json!({
         "tableRebalanceProgressStats": {
             "status": pinot_status(job),

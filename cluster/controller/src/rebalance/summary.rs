@@ -78,7 +78,11 @@ impl<'a> Summary<'a> {
     }
 
     pub fn counts(&self) -> Counts {
-        Counts { additions: self.sum(|t| t.added), removals: self.sum(|t| t.removed), bytes: self.sum(|t| t.added_bytes) }
+        Counts {
+            additions: self.sum(|t| t.added),
+            removals: self.sum(|t| t.removed),
+            bytes: self.sum(|t| t.added_bytes),
+        }
     }
 
     pub fn to_json(&self, offsets: &[(NodeId, PartitionStatus)]) -> Value {

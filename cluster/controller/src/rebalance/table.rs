@@ -47,7 +47,8 @@ impl TableParams {
             Goal::Relocate => (RELOCATION_KIND, format!("move segments of {} to their tiers", table.name)),
             _ => (TABLE_KIND, format!("rebalance {}", table.name)),
         };
-        let params = TableParams { table: table.incarnation, table_name: table.name.clone(), goal, options: options.clone() };
+        let params =
+            TableParams { table: table.incarnation, table_name: table.name.clone(), goal, options: options.clone() };
         JobSpec::new(id, kind, title, &params).locking(lock(table))
     }
 
@@ -133,7 +134,9 @@ impl Step<'_> {
         };
         match self.job.step::<PlanHead>(PLAN_KEY)? {
             // Repair then trims the extra replicas of the moves in flight.
-            _ if self.job.status == JobStatus::Cancelling => self.finish(JobStatus::Cancelled, "finished moves are kept"),
+            _ if self.job.status == JobStatus::Cancelling => {
+                self.finish(JobStatus::Cancelled, "finished moves are kept")
+            }
             Some(head) if head.stored == head.moves => {
                 self.load(&head)?;
                 self.advance(table, &head);
@@ -152,7 +155,8 @@ impl Step<'_> {
     fn plan(&mut self, table: &Table) -> Result<(), String> {
         let mut options = self.params.options.clone();
         if !self.progress.plan_id.is_empty() || self.job.attempt > 1 {
-            (options.plan_id, options.bootstrap) = (String::new(), options.bootstrap && self.progress.plan_id.is_empty());
+            (options.plan_id, options.bootstrap) =
+                (String::new(), options.bootstrap && self.progress.plan_id.is_empty());
         }
         let mut preview = Previewer::new(self.context, self.params.goal.clone(), &options).preview(table)?;
         // A job that has been accepted waits for servers and disks instead of failing.
@@ -160,10 +164,12 @@ impl Step<'_> {
         preview.check()?;
         preview.errors().for_each(|error| self.changes.event(&self.job.id, format!("warning: {error}")));
         let (counts, moves, progress) = (preview.counts(), preview.moves().len(), &mut self.progress);
-        progress.total = progress.total.combine(progress.remaining, u64::saturating_sub).combine(counts, u64::saturating_add);
+        progress.total =
+            progress.total.combine(progress.remaining, u64::saturating_sub).combine(counts, u64::saturating_add);
         progress.total_moves = progress.total_moves.saturating_sub(progress.remaining_moves) + moves;
         (progress.remaining, progress.remaining_moves, progress.plan_id) = (counts, moves, preview.plan_id.clone());
-        let planned = format!("plan {}: add {} replicas, remove {}", preview.plan_id, counts.additions, counts.removals);
+        let planned =
+            format!("plan {}: add {} replicas, remove {}", preview.plan_id, counts.additions, counts.removals);
         self.changes.event(&self.job.id, planned);
         let version = self.job.version;
         *self.run = Run { version, plan_id: preview.plan_id, pending: preview.summary.moves, ..Run::default() };
@@ -189,7 +195,8 @@ impl Step<'_> {
             for (_, part) in self.job.steps(MOVES_PREFIX) {
                 pending.extend(serde_json::from_str::<Vec<Move>>(part)?);
             }
-            *self.run = Run { version: head.version, plan_id: self.progress.plan_id.clone(), pending, ..Run::default() };
+            *self.run =
+                Run { version: head.version, plan_id: self.progress.plan_id.clone(), pending, ..Run::default() };
         }
         Ok(())
     }
@@ -209,7 +216,13 @@ impl Step<'_> {
             self.measure(survey);
         }
         if self.run.pending.is_empty() {
-            self.finish(JobStatus::Done, format!("added {} replicas and removed {}", self.progress.total.additions, self.progress.total.removals));
+            self.finish(
+                JobStatus::Done,
+                format!(
+                    "added {} replicas and removed {}",
+                    self.progress.total.additions, self.progress.total.removals
+                ),
+            );
         } else if self.run.stalled_ms >= self.params.options.external_view_stabilization_timeout_in_ms {
             self.time_out();
         }
@@ -255,7 +268,9 @@ impl Step<'_> {
         let failure = format!("no progress for {seconds} s: {cause}");
         self.progress.timeouts += 1;
         match self.progress.timeouts % options.max_attempts {
-            0 if options.best_efforts => self.finish(JobStatus::Done, format!("skipped {} moves after {failure}", self.run.pending.len())),
+            0 if options.best_efforts => {
+                self.finish(JobStatus::Done, format!("skipped {} moves after {failure}", self.run.pending.len()))
+            }
             0 => self.finish(JobStatus::Failed, failure),
             attempt => {
                 let delay_ms = i64::from(options.retry_initial_delay_in_ms) << (attempt - 1);
@@ -290,10 +305,16 @@ impl Step<'_> {
 fn describe(progress: &Progress) -> String {
     let Progress { total, remaining, converging, .. } = progress;
     let mib = |bytes: u64| bytes as f64 / f64::from(1 << 20);
-    let copied = format!("{:.1} of {:.1} MiB copied, {converging} to converge", mib(total.bytes - remaining.bytes), mib(total.bytes));
+    let copied = format!(
+        "{:.1} of {:.1} MiB copied, {converging} to converge",
+        mib(total.bytes - remaining.bytes),
+        mib(total.bytes)
+    );
     match (&progress.waiting_for, progress.eta_seconds) {
         (Some(wait), _) if progress.stuck => format!("stuck: {}", wait.message),
-        (_, Some(eta)) if remaining.bytes > 0 => format!("{copied}, {} s left ({} to {})", eta.expected, eta.low, eta.high),
+        (_, Some(eta)) if remaining.bytes > 0 => {
+            format!("{copied}, {} s left ({} to {})", eta.expected, eta.low, eta.high)
+        }
         (Some(wait), _) => format!("{copied}; {}", wait.message),
         (None, _) => copied,
     }

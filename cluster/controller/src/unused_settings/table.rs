@@ -27,7 +27,14 @@ impl Default for TableReaders {
             .with(|config, _| {
                 // An invalid value has no effect, so its error must not pass for one.
                 let policy = cluster_placement::Policy::of(config);
-                (policy.replication, policy.server_tag, policy.broker_tag, policy.strategy, policy.tiers, policy.choices)
+                (
+                    policy.replication,
+                    policy.server_tag,
+                    policy.broker_tag,
+                    policy.strategy,
+                    policy.tiers,
+                    policy.choices,
+                )
             })
             .with(|config, _| crate::quota::storage_bytes(config).ok().flatten())
             .with(|config, schema| format!("{:?}", BuildSettings::of(config, schema)))

@@ -161,7 +161,8 @@ impl<'a> Balancer<'a> {
             for &item in &self.held[from] {
                 let is_free = |to: usize| self.is_free_move(item, from, to);
                 found.extend(self.before[item].iter().copied().filter(|to| *to != from && is_free(*to)));
-                for (zone, servers) in unreached.get_mut(&(self.cost(item, from) - 1)).into_iter().flatten().enumerate() {
+                for (zone, servers) in unreached.get_mut(&(self.cost(item, from) - 1)).into_iter().flatten().enumerate()
+                {
                     if !servers.is_empty() && self.may_change_zone(item, self.servers[from].zone, zone) {
                         found.extend(servers.extract_if(.., |to| is_free(*to)));
                     }

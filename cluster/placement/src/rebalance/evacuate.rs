@@ -26,7 +26,8 @@ impl Evacuation {
 
     pub(super) fn plan(&self, layout: &Layout<'_>, excluded: &BTreeSet<NodeId>) -> Result<Vec<Move>, String> {
         let excluded = excluded | &self.servers;
-        let picker = |tier| Picker::new(layout.topology, &layout.candidates(tier, &excluded), &BTreeSet::new(), layout.seed);
+        let picker =
+            |tier| Picker::new(layout.topology, &layout.candidates(tier, &excluded), &BTreeSet::new(), layout.seed);
         let (mut slots, mut set_picker, sets) = (Slots::new(), picker(None), mirror_sets(&layout.slots));
         count_load(&mut set_picker, sets.keys().map(Vec::as_slice));
         for (from, ids) in sets.iter().filter(|(from, _)| self.affects(from)) {
@@ -64,9 +65,13 @@ impl Evacuation {
             let fits = |new: &NodeId| {
                 let zone = picker.zone(*new);
                 let keeps_spread = zone == picker.zone(*old) || to.iter().all(|id| picker.zone(*id) != zone);
-                zone.is_some() && picker.all_eligible(&[*new]) && keeps_spread && to.iter().all(|id| host(*id) != host(*new))
+                zone.is_some()
+                    && picker.all_eligible(&[*new])
+                    && keeps_spread
+                    && to.iter().all(|id| host(*id) != host(*new))
             };
-            let named = self.replacements.iter().find(|(replaced, _)| replaced == old).map(|(_, new)| *new).filter(fits);
+            let named =
+                self.replacements.iter().find(|(replaced, _)| replaced == old).map(|(_, new)| *new).filter(fits);
             let Some(new) = named.inspect(|id| picker.add_load(*id, 1)).or_else(|| picker.pick(&to, true)) else {
                 let name = layout.topology.node(*old).map_or(old.to_string(), |n| n.instance_name(NodeRole::Server));
                 return Err(format!(

@@ -56,7 +56,8 @@ impl MirrorSets {
     /// A position in `sets` for each of the server lists.
     pub fn spread(&self, sets: &[Vec<NodeId>], before: &[&[NodeId]]) -> Vec<usize> {
         let mut known = BTreeMap::new();
-        let before: Vec<_> = before.iter().map(|ids| known.entry(ids).or_insert_with(|| closest(sets, ids)).clone()).collect();
+        let before: Vec<_> =
+            before.iter().map(|ids| known.entry(ids).or_insert_with(|| closest(sets, ids)).clone()).collect();
         Balancer::new(&self.as_servers(sets), &before, 1).level().finish().concat()
     }
 

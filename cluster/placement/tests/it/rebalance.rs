@@ -11,7 +11,12 @@ use serde_json::{Value, json};
 
 use crate::fixture::{Cluster, server};
 
-fn loaded(servers: impl IntoIterator<Item = NodeSpec>, replication: usize, config: Value, segments: usize) -> (Cluster, TableIncarnation) {
+fn loaded(
+    servers: impl IntoIterator<Item = NodeSpec>,
+    replication: usize,
+    config: Value,
+    segments: usize,
+) -> (Cluster, TableIncarnation) {
     let mut cluster = Cluster::new(servers);
     let table = cluster.table(replication, config);
     cluster.push(table, segments);
@@ -29,7 +34,9 @@ fn rebalance(cluster: &mut Cluster, table: TableIncarnation, request: &Request) 
     for Move { item, to, .. } in moves.clone() {
         match item {
             Item::Slot(slot) | Item::Partition(slot) => assign.slots.push((slot, to)),
-            Item::Segment(ordinal, slot) => assign.segments.push((ordinal, slot.map_or(Target::Servers(to), Target::Slot))),
+            Item::Segment(ordinal, slot) => {
+                assign.segments.push((ordinal, slot.map_or(Target::Servers(to), Target::Slot)))
+            }
         }
     }
     cluster.change(TopologyChange::Assign(assign));
@@ -52,7 +59,13 @@ fn lower_bound(moves: &[Move]) -> u64 {
 }
 
 fn lists(cluster: &Cluster, table: TableIncarnation) -> Vec<Vec<NodeId>> {
-    cluster.0.table(table).unwrap().segments().map(|s| cluster.0.topology().replicas(table, s.ordinal).to_vec()).collect()
+    cluster
+        .0
+        .table(table)
+        .unwrap()
+        .segments()
+        .map(|s| cluster.0.topology().replicas(table, s.ordinal).to_vec())
+        .collect()
 }
 
 fn loads(lists: &[Vec<NodeId>]) -> BTreeMap<NodeId, usize> {
@@ -68,9 +81,11 @@ fn distinct(cluster: &Cluster, ids: &[NodeId], key: fn(&NodeSpec) -> &String) ->
 /// The fewest copies that give the loads of `after`, by exhaustive search.
 fn optimum(cluster: &Cluster, before: &[Vec<NodeId>], after: &[Vec<NodeId>]) -> u64 {
     let (ids, quotas): (Vec<_>, Vec<_>) = loads(after).into_iter().unzip();
-    let shape = |ids: &[NodeId]| (ids.len(), distinct(cluster, ids, |n| &n.zone), distinct(cluster, ids, |n| &n.host_id));
+    let shape =
+        |ids: &[NodeId]| (ids.len(), distinct(cluster, ids, |n| &n.zone), distinct(cluster, ids, |n| &n.host_id));
     let subsets = (0..1 << ids.len()).map(|mask| (0..ids.len()).filter(|at| mask >> at & 1 == 1).collect::<Vec<_>>());
-    let valid: Vec<_> = subsets.filter(|set| shape(&set.iter().map(|at| ids[*at]).collect::<Vec<_>>()) == shape(&after[0])).collect();
+    let valid: Vec<_> =
+        subsets.filter(|set| shape(&set.iter().map(|at| ids[*at]).collect::<Vec<_>>()) == shape(&after[0])).collect();
     let mut best = BTreeMap::from([(quotas, 0)]);
     for old in before {
         for (left, cost) in std::mem::take(&mut best) {
@@ -87,7 +102,8 @@ fn optimum(cluster: &Cluster, before: &[Vec<NodeId>], after: &[Vec<NodeId>]) -> 
 
 fn strategies() -> [Value; 3] {
     let groups = |shape| json!({"instanceAssignmentConfigMap": {"OFFLINE": {"replicaGroupPartitionConfig": shape}}});
-    let partitioned = json!({"replicaGroupBased": true, "partitionColumn": "k", "numPartitions": 4, "numInstancesPerPartition": 1});
+    let partitioned =
+        json!({"replicaGroupBased": true, "partitionColumn": "k", "numPartitions": 4, "numInstancesPerPartition": 1});
     [json!({}), groups(json!({"replicaGroupBased": true})), groups(partitioned)]
 }
 
@@ -126,13 +142,19 @@ proptest! {
 fn growing_and_shrinking_levels_the_servers_near_the_lower_bound() {
     for (zones, replication) in [(1, 1), (1, 2), (3, 1), (3, 2), (3, 3), (2, 3), (6, 3)] {
         for config in &strategies()[..2] {
-            let (mut cluster, table) = loaded((0..12).map(|id| server(id, id % zones)), replication, config.clone(), 360);
+            let (mut cluster, table) =
+                loaded((0..12).map(|id| server(id, id % zones)), replication, config.clone(), 360);
             (12..18).for_each(|id| cluster.change(TopologyChange::RegisterNode(server(id, id % zones))));
             for excluded in [0..0, 13..19] {
                 let request = Request { excluded: excluded.map(NodeId).collect(), ..Request::default() };
                 let moves = rebalance(&mut cluster, table, &request).unwrap();
                 let case = format!("{zones} zones, replication {replication}, {config}, {request:?}");
-                assert!(copies(&moves) * 10 <= lower_bound(&moves) * 11, "{} > {}: {case}", copies(&moves), lower_bound(&moves));
+                assert!(
+                    copies(&moves) * 10 <= lower_bound(&moves) * 11,
+                    "{} > {}: {case}",
+                    copies(&moves),
+                    lower_bound(&moves)
+                );
                 let share = 360 * replication / (18 - request.excluded.len());
                 assert!(loads(&lists(&cluster, table)).values().all(|load| *load == share), "{case}");
             }
@@ -148,7 +170,8 @@ fn a_replacement_takes_exactly_the_replicas_of_its_server() {
         let (old, new) = (NodeId(1), NodeId(7));
         let mut expected = lists(&cluster, table);
         expected.iter_mut().flatten().filter(|id| **id == old).for_each(|id| *id = new);
-        let evacuation = Evacuation { servers: [old].into(), replacements: vec![(old, new)], sole_replicas_only: false };
+        let evacuation =
+            Evacuation { servers: [old].into(), replacements: vec![(old, new)], sole_replicas_only: false };
         rebalance(&mut cluster, table, &Request { goal: Goal::Evacuate(evacuation), ..Request::default() }).unwrap();
         assert_eq!(lists(&cluster, table), expected);
     }

@@ -236,7 +236,8 @@ impl Replicas {
         // Held to the end, so that reports are sent in order.
         let reconciler = lock(&self.reconciler);
         let disk = self.downloader.disk_usage(self.report.borrow().disk);
-        let report = Arc::new(ServerReport { draining: self.draining.load(Ordering::Relaxed), disk, ..reconciler.report() });
+        let report =
+            Arc::new(ServerReport { draining: self.draining.load(Ordering::Relaxed), disk, ..reconciler.report() });
         if *self.report.borrow() != report {
             reports::record(&self.observed, self.node, report.clone());
             self.report.send_replace(report);

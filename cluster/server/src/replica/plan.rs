@@ -89,7 +89,13 @@ impl Reconciler {
         changed.into_iter().flat_map(|table| self.step_table(state, table, previous.get(&table), now)).collect()
     }
 
-    fn step_table(&mut self, state: &State, table: TableIncarnation, previous: Option<&Arc<Table>>, now: u64) -> Vec<Action> {
+    fn step_table(
+        &mut self,
+        state: &State,
+        table: TableIncarnation,
+        previous: Option<&Arc<Table>>,
+        now: u64,
+    ) -> Vec<Action> {
         let topology = state.topology();
         // Without a shared store, a controller's copy may be the deep store's, which only a tombstone deletes.
         let is_deep_store = shared_store_url(state).is_none()
@@ -107,7 +113,8 @@ impl Reconciler {
                     Phase::Loaded { unload_at } => *unload_at = None,
                     Phase::Failed { retry_at } if now < *retry_at => {}
                     Phase::Failed { .. } | Phase::Deleted => {
-                        let lacks = |table: &Arc<Table>| table.segment_by_ordinal(id.1).is_none_or(|s| s.generation != id.2);
+                        let lacks =
+                            |table: &Arc<Table>| table.segment_by_ordinal(id.1).is_none_or(|s| s.generation != id.2);
                         entry.is_new |= previous.or(state.table(table)).is_some_and(lacks);
                         entry.phase = Phase::Loading;
                         actions.push(Action::Load { replica: replica(), suspect: entry.failures > 0 });

@@ -42,7 +42,8 @@ impl Settings {
         };
         match key {
             "gamay.server.download.bytesPerSecond" => {
-                self.bytes_per_second = value.parse().ok().filter(|rate| *rate >= 1024).ok_or("a whole number of at least 1024")?;
+                self.bytes_per_second =
+                    value.parse().ok().filter(|rate| *rate >= 1024).ok_or("a whole number of at least 1024")?;
             }
             "pinot.server.max.segment.download.parallelism" => self.downloads = count()?,
             "pinot.server.max.segment.preprocess.parallelism" => self.builds = count()?,

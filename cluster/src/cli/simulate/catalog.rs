@@ -37,7 +37,11 @@ pub(super) fn run(args: &Args) -> Result<Value> {
     let snapshot_seconds = seconds_since(started);
     drop(state);
     let mut command = Command::new(std::env::current_exe()?);
-    let child = command.args(["simulate", "catalog", "--json", "--restart-from"]).arg(folder.path()).stderr(Stdio::inherit()).output()?;
+    let child = command
+        .args(["simulate", "catalog", "--json", "--restart-from"])
+        .arg(folder.path())
+        .stderr(Stdio::inherit())
+        .output()?;
     ensure!(child.status.success(), "the restart ended with {}", child.status);
     let mut report: Value = serde_json::from_slice(&child.stdout)?;
     let sizes = std::fs::read_dir(folder.path())?.map(|entry| Ok(entry?.metadata()?.len()));

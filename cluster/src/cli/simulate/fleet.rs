@@ -8,7 +8,9 @@ use cluster_catalog::{Body, Command, State, Table};
 use cluster_controller::jobs::Context;
 use cluster_routing::observed::Observed;
 use cluster_routing::partitions::Freshness;
-use cluster_types::{ClusterId, Generation, NodeAddress, NodeId, NodeRole, OperationId, Roles, SegmentOrdinal, TableIncarnation};
+use cluster_types::{
+    ClusterId, Generation, NodeAddress, NodeId, NodeRole, OperationId, Roles, SegmentOrdinal, TableIncarnation,
+};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -56,8 +58,12 @@ impl Fleet {
         let number = self.state.applied_index();
         // As long as the random ids of real nodes.
         let id = NodeId(1 << 63 | number);
-        let address = NodeAddress { ip: Ipv4Addr::from(10 << 24 | number as u32).into(), query: 1, control: 2, bulk: 3 };
-        self.change(TopologyChange::RegisterNode(NodeSpec { initial_tags, ..NodeSpec::new(id, roles, zone, address) }))?;
+        let address =
+            NodeAddress { ip: Ipv4Addr::from(10 << 24 | number as u32).into(), query: 1, control: 2, bulk: 3 };
+        self.change(TopologyChange::RegisterNode(NodeSpec {
+            initial_tags,
+            ..NodeSpec::new(id, roles, zone, address)
+        }))?;
         Ok(id)
     }
 
@@ -88,8 +94,10 @@ impl Fleet {
     }
 
     fn follow(&mut self, before: &State, table: TableIncarnation, ordinal: SegmentOrdinal) {
-        let (old, new) = (before.topology().replicas(table, ordinal), self.state.topology().replicas(table, ordinal).to_vec());
-        let serving = |ids: &[NodeId]| ids.iter().filter(|id| self.observed.has(**id, table, ordinal, Generation(0))).count();
+        let (old, new) =
+            (before.topology().replicas(table, ordinal), self.state.topology().replicas(table, ordinal).to_vec());
+        let serving =
+            |ids: &[NodeId]| ids.iter().filter(|id| self.observed.has(**id, table, ordinal, Generation(0))).count();
         self.unsafe_releases += u64::from(serving(&new) < serving(old).min(new.len()));
         let bytes = before.table(table).and_then(|t| t.segment_by_ordinal(ordinal)).map_or(0, |segment| segment.bytes);
         for id in new.iter().filter(|id| !old.contains(id)) {

@@ -45,7 +45,11 @@ pub(super) fn run(args: SimulateArgs) -> Result<()> {
     if args.json {
         println!("{report:#}");
     } else {
-        report.as_object().into_iter().flatten().for_each(|(name, value)| println!("{name:<24}{}", super::cluster::text(value)));
+        report
+            .as_object()
+            .into_iter()
+            .flatten()
+            .for_each(|(name, value)| println!("{name:<24}{}", super::cluster::text(value)));
     }
     Ok(())
 }

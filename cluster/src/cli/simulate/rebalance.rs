@@ -78,7 +78,8 @@ fn change_servers(fleet: &mut Fleet, args: &Args) -> Result<()> {
     let mut servers: Vec<&Node> = state.topology().nodes_with(NodeRole::Server).filter(|node| node.enabled).collect();
     ensure!(args.remove_servers <= servers.len(), "the cluster has only {} enabled servers", servers.len());
     // Takes one server of each kind in turn.
-    servers.sort_by_cached_key(|&node| *seen.entry((&node.tags, &node.zone)).and_modify(|count| *count += 1).or_insert(0));
+    servers
+        .sort_by_cached_key(|&node| *seen.entry((&node.tags, &node.zone)).and_modify(|count| *count += 1).or_insert(0));
     for model in servers.iter().cycle().take(args.add_servers) {
         fleet.add_node(Roles::SERVER, &model.zone, model.tags.clone())?;
     }
@@ -92,7 +93,10 @@ fn execute(fleet: &mut Fleet, bytes_per_second: u64) -> Result<()> {
     fleet.commit(GroupParams::start(JobSpec::new(JOB, GROUP_KIND, "rebalance all tables", &params), &tables))?;
     // Relocation would compete with the job for its tables.
     let key = "controller.segment.relocator.frequencyPeriod".to_owned();
-    fleet.apply(cluster_catalog::Body::SetConfig(cluster_catalog::command::SetConfig { key, value: Some("-1".to_owned()) }))?;
+    fleet.apply(cluster_catalog::Body::SetConfig(cluster_catalog::command::SetConfig {
+        key,
+        value: Some("-1".to_owned()),
+    }))?;
     let mut engine = Engine::new(runners());
     loop {
         engine.step(fleet.context()).into_iter().try_for_each(|changes| fleet.commit(changes))?;
@@ -102,6 +106,9 @@ fn execute(fleet: &mut Fleet, bytes_per_second: u64) -> Result<()> {
             return Ok(());
         }
         // Skips the steps during which no server runs out of work.
-        fleet.advance(fleet.shortest_queue_bytes().saturating_mul(1000).div_ceil(bytes_per_second).max(STEP_MS), bytes_per_second);
+        fleet.advance(
+            fleet.shortest_queue_bytes().saturating_mul(1000).div_ceil(bytes_per_second).max(STEP_MS),
+            bytes_per_second,
+        );
     }
 }

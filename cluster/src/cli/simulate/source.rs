@@ -54,21 +54,27 @@ impl Source {
         fleet.apply(Body::Finalize(Finalize { level: LEVEL_MAX }))?;
         fleet.apply(Body::PutSchema(PutSchema { name: SCHEMA.into(), document: "{}".into(), if_version: None }))?;
         match &self.from {
-            Some(file) => import(&mut fleet, file).with_context(|| format!("cannot read the export {}", file.display()))?,
+            Some(file) => {
+                import(&mut fleet, file).with_context(|| format!("cannot read the export {}", file.display()))?
+            }
             None => self.generate(&mut fleet)?,
         }
         Ok(fleet)
     }
 
     fn generate(&self, fleet: &mut Fleet) -> Result<()> {
-        ensure!(self.servers / self.tenants >= self.replication, "each tenant needs as many servers as replicas; raise --servers");
+        ensure!(
+            self.servers / self.tenants >= self.replication,
+            "each tenant needs as many servers as replicas; raise --servers"
+        );
         fleet.now_ms = START_MS;
         for server in 0..self.servers {
             let tag = format!("tenant{}_OFFLINE", server * self.tenants / self.servers);
             fleet.add_node(Roles::SERVER, &format!("zone{}", server % self.zones), [tag].into())?;
         }
         for table in 0..self.tables {
-            let (name, strategy) = (format!("table{table}_OFFLINE"), if self.replica_groups { "ReplicaGroup" } else { "Balanced" });
+            let (name, strategy) =
+                (format!("table{table}_OFFLINE"), if self.replica_groups { "ReplicaGroup" } else { "Balanced" });
             let config = json!({
                 "tableName": name,
                 "tenants": {"server": format!("tenant{}", table % self.tenants)},
@@ -106,14 +112,23 @@ fn add_table(fleet: &mut Fleet, exported: ExportedTable) -> Result<()> {
     fleet.apply(Body::CreateTable(CreateTable { name, schema: SCHEMA.into(), document }))?;
     let table = fleet.state.table_by_name(&exported.name).context("the table has no type")?.incarnation;
     for ids in exported.partitions.chunks(ROWS_MAX) {
-        let partitions = ids.iter().map(|id| NewPartition { id: *id, sequence: 0, start: Default::default() }).collect();
+        let partitions =
+            ids.iter().map(|id| NewPartition { id: *id, sequence: 0, start: Default::default() }).collect();
         fleet.apply(Body::Realtime(RealtimeChange::AddPartitions { table, partitions }))?;
     }
     for (rows, first) in exported.segments.chunks(ROWS_MAX).zip((0..).step_by(ROWS_MAX)) {
         let key = |number| deep_store_key(fleet.state.cluster(), table, SegmentOrdinal(number), Generation(0), 0);
         let segments = rows.iter().zip(first..).map(|(row, number)| new_segment(row, key(number))).collect();
         let (push, mode) = (OperationId { session: 2, sequence: fleet.state.applied_index() }, PushMode::Append);
-        fleet.apply(Body::PushSegments(PushSegments { table, push, part: 0, last: true, mode, segments, window_ms: 0 }))?;
+        fleet.apply(Body::PushSegments(PushSegments {
+            table,
+            push,
+            part: 0,
+            last: true,
+            mode,
+            segments,
+            window_ms: 0,
+        }))?;
     }
     restore_assignment(fleet, table, exported)?;
     let plan = cluster_placement::plan_table(&fleet.state, fleet.state.table(table).expect("it was created"), None);
@@ -156,7 +171,9 @@ fn restore_assignment(fleet: &mut Fleet, table: TableIncarnation, mut exported: 
     };
     let targets: Vec<_> = exported.segments.into_iter().filter_map(target).collect();
     let slots = exported.slots.chunks(ROWS_MAX).map(|slots| (slots.to_vec(), Vec::new()));
-    for ((slots, segments), if_version) in slots.chain(targets.chunks(ROWS_MAX).map(|rows| (Vec::new(), rows.to_vec()))).zip(0..) {
+    for ((slots, segments), if_version) in
+        slots.chain(targets.chunks(ROWS_MAX).map(|rows| (Vec::new(), rows.to_vec()))).zip(0..)
+    {
         fleet.change(TopologyChange::Assign(Assign { table, if_version, slots, segments }))?;
     }
     Ok(())

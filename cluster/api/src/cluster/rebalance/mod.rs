@@ -29,7 +29,9 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
 #[utoipa::path(get, path = "/cluster/export", tag = "Cluster", responses((status = 200, description = "`{\"nodes\", \"tables\"}`")))]
 async fn export(cluster: Cluster) -> Result<axum::response::Response, ApiError> {
     use axum::response::IntoResponse;
-    cluster.blocking(|context| Ok(Json(cluster_controller::export::Export::of(&context.state())?).into_response())).await
+    cluster
+        .blocking(|context| Ok(Json(cluster_controller::export::Export::of(&context.state())?).into_response()))
+        .await
 }
 
 /// Answers from the latest state, after committing what `handle` adds to the transaction.

@@ -32,7 +32,12 @@ impl IntoParams for OptionParameters {
                 _ => Type::String,
             };
             let schema = ObjectBuilder::new().schema_type(kind).default(Some(defaults[name].clone()));
-            ParameterBuilder::new().name(name).parameter_in(ParameterIn::Query).description(Some(help)).schema(Some(schema)).build()
+            ParameterBuilder::new()
+                .name(name)
+                .parameter_in(ParameterIn::Query)
+                .description(Some(help))
+                .schema(Some(schema))
+                .build()
         };
         Options::HELP.map(declare).into()
     }
@@ -43,7 +48,11 @@ impl IntoParams for OptionParameters {
     params(("tableName" = String, Path), TypeParameter, OptionParameters),
     responses((status = 200, description = "`{\"jobId\", \"status\", \"preChecksResult\", \"rebalanceSummaryResult\"}`"),
         (status = 409, description = "refused, with the cause and the remedy")))]
-pub(super) async fn start(cluster: Cluster, Tables(tables): Tables, parameters: Parameters) -> Result<Json<Value>, ApiError> {
+pub(super) async fn start(
+    cluster: Cluster,
+    Tables(tables): Tables,
+    parameters: Parameters,
+) -> Result<Json<Value>, ApiError> {
     let Ok([table]) = <[_; 1]>::try_from(tables) else {
         return Err(ApiError::bad_request("this is a hybrid table; name one half, with type=OFFLINE or type=REALTIME"));
     };
@@ -52,9 +61,11 @@ pub(super) async fn start(cluster: Cluster, Tables(tables): Tables, parameters: 
         parameters.one(name)?.map_or(Ok(()), |value| options.set(name, value)).map_err(ApiError::bad_request)?;
     }
     let is_stream = table.table_type() == TableType::Realtime;
-    let offsets = if is_stream { cluster.context.partition_statuses(Some(table.incarnation)).await } else { Vec::new() };
+    let offsets =
+        if is_stream { cluster.context.partition_statuses(Some(table.incarnation)).await } else { Vec::new() };
     transact(&cluster, move |context, changes| {
-        let table = context.state.table(table.incarnation).ok_or_else(|| Error::not_found("table", &table.name, None))?;
+        let table =
+            context.state.table(table.incarnation).ok_or_else(|| Error::not_found("table", &table.name, None))?;
         refuse_conflict(context.state, table)?;
         let preview = Previewer::new(context, Goal::Balance, &options).preview(table).map_err(Error::Refused)?;
         if options.dry_run || preview.moves().is_empty() {
@@ -71,7 +82,10 @@ pub(super) async fn start(cluster: Cluster, Tables(tables): Tables, parameters: 
 
 pub(super) fn refuse_conflict(state: &cluster_catalog::State, table: &cluster_catalog::Table) -> Result<(), Error> {
     let Some(id) = moving_job(state, table).map(|job| &job.id) else { return Ok(()) };
-    Err(Error::Refused(format!("job {id} is moving table `{}`; wait for it, or run `gamay jobs cancel {id}`", table.name)))
+    Err(Error::Refused(format!(
+        "job {id} is moving table `{}`; wait for it, or run `gamay jobs cancel {id}`",
+        table.name
+    )))
 }
 
 /// Cancel a table's rebalance; finished moves are kept
@@ -101,7 +115,11 @@ pub(super) async fn status(cluster: Cluster, Path(id): Path<String>) -> Result<J
 #[utoipa::path(get, path = "/table/{tableName}/jobs", tag = "Table", operation_id = "table_jobs",
     params(("tableName" = String, Path), TypeParameter, ("jobTypes" = Option<String>, Query, description = "TABLE_REBALANCE")),
     responses((status = 200, description = "`{jobId: {\"jobType\", \"REBALANCE_PROGRESS_STATS\"}}`")))]
-pub(super) async fn jobs(cluster: Cluster, Tables(tables): Tables, parameters: Parameters) -> Result<Json<Value>, ApiError> {
+pub(super) async fn jobs(
+    cluster: Cluster,
+    Tables(tables): Tables,
+    parameters: Parameters,
+) -> Result<Json<Value>, ApiError> {
     let wanted = parameters.one("jobTypes")?.is_none_or(|types| types.split(',').any(|kind| kind.trim() == JOB_TYPE));
     transact(&cluster, move |context, _| {
         let mut found = Map::new();

@@ -59,7 +59,8 @@ impl TenantRequest {
             "parallelBlacklist" => self.alone = tables()?,
             "degreeOfParallelism" => {
                 let count = text.parse().ok().filter(|count| (1..=PARALLELISM_MAX).contains(count));
-                self.parallelism = count.ok_or_else(|| ApiError::bad_request(format!("{key} must be from 1 to {PARALLELISM_MAX}")))?;
+                self.parallelism =
+                    count.ok_or_else(|| ApiError::bad_request(format!("{key} must be from 1 to {PARALLELISM_MAX}")))?;
             }
             "tenantName" if text == self.tenant => {}
             "tenantName" => return Err(ApiError::bad_request("tenantName differs from the tenant in the path")),
@@ -82,13 +83,20 @@ impl TenantRequest {
         }
         tables.retain(|table| {
             let database = table.name.split_once('.').map_or("default", |(database, _)| database);
-            self.database.as_deref().is_none_or(|wanted| wanted == database) && selects(&self.include, &self.exclude, table)
+            self.database.as_deref().is_none_or(|wanted| wanted == database)
+                && selects(&self.include, &self.exclude, table)
         });
         Ok(tables)
     }
 
-    fn run(&self, context: Context<'_>, offsets: &[(NodeId, PartitionStatus)], changes: &mut Transaction) -> Result<Value> {
-        let (id, mut previewer) = (context.state.new_id(TABLE_KIND), Previewer::new(context, Goal::Balance, &self.options));
+    fn run(
+        &self,
+        context: Context<'_>,
+        offsets: &[(NodeId, PartitionStatus)],
+        changes: &mut Transaction,
+    ) -> Result<Value> {
+        let (id, mut previewer) =
+            (context.state.new_id(TABLE_KIND), Previewer::new(context, Goal::Balance, &self.options));
         let (mut results, mut moving) = (Map::new(), Vec::new());
         for table in self.tables(context)? {
             refuse_conflict(context.state, table)?;

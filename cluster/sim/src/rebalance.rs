@@ -1,0 +1,268 @@
+//! The rebalance matrix: at each point of a job, each fault on each party, and each concurrent event.
+
+use cluster_catalog::command::{Finalize, SetConfig, UpdateTable};
+use cluster_catalog::jobs::{Job, JobStatus, Signal, Transaction};
+use cluster_catalog::state::LEVEL_MAX;
+use cluster_catalog::topology::TopologyChange;
+use cluster_catalog::{Body, State};
+use cluster_controller::rebalance::{Options, Progress, TableParams};
+use cluster_placement::rebalance::Goal;
+use cluster_server::replica::plan::ReplicaId;
+use cluster_types::{NodeId, NodeRole, Roles, TableIncarnation};
+
+use crate::invariants::visible;
+use crate::scenario::{Role, STEP_MS, Scenario};
+use crate::trace::{Checked, ensure};
+
+const JOB: &str = "rebalance";
+const FAULT_MS: u64 = 10_000;
+const DEADLINE_MS: u64 = FAULT_MS + 60_000;
+
+type Point = (&'static str, fn(&mut Run) -> bool);
+type Fault = (&'static str, fn(&mut Run, NodeId));
+type Party = (&'static str, fn(&Run) -> NodeId);
+type Event = (&'static str, fn(&mut Run) -> Checked);
+
+const POINTS: [Point; 12] = [
+    ("request checked", |_| true),
+    ("plan stored", |run| run.job().is_some_and(|job| job.steps("plan").next().is_some())),
+    ("addition proposed", |run| run.job().is_some() && run.assignments_proposed() > 0),
+    ("download starts", |run| run.download().is_some()),
+    ("mid-download", |run| run.download().is_some_and(|(left_ms, _)| left_ms <= 2 * STEP_MS)),
+    ("copy verified", |run| run.download().is_some_and(|(left_ms, _)| left_ms <= STEP_MS)),
+    ("copy installed but not loaded", |run| {
+        run.download().is_some_and(|(_, segment)| run.scenario.world.files.insert((segment, run.target)))
+    }),
+    ("replica online", |run| run.scenario.world.open.iter().any(|(_, node)| *node == run.target)),
+    ("release proposed", |run| run.scenario.world.open.iter().any(|copy| copy.1 == run.target) && run.releasing()),
+    ("file deleted", |run| run.scenario.world.cluster.trace.reached.contains_key("released copy deleted")),
+    ("move closed", |run| run.progress().remaining.removals < run.progress().total.removals),
+    ("job closed", |run| run.status() == Some(JobStatus::Done)),
+];
+
+const PARTIES: [Party; 3] = [("leader", Run::leader), ("source", |run| run.source), ("target", |run| run.target)];
+
+const FAULTS: [Fault; 4] = [
+    ("kill", |run, node| run.scenario.world.cluster.cut_power(node, FAULT_MS)),
+    ("pause", |run, node| run.scenario.world.cluster.node_mut(node).paused_until = run.now() + FAULT_MS),
+    ("partition", |run, node| run.scenario.world.cluster.partition(&[node], FAULT_MS)),
+    ("disk errors", |run, node| {
+        run.scenario.world.cluster.node(node).disk.fail_after(Some(0));
+        run.scenario.world.full_disks.insert(node);
+    }),
+];
+
+const EVENTS: [Event; 7] = [
+    ("config change", |run| {
+        let old = run.state().table(run.table).unwrap().document();
+        let document = old.replace("\"replication\":3", "\"replication\":2");
+        run.commit(Body::UpdateTable(UpdateTable { table: run.table, document, if_version: None })).map(drop)
+    }),
+    ("push", Run::push),
+    ("second rebalance", |run| {
+        run.until("the job to exist", |run| run.job().is_some())?;
+        let accepted = run.commit(run.request("second"))?;
+        ensure!(!accepted || run.status() == Some(JobStatus::Done), Consistency, "two jobs move one table");
+        Ok(())
+    }),
+    ("cancel and resume", |run| {
+        run.until("the job to exist", |run| run.job().is_some())?;
+        if run.signal(Signal::Cancel)? {
+            run.until("the cancellation", |run| run.status() == Some(JobStatus::Cancelled))?;
+            run.scenario.recover()?;
+            run.signal(Signal::Resume)?;
+        }
+        Ok(())
+    }),
+    ("target lost for good", |run| {
+        let (world, target) = (&mut run.scenario.world, run.target);
+        world.cluster.kill(target, 0);
+        world.cluster.node_mut(target).retired = true;
+        world.files.retain(|(_, node)| *node != target);
+        run.commit(Body::Topology(TopologyChange::RemoveNode(target))).map(drop)
+    }),
+    ("target disk full", |run| {
+        run.scenario.world.full_disks.insert(run.target);
+        Ok(())
+    }),
+    ("all controllers restart", |run| {
+        let cluster = &mut run.scenario.world.cluster;
+        cluster.with_role(NodeRole::Controller).into_iter().for_each(|id| cluster.cut_power(id, 2_000));
+        Ok(())
+    }),
+];
+
+/// Replaces one server of a table with a new one in the same zone.
+struct Run {
+    scenario: Scenario,
+    table: TableIncarnation,
+    source: NodeId,
+    target: NodeId,
+    requested: bool,
+}
+
+impl Run {
+    fn prepare(seed: u64) -> Checked<Run> {
+        let scenario = Scenario::formed(seed, None)?;
+        let table = TableIncarnation(1 + seed % 3);
+        let mut run = Run { scenario, table, source: NodeId(0), target: NodeId(0), requested: false };
+        run.commit(Body::Finalize(Finalize { level: LEVEL_MAX }))?;
+        for (key, value) in [("gamay.server.releaseDelay", "2s"), ("controller.repair.delay", "5m")] {
+            run.commit(Body::SetConfig(SetConfig { key: key.into(), value: Some(value.into()) }))?;
+        }
+        while visible(run.state()).count() < 4 {
+            run.push()?;
+        }
+        let (_, (_, ordinal, _)) = visible(run.state()).next().unwrap();
+        // Zone a's servers share a host, and the last replica is in another zone.
+        run.source = *run.state().topology().replicas(table, ordinal).last().unwrap();
+        let cluster = &mut run.scenario.world.cluster;
+        run.target = cluster.add(Roles::SERVER, &cluster.node(run.source).spec.zone.clone());
+        run.until("the new server", |run| run.state().topology().node(run.target).is_some())?;
+        run.commit(Body::Topology(TopologyChange::SetEnabled { node: run.source, enabled: false }))?;
+        Ok(Run { requested: true, ..run })
+    }
+
+    fn now(&self) -> u64 {
+        self.scenario.world.cluster.now
+    }
+
+    fn state(&self) -> &State {
+        self.scenario.world.cluster.history.newest()
+    }
+
+    fn leader(&self) -> NodeId {
+        self.scenario.world.cluster.leader().unwrap_or(NodeId(1))
+    }
+
+    fn job(&self) -> Option<&Job> {
+        self.state().jobs().get(JOB)
+    }
+
+    fn status(&self) -> Option<JobStatus> {
+        self.job().map(|job| job.status)
+    }
+
+    fn progress(&self) -> Progress {
+        self.job().map(|job| Progress::of(job).unwrap()).unwrap_or_default()
+    }
+
+    fn assignments_proposed(&self) -> u64 {
+        self.scenario.world.cluster.trace.reached.get("job assigns").copied().unwrap_or(0)
+    }
+
+    /// The leader proposes the release in the step in which it learns that the new replica serves.
+    fn releasing(&self) -> bool {
+        let Some((_, Role::Controller(_, observer))) = self.scenario.roles.get(&self.leader()) else { return false };
+        visible(self.state())
+            .any(|(_, (table, ordinal, generation))| observer.observed.has(self.target, table, ordinal, generation))
+    }
+
+    /// The time left of one of the target's downloads.
+    fn download(&self) -> Option<(u64, ReplicaId)> {
+        let Some((_, Role::Server(server))) = self.scenario.roles.get(&self.target) else { return None };
+        server.loads.first().map(|(done_at, segment)| (done_at - self.now(), *segment))
+    }
+
+    fn request(&self, id: &str) -> Body {
+        let (mut options, mut changes) = (Options::default(), Transaction::default());
+        options.set("batchSizePerServer", "1").unwrap();
+        changes.create(TableParams::job(id, self.state().table(self.table).unwrap(), Goal::Balance, &options));
+        Body::Transaction(changes)
+    }
+
+    /// Every query must stay complete. The operator repeats the request until the job exists.
+    fn until(&mut self, what: &str, reached: impl Fn(&mut Run) -> bool) -> Checked {
+        let deadline = self.now() + DEADLINE_MS;
+        while !reached(self) {
+            ensure!(
+                self.now() < deadline,
+                Liveness,
+                "gave up on {what}: {:?} {:?}",
+                self.job().map(|job| &job.message),
+                self.progress()
+            );
+            if self.requested && self.job().is_none() {
+                let (leader, request) = (self.leader(), self.request(JOB));
+                self.scenario.world.cluster.submit(leader, Some(request));
+            }
+            self.scenario.step()?;
+            ensure!(
+                self.scenario.all_queries_complete()?,
+                ReplicaAvailable,
+                "a query is partial while waiting for {what}"
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns whether the command was accepted.
+    fn commit(&mut self, body: Body) -> Checked<bool> {
+        let leader = self.leader();
+        let ticket = self.scenario.world.cluster.submit(leader, Some(body));
+        self.until("a command", |run| run.scenario.world.cluster.results.contains_key(&ticket))?;
+        Ok(self.scenario.world.cluster.results[&ticket].is_ok())
+    }
+
+    fn signal(&mut self, signal: Signal) -> Checked<bool> {
+        let mut changes = Transaction::default();
+        changes.signal(JOB, signal);
+        self.commit(Body::Transaction(changes))
+    }
+
+    fn push(&mut self) -> Checked {
+        let Some((_, Role::Controller(controller, _))) = self.scenario.roles.get_mut(&NodeId(1)) else {
+            unreachable!()
+        };
+        controller.start_push(&mut self.scenario.world, self.table);
+        self.until(
+            "a push",
+            |run| matches!(&run.scenario.roles[&NodeId(1)].1, Role::Controller(c, _) if c.push.is_none()),
+        )
+    }
+}
+
+fn cell(seed: u64, (name, reached): Point, disturb: &dyn Fn(&mut Run) -> Checked) -> Checked {
+    let mut run = Run::prepare(seed)?;
+    run.until(name, reached)?;
+    let (healed_at, plan) = (run.now() + FAULT_MS, run.progress().plan_id);
+    disturb(&mut run)?;
+    run.until("the fault to end", |run| run.now() >= healed_at)?;
+    run.scenario.world.full_disks.clear();
+    run.scenario.faults.heal(&mut run.scenario.world);
+    run.until("the job to end", |run| run.status() == Some(JobStatus::Done))?;
+    let explained = run
+        .job()
+        .unwrap()
+        .history()
+        .any(|event| ["planning again", "cancel"].iter().any(|why| event.text.contains(why)));
+    ensure!(plan.is_empty() || plan == run.progress().plan_id || explained, Consistency, "the plan changed");
+    run.scenario.recover()?;
+    let stays = visible(run.state())
+        .any(|(_, (table, ordinal, _))| run.state().topology().replicas(table, ordinal).contains(&run.source));
+    ensure!(!stays, Liveness, "the job is done, and the old server still has segments");
+    Ok(())
+}
+
+#[test]
+fn a_rebalance_survives_every_fault_and_event_at_every_point() {
+    let (mut cells, mut failures) = (0, Vec::new());
+    for point in POINTS {
+        let mut check = |what: &str, disturb: &dyn Fn(&mut Run) -> Checked| {
+            cells += 1;
+            let failure = cell(cells, point, disturb).err();
+            failures.extend(failure.map(|failure| format!("cell {cells}, {}, {what}: {failure:?}", point.0)));
+        };
+        for ((party, node), (fault, inject)) in PARTIES.into_iter().flat_map(|party| FAULTS.map(|fault| (party, fault)))
+        {
+            check(&format!("{fault} of the {party}"), &|run| {
+                let node = node(run);
+                inject(run, node);
+                Ok(())
+            });
+        }
+        EVENTS.iter().for_each(|(name, event)| check(name, event));
+    }
+    println!("{cells} cells");
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
