@@ -28,6 +28,57 @@ impl cluster_ingest::TransformPlanner for SqlTransformPlanner {
     ) -> Result<Transforms, String> {
         plan(schema, config, sources, read, &|_| {}, cancel).map_err(|error| format!("{error:#}"))
     }
+
+    fn plan_typed(
+        &self,
+        schema: &Schema,
+        config: &TableConfig,
+        types: &dyn Fn(&str) -> Vec<FieldSpec>,
+    ) -> Result<Transforms, String> {
+        plan_typed(schema, config, types).map_err(|error| format!("{error:#}"))
+    }
+}
+
+/// The most combinations of field types that are tried for one expression.
+const TYPINGS_MAX: usize = 256;
+
+/// Adds one expression at a time and varies only its own fields, so the search does not grow with the whole config.
+fn plan_typed(schema: &Schema, config: &TableConfig, types: &dyn Fn(&str) -> Vec<FieldSpec>) -> Result<Transforms> {
+    let (functions, filter) = (config.transform_functions(schema), config.filter_function());
+    let texts = || functions.iter().map(|(_, text)| *text).chain(filter);
+    let mut names = identifiers(texts());
+    // As in Pinot, `userid` may be derived from a field `userId`.
+    let is_derived = |column: &str| functions.iter().any(|(name, _)| *name == column);
+    let reads = |name: &str, column: &str| name == column || (name.eq_ignore_ascii_case(column) && !is_derived(column));
+    names.retain(|name| !schema.columns().iter().any(|column| reads(name, &column.name)));
+    let choices: Vec<_> = names.iter().map(|name| types(name)).filter(|types| !types.is_empty()).collect();
+    let mut fields: Vec<FieldSpec> = choices.iter().map(|types| types[0].clone()).collect();
+    if let Ok(planned) = plan_over(schema, &fields, &functions, filter) {
+        return Ok(planned);
+    }
+    for (index, text) in texts().enumerate() {
+        let so_far = &functions[..functions.len().min(index + 1)];
+        let plan =
+            |fields: &[FieldSpec]| plan_over(schema, fields, so_far, filter.filter(|_| index == functions.len()));
+        let Err(error) = plan(&fields) else { continue };
+        let names = identifiers([text].into_iter());
+        let own: Vec<usize> = (0..fields.len()).filter(|i| names.contains(&fields[*i].name)).collect();
+        let count = own.iter().fold(1, |count, i| TYPINGS_MAX.min(count * choices[*i].len()));
+        // A sum of many fields needs all of them changed at once.
+        own.iter().for_each(|i| fields[*i] = choices[*i][1 % choices[*i].len()].clone());
+        let found = (count == TYPINGS_MAX && plan(&fields).is_ok())
+            || (0..count).any(|mut typing| {
+                for &i in &own {
+                    fields[i] = choices[i][typing % choices[i].len()].clone();
+                    typing /= choices[i].len();
+                }
+                plan(&fields).is_ok()
+            });
+        if !found {
+            return Err(error);
+        }
+    }
+    plan_over(schema, &fields, &functions, filter)
 }
 
 /// Plans what `config` says. The files are looked at where a function reads fields that the schema does not have.

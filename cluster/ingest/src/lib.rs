@@ -36,6 +36,7 @@ pub mod job_spec;
 mod json;
 mod locale;
 pub mod locate;
+pub mod messages;
 mod narrow;
 mod normalize;
 mod number;

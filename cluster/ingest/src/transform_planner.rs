@@ -1,7 +1,7 @@
 //! Lets a caller run ingestion transforms without depending on the SQL planner.
 
 use crate::{Cancel, ReadOptions, Source, Transforms};
-use cluster_types::{Schema, TableConfig};
+use cluster_types::{FieldSpec, Schema, TableConfig};
 
 /// Compiles the transform and filter expressions of a table's `ingestionConfig`.
 pub trait TransformPlanner: Send + Sync {
@@ -14,4 +14,14 @@ pub trait TransformPlanner: Send + Sync {
         read: &ReadOptions,
         cancel: &Cancel,
     ) -> Result<Transforms, String>;
+
+    /// Plans without sample files. `types` lists the types that a field outside the schema may take, the best first.
+    fn plan_typed(
+        &self,
+        _schema: &Schema,
+        _config: &TableConfig,
+        _types: &dyn Fn(&str) -> Vec<FieldSpec>,
+    ) -> Result<Transforms, String> {
+        Err("this planner cannot plan transforms for streams".to_owned())
+    }
 }

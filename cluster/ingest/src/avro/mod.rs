@@ -8,6 +8,7 @@ mod bytes;
 mod column;
 mod container;
 mod defaults;
+pub(crate) mod message;
 mod reader;
 mod schema;
 

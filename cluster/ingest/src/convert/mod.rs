@@ -10,8 +10,8 @@
 mod arrow;
 pub(crate) mod arrow_json;
 pub(crate) mod length;
-mod scalar;
 pub(crate) mod suspect;
+pub(crate) mod scalar;
 mod text;
 
 use std::collections::HashSet;

@@ -159,7 +159,7 @@ pub(super) fn hex(kind: CellKind, bytes: &[u8], out: &mut Vec<u8>) -> Result<(),
 }
 
 /// Appends one value of any type; `scratch` avoids an allocation for each.
-pub(super) fn push(
+pub(crate) fn push(
     kind: CellKind,
     bytes: &[u8],
     data_type: DataType,

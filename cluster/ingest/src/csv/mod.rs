@@ -11,6 +11,7 @@
 mod delimiter;
 mod header;
 mod layout;
+pub(crate) mod message;
 mod reader;
 mod sample;
 mod scan;

@@ -10,6 +10,8 @@
 //! places that a given schema calls the same, is an error.
 
 mod columns;
+pub(crate) mod flat;
+pub(crate) mod message;
 mod names;
 mod places;
 mod reader;

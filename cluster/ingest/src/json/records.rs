@@ -289,7 +289,7 @@ fn column(text: &[u8], path: &[Cell]) -> Option<String> {
 }
 
 /// Takes one record. The first misfit is kept and the rest of the record still parsed, so that the next one can be found.
-fn record(
+pub(super) fn record(
     scanner: &mut Scanner<'_>,
     sink: &mut dyn Sink,
     misfit: &mut Option<(usize, Misfit)>,

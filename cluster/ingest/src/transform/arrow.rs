@@ -19,7 +19,7 @@ use crate::convert::Target;
 use crate::json;
 
 /// The column in the form of [`Type::arrow`].
-pub(super) fn array(column: &Column, target: &Target) -> ArrayRef {
+pub(crate) fn array(column: &Column, target: &Target) -> ArrayRef {
     let valid = column.nulls.as_ref().map(|nulls| (0..nulls.len()).map(|i| !nulls.get(i)).collect::<NullBuffer>());
     match &column.lists {
         None => values(&column.data, target.data_type, valid),

@@ -5,7 +5,7 @@
 //! derived column keeps a value that the file itself has for it, a column may be derived from derived ones, and the filter
 //! comes last and sees them all.
 
-mod arrow;
+pub(crate) mod arrow;
 mod time;
 
 pub(crate) use time::VALID_TIMES;

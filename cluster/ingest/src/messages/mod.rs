@@ -1,0 +1,261 @@
+//! Turns stream messages into rows, with the conversions, transforms and filter of a batch load.
+//!
+//! A message's outcome does not depend on which messages share its batch, so replicas agree.
+
+mod output;
+mod plans;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use arrow_array::{Int32Array, UInt32Array};
+use arrow_schema::{Field, SchemaRef};
+use cluster_types::{DateTimeFormat, Role, Schema, TableConfig};
+use segfmt::{DataType, Value};
+use shard_plan::Type;
+
+pub use output::{Output, Rows};
+
+use crate::batch::{BadRow, Batch, CellKind, OnBadRow, RawColumn, ReadOptions, RowReader, TextColumn, Wanted};
+use crate::column::Data;
+use crate::complex::{ComplexReader, Shape};
+use crate::convert::{Target, convert};
+use crate::json::flat::FlatReader;
+use crate::table_settings::BuildSettings;
+use crate::transform::Running;
+use crate::{Error, TransformPlanner, Transforms};
+use plans::Plans;
+
+#[derive(Debug, Clone, Copy)]
+pub enum Encoding<'a> {
+    Json,
+    Csv,
+    /// With the writer's schema.
+    Avro(&'a serde_json::Value),
+}
+
+/// The value of `__key`, `__header$...` or `__metadata$...` for a message id.
+pub type Metadata<'a> = dyn Fn(&str, u32) -> Option<String> + 'a;
+
+fn is_metadata(name: &str) -> bool {
+    name == "__key" || name.starts_with("__header$") || name.starts_with("__metadata$")
+}
+
+pub struct MessageReader {
+    schema: SchemaRef,
+    targets: Vec<Target>,
+    /// The schema's columns, then the other fields that transforms read.
+    wanted: Wanted,
+    csv: ReadOptions,
+    shape: Option<(Shape, Wanted)>,
+    checked_time: Option<(usize, DateTimeFormat)>,
+    continue_on_error: bool,
+    plans: Plans,
+    flat: Option<FlatReader>,
+}
+
+impl MessageReader {
+    /// The error is a message for the user.
+    pub fn new(
+        schema: &Schema,
+        config: &TableConfig,
+        csv: ReadOptions,
+        planner: Arc<dyn TransformPlanner>,
+    ) -> Result<MessageReader, String> {
+        if schema.columns().is_empty() {
+            return Err("the schema has no column that segments can hold".to_owned());
+        }
+        let settings = BuildSettings::of(config, schema);
+        let target = |field| Target::new(field, csv.list_delimiter, !settings.keeps_nulls);
+        let targets: Vec<Target> = schema.columns().iter().map(target).collect();
+        let plans = Plans::new(schema, config, planner)?;
+        let wanted = Wanted::new(targets.iter().map(|t| &t.name).chain(&plans.fields).cloned().collect(), true);
+        let checked_time = checked_time(schema, config, &settings);
+        Running::new(&Transforms::default(), &targets, checked_time.as_ref()).map_err(reason)?;
+        let is_plain =
+            !config.reshapes_rows(schema) && checked_time.is_none() && !targets.iter().any(|t| is_metadata(&t.name));
+        let field = |t: &Target| Field::new(&t.name, Type { data: t.data_type, multi: t.multi_value }.arrow(), true);
+        Ok(MessageReader {
+            schema: Arc::new(arrow_schema::Schema::new(targets.iter().map(field).collect::<Vec<_>>())),
+            flat: FlatReader::new(&targets).filter(|_| is_plain),
+            shape: settings.complex_types.as_ref().map(Shape::new).map(|shape| (shape.clone(), shape.roots(&wanted))),
+            continue_on_error: settings.continues_on_error,
+            targets,
+            wanted,
+            csv,
+            checked_time,
+            plans,
+        })
+    }
+
+    /// Checks that messages of this encoding can be read at all.
+    pub fn check(&self, encoding: Encoding<'_>) -> Result<(), String> {
+        self.parse(encoding, &[]).map(drop)
+    }
+
+    pub fn output(&self) -> Output {
+        Output { schema: self.schema.clone(), parts: Vec::new(), rejected: Default::default(), filtered: 0 }
+    }
+
+    /// `messages` are payloads with ascending ids.
+    pub fn read(
+        &mut self,
+        encoding: Encoding<'_>,
+        messages: &[(u32, &[u8])],
+        metadata: &Metadata<'_>,
+        out: &mut Output,
+    ) {
+        let (Encoding::Json, Some(flat)) = (encoding, &mut self.flat) else {
+            return self.read_general(encoding, messages, metadata, out);
+        };
+        let (mut origins, mut declined) = (Vec::with_capacity(messages.len()), Vec::new());
+        flat.start(messages.len());
+        for &(id, payload) in messages {
+            if flat.push(payload) { origins.push((id, 0)) } else { declined.push((id, payload)) }
+        }
+        out.add(flat.finish(), &self.targets, origins);
+        self.read_general(encoding, &declined, metadata, out);
+    }
+
+    fn read_general(
+        &mut self,
+        encoding: Encoding<'_>,
+        messages: &[(u32, &[u8])],
+        metadata: &Metadata<'_>,
+        out: &mut Output,
+    ) {
+        if messages.is_empty() {
+            return;
+        }
+        let mut batch = match self.parse(encoding, messages) {
+            Ok(batch) => batch,
+            Err(reason) if messages.len() == 1 => return out.reject(messages[0].0, reason),
+            // Bisection finds the malformed messages, so the readers need no way to undo half a row.
+            Err(_) => {
+                let halves = messages.chunks(messages.len().div_ceil(2));
+                return halves.for_each(|half| self.read_general(encoding, half, metadata, out));
+            }
+        };
+        for (name, column) in self.wanted.names().iter().zip(&mut batch.columns).filter(|(name, _)| is_metadata(name)) {
+            let mut cells = TextColumn { from_json: true, ..TextColumn::default() };
+            for id in &batch.lines {
+                let value = metadata(name, *id as u32);
+                let kind = if name.starts_with("__metadata$") { CellKind::Number } else { CellKind::Text };
+                cells.push(if value.is_some() { kind } else { CellKind::Null }, value.unwrap_or_default().as_bytes());
+            }
+            *column = RawColumn::Text(cells);
+        }
+        for (kinds, rows) in self.plans.group(&batch) {
+            if let Err(reason) = self.plans.get(kinds).and_then(|plan| self.transform(&mut batch, &rows, &plan, out)) {
+                rows.iter().for_each(|row| out.reject(batch.lines[*row as usize] as u32, reason.clone()));
+            }
+        }
+    }
+
+    /// The batch's `lines` are message ids.
+    fn parse(&self, encoding: Encoding<'_>, messages: &[(u32, &[u8])]) -> Result<Batch, String> {
+        let wanted = self.shape.as_ref().map_or(&self.wanted, |(_, roots)| roots);
+        let payloads = messages.iter().map(|message| message.1);
+        let columns = match encoding {
+            Encoding::Json => crate::json::message::read(payloads, wanted),
+            Encoding::Csv => crate::csv::message::read(payloads, &self.csv, wanted),
+            Encoding::Avro(schema) => crate::avro::message::read(payloads, schema, wanted),
+        }?;
+        let lines = messages.iter().map(|message| message.0.into()).collect();
+        let batch = Batch { rows: messages.len(), first_row: 0, lines, columns, texts: None };
+        let Some((shape, roots)) = self.shape.clone() else { return Ok(batch) };
+        let inner = Box::new(OneBatch(Some(batch)));
+        let mut reader = ComplexReader { inner, shape, roots, wanted: self.wanted.clone(), file: String::new() };
+        Ok(reader.next_batch(&mut |bad| Err(bad.error)).map_err(reason)?.expect("one batch in, one batch out"))
+    }
+
+    fn transform(&self, batch: &mut Batch, rows: &[u32], plan: &Transforms, out: &mut Output) -> Result<(), String> {
+        let mut targets = self.targets.clone();
+        targets.extend(plan.fields.iter().map(|field| Target::new(field, self.csv.list_delimiter, false)));
+        let column = |target: &Target| match self.wanted.index.get(&target.name).map(|i| &mut batch.columns[*i]) {
+            Some(column) if rows.len() == batch.rows => std::mem::replace(column, RawColumn::Missing),
+            Some(column) => take(column, rows),
+            None => RawColumn::Missing,
+        };
+        let mut columns: Vec<_> = targets.iter().map(column).collect();
+        // A column of row numbers tells which rows survive.
+        let numbers = Int32Array::from_iter_values(rows.iter().map(|row| row.cast_signed()));
+        columns.insert(self.targets.len(), RawColumn::Arrow(Arc::new(numbers)));
+        let (name, data_type, default_null) = (String::new(), DataType::Int, Value::Int(0));
+        let number = Target { name, data_type, default_null, multi_value: false, ..targets[0].clone() };
+        targets.insert(self.targets.len(), number);
+        let lines = rows.iter().map(|row| batch.lines[*row as usize]).collect();
+        let group = Batch { rows: rows.len(), first_row: 0, lines, columns, texts: None };
+
+        let mut bad_rows = 0;
+        let mut reject = |bad: BadRow| {
+            let Error::Data { place, .. } = &bad.error else { return Err(bad.error) };
+            out.reject(place.line.expect("every row has a message id") as u32, reason(bad.error));
+            bad_rows += 1;
+            Ok(())
+        };
+        let mut interners: Vec<_> = targets.iter().map(|_| None).collect();
+        let (mut chunk, kept) =
+            convert(&group, &targets, self.continue_on_error, &mut interners, 1, "", &mut reject).map_err(reason)?;
+        if chunk.rows > 0 && (!plan.columns.is_empty() || plan.filter.is_some() || self.checked_time.is_some()) {
+            let running = Running::new(plan, &targets, self.checked_time.as_ref()).map_err(reason)?;
+            chunk =
+                running.run(chunk, kept.as_deref(), &group, "", self.continue_on_error, &mut reject).map_err(reason)?;
+        }
+        out.filtered += (rows.len() - bad_rows - chunk.rows) as u64;
+        let Data::I32(numbers) = &chunk.columns[self.targets.len()].data else { unreachable!("its type is INT") };
+        let origins = numbers.iter().map(|row| (batch.lines[*row as usize] as u32, row.cast_unsigned())).collect();
+        out.add(chunk.columns, &self.targets, origins);
+        Ok(())
+    }
+}
+
+/// Times are checked on arrival, because a sealed segment's build must not fail.
+fn checked_time(
+    schema: &Schema,
+    config: &TableConfig,
+    settings: &BuildSettings<'_>,
+) -> Option<(usize, DateTimeFormat)> {
+    let column = schema.position(settings.time_column?)?;
+    let Role::DateTime { format, .. } = &schema.columns()[column].role else { return None };
+    let asked = config.ingestion_config.as_ref().and_then(|ingestion| ingestion.segment_time_value_check);
+    let is_formatted = matches!(format, DateTimeFormat::SimpleDate { .. });
+    (settings.checks_row_times || asked.unwrap_or(is_formatted)).then(|| (column, format.clone()))
+}
+
+fn reason(error: Error) -> String {
+    match error {
+        Error::Data { place, reason } => {
+            place.column.map(|name| format!("column '{name}': ")).unwrap_or_default() + &reason
+        }
+        other => other.to_string(),
+    }
+}
+
+fn take(column: &RawColumn, rows: &[u32]) -> RawColumn {
+    match column {
+        RawColumn::Missing => RawColumn::Missing,
+        RawColumn::Text(text) => {
+            let mut cells = TextColumn { from_json: text.from_json, ..TextColumn::default() };
+            rows.iter().map(|row| text.cell(*row as usize)).for_each(|(kind, bytes)| cells.push(kind, bytes));
+            RawColumn::Text(cells)
+        }
+        RawColumn::Arrow(array) => {
+            let taken = arrow_select::take::take(array, &UInt32Array::from(rows.to_vec()), None);
+            RawColumn::Arrow(taken.expect("the rows are in the array"))
+        }
+    }
+}
+
+struct OneBatch(Option<Batch>);
+
+impl RowReader for OneBatch {
+    fn next_batch(&mut self, _: &mut OnBadRow<'_>) -> crate::Result<Option<Batch>> {
+        Ok(self.0.take())
+    }
+
+    fn digest(&self) -> crate::Result<u64> {
+        Err(Error::file("stream", "messages have no file digest"))
+    }
+}

@@ -1,0 +1,161 @@
+//! Plans transforms for the types that a row's own values have.
+//!
+//! A batch load infers the types of fields outside the schema from its files. Inferring them from a sample of a stream would let
+//! replicas disagree, so each row is typed alone, and rows of the same types share a plan.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use arrow_schema::{Field, Fields};
+use cluster_types::{FieldJson, FieldSpec, Schema, SchemaJson, TableConfig};
+use segfmt::DataType;
+
+use crate::batch::{Batch, CellKind, RawColumn};
+use crate::infer::Seen;
+use crate::{TransformPlanner, Transforms, fields, json};
+
+const PLANS_MAX: usize = 1_024;
+/// The planner fixes the value of `now()`, so plans that may use it expire.
+const CLOCK_RESOLUTION: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Kind {
+    Null,
+    Scalar(DataType),
+    /// A string whose content can also be read as this type.
+    Quoted(DataType),
+    List(DataType),
+}
+
+impl Kind {
+    fn of_cell(kind: CellKind, bytes: &[u8], from_json: bool) -> Kind {
+        let mut seen = Seen::default();
+        let wide = |seen: Seen| if seen.data_type() == DataType::Int { DataType::Long } else { seen.data_type() };
+        match kind {
+            CellKind::Null => Kind::Null,
+            CellKind::Json => Kind::Scalar(DataType::Json),
+            CellKind::Text => {
+                seen.csv_cell(kind, bytes);
+                let is_text = from_json || wide(seen) == DataType::Timestamp;
+                if is_text { Kind::Quoted(wide(seen)) } else { Kind::Scalar(wide(seen)) }
+            }
+            CellKind::List => {
+                let without_nulls = json::for_each_element(bytes, |kind, element| {
+                    seen.json(kind, if kind == CellKind::Text { b"" } else { element });
+                    if kind == CellKind::Null { Err(String::new()) } else { Ok(()) }
+                });
+                without_nulls.map_or(Kind::Scalar(DataType::Json), |()| Kind::List(wide(seen)))
+            }
+            CellKind::Number | CellKind::True | CellKind::False => {
+                seen.json(kind, bytes);
+                Kind::Scalar(wide(seen))
+            }
+        }
+    }
+
+    fn of_arrow(data_type: &arrow_schema::DataType) -> Kind {
+        match fields::infer(&Fields::from(vec![Field::new("", data_type.clone(), true)]))[0].as_slice() {
+            [one] if one.name.is_empty() && one.multi_value => Kind::List(one.data_type),
+            [one] if one.name.is_empty() => Kind::Scalar(one.data_type),
+            _ => Kind::Scalar(DataType::Json),
+        }
+    }
+
+    /// The types that a value of this kind may take, the best first.
+    fn candidates(self, name: &str) -> Vec<FieldSpec> {
+        use DataType::{Boolean, Bytes, Json, Long, String, Timestamp};
+        let types: &[(DataType, bool)] = match self {
+            Kind::Null => &[
+                (String, false),
+                (Long, false),
+                (Boolean, false),
+                (Timestamp, false),
+                (Bytes, false),
+                (String, true),
+                (Long, true),
+            ],
+            Kind::Scalar(own) => &[(own, false), (String, false)],
+            Kind::Quoted(content) => &[(String, false), (content, false), (Bytes, false)],
+            Kind::List(element) => &[(element, true), (Json, false), (Long, true)],
+        };
+        let field = |&(data_type, multi_value): &(DataType, bool)| {
+            let dimension_field_specs = vec![FieldJson::new("field", &data_type.to_string())];
+            let json = SchemaJson { schema_name: "message".to_owned(), dimension_field_specs, ..SchemaJson::default() };
+            let plain = Schema::new(json).expect("every data type makes a valid column").columns()[0].clone();
+            FieldSpec { name: name.to_owned(), multi_value, max_length: None, ..plain }
+        };
+        types.iter().map(field).collect()
+    }
+}
+
+pub(super) struct Plans {
+    schema: Schema,
+    config: TableConfig,
+    planner: Arc<dyn TransformPlanner>,
+    /// The fields outside the schema that transforms read.
+    pub(super) fields: Vec<String>,
+    cache: HashMap<Vec<Kind>, Result<Arc<Transforms>, String>>,
+    expires: Option<Instant>,
+}
+
+impl Plans {
+    pub(super) fn new(
+        schema: &Schema,
+        config: &TableConfig,
+        planner: Arc<dyn TransformPlanner>,
+    ) -> Result<Plans, String> {
+        let texts =
+            config.transform_functions(schema).into_iter().map(|(_, text)| text).chain(config.filter_function());
+        let texts = texts.collect::<Vec<_>>().join(" ").to_ascii_lowercase();
+        let planned = match texts.is_empty() {
+            true => Transforms::default(),
+            false => planner.plan_typed(schema, config, &|name| Kind::Null.candidates(name))?,
+        };
+        let is_clock = |word: &str| ["now", "ago", "agomv", "current", "localtimestamp"].contains(&word);
+        Ok(Plans {
+            schema: schema.clone(),
+            config: config.clone(),
+            planner,
+            fields: planned.fields.iter().map(|field| field.name.clone()).collect(),
+            cache: HashMap::from([(vec![Kind::Null; planned.fields.len()], Ok(Arc::new(planned)))]),
+            expires: texts.split(|c: char| !c.is_alphanumeric()).any(is_clock).then(Instant::now),
+        })
+    }
+
+    /// Groups rows by the kinds of their `fields`, which are the last columns of the batch.
+    pub(super) fn group(&self, batch: &Batch) -> HashMap<Vec<Kind>, Vec<u32>> {
+        let columns = &batch.columns[batch.columns.len() - self.fields.len()..];
+        let fixed = |column: &RawColumn| match column {
+            RawColumn::Arrow(array) => Kind::of_arrow(array.data_type()),
+            _ => Kind::Null,
+        };
+        let mut kinds: Vec<Kind> = columns.iter().map(fixed).collect();
+        let mut groups = HashMap::<Vec<Kind>, Vec<u32>>::new();
+        for row in 0..batch.rows {
+            for (kind, column) in kinds.iter_mut().zip(columns) {
+                if let RawColumn::Text(text) = column {
+                    let (cell, bytes) = text.cell(row);
+                    *kind = Kind::of_cell(cell, bytes, text.from_json);
+                }
+            }
+            match groups.get_mut(&kinds) {
+                Some(rows) => rows.push(row as u32),
+                None => drop(groups.insert(kinds.clone(), vec![row as u32])),
+            }
+        }
+        groups
+    }
+
+    pub(super) fn get(&mut self, kinds: Vec<Kind>) -> Result<Arc<Transforms>, String> {
+        if self.cache.len() >= PLANS_MAX || self.expires.is_some_and(|at| at <= Instant::now()) {
+            self.cache.clear();
+            self.expires = self.expires.map(|_| Instant::now() + CLOCK_RESOLUTION);
+        }
+        let plan = self.cache.entry(kinds).or_insert_with_key(|kinds| {
+            let kind = |name: &str| self.fields.iter().position(|field| field == name).map_or(Kind::Null, |i| kinds[i]);
+            self.planner.plan_typed(&self.schema, &self.config, &|name| kind(name).candidates(name)).map(Arc::new)
+        });
+        plan.clone()
+    }
+}

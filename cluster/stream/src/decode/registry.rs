@@ -1,0 +1,178 @@
+//! A client of Confluent's schema registry API.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use cluster_types::stream_config::Properties;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Deserialize;
+use serde_json::Value;
+use ureq::http::Uri;
+use ureq::tls::{Certificate, ClientCert, PemItem, PrivateKey, RootCerts, TlsConfig};
+
+use super::protobuf::MessageTypes;
+use super::{WriterSchema, parse_avro};
+use crate::keystore::TlsFiles;
+use crate::{Result, StreamError};
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+const CACHED_MAX: usize = 1_000;
+const REFERENCES_MAX: usize = 100;
+
+pub(super) struct Registry {
+    /// The one that answered last is first.
+    urls: Vec<String>,
+    agent: ureq::Agent,
+    authorization: Option<String>,
+    cache: HashMap<u32, Arc<WriterSchema>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Registered {
+    schema: String,
+    schema_type: Option<String>,
+    references: Option<Vec<Reference>>,
+}
+
+#[derive(Deserialize)]
+struct Reference {
+    name: String,
+    subject: String,
+    version: i64,
+}
+
+impl Registry {
+    pub(super) fn new(urls: &str, client: &Properties) -> Result<Registry> {
+        let urls: Vec<String> = urls.split(',').map(|url| url.trim().trim_end_matches('/').to_owned()).collect();
+        if !urls
+            .iter()
+            .all(|url| url.parse::<Uri>().is_ok_and(|url| matches!(url.scheme_str(), Some("http" | "https"))))
+        {
+            return Err(StreamError::Config("schema.registry.rest.url must list http:// or https:// URLs".to_owned()));
+        }
+        let files = TlsFiles::load(client)?;
+        let roots = files.authorities.map(|pem| RootCerts::new_with_certs(&certificates(&pem)));
+        let identity = files.identity.map(|(chain, key)| {
+            let key = PrivateKey::from_pem(key.as_bytes()).expect("OpenSSL wrote it");
+            ClientCert::new_with_certs(&certificates(&chain), key)
+        });
+        let tls = TlsConfig::builder()
+            .root_certs(roots.unwrap_or(RootCerts::PlatformVerifier))
+            .client_cert(identity)
+            .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let config = ureq::Agent::config_builder().timeout_global(Some(TIMEOUT)).http_status_as_error(false);
+        let agent = config.proxy(None).max_redirects(0).tls_config(tls.build()).build().into();
+        let basic = client.get("basic.auth.user.info").map(|user| format!("Basic {}", BASE64_STANDARD.encode(user)));
+        let authorization = basic.or_else(|| Some(format!("Bearer {}", client.get("bearer.auth.token")?)));
+        Ok(Registry { urls, agent, authorization, cache: HashMap::new() })
+    }
+
+    pub(super) fn schema(&mut self, id: u32) -> Result<Arc<WriterSchema>> {
+        if let Some(schema) = self.cache.get(&id) {
+            return Ok(schema.clone());
+        }
+        // Ids are Java ints; a registry answers a larger one as it does a wrong URL.
+        let found = if i32::try_from(id).is_ok() { self.get(&format!("/schemas/ids/{id}"))? } else { None };
+        let Some(found) = found else {
+            return Ok(Arc::new(WriterSchema::Unusable(format!("schema id {id} is not in the schema registry"))));
+        };
+        let unusable = |reason| WriterSchema::Unusable(format!("schema id {id}: {reason}"));
+        let schema = Arc::new(self.compile(found)?.unwrap_or_else(unusable));
+        if self.cache.len() >= CACHED_MAX {
+            self.cache.clear();
+        }
+        self.cache.insert(id, schema.clone());
+        Ok(schema)
+    }
+
+    /// The inner error is the schema's fault, the outer one the registry's.
+    fn compile(&mut self, root: Registered) -> Result<Result<WriterSchema, String>> {
+        let (mut pending, mut imports) = (root.references.unwrap_or_default(), BTreeMap::new());
+        while let Some(Reference { name, subject, version }) = pending.pop() {
+            if imports.contains_key(&name) {
+                continue;
+            }
+            if imports.len() == REFERENCES_MAX {
+                return Ok(Err(format!("it refers to more than {REFERENCES_MAX} schemas")));
+            }
+            let path = format!("/subjects/{}/versions/{version}", utf8_percent_encode(&subject, NON_ALPHANUMERIC));
+            let Some(found) = self.get(&path)? else {
+                return Ok(Err(format!("its reference {name} is not registered")));
+            };
+            pending.extend(found.references.unwrap_or_default());
+            imports.insert(name, found.schema);
+        }
+        Ok(match root.schema_type.as_deref().unwrap_or("AVRO") {
+            "JSON" => Ok(WriterSchema::Json),
+            "PROTOBUF" => MessageTypes::compile(root.schema, imports).map(WriterSchema::Protobuf),
+            "AVRO" => parse_avro(&root.schema).and_then(|mut schema| {
+                inline_references(&mut schema, "", &mut imports)?;
+                Ok(WriterSchema::Avro(schema))
+            }),
+            other => Err(format!("its type {other} is not AVRO, PROTOBUF or JSON")),
+        })
+    }
+
+    fn get(&mut self, path: &str) -> Result<Option<Registered>> {
+        let mut failure = String::new();
+        for _ in 0..self.urls.len() {
+            match self.request(&format!("{}{path}", self.urls[0])) {
+                Ok(found) => return Ok(found),
+                Err(reason) => failure = reason,
+            }
+            self.urls.rotate_left(1);
+        }
+        // The URL is left out because it may hold a password.
+        Err(StreamError::Unavailable(format!("the schema registry did not return {path}: {failure}")))
+    }
+
+    fn request(&self, url: &str) -> Result<Option<Registered>, String> {
+        let mut request = self.agent.get(url);
+        if let Some(authorization) = &self.authorization {
+            request = request.header("Authorization", authorization);
+        }
+        let mut response = request.call().map_err(|error| error.to_string())?;
+        let body: Value = response.body_mut().read_json().unwrap_or_default();
+        match (response.status().as_u16(), body["error_code"].as_u64()) {
+            (200, _) => serde_json::from_value(body).map(Some).map_err(|_| "the response is not a schema".to_owned()),
+            // A bare 404 may come from a proxy or a wrong URL, and must not reject messages.
+            (404, Some(40_401..=40_403)) => Ok(None),
+            (status, _) => Err(format!("HTTP {status}; check schema.registry.rest.url and the credentials")),
+        }
+    }
+}
+
+fn certificates(pem: &str) -> Vec<Certificate<'static>> {
+    let certificate = |item| if let Ok(PemItem::Certificate(certificate)) = item { Some(certificate) } else { None };
+    ureq::tls::parse_pem(pem.as_bytes()).filter_map(certificate).collect()
+}
+
+/// Replaces the first use of each referenced Avro type with its definition.
+fn inline_references(
+    schema: &mut Value,
+    namespace: &str,
+    imports: &mut BTreeMap<String, String>,
+) -> Result<(), String> {
+    match schema {
+        Value::String(name) => {
+            if let Some(text) = imports.remove(&format!("{namespace}.{name}")).or_else(|| imports.remove(name)) {
+                *schema = parse_avro(&text)?;
+                inline_references(schema, "", imports)?;
+            }
+            Ok(())
+        }
+        Value::Array(items) => items.iter_mut().try_for_each(|item| inline_references(item, namespace, imports)),
+        Value::Object(object) => {
+            let text = |key: &str| object.get(key).and_then(Value::as_str);
+            let in_name = text("name").and_then(|name| name.rsplit_once('.')).map(|(namespace, _)| namespace);
+            let namespace = in_name.or(text("namespace")).unwrap_or(namespace).to_owned();
+            let mut types =
+                object.iter_mut().filter(|(key, _)| ["type", "fields", "items", "values"].contains(&key.as_str()));
+            types.try_for_each(|(_, inner)| inline_references(inner, &namespace, imports))
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,169 @@
+//! Writes and reads a table's log on whichever server holds it.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::{Buf, Bytes};
+use cluster_base::rpc::Link;
+use cluster_catalog::State;
+use cluster_catalog::realtime::StreamLog;
+use cluster_types::TableIncarnation;
+use cluster_types::stream_config::StartOffset;
+use futures_util::StreamExt;
+use serde::de::DeserializeOwned;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+
+use super::frame;
+use super::protocol::{Appended, Call, LOG, LogError, Request, pack, unpack};
+use crate::messages::BATCH_BYTES;
+use crate::source::start_time_ms;
+use crate::{Message, Messages, PartitionReader, Result, Stream, StreamError, Topic};
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a call waits for a log that is being created or moved.
+const APPEND_PATIENCE: Duration = Duration::from_secs(15);
+const READ_PATIENCE: Duration = Duration::from_secs(2);
+const TOPIC_ID: &str = "embedded";
+
+pub(super) async fn call<T: DeserializeOwned>(
+    link: &dyn Link,
+    table: TableIncarnation,
+    log: StreamLog,
+    call: Call,
+    body: &[u8],
+) -> Result<(T, Bytes), LogError> {
+    let mut frames =
+        link.call(log.host, &LOG, pack(&Request { table, epoch: log.epoch, call }, body), Some(CALL_TIMEOUT));
+    let frame = frames.next().await.ok_or_else(|| LogError::Failed("the response is empty".to_owned()))??;
+    let (head, body) = unpack::<Result<T, LogError>>(&frame)?;
+    Ok((head?, body))
+}
+
+#[derive(Clone)]
+pub(crate) struct LogClient {
+    pub link: Arc<dyn Link>,
+    pub catalog: watch::Receiver<Arc<State>>,
+    pub runtime: Handle,
+    pub table: TableIncarnation,
+}
+
+impl LogClient {
+    pub async fn append(&self, key: Option<&[u8]>, lines: Bytes) -> Result<Appended, LogError> {
+        let key = key.map_or(0, |key| xxhash_rust::xxh3::xxh3_128(key).max(1));
+        Ok(self.call(Call::Append { key }, &lines, APPEND_PATIENCE).await?.0)
+    }
+
+    fn location(&self) -> Option<StreamLog> {
+        self.catalog.borrow().table(self.table)?.stream().log()
+    }
+
+    async fn call<T: DeserializeOwned>(
+        &self,
+        request: Call,
+        body: &[u8],
+        patience: Duration,
+    ) -> Result<(T, Bytes), LogError> {
+        let (started, mut pause) = (Instant::now(), Duration::from_millis(10));
+        while started.elapsed() < patience {
+            if let Some(log) = self.location() {
+                match call(&*self.link, self.table, log, request.clone(), body).await {
+                    Err(LogError::Moving) => {}
+                    done => return done,
+                }
+            }
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(Duration::from_millis(250));
+        }
+        Err(LogError::Moving)
+    }
+}
+
+fn unavailable(error: impl ToString) -> StreamError {
+    StreamError::Unavailable(error.to_string())
+}
+
+impl Stream for LogClient {
+    fn describe(&self) -> Result<Topic> {
+        Ok(Topic { id: TOPIC_ID.to_owned(), partitions: 1 })
+    }
+
+    fn offset(&self, _: u32, at: StartOffset) -> Result<u64> {
+        // The log is created after the table's partition, at that partition's offset.
+        if self.location().is_none() {
+            return Ok(0);
+        }
+        let time_ms = start_time_ms(at).unwrap_or(if at == StartOffset::Smallest { i64::MIN } else { i64::MAX });
+        Ok(self.runtime.block_on(self.call(Call::Offset { time_ms }, &[], READ_PATIENCE)).map_err(unavailable)?.0)
+    }
+
+    fn reader(&self, _: u32, offset: u64, topic_id: &str) -> Result<Box<dyn PartitionReader>> {
+        if topic_id != TOPIC_ID {
+            return Err(StreamError::TopicRecreated { expected: topic_id.to_owned(), found: TOPIC_ID.to_owned() });
+        }
+        Ok(Box::new(Reader {
+            client: self.clone(),
+            offset,
+            end: offset,
+            frames: Bytes::new(),
+            lines: Bytes::new(),
+            time_ms: 0,
+        }))
+    }
+}
+
+struct Reader {
+    client: LogClient,
+    offset: u64,
+    end: u64,
+    /// Fetched, and not opened yet.
+    frames: Bytes,
+    /// The rest of the open frame, from `offset` on.
+    lines: Bytes,
+    time_ms: i64,
+}
+
+impl Reader {
+    fn fetch(&mut self, wait: Duration) -> Result<()> {
+        let offset = self.offset;
+        let read = self.client.call(Call::Read { offset, wait_ms: wait.as_millis() as u64 }, &[], READ_PATIENCE);
+        (self.end, self.frames) = self.client.runtime.block_on(read).map_err(|error| match error {
+            LogError::OutOfRange { oldest, .. } if offset < oldest => StreamError::OffsetExpired { offset, oldest },
+            LogError::OutOfRange { end, .. } => StreamError::Truncated { offset, end },
+            other => unavailable(other),
+        })?;
+        Ok(())
+    }
+
+    fn open_frame(&mut self) -> bool {
+        let frames = std::mem::take(&mut self.frames);
+        let mut rest = &frames[..];
+        let Some((header, mut lines)) = frame::next(&mut rest) else { return false };
+        for _ in header.offset..self.offset {
+            frame::next_line(&mut lines);
+        }
+        (self.frames, self.lines) = (frames.slice_ref(rest), frames.slice_ref(lines.trim_ascii()));
+        self.time_ms = header.time_ms;
+        true
+    }
+}
+
+impl PartitionReader for Reader {
+    fn poll(&mut self, limit: usize, wait: Duration) -> Result<Messages> {
+        if self.frames.is_empty() && self.lines.is_empty() {
+            self.fetch(wait)?;
+        }
+        let mut messages = Messages::new(0, self.offset);
+        while messages.len() < limit && messages.bytes() < BATCH_BYTES && (!self.lines.is_empty() || self.open_frame())
+        {
+            let mut rest = &self.lines[..];
+            let value = frame::next_line(&mut rest);
+            messages.push(Message { offset: self.offset, timestamp_ms: self.time_ms, key: None, value });
+            let used = self.lines.len() - rest.len();
+            self.lines.advance(used);
+            self.offset += 1;
+        }
+        messages.end_offset = self.end;
+        Ok(messages)
+    }
+}

@@ -1,0 +1,202 @@
+//! The parts of librdkafka that the `rdkafka` crate does not wrap: topic ids, and batched reads without a consumer group.
+
+#![allow(unsafe_code)]
+
+use std::ffi::{CStr, c_char, c_int, c_void};
+use std::ptr::{null, null_mut};
+use std::time::Duration;
+
+use rdkafka::bindings::*;
+use rdkafka::consumer::Consumer;
+use rdkafka::types::RDKafkaErrorCode;
+
+use super::client::Client;
+use crate::messages::BATCH_BYTES;
+use crate::{Message, Messages, Topic};
+
+/// An object of librdkafka with its destructor.
+struct Owned<T>(*mut T, unsafe extern "C" fn(*mut T));
+
+impl<T> Drop for Owned<T> {
+    fn drop(&mut self) {
+        if !self.0.is_null() {
+            // SAFETY: this is the only owner.
+            unsafe { (self.1)(self.0) }
+        }
+    }
+}
+
+/// # Safety
+/// `pointer` is null or a C string.
+unsafe fn text(pointer: *const c_char) -> String {
+    // SAFETY: by the contract above.
+    if pointer.is_null() { String::new() } else { unsafe { CStr::from_ptr(pointer) }.to_string_lossy().into_owned() }
+}
+
+/// # Safety
+/// `pointer` is null or points to `length` bytes that live for `'a`.
+unsafe fn bytes<'a>(pointer: *const c_void, length: usize) -> Option<&'a [u8]> {
+    // SAFETY: by the contract above.
+    (!pointer.is_null()).then(|| unsafe { std::slice::from_raw_parts(pointer.cast(), length) })
+}
+
+fn millis(duration: Duration) -> c_int {
+    duration.as_micros().div_ceil(1_000).min(600_000) as c_int
+}
+
+pub(super) fn describe(client: &Client, topic: &CStr, timeout: Duration) -> Result<Topic, String> {
+    let handle = client.consumer.client().native_ptr();
+    // SAFETY: the client outlives all objects made here. The request copies its arguments, and everything that is read
+    // from the result is copied before the event is destroyed.
+    unsafe {
+        let queue = Owned(rd_kafka_queue_new(handle), rd_kafka_queue_destroy);
+        let names = rd_kafka_TopicCollection_of_topic_names(&mut topic.as_ptr(), 1);
+        let names = Owned(names, rd_kafka_TopicCollection_destroy);
+        let options = rd_kafka_AdminOptions_new(handle, rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_DESCRIBETOPICS);
+        let options = Owned(options, rd_kafka_AdminOptions_destroy);
+        rd_kafka_AdminOptions_set_request_timeout(options.0, millis(timeout), null_mut(), 0);
+        rd_kafka_DescribeTopics(handle, names.0, options.0, queue.0);
+        let event = Owned(rd_kafka_queue_poll(queue.0, millis(timeout * 2)), rd_kafka_event_destroy);
+        let result = rd_kafka_event_DescribeTopics_result(event.0);
+        if result.is_null() {
+            return Err("timed out".to_owned());
+        }
+        if rd_kafka_event_error(event.0) != rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR {
+            return Err(text(rd_kafka_event_error_string(event.0)));
+        }
+        let mut count = 0;
+        let topics = rd_kafka_DescribeTopics_result_topics(result, &mut count);
+        if count != 1 {
+            return Err(format!("the broker described {count} topics instead of one"));
+        }
+        let error = rd_kafka_TopicDescription_error(*topics);
+        if !error.is_null() {
+            return Err(text(rd_kafka_error_string(error)));
+        }
+        rd_kafka_TopicDescription_partitions(*topics, &mut count);
+        // Kafka's tools print ids in the URL-safe alphabet.
+        let id = text(rd_kafka_Uuid_base64str(rd_kafka_TopicDescription_topic_id(*topics)));
+        Ok(Topic { id: id.replace('+', "-").replace('/', "_"), partitions: count as u32 })
+    }
+}
+
+/// Prefetches one partition.
+pub(super) struct Fetcher {
+    /// Owned from `next` on.
+    received: Vec<*mut rd_kafka_message_t>,
+    next: usize,
+    partition: i32,
+    at_end: bool,
+    /// Declared before the client, which must be destroyed last.
+    topic: Owned<rd_kafka_topic_t>,
+    pub client: Client,
+}
+
+// SAFETY: librdkafka's handles and messages may be used from any thread.
+unsafe impl Send for Fetcher {}
+
+/// Few enough that the messages are still in the CPU's cache when they are copied and freed.
+const RECEIVE_MAX: usize = 64;
+
+impl Fetcher {
+    pub fn start(client: Client, topic: &CStr, partition: i32, offset: i64) -> Result<Fetcher, String> {
+        // SAFETY: the topic handle is checked before use and destroyed before the client.
+        unsafe {
+            let topic = rd_kafka_topic_new(client.consumer.client().native_ptr(), topic.as_ptr(), null_mut());
+            let topic = Owned(topic, rd_kafka_topic_destroy);
+            if topic.0.is_null() || rd_kafka_consume_start(topic.0, partition, offset) != 0 {
+                return Err(text(rd_kafka_err2str(rd_kafka_last_error())));
+            }
+            Ok(Fetcher { received: Vec::with_capacity(RECEIVE_MAX), next: 0, partition, at_end: false, topic, client })
+        }
+    }
+
+    /// Whether a message or an event arrives within `wait`.
+    pub fn ready(&mut self, wait: Duration) -> bool {
+        if self.next == self.received.len() {
+            // The call waits until it has as many as were asked for.
+            let count = if wait.is_zero() { RECEIVE_MAX } else { 1 };
+            self.next = 0;
+            // SAFETY: the vector has room for `count` pointers, and the call initialises as many as it returns.
+            unsafe {
+                let count = rd_kafka_consume_batch(
+                    self.topic.0,
+                    self.partition,
+                    millis(wait),
+                    self.received.as_mut_ptr(),
+                    count,
+                );
+                self.received.set_len(count.max(0) as usize);
+            }
+        }
+        self.next < self.received.len()
+    }
+
+    /// Moves prefetched messages to `out`. An error is returned only after the messages that precede it.
+    pub fn drain(&mut self, out: &mut Messages, limit: usize, headers: bool) -> Result<(), (RDKafkaErrorCode, String)> {
+        use rd_kafka_resp_err_t::{RD_KAFKA_RESP_ERR__PARTITION_EOF as EOF, RD_KAFKA_RESP_ERR_NO_ERROR as OK};
+        while out.len() < limit && out.bytes() < BATCH_BYTES && self.ready(Duration::ZERO) {
+            let pointer = self.received[self.next];
+            // SAFETY: the message is ours until `_owner` is dropped, and all that it points to is copied before then.
+            unsafe {
+                let message = &*pointer;
+                if !matches!(message.err, OK | EOF) && !out.is_empty() {
+                    break;
+                }
+                self.next += 1;
+                let _owner = Owned(pointer, rd_kafka_message_destroy);
+                let offset = message.offset.max(0) as u64;
+                self.at_end = message.err == EOF;
+                match message.err {
+                    EOF => out.next_offset = out.next_offset.max(offset),
+                    OK if offset < out.next_offset => {}
+                    OK => {
+                        let (key, value) = (bytes(message.key, message.key_len), bytes(message.payload, message.len));
+                        out.push(Message {
+                            offset,
+                            timestamp_ms: rd_kafka_message_timestamp(pointer, null_mut()),
+                            key,
+                            value,
+                        });
+                        let (mut all, mut name, mut value, mut length, mut index) = (null_mut(), null(), null(), 0, 0);
+                        if headers && rd_kafka_message_headers(pointer, &mut all) == OK {
+                            while rd_kafka_header_get_all(all, index, &mut name, &mut value, &mut length) == OK {
+                                out.headers
+                                    .extend(bytes(value, length).map(|value| (offset, text(name), value.to_vec())));
+                                index += 1;
+                            }
+                        }
+                    }
+                    code => return Err((code.into(), text(rd_kafka_message_errstr(pointer)))),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The high watermark of the last fetch. `None` before the first fetch, and zero once all readable messages are read.
+    pub fn high_watermark(&self) -> Option<u64> {
+        let (handle, mut low, mut high) = (self.client.consumer.client().native_ptr(), -1, -1);
+        // SAFETY: both handles are alive.
+        unsafe {
+            rd_kafka_get_watermark_offsets(
+                handle,
+                rd_kafka_topic_name(self.topic.0),
+                self.partition,
+                &mut low,
+                &mut high,
+            )
+        };
+        if self.at_end { Some(0) } else { u64::try_from(high).ok() }
+    }
+}
+
+impl Drop for Fetcher {
+    fn drop(&mut self) {
+        // SAFETY: these messages were not destroyed yet, and the partition was started.
+        unsafe {
+            self.received[self.next..].iter().for_each(|message| rd_kafka_message_destroy(*message));
+            rd_kafka_consume_stop(self.topic.0, self.partition);
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! Translates the properties of Kafka's Java client to librdkafka's.
+
+use cluster_types::stream_config::KafkaConfig;
+use rdkafka::ClientConfig;
+
+use crate::keystore::TlsFiles;
+use crate::{Result, StreamError};
+
+const DEFAULTS: &[(&str, &str)] = &[
+    ("client.id", "gamay"),
+    // Offsets live in the catalog, and an expired one must not jump to the end.
+    ("enable.auto.commit", "false"),
+    ("auto.commit.enable", "false"),
+    ("enable.auto.offset.store", "false"),
+    ("auto.offset.reset", "error"),
+    // Gives the position after a trailing marker or aborted transaction.
+    ("enable.partition.eof", "true"),
+    ("check.crcs", "true"),
+    ("enable.metrics.push", "false"),
+    ("socket.nagle.disable", "true"),
+    ("socket.keepalive.enable", "true"),
+    ("reconnect.backoff.max.ms", "1000"),
+    ("fetch.wait.max.ms", "250"),
+    // See ID_CHECK_INTERVAL.
+    ("fetch.error.backoff.ms", "500"),
+    // A short prefetch queue bounds memory and stays in the CPU's cache.
+    ("queued.min.messages", "10000"),
+    ("queued.max.messages.kbytes", "4096"),
+    ("fetch.queue.backoff.ms", "5"),
+];
+
+pub(super) fn client_config(kafka: &KafkaConfig) -> Result<ClientConfig> {
+    let mut config = ClientConfig::new();
+    for (key, value) in DEFAULTS {
+        config.set(*key, *value);
+    }
+    config.set("bootstrap.servers", &kafka.brokers);
+    config.set("isolation.level", if kafka.read_committed { "read_committed" } else { "read_uncommitted" });
+    for (key, value) in &kafka.client.0 {
+        match key.as_str() {
+            "sasl.jaas.config" => {
+                let missing = || StreamError::Config("sasl.jaas.config needs a username and a password".to_owned());
+                config.set("sasl.username", jaas_option(value, "username").ok_or_else(missing)?);
+                config.set("sasl.password", jaas_option(value, "password").ok_or_else(missing)?)
+            }
+            "fetch.max.wait.ms" => config.set("fetch.wait.max.ms", value),
+            "ssl.endpoint.identification.algorithm" => config.set(key, if value.is_empty() { "none" } else { value }),
+            _ if key.starts_with("ssl.") => continue,
+            _ => config.set(key, value),
+        };
+    }
+    let uses_sasl = config.get("security.protocol").is_some_and(|name| name.to_ascii_uppercase().starts_with("SASL"));
+    if uses_sasl && !matches!(config.get("sasl.mechanism"), Some("PLAIN" | "SCRAM-SHA-256" | "SCRAM-SHA-512")) {
+        return Err(StreamError::Config("sasl.mechanism must be PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512".to_owned()));
+    }
+    let files = TlsFiles::load(&kafka.client)?;
+    if let Some(authorities) = files.authorities {
+        config.set("ssl.ca.pem", authorities);
+    }
+    if let Some((chain, key)) = files.identity {
+        config.set("ssl.certificate.pem", chain).set("ssl.key.pem", key);
+    }
+    Ok(config)
+}
+
+/// Reads an option of `Module required name="value" other=value;`.
+fn jaas_option(mut text: &str, name: &str) -> Option<String> {
+    loop {
+        let (before, after) = text.split_once('=')?;
+        let after = after.trim_start();
+        let quote = after.chars().next().filter(|c| matches!(c, '"' | '\''));
+        let mut chars = after[usize::from(quote.is_some())..].chars();
+        let mut value = String::new();
+        while let Some(c) = chars.next().filter(|c| quote.map_or(*c != ';' && !c.is_whitespace(), |quote| *c != quote))
+        {
+            value.push(if c == '\\' { chars.next()? } else { c });
+        }
+        if before.split_whitespace().last() == Some(name) {
+            return Some(value);
+        }
+        text = chars.as_str();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::jaas_option;
+
+    #[test]
+    fn jaas_values_may_hold_any_character() {
+        let text = r#"a.Module required password = "x username=\"y\"; \\" username=bob token='a b';"#;
+        assert_eq!(jaas_option(text, "password").unwrap(), r#"x username="y"; \"#);
+        assert_eq!(jaas_option(text, "username").unwrap(), "bob");
+        assert_eq!(jaas_option(text, "token").unwrap(), "a b");
+        assert_eq!(jaas_option(text, "name"), None);
+    }
+}

@@ -1,0 +1,59 @@
+//! What Kafka and the embedded log have in common. All calls block, so they must not run on an async runtime's workers.
+
+use std::time::Duration;
+
+use cluster_types::stream_config::StartOffset;
+
+use crate::Messages;
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum StreamError {
+    /// The stream or the schema registry cannot be used at present. Repeat the same call later.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The table's settings, or a file that they name, must be corrected.
+    #[error("{0}")]
+    Config(String),
+    #[error("the topic was deleted and created again: its id is {found}, and the offsets belong to {expected}")]
+    TopicRecreated { expected: String, found: String },
+    /// Retention removed `offset..oldest`.
+    #[error("offsets {offset} to {} were removed from the stream before they were consumed", oldest - 1)]
+    OffsetExpired { offset: u64, oldest: u64 },
+    /// The stream lost messages that were already consumed.
+    #[error("the stream was truncated below offset {offset}; it now ends at {end}")]
+    Truncated { offset: u64, end: u64 },
+}
+
+pub type Result<T, E = StreamError> = std::result::Result<T, E>;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Topic {
+    /// Changes when the topic is created again.
+    pub id: String,
+    pub partitions: u32,
+}
+
+pub trait Stream: Send + Sync {
+    fn describe(&self) -> Result<Topic>;
+
+    /// The offset to read from. A time after the last message gives the end of the partition.
+    fn offset(&self, partition: u32, at: StartOffset) -> Result<u64>;
+
+    /// Reads from `offset` on. The reader never returns messages of a topic whose id is not `topic_id`.
+    fn reader(&self, partition: u32, offset: u64, topic_id: &str) -> Result<Box<dyn PartitionReader>>;
+}
+
+pub trait PartitionReader: Send {
+    /// Returns as soon as there are messages (at most `limit`, and about 1 MiB), or with none after `wait`.
+    /// An error leaves the position unchanged.
+    fn poll(&mut self, limit: usize, wait: Duration) -> Result<Messages>;
+}
+
+/// `None` for the start and the end of a partition.
+pub(crate) fn start_time_ms(at: StartOffset) -> Option<i64> {
+    match at {
+        StartOffset::Smallest | StartOffset::Largest => None,
+        StartOffset::Time(time_ms) => Some(time_ms),
+        StartOffset::Age(age) => Some(chrono::Utc::now().timestamp_millis() - age.as_millis() as i64),
+    }
+}
