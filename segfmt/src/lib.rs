@@ -30,6 +30,7 @@ pub mod hash;
 pub mod index;
 pub mod page;
 pub mod partition;
+pub mod partitioner;
 pub mod reader;
 pub mod segment_info;
 pub mod stats;

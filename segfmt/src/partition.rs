@@ -107,7 +107,7 @@ fn java_abs(v: i32) -> u32 {
 }
 
 /// The text that Pinot hashes.
-fn text(value: &Value) -> Result<String> {
+pub(crate) fn text(value: &Value) -> Result<String> {
     Ok(match value {
         Value::Int(v) => v.to_string(),
         Value::Long(v) | Value::Timestamp(v) => v.to_string(),
@@ -144,8 +144,12 @@ pub fn murmur2(data: &[u8]) -> u32 {
 
 /// Murmur3, 32 bits for x86, seed 0.
 pub fn murmur3(data: &[u8]) -> u32 {
+    murmur3_seeded(data, 0)
+}
+
+pub(crate) fn murmur3_seeded(data: &[u8], seed: u32) -> u32 {
     let scramble = |k: u32| k.wrapping_mul(0xcc9e_2d51).rotate_left(15).wrapping_mul(0x1b87_3593);
-    let mut h = 0u32;
+    let mut h = seed;
     let (words, rest) = data.as_chunks::<4>();
     for w in words {
         h = (h ^ scramble(u32::from_le_bytes(*w))).rotate_left(13).wrapping_mul(5).wrapping_add(0xe654_6b64);

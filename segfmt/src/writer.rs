@@ -29,6 +29,7 @@ use crate::footer::{
 };
 use crate::hash;
 use crate::index;
+use crate::partitioner::Partitioner;
 use crate::segment_info::SegmentInfo;
 use crate::value::Value;
 use bounds::Zone;
@@ -130,10 +131,29 @@ impl<W: Write> SegmentWriter<W> {
     /// When the input does not fit the column or the segment ([`Error::InvalidInput`] says how),
     /// or the sink fails; the segment is then unusable and must be written anew.
     pub fn write_column(&mut self, spec: &ColumnSpec, input: ColumnInput<'_>) -> Result<ColumnSummary> {
-        self.column(spec, input).map_err(|e| e.in_column(&spec.name))
+        self.write_partitioned_column(spec, input, None)
     }
 
-    fn column(&mut self, spec: &ColumnSpec, input: ColumnInput<'_>) -> Result<ColumnSummary> {
+    /// As [`SegmentWriter::write_column`], with `partitioner` in place of `spec.partition`. If a value has no partition, the
+    /// column records none.
+    ///
+    /// # Errors
+    /// As [`SegmentWriter::write_column`].
+    pub fn write_partitioned_column(
+        &mut self,
+        spec: &ColumnSpec,
+        input: ColumnInput<'_>,
+        partitioner: Option<&Partitioner>,
+    ) -> Result<ColumnSummary> {
+        self.column(spec, input, partitioner).map_err(|e| e.in_column(&spec.name))
+    }
+
+    fn column(
+        &mut self,
+        spec: &ColumnSpec,
+        input: ColumnInput<'_>,
+        partitioner: Option<&Partitioner>,
+    ) -> Result<ColumnSummary> {
         if spec.name.is_empty() || self.columns.iter().any(|c| c.name == spec.name) {
             return Err(Error::invalid("a column needs a name that no other column of the segment has"));
         }
@@ -169,9 +189,15 @@ impl<W: Write> SegmentWriter<W> {
         let default_null = self.put_value(&spec.default_null, usize::MAX)?;
         let [min, max] = self.put_bounds(non_null.as_ref())?;
         let [min_all, max_all] = self.put_bounds(all.as_ref())?;
-        let (partition_function, partition_count, partitions) = match spec.partition {
-            None => (String::new(), 0, Vec::new()),
-            Some(s) => (s.function.pinot_name().to_owned(), s.partitions, choose::partitions(spec, &p, &choice)?),
+        let (partition_function, partition_count, partitions) = match (partitioner, spec.partition) {
+            (Some(by), _) => choose::partitions(spec, &p, &choice, |value| by.partition(value).ok_or(()))
+                .map(|found| (by.id().to_owned(), by.partitions(), found))
+                .unwrap_or_default(),
+            (None, None) => (String::new(), 0, Vec::new()),
+            (None, Some(s)) => {
+                let found = choose::partitions(spec, &p, &choice, |value| s.function.partition(value, s.partitions))?;
+                (s.function.pinot_name().to_owned(), s.partitions, found)
+            }
         };
         let encoded = self.sink.column_bytes() + (self.directory.len() - directory_from) as u64;
         self.columns.push(ColumnEntry {

@@ -212,6 +212,7 @@ impl IngestJob {
         });
         Ok(SegmentPlan {
             table: self.table_config.table_name.clone(),
+            partitioners: columns.iter().map(|spec| self.table_config.partitioner(&spec.name)).collect(),
             types: columns.iter().map(|s| s.data_type).collect(),
             columns,
             sort_columns: self.sort_names().to_vec(),

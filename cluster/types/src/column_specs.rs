@@ -281,32 +281,18 @@ impl<'a> Derive<'a> {
         for (name, partition) in &partitioning.column_partition_map {
             let key = format!("tableIndexConfig.segmentPartitionConfig.columnPartitionMap.{name}");
             let Some(i) = self.position(key.as_str(), name) else { continue };
-            let Some(function) = PartitionFunction::from_pinot_name(&partition.function_name) else {
-                let given = &partition.function_name;
-                let hint = did_you_mean(given, PartitionFunction::ALL.iter().map(|f| f.pinot_name()))
-                    .map(|n| format!(", did you mean `{n}`?"))
-                    .unwrap_or_default();
-                self.problem(
+            let data_type = self.columns[i].data_type;
+            match partition.partitioner() {
+                Err((name, reason)) => self.problem(format!("{key}.{name}"), reason),
+                Ok(by) if !by.accepts(data_type) => self.problem(
                     format!("{key}.functionName"),
-                    format!("`{}` is not a partition function that segments can name{hint}", abbreviate(given)),
-                );
-                continue;
-            };
-            if !function.accepts(self.columns[i].data_type) {
-                let data_type = self.columns[i].data_type;
-                self.problem(
-                    format!("{key}.functionName"),
-                    format!("{} does not take values of type {data_type}", function.pinot_name()),
-                );
-                continue;
-            }
-            match partition.num_partitions {
-                Some(partitions) if (1..=1_000_000).contains(&partitions) => {
-                    self.columns[i].partition = Some(PartitionSpec { function, partitions });
-                }
-                other => {
-                    let given = other.map_or("nothing".to_owned(), |n| n.to_string());
-                    self.problem(format!("{key}.numPartitions"), format!("{given} is not a number from 1 to 1000000"));
+                    format!("{} does not take values of type {data_type}", partition.function_name),
+                ),
+                Ok(by) => {
+                    // A spec cannot hold the other functions; builds get them from `TableConfig::partitioner`.
+                    let plain = PartitionFunction::from_pinot_name(by.id()).filter(|plain| plain.accepts(data_type));
+                    self.columns[i].partition =
+                        plain.map(|function| PartitionSpec { function, partitions: by.partitions() });
                 }
             }
         }

@@ -22,6 +22,7 @@ mod json;
 mod lenient;
 mod node;
 pub mod period;
+mod partitioning;
 pub mod response;
 pub mod schema;
 pub mod schema_json;

@@ -127,8 +127,12 @@ fn id_bytes(cardinality: usize, values: usize, runs: usize) -> usize {
 }
 
 /// Partitions that the values fall into, ascending.
-pub(super) fn partitions(spec: &ColumnSpec, p: &Prepared<'_>, choice: &Choice<'_>) -> Result<Vec<u32>> {
-    let Some(partition) = spec.partition else { return Ok(Vec::new()) };
+pub(super) fn partitions<E>(
+    spec: &ColumnSpec,
+    p: &Prepared<'_>,
+    choice: &Choice<'_>,
+    of: impl Fn(&crate::Value) -> std::result::Result<u32, E>,
+) -> std::result::Result<Vec<u32>, E> {
     let mut found = std::collections::BTreeSet::new();
     match choice {
         // One value number for each distinct value.
@@ -136,13 +140,13 @@ pub(super) fn partitions(spec: &ColumnSpec, p: &Prepared<'_>, choice: &Choice<'_
             let mut seen = vec![false; values.len()];
             for (i, id) in ids.iter().enumerate() {
                 if !std::mem::replace(&mut seen[*id as usize], true) {
-                    found.insert(partition.function.partition(&p.value(spec.data_type, i), partition.partitions)?);
+                    found.insert(of(&p.value(spec.data_type, i))?);
                 }
             }
         }
         Choice::Raw { .. } => {
             for i in 0..p.len() {
-                found.insert(partition.function.partition(&p.value(spec.data_type, i), partition.partitions)?);
+                found.insert(of(&p.value(spec.data_type, i))?);
             }
         }
     }

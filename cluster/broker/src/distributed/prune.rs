@@ -4,7 +4,7 @@ use super::table::{RoutedTable, set_of};
 use cluster_catalog::Segment;
 use cluster_routing::observed::SegmentSet;
 use segfmt::Value;
-use segfmt::partition::PartitionFunction;
+use segfmt::partitioner::Partitioner;
 use shard_plan::{CompareOp, Expr, LeafPlan, Scalar};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -32,7 +32,11 @@ pub(super) async fn prune(table: &RoutedTable, plan: &LeafPlan, params: &[Scalar
         left.retain(|segment| {
             let Some(of) = &segment.partition else { return true };
             let wanted = by_scheme.entry((&of.column, &of.function, of.partitions)).or_insert_with(|| {
-                condition(&of.column)?.0.partitions(PartitionFunction::from_pinot_name(&of.function)?, of.partitions)
+                let configured = table.table.config().ok().and_then(|config| config.partitioner(&of.column));
+                let configured = configured.filter(|by| by.id() == of.function && by.partitions() == of.partitions);
+                let by =
+                    configured.or_else(|| Partitioner::new(&of.function, of.partitions, &Default::default()).ok())?;
+                condition(&of.column)?.0.partitions(&by)
             });
             wanted.as_ref().is_none_or(|wanted| of.ids.iter().any(|id| wanted.contains(id)))
         });
@@ -104,8 +108,8 @@ impl<'a> Condition<'a> {
     }
 
     /// The partitions that matching rows can be in; `None` is all of them.
-    fn partitions(&self, function: PartitionFunction, count: u32) -> Option<BTreeSet<u32>> {
-        let of = |part: &Condition<'_>| part.partitions(function, count);
+    fn partitions(&self, by: &Partitioner) -> Option<BTreeSet<u32>> {
+        let of = |part: &Condition<'_>| part.partitions(by);
         let value = match self {
             Condition::All(parts) => return parts.iter().filter_map(of).reduce(|a, b| &a & &b),
             Condition::Any(parts) => {
@@ -118,7 +122,7 @@ impl<'a> Condition<'a> {
             Condition::Compare(CompareOp::Eq, Scalar::Bytes(value)) => Value::Bytes(value.to_vec()),
             Condition::Compare(..) => return None,
         };
-        Some([function.partition(&value, count).ok()?].into())
+        Some([by.partition(&value)?].into())
     }
 }
 
@@ -169,7 +173,7 @@ mod tests {
                 let row = [value, other].map(|value| repeat(&Scalar::Long(value), 1).unwrap());
                 if bound.eval_filter(&row, 1).unwrap().true_count() == 1 {
                     prop_assert!(condition.overlaps(value - below, value + above));
-                    let partitions = condition.partitions(PartitionFunction::Modulo, 3);
+                    let partitions = condition.partitions(&Partitioner::new("Modulo", 3, &Default::default()).unwrap());
                     prop_assert!(partitions.is_none_or(|ids| ids.contains(&(value as u32 % 3))));
                 }
             }

@@ -23,6 +23,13 @@ impl Default for TableReaders {
         TableReaders(Vec::new())
             .with(|config, _| (config.name(), config.schema_name()))
             .with(TableConfig::column_specs)
+            .with(|config, schema| {
+                schema.columns().iter().filter_map(|c| config.partitioner(&c.name)).collect::<Vec<_>>()
+            })
+            .with(|config, _| {
+                (config.table_type == cluster_types::TableType::Realtime)
+                    .then(|| cluster_types::StreamConfig::of(config))
+            })
             .with(TableConfig::star_trees)
             .with(|config, _| {
                 // An invalid value has no effect, so its error must not pass for one.

@@ -43,6 +43,7 @@ pub type OnSegment<'a> = dyn Fn(&BuiltSegment) -> Result<(), Box<dyn std::error:
 pub(crate) struct SegmentPlan {
     pub(crate) table: String,
     pub(crate) columns: Vec<ColumnSpec>,
+    pub(crate) partitioners: Vec<Option<segfmt::partitioner::Partitioner>>,
     pub(crate) types: Vec<DataType>,
     pub(crate) sort_columns: Vec<String>,
     /// Index of the time column, and how its numbers mean time.
@@ -117,7 +118,8 @@ impl SegmentPlan {
                 nulls: column.nulls.as_ref(),
                 lists: column.lists.as_deref(),
             };
-            writer.write_column(spec, input).map_err(|source| Error::Segment {
+            let written = writer.write_partitioned_column(spec, input, self.partitioners[c].as_ref());
+            written.map_err(|source| Error::Segment {
                 segment: name.to_owned(),
                 column: spec.name.clone(),
                 source: Box::new(source),

@@ -151,9 +151,9 @@ fn wrong_configs_are_refused_with_key_value_and_a_better_name() {
     );
     check(
         indexing(
-            json!({"segmentPartitionConfig": {"columnPartitionMap": {"carrier": {"functionName": "Modulo", "numPartitions": 2}}}}),
+            json!({"segmentPartitionConfig": {"columnPartitionMap": {"carrier": {"functionName": "BoundedColumnValue", "numPartitions": 2}}}}),
         ),
-        &["functionName", "Modulo", "STRING"],
+        &["functionConfig", "columnValues"],
     );
     check(indexing(json!({"rangeIndexColumns": 7})), &["tableIndexConfig.rangeIndexColumns"]);
     check(
