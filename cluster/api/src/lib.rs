@@ -35,6 +35,7 @@ mod request_check;
 pub mod retention;
 pub mod router;
 pub mod routing;
+mod rows;
 pub mod running;
 pub mod schemas;
 pub mod segment_metadata;

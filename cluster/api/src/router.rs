@@ -106,6 +106,7 @@ pub fn controller(app: AppState) -> Router {
         .routes(routes!(ingest::from_file).layer(DefaultBodyLimit::disable()))
         .routes(routes!(ingest::schema_of_file).layer(DefaultBodyLimit::disable()))
         .routes(routes!(ingest::from_uri))
+        .routes(routes!(crate::rows::append))
         .routes(routes!(instances::list_by_tag))
         .routes(routes!(instances::live))
         .routes(routes!(instances::get))

@@ -127,6 +127,14 @@ impl Client {
         self.send_file(self.agent.post(self.url(path)), file)
     }
 
+    /// Appends JSON lines to a table's embedded stream.
+    pub(super) fn post_rows(&self, table: &str, key: Option<&str>, lines: &[u8]) -> Result<Answer> {
+        let request = self.agent.post(self.url(&format!("/tables/{}/rows", encode(table))));
+        let request = request.config().timeout_global(Some(std::time::Duration::from_secs(60))).build();
+        let request = key.into_iter().fold(request, |request, key| request.header("Idempotency-Key", key));
+        self.read(request.header("Content-Type", "application/x-ndjson").send(lines))
+    }
+
     fn send_file(&self, request: RequestBuilder<WithBody>, file: &Path) -> Result<Answer> {
         let mut file = File::open(file).with_context(|| format!("open {}", file.display()))?;
         let request = request.header("Content-Type", "application/octet-stream");

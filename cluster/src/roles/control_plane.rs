@@ -54,6 +54,8 @@ impl ControlPlane {
 
     pub fn controller_routes(&self, member: &Member, app: AppState) -> Router {
         let routes = router::controller(app).layer(Extension(self.coordinator.clone()));
+        let streams = cluster_stream::Streams::new(member.link.clone(), member.catalog.watch(), member.storage.clone());
+        let routes = routes.layer(Extension(streams));
         match &member.join {
             Some(join) => {
                 forward::to_owner(routes.layer(Extension(join.clone())), self.controller.clone(), member.link.clone())

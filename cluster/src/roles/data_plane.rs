@@ -91,6 +91,10 @@ impl DataPlane {
             ClusterLeaves::new(link.clone(), catalog.watch(), observed.clone(), shards.clone(), local, queries.clone());
         metrics.collect(leaves.metrics());
         storage.spawn(leaves.clone().run());
+        let start_logs = || {
+            cluster_stream::LogHost::start(dir.root(), link.clone(), catalog.clone(), catalog.watch(), storage.clone())
+        };
+        let logs = server.is_some().then(start_logs);
         let distribution = Distribution::serve(
             catalog.clone(),
             catalog.watch(),
@@ -98,7 +102,10 @@ impl DataPlane {
             objects,
             observed.clone(),
             storage.clone(),
-            move |tombstone| files.drop_files(tombstone),
+            move |tombstone| {
+                logs.iter().try_for_each(|logs| logs.purge(tombstone))?;
+                files.drop_files(tombstone)
+            },
         );
         let uploader = distribution.clone();
         storage.spawn(async move { uploader.backfill().await });

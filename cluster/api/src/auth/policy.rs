@@ -48,7 +48,7 @@ impl Route<'_> {
             ("DELETE", "/responseStore/{requestId}") => Access::Cursor,
 
             ("POST", "/schemas/validate" | "/tables/validate" | "/tableConfigs/validate") => Access::Table(Read),
-            ("POST", "/schemas" | "/tables" | "/tableConfigs") => Access::Table(Create),
+            ("POST", "/schemas" | "/tables" | "/tableConfigs" | "/tables/{tableName}/rows") => Access::Table(Create),
             ("PUT", "/schemas/{schemaName}" | "/tables/{tableName}" | "/tableConfigs/{tableName}")
             | ("PUT", "/tables/{tableName}/state")
             | ("POST", "/tables/{tableName}/segments/reload" | "/segments/{tableName}/reload")
@@ -87,6 +87,8 @@ impl Route<'_> {
             Access::Public | Access::Sql | Access::Cursor | Access::Table(Read) => false,
             Access::Push => self.path.ends_with("/commit"),
             _ if self.method == "GET" => self.path == "/periodictask/run",
+            // An audit record for each append would cost a catalog write.
+            _ if self.path == "/tables/{tableName}/rows" => false,
             // Cancelling a query must work without a quorum.
             _ => !["/query/", "/clientQuery/", "/ingestFromFile/schema"].iter().any(|path| self.path.starts_with(path)),
         }

@@ -3,6 +3,7 @@
 pub mod advice;
 pub mod bar;
 pub mod find;
+pub(super) mod follow;
 pub mod job;
 pub mod load;
 pub mod outcome;
@@ -46,6 +47,9 @@ pub struct IngestArgs {
     /// Input format (default: from the file extension)
     #[arg(long, value_name = "csv|tsv|json|jsonl|parquet|avro|orc", value_parser = parse_format)]
     format: Option<Format>,
+    /// Send JSON lines from standard input to a real-time table as they arrive; a missing table is created
+    #[arg(long, conflicts_with_all = ["job", "replication", "sort", "rows_per_segment", "append", "replace", "on_error", "ReadArgs"])]
+    follow: bool,
     /// The table
     #[arg(
         long,
@@ -169,6 +173,9 @@ pub fn arguments(line: &[&str]) -> Result<IngestArgs> {
 }
 
 pub fn run(args: IngestArgs) -> Result<()> {
+    if args.follow {
+        return follow::run(&args);
+    }
     let outcome = ingest(&args)?;
     if let Some(advice) = outcome.advice.as_ref().filter(|_| !args.json) {
         advice.print()?;
