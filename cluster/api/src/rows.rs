@@ -10,6 +10,7 @@ use cluster_types::{StreamConfig, TableType};
 use tokio::sync::Semaphore;
 
 use crate::extract::Path;
+use crate::parameters::in_database;
 use crate::{ApiError, AppState};
 
 const KEY_BYTES_MAX: usize = 256;
@@ -56,7 +57,7 @@ async fn store(
     let too_large = |error| ApiError::too_large(format!("{error}; send at most {APPEND_BYTES_MAX} bytes per request"));
     let lines = to_bytes(body, APPEND_BYTES_MAX).await.map_err(too_large)?;
 
-    let tables = app.controller.tables_named(name, None)?;
+    let tables = app.controller.tables_named(&in_database(name, headers)?, None)?;
     let table = tables.iter().find(|table| {
         let stream = table.config().ok().and_then(|config| StreamConfig::of(config).ok());
         table.table_type() == TableType::Realtime && stream.is_some_and(|stream| stream.is_embedded())

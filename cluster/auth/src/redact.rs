@@ -21,6 +21,8 @@ const SECRET_KEYS: &[&str] = &[
     "privatekey",
     "jsonkey",
     "keystorekey",
+    "sslclientkey",
+    "sslkeypem",
     "keytab",
     "jaasconfig",
     "userinfo",

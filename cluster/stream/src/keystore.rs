@@ -150,7 +150,7 @@ fn sized<'a>(input: &mut &'a [u8], width: usize) -> Result<&'a [u8]> {
 fn der_content<'a>(input: &mut &'a [u8]) -> Result<&'a [u8]> {
     let [_tag, length] = input.try_get_u16()?.to_be_bytes();
     match length {
-        0..0x80 => Ok(input.split_off(..usize::from(length)).ok_or(TRUNCATED)?),
+        0..=0x7f => Ok(input.split_off(..usize::from(length)).ok_or(TRUNCATED)?),
         0x81..=0x84 => sized(input, usize::from(length - 0x80)),
         _ => Err(TRUNCATED.into()),
     }

@@ -39,7 +39,8 @@ pub trait Stream: Send + Sync {
     /// The offset to read from. A time after the last message gives the end of the partition.
     fn offset(&self, partition: u32, at: StartOffset) -> Result<u64>;
 
-    /// Reads from `offset` on. The reader never returns messages of a topic whose id is not `topic_id`.
+    /// Reads from `offset` on. The reader never returns messages of a topic whose id is not `topic_id`, which may be
+    /// empty for the embedded log.
     fn reader(&self, partition: u32, offset: u64, topic_id: &str) -> Result<Box<dyn PartitionReader>>;
 }
 

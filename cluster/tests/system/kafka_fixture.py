@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
 """A real Kafka broker and schema registry on loopback, installed from Maven Central on first use.
 
-Tests call shared_kafka(). To save its startup between runs, keep `kafka_fixture.py DIR` running and set GAMAY_TEST_KAFKA=DIR.
-A test that kills the broker starts its own with `with Kafka() as kafka`.
+Tests call shared_kafka(). To save its startup between runs, keep `kafka_fixture.py DIR` running and set
+GAMAY_TEST_KAFKA=DIR. A test that kills the broker starts its own with `with Kafka() as kafka`.
 """
+
 import atexit
 import fcntl
 import functools
@@ -21,7 +22,6 @@ from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
-
 from node import Node, free_ports
 
 KAFKA_VERSION, REGISTRY_VERSION = "4.3.1", "2.3.1.Final"
@@ -30,7 +30,8 @@ JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 USER, PASSWORD = "reader", "test-only-secret"
 POM = f"""<project><modelVersion>4.0.0</modelVersion><groupId>test</groupId><artifactId>kafka</artifactId><version>1</version>
 <dependencies>
-<dependency><groupId>org.apache.kafka</groupId><artifactId>kafka_2.13</artifactId><version>{KAFKA_VERSION}</version></dependency>
+<dependency><groupId>org.apache.kafka</groupId><artifactId>kafka_2.13</artifactId>
+<version>{KAFKA_VERSION}</version></dependency>
 <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>1.7.36</version></dependency>
 </dependencies></project>"""
 
@@ -71,7 +72,9 @@ class JavaServer:
 
     def launch(self, arguments, port):
         with (self.dir / "log").open("ab") as log:
-            self.process = subprocess.Popen([*JAVA, *arguments], cwd=self.dir, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.process = subprocess.Popen(
+                [*JAVA, *arguments], cwd=self.dir, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
         atexit.register(self.kill)
 
         def connect():
@@ -111,22 +114,55 @@ class Kafka(JavaServer):
 
     def start(self):
         """Starts the broker, or restarts it after kill() with the same data and ports."""
-        home = install(KAFKA_VERSION, "mvn -q -B dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory=lib")
+        home = install(
+            KAFKA_VERSION, "mvn -q -B dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory=lib"
+        )
         options = ["-Xmx512m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", f"{home}/lib/*"]
         if not (self.dir / "data").exists():
             self.configure()
             user = f"SCRAM-SHA-512=[name={USER},password={PASSWORD}]"
-            run([*JAVA, *options, "kafka.tools.StorageTool", "format", "-t", uuid.uuid4().hex[:21] + "A",
-                 "-c", "server.properties", "--add-scram", user], self.dir)
+            run(
+                [
+                    *JAVA,
+                    *options,
+                    "kafka.tools.StorageTool",
+                    "format",
+                    "-t",
+                    uuid.uuid4().hex[:21] + "A",
+                    "-c",
+                    "server.properties",
+                    "--add-scram",
+                    user,
+                ],
+                self.dir,
+            )
         self.launch([*options, "kafka.Kafka", "server.properties"], self.ports[0])
         retry(lambda: self.admin.list_topics(timeout=5))
 
     def configure(self):
-        run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=kafka-test", "-addext",
-             "subjectAltName=IP:127.0.0.1", "-keyout", "key.pem", "-out", "cert.pem"], self.dir)
+        run(
+            [
+                "openssl",
+                "req",
+                "-x509",
+                "-newkey",
+                "rsa:2048",
+                "-nodes",
+                "-subj",
+                "/CN=kafka-test",
+                "-addext",
+                "subjectAltName=IP:127.0.0.1",
+                "-keyout",
+                "key.pem",
+                "-out",
+                "cert.pem",
+            ],
+            self.dir,
+        )
         (self.dir / "identity.pem").write_text((self.dir / "key.pem").read_text() + (self.dir / "cert.pem").read_text())
         listeners = f"PLAINTEXT://{self.address},SSL://{self.tls_address},SASL_SSL://{self.sasl_address}"
         security = "org.apache.kafka.common.security"
+        plain = f'{security}.plain.PlainLoginModule required user_{USER}="{PASSWORD}";'
         (self.dir / "server.properties").write_text(f"""
             process.roles=broker,controller
             node.id=1
@@ -153,7 +189,7 @@ class Kafka(JavaServer):
             ssl.truststore.location=cert.pem
             listener.name.ssl.ssl.client.auth=required
             sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512
-            listener.name.sasl_ssl.plain.sasl.jaas.config={security}.plain.PlainLoginModule required user_{USER}="{PASSWORD}";
+            listener.name.sasl_ssl.plain.sasl.jaas.config={plain}
             listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config={security}.scram.ScramLoginModule required;
             """)
 
@@ -191,7 +227,9 @@ class Kafka(JavaServer):
 
     def producer(self, transactional=False, settings=None):
         identity = {"transactional.id": uuid.uuid4().hex} if transactional else {}
-        producer = Producer({**self.client, "linger.ms": 1, "partitioner": "murmur2_random", **identity, **(settings or {})})
+        producer = Producer(
+            {**self.client, "linger.ms": 1, "partitioner": "murmur2_random", **identity, **(settings or {})}
+        )
         if transactional:
             producer.init_transactions(120)
         return producer
@@ -204,7 +242,9 @@ class Kafka(JavaServer):
             while len(producer) > 50_000:
                 producer.poll(0.01)
             payload = json.dumps(value) if isinstance(value, dict) else value
-            producer.produce(topic, payload, partition=partition, on_delivery=lambda e, _: e and errors.append(e), **message)
+            producer.produce(
+                topic, payload, partition=partition, on_delivery=lambda e, _: e and errors.append(e), **message
+            )
         assert producer.flush(120) == 0
         assert not errors, errors[0]
 
@@ -227,16 +267,29 @@ class Registry(JavaServer):
     def start(self):
         name = f"apicurio-registry-app-{REGISTRY_VERSION}"
         artifact = f"io.apicurio:apicurio-registry-app:{REGISTRY_VERSION}:tar.gz:all"
-        home = install(name, f"mvn -q -B dependency:copy -Dartifact={artifact} -DoutputDirectory=.", f"tar xzf {name}-all.tar.gz")
+        home = install(
+            name, f"mvn -q -B dependency:copy -Dartifact={artifact} -DoutputDirectory=.", f"tar xzf {name}-all.tar.gz"
+        )
         [port] = free_ports(1)
         self.url = f"http://127.0.0.1:{port}/apis/ccompat/v6"
-        self.launch(["-Xmx256m", "-Dquarkus.http.host=127.0.0.1", f"-Dquarkus.http.port={port}", "-jar", f"{home}/{name}-runner.jar"], port)
+        self.launch(
+            [
+                "-Xmx256m",
+                "-Dquarkus.http.host=127.0.0.1",
+                f"-Dquarkus.http.port={port}",
+                "-jar",
+                f"{home}/{name}-runner.jar",
+            ],
+            port,
+        )
         retry(lambda: Node.text("GET", self.url + "/subjects"))
 
     def register(self, subject, schema, kind="AVRO", references=()):
         """Returns the five bytes that start a message of this schema."""
         body = {"schema": schema, "schemaType": kind, "references": list(references)}
-        return b"\0" + json.loads(Node.text("POST", f"{self.url}/subjects/{subject}/versions", body))["id"].to_bytes(4, "big")
+        return b"\0" + json.loads(Node.text("POST", f"{self.url}/subjects/{subject}/versions", body))["id"].to_bytes(
+            4, "big"
+        )
 
 
 @functools.cache

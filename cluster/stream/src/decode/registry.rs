@@ -62,7 +62,7 @@ impl Registry {
         let tls = TlsConfig::builder()
             .root_certs(roots.unwrap_or(RootCerts::PlatformVerifier))
             .client_cert(identity)
-            .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()));
+            .unversioned_rustls_crypto_provider(cluster_transport::crypto_provider());
         let config = ureq::Agent::config_builder().timeout_global(Some(TIMEOUT)).http_status_as_error(false);
         let agent = config.proxy(None).max_redirects(0).tls_config(tls.build()).build().into();
         let basic = client.get("basic.auth.user.info").map(|user| format!("Basic {}", BASE64_STANDARD.encode(user)));

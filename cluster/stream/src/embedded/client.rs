@@ -98,7 +98,7 @@ impl Stream for LogClient {
     }
 
     fn reader(&self, _: u32, offset: u64, topic_id: &str) -> Result<Box<dyn PartitionReader>> {
-        if topic_id != TOPIC_ID {
+        if !["", TOPIC_ID].contains(&topic_id) {
             return Err(StreamError::TopicRecreated { expected: topic_id.to_owned(), found: TOPIC_ID.to_owned() });
         }
         Ok(Box::new(Reader {
