@@ -10,8 +10,8 @@
 mod arrow;
 pub(crate) mod arrow_json;
 pub(crate) mod length;
-pub(crate) mod suspect;
 pub(crate) mod scalar;
+pub(crate) mod suspect;
 mod text;
 
 use std::collections::HashSet;

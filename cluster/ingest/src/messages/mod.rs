@@ -23,6 +23,7 @@ use crate::complex::{ComplexReader, Shape};
 use crate::convert::{Target, convert};
 use crate::json::flat::FlatReader;
 use crate::table_settings::BuildSettings;
+use crate::time_format::TimeConversion;
 use crate::transform::Running;
 use crate::{Error, TransformPlanner, Transforms};
 use plans::Plans;
@@ -50,6 +51,7 @@ pub struct MessageReader {
     csv: ReadOptions,
     shape: Option<(Shape, Wanted)>,
     checked_time: Option<(usize, DateTimeFormat)>,
+    times: Vec<Option<TimeConversion>>,
     continue_on_error: bool,
     plans: Plans,
     flat: Option<FlatReader>,
@@ -73,8 +75,12 @@ impl MessageReader {
         let wanted = Wanted::new(targets.iter().map(|t| &t.name).chain(&plans.fields).cloned().collect(), true);
         let checked_time = checked_time(schema, config, &settings);
         Running::new(&Transforms::default(), &targets, checked_time.as_ref()).map_err(reason)?;
-        let is_plain =
-            !config.reshapes_rows(schema) && checked_time.is_none() && !targets.iter().any(|t| is_metadata(&t.name));
+        let times = schema.columns().iter().map(|field| TimeConversion::of(field, schema, &Default::default()));
+        let times = times.collect::<Result<Vec<_>, _>>().map_err(reason)?;
+        let is_plain = !times.iter().flatten().any(TimeConversion::has_input_format)
+            && !config.reshapes_rows(schema)
+            && checked_time.is_none()
+            && !targets.iter().any(|t| is_metadata(&t.name));
         let field = |t: &Target| Field::new(&t.name, Type { data: t.data_type, multi: t.multi_value }.arrow(), true);
         Ok(MessageReader {
             schema: Arc::new(arrow_schema::Schema::new(targets.iter().map(field).collect::<Vec<_>>())),
@@ -85,6 +91,7 @@ impl MessageReader {
             wanted,
             csv,
             checked_time,
+            times,
             plans,
         })
     }
@@ -145,6 +152,11 @@ impl MessageReader {
                 cells.push(if value.is_some() { kind } else { CellKind::Null }, value.unwrap_or_default().as_bytes());
             }
             *column = RawColumn::Text(cells);
+        }
+        for (column, time) in batch.columns.iter_mut().zip(&self.times) {
+            if let Some(converted) = time.as_ref().and_then(|time| time.apply(column)) {
+                *column = converted;
+            }
         }
         for (kinds, rows) in self.plans.group(&batch) {
             if let Err(reason) = self.plans.get(kinds).and_then(|plan| self.transform(&mut batch, &rows, &plan, out)) {
