@@ -25,6 +25,7 @@ pub mod running;
 pub mod slots;
 pub mod statistics;
 pub mod system;
+pub mod time_boundary;
 pub mod transforms;
 pub mod turns;
 pub mod view;

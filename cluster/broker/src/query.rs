@@ -149,7 +149,7 @@ impl Broker {
             disk: self.options.sort_spill.clone(),
             measured: analyze || trace,
         };
-        let runner = distributed::runner(leaves.clone(), context.budget.clone(), planned);
+        let (runner, realtime) = distributed::runner(leaves.clone(), context.budget.clone(), planned);
         // What executes looks at the deadline itself; a part that does not answer at all must not hold its client.
         let running = tokio::time::timeout_at((deadline + ANSWER_GRACE).into(), execute(planned, runner, &context));
         // An operator above the leaves may look at the flag late; dropping the execution ends it at its next step.
@@ -168,7 +168,9 @@ impl Broker {
         guard.finish();
         let mut result = result?;
         result.stats.thread_mem_allocated_bytes = result.stats.thread_mem_allocated_bytes.max(budget.most());
-        Ok(complete(planned, result, leaves.take_unavailable(), trace))
+        let mut answer = complete(planned, result, leaves.take_unavailable(), trace);
+        realtime.inspect(|stats| stats.fill(&mut answer.response));
+        Ok(answer)
     }
 
     /// Finds or makes the plan. The time that it takes is the query's: `started` is when that began.

@@ -39,7 +39,7 @@ impl Quotas {
     /// Counts a query once against each of its tables.
     pub fn admit(&self, view: &View, plan: &Plan) -> Result<(), SqlError> {
         let mut counted = Vec::new();
-        for table in plan.tables.iter().filter_map(|info| Some(view.table_named(&info.name)?.table())) {
+        for table in plan.tables.iter().flat_map(|info| view.halves(&info.name)).map(|served| served.table()) {
             let share = table.config().ok().and_then(|config| broker_share(view.state(), config));
             let Some(share) = share.filter(|_| !counted.contains(&table.incarnation)) else { continue };
             counted.push(table.incarnation);

@@ -4,7 +4,7 @@ use crate::distributed::{ClusterView, RemoteRows};
 use crate::{TableFilter, system};
 use cluster_catalog::{State, Table};
 use cluster_sql::{ColumnFacts, SqlError, TableCatalog, TableInfo};
-use cluster_types::{Schema, TableIncarnation, TableName};
+use cluster_types::{Schema, TableIncarnation, TableName, TableType};
 use segfmt::RowSet;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub struct View {
     /// By raw name in lower case: the spelling that queries compare.
     infos: Arc<HashMap<String, Vec<Arc<TableInfo>>>>,
     /// By raw name as the catalog spells it, which is how plans name a table: what it means to them.
-    named: Arc<HashMap<String, (Arc<TableInfo>, TableIncarnation)>>,
+    named: Arc<HashMap<String, Named>>,
     cluster: Option<Arc<ClusterView>>,
     remote_rows: Option<Arc<RemoteRows>>,
     /// A table is readable if all of them accept it.
@@ -39,14 +39,19 @@ impl View {
     pub fn new(state: Arc<State>, tables: HashMap<TableIncarnation, Arc<ServedTable>>, before: &View) -> View {
         let mut infos: HashMap<String, Vec<Arc<TableInfo>>> = HashMap::new();
         let mut named = HashMap::new();
-        for served in tables.values() {
-            let Some(info) = table_info(&state, served.table(), before) else { continue };
-            infos.entry(info.name.to_lowercase()).or_default().push(info);
-        }
-        // Of the halves of a hybrid table the first one stands for both, as where a name is looked up.
-        for info in infos.values().flatten() {
-            if let Some(table) = state.resolve(&info.name).first() {
-                named.entry(info.name.clone()).or_insert_with(|| (info.clone(), table.incarnation));
+        for table in tables.values().map(|served| served.table()) {
+            let halves = state.resolve(&table.raw_name());
+            // Each half of a hybrid table can be queried under its own name.
+            if halves.len() > 1
+                && let Some(half) = Named::new(&state, table.name.clone(), &[table], before)
+            {
+                named.insert(table.name.clone(), half);
+            }
+            if halves.first().is_some_and(|first| first.incarnation == table.incarnation)
+                && let Some(whole) = Named::new(&state, table.raw_name(), &halves, before)
+            {
+                infos.entry(whole.info.name.to_lowercase()).or_default().push(whole.info.clone());
+                named.insert(whole.info.name.clone(), whole);
             }
         }
         View { tables: Arc::new(tables), infos: Arc::new(infos), named: Arc::new(named), ..View::empty(state) }
@@ -93,7 +98,7 @@ impl View {
     /// The served table that a plan means by a raw name.
     pub fn table_named(&self, raw: &str) -> Option<&Arc<ServedTable>> {
         let table = match self.named.get(raw) {
-            Some((_, table)) => *table,
+            Some(named) => named.halves[0],
             None => self.state.resolve(raw).first()?.incarnation,
         };
         self.tables.get(&table)
@@ -121,24 +126,62 @@ impl View {
 
     /// The table as plans see it.
     fn info(&self, name: &str) -> Option<&Arc<TableInfo>> {
-        if let Some((info, _)) = self.named.get(name) {
-            return Some(info);
+        if let Some(named) = self.named.get(name) {
+            return Some(&named.info);
         }
-        let raw = TableName::parse(name).ok()?.raw();
+        let name = TableName::parse(name).ok()?;
+        let raw = name.raw();
         let found = self.infos.get(&raw.to_lowercase())?;
-        found.iter().find(|info| info.name == raw).or_else(|| if found.len() == 1 { found.first() } else { None })
+        let whole = found
+            .iter()
+            .find(|info| info.name == raw)
+            .or_else(|| if found.len() == 1 { found.first() } else { None })?;
+        let half = name.table_type().and_then(|half| self.named.get(&format!("{}_{}", whole.name, half.name())));
+        Some(half.map_or(whole, |half| &half.info))
+    }
+
+    /// The tables behind a name in a plan: for a hybrid table the offline half, then the real-time half.
+    pub(crate) fn halves<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Arc<ServedTable>> + use<'a> {
+        self.named.get(name).into_iter().flat_map(|named| &named.halves).filter_map(|id| self.tables.get(id))
+    }
+
+    /// False for real-time, hybrid and system tables.
+    pub(crate) fn is_offline(&self, name: &str) -> bool {
+        self.named.get(name).is_some_and(|named| named.offline)
+    }
+}
+
+/// What a table name means in a plan.
+struct Named {
+    info: Arc<TableInfo>,
+    /// The name that permissions refer to.
+    raw_name: String,
+    halves: Vec<TableIncarnation>,
+    offline: bool,
+}
+
+impl Named {
+    fn new(state: &State, name: String, halves: &[&Arc<Table>], before: &View) -> Option<Named> {
+        Some(Named {
+            info: table_info(state, name, halves, before)?,
+            raw_name: halves[0].raw_name(),
+            halves: halves.iter().map(|half| half.incarnation).collect(),
+            offline: halves.iter().all(|half| half.table_type() == TableType::Offline),
+        })
     }
 }
 
 /// Builds what the planner sees of a table, or takes it over from the view before.
-fn table_info(state: &State, table: &Table, before: &View) -> Option<Arc<TableInfo>> {
-    let name = table.raw_name();
+fn table_info(state: &State, name: String, halves: &[&Arc<Table>], before: &View) -> Option<Arc<TableInfo>> {
+    let table = halves[0];
     let row = state.schema(&table.schema)?;
-    let mut key = Vec::with_capacity(32);
-    // Plans are chosen by cost, so they are made again when the row count has doubled.
-    let size_class = u64::from(table.rows().max(REPLAN_ROWS_MIN).ilog2());
-    for part in [table.incarnation.0, table.config_version, row.version, size_class] {
-        key.extend_from_slice(&part.to_le_bytes());
+    let mut key = name.clone().into_bytes();
+    for half in halves {
+        // Plans are chosen by cost, so they are made again when the row count has doubled.
+        let size_class = u64::from(half.rows().max(REPLAN_ROWS_MIN).ilog2());
+        for part in [half.incarnation.0, half.config_version, row.version, size_class] {
+            key.extend_from_slice(&part.to_le_bytes());
+        }
     }
     let version = xxh3_64(&key);
     if let Some(known) = before.info(&name).filter(|known| known.version == version && known.name == name) {
@@ -156,11 +199,11 @@ fn table_info(state: &State, table: &Table, before: &View) -> Option<Arc<TableIn
 impl TableCatalog for View {
     fn table(&self, name: &str) -> Result<Option<Arc<TableInfo>>, SqlError> {
         let Some(info) = self.info(name) else { return Ok(system::find(name).map(|table| table.info().clone())) };
-        if !self.may_read(&info.name) {
+        if self.is_restricted() && !self.may_read(&self.named[&info.name].raw_name) {
             let message = format!("permission denied for table `{}`; ask an administrator for read access", info.name);
             return Err(SqlError::new(cluster_types::ErrorCode::AccessDenied, message));
         }
-        let disabled = self.table_named(&info.name).is_some_and(|served| !served.table().enabled);
+        let disabled = self.halves(&info.name).any(|served| !served.table().enabled);
         if disabled {
             let code = cluster_types::ErrorCode::TableIsDisabled;
             return Err(SqlError::new(
@@ -174,6 +217,11 @@ impl TableCatalog for View {
     /// From what the footers say: a value may be in several segments, so that the largest count of one is what is sure.
     fn column_facts(&self, table: &str, column: &str) -> Option<ColumnFacts> {
         let served = self.table_named(table)?;
+        if !self.is_offline(table) {
+            // The committed segments give an estimate, but no bound on the values that arrive.
+            let facts = self.cluster()?.column_facts(served.table().incarnation, column)?;
+            return Some(ColumnFacts { largest: f64::INFINITY, ..facts });
+        }
         if let Some(cluster) = self.cluster().filter(|cluster| cluster.has_peers && !served.holds_all_segments()) {
             return cluster.column_facts(served.table().incarnation, column);
         }

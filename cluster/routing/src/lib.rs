@@ -9,8 +9,10 @@ mod rate;
 pub mod reports;
 mod select;
 mod table;
+mod tails;
 
 pub use load::ServerLoad;
 pub use rate::{RateLimiter, RetryBudget};
 pub use select::{Route, Selection, Strategy};
 pub use table::{PlacedSegment, RoutingTable};
+pub use tails::Tails;

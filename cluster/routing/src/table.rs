@@ -1,6 +1,10 @@
 //! The replicas that may serve each segment, ranked by how likely they are to respond.
 
-use crate::observed::Observed;
+use crate::observed::{Observed, ServerReport};
+use crate::partitions::Freshness;
+use cluster_catalog::Table;
+use cluster_catalog::realtime::ordinal_partition;
+use cluster_catalog::topology::Topology;
 use cluster_types::{Generation, NodeId, SegmentOrdinal, TableIncarnation};
 use std::collections::BTreeMap;
 
@@ -16,12 +20,27 @@ pub struct PlacedSegment<'a> {
     pub assigned: &'a [NodeId],
 }
 
+impl<'a> PlacedSegment<'a> {
+    /// The segment or stream partition that has this ordinal.
+    pub fn of(topology: &'a Topology, table: &Table, ordinal: SegmentOrdinal) -> Option<PlacedSegment<'a>> {
+        let assigned = topology.replicas(table.incarnation, ordinal);
+        if let partition @ Some(_) = ordinal_partition(ordinal) {
+            return Some(PlacedSegment { ordinal, generation: Generation(0), rows: 1, partition, assigned });
+        }
+        let segment = table.segment_by_ordinal(ordinal)?;
+        let partition = segment.partition.as_ref().filter(|of| of.ids.len() == 1).map(|of| of.ids[0]);
+        Some(PlacedSegment { ordinal, generation: segment.generation, rows: segment.rows, partition, assigned })
+    }
+}
+
 /// Best first. A replica is used only if no better one is left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Health {
     Serving,
     /// Loaded and live, but draining, disabled or no longer assigned.
     Leaving,
+    /// A consumer that is behind its stream.
+    Lagging,
     /// Assigned to a live server whose report may lag behind the catalog.
     Unreported,
     /// No heartbeat, which may only mean that the server is slow or that this broker just started.
@@ -53,8 +72,12 @@ impl RoutingTable {
         enabled: impl Fn(NodeId) -> bool,
     ) -> RoutingTable {
         let entry = |PlacedSegment { ordinal, generation, rows, partition, assigned }: PlacedSegment<'a>| {
+            let is_lagging = |report: &ServerReport| {
+                ordinal_partition(ordinal).and_then(|id| report.freshness(table, id)) == Some(Freshness::Lagging)
+            };
             let health = |node: NodeId| match observed.servers.get(&node) {
                 None => Health::Silent,
+                Some(report) if is_lagging(report) => Health::Lagging,
                 Some(report) if !report.has(table, ordinal, generation) => Health::Unreported,
                 Some(report) if report.draining || !enabled(node) => Health::Leaving,
                 Some(_) => Health::Serving,

@@ -35,6 +35,7 @@ pub(super) struct LeafCall<'a> {
     pub params: Bytes,
     /// Whether later queries are likely to use the same segment sets.
     pub cache_segments: bool,
+    pub skip_upsert: bool,
 }
 
 pub(super) struct Response {
@@ -82,12 +83,13 @@ impl LeafCall<'_> {
     ) -> Result<Response, Failure> {
         let (cluster, table) = (&self.table.cluster, &self.table.table);
         let request = |plan_bytes: Bytes| {
+            let (segments, partitions) = self.table.reads(&segments);
             let header = ExecuteHeader {
                 table: table.incarnation,
                 cache_version: self.cache_segments.then_some(table.version),
-                segments: SegmentSet::clone(&segments),
-                partitions: Vec::new(),
-                skip_upsert: false,
+                segments,
+                partitions,
+                skip_upsert: self.skip_upsert,
                 plan_hash: plan.hash,
                 mode,
                 remaining_micros: self.query.deadline.saturating_duration_since(Instant::now()).as_micros() as u64,

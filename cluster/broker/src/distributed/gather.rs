@@ -45,7 +45,9 @@ fn groups_are_disjoint(call: &LeafCall<'_>, plan: &LeafPlan) -> bool {
         _ => false,
     };
     let mut owners = HashMap::new();
-    keys.iter().any(is_partition_column)
+    // A producer may send any key to any stream partition.
+    call.table.tails.is_none()
+        && keys.iter().any(is_partition_column)
         && call.route.servers.iter().all(|(node, segments)| {
             call.table.segments_in(segments).all(|segment| {
                 segment.partition.as_ref().is_some_and(|of| {
@@ -65,6 +67,10 @@ pub(super) async fn combine(plan: &LeafPlan, responses: Vec<Response>) -> Result
         answer.spilled.extend(buffer.spilled);
         let segments = summary.stats.num_segments_queried;
         answer.stats.merge(&statistics(summary.stats, segments, 0));
+        let consuming = summary.consuming.unwrap_or_default();
+        answer.stats.num_consuming_segments_queried += consuming.queried;
+        answer.stats.num_consuming_segments_processed += consuming.processed;
+        answer.stats.num_consuming_segments_matched += consuming.matched;
         answer.stats.thread_mem_allocated_bytes += summary.peak_memory_bytes;
     }
     (answer.stats.num_servers_queried, answer.stats.num_servers_responded) = (servers, servers);

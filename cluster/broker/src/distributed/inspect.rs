@@ -86,8 +86,10 @@ impl Broker {
         };
         let route = routed.route(segments, routed.next_rotation(fixed_replica));
         let servers = route.servers.iter().map(|(node, segments)| {
-            let online = routed.segments_in(segments).filter(|s| !routed.offline.contains(s.ordinal, s.generation));
-            (routed.cluster.server_name(*node), online.map(|segment| segment.name.to_string()).collect::<Vec<_>>())
+            let online =
+                segments.iter().filter(|(ordinal, generation)| !routed.offline.contains(*ordinal, *generation));
+            let names = online.flat_map(|(ordinal, _)| routed.names(ordinal)).map(str::to_owned);
+            (routed.cluster.server_name(*node), names.collect::<Vec<_>>())
         });
         servers.filter(|(_, names)| !names.is_empty()).collect()
     }
@@ -95,7 +97,8 @@ impl Broker {
 
 /// `None` if queries of the table run in this process.
 fn remote<'a>(view: &'a View, table: &Table) -> Option<&'a RoutedTable> {
-    let cluster = view.cluster().filter(|cluster| cluster.has_peers)?;
-    let is_local = table.segment_count() > 0 && view.table(table.incarnation)?.holds_all_segments();
-    cluster.tables.get(&table.incarnation).filter(|_| !is_local).map(|routed| &**routed)
+    let cluster = view.cluster()?;
+    let is_local =
+        !cluster.has_peers || table.segment_count() > 0 && view.table(table.incarnation)?.holds_all_segments();
+    cluster.tables.get(&table.incarnation).filter(|routed| !is_local || routed.tails.is_some()).map(|routed| &**routed)
 }

@@ -8,8 +8,9 @@ use cluster_base::rpc::{Method, from_json, to_json};
 use cluster_leaf::metadata::SegmentDetails;
 use cluster_leaf::protocol::{Failure, MetadataRequest, STATISTICS};
 use cluster_routing::observed::SegmentSet;
+use cluster_routing::partitions::PartitionStatus;
 use cluster_sql::{ColumnFacts, SqlError};
-use cluster_types::{SegmentOrdinal, TableIncarnation};
+use cluster_types::{NodeId, SegmentOrdinal, TableIncarnation};
 use futures_util::{FutureExt, StreamExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -25,6 +26,7 @@ const STATISTICS_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct RemoteRows {
     pub segments: HashMap<(TableIncarnation, SegmentOrdinal), SegmentDetails>,
     pub batches: Vec<RecordBatch>,
+    pub partitions: Vec<(NodeId, PartitionStatus)>,
 }
 
 impl RoutedTable {

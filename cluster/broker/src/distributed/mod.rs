@@ -12,6 +12,7 @@ mod inspect;
 mod metadata;
 mod peers;
 mod prune;
+mod realtime;
 mod runner;
 mod scatter;
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! Segment pruning by time range and partition.
 
-use super::table::{RoutedTable, set_of};
+use super::table::{RoutedTable, set_of, subset};
 use cluster_catalog::Segment;
+use cluster_catalog::realtime::ordinal_partition;
 use cluster_routing::observed::SegmentSet;
 use segfmt::Value;
 use segfmt::partitioner::Partitioner;
@@ -51,7 +52,10 @@ pub(super) async fn prune(table: &RoutedTable, plan: &LeafPlan, params: &[Scalar
             range.is_none_or(|(min, max)| condition.overlaps(min, max))
         });
     }
-    (left.len() < table.table.segment_count()).then(|| set_of(left))
+    let left = (left.len() < table.table.segment_count()).then(|| set_of(left))?;
+    let Some(tails) = &table.tails else { return Some(left) };
+    // The broker knows nothing of a tail's rows.
+    Some(subset(&tails.units, |ordinal, at| ordinal_partition(ordinal).is_some() || left.contains(ordinal, at)))
 }
 
 /// What a filter implies about one column.

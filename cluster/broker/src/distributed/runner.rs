@@ -1,35 +1,61 @@
 //! Runs each leaf of a query in this process if all of its segments are here, and on the servers otherwise.
 
-use super::call::LeafCall;
+use super::call::{LeafCall, Response};
 use super::metadata::RemoteRows;
 use super::prune::prune;
-use super::table::{ClusterView, RoutedTable, set_of};
+use super::realtime::RealtimeStats;
+use super::table::{ClusterView, RoutedTable, set_of, subset};
 use super::{gather, peers};
 use crate::leaf_runner::{QueryLeaves, portion_rows};
 use crate::lock;
+use crate::time_boundary::TimeBoundary;
 use cluster_leaf::ServedTable;
 use cluster_leaf::protocol::{DESCRIBE, encode_params};
 use cluster_routing::observed::SegmentSet;
-use cluster_sql::{LeafAnswer, LeafFuture, LeafRunner, Planned, Portion, SqlError};
-use cluster_types::{ErrorCode, SegmentOrdinal, TableIncarnation};
+use cluster_routing::partitions::fetch_statuses;
+use cluster_sql::{LeafAnswer, LeafFuture, LeafRunner, LeafStats, Planned, Portion, SqlError};
+use cluster_types::{ErrorCode, SegmentOrdinal, TableIncarnation, TableType};
+use futures_util::future::try_join_all;
 use shard_plan::memory::MemoryBudget;
 use shard_plan::{LeafPlan, Scalar};
+use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
 
 /// The most parameter bytes, summed over servers, that a subquery's list may take before the query runs as a join.
 const LIST_BROADCAST_BYTES_MAX: usize = 32 << 20;
 
-pub(crate) fn runner(local: Arc<QueryLeaves>, budget: Arc<dyn MemoryBudget>, planned: &Planned) -> Arc<dyn LeafRunner> {
-    let Some(view) = local.view.cluster().filter(|view| view.has_peers).cloned() else { return local };
-    Arc::new(ClusterRunner {
+/// The statistics are absent for a query that runs wholly in this process.
+pub(crate) fn runner(
+    local: Arc<QueryLeaves>,
+    budget: Arc<dyn MemoryBudget>,
+    planned: &Planned,
+) -> (Arc<dyn LeafRunner>, Option<Arc<RealtimeStats>>) {
+    // Only the leaf service reads consuming segments, on a single node too.
+    let needs_servers = || planned.plan.tables.iter().any(|table| !local.view.is_offline(&table.name));
+    let Some(view) = local.view.cluster().filter(|view| view.has_peers || needs_servers()).cloned() else {
+        return (local, None);
+    };
+    let realtime = Arc::<RealtimeStats>::default();
+    let runner = ClusterRunner {
         local,
         view,
         budget,
         fixed_replica: planned.options.boolean("useFixedReplica"),
+        skip_upsert: planned.options.boolean("skipUpsert").unwrap_or(false),
         has_join_fallback: planned.plan.joined.is_some(),
         rotations: Mutex::default(),
-    })
+        realtime: realtime.clone(),
+    };
+    (Arc::new(runner), Some(realtime))
+}
+
+/// The part of a leaf that reads one table; a leaf over a hybrid table has two.
+struct Scan<'a> {
+    table: &'a RoutedTable,
+    plan: Cow<'a, LeafPlan>,
+    /// `None` is the whole table.
+    portion: Option<SegmentSet>,
 }
 
 struct ClusterRunner {
@@ -37,6 +63,8 @@ struct ClusterRunner {
     view: Arc<ClusterView>,
     budget: Arc<dyn MemoryBudget>,
     fixed_replica: Option<bool>,
+    skip_upsert: bool,
+    realtime: Arc<RealtimeStats>,
     has_join_fallback: bool,
     /// All leaves over one table share a rotation.
     rotations: Mutex<BTreeMap<TableIncarnation, usize>>,
@@ -48,34 +76,48 @@ impl LeafRunner for ClusterRunner {
             return Box::pin(self.run_system_table(leaf, params));
         };
         Box::pin(async move {
-            if served.holds_all_segments() {
+            if self.local.view.is_offline(&leaf.table) && (!self.view.has_peers || served.holds_all_segments()) {
                 match self.local.run(leaf.clone(), params.clone(), portion).await {
                     // A local copy is damaged.
-                    Err(error) if error.code == ErrorCode::BrokerSegmentUnavailable => {}
+                    Err(error) if error.code == ErrorCode::BrokerSegmentUnavailable && self.view.has_peers => {}
                     result => return result,
                 }
             }
-            Box::pin(self.run_remote(served, &leaf, &params, portion)).await
+            Box::pin(self.run_remote(&leaf, &params, portion)).await
         })
     }
 
     fn table_rows(&self, leaf: &LeafPlan) -> u64 {
-        self.local.view.table_named(&leaf.table).map_or(0, |served| served.table().rows())
+        self.local.view.halves(&leaf.table).map(|served| served.table().rows()).sum()
     }
 
     fn portions(&self, leaf: &LeafPlan) -> usize {
-        self.local.view.table_named(&leaf.table).map_or(1, |served| self.split(served, leaf).len())
+        self.scans(leaf).iter().map(|scan| self.split(scan.table, leaf).len()).sum()
     }
 }
 
 impl ClusterRunner {
+    fn scans<'a>(&'a self, leaf: &'a LeafPlan) -> Vec<Scan<'a>> {
+        let halves = self.local.view.halves(&leaf.table).map(|served| &*self.view.tables[&served.table().incarnation]);
+        let mut scans: Vec<_> = halves.map(|table| Scan { table, plan: Cow::Borrowed(leaf), portion: None }).collect();
+        let [offline, realtime] = &mut scans[..] else { return scans };
+        let compute = || TimeBoundary::of(self.local.view.state(), &offline.table.table, &realtime.table.table);
+        let boundary =
+            lock(&self.view.boundaries).entry(offline.table.table.incarnation).or_insert_with(compute).clone();
+        let Some(boundary) = boundary else { return scans.split_off(1) };
+        offline.plan = Cow::Owned(boundary.restrict(leaf, TableType::Offline));
+        realtime.plan = Cow::Owned(boundary.restrict(leaf, TableType::Realtime));
+        scans
+    }
+
     /// The same portions as [`QueryLeaves`] makes of a complete table, so that a portion can fail over.
-    fn split(&self, served: &ServedTable, leaf: &LeafPlan) -> Vec<SegmentSet> {
+    fn split(&self, table: &RoutedTable, leaf: &LeafPlan) -> Vec<SegmentSet> {
         let rows_max = portion_rows(leaf, self.local.budget.limit());
         let (mut portions, mut current, mut rows) = (Vec::new(), SegmentSet::default(), 0);
-        for segment in served.table().segments() {
-            current.insert(segment.ordinal, segment.generation);
-            rows += segment.rows;
+        for (ordinal, generation) in table.units().iter().collect::<BTreeMap<_, _>>() {
+            current.insert(ordinal, generation);
+            // The size of a tail is unknown.
+            rows += table.table.segment_by_ordinal(ordinal).map_or(rows_max, |segment| segment.rows);
             if rows >= rows_max {
                 portions.push(std::mem::take(&mut current));
                 rows = 0;
@@ -85,23 +127,40 @@ impl ClusterRunner {
         portions
     }
 
-    async fn run_remote(
-        &self,
-        served: &ServedTable,
-        leaf: &LeafPlan,
-        params: &[Scalar],
-        portion: Portion,
-    ) -> Result<LeafAnswer, SqlError> {
-        let id = served.table().incarnation;
-        let table = &*self.view.tables[&id];
-        let mut segments = prune(table, leaf, params).await;
-        let (mut total_segments, mut total_rows) = (table.table.segment_count() as u64, table.table.rows());
+    async fn run_remote(&self, leaf: &LeafPlan, params: &[Scalar], portion: Portion) -> Result<LeafAnswer, SqlError> {
+        let mut scans = self.scans(leaf);
         if portion != Portion::WHOLE {
-            let all = self.split(served, leaf).swap_remove(portion.at);
-            (total_segments, total_rows) = (all.len(), table.segments_in(&all).map(|segment| segment.rows).sum());
-            let kept = |ordinal, generation| segments.as_ref().is_none_or(|left| left.contains(ordinal, generation));
+            let split = |half: usize| self.split(scans[half].table, leaf).into_iter().map(move |units| (half, units));
+            let (half, units) = (0..scans.len()).flat_map(split).nth(portion.at).expect("the view does not change");
+            scans = vec![Scan { portion: Some(units), ..scans.swap_remove(half) }];
+        }
+        let fetches: Vec<_> = scans.iter().map(|scan| self.fetch(scan, params, scans.len() == 1)).collect();
+        let (mut responses, mut routed) = (Vec::new(), LeafStats::default());
+        for (fetched, stats) in try_join_all(fetches).await? {
+            responses.extend(fetched);
+            routed.merge(&stats);
+        }
+        let mut answer = gather::combine(leaf, responses).await?;
+        let stats = &mut answer.stats;
+        stats.num_segments_queried = routed.num_segments_queried;
+        stats.num_segments_pruned_by_broker = routed.num_segments_pruned_by_broker;
+        stats.total_docs = routed.total_docs;
+        stats.num_servers_queried = stats.num_servers_queried.max(routed.num_servers_queried);
+        Ok(answer)
+    }
+
+    /// The responses of one scan and the statistics of its route. Servers may finish groups only if it is the `only` one.
+    async fn fetch(
+        &self,
+        scan: &Scan<'_>,
+        params: &[Scalar],
+        only: bool,
+    ) -> Result<(Vec<Response>, LeafStats), SqlError> {
+        let (table, plan, id) = (scan.table, &*scan.plan, scan.table.table.incarnation);
+        let mut segments = prune(table, plan, params).await;
+        if let Some(portion) = &scan.portion {
             segments =
-                Some(set_of(table.segments_in(&all).filter(|segment| kept(segment.ordinal, segment.generation))));
+                Some(subset(portion, |ordinal, at| segments.as_ref().is_none_or(|left| left.contains(ordinal, at))));
         }
         let rotation = *lock(&self.rotations).entry(id).or_insert_with(|| table.next_rotation(self.fixed_replica));
         let route = table.route(segments.as_ref(), rotation);
@@ -110,29 +169,29 @@ impl ClusterRunner {
             let message = format!("sending a subquery's list would take more than {LIST_BROADCAST_BYTES_MAX} bytes");
             return Err(SqlError::new(ErrorCode::ServerResourceLimitExceeded, message));
         }
-        let (query, budget, cache_segments) = (&*self.local, &self.budget, portion == Portion::WHOLE);
-        let call = LeafCall { query, budget, table, route: &route, rotation, params, cache_segments };
-        let gathered = gather::fetch(&call, leaf).await?;
-        let mut answer = gather::combine(leaf, gathered.responses).await?;
-        let stats = &mut answer.stats;
-        stats.num_segments_queried = segments.map_or(total_segments, |segments| segments.len());
-        stats.num_segments_pruned_by_broker = total_segments - stats.num_segments_queried;
-        stats.total_docs = total_rows;
-        if !gathered.missing.is_empty() {
-            stats.num_servers_queried = stats.num_servers_queried.max(route.servers.len() as u64);
-            self.flag(served, &gathered.missing);
+        let (query, budget, cache_segments) = (&*self.local, &self.budget, scan.portion.is_none());
+        let skip_upsert = self.skip_upsert;
+        let call = LeafCall { query, budget, table, route: &route, rotation, params, cache_segments, skip_upsert };
+        let gathered = if only { gather::fetch(&call, plan).await? } else { call.partial(plan, None).await? };
+        let mut stats = route_statistics(scan, segments.as_ref(), &gathered.responses);
+        if table.tails.is_some() {
+            self.realtime.add(&gathered.responses);
         }
-        Ok(answer)
+        if !gathered.missing.is_empty() {
+            stats.num_servers_queried = route.servers.len() as u64;
+            self.flag(self.local.view.table(id).expect("a routed table is served"), &gathered.missing);
+        }
+        Ok((gathered.responses, stats))
     }
 
     /// Makes the query's result partial. The view's reason is preferred because it says why a load failed.
     fn flag(&self, served: &ServedTable, missing: &[(SegmentOrdinal, Arc<str>)]) {
         let known: HashMap<&str, &str> = served.unavailable().iter().map(|u| (&*u.segment, &*u.reason)).collect();
-        let table = served.table();
-        lock(&self.local.unavailable).extend(missing.iter().map(|(ordinal, reason)| {
-            let name = &*table.segment_by_ordinal(*ordinal).expect("routes have only this version's segments").name;
-            format!("{}/{name}: {}", table.name, known.get(name).copied().unwrap_or(reason))
-        }));
+        let table = &self.view.tables[&served.table().incarnation];
+        for (ordinal, reason) in missing {
+            let line = |name| format!("{}/{name}: {}", table.table.name, known.get(name).copied().unwrap_or(reason));
+            lock(&self.local.unavailable).extend(table.names(*ordinal).into_iter().map(line));
+        }
     }
 
     async fn run_system_table(&self, leaf: Arc<LeafPlan>, params: Arc<[Scalar]>) -> Result<LeafAnswer, SqlError> {
@@ -140,6 +199,10 @@ impl ClusterRunner {
         match leaf.table.as_str() {
             "system.segments" => self.describe_segments(false, &mut remote).await?,
             "system.columns" => self.describe_segments(true, &mut remote).await?,
+            "system.partitions" => {
+                let (_, observed) = self.view.cluster.newest();
+                remote.partitions = fetch_statuses(&self.view.cluster.link, &observed, None).await;
+            }
             "system.queries" if local.view.is_restricted() => {}
             "system.nodes" | "system.queries" => remote.batches = peers::rows(&self.view.cluster, &leaf.table).await,
             _ => {}
@@ -171,4 +234,22 @@ impl ClusterRunner {
         }
         Ok(())
     }
+}
+
+/// `left` is what pruning has left of the scan, if it removed anything.
+fn route_statistics(scan: &Scan<'_>, left: Option<&SegmentSet>, responses: &[Response]) -> LeafStats {
+    let table = scan.table;
+    let size = |units: &SegmentSet| (units.len(), table.segments_in(units).map(|segment| segment.rows).sum::<u64>());
+    let all = scan.portion.as_ref().or(table.tails.as_ref().map(|tails| &tails.units));
+    let (segments, rows) = all.map_or((table.table.segment_count() as u64, table.table.rows()), size);
+    let (segments_left, rows_left) = left.map_or((segments, rows), size);
+    let (mut num_segments_queried, mut total_docs) = (segments_left, rows);
+    if table.tails.is_some() {
+        // Only the servers know what the tails hold.
+        let reported = || responses.iter().map(|response| &response.summary.stats);
+        num_segments_queried = reported().map(|stats| stats.num_segments_queried).sum();
+        total_docs = rows - rows_left + reported().map(|stats| stats.total_docs).sum::<u64>();
+    }
+    let num_segments_pruned_by_broker = segments - segments_left;
+    LeafStats { num_segments_queried, num_segments_pruned_by_broker, total_docs, ..LeafStats::default() }
 }

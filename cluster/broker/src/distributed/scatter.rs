@@ -9,7 +9,7 @@ use cluster_leaf::protocol::Failure;
 use cluster_routing::Route;
 use cluster_routing::observed::SegmentSet;
 use cluster_sql::SqlError;
-use cluster_types::{ErrorCode, NodeId, SegmentOrdinal};
+use cluster_types::{ErrorCode, Generation, NodeId, SegmentOrdinal};
 use futures_util::future::{BoxFuture, try_join_all};
 use std::pin::pin;
 use std::sync::Arc;
@@ -51,8 +51,8 @@ struct Attempt {
 
 impl Attempt {
     fn covers(&self, table: &RoutedTable, ordinal: SegmentOrdinal) -> bool {
-        let segment = || table.table.segment_by_ordinal(ordinal);
-        self.segments.as_ref().is_none_or(|set| segment().is_some_and(|found| set.contains(ordinal, found.generation)))
+        let generation = || table.table.segment_by_ordinal(ordinal).map_or(Generation(0), |found| found.generation);
+        self.segments.as_ref().is_none_or(|set| set.contains(ordinal, generation()))
     }
 }
 
@@ -157,7 +157,11 @@ impl<T: Send> Scatter<'_, T> {
             Err(Failure::Query { code, message }) => {
                 return Err(SqlError::new(ErrorCode::from_code(code).unwrap_or(ErrorCode::Unknown), message));
             }
-            Err(Failure::Missing { segments, reason }) => replace(Some(segments), &reason),
+            Err(Failure::Missing { segments: missing, reason }) => {
+                // A damaged segment inside a partition's tail is not one of the routed units.
+                let is_routed = missing.iter().all(|(ordinal, generation)| segments.contains(ordinal, generation));
+                replace(is_routed.then_some(missing), &reason)
+            }
             Err(Failure::UnknownPlan) => replace(None, "the plan was not accepted"),
             Err(Failure::Unavailable(reason)) => {
                 let (route, with_this) = replace(None, &reason);

@@ -107,7 +107,12 @@ impl ClusterLeaves {
             routed_tables.insert(id, routed);
         }
         let has_peers = state.topology().nodes().any(|node| node.id != self.cluster.link.local());
-        let cluster = ClusterView { cluster: self.cluster.clone(), has_peers, tables: routed_tables };
+        let cluster = ClusterView {
+            cluster: self.cluster.clone(),
+            has_peers,
+            tables: routed_tables,
+            boundaries: Mutex::default(),
+        };
         let view = Arc::new(View::new(state, served_tables, &before.view).with_cluster(cluster));
         self.current.store(Arc::new(Built { view: view.clone(), observed, epoch }));
         view
@@ -134,7 +139,15 @@ impl ClusterLeaves {
                 open.push((segment.clone(), handle));
             } else if !servers.any(|node| *node != local && observed.has(*node, id, ordinal, generation)) {
                 let reason = failures.get(&(ordinal, generation)).unwrap_or(&"no live server has loaded it");
-                unavailable.push(Unavailable { segment: segment.name.to_string(), reason: (*reason).to_owned() });
+                // Consumers serve a segment that was just committed from memory.
+                let in_memory = table.stream().offsets(ordinal).is_some_and(|offsets| {
+                    let holders = state.topology().replicas(id, ordinal).iter();
+                    let mut reports = holders.filter_map(|node| observed.servers.get(node));
+                    reports.any(|report| report.freshness(id, offsets.partition).is_some())
+                });
+                if !in_memory || failures.contains_key(&(ordinal, generation)) {
+                    unavailable.push(Unavailable { segment: segment.name.to_string(), reason: (*reason).to_owned() });
+                }
                 offline.insert(ordinal, generation);
             }
         }

@@ -2,11 +2,14 @@
 
 use super::cluster::Cluster;
 use crate::lock;
+use crate::time_boundary::TimeBoundary;
+use cluster_catalog::realtime::{ordinal_partition, partition_ordinal};
 use cluster_catalog::{Segment, State, Table};
 use cluster_leaf::metadata::ColumnStatistics;
+use cluster_leaf::protocol::PartitionRead;
 use cluster_routing::observed::{Observed, SegmentSet};
-use cluster_routing::{PlacedSegment, Route, RoutingTable, Selection, Strategy};
-use cluster_types::{Generation, NodeId, SegmentOrdinal, TableConfig, TableIncarnation};
+use cluster_routing::{PlacedSegment, Route, RoutingTable, Selection, Strategy, Tails};
+use cluster_types::{Generation, NodeId, SegmentOrdinal, TableConfig, TableIncarnation, TableType};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -43,6 +46,8 @@ pub(crate) struct ClusterView {
     /// False on a single node, where every query runs in process.
     pub has_peers: bool,
     pub(super) tables: HashMap<TableIncarnation, Arc<RoutedTable>>,
+    /// By the offline half of each hybrid table. Computed by the first query.
+    pub(super) boundaries: Mutex<HashMap<TableIncarnation, Option<TimeBoundary>>>,
 }
 
 /// A column's statistics by segment; `None` for a segment without the column.
@@ -63,6 +68,8 @@ pub(super) struct RoutedTable {
     pub history: Arc<TableHistory>,
     /// Segments that no live server has.
     pub offline: SegmentSet,
+    /// `None` for an offline table.
+    pub tails: Option<Tails>,
     /// Built by the first query that leaves the process.
     routing: OnceLock<RoutingTable>,
     /// Unpruned routes by rotation.
@@ -73,7 +80,9 @@ impl RoutedTable {
     pub fn new(cluster: Arc<Cluster>, table: Arc<Table>, offline: SegmentSet, history: Arc<TableHistory>) -> Self {
         let config = table.config().ok();
         let tenant = config.and_then(|config| config.tenants.get("server")?.as_str());
+        let (state, observed) = cluster.newest();
         RoutedTable {
+            tails: (table.table_type() == TableType::Realtime).then(|| Tails::of(&state, &table, &observed)),
             settings: config.map(RoutingSettings::of).unwrap_or_default(),
             tenant: tenant.unwrap_or(cluster_catalog::topology::DEFAULT_TENANT).into(),
             cluster,
@@ -96,12 +105,16 @@ impl RoutedTable {
 
     /// Routes `segments`, or all of them.
     pub fn route(&self, segments: Option<&SegmentSet>, rotation: usize) -> Arc<Route> {
-        let routing = self.routing.get_or_init(|| self.routing_table(self.table.segments()));
+        let routing = self.routing.get_or_init(|| {
+            let partitions = self.table.stream().partitions().map(|partition| partition_ordinal(partition.id));
+            self.routing_table(self.table.segments().map(|segment| segment.ordinal).chain(partitions))
+        });
         let rotation = rotation % routing.rotations();
         let cacheable = segments.is_none() && self.settings.strategy != Some(Strategy::Adaptive);
         if cacheable && let Some(route) = lock(&self.routes).get(&rotation) {
             return route.clone();
         }
+        let segments = segments.or(self.tails.as_ref().map(|tails| &tails.units));
         let route = Arc::new(self.select(routing, segments, rotation, &|_, _| false));
         if cacheable && rotation < CACHED_ROUTES_MAX {
             lock(&self.routes).insert(rotation, route.clone());
@@ -116,11 +129,35 @@ impl RoutedTable {
         rotation: usize,
         excluded: &dyn Fn(NodeId, SegmentOrdinal) -> bool,
     ) -> Route {
-        self.select(&self.routing_table(self.segments_in(segments)), None, rotation, excluded)
+        self.select(&self.routing_table(segments.iter().map(|(ordinal, _)| ordinal)), None, rotation, excluded)
     }
 
     pub fn segments_in<'a>(&'a self, segments: &'a SegmentSet) -> impl Iterator<Item = &'a Arc<Segment>> {
         segments.iter().filter_map(|(ordinal, _)| self.table.segment_by_ordinal(ordinal))
+    }
+
+    /// What an unpruned query routes: segments, and the tails of stream partitions.
+    pub fn units(&self) -> SegmentSet {
+        self.tails.as_ref().map_or_else(|| set_of(self.table.segments()), |tails| tails.units.clone())
+    }
+
+    /// Separates the tails from the segments, as a request names them.
+    pub fn reads(&self, units: &SegmentSet) -> (SegmentSet, Vec<PartitionRead>) {
+        let Some(tails) = &self.tails else { return (units.clone(), Vec::new()) };
+        let read = |partition| PartitionRead { partition, from_sequence: tails.from_sequence[&partition] };
+        let partitions = units.iter().filter_map(|(ordinal, _)| ordinal_partition(ordinal)).map(read);
+        (set_of(self.segments_in(units)), partitions.collect())
+    }
+
+    /// The name of a segment, or those of a tail's segments.
+    pub fn names(&self, unit: SegmentOrdinal) -> Vec<&str> {
+        let name = |ordinal| self.table.segment_by_ordinal(ordinal).map(|segment| &*segment.name);
+        let partition = ordinal_partition(unit).and_then(|id| self.table.stream().partition(id));
+        let Some((partition, tails)) = partition.zip(self.tails.as_ref()) else { return Vec::from_iter(name(unit)) };
+        let first = tails.from_sequence[&partition.id];
+        let committed = self.table.stream().committed(partition.id).filter(|(_, of)| of.sequence >= first);
+        let open = partition.open_segments().map(|segment| segment.name.as_str());
+        committed.filter_map(|(ordinal, _)| name(ordinal)).chain(open).collect()
     }
 
     fn select(
@@ -136,20 +173,21 @@ impl RoutedTable {
         routing.route(&Selection { strategy, rotation, segments, excluded, cost: &cost })
     }
 
-    fn routing_table<'a>(&self, segments: impl Iterator<Item = &'a Arc<Segment>>) -> RoutingTable {
+    fn routing_table(&self, ordinals: impl Iterator<Item = SegmentOrdinal>) -> RoutingTable {
         let (state, observed): (Arc<State>, Arc<Observed>) = self.cluster.newest();
         let (topology, table) = (state.topology(), self.table.incarnation);
-        let placed = segments.map(|segment| PlacedSegment {
-            ordinal: segment.ordinal,
-            generation: segment.generation,
-            rows: segment.rows,
-            partition: segment.partition.as_ref().filter(|of| of.ids.len() == 1).map(|of| of.ids[0]),
-            assigned: topology.replicas(table, segment.ordinal),
-        });
+        let placed = ordinals.filter_map(|ordinal| PlacedSegment::of(topology, &self.table, ordinal));
         RoutingTable::new(table, placed, &observed, |node| {
             topology.node(node).is_some_and(|node| node.enabled && !topology.is_claimed(node.id))
         })
     }
+}
+
+/// The units for which `keep` holds.
+pub(super) fn subset(units: &SegmentSet, keep: impl Fn(SegmentOrdinal, Generation) -> bool) -> SegmentSet {
+    let mut set = SegmentSet::default();
+    units.iter().filter(|(ordinal, at)| keep(*ordinal, *at)).for_each(|(ordinal, at)| set.insert(ordinal, at));
+    set
 }
 
 pub(super) fn set_of<'a>(segments: impl IntoIterator<Item = &'a Arc<Segment>>) -> SegmentSet {

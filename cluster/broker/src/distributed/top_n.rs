@@ -120,6 +120,10 @@ async fn by_threshold(call: &LeafCall<'_>, plan: &LeafPlan, keys: &[Expr], score
     if candidates.complete {
         return Ok(Some(first));
     }
+    // A second round would see other rows than those that the candidates were chosen from.
+    if call.table.tails.is_some() {
+        return Ok(None);
+    }
     let Some(narrowed) = narrow(plan, keys, &first)? else { return Ok(None) };
     let mut second = call.partial(&narrowed, None).await?;
     let lists = scorer.lists(&second, u64::MAX)?;

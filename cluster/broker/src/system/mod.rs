@@ -8,6 +8,7 @@ mod catalog;
 mod node;
 mod rows;
 mod standard;
+mod streams;
 
 pub use node::{Node, NodeFacts};
 
@@ -37,7 +38,7 @@ pub struct SystemTable {
 type Definition = (&'static str, &'static [(&'static str, Type)], fn(&Known<'_>, &mut Rows));
 
 static TABLES: LazyLock<Vec<SystemTable>> = LazyLock::new(|| {
-    let all = [catalog::TABLES, node::TABLES, standard::TABLES].concat();
+    let all = [catalog::TABLES, node::TABLES, standard::TABLES, streams::TABLES].concat();
     let table =
         |(name, columns, fill): Definition| SystemTable { info: Arc::new(TableInfo::system(name, columns)), fill };
     all.into_iter().map(table).collect()

@@ -1,0 +1,34 @@
+//! The statistics of a response that only real-time tables have.
+
+use super::call::Response;
+use crate::lock;
+use cluster_types::BrokerResponse;
+use std::sync::Mutex;
+
+#[derive(Default)]
+pub(crate) struct RealtimeStats(Mutex<Totals>);
+
+#[derive(Default)]
+struct Totals {
+    min_freshness_ms: Option<i64>,
+    cpu_nanos: u64,
+}
+
+impl RealtimeStats {
+    pub(super) fn add(&self, responses: &[Response]) {
+        let mut totals = lock(&self.0);
+        let freshness = responses.iter().filter_map(|response| response.summary.consuming?.min_freshness_ms);
+        totals.min_freshness_ms = freshness.chain(totals.min_freshness_ms).min();
+        totals.cpu_nanos += responses.iter().map(|response| response.summary.stats.cpu_nanos).sum::<u64>();
+    }
+
+    /// Until now, the response counts all CPU time as offline.
+    pub(crate) fn fill(&self, response: &mut BrokerResponse) {
+        let totals = lock(&self.0);
+        response.min_consuming_freshness_time_ms = totals.min_freshness_ms.unwrap_or(0).max(0) as u64;
+        response.offline_thread_cpu_time_ns = response.offline_thread_cpu_time_ns.saturating_sub(totals.cpu_nanos);
+        response.offline_total_cpu_time_ns = response.offline_thread_cpu_time_ns;
+        response.realtime_thread_cpu_time_ns = totals.cpu_nanos;
+        response.realtime_total_cpu_time_ns = totals.cpu_nanos;
+    }
+}
