@@ -29,6 +29,7 @@ pub mod openapi;
 pub mod other_sites;
 pub mod parameters;
 pub mod query;
+mod realtime;
 pub mod receive;
 pub mod reload;
 mod request_check;

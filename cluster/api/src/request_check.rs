@@ -29,6 +29,8 @@ const NOT_DESTRUCTIVE: &[(&str, &str)] = &[
     ("POST", "/schemas/validate"),
     ("POST", "/tableConfigs/validate"),
     ("PUT", "/tables/{tableName}/state"),
+    ("POST", "/tables/{tableName}/pauseConsumption"),
+    ("POST", "/tables/{tableName}/forceCommit"),
     ("POST", "/tables/{tableName}/segments/reload"),
     ("POST", "/segments/{tableName}/reload"),
     ("POST", "/segments/{tableName}/{segmentName}/reload"),

@@ -90,6 +90,7 @@ pub fn controller(app: AppState) -> Router {
         .routes(routes!(segment_metadata::zk_metadata))
         .routes(routes!(segment_metadata::one))
         .routes(routes!(retention::run))
+        .merge(crate::realtime::routes())
         .routes(routes!(undelete::list_tables))
         .routes(routes!(undelete::list_segments))
         .routes(routes!(undelete::table))

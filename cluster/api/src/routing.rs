@@ -7,7 +7,9 @@ use axum::Json;
 use axum::extract::{RawQuery, State};
 use axum::http::HeaderMap;
 use cluster_broker::request::QueryRequest;
+use cluster_broker::time_boundary::TimeBoundary;
 use cluster_controller::tables::no_table;
+use cluster_types::TableName;
 use serde_json::{Map, Value, json};
 
 /// Which server a broker asks for which segments of a table
@@ -86,16 +88,23 @@ pub async fn sql(app: State<AppState>, query: RawQuery) -> Result<Json<Value>, A
 
 /// Up to which time a hybrid table is asked offline; 404 for a table that is not hybrid
 #[utoipa::path(get, path = "/debug/timeBoundary/{tableName}", tag = "Routing", params(("tableName" = String, Path)),
-    responses((status = 404, description = "the table has no time boundary")))]
+    responses((status = 200, description = "`{timeColumn, timeValue}`"), (status = 404, description = "the table has no time boundary")))]
 pub(crate) async fn time_boundary_in_database(
     app: State<AppState>,
     Path(name): Path<String>,
     headers: HeaderMap,
-) -> Result<ApiError, ApiError> {
-    Ok(time_boundary(app, Path(in_database(&name, &headers)?)).await)
+) -> Result<Json<Value>, ApiError> {
+    let (name, state) = (in_database(&name, &headers)?, app.controller.state());
+    let raw = TableName::parse(&name).map_or_else(|_| name.clone(), |name| name.raw());
+    let halves = state.resolve(&raw);
+    let [offline, realtime] = halves[..] else { return Err(time_boundary(app, Path(name)).await) };
+    let boundary = TimeBoundary::of(&state, offline, realtime).ok_or_else(|| {
+        ApiError::not_found(format!("table `{raw}` has no time boundary until it has offline segments"))
+    })?;
+    Ok(Json(json!({"timeColumn": boundary.column(), "timeValue": boundary.text()})))
 }
 
-/// The same for a fully qualified table name.
+/// The error for a table that is not hybrid.
 pub async fn time_boundary(State(app): State<AppState>, Path(name): Path<String>) -> ApiError {
     let state = app.controller.state();
     if state.resolve(&name).is_empty() {

@@ -4,6 +4,7 @@ use super::extract::{Path, Query, Tables};
 use super::parameters::{TypeParameter, asked_columns, in_database, pairs};
 use super::{ApiError, AppState};
 use crate::one_node::Controller;
+use crate::realtime::segments::{committed_fields, open_metadata};
 use axum::Json;
 use axum::extract::{RawQuery, State};
 use axum::http::HeaderMap;
@@ -46,6 +47,10 @@ pub async fn one(
     RawQuery(query): RawQuery,
     headers: HeaderMap,
 ) -> Result<Json<Value>, ApiError> {
+    let halves = app.controller.tables_named(&in_database(&table, &headers)?, None)?;
+    if let Some((_, metadata)) = open_metadata(&halves).find(|(name, _)| *name == segment) {
+        return Ok(Json(metadata));
+    }
     let (table, segment) = app.segment(&in_database(&table, &headers)?, &segment)?;
     let wanted = asked_columns(query.as_deref());
     let described = app.control(move |controller| described(controller, &table, &segment, &wanted));
@@ -105,7 +110,7 @@ fn summary(table: &Table, segment: &Segment) -> Map<String, Value> {
         "inputDigests": segment.inputs,
     });
     match value {
-        Value::Object(map) => map,
+        Value::Object(map) => map.into_iter().chain(committed_fields(table, segment)).collect(),
         _ => Map::new(),
     }
 }
@@ -155,5 +160,5 @@ pub async fn crc(tables: Tables) -> Json<Value> {
     responses((status = 200, description = "`{segment: {...}}`"), (status = 404, description = "no such table")))]
 pub async fn zk_metadata(tables: Tables) -> Json<Value> {
     let rows = tables.segments().map(|(table, segment)| (segment.name.to_string(), summary(table, segment).into()));
-    Json(Value::Object(rows.collect()))
+    Json(Value::Object(rows.chain(open_metadata(&tables.0)).collect()))
 }

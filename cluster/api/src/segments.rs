@@ -32,6 +32,8 @@ pub async fn list(tables: Tables) -> Json<Value> {
 fn named_lists(tables: &Tables, wanted: impl Fn(&Segment) -> bool) -> Json<Value> {
     let lists = tables.0.iter().map(|table| {
         let names = table.segments().filter(|segment| wanted(segment)).map(|segment| &*segment.name);
+        // Their time range is open, so Pinot lists them for any range.
+        let names = names.chain(crate::realtime::segments::open_segments(table).map(|(_, open)| open.name.as_str()));
         json!({table.table_type().name(): names.collect::<Vec<_>>()})
     });
     Json(lists.collect())
@@ -119,7 +121,7 @@ async fn push_file(
         let (segment, _) = push::open(&path, "of the request")?;
         let info = segment.info();
         let name = in_database(parameters.table_name.as_deref().unwrap_or(&info.table), &headers)?;
-        let table = controller.table_named(&name, table_type)?;
+        let table = controller.push_target(&name, table_type)?;
         let file = SegmentFile { name: info.name.clone(), path, checked: false };
         let pushed = controller.push(&table, vec![file], Vec::new(), mode)?;
         Ok::<_, ApiError>((info.name.clone(), table.name.clone(), pushed))
@@ -200,7 +202,11 @@ pub async fn drop_one(
     headers: HeaderMap,
 ) -> Result<Json<Value>, ApiError> {
     let table = in_database(&table, &headers)?;
-    app.segment(&table, &segment)?;
+    let table = match app.segment(&table, &segment) {
+        Ok((half, _)) if parameters.table_type.is_none() => half.name.clone(),
+        // Dropping says why a segment cannot go.
+        _ => table,
+    };
     drop_named(&app, table, Some(vec![segment]), parameters).await?;
     Ok(Json(json!({"status": "Segment deleted"})))
 }

@@ -2,7 +2,7 @@
 
 use super::extract::{Path, Query, Tables};
 use super::parameters::{TypeParameter, in_database, pairs};
-use super::tables::{config_value, unrecognized};
+use super::tables::{config_value, lower, unrecognized};
 use super::{ApiError, AppState};
 use crate::one_node::Controller;
 use axum::Json;
@@ -37,8 +37,8 @@ pub async fn get(State(app): State<AppState>, Tables(tables): Tables) -> std::re
 /// Schema and config of a request, checked against each other.
 struct Checked {
     schema: Schema,
-    table: CheckedTable,
-    unused: Value,
+    halves: Vec<CheckedTable>,
+    response: Value,
 }
 
 fn check(controller: &Controller, body: &str) -> Result<Checked> {
@@ -46,43 +46,73 @@ fn check(controller: &Controller, body: &str) -> Result<Checked> {
     let part = |key: &str| value.get(key).filter(|part| !part.is_null());
     let schema = part("schema").ok_or_else(|| Error::Invalid("the body has no `schema`".to_owned()))?;
     let schema = Schema::from_json(&schema.to_string())?;
-    if part("realtime").is_some() {
-        return Err(Error::Unsupported("`realtime`: this version does not consume streams yet".to_owned()));
+    let mut halves = Vec::new();
+    for half in [TableType::Offline, TableType::Realtime] {
+        let Some(config) = part(&lower(half)) else { continue };
+        let table = controller.check_table(TableConfig::from_json(&config.to_string())?, Some(&schema))?;
+        if table.config.table_type != half {
+            return Err(Error::Invalid(format!("`{}` must have the tableType {half}", lower(half))));
+        }
+        if let Some(name) = part("tableName").and_then(Value::as_str)
+            && name != table.name.raw()
+        {
+            return Err(Error::Invalid(format!(
+                "tableName `{name}` does not fit the config of table `{}`",
+                table.name
+            )));
+        }
+        if table.name.raw() != schema.name() {
+            return Err(Error::Invalid(format!(
+                "schema `{}` must have the name of its table, `{}`",
+                schema.name(),
+                table.name.raw()
+            )));
+        }
+        halves.push(table);
     }
-    let config = part("offline").ok_or_else(|| Error::Invalid("the body has no `offline` table config".to_owned()))?;
-    let table = controller.check_table(TableConfig::from_json(&config.to_string())?, Some(&schema))?;
-    if let Some(name) = part("tableName").and_then(Value::as_str)
-        && name != table.name.raw()
-    {
-        return Err(Error::Invalid(format!("tableName `{name}` does not fit the config of table `{}`", table.name)));
+    match &halves[..] {
+        [] => return Err(Error::Invalid("the body has no `offline` or `realtime` table config".to_owned())),
+        [offline, realtime] => controller.check_halves(&offline.config, &realtime.config, &schema)?,
+        _ => {}
     }
-    if table.name.raw() != schema.name() {
-        return Err(Error::Invalid(format!(
-            "schema `{}` must have the name of its table, `{}`",
-            schema.name(),
-            table.name.raw()
-        )));
+    let unused = halves.iter().flat_map(|half| crate::unused_settings::of_documents(&half.config, &schema));
+    let unknown = halves.iter().filter_map(|half| unrecognized(half).as_object().cloned()).flatten();
+    let response =
+        json!({"unrecognizedProperties": unknown.collect::<Value>(), "unusedSettings": unused.collect::<Vec<_>>()});
+    Ok(Checked { schema, halves, response })
+}
+
+impl Checked {
+    /// The real-time half comes first, because its stream may turn out to be unreadable.
+    fn store(mut self, controller: &Controller, force: bool, paused: bool, status: String) -> Result<Value> {
+        let stored = |half: &&CheckedTable| controller.state().table_by_name(&half.name.to_string()).is_some();
+        let (existing, new): (Vec<_>, Vec<_>) = self.halves.iter().rev().partition(stored);
+        controller.put_schema(&self.schema, true, force)?;
+        for half in new {
+            if paused { controller.create_paused(half)? } else { controller.create_table(half)? }
+        }
+        existing.into_iter().try_for_each(|half| controller.update_table(half))?;
+        self.response["status"] = status.into();
+        Ok(self.response)
     }
-    let unused = json!(crate::unused_settings::of_documents(&table.config, &schema));
-    Ok(Checked { schema, table, unused })
 }
 
 /// Make a table with its schema
-#[utoipa::path(post, path = "/tableConfigs", tag = "Table", request_body = Value, responses(
+#[utoipa::path(post, path = "/tableConfigs", tag = "Table", request_body = Value,
+    params(("paused" = Option<bool>, Query, description = "A new REALTIME table consumes nothing until it is resumed")), responses(
     (status = 200, description = "made"), (status = 400, description = "what is wrong"), (status = 409, description = "the table exists")))]
 pub async fn create(State(app): State<AppState>, request: Request) -> std::result::Result<Json<Value>, ApiError> {
+    let paused = Query(pairs(request.uri().query())).flag("paused")?;
     let body = crate::database::document(request, app.limits.document).await?;
     let answer = app
         .control(move |controller| {
             let checked = check(controller, &body)?;
-            if controller.state().table_by_name(&checked.table.name.to_string()).is_some() {
-                let name = checked.table.name.to_string();
+            let mut names = checked.halves.iter().map(|half| half.name.to_string());
+            if let Some(name) = names.find(|name| controller.state().table_by_name(name).is_some()) {
                 return Err(Error::Exists { what: "table", name, advice: "; PUT it to change it" });
             }
-            controller.put_schema(&checked.schema, true, false)?;
-            controller.create_table(&checked.table)?;
-            let status = format!("TableConfigs {} successfully added", checked.table.name.raw());
-            Ok(json!({"unrecognizedProperties": unrecognized(&checked.table), "unusedSettings": checked.unused, "status": status}))
+            let status = format!("TableConfigs {} successfully added", checked.schema.name());
+            checked.store(controller, false, paused, status)
         })
         .await?;
     Ok(Json(answer))
@@ -90,6 +120,7 @@ pub async fn create(State(app): State<AppState>, request: Request) -> std::resul
 
 /// Change a table and its schema
 #[utoipa::path(put, path = "/tableConfigs/{tableName}", tag = "Table", request_body = Value, params(("tableName" = String, Path),
+    ("paused" = Option<bool>, Query, description = "A new REALTIME table consumes nothing until it is resumed"),
     ("forceTableSchemaUpdate" = Option<bool>, Query, description = "Accept a schema that removes or changes columns")),
     responses((status = 200, description = "changed"), (status = 404, description = "no such table")))]
 pub async fn update(
@@ -98,23 +129,21 @@ pub async fn update(
     headers: HeaderMap,
     request: Request,
 ) -> std::result::Result<Json<Value>, ApiError> {
+    let paused = Query(pairs(request.uri().query())).flag("paused")?;
     let force = Query(pairs(request.uri().query())).flag("forceTableSchemaUpdate")?;
     let body = crate::database::document(request, app.limits.document).await?;
     let name = in_database(&name, &headers)?;
     let answer = app
         .control(move |controller| {
-            controller.table_named(&name, Some(TableType::Offline))?;
+            controller.tables_named(&name, None)?;
             let checked = check(controller, &body)?;
-            if checked.table.name.raw() != name {
+            if checked.schema.name() != name {
                 return Err(Error::Invalid(format!(
                     "the body is of table `{}`, not of `{name}`",
-                    checked.table.name.raw()
+                    checked.schema.name()
                 )));
             }
-            controller.put_schema(&checked.schema, true, force)?;
-            controller.update_table(&checked.table)?;
-            let status = format!("TableConfigs updated for {name}");
-            Ok(json!({"unrecognizedProperties": unrecognized(&checked.table), "unusedSettings": checked.unused, "status": status}))
+            checked.store(controller, force, paused, format!("TableConfigs updated for {name}"))
         })
         .await?;
     Ok(Json(answer))
@@ -144,12 +173,11 @@ pub async fn drop(
     (status = 200, description = "the documents as they were understood"), (status = 400, description = "what is wrong")))]
 pub async fn validate(State(app): State<AppState>, request: Request) -> std::result::Result<Json<Value>, ApiError> {
     let body = crate::database::document(request, app.limits.document).await?;
-    let checked = app.control(move |controller| check(controller, &body)).await?;
-    Ok(Json(json!({
-        "unrecognizedProperties": unrecognized(&checked.table),
-        "unusedSettings": checked.unused,
-        "tableName": checked.table.name.raw(),
-        "schema": config_value(&checked.schema.to_json()),
-        "offline": config_value(&checked.table.config.to_json()),
-    })))
+    let Checked { schema, halves, mut response } = app.control(move |controller| check(controller, &body)).await?;
+    response["tableName"] = schema.name().into();
+    response["schema"] = config_value(&schema.to_json());
+    for half in halves {
+        response[lower(half.config.table_type)] = config_value(&half.config.to_json());
+    }
+    Ok(Json(response))
 }

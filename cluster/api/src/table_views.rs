@@ -7,6 +7,7 @@ use super::tables::lower;
 use super::{ApiError, AppState};
 use crate::cluster::directory::{Directory, names};
 use crate::cluster::{ClusterContext, replica_states};
+use crate::realtime::segments::{open_segments, with_consuming};
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::{Extension, Json};
@@ -68,7 +69,7 @@ fn by_segment(table: &Table, say: impl Fn(&Segment) -> Value) -> Value {
 #[utoipa::path(get, path = "/tables/{tableName}/idealstate", tag = "Table", params(("tableName" = String, Path), TypeParameter),
     responses((status = 200, description = "`{\"OFFLINE\": {segment: {server: state}}}`"), (status = 404, description = "no such table")))]
 pub async fn ideal_state(State(app): State<AppState>, tables: Tables) -> Json<Value> {
-    Json(states(&app, &tables, |_, _| "ONLINE"))
+    Json(with_consuming(states(&app, &tables, |_, _| "ONLINE"), &app.controller.state(), &tables.0, None))
 }
 
 /// Where each segment is
@@ -81,7 +82,9 @@ pub(crate) async fn reported_view(
 ) -> Json<Value> {
     let Some(cluster) = cluster else { return external_view(app, tables).await };
     let (state, observed) = (cluster.state(), cluster.observed());
-    Json(by_type(&tables, |table, segment| replica_states::external_view(state.topology(), &observed, table, segment)))
+    let view =
+        by_type(&tables, |table, segment| replica_states::external_view(state.topology(), &observed, table, segment));
+    Json(with_consuming(view, &state, &tables.0, Some(&observed)))
 }
 
 /// The same for a node without a cluster.
@@ -155,8 +158,8 @@ pub async fn stats(tables: Tables) -> Json<Value> {
 }
 
 /// A table without segments lists the servers that it can use.
-fn segments_by_server<'a>(directory: &Directory, table: &'a Table) -> BTreeMap<String, Vec<&'a str>> {
-    if table.segment_count() == 0 {
+fn segments_by_server<'a>(app: &AppState, directory: &Directory, table: &'a Table) -> BTreeMap<String, Vec<&'a str>> {
+    if table.segment_count() == 0 && table.stream().partitions().len() == 0 {
         let servers = names(directory.of_table(table, NodeRole::Server), NodeRole::Server);
         return servers.into_iter().map(|server| (server, Vec::new())).collect();
     }
@@ -164,6 +167,12 @@ fn segments_by_server<'a>(directory: &Directory, table: &'a Table) -> BTreeMap<S
     for segment in table.segments() {
         for server in directory.replicas(table, segment) {
             held.entry(server).or_default().push(&segment.name);
+        }
+    }
+    let state = app.controller.state();
+    for (partition, segment) in open_segments(table) {
+        for node in state.consumers(table.incarnation, partition).iter().filter_map(|id| state.topology().node(*id)) {
+            held.entry(node.instance_name(NodeRole::Server)).or_default().push(&segment.name);
         }
     }
     held
@@ -176,7 +185,7 @@ fn segments_by_server<'a>(directory: &Directory, table: &'a Table) -> BTreeMap<S
 pub async fn servers(State(app): State<AppState>, tables: Tables) -> Json<Value> {
     let directory = Directory::of(&app);
     let rows = tables.0.iter().map(|table| {
-        let held = segments_by_server(&directory, table);
+        let held = segments_by_server(&app, &directory, table);
         json!({
             "tableName": table.name,
             "serverToSegmentsCountMap": held.iter().map(|(server, names)| (server, names.len())).collect::<Value>(),
@@ -223,7 +232,10 @@ pub async fn instances(
         );
     }
     if role != "broker" {
-        answer.insert("server".to_owned(), of(&|table| segments_by_server(&directory, table).into_keys().collect()));
+        answer.insert(
+            "server".to_owned(),
+            of(&|table| segments_by_server(&app, &directory, table).into_keys().collect()),
+        );
     }
     Ok(Json(Value::Object(answer)))
 }

@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 fn table_readers() -> TableReaders {
     TableReaders::default()
         .with(|config, schema| TableInfo::from_schema("", schema, Some(config), 0))
+        .with(|config, _| cluster_broker::time_boundary::TimeBoundary::margin_ms(config))
         .with(|config, _| (RoutingSettings::of(config), quota::queries_per_second(config)))
 }
 

@@ -55,7 +55,7 @@ pub async fn begin(
     let name = in_database(&parameters.table_name, &headers)?;
     let answer = app
         .control(move |controller| {
-            let table = controller.table_named(&name, None)?;
+            let table = controller.push_target(&name, None)?;
             let id = controller.next_operation().to_string();
             controller.uploads().begin(id.clone(), table.incarnation, mode)?;
             Ok::<_, cluster_controller::Error>(json!({

@@ -22,6 +22,7 @@ mod postfix_names;
 pub mod purge;
 pub mod push;
 pub mod quota;
+pub mod realtime;
 pub mod rebalance;
 pub mod reload;
 pub mod retention;

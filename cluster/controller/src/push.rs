@@ -12,12 +12,14 @@
 use super::tables::REPLACE_WINDOW_MS;
 use super::unfinished::Unfinished;
 use super::{Controller, Error, LocalHost, Result, Servers};
+use crate::realtime::rules;
 use cluster_base::crash_point;
 use cluster_catalog::command::{AbortPush, PushSegments, ROWS_MAX, ReserveSegments};
 use cluster_catalog::{Body, NewSegment, Outcome, PushMode, SegmentPartition, Table};
 use cluster_deepstore as deepstore;
 use cluster_deepstore::PreparedSegment;
-use cluster_types::{DateTimeFormat, Generation, OperationId, Role, Schema, SegmentOrdinal, did_you_mean};
+use cluster_ingest::TimeColumn;
+use cluster_types::{Generation, OperationId, Schema, SegmentOrdinal, did_you_mean};
 use segfmt::stats::RowSet;
 use segfmt::{Segment, Value};
 use std::collections::BTreeMap;
@@ -73,6 +75,7 @@ impl Controller {
         if files.is_empty() && mode != PushMode::ReplaceAll {
             return Err(Error::Invalid("the push has no segments".to_owned()));
         }
+        rules::check_added(table, files.iter().map(|file| file.name.as_str()))?;
         let schema = self.schema_of(table)?;
         let verified = files.into_iter().map(|file| verify(file, &schema)).collect::<Result<Vec<_>>>()?;
         crash_point::reached(crash_point::PUSH_VERIFIED);
@@ -81,7 +84,7 @@ impl Controller {
             first.inputs = inputs;
         }
         crash_point::reached(crash_point::PUSH_RESERVED);
-        let time_column = table.config()?.segments_config.time_column_name.as_deref();
+        let time_column = self.ranged_time_column(table, &schema)?;
         let rows = verified.iter().map(|s| new_segment(s, &schema, time_column)).collect::<Result<Vec<_>>>()?;
         crate::quota::check_storage(table, mode, &rows)?;
 
@@ -104,6 +107,18 @@ impl Controller {
             bytes: verified.iter().map(|s| s.bytes).sum(),
             replaced: if let Outcome::Pushed { replaced, .. } = done? { replaced } else { 0 },
         })
+    }
+
+    /// The column that gives a table's new segments their time range.
+    pub(super) fn ranged_time_column<'a>(&self, table: &'a Table, schema: &Schema) -> Result<Option<&'a str>> {
+        let config = table.config()?;
+        let name = config.segments_config.time_column_name.as_deref();
+        // Retention has never deleted from an offline table with a date pattern, and an upgrade must not start it.
+        let exempt = name.and_then(|name| TimeColumn::of(schema.column(name)?)).is_some_and(|time| time.has_pattern())
+            && matches!(crate::retention::retention_ms(config), Ok(Some(_)))
+            && table.table_type() == cluster_types::TableType::Offline
+            && !rules::is_hybrid(&self.state(), table);
+        Ok(name.filter(|_| !exempt))
     }
 
     /// What the footer of a visible segment says.
@@ -239,7 +254,9 @@ fn verify(file: SegmentFile, schema: &Schema) -> Result<(SegmentFile, Segment, u
         check(&file.name, &file.path)?;
     }
     let (segment, bytes) = open(&file.path, &file.name)?;
-    for column in segment.columns() {
+    // The consumed segments of an upsert table, which a restore pushes, have hidden columns.
+    let is_hidden = |name: &str| name.starts_with('$') && segment.info().identity.sequence.is_some();
+    for column in segment.columns().iter().filter(|column| !is_hidden(column.name())) {
         let Some(field) = schema.column(column.name()) else {
             let hint = did_you_mean(column.name(), schema.columns().iter().map(|c| c.name.as_str()));
             let hint = hint.map(|hint| format!("; did you mean `{hint}`?")).unwrap_or_default();
@@ -312,14 +329,15 @@ pub(super) fn new_segment(verified: &Verified, schema: &Schema, time_column: Opt
     let (min_time_ms, max_time_ms) = match time {
         None => (None, None),
         Some((column, field)) => {
-            let format = match &field.role {
-                Role::DateTime { format, .. } => Some(format),
-                _ => None,
-            };
-            let millis = |value: Option<Value>| value.and_then(|value| millis(&value, format));
+            let time = TimeColumn::of(field);
+            let millis = |value: Option<Value>| time.as_ref()?.millis(&value?);
             let min = column.min(RowSet::NonNull).map_err(failed)?;
             let max = column.max(RowSet::NonNull).map_err(failed)?;
-            (millis(min), millis(max))
+            match (millis(min), millis(max)) {
+                // Dates without leading zeros do not sort by time.
+                (Some(min), Some(max)) if min > max => (None, None),
+                range => range,
+            }
         }
     };
     let partition = segment.columns().iter().find_map(|column| {
@@ -346,16 +364,6 @@ pub(super) fn new_segment(verified: &Verified, schema: &Schema, time_column: Opt
         index_version: identity.index_version,
         inputs: verified.inputs.clone(),
     })
-}
-
-/// A time value in milliseconds, where its format has one.
-fn millis(value: &Value, format: Option<&DateTimeFormat>) -> Option<i64> {
-    match (value, format) {
-        (Value::Timestamp(ms), _) => Some(*ms),
-        (Value::Long(value), Some(format)) => format.epoch_to_millis(*value),
-        (Value::Int(value), Some(format)) => format.epoch_to_millis(i64::from(*value)),
-        _ => None,
-    }
 }
 
 /// Removes a folder of staged files; what cannot be removed now goes at the next start.

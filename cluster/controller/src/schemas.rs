@@ -31,6 +31,7 @@ impl Controller {
                 old.check_evolution(schema)?;
             }
         }
+        crate::realtime::rules::check_schema_change(&self.state(), schema)?;
         let if_version = Some(existing.map_or(0, |row| row.version));
         self.propose(Body::PutSchema(PutSchema {
             name: schema.name().to_owned(),

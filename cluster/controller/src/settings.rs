@@ -12,6 +12,7 @@ pub struct Settings {
     pub(crate) repair_delay_ms: u64,
     pub(crate) mass_failure_delay_ms: u64,
     pub(crate) lead_move_delay_ms: u64,
+    pub(crate) partition_discovery_ms: u64,
     pub lead_partitions_enabled: bool,
     /// `None` for a task that runs only on request.
     pub(crate) retention_period_ms: Option<u64>,
@@ -28,6 +29,7 @@ impl Default for Settings {
             repair_delay_ms: 5 * MINUTE,
             mass_failure_delay_ms: 5 * MINUTE,
             lead_move_delay_ms: 5 * MINUTE,
+            partition_discovery_ms: 10 * SECOND,
             lead_partitions_enabled: true,
             retention_period_ms: Some(60 * MINUTE),
             purge_period_ms: Some(MINUTE),
@@ -66,6 +68,7 @@ impl Settings {
             "controller.repair.delay" => self.repair_delay_ms = period(0)?,
             "controller.repair.massFailureDelay" => self.mass_failure_delay_ms = period(0)?,
             "controller.lead.moveDelay" => self.lead_move_delay_ms = period(0)?,
+            "controller.realtime.segment.validation.frequencyPeriod" => self.partition_discovery_ms = period(1)?,
             "controller.lead.enabled" => self.lead_partitions_enabled = value.parse().or(Err("true or false"))?,
             "controller.retention.frequencyPeriod" => self.retention_period_ms = frequency()?,
             "controller.purge.frequencyPeriod" => self.purge_period_ms = frequency()?,

@@ -55,6 +55,11 @@ impl Controller {
         Ok(found.remove(0))
     }
 
+    /// The table that receives pushed segments: of a hybrid table the offline half, unless the name or type says otherwise.
+    pub fn push_target(&self, name: &str, table_type: Option<TableType>) -> Result<Arc<Table>> {
+        Ok(self.tables_named(name, table_type)?.remove(0))
+    }
+
     /// The schema of a table.
     pub fn schema_of(&self, table: &Table) -> Result<Schema> {
         Ok(self.schema(&table.schema)?.schema().map_err(Clone::clone)?.clone())
@@ -63,11 +68,6 @@ impl Controller {
     /// Checks a table config against `schema`, or against the schema in the catalog that it names.
     pub fn check_table(&self, config: TableConfig, schema: Option<&Schema>) -> Result<CheckedTable> {
         let name = config.name()?;
-        if name.table_type() == Some(TableType::Realtime) {
-            return Err(Error::Unsupported(format!(
-                "table `{name}`: this version does not consume streams yet; make an OFFLINE table and push segments"
-            )));
-        }
         let schema_name = match schema {
             Some(schema) => schema.name().to_owned(),
             None => config.schema_name()?,
@@ -87,6 +87,7 @@ impl Controller {
             schema.require("segmentsConfig.timeColumnName", column)?;
         }
         retention_ms(&config)?;
+        self.check_realtime(&config, schema)?;
         crate::assign::check_config(&self.state(), &name.to_string(), &config)?;
         let unrecognized = config.unrecognized_properties();
         Ok(CheckedTable { config, name, schema: schema_name, unrecognized })
@@ -98,7 +99,11 @@ impl Controller {
             return Err(Error::Exists { what: "table", name, advice: "; PUT it to change it" });
         }
         let document = table.config.to_json();
-        self.propose(Body::CreateTable(CreateTable { name, schema: table.schema.clone(), document }))?;
+        let command = CreateTable { name, schema: table.schema.clone(), document };
+        if table.config.table_type == TableType::Realtime {
+            return self.create_realtime(table, command);
+        }
+        self.propose(Body::CreateTable(command))?;
         Ok(())
     }
 
@@ -130,6 +135,7 @@ impl Controller {
     /// Drops segments by name, or all. Returns how many.
     pub fn drop_segments(&self, table: &Table, names: Option<Vec<String>>, retention: Option<&str>) -> Result<u64> {
         let window_ms = self.window(table, retention)?;
+        crate::realtime::rules::check_dropped(table, names.as_deref().unwrap_or_default())?;
         match self.propose(Body::DropSegments(DropSegments { table: table.incarnation, names, window_ms }))? {
             Outcome::Dropped { segments, .. } => Ok(segments),
             _ => Ok(0),

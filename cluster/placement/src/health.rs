@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cluster_catalog::realtime::partition_ordinal;
 use cluster_catalog::topology::{Node, Topology};
 use cluster_catalog::{Segment, State, Table};
-use cluster_types::NodeRole;
+use cluster_types::{Generation, NodeId, NodeRole};
 use serde::Serialize;
 
 use crate::{IsLoaded, Policy};
@@ -92,8 +93,7 @@ pub fn table_health(topology: &Topology, table: &Table, is_loaded: IsLoaded<'_>)
 pub fn zone_loss<'a>(state: &'a State, is_loaded: IsLoaded<'_>) -> BTreeMap<&'a str, Loss> {
     let mut zones: BTreeMap<_, _> =
         state.topology().nodes().map(|node| (node.zone.as_str(), Loss::default())).collect();
-    for (table, segment) in all_segments(state) {
-        let online = online(state.topology(), table, segment, is_loaded);
+    for (table, _, online) in online_units(state, is_loaded) {
         for (_, loss) in zones.iter_mut().filter(|(zone, _)| online.iter().all(|node| node.zone == **zone)) {
             loss.add(table);
         }
@@ -104,14 +104,27 @@ pub fn zone_loss<'a>(state: &'a State, is_loaded: IsLoaded<'_>) -> BTreeMap<&'a 
 /// The segments assigned to `server` that no other server has online.
 pub fn server_loss(state: &State, server: &Node, is_loaded: IsLoaded<'_>) -> Loss {
     let mut loss = Loss::default();
-    for (table, segment) in all_segments(state) {
-        if state.topology().replicas(table.incarnation, segment.ordinal).contains(&server.id)
-            && online(state.topology(), table, segment, is_loaded).iter().all(|node| node.id == server.id)
-        {
+    for (table, assigned, online) in online_units(state, is_loaded) {
+        if assigned.contains(&server.id) && online.iter().all(|node| node.id == server.id) {
             loss.add(table);
         }
     }
     loss
+}
+
+/// The assigned and the online servers of every segment and stream partition.
+fn online_units<'a>(
+    state: &'a State,
+    is_loaded: IsLoaded<'a>,
+) -> impl Iterator<Item = (&'a Table, &'a [NodeId], Vec<&'a Node>)> {
+    state.tables().flat_map(move |table| {
+        let partitions = table.stream().partitions().map(|of| (partition_ordinal(of.id), Generation(0)));
+        table.segments().map(|s| (s.ordinal, s.generation)).chain(partitions).map(move |(ordinal, generation)| {
+            let assigned = state.topology().replicas(table.incarnation, ordinal);
+            let online = assigned.iter().filter(|id| is_loaded(**id, table.incarnation, ordinal, generation));
+            (&**table, assigned, online.filter_map(|id| state.topology().node(*id)).collect())
+        })
+    })
 }
 
 /// The visible segments of all tables.

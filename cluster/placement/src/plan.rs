@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_catalog::command::ROWS_MAX;
+use cluster_catalog::realtime::{ordinal_partition, partition_ordinal, partition_slot};
 use cluster_catalog::topology::{Assign, SlotId, TableAssignment, Target};
 use cluster_catalog::{SegmentPartition, State, Table};
-use cluster_types::{Generation, NodeId, NodeRole, SegmentOrdinal};
+use cluster_types::{Generation, NodeId, NodeRole, SegmentOrdinal, TableType};
 
 use crate::picker::Picker;
 use crate::replicas::Replicator;
@@ -44,6 +45,10 @@ pub fn plan_table(state: &State, table: &Table, repair: Option<Repair<'_>>) -> P
     let current = state.topology().assignment(table.incarnation).cloned().unwrap_or_default();
     let (mut unassigned, mut listed, mut by_slot) = (Vec::new(), Vec::new(), BTreeMap::<_, Vec<_>>::new());
     for segment in generations.chunk_by(|a, b| a.ordinal == b.ordinal) {
+        if let Some(partition) = ordinal_partition(segment[0].ordinal) {
+            by_slot.entry(partition_slot(partition)).or_default().extend(segment);
+            continue;
+        }
         match current.target(segment[0].ordinal) {
             None => unassigned.push(&segment[0]),
             Some(Target::Servers(servers)) => listed.push((segment, servers.as_slice())),
@@ -59,11 +64,14 @@ pub fn plan_table(state: &State, table: &Table, repair: Option<Repair<'_>>) -> P
         planner.repair_segments(&listed, repair.is_loaded);
     }
     let repaired = planner.segments.len();
+    let unplaced_partitions = planner.place_partitions(&policy);
     match &policy.strategy {
+        // Its slots belong to the stream partitions.
+        _ if table.table_type() == TableType::Realtime => planner.place_balanced(&unassigned),
         Strategy::Balanced { .. } => planner.place_balanced(&unassigned),
         Strategy::ReplicaGroups(shape) => planner.place_in_slots(shape, &by_slot, &unassigned),
     }
-    let unplaced = unassigned.len() - (planner.segments.len() - repaired);
+    let unplaced = unplaced_partitions + unassigned.len() - (planner.segments.len() - repaired);
     Plan { unplaced, waiting: planner.waiting, commands: planner.commands(&current) }
 }
 
@@ -94,7 +102,14 @@ fn generations(table: &Table) -> Vec<SegmentGeneration<'_>> {
         let (ordinal, generation) = segment.ordinal.zip(segment.generation)?;
         Some(SegmentGeneration { ordinal, generation, partition: segment.partition.as_ref(), staged: true, stored })
     });
-    let mut all: Vec<_> = visible.chain(staged).collect();
+    let consuming = table.stream().partitions().map(|partition| SegmentGeneration {
+        ordinal: partition_ordinal(partition.id),
+        generation: Generation(0),
+        partition: None,
+        staged: false,
+        stored: true,
+    });
+    let mut all: Vec<_> = visible.chain(staged).chain(consuming).collect();
     all.sort_by_key(|segment| segment.ordinal);
     all
 }
@@ -152,7 +167,8 @@ impl<'a> Planner<'a> {
             return slots::mirror_sets(&self.slots).keys().flatten().for_each(|id| picker.add_load(*id, 1));
         };
         let mut loads = BTreeMap::new();
-        for id in listed.iter().flat_map(|(_, servers)| *servers) {
+        let consumers = self.table.stream().partitions().filter_map(|of| self.slots.get(&partition_slot(of.id)));
+        for id in listed.iter().flat_map(|(_, servers)| *servers).chain(consumers.flatten()) {
             *loads.entry(*id).or_default() += 1;
         }
         loads.into_iter().for_each(|(id, load)| picker.add_load(id, load));
@@ -201,6 +217,24 @@ impl<'a> Planner<'a> {
                 self.segments.push((ordinal, Target::Servers(servers)));
             }
         }
+    }
+
+    /// Gives each new stream partition a slot. Returns how many are left without one.
+    fn place_partitions(&mut self, policy: &Policy) -> usize {
+        let slots = self.table.stream().partitions().map(|partition| partition_slot(partition.id));
+        let new: Vec<_> = slots.filter(|slot| !self.slots.contains_key(slot)).collect();
+        if let (Strategy::ReplicaGroups(shape), Some(last)) = (&policy.strategy, new.last()) {
+            let partitions = last.partition as usize + 1;
+            let shape = ReplicaGroups { partitions, servers_per_partition: Some(1), ..shape.clone() };
+            slots::create_missing(&mut self.slots, &shape, &mut self.replicator);
+        } else {
+            for slot in &new {
+                let mut servers = self.replicator.place();
+                self.replicator.ensure_live(&mut servers);
+                self.slots.extend((!servers.is_empty()).then_some((*slot, servers)));
+            }
+        }
+        new.iter().filter(|slot| !self.slots.contains_key(slot)).count()
     }
 
     fn place_balanced(&mut self, unassigned: &[&SegmentGeneration<'_>]) {

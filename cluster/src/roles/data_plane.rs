@@ -107,6 +107,9 @@ impl DataPlane {
                 files.drop_files(tombstone)
             },
         );
+        if server.is_some() {
+            storage.spawn(distribution.clone().upload_consumed());
+        }
         let uploader = distribution.clone();
         storage.spawn(async move { uploader.backfill().await });
         DataPlane { leaves, distribution, observed, server }

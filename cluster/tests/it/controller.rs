@@ -134,7 +134,7 @@ fn tables_are_made_changed_and_dropped() {
     let mut realtime = config("t");
     realtime["tableType"] = json!("REALTIME");
     realtime["tableName"] = json!("t_REALTIME");
-    assert_eq!(node.post("/tables", &realtime).status, 501);
+    assert_eq!(node.post("/tables", &realtime).status, 400);
     assert_eq!(node.delete("/tables/t?type=offline&retention=0d").ok()["status"], "Tables: [t_OFFLINE] deleted");
     assert_eq!(node.get("/tables/t").status, 404);
     assert_eq!(node.failure("SELECT count(*) FROM t").0, 190);

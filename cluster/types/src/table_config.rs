@@ -287,7 +287,10 @@ impl TableConfig {
 
     /// Copies of each segment; 1 where nothing is said.
     pub fn replication(&self) -> Result<u32> {
-        match &self.segments_config.replication {
+        let per_partition = self.segments_config.other.get("replicasPerPartition");
+        let per_partition = per_partition.filter(|count| self.table_type == TableType::Realtime && !count.is_null());
+        let per_partition = per_partition.map(|count| count.as_str().map_or_else(|| count.to_string(), str::to_owned));
+        match per_partition.as_ref().or(self.segments_config.replication.as_ref()) {
             None => Ok(1),
             Some(text) => match text.trim().parse() {
                 Ok(count) if (1..=1_000).contains(&count) => Ok(count),

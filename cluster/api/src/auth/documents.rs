@@ -18,7 +18,8 @@ pub(super) struct Received {
     pub text: String,
     value: Value,
     schema: Option<Schema>,
-    table: Option<String>,
+    /// The offline or only table, then the real-time half.
+    tables: [Option<String>; 2],
 }
 
 fn bad(error: impl ToString) -> ApiError {
@@ -56,14 +57,15 @@ pub(super) async fn read(
     };
     let schema = schema.map(|schema| Schema::from_json(&schema)).transpose().map_err(bad)?;
     names.extend(schema.iter().map(|schema| schema.name().to_owned()));
-    let mut table = None;
-    for config in configs.into_iter().flatten() {
+    let mut tables = [None, None];
+    for (table, config) in tables.iter_mut().zip(configs) {
+        let Some(config) = config else { continue };
         let config = TableConfig::from_json(&config).map_err(bad)?;
         let name = config.name().map_err(bad)?;
         names.extend([name.raw(), config.schema_name().map_err(bad)?]);
-        table.get_or_insert(name.to_string());
+        *table = Some(name.to_string());
     }
-    Ok(Some(Received { names, kind, text, value, schema, table }))
+    Ok(Some(Received { names, kind, text, value, schema, tables }))
 }
 
 impl Received {
@@ -75,15 +77,20 @@ impl Received {
 
     /// The body for the handler.
     pub(super) fn with_secrets(mut self, state: &State) -> Result<Body, ApiError> {
-        let table = self.table.and_then(|name| state.table_by_name(&name));
-        let table: Value = table.and_then(|table| serde_json::from_str(table.document()).ok()).unwrap_or_default();
+        let [table, realtime]: [Value; 2] = self.tables.map(|name| {
+            let table = name.and_then(|name| state.table_by_name(&name));
+            table.and_then(|table| serde_json::from_str(table.document()).ok()).unwrap_or_default()
+        });
         let (config, stored) = match self.kind {
             Document::Schema => (None, Value::Null),
             Document::Table => (Some(&mut self.value), table),
             Document::SchemaAndTable => (self.value.get_mut("offline"), table),
             Document::ClusterConfig => (Some(&mut self.value), state.configs().collect()),
         };
-        let restored = config.map_or(Ok(false), |config| redact::restore("", config, &stored))?;
+        let mut restored = config.map_or(Ok(false), |config| redact::restore("", config, &stored))?;
+        if let Some(config) = self.value.get_mut("realtime").filter(|_| self.kind == Document::SchemaAndTable) {
+            restored |= redact::restore("", config, &realtime)?;
+        }
         Ok(if restored { self.value.to_string() } else { self.text }.into())
     }
 }

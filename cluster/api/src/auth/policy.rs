@@ -50,10 +50,14 @@ impl Route<'_> {
             ("POST", "/schemas/validate" | "/tables/validate" | "/tableConfigs/validate") => Access::Table(Read),
             ("POST", "/schemas" | "/tables" | "/tableConfigs" | "/tables/{tableName}/rows") => Access::Table(Create),
             ("PUT", "/schemas/{schemaName}" | "/tables/{tableName}" | "/tableConfigs/{tableName}")
-            | ("PUT", "/tables/{tableName}/state")
+            | ("POST", "/tables/{tableName}/pauseConsumption" | "/tables/{tableName}/resumeConsumption")
+            | ("POST", "/tables/{tableName}/forceCommit")
+            | ("POST" | "DELETE", "/tables/{tableName}/timeBoundary")
+            | ("PUT", "/tables/{tableName}/state" | "/tables/{tableName}/checkpoint")
             | ("POST", "/tables/{tableName}/segments/reload" | "/segments/{tableName}/reload")
             | ("POST", "/segments/{tableName}/{segmentName}/reload") => Access::Table(Update),
             ("DELETE", "/schemas/{schemaName}" | "/tables/{tableName}" | "/tableConfigs/{tableName}")
+            | ("POST", "/tables/{tableName}/resetOffsets")
             | ("DELETE", "/segments/{tableName}" | "/segments/{tableName}/{segmentName}")
             | ("POST", "/segments/{tableName}/delete" | "/tables/{tableName}/retention") => Access::Table(Delete),
 
@@ -112,6 +116,7 @@ fn read_access(path: &str) -> Access {
         "/tables" | "/tenants/{tenantName}/tables" | "/brokers" | "/v2/brokers" => Access::Listing("/tables"),
         "/rebalanceStatus/{jobId}" | "/tenants/rebalanceStatus/{jobId}" => Access::ReadAll,
         "/tenants/{tenantName}/rebalanceJobs" => Access::ReadAll,
+        "/tables/forceCommitStatus/{jobId}" => Access::ReadAll,
         "/schemas/info" => Access::Listing("/schemasInfo"),
         "/metrics" | "/databases" | "/leader/tables" | "/segments/segmentReloadStatus/{jobId}" => Access::ReadAll,
         "/cluster/status" | "/cluster/configs" | "/cluster/unusedSettings" | "/deleted/tables" => Access::ReadAll,

@@ -9,5 +9,6 @@ mod group;
 mod log_life;
 mod model;
 mod push;
+mod realtime;
 mod support;
 mod topology;

@@ -5,6 +5,7 @@ mod jobs;
 mod metrics;
 mod periodic;
 mod status;
+mod streams;
 mod supervise;
 
 use std::ops::Deref;
@@ -46,7 +47,7 @@ impl Coordinator {
 
     /// Runs until it is dropped. Blocking work goes to the runtime's blocking threads.
     pub async fn run(self: Arc<Self>) {
-        tokio::join!(self.supervise(), self.schedule_tasks());
+        tokio::join!(self.supervise(), self.schedule_tasks(), self.watch_streams());
     }
 
     pub fn state(&self) -> Arc<State> {

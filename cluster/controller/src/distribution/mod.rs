@@ -1,6 +1,7 @@
 //! The controller's side of replicated segments: `publish` runs a push, `rule` says when it may become visible, `files`
 //! reads segments that are stored elsewhere, and this file keeps the other nodes in step.
 
+mod consumed;
 mod files;
 mod publish;
 pub mod rule;
@@ -37,6 +38,7 @@ pub struct Distribution {
     objects: Arc<Objects>,
     observed: watch::Receiver<Arc<Observed>>,
     runtime: Handle,
+    pub(crate) streams: cluster_stream::Streams,
 }
 
 impl Distribution {
@@ -51,6 +53,7 @@ impl Distribution {
         runtime: Handle,
         drop_links: impl Fn(&Tombstone) -> io::Result<()> + Clone + Send + Sync + 'static,
     ) -> Arc<Distribution> {
+        let streams = cluster_stream::Streams::new(link.clone(), states.clone(), runtime.clone());
         let awaited = states.clone();
         link.serve_json(&AWAIT_INDEX, move |_, index: u64| {
             let state = state_at(awaited.clone(), index);
@@ -75,7 +78,7 @@ impl Distribution {
                 purged.map_err(|error| RpcError::Failed(error.to_string()))
             }
         });
-        Arc::new(Distribution { catalog, link, objects, observed, runtime })
+        Arc::new(Distribution { catalog, link, objects, observed, runtime, streams })
     }
 
     /// Calls every node that has one of `roles`, and returns one line per node that is down or failed.

@@ -68,6 +68,7 @@ impl Controller {
             }
             segments.push((segment.id, self.read_deleted(table, &schema, segment)?));
         }
+        crate::realtime::rules::check_added(table, names.into_iter())?;
         if !dry_run {
             for batch in segments.chunks(ROWS_MAX) {
                 self.propose(Body::Deletion(Deletion::UndeleteSegments {
@@ -97,7 +98,7 @@ impl Controller {
         }
         let file = SegmentFile { name: name.to_owned(), path, checked: true };
         let verified = Verified { file, segment, bytes, slot, key: key.to_owned(), inputs: Vec::new() };
-        let entry = new_segment(&verified, schema, table.config()?.segments_config.time_column_name.as_deref())?;
+        let entry = new_segment(&verified, schema, self.ranged_time_column(table, schema)?)?;
         Ok(NewSegment { ordinal: None, generation: None, ..entry })
     }
 }

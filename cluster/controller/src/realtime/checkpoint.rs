@@ -1,0 +1,99 @@
+//! The stream state that a backup saves with a table's segments.
+
+use crate::assign::{is_stale, propose};
+use crate::{Controller, Error, Result};
+use cluster_catalog::Table;
+use cluster_catalog::command::ROWS_MAX;
+use cluster_catalog::realtime::{
+    NewPartition, Position, RealtimeChange, RestoredSegment, SegmentOffsets, partition_slot,
+};
+use cluster_catalog::topology::{Assign, Target, TopologyChange};
+use cluster_types::TableIncarnation;
+use cluster_types::stream_config::StreamConfig;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The committed segments of one table version, and the offsets that follow them.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Checkpoint {
+    /// By name. A pushed segment has no offsets.
+    pub segments: BTreeMap<String, Option<SegmentOffsets>>,
+    pub partitions: Vec<NewPartition>,
+    pub paused: bool,
+    pub time_boundary_ms: Option<i64>,
+}
+
+impl Checkpoint {
+    pub fn of(table: &Table) -> Checkpoint {
+        let stream = table.stream();
+        let partitions = stream.partitions().map(|partition| {
+            let next = partition.first_open();
+            NewPartition { id: partition.id, sequence: next.sequence, start: next.start.clone() }
+        });
+        Checkpoint {
+            segments: table.segments().map(|s| (s.name.to_string(), stream.offsets(s.ordinal))).collect(),
+            partitions: partitions.collect(),
+            paused: stream.pause().is_some(),
+            time_boundary_ms: stream.time_boundary_ms(),
+        }
+    }
+}
+
+impl Controller {
+    /// Continues from a checkpoint in a table that was created paused and has received the checkpoint's segments.
+    pub fn restore_checkpoint(&self, table: &Table, checkpoint: Checkpoint) -> Result<()> {
+        let Checkpoint { segments, mut partitions, paused, time_boundary_ms } = checkpoint;
+        if table.stream().pause().is_none() || table.stream().partitions().len() > 0 {
+            return Err(Error::Invalid(format!("table `{}` has started; create it with paused=true", table.name)));
+        }
+        let keyed = table.config()?.has_primary_key_index();
+        let next: BTreeMap<_, _> = partitions.iter().map(|partition| (partition.id, partition.sequence)).collect();
+        let precedes = |of: SegmentOffsets| next.get(&of.partition).is_some_and(|next| of.sequence < *next);
+        if segments.len() != table.segment_count()
+            || next.len() != partitions.len()
+            || !segments.iter().all(|(name, of)| table.segment(name).is_some() && of.map_or(!keyed, precedes))
+        {
+            return Err(Error::Invalid(format!("the checkpoint does not match the segments of `{}`", table.name)));
+        }
+        if StreamConfig::of(table.config()?)?.is_embedded() {
+            // The new table has a new, empty log.
+            partitions.iter_mut().for_each(|partition| partition.start = Position::default());
+        }
+        let id = table.incarnation;
+        let consumed = segments.into_iter().filter_map(|(name, of)| Some(RestoredSegment { name, offsets: of? }));
+        for batch in consumed.collect::<Vec<_>>().chunks(ROWS_MAX) {
+            self.change_stream(RealtimeChange::Adopt { table: id, segments: batch.to_vec() })?;
+        }
+        self.change_stream(RealtimeChange::SetTimeBoundary { table: id, time_ms: time_boundary_ms })?;
+        self.change_stream(RealtimeChange::AddPartitions { table: id, partitions })?;
+        crate::assign::assign_table(&*self.catalog, id)?;
+        while let Some(assign) = self.next_move_to_consumers(id) {
+            match propose(&*self.catalog, TopologyChange::Assign(assign)) {
+                Err(error) if is_stale(&error) => self.catalog.barrier()?,
+                result => result?,
+            }
+        }
+        if let Some(cluster) = self.distribution() {
+            cluster.await_consumers(id);
+        }
+        if paused { Ok(()) } else { self.change_stream(RealtimeChange::Resume { table: id }) }
+    }
+
+    fn next_move_to_consumers(&self, id: TableIncarnation) -> Option<Assign> {
+        let state = self.state();
+        let (table, assignment) = (state.table(id)?, state.topology().assignment(id)?);
+        let moves = table.segments().filter_map(|segment| {
+            let slot = Target::Slot(partition_slot(table.stream().offsets(segment.ordinal)?.partition));
+            (assignment.target(segment.ordinal) != Some(&slot)).then_some((segment.ordinal, slot))
+        });
+        let segments: Vec<_> = moves.take(ROWS_MAX).collect();
+        (!segments.is_empty()).then(|| Assign {
+            table: id,
+            if_version: assignment.version(),
+            slots: Vec::new(),
+            segments,
+        })
+    }
+}

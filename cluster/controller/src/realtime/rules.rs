@@ -1,0 +1,139 @@
+//! Refuses the configs and changes that would make a real-time or hybrid table return wrong rows.
+
+use crate::{Controller, Error, Result};
+use cluster_catalog::{State, Table};
+use cluster_ingest::TimeColumn;
+use cluster_types::stream_config::StreamConfig;
+use cluster_types::{Schema, TableConfig, TableType};
+use std::collections::BTreeSet;
+
+impl Controller {
+    /// Checks a config against its stream settings, its stored version and the table's other half.
+    pub(crate) fn check_realtime(&self, config: &TableConfig, schema: &Schema) -> Result<()> {
+        let (state, name) = (self.state(), config.name()?);
+        if config.table_type == TableType::Realtime {
+            state.require_level(2, "real-time tables").map_err(cluster_catalog::Error::from)?;
+            cluster_stream::Decoder::new(&StreamConfig::of(config)?, schema, config, self.transforms.clone())?;
+            fixed_settings(config, schema)?;
+            if let Some(stored) = state.table_by_name(&name.to_string()) {
+                check_change(&state, stored, config, schema)?;
+            }
+        }
+        let other = if config.table_type == TableType::Offline { TableType::Realtime } else { TableType::Offline };
+        let Some(other) = state.table_by_name(&name.with_type(other).to_string()) else { return Ok(()) };
+        self.check_halves(config, other.config()?, schema)?;
+        match other.segments().find(|segment| segment.rows > 0 && segment.max_time_ms.is_none()) {
+            Some(segment) if other.table_type() == TableType::Offline && !is_hybrid(&state, other) => {
+                Err(Error::Invalid(format!(
+                    "segment `{}` has no time range, which the time boundary needs; push it again, with the table's \
+                     retention unset if the time column has a date pattern",
+                    segment.name
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that two configs can be the halves of one hybrid table.
+    pub fn check_halves(&self, one: &TableConfig, other: &TableConfig, schema: &Schema) -> Result<()> {
+        let column = &one.segments_config.time_column_name;
+        let needed = if one.schema_name()? != other.schema_name()? {
+            "the same schema"
+        } else if column.is_none() || *column != other.segments_config.time_column_name {
+            "the same segmentsConfig.timeColumnName"
+        } else if column.as_ref().and_then(|name| TimeColumn::of(schema.column(name)?)).is_none() {
+            "a time column that sorts by time: TIMESTAMP, a numeric EPOCH, or a date pattern from the year down"
+        } else if one.upsert(schema)?.is_some() || other.upsert(schema)?.is_some() {
+            "no upsertConfig, because the stream cannot replace offline rows"
+        } else {
+            return Ok(());
+        };
+        Err(Error::Invalid(format!("the OFFLINE and REALTIME halves of `{}` need {needed}", one.name()?.raw())))
+    }
+}
+
+pub(crate) fn is_hybrid(state: &State, table: &Table) -> bool {
+    state.resolve(&table.raw_name()).len() == 2
+}
+
+/// The settings that give the stored rows and offsets their meaning.
+fn fixed_settings(config: &TableConfig, schema: &Schema) -> Result<impl PartialEq + use<>> {
+    let names = |columns: &[usize]| columns.iter().map(|at| schema.columns()[*at].name.clone()).collect::<Vec<_>>();
+    let upsert = config.upsert(schema)?.map(|of| {
+        (of.partial, names(&of.key_columns), names(&of.comparison_columns), names(of.delete_column.as_slice()))
+    });
+    let dedup = config.dedup(schema)?.map(|of| names(&of.key_columns));
+    Ok((StreamConfig::of(config)?.is_embedded(), upsert, dedup))
+}
+
+fn check_change(state: &State, stored: &Table, config: &TableConfig, schema: &Schema) -> Result<()> {
+    let Some(row) = state.schema(&stored.schema) else { return Ok(()) };
+    if fixed_settings(stored.config()?, row.schema()?)? == fixed_settings(config, schema)? {
+        return Ok(());
+    }
+    Err(Error::Invalid(format!(
+        "the stream type, upsert mode, dedup, primary key, comparison columns and delete column of `{}` cannot change; \
+         create a new table",
+        stored.name
+    )))
+}
+
+pub(crate) fn check_schema_change(state: &State, schema: &Schema) -> Result<()> {
+    let mut users = state.tables().filter(|table| table.schema == schema.name() && is_keyed(table));
+    users.try_for_each(|table| check_change(state, table, table.config()?, schema))
+}
+
+fn is_keyed(table: &Table) -> bool {
+    table.config().is_ok_and(TableConfig::has_primary_key_index)
+}
+
+/// Checks segments that do not come from the stream. A restore adds them before the table has partitions.
+pub(crate) fn check_added<'a>(table: &Table, mut names: impl Iterator<Item = &'a str>) -> Result<()> {
+    if is_keyed(table) && (table.stream().partitions().len() > 0 || table.stream().pause().is_none()) {
+        return Err(Error::Invalid(format!(
+            "table `{}` keeps one row per primary key, so its rows must come through its stream",
+            table.name
+        )));
+    }
+    names.try_for_each(|name| check_committed(table, name))
+}
+
+pub(super) fn check_first_start(table: &Table) -> Result<()> {
+    if table.segment_count() == 0 {
+        return Ok(());
+    }
+    Err(Error::Invalid(format!(
+        "table `{}` has segments but no offsets, as after an interrupted restore; run `gamay restore --replace`",
+        table.name
+    )))
+}
+
+fn check_committed(table: &Table, name: &str) -> Result<()> {
+    if table.stream().partitions().flat_map(|partition| partition.open_segments()).all(|open| open.name != name) {
+        return Ok(());
+    }
+    Err(Error::Invalid(format!("segment `{name}` is still consuming; run `gamay stream commit` first")))
+}
+
+pub(crate) fn check_dropped(table: &Table, names: &[String]) -> Result<()> {
+    names.iter().try_for_each(|name| check_committed(table, name))?;
+    match blocked_by_older(table, names).first() {
+        None => Ok(()),
+        Some(name) => Err(Error::Invalid(format!(
+            "deleting segment `{name}` would bring back rows that it replaced; delete the older segments of its partition too"
+        ))),
+    }
+}
+
+/// Those of `names` that must stay because an older segment of their partition stays.
+pub(crate) fn blocked_by_older<'a>(table: &'a Table, names: &[String]) -> BTreeSet<&'a str> {
+    if !is_keyed(table) {
+        return BTreeSet::new();
+    }
+    let going: BTreeSet<&str> = names.iter().map(String::as_str).collect();
+    let after_first_kept = table.stream().partitions().flat_map(|partition| {
+        let segments = table.stream().committed(partition.id).filter_map(|(at, _)| table.segment_by_ordinal(at));
+        segments.map(|segment| &*segment.name).skip_while(|name| going.contains(name))
+    });
+    after_first_kept.filter(|name| going.contains(name)).collect()
+}
