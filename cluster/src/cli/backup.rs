@@ -9,10 +9,13 @@
 //! A file's name is what it holds, so that a second backup into the same folder copies only what is new.
 
 use super::backup_folder::{self, MANIFEST, Manifest, SavedSegment, TABLE_FILE, read_table, remove_others, write};
+use super::backup_stream;
 use super::client::{self, Client, encode};
 use super::look::{ask, literal};
 use super::sql::counted;
 use anyhow::{Context, Result, bail};
+use cluster_controller::realtime::Checkpoint;
+use cluster_types::TableType;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs;
@@ -71,7 +74,7 @@ pub struct RestoreArgs {
 
 pub fn backup(args: BackupArgs) -> Result<()> {
     let (controller, broker) = (Client::controller(&args.controller)?, Client::broker(&args.broker)?);
-    let all = ask(&broker, "SELECT name FROM system.tables ORDER BY name")?;
+    let all = ask(&broker, "SELECT DISTINCT name FROM system.tables ORDER BY name")?;
     let all: Vec<String> = all.texts(0).map(str::to_owned).collect();
     let names = chosen(all.clone(), &args.table)?;
     let info = controller.get("/cluster/info")?.success()?;
@@ -83,8 +86,9 @@ pub fn backup(args: BackupArgs) -> Result<()> {
     }
     let _lock = if args.dry_run { None } else { Some(backup_folder::lock(&args.folder)?) };
     let previous = Manifest::read(&args.folder)?.unwrap_or_else(|| Manifest::new(cluster, BTreeMap::new()));
-    let live =
-        |table: &str| if all.iter().any(|name| name == table) { list(&controller, table) } else { Ok(Vec::new()) };
+    let live = |table: &str| {
+        if all.iter().any(|name| name == table) { list(&controller, table, TableType::Offline) } else { Ok(Vec::new()) }
+    };
     if !previous.belongs_to(cluster, &args.folder, live)? {
         bail!(
             "{} holds a backup of another cluster than {cluster}; use a new folder, or load it with `gamay restore`",
@@ -92,21 +96,24 @@ pub fn backup(args: BackupArgs) -> Result<()> {
         );
     }
     let (mut tables, mut configs) = (BTreeMap::new(), Vec::new());
+    let mut checkpoints = previous.checkpoints.clone();
     let mut copied = 0;
     for name in names {
         let folder = args.folder.join(&name);
         let documents = || controller.get_with_secrets(&format!("/tableConfigs/{}", encode(&name)))?.success();
+        let halves = documents()?;
         if !previous.tables.contains_key(&name) {
-            backup_folder::check_unclaimed(&folder, &documents()?)?;
+            backup_folder::check_unclaimed(&folder, &halves)?;
         }
         if !args.dry_run {
             fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;
+            backup_stream::commit_embedded(&controller, &name, &halves)?;
         }
         let mut attempts = 0;
-        let (segments, bytes) = loop {
+        let (segments, checkpoint, bytes) = loop {
             attempts += 1;
             // A push may replace segments while they are copied: then the table is looked at again.
-            match copy(&controller, &name, &folder, args.dry_run) {
+            match copy(&controller, &name, &halves, &folder, args.dry_run) {
                 Err(error) if attempts == 3 => {
                     return Err(error.context(format!("copy table `{name}` (--table selects others)")));
                 }
@@ -115,6 +122,8 @@ pub fn backup(args: BackupArgs) -> Result<()> {
             }
         };
         copied += bytes;
+        checkpoints.remove(&name);
+        checkpoints.extend(checkpoint.map(|checkpoint| (name.clone(), checkpoint)));
         // Read after the segments, so that the schema has all their columns.
         configs.push((folder, documents()?));
         tables.insert(name, segments);
@@ -131,7 +140,7 @@ pub fn backup(args: BackupArgs) -> Result<()> {
     merged.extend(manifest.tables.clone());
     if !args.dry_run {
         configs.iter().try_for_each(|(folder, documents)| write(folder, TABLE_FILE, documents))?;
-        write(&args.folder, MANIFEST, &Manifest::new(cluster, merged))?;
+        write(&args.folder, MANIFEST, &Manifest::new(cluster, merged).with_checkpoints(checkpoints))?;
         for (name, segments) in &manifest.tables {
             remove_others(&args.folder.join(name), segments)?;
         }
@@ -139,8 +148,8 @@ pub fn backup(args: BackupArgs) -> Result<()> {
     report(&manifest, copied, &args.folder, args.json, if args.dry_run { "would copy" } else { "copied" })
 }
 
-fn list(controller: &Client, table: &str) -> Result<Vec<SavedSegment>> {
-    let listed = controller.get(&format!("/segments/{}/metadata?type=OFFLINE", encode(table)))?.success()?;
+fn list(controller: &Client, table: &str, half: TableType) -> Result<Vec<SavedSegment>> {
+    let listed = controller.get(&format!("/segments/{}/metadata?type={half}", encode(table)))?.success()?;
     let number = |value: &Value| value.as_str().and_then(|text| text.parse().ok());
     let mut segments = Vec::new();
     for (name, segment) in listed.as_object().context("the controller's list of segments is damaged")? {
@@ -150,6 +159,7 @@ fn list(controller: &Client, table: &str) -> Result<Vec<SavedSegment>> {
                 digest: segment["segment.crc"].as_str()?.to_owned(),
                 rows: number(&segment["segment.total.docs"])?,
                 bytes: number(&segment["segment.size.in.bytes"])?,
+                realtime: half == TableType::Realtime,
                 inputs: serde_json::from_value(segment["inputDigests"].clone()).ok()?,
             })
         };
@@ -159,8 +169,19 @@ fn list(controller: &Client, table: &str) -> Result<Vec<SavedSegment>> {
 }
 
 /// Copies what the folder does not have; gives the segments of one moment and the bytes that were copied.
-fn copy(controller: &Client, table: &str, folder: &Path, dry_run: bool) -> Result<(Vec<SavedSegment>, u64)> {
-    let segments = list(controller, table)?;
+fn copy(
+    controller: &Client,
+    table: &str,
+    halves: &Value,
+    folder: &Path,
+    dry_run: bool,
+) -> Result<(Vec<SavedSegment>, Option<Checkpoint>, u64)> {
+    let realtime = |_| backup_stream::checkpoint(controller, table, || list(controller, table, TableType::Realtime));
+    let (checkpoint, segments) = halves.get("realtime").map(realtime).transpose()?.unzip();
+    let mut segments = segments.unwrap_or_default();
+    if halves.get("offline").is_some() {
+        segments.extend(list(controller, table, TableType::Offline)?);
+    }
     let mut copied = 0;
     for segment in &segments {
         let file = segment.file(folder);
@@ -173,13 +194,14 @@ fn copy(controller: &Client, table: &str, folder: &Path, dry_run: bool) -> Resul
         copied += segment.bytes;
         if !dry_run {
             let part = file.with_extension("part");
-            controller.get_file(&format!("/segments/{}/{}", encode(table), encode(&segment.name)), &part)?;
+            let half = if segment.realtime { TableType::Realtime } else { TableType::Offline };
+            controller.get_file(&format!("/segments/{}_{half}/{}", encode(table), encode(&segment.name)), &part)?;
             // Every byte: a backup of damaged data is none.
             segment.verify(&part)?;
             fs::rename(&part, &file).with_context(|| format!("name {}", file.display()))?;
         }
     }
-    Ok((segments, copied))
+    Ok((segments, checkpoint, copied))
 }
 
 pub fn restore(args: RestoreArgs) -> Result<()> {
@@ -208,21 +230,43 @@ pub fn restore(args: RestoreArgs) -> Result<()> {
     for (name, segments) in &manifest.tables {
         sent += segments.iter().map(|segment| segment.bytes).sum::<u64>();
         if !args.dry_run {
-            let exists = there.contains(name);
-            send(&controller, name, &args.folder.join(name), segments, exists)
+            send(&controller, name, &args.folder.join(name), segments, manifest.checkpoints.get(name))
                 .with_context(|| format!("restore table `{name}`"))?;
         }
     }
     report(&manifest, sent, &args.folder, args.json, if args.dry_run { "would restore" } else { "restored" })
 }
 
-fn send(controller: &Client, table: &str, folder: &Path, segments: &[SavedSegment], exists: bool) -> Result<()> {
-    let documents = read_table(folder)?;
-    if exists {
-        controller.put(&format!("/tableConfigs/{}", encode(table)), &documents)?.success()?;
-    } else {
-        controller.post("/tableConfigs", &documents)?.success()?;
+fn send(
+    controller: &Client,
+    table: &str,
+    folder: &Path,
+    segments: &[SavedSegment],
+    checkpoint: Option<&Checkpoint>,
+) -> Result<()> {
+    let (documents, path) = (read_table(folder)?, format!("/tableConfigs/{}", encode(table)));
+    if documents.get("realtime").is_some() != checkpoint.is_some() {
+        bail!("its {TABLE_FILE} and {MANIFEST} disagree about its REALTIME half; run the backup again");
     }
+    if checkpoint.is_some() {
+        backup_stream::drop_existing(controller, table, &documents)?;
+    }
+    let (exists, paused) = (controller.get(&path)?.status != 404, checkpoint.map_or("", |_| "?paused=true"));
+    if exists {
+        controller.put(&format!("{path}{paused}"), &documents)?.success()?;
+    } else {
+        controller.post(&format!("/tableConfigs{paused}"), &documents)?.success()?;
+    }
+    let (realtime, offline): (Vec<_>, Vec<_>) = segments.iter().cloned().partition(|segment| segment.realtime);
+    if documents.get("offline").is_some() {
+        push(controller, &format!("{table}_OFFLINE"), folder, &offline, exists)?;
+    }
+    let Some(checkpoint) = checkpoint else { return Ok(()) };
+    push(controller, &format!("{table}_REALTIME"), folder, &realtime, false)?;
+    backup_stream::restore(controller, table, checkpoint)
+}
+
+fn push(controller: &Client, table: &str, folder: &Path, segments: &[SavedSegment], exists: bool) -> Result<()> {
     if segments.is_empty() && !exists {
         return Ok(());
     }

@@ -3,6 +3,7 @@
 use crate::controller::push;
 use anyhow::{Context, Result, bail};
 use cluster_base::data_dir::sync_dir;
+use cluster_controller::realtime::Checkpoint;
 use cluster_deepstore::Expected;
 use cluster_types::hex;
 use serde::{Deserialize, Serialize};
@@ -15,7 +16,8 @@ use std::path::{Path, PathBuf};
 
 pub(super) const MANIFEST: &str = "backup.json";
 pub(super) const TABLE_FILE: &str = "table.json";
-const VERSION: u32 = 1;
+/// Version 2 adds real-time tables. A backup without them is still written as version 1.
+const VERSION: u32 = 2;
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -26,6 +28,8 @@ pub(super) struct Manifest {
     /// Absent in backups of the first release.
     cluster_id: Option<String>,
     pub(super) tables: BTreeMap<String, Vec<SavedSegment>>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) checkpoints: BTreeMap<String, Checkpoint>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +40,8 @@ pub(super) struct SavedSegment {
     pub(super) bytes: u64,
     /// Digests of its input files, which the node refuses to load again.
     pub(super) inputs: Vec<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) realtime: bool,
 }
 
 impl SavedSegment {
@@ -53,7 +59,12 @@ impl SavedSegment {
 impl Manifest {
     pub(super) fn new(cluster: &str, tables: BTreeMap<String, Vec<SavedSegment>>) -> Manifest {
         let gamay = env!("CARGO_PKG_VERSION").to_owned();
-        Manifest { version: VERSION, gamay, cluster_id: Some(cluster.to_owned()), tables }
+        Manifest { version: 1, gamay, cluster_id: Some(cluster.to_owned()), tables, checkpoints: BTreeMap::new() }
+    }
+
+    pub(super) fn with_checkpoints(self, mut checkpoints: BTreeMap<String, Checkpoint>) -> Manifest {
+        checkpoints.retain(|table, _| self.tables.contains_key(table));
+        Manifest { version: if checkpoints.is_empty() { 1 } else { VERSION }, checkpoints, ..self }
     }
 
     pub(super) fn read(folder: &Path) -> Result<Option<Manifest>> {

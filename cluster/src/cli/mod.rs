@@ -5,6 +5,7 @@
 pub mod answer;
 pub mod backup;
 mod backup_folder;
+mod backup_stream;
 pub mod client;
 mod cluster;
 mod connection;
@@ -29,6 +30,7 @@ mod sql_quic;
 pub mod start;
 mod start_flags;
 pub mod status;
+mod stream;
 pub mod table;
 mod undelete;
 mod unused_settings;
@@ -56,6 +58,7 @@ enum Command {
     Sql(sql::SqlArgs),
     Ingest(ingest::IngestArgs),
     Segment(segment::SegmentArgs),
+    Stream(stream::StreamArgs),
     Table(table::TableArgs),
     /// Short for `gamay table list`
     Tables(table::ListArgs),
@@ -109,6 +112,7 @@ pub fn main() -> ExitCode {
         Command::Sql(args) => sql::run(args),
         Command::Ingest(args) => ingest::run(args),
         Command::Segment(args) => segment::run(args),
+        Command::Stream(args) => stream::run(args),
         Command::Table(args) => table::run(args),
         Command::Tables(args) => table::list(args),
         Command::Status(args) => status::run(args),

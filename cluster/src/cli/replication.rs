@@ -25,12 +25,17 @@ pub(super) struct ReplicationArgs {
 
 pub(super) fn run(args: ReplicationArgs) -> Result<()> {
     let (controller, path) = (Client::controller(&args.controller)?, format!("/tables/{}", encode(&args.table)));
-    let mut config = controller.get(&path)?.success()?["OFFLINE"].take();
-    ensure!(config.is_object(), "there is no table `{}`; `gamay tables` lists them", args.table);
-    config["segmentsConfig"]["replication"] = args.replicas.to_string().into();
-    let response =
-        if args.dry_run { controller.post("/tables/validate", &config) } else { controller.put(&path, &config) };
-    response?.success()?;
+    let mut halves = controller.get(&path)?.success()?;
+    ensure!(halves.is_object(), "there is no table `{}`; `gamay tables` lists them", args.table);
+    for config in halves.as_object_mut().into_iter().flat_map(|halves| halves.values_mut()) {
+        config["segmentsConfig"]["replication"] = args.replicas.to_string().into();
+        if let Some(count) = config["segmentsConfig"].get_mut("replicasPerPartition") {
+            *count = args.replicas.to_string().into();
+        }
+        let response =
+            if args.dry_run { controller.post("/tables/validate", config) } else { controller.put(&path, config) };
+        response?.success()?;
+    }
     if args.json {
         println!("{}", json!({"table": args.table, "replication": args.replicas, "dryRun": args.dry_run}));
     } else {

@@ -25,6 +25,7 @@ pub fn run(args: StatusArgs) -> Result<()> {
         .next()
         .context("the node does not know itself")?;
     let tables = ask(&broker, "SELECT * FROM system.tables ORDER BY name")?.objects();
+    let partitions = super::stream::partitions(&broker, &tables)?;
     let shards = ask(&broker, "SELECT * FROM system.shards ORDER BY shard")?.objects();
     let broken =
         ask(&broker, "SELECT table_name, name, error FROM system.segments WHERE error IS NOT NULL ORDER BY 1, 2")?;
@@ -34,6 +35,7 @@ pub fn run(args: StatusArgs) -> Result<()> {
         let status = json!({
             "node": node,
             "tables": tables,
+            "partitions": partitions,
             "shards": shards,
             "unavailableSegments": broken.objects(),
             "runningQueries": running.objects(),
@@ -74,6 +76,7 @@ pub fn run(args: StatusArgs) -> Result<()> {
         counted(total("segments"), "segment"),
         bytes(total("bytes"))
     );
+    super::stream::summaries(&partitions).for_each(|line| println!("stream      {line}"));
     println!("queries     {} running", running.objects().len());
     for line in text("notes").lines() {
         println!("note        {line}");
@@ -86,7 +89,9 @@ pub fn run(args: StatusArgs) -> Result<()> {
             table["retention_held_segments"], table["segments"]
         );
     }
-    if broken.is_empty() && total("retention_held_segments") == 0 {
+    let stream_problems = super::stream::problems(&partitions);
+    stream_problems.iter().for_each(|problem| println!("degraded    {problem}"));
+    if broken.is_empty() && stream_problems.is_empty() && total("retention_held_segments") == 0 {
         println!("degraded    nothing");
     } else if !broken.is_empty() {
         println!("degraded    segments that cannot be asked:\n");

@@ -78,6 +78,9 @@ impl TablePlan {
         }
         let documents = found.success()?;
         let schema = given_schema.map_or_else(|| Schema::from_json(&documents["schema"].to_string()), Ok)?;
+        if given_config.is_none() && documents["offline"].is_null() {
+            bail!("table `{raw_name}` consumes a stream; use --follow, or add an OFFLINE half with --table-config");
+        }
         let config = given_config.map_or_else(|| TableConfig::from_json(&documents["offline"].to_string()), Ok)?;
         if let Some(replicas) = args.replication
             && replicas != config.replication()?

@@ -1,0 +1,56 @@
+//! What a backup of a real-time table has in addition to segments: the offsets that follow them.
+
+use super::backup_folder::SavedSegment;
+use super::client::{Client, encode};
+use anyhow::{Context, Result, ensure};
+use cluster_controller::realtime::Checkpoint;
+use cluster_types::TableConfig;
+use cluster_types::stream_config::StreamConfig;
+use serde_json::{Value, json};
+
+const COMMIT_SECONDS: u64 = 60;
+
+/// After a restore Kafka delivers the uncommitted rows again, but the embedded log is not part of a backup.
+pub(super) fn commit_embedded(controller: &Client, table: &str, documents: &Value) -> Result<()> {
+    let Some(config) = documents.get("realtime") else { return Ok(()) };
+    if StreamConfig::of(&TableConfig::from_json(&config.to_string())?)?.is_embedded()
+        && let Err(error) = super::stream::commit(controller, table, &[], COMMIT_SECONDS)
+    {
+        eprintln!("warning: the backup of `{table}` lacks its uncommitted rows: {error:#}");
+    }
+    Ok(())
+}
+
+/// The checkpoint of a table and exactly its segments. `list` must read the segments when it is called.
+pub(super) fn checkpoint(
+    controller: &Client,
+    table: &str,
+    list: impl FnOnce() -> Result<Vec<SavedSegment>>,
+) -> Result<(Checkpoint, Vec<SavedSegment>)> {
+    let checkpoint = controller.get(&path(table))?.success()?;
+    let checkpoint: Checkpoint = serde_json::from_value(checkpoint).context("read the table's offsets")?;
+    let mut segments = list()?;
+    segments.retain(|segment| checkpoint.segments.contains_key(&segment.name));
+    ensure!(segments.len() == checkpoint.segments.len(), "segments were deleted during the backup");
+    Ok((checkpoint, segments))
+}
+
+/// A table's offsets cannot be replaced while it consumes. `gamay table undelete` can bring the dropped one back.
+pub(super) fn drop_existing(controller: &Client, table: &str, documents: &Value) -> Result<()> {
+    let path = format!("/tables/{}_REALTIME", encode(table));
+    if controller.get(&path)?.status != 404 {
+        controller.post("/tableConfigs/validate", documents)?.success()?;
+        // The schema is refused if it has gained columns since the backup, and that must happen before the drop.
+        controller.post("/schemas?override=true", &documents["schema"])?.success()?;
+        controller.delete(&path)?.success()?;
+    }
+    Ok(())
+}
+
+pub(super) fn restore(controller: &Client, table: &str, checkpoint: &Checkpoint) -> Result<()> {
+    controller.put(&path(table), &json!(checkpoint))?.success().map(drop)
+}
+
+fn path(table: &str) -> String {
+    format!("/tables/{}/checkpoint", encode(table))
+}
