@@ -8,6 +8,7 @@
 //!   io (pages) ───────┘ memory (budgets)
 //! ```
 
+mod consuming;
 pub mod error;
 pub mod exec;
 pub mod io;
@@ -18,13 +19,15 @@ pub mod source;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+pub use consuming::{ConsumingSegment, ConsumingSnapshot};
 pub use error::{Error, Result};
 pub use exec::explain::explain;
 pub use exec::request::{CancelToken, LeafAnswer, LeafRequest, LeafStats, OperatorProfile, TableSnapshot};
+pub use exec::{DictionaryStats, read_rows};
 pub use io::{Advice, Residency, SpillSpace};
 pub use memory::{GamayAllocator, process_bytes};
 pub use rt::{Executor, ShardOptions, Shards, run_on, usable_cpus, yield_to_edge};
-pub use source::{BatchSource, RowSource, SegmentHandle, SegmentKey};
+pub use source::{BatchSource, RowSource, SegmentHandle, SegmentKey, Validity};
 
 /// Locks a mutex whose data is whole between any two statements, so that a panic elsewhere does not matter.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

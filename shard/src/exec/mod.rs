@@ -25,6 +25,9 @@ mod query;
 mod star_tree;
 mod top_n;
 
+pub(crate) use column::read;
+pub use column::read::read_rows;
 pub use column::selection;
 pub use driver::explain;
+pub use query::global_dictionary::DictionaryStats;
 pub use query::request;

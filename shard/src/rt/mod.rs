@@ -24,6 +24,7 @@ use crate::error::{Error, Result};
 use crate::io::PagePool;
 use crate::io::reads::PreadPool;
 use crate::io::room::Room;
+use crate::source::SegmentHandle;
 use affinity::Berth;
 use bell::Bell;
 use callers::Callers;
@@ -32,7 +33,7 @@ use pace::Pace;
 use shard_plan::Registry;
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::{Duration, Instant};
 use task::{Class, Work};
 
@@ -50,6 +51,9 @@ pub enum Executor {
 
 /// About what it takes to wake a shard and to be woken by it.
 const CALLER_TIME: Duration = Duration::from_micros(60);
+
+/// Memory limit of the global dictionaries when resident segments have none.
+const DICTIONARY_BYTES: u64 = 1 << 30;
 
 /// Called with the shard's number and the panic's text when a shard dies.
 pub type DeathCallback = Arc<dyn Fn(usize, &str) + Send + Sync>;
@@ -189,7 +193,18 @@ struct Running {
     executor: Executor,
 }
 
+/// Query state that outlives snapshots and prepares for new segments. Its type belongs to a higher layer.
+pub(crate) trait SegmentCache: std::any::Any + Send + Sync {
+    /// May block.
+    fn segment_opened(&self, segment: &SegmentHandle);
+}
+
 pub(crate) struct Inner {
+    pub segment_cache: OnceLock<Arc<dyn SegmentCache>>,
+    /// Memory limit of the global dictionaries.
+    pub dictionary_bytes: u64,
+    /// For threads that start later, which would inherit the affinity of a pinned one.
+    pub background_cpus: Vec<usize>,
     running: Running,
     pub registry: Arc<Registry>,
     pub pool: Arc<PagePool>,
@@ -257,6 +272,9 @@ impl Shards {
         };
         Ok(Shards {
             inner: Arc::new(Inner {
+                segment_cache: OnceLock::new(),
+                background_cpus: usable_cpus(),
+                dictionary_bytes: options.resident_bytes.map_or(DICTIONARY_BYTES, |resident| resident / 8),
                 running,
                 registry,
                 pool: PagePool::new(Room::new(options.resident_bytes, options.pool_bytes)),
@@ -267,6 +285,12 @@ impl Shards {
                 next: AtomicUsize::new(0),
             }),
         })
+    }
+
+    pub(crate) fn segment_opened(&self, segment: &SegmentHandle) {
+        if let Some(cache) = self.inner.segment_cache.get() {
+            cache.segment_opened(segment);
+        }
     }
 
     /// Number of shards.

@@ -6,15 +6,18 @@
 
 pub mod batch;
 pub mod block;
+pub(crate) mod encode;
 pub mod segment;
 pub mod star_tree;
 pub mod stored;
+mod validity;
 
 pub use batch::BatchSource;
 pub use block::BlockColumn;
 pub use segment::{SegmentHandle, SegmentKey, SegmentSource};
 pub use star_tree::StarTreeSource;
 pub use stored::StoredColumn;
+pub use validity::Validity;
 
 use arrow_array::ArrayRef;
 use shard_plan::{Scalar, Type};

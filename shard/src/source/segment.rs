@@ -1,7 +1,7 @@
 //! An open segment file as a source of rows.
 
 use super::stored::{Store, StoredColumn};
-use super::{ColumnHandle, ColumnKind, RowSource, StarTreeSource};
+use super::{ColumnHandle, ColumnKind, RowSource, StarTreeSource, Validity};
 use crate::error::{Error, Result};
 use crate::io::direct::DataFile;
 use crate::io::map::FileMap;
@@ -31,14 +31,20 @@ pub struct SegmentHandle {
     path: PathBuf,
     source: Arc<dyn RowSource>,
     held: Held,
+    /// Where a chunk starts in its consuming segment, otherwise 0.
+    first_row: u32,
 }
 
 /// What is given back when the handle goes.
 #[derive(Debug)]
 enum Held {
     Nothing,
-    Resident { _room: RoomTaken },
+    Resident {
+        _room: RoomTaken,
+    },
     Streamed(Arc<DataFile>, Arc<PagePool>),
+    /// The valid rows of another handle.
+    View(Arc<SegmentHandle>, Validity),
 }
 
 impl SegmentHandle {
@@ -77,12 +83,42 @@ impl SegmentHandle {
         };
         let star_trees = StarTreeSource::open_all(&segment, &file, &store, &name)?;
         let source = Arc::new(SegmentSource { star_trees, ..SegmentSource::new(segment, store, name, 0) });
-        Ok(Arc::new(SegmentHandle { key, path: path.to_owned(), source, held }))
+        let handle = Arc::new(SegmentHandle { key, path: path.to_owned(), source, held, first_row: 0 });
+        shards.segment_opened(&handle);
+        Ok(handle)
     }
 
     /// A handle over any source: tables in memory, consuming segments.
     pub fn over(source: Arc<dyn RowSource>, key: SegmentKey) -> Arc<SegmentHandle> {
-        Arc::new(SegmentHandle { key, path: PathBuf::new(), source, held: Held::Nothing })
+        SegmentHandle::chunk(source, key, 0)
+    }
+
+    pub(crate) fn chunk(source: Arc<dyn RowSource>, key: SegmentKey, first_row: u32) -> Arc<SegmentHandle> {
+        Arc::new(SegmentHandle { key, path: PathBuf::new(), source, held: Held::Nothing, first_row })
+    }
+
+    /// A view in which queries see only the rows that are valid now. It shares the segment's data and caches.
+    pub fn with_validity(self: &Arc<Self>, validity: &Validity) -> Arc<SegmentHandle> {
+        match &self.held {
+            Held::View(whole, _) => whole.with_validity(validity),
+            _ if validity.invalid_count() == 0 => self.clone(),
+            _ => {
+                let held = Held::View(self.clone(), validity.clone());
+                Arc::new(SegmentHandle { path: PathBuf::new(), source: self.source.clone(), held, ..**self })
+            }
+        }
+    }
+
+    /// `None` if all rows are valid.
+    pub(crate) fn validity(&self) -> Option<&Validity> {
+        match &self.held {
+            Held::View(_, validity) => Some(validity),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn first_row(&self) -> u32 {
+        self.first_row
     }
 
     pub fn key(&self) -> SegmentKey {
@@ -95,7 +131,10 @@ impl SegmentHandle {
 
     /// Path of the file; empty for sources in memory.
     pub fn path(&self) -> &Path {
-        &self.path
+        match &self.held {
+            Held::View(whole, _) => whole.path(),
+            _ => &self.path,
+        }
     }
 
     pub fn source(&self) -> &Arc<dyn RowSource> {
@@ -113,7 +152,8 @@ impl SegmentHandle {
 
     /// `resident`, `streamed`, or `mapped` (also for sources in memory: nothing is held for them).
     pub fn residency(&self) -> &'static str {
-        match self.held {
+        match &self.held {
+            Held::View(whole, _) => whole.residency(),
             Held::Nothing => "mapped",
             Held::Resident { .. } => "resident",
             Held::Streamed(..) => "streamed",

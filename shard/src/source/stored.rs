@@ -16,7 +16,7 @@ use segfmt::index::{NullBitmap, SortedIndex};
 use segfmt::{Column, Dictionary, Page, Physical, Region, RegionKind};
 use self_cell::self_cell;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 /// A larger dictionary is read page by page where few of its values are needed: a disk gives a smaller one in the time that it
 /// takes to look for the page. So is one that takes more than a part of the pool.
@@ -88,6 +88,8 @@ pub struct StoredColumn {
     checked: Box<[AtomicU64]>,
     /// Parsed pages of a segment in memory, made when a scan first reads the column.
     pages: OnceLock<Box<[OnceLock<Arc<PageCell>>]>>,
+    /// Owned by the global dictionary that made it.
+    dictionary_copy: Mutex<Weak<StoredColumn>>,
 }
 
 impl StoredColumn {
@@ -111,7 +113,19 @@ impl StoredColumn {
             entries: OnceLock::new(),
             checked,
             pages: OnceLock::new(),
+            dictionary_copy: Mutex::default(),
         }
+    }
+
+    /// Offers all queries a dictionary-encoded copy of this raw column, unless they would lose an index by it.
+    pub(crate) fn set_dictionary_copy(&self, copy: &Arc<StoredColumn>) {
+        if self.column.region(RegionKind::Range).is_none() {
+            *crate::lock(&self.dictionary_copy) = Arc::downgrade(copy);
+        }
+    }
+
+    pub(crate) fn dictionary_copy(&self) -> Option<Arc<StoredColumn>> {
+        self.column.cardinality().is_none().then(|| crate::lock(&self.dictionary_copy).upgrade())?
     }
 
     pub(crate) fn id(&self) -> u64 {

@@ -1,8 +1,10 @@
 //! The shards against a model that works row by row, and what must hold when things go wrong.
 
+mod consuming;
 mod equality;
 mod faults;
 mod figures;
+mod global_dictionary;
 mod indexes;
 mod model;
 mod numbers;

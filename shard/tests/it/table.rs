@@ -251,7 +251,7 @@ fn write_column(writer: &mut SegmentWriter<&mut Vec<u8>>, column: &Column, value
     writer.write_column(&spec, input).unwrap();
 }
 
-fn stored(value: &Scalar) -> Value {
+pub fn stored(value: &Scalar) -> Value {
     match value {
         Scalar::Int(v) => Value::Int(*v),
         Scalar::Long(v) => Value::Long(*v),

@@ -13,7 +13,7 @@ use std::process::Command;
 type Layers = &'static [&'static [&'static str]];
 
 const SHARD: Layers = &[
-    &["error", "Error", "Result", "lock", "io", "kernels", "memory", "rt", "source", "consuming", "upsert"],
+    &["error", "Error", "Result", "lock", "io", "kernels", "memory", "rt", "source", "upsert"],
     &["exec::expr"],
     &["exec::column"],
     &["exec::query"],
@@ -23,6 +23,7 @@ const SHARD: Layers = &[
     &["exec::top_n"],
     &["exec::star_tree"],
     &["exec::driver"],
+    &["consuming", "exec::read"],
 ];
 
 const SQL: Layers = &[

@@ -12,6 +12,7 @@ use crate::exec::aggregate::valid::Valid;
 use crate::exec::column::bound_column::BoundColumn;
 use crate::exec::column::decode::arrow;
 use crate::exec::filter::conditions::{Condition, Others};
+use crate::exec::query::global_dictionary::Order;
 use crate::exec::query::numbers::Numbers;
 use crate::exec::query::output::BoundGroups;
 use crate::kernels::arithmetic::Op;
@@ -258,7 +259,7 @@ impl IdAggregate {
                 if let Some(id) = found.filter(|_| take) {
                     let mut id = [id];
                     numbers.apply(segment.index, &mut id);
-                    nearer(&mut best[0], id[0], *max);
+                    nearer(&mut best[0], id[0], *max, numbers.order().as_ref());
                 }
             }
             Totals::Distinct { numbers: Numbers::Steps(_), .. } => return Ok(false),
@@ -332,9 +333,10 @@ impl IdAggregate {
             (Totals::Doubles(sums), Totals::Doubles(more)) => {
                 to.iter().zip(&more[from..]).for_each(|(to, sum)| sums[*to as usize].merge(*sum));
             }
-            (Totals::Extremes { best, .. }, Totals::Extremes { best: more, .. }) => {
+            (Totals::Extremes { best, max, numbers }, Totals::Extremes { best: more, .. }) => {
+                let order = numbers.order();
                 for (to, id) in to.iter().zip(&more[from..]) {
-                    best[*to as usize] = best[*to as usize].min(*id);
+                    nearer(&mut best[*to as usize], distance(*id, *max), *max, order.as_ref());
                 }
             }
             (Totals::Distinct { pairs, .. }, Totals::Distinct { pairs: more, .. }) => pairs.absorb(more, from, to),
@@ -527,7 +529,9 @@ impl IdAggregate {
                 _ => Arc::new(counts.map(|n| n as i64).collect::<Int64Array>()),
             });
         }
-        if let Totals::Tally { tally, numbers } = &mut self.totals {
+        if let Totals::Tally { tally, numbers } = &mut self.totals
+            && numbers.order().is_none()
+        {
             let mut accumulator = bound.aggregates[index].accumulator()?;
             if let Some(percentiles) = accumulator.as_any_mut().downcast_mut::<Percentiles>() {
                 // Two values a group are looked up, not all of them.
@@ -605,9 +609,16 @@ pub(crate) fn distance(id: u32, max: bool) -> u32 {
     if max { (NO_ID - 1).wrapping_sub(id) } else { id }
 }
 
-/// Keeps the smallest or greatest id.
-#[inline]
-pub(crate) fn nearer(best: &mut u32, id: u32, max: bool) {
+/// Keeps the smallest or greatest id, by `order` if there is one.
+#[inline(always)]
+pub(crate) fn nearer(best: &mut u32, id: u32, max: bool, order: Option<&Order<'_>>) {
+    if let Some(order) = order.filter(|_| id != NO_ID && *best != NO_ID) {
+        let (low, high) = if max { (distance(*best, true), id) } else { (id, *best) };
+        if order.less(low, high) {
+            *best = distance(id, max);
+        }
+        return;
+    }
     let id = distance(id, max);
     // Soon hardly a row is nearer: what is not written need not be waited for.
     if id < *best {

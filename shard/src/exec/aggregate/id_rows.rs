@@ -27,6 +27,7 @@ use crate::kernels::sum::least;
 use crate::kernels::{GROUP, count_ones};
 use segfmt::{IdPage, Page, Physical};
 use shard_plan::Error as PlanError;
+use std::sync::Arc;
 
 /// Arithmetic is done for every row where at least one in this many is wanted.
 const DENSE: usize = 10;
@@ -119,7 +120,7 @@ impl IdAggregate {
                 if vector.start == 0 && !zone.is_empty() {
                     let mut id = [if *max { zone.max } else { zone.min } as u32];
                     numbers.apply(segment, &mut id);
-                    nearer(&mut best[0], id[0], *max);
+                    nearer(&mut best[0], id[0], *max, numbers.order().as_ref());
                 }
                 return true;
             }
@@ -375,7 +376,7 @@ impl IdAggregate {
             }
             Totals::Extremes { best, max, numbers } => {
                 load_numbers(numbers, segment, column, input, selection, ids);
-                add_extremes(best, *max, groups, ids);
+                add_extremes(best, *max, numbers, groups, ids);
             }
             Totals::Distinct { pairs, numbers } => {
                 load_numbers(numbers, segment, column, input, selection, ids);
@@ -419,10 +420,10 @@ impl IdAggregate {
             return false;
         };
         // A column may get its numbers for the table between the two.
-        if std::mem::discriminant(numbers) != std::mem::discriminant(others) {
+        if numbers.table().map(Arc::as_ptr) != others.table().map(Arc::as_ptr) {
             return false;
         }
-        add_extremes(best, *max, groups, &before.ids);
+        add_extremes(best, *max, numbers, groups, &before.ids);
         // There are none here for the next one.
         self.ids.clear();
         true
@@ -467,7 +468,7 @@ impl IdAggregate {
             Totals::Extremes { best, max, numbers } => {
                 load_numbers(numbers, segment, column, input, selection, ids);
                 nulls.iter().for_each(|place| ids[*place as usize] = NO_ID);
-                add_extremes(best, *max, groups, ids);
+                add_extremes(best, *max, numbers, groups, ids);
             }
             Totals::Doubles(sums) => {
                 load_doubles(input, column, selection, (ids, values), doubles)?;
@@ -558,6 +559,7 @@ impl IdAggregate {
             Totals::Extremes { best, max, numbers } => {
                 column_ids(column, input, selection, ids);
                 nulls.iter().for_each(|place| ids[*place as usize] = NO_ID);
+                let order = numbers.order();
                 for (group, rows) in runs.each() {
                     let ids = ids[rows].iter();
                     let here = match *max {
@@ -568,7 +570,7 @@ impl IdAggregate {
                     if here != NO_ID {
                         let mut id = [distance(here, *max)];
                         numbers.apply(segment, &mut id);
-                        nearer(&mut best[group as usize], id[0], *max);
+                        nearer(&mut best[group as usize], id[0], *max, order.as_ref());
                     }
                 }
             }
@@ -728,12 +730,14 @@ fn own_of(column: usize, numbers: &Numbers, segment: usize, input: &Input<'_>) -
     }
 }
 
-fn add_extremes(best: &mut [u32], max: bool, groups: &[u32], ids: &[u32]) {
+fn add_extremes(best: &mut [u32], max: bool, numbers: &Numbers, groups: &[u32], ids: &[u32]) {
     let each = groups.iter().zip(ids);
-    if max {
-        each.for_each(|(group, id)| nearer(&mut best[*group as usize], *id, true));
+    if let Some(order) = numbers.order() {
+        each.for_each(|(group, id)| nearer(&mut best[*group as usize], *id, max, Some(&order)));
+    } else if max {
+        each.for_each(|(group, id)| nearer(&mut best[*group as usize], *id, true, None));
     } else {
-        each.for_each(|(group, id)| nearer(&mut best[*group as usize], *id, false));
+        each.for_each(|(group, id)| nearer(&mut best[*group as usize], *id, false, None));
     }
 }
 
@@ -769,7 +773,10 @@ fn add_run_parts(
             }
         }
         Totals::Extremes { best, max, numbers } => {
-            parts.for_each(|(group, id, _)| nearer(&mut best[group as usize], number(numbers, id, ids), *max));
+            let order = numbers.order();
+            parts.for_each(|(group, id, _)| {
+                nearer(&mut best[group as usize], number(numbers, id, ids), *max, order.as_ref())
+            });
         }
         Totals::Distinct { pairs, numbers } => {
             let own = own_of(column, numbers, segment, input);

@@ -19,6 +19,7 @@
 //! | `entry_values` | Lazy evaluation of a function once per dictionary entry |
 //! | `answers` | Cache of predicate and function results per dictionary |
 //! | `ranks` | Order-preserving integer sort keys |
+//! | `read` | Blocking reads of rows by number |
 //! | `steps` | Fixed-width bucketing of integers |
 
 pub(crate) mod answers;
@@ -35,6 +36,7 @@ pub(crate) mod input;
 pub(crate) mod loads;
 pub(crate) mod nulls;
 pub(crate) mod ranks;
+pub(crate) mod read;
 pub(crate) mod room;
 pub(crate) mod runs;
 pub mod selection;

@@ -19,6 +19,7 @@ use crate::exec::filter::indexes::{self, Improved};
 use crate::exec::filter::predicate::Builder;
 use crate::exec::filter::second::Second;
 use crate::exec::filter::spans::SpansTerm;
+use crate::exec::filter::valid_rows::ValidRows;
 use crate::exec::group_by::group_segment::GroupSegment;
 use crate::exec::group_by::keys::{KeyPlan, SegmentKeyPlanner, TableKeys};
 use crate::exec::query::request::LeafRequest;
@@ -100,6 +101,8 @@ pub(crate) struct Binder {
     phase: Phase,
     columns: Vec<BoundColumn>,
     filter: Option<Node>,
+    /// Joins the filter after indexes have been chosen.
+    valid_rows: Option<Node>,
     conditions: Vec<Option<Condition>>,
     evals: Vec<DictEval>,
     table: Option<Arc<TableKeys>>,
@@ -128,8 +131,10 @@ impl Binder {
         source.intact()?;
         let mut columns = Vec::with_capacity(job.prepared.references.len());
         for reference in &job.prepared.references {
-            let handle = source
-                .column(&reference.name)
+            let global = table.iter().flat_map(|table| &table.dictionaries).find(|(at, _)| *at == columns.len());
+            let mut handle = global
+                .and_then(|(_, ids)| ids.encoded_copy(index).cloned())
+                .or_else(|| source.column(&reference.name))
                 .or_else(|| virtual_column(&reference.name, &*source, &job.host))
                 .unwrap_or_else(|| absent(reference));
             if handle.ty != reference.ty {
@@ -141,6 +146,11 @@ impl Binder {
                     reference.ty
                 ))
                 .into());
+            }
+            if let ColumnKind::Stored(stored) = &mut handle.kind
+                && let Some(copy) = stored.dictionary_copy()
+            {
+                *stored = copy;
             }
             let nullable = reference.nulls && handle.has_nulls;
             columns.push(BoundColumn {
@@ -158,6 +168,7 @@ impl Binder {
             phase: Phase::Columns,
             columns,
             filter: None,
+            valid_rows: ValidRows::of(&request.snapshot.segments[index]),
             conditions: Vec::new(),
             evals: Vec::new(),
             key_planner: SegmentKeyPlanner::new(job.output()),
@@ -376,6 +387,8 @@ impl Binder {
 
     fn star_tree(&self, request: &LeafRequest, registry: &Registry) -> Result<Option<TreeChoice>> {
         match (&request.plan.output, &self.keys) {
+            // Its records include the invalid rows.
+            _ if self.valid_rows.is_some() => Ok(None),
             (Output::Groups { aggregates, .. }, Some(keys)) if request.plan.options.use_star_tree && !self.combined => {
                 star_tree::choose(&*self.source, &self.columns, self.filter.as_ref(), keys, aggregates, registry)
             }
@@ -389,7 +402,10 @@ impl Binder {
     }
 
     fn finish(&mut self, request: &LeafRequest) -> Step {
-        let filter = self.filter.take();
+        let filter = match (self.valid_rows.take(), self.filter.take()) {
+            (Some(valid), Some(filter)) => Some(Node::and(vec![valid, filter])),
+            (valid, filter) => valid.or(filter),
+        };
         let blocks = self.source.blocks();
         let mut kept = Vec::with_capacity(blocks as usize);
         for block in 0..blocks {

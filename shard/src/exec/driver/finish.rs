@@ -325,6 +325,7 @@ impl Worker {
         stats.add(&self.stats);
         stats.num_segments_matched =
             self.job.segments.all().iter().filter(|s| s.matched.load(Ordering::Relaxed)).count() as u64;
+        self.job.count_chunks_once(&mut stats);
         let pruned = stats.num_segments_processed + stats.num_segments_pruned_by_value;
         stats.num_segments_pruned_by_limit = stats.num_segments_queried.saturating_sub(pruned);
         self.state = State::Done;

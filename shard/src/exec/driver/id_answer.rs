@@ -133,7 +133,14 @@ impl Answering {
         groups: &[u32],
         last: &Rank,
     ) -> Result<Vec<(Rank, u32)>> {
-        let mut order = top.order.iter().take(PARTS);
+        // Different values of a key with unsorted ids may share a rank, and later parts must not break that tie.
+        let is_inexact = |key: &SortKey| {
+            let index = key.index as usize;
+            index < bound.keys.len()
+                && matches!(self.groups.key(index), KeyPlan::Ids { numbers, .. } if numbers.order().is_some())
+        };
+        let parts = top.order.iter().position(is_inexact).map_or(PARTS, |at| PARTS.min(at + 1));
+        let mut order = top.order.iter().take(parts);
         let Some(first) = order.next().map(|key| self.part(bound, key, groups)).transpose()?.flatten() else {
             return Ok(groups.iter().map(|group| ([0; PARTS], *group)).collect());
         };
@@ -154,16 +161,16 @@ impl Answering {
     fn part(&mut self, bound: &BoundGroups, key: &SortKey, groups: &[u32]) -> Result<Option<Vec<u128>>> {
         let (index, descending, nulls_first) = (key.index as usize, key.descending, key.nulls_first);
         if index < bound.keys.len() {
-            let last = match self.groups.key(index) {
-                // The table's numbers are in the order of the values.
+            let (last, order) = match self.groups.key(index) {
                 KeyPlan::Ids { numbers: numbers @ (Numbers::Table(_) | Numbers::Steps(_)), function: None, .. } => {
-                    u64::from(numbers.len())
+                    (u64::from(numbers.len()), numbers.order())
                 }
                 KeyPlan::Constant(_) => return Ok(Some(vec![0; groups.len()])),
                 _ => return Ok(None),
             };
             let numbers = groups.iter().map(|group| self.groups.key_number(index, *group));
-            return Ok(Some(numbers.map(|n| rank((n < last).then_some(n), descending, nulls_first)).collect()));
+            let position = |n: u64| order.as_ref().map_or(n, |order| order.rank(n as u32).into());
+            return Ok(Some(numbers.map(|n| rank((n < last).then(|| position(n)), descending, nulls_first)).collect()));
         }
         let index = index - bound.keys.len();
         let (aggregates, rows, segment) = self.groups.aggregates();

@@ -8,6 +8,7 @@ use crate::exec::driver::worker::{Partial, Worker};
 use crate::exec::group_by::id_groups::IdGroups;
 use crate::exec::group_by::keys::{self, TableKeyPlanner, TableKeys};
 use crate::exec::query::bounds;
+use crate::exec::query::global_dictionary::GlobalDictionaries;
 use crate::exec::query::output::BoundOutput;
 use crate::exec::query::prepared::Prepared;
 use crate::exec::query::request::{LeafAnswer, LeafRequest, LeafStats};
@@ -21,6 +22,7 @@ use crate::rt::callers::Running;
 use crate::rt::task::{Class, Progress, Slice, Waker, Work};
 use crate::rt::{Inbox, Shards};
 use shard_plan::Registry;
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
@@ -33,12 +35,13 @@ const CALLER_TURNS: u32 = 8;
 /// would have to be woken up first.
 const CALLER_ALONE: Duration = Duration::from_millis(3);
 /// Most segments of a query that its caller starts on: binding each takes some microseconds.
-const CALLER_SEGMENTS: usize = 16;
+const CALLER_SEGMENTS: usize = 32;
 
 /// What the workers of one query share.
 pub(crate) struct Job {
     pub request: LeafRequest,
     pub registry: Arc<Registry>,
+    dictionaries: Arc<GlobalDictionaries>,
     pub host: Arc<str>,
     /// When the query began, by the clock of the pool of streamed pages.
     pub since: u64,
@@ -100,7 +103,9 @@ impl Job {
         while self.table_keys.get().is_none() {
             // Another worker is at it.
             let Ok(mut planner) = self.key_planner.try_lock() else { return Ok(false) };
-            if let keys::Step::Planned(keys) = planner.step(&self.request, &self.registry, &|| slice.expired())? {
+            if let keys::Step::Planned(keys) =
+                planner.step(&self.request, &self.registry, &self.dictionaries, &|| slice.expired())?
+            {
                 let _ = self.table_keys.set(keys);
             } else if slice.expired() {
                 return Ok(false);
@@ -123,8 +128,8 @@ impl Job {
     /// Counts groups that were merged by value for want of numbers that hold for the table.
     pub fn merged_by_value(&self, groups: &IdGroups) {
         for (column, values) in groups.by_value() {
-            let name = &self.request.plan.columns[column].name;
-            self.request.snapshot.numberings.merged_by_value(name, values);
+            let (snapshot, column) = (&self.request.snapshot, &self.request.plan.columns[column]);
+            snapshot.numberings.merged_by_value(&self.dictionaries, snapshot, column, values as u64);
         }
     }
 
@@ -141,7 +146,7 @@ impl Job {
     /// Few segments, all in memory: no step of the query can wait.
     fn never_waits(&self) -> bool {
         let segments = self.segments.all();
-        segments.len() <= CALLER_SEGMENTS
+        segments.len() <= CALLER_SEGMENTS + self.request.snapshot.later_chunks
             && segments.iter().all(|slot| self.request.snapshot.source(slot.number).in_memory())
     }
 
@@ -160,6 +165,25 @@ impl Job {
             Slot::Done => 0,
         };
         self.segments.all().iter().map(left).sum()
+    }
+
+    /// Restates the segment counts so that the chunks of a consuming segment count as one.
+    pub fn count_chunks_once(&self, stats: &mut LeafStats) {
+        let snapshot = &self.request.snapshot;
+        if snapshot.later_chunks == 0 {
+            return;
+        }
+        let count = |flag: fn(&SegmentSlot) -> &AtomicBool| {
+            let slots = self.segments.all().iter().filter(|slot| flag(slot).load(Ordering::Relaxed));
+            let first_chunk =
+                |slot: &SegmentSlot| snapshot.segments[..=slot.number].iter().rposition(|s| s.first_row() == 0);
+            slots.map(first_chunk).collect::<BTreeSet<_>>().len() as u64
+        };
+        stats.num_segments_queried -= snapshot.later_chunks as u64;
+        stats.num_segments_processed = count(|slot| &slot.processed);
+        stats.num_segments_matched = count(|slot| &slot.matched);
+        let pruned = stats.num_segments_queried.saturating_sub(stats.num_segments_processed);
+        stats.num_segments_pruned_by_value = stats.num_segments_pruned_by_value.min(pruned);
     }
 
     /// Whether all sources could be read so far.
@@ -402,6 +426,7 @@ impl Shards {
             budget: Budget::part(&request.budget),
             request,
             registry: inner.registry.clone(),
+            dictionaries: self.dictionaries(),
             host: inner.host_name.clone(),
             since: inner.pool.bytes_read(),
             key_planner: Mutex::new(TableKeyPlanner::new(&prepared.output)),

@@ -20,6 +20,8 @@ pub(crate) struct SegmentSlot {
     pub slot: Mutex<Slot>,
     /// Index of the next block to be taken.
     pub next: AtomicUsize,
+    /// It was not pruned.
+    pub processed: AtomicBool,
     /// A row of it passed the filter.
     pub matched: AtomicBool,
 }
@@ -37,6 +39,7 @@ impl Slots {
             number: *number as usize,
             slot: Mutex::new(Slot::New),
             next: AtomicUsize::new(0),
+            processed: AtomicBool::new(false),
             matched: AtomicBool::new(false),
         };
         let places = (!left.is_sorted()).then(|| {

@@ -582,6 +582,7 @@ impl Worker {
             }
         }
         let slot = &self.job.segments[segment];
+        slot.processed.store(true, Ordering::Relaxed);
         if answered {
             self.job.answered.store(true, Ordering::Relaxed);
             slot.matched.store(bound.source.rows() > 0, Ordering::Relaxed);
@@ -646,6 +647,7 @@ impl Worker {
             }
         }
         let slot = &self.job.segments[segment];
+        slot.processed.store(true, Ordering::Relaxed);
         slot.matched.store(records > 0, Ordering::Relaxed);
         *lock(&slot.slot) = Slot::Done;
         self.job.wake_all();

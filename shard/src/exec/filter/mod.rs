@@ -11,6 +11,7 @@
 //! | `compared` | Column-to-column comparisons |
 //! | `indexes` | Choice between an index lookup and a scan |
 //! | `spans` | Row ranges from the sorted index |
+//! | `valid_rows` | The validity bitmap of an upsert segment |
 //! | `second` | Binary search on the second sort column |
 //! | `conditions` | Conditions of filtered aggregates (FILTER and CASE) |
 
@@ -26,3 +27,4 @@ pub(crate) mod predicate;
 pub(crate) mod second;
 pub(crate) mod spans;
 mod term;
+pub(crate) mod valid_rows;

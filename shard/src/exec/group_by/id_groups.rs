@@ -91,6 +91,7 @@ impl IdGroups {
     /// `None` when the segment's keys have no numbers, or too many.
     pub fn new(segment: Arc<GroupSegment>, bound: &BoundGroups, budget: &Budget) -> Result<Option<IdGroups>> {
         let rows = segment.blocks as u64 * u64::from(segment.source.rows_per_block());
+        let rows = rows.max(segment.table.as_ref().and_then(|table| table.unfiltered_rows).unwrap_or(0));
         IdGroups::of(segment, bound, budget, rows, false)
     }
 
@@ -117,8 +118,7 @@ impl IdGroups {
         let Some(product) = possible(&keys) else { return Ok(None) };
         // Without a filter most possible groups of a small table of them are there: a look-up for each row buys nothing.
         let size = product.saturating_mul(8 + 16 * bound.aggregates.len() as u64);
-        let every = segment.table.is_some()
-            && !segment.filtered
+        let every = segment.table.as_ref().is_some_and(|table| !segment.filtered || table.unfiltered_rows.is_some())
             && product <= rows * 2
             && size <= DIRECT_BYTES.min(budget.limit() / 8);
         let codes = if product <= DIRECT || every {
@@ -132,7 +132,7 @@ impl IdGroups {
         let groups = if codes.is_direct() { product as usize } else { 0 };
         let mut aggregates = Vec::with_capacity(bound.aggregates.len());
         for i in 0..bound.aggregates.len() {
-            let mut aggregate = match of_records {
+            let mut aggregate = match of_records || segment.table.as_ref().is_some_and(|table| table.generic[i]) {
                 true => IdAggregate::of_states(bound, i)?,
                 false => IdAggregate::new(&segment.for_aggregates(), bound, i)?,
             };

@@ -14,10 +14,11 @@ use crate::exec::column::selection::Selection;
 use crate::exec::column::steps::Steps;
 use crate::exec::expr::{EVALUATED, at_column};
 use crate::exec::group_by::id_groups::possible;
+use crate::exec::query::global_dictionary::GlobalDictionaries;
 use crate::exec::query::numbers::Numbers;
 use crate::exec::query::output::BoundOutput;
 use crate::exec::query::request::LeafRequest;
-use crate::exec::query::table_ids::Numbered;
+use crate::exec::query::table_ids::{Numbered, TableIds};
 use crate::kernels::Simd;
 use crate::kernels::lookup::lookup;
 use arrow_array::{ArrayRef, UInt32Array};
@@ -34,6 +35,8 @@ const ENTRIES_MAX: u32 = 1 << 20;
 const ENTRIES_AT_ONCE: u32 = 1 << 13;
 /// Most steps of a column of integers that has a dictionary but no numbers of its own yet.
 const STEPS_FOR_NOW: u32 = 1 << 20;
+/// So few groups are cheap to merge by value.
+const FEW_GROUPS: u64 = 1024;
 
 /// How a group key becomes a number.
 #[derive(Debug, Clone)]
@@ -267,6 +270,13 @@ pub(crate) struct TableKeys {
     pub keys: Arc<[KeyPlan]>,
     /// Of the single column under an aggregate's argument, by aggregate.
     pub arguments: Vec<Option<Numbers>>,
+    /// By aggregate: some segment lacks a column of its argument. It then reads Arrow arrays in all segments, because a
+    /// change of representation would force every group to merge by value.
+    pub generic: Vec<bool>,
+    /// The global dictionaries in use, each with its plan column.
+    pub dictionaries: Vec<(usize, Arc<TableIds>)>,
+    /// Without a filter: about how many rows a worker will group, however small its first segment is.
+    pub unfiltered_rows: Option<u64>,
 }
 
 /// Plans the keys of a query for the whole table, in steps.
@@ -296,7 +306,13 @@ impl TableKeyPlanner {
         TableKeyPlanner { combined: output.combined(), ..TableKeyPlanner::default() }
     }
 
-    pub fn step(&mut self, request: &LeafRequest, registry: &Registry, expired: &dyn Fn() -> bool) -> Result<Step> {
+    pub fn step(
+        &mut self,
+        request: &LeafRequest,
+        registry: &Registry,
+        global: &GlobalDictionaries,
+        expired: &dyn Fn() -> bool,
+    ) -> Result<Step> {
         let plan = &request.plan;
         let Output::Groups { keys, aggregates, .. } = &plan.output else { return Ok(Step::Planned(None)) };
         let combined = self.combined.clone();
@@ -306,7 +322,7 @@ impl TableKeyPlanner {
             return Ok(Step::Planned(None));
         }
         let numbered =
-            |column: usize| request.snapshot.numberings.of(&request.snapshot, &plan.columns[column], expired);
+            |column: usize| request.snapshot.numberings.of(global, &request.snapshot, &plan.columns[column], expired);
         let steps = |column: usize, width: i64| {
             let column = &plan.columns[column];
             let span = request.snapshot.numberings.span(&request.snapshot, column)?;
@@ -335,7 +351,7 @@ impl TableKeyPlanner {
             } else {
                 let begun = begin(expr, request, registry, |column, step| {
                     let nulls = plan.columns[column].nulls;
-                    Ok(match numbered(column)? {
+                    Ok(match numbered(column) {
                         Numbered::Here(ids) => (Some(Numbers::Table(ids)), nulls, false),
                         without @ (Numbered::No | Numbered::NotYet) => {
                             let steps = steps(column, step)?;
@@ -362,7 +378,7 @@ impl TableKeyPlanner {
         }
         while let Some(call) = aggregates.get(self.arguments.len()) {
             let column = id_column(call);
-            let numbers = match column.map(&numbered).transpose()? {
+            let numbers = match column.map(&numbered) {
                 Some(Numbered::Here(ids)) => Some(Numbers::Table(ids)),
                 Some(Numbered::No) if takes_steps(call) => column.map(|column| steps(column, 1)).transpose()?.flatten(),
                 Some(Numbered::No | Numbered::NotYet) | None => None,
@@ -370,8 +386,32 @@ impl TableKeyPlanner {
             };
             self.arguments.push(numbers);
         }
-        let keys = std::mem::take(&mut self.keys).into();
-        Ok(Step::Planned(Some(Arc::new(TableKeys { keys, arguments: std::mem::take(&mut self.arguments) }))))
+        let (keys, arguments) = (std::mem::take(&mut self.keys), std::mem::take(&mut self.arguments));
+        let of_keys = keys.iter().filter_map(|key| match key {
+            KeyPlan::Ids { column, numbers, .. } | KeyPlan::Mapped { column, numbers, .. } => Some((*column, numbers)),
+            KeyPlan::Constant(_) => None,
+        });
+        let of_arguments =
+            aggregates.iter().zip(&arguments).filter_map(|(call, ids)| Some((id_column(call)?, ids.as_ref()?)));
+        let dictionaries =
+            of_keys.chain(of_arguments).filter_map(|(at, ids)| Some((at, ids.table()?.clone()))).collect();
+        let snapshot = &request.snapshot;
+        let is_absent =
+            |column: u32| snapshot.numberings.is_absent_anywhere(snapshot, &plan.columns[column as usize].name);
+        let many_groups = possible(&keys).is_some_and(|groups| groups > FEW_GROUPS);
+        let generic = aggregates
+            .iter()
+            .zip(&arguments)
+            .map(|(call, ids)| many_groups && ids.is_none() && call.args.iter().flat_map(Expr::columns).any(is_absent))
+            .collect();
+        let unfiltered_rows = plan.filter.is_none().then(|| request.snapshot.largest.max(request.snapshot.rows() / 6));
+        Ok(Step::Planned(Some(Arc::new(TableKeys {
+            keys: keys.into(),
+            arguments,
+            generic,
+            dictionaries,
+            unfiltered_rows,
+        }))))
     }
 }
 

@@ -6,7 +6,7 @@ use crate::exec::expr::{computed, in_order_of, ordered_column, stored_form};
 use crate::exec::query::request::{LeafRequest, TableSnapshot};
 use crate::lock;
 use crate::memory;
-use crate::source::SegmentHandle;
+use crate::source::{ColumnKind, SegmentHandle};
 use segfmt::RowSet;
 use shard_plan::{ColumnRef, CompareOp, Expr, Registry, Scalar, Type};
 use std::borrow::Cow;
@@ -27,7 +27,12 @@ struct Known {
 
 impl Known {
     fn segment(handle: &SegmentHandle, name: &str, ty: Type, nulls: bool) -> Result<(u64, u64)> {
-        let stored = handle.segment().and_then(|segment| segment.column(name));
+        // A chunk of a consuming segment has no footer, but its columns have statistics.
+        let of_chunk = handle.segment().is_none().then(|| handle.source().column(name)).flatten();
+        let stored = match of_chunk.as_ref().map(|column| &column.kind) {
+            Some(ColumnKind::Stored(stored)) => Some(stored.column()),
+            _ => handle.segment().and_then(|segment| segment.column(name)),
+        };
         let same = |c: &&segfmt::Column| Type { data: c.data_type(), multi: c.multi_value() } == ty;
         let Some(stored) = stored.filter(same) else { return Ok((0, u64::MAX)) };
         let set = if nulls { RowSet::NonNull } else { RowSet::All };
@@ -75,8 +80,9 @@ impl TableBounds {
         }
         let _uncharged = memory::charge(None);
         let (name, ty, nulls) = (column.name.clone(), column.ty, column.nulls);
-        let bounds = snapshot.segments.iter().map(|segment| Known::segment(segment, &name, ty, nulls));
-        let bounds: Bounds = bounds.collect::<Result<_>>()?;
+        let base = snapshot.base.as_ref().map(|base| base.bounds.of(base, column)).transpose()?.unwrap_or_default();
+        let added = snapshot.segments[base.len()..].iter().map(|segment| Known::segment(segment, &name, ty, nulls));
+        let bounds: Bounds = base.iter().copied().map(Ok).chain(added).collect::<Result<_>>()?;
         let mut all = lock(&self.0);
         // Another query may have been quicker.
         if !all.iter().any(|known| same(&known)) {

@@ -6,12 +6,14 @@
 //! | `prepared` | Data-independent preparation, cached with the plan |
 //! | `output` | Bound output expressions and aggregates |
 //! | `errand` | Spill I/O on a blocking thread |
-//! | `table_ids` | Global dictionary over all segments of a table |
+//! | `global_dictionary` | Ids that hold across the segments of a table |
+//! | `table_ids` | A snapshot's view of the global dictionaries |
 //! | `numbers` | The id space of a column: local, global or bucketed |
 //! | `bounds` | Segment pruning by minimum and maximum |
 
 pub(crate) mod bounds;
 pub(crate) mod errand;
+pub(crate) mod global_dictionary;
 pub(crate) mod numbers;
 pub(crate) mod output;
 pub(crate) mod prepared;

@@ -3,6 +3,7 @@
 use crate::error::Result;
 use crate::exec::column::bound_column::BoundColumn;
 use crate::exec::column::steps::Steps;
+use crate::exec::query::global_dictionary::Order;
 use crate::exec::query::table_ids::TableIds;
 use crate::kernels::Simd;
 use crate::kernels::lookup::lookup;
@@ -27,6 +28,18 @@ impl Numbers {
             Numbers::Segment(entries) => *entries,
             Numbers::Table(ids) => ids.len(),
             Numbers::Steps(steps) => steps.len(),
+        }
+    }
+
+    /// `None` if ids compare like their values.
+    pub fn order(&self) -> Option<Order<'_>> {
+        self.table()?.order()
+    }
+
+    pub fn table(&self) -> Option<&Arc<TableIds>> {
+        match self {
+            Numbers::Table(table) => Some(table),
+            _ => None,
         }
     }
 

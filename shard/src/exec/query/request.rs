@@ -18,6 +18,12 @@ pub struct TableSnapshot {
     pub segments: Vec<Arc<SegmentHandle>>,
     rows: u64,
     blocks: u64,
+    /// Rows of the largest segment.
+    pub(crate) largest: u64,
+    /// Handles that continue a consuming segment. Statistics do not count them as segments.
+    pub(crate) later_chunks: usize,
+    /// The snapshot that this one extends. Its segments come first.
+    pub(crate) base: Option<Arc<TableSnapshot>>,
     pub(crate) numberings: Numberings,
     pub(crate) bounds: TableBounds,
 }
@@ -30,7 +36,18 @@ impl TableSnapshot {
     fn of(segments: Vec<Arc<SegmentHandle>>) -> TableSnapshot {
         let rows = segments.iter().map(|s| s.rows()).sum();
         let blocks = segments.iter().map(|s| u64::from(s.source().blocks())).sum();
-        TableSnapshot { segments, rows, blocks, ..TableSnapshot::default() }
+        let largest = segments.iter().map(|s| s.rows()).max().unwrap_or(0);
+        let later_chunks = segments.iter().filter(|s| s.first_row() > 0).count();
+        TableSnapshot { segments, rows, blocks, largest, later_chunks, ..TableSnapshot::default() }
+    }
+
+    /// This snapshot plus segments that are pinned for one query. It reuses the cached pruning bounds.
+    pub fn extended(self: &Arc<Self>, extra: Vec<Arc<SegmentHandle>>) -> Arc<TableSnapshot> {
+        if extra.is_empty() {
+            return self.clone();
+        }
+        let segments = self.segments.iter().cloned().chain(extra).collect();
+        Arc::new(TableSnapshot { base: Some(self.clone()), ..TableSnapshot::of(segments) })
     }
 
     /// The next snapshot of the same table. What filters have asked for of its segments is there before the next one asks.

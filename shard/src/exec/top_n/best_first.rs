@@ -59,8 +59,7 @@ impl BestFirst {
         if !self.key.nulls_first || !self.column.nulls {
             return Ok(true);
         }
-        let stored = snapshot.segments[segment].segment().and_then(|segment| segment.column(&self.column.name));
-        Ok(stored.is_some_and(|column| !column.has_nulls()))
+        Ok(snapshot.source(segment).column(&self.column.name).is_some_and(|column| !column.has_nulls))
     }
 }
 
