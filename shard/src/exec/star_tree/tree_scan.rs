@@ -11,7 +11,7 @@ use crate::exec::query::numbers::Numbers;
 use crate::exec::query::output::BoundGroups;
 use crate::exec::star_tree::star_tree::{DimensionTest, TreeChoice, key_column, null_as};
 use crate::rt::task::Slice;
-use crate::source::stored::Fetched;
+use crate::source::stored::{DictionaryCell, Fetched};
 use crate::source::{BlockColumn, ColumnHandle};
 use arrow_schema::{DataType as ArrowType, Field};
 use shard_plan::aggregate::sum::SumLong;
@@ -82,6 +82,7 @@ struct Check {
 struct Key {
     dimension: usize,
     numbers: Numbers,
+    dictionary: Arc<DictionaryCell>,
     /// Null is a number of its own, after the others; else it counts as this id.
     nullable: bool,
     null_as: u32,
@@ -153,7 +154,8 @@ impl TreeScan {
                 KeyPlan::Constant(_) => continue,
             };
             let (dimension, null_as) = (dimension(column)?, null_as(bound).unwrap_or(0));
-            keys.push(Some(Key { dimension, numbers, nullable: bound.nullable, null_as, map }));
+            let dictionary = bound.dict()?.cell.clone();
+            keys.push(Some(Key { dimension, numbers, dictionary, nullable: bound.nullable, null_as, map }));
         }
         let mut states = Vec::new();
         for (aggregate, first) in bound.aggregates.iter().zip(&choice.states) {
@@ -339,6 +341,12 @@ impl Key {
         out.clear();
         out.extend(ids.iter().map(|id| if *id == null { self.null_as } else { *id as u32 }));
         self.numbers.apply(segment, out);
+        if let Numbers::Steps(steps) = &self.numbers {
+            let dictionary = self.dictionary.borrow_dependent();
+            for id in out.iter_mut() {
+                *id = steps.of_one(dictionary.get_i64(*id).map_err(|e| dimension.column.bound.broken(e))?);
+            }
+        }
         if self.nullable {
             let nulls = out.iter_mut().zip(&*ids).filter(|(_, id)| **id == null);
             nulls.for_each(|(number, _)| *number = self.numbers.len());
