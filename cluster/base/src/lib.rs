@@ -10,3 +10,4 @@ pub mod net;
 mod ownership;
 pub mod rpc;
 pub mod secret_file;
+pub mod vitals;

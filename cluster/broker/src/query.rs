@@ -72,6 +72,12 @@ impl Broker {
         response.broker_id.clone_from(&self.options.id);
         response.client_request_id = client_id;
         response.time_used_ms = millis(started.elapsed());
+        if answer.error.is_none() {
+            cluster_base::vitals::record_request(
+                cluster_base::vitals::request_class(0, response.total_docs, response.num_docs_scanned),
+                started,
+            );
+        }
         self.metrics.docs_scanned.inc_by(response.num_docs_scanned);
         self.metrics.query_ended(outcome(answer.error.as_ref().map(|error| error.code)), started.elapsed());
         if let Some(error) = &answer.error {

@@ -61,6 +61,10 @@ impl View {
         View { cluster: Some(Arc::new(cluster)), ..self }
     }
 
+    pub fn local_node(&self) -> Option<cluster_types::NodeId> {
+        self.cluster().map(|view| view.cluster.link.local())
+    }
+
     pub(crate) fn cluster(&self) -> Option<&Arc<ClusterView>> {
         self.cluster.as_ref()
     }

@@ -12,6 +12,7 @@ pub mod distribution;
 pub mod error;
 pub mod export;
 mod fence;
+pub mod fleet;
 #[cfg(test)]
 mod housekeeping_tests;
 pub mod ingest;

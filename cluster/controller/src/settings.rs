@@ -13,6 +13,10 @@ pub struct Settings {
     pub(crate) mass_failure_delay_ms: u64,
     pub(crate) lead_move_delay_ms: u64,
     pub(crate) partition_discovery_ms: u64,
+    /// A negative number is how many may be down.
+    pub(crate) min_available_replicas: isize,
+    pub(crate) max_unavailable_percent: usize,
+    pub(crate) broker_notice_ms: u64,
     pub lead_partitions_enabled: bool,
     /// `None` for a task that runs only on request.
     pub(crate) retention_period_ms: Option<u64>,
@@ -30,6 +34,9 @@ impl Default for Settings {
             mass_failure_delay_ms: 5 * MINUTE,
             lead_move_delay_ms: 5 * MINUTE,
             partition_discovery_ms: 10 * SECOND,
+            min_available_replicas: -1,
+            max_unavailable_percent: 100,
+            broker_notice_ms: 3 * SECOND,
             lead_partitions_enabled: true,
             retention_period_ms: Some(60 * MINUTE),
             purge_period_ms: Some(MINUTE),
@@ -69,6 +76,21 @@ impl Settings {
             "controller.repair.massFailureDelay" => self.mass_failure_delay_ms = period(0)?,
             "controller.lead.moveDelay" => self.lead_move_delay_ms = period(0)?,
             "controller.realtime.segment.validation.frequencyPeriod" => self.partition_discovery_ms = period(1)?,
+            "controller.maintenance.minAvailableReplicas" => {
+                self.min_available_replicas = value
+                    .parse::<std::num::NonZeroI8>()
+                    .or(Err("a number from -128 to 127 other than 0"))?
+                    .get()
+                    .into();
+            }
+            "controller.maintenance.maxUnavailablePercent" => {
+                self.max_unavailable_percent =
+                    value.parse().ok().filter(|percent| (1..=100).contains(percent)).ok_or("a number from 1 to 100")?;
+            }
+            "controller.maintenance.brokerNotice" => {
+                self.broker_notice_ms =
+                    period(0).ok().filter(|ms| *ms <= 5 * MINUTE).ok_or("a period of at most 5m")?;
+            }
             "controller.lead.enabled" => self.lead_partitions_enabled = value.parse().or(Err("true or false"))?,
             "controller.retention.frequencyPeriod" => self.retention_period_ms = frequency()?,
             "controller.purge.frequencyPeriod" => self.purge_period_ms = frequency()?,

@@ -87,6 +87,7 @@ impl DataPlane {
             }
         }
         let local = server.as_ref().map(|(replicas, _)| replicas.clone() as Arc<dyn SegmentSource>);
+        super::vitals::serve(member, server.as_ref().map(|server| &server.1));
         let leaves =
             ClusterLeaves::new(link.clone(), catalog.watch(), observed.clone(), shards.clone(), local, queries.clone());
         metrics.collect(leaves.metrics());

@@ -8,6 +8,7 @@ mod options;
 pub(crate) mod quic;
 pub(crate) mod removal;
 pub(crate) mod security;
+pub(crate) mod vitals;
 
 pub(crate) use control_plane::ControlPlane;
 pub(crate) use data_plane::DataPlane;

@@ -36,9 +36,17 @@ pub(super) async fn is_removed(link: &Arc<dyn Link>, catalog: &ReplicatedCatalog
     false
 }
 
-/// Returns once the node is removed.
+/// Returns once the node is removed, or may shut down to be removed.
 pub(crate) async fn await_removal(link: &Arc<dyn Link>, catalog: &ReplicatedCatalog) {
     while catalog.status().leader.is_some() || !is_removed(link, catalog).await {
+        let state = catalog.snapshot();
+        // Without a leader, the state may be an old one from the disk.
+        if catalog.status().leader.is_some()
+            && state.topology().is_retiring(link.local())
+            && state.topology().is_stoppable(link.local())
+        {
+            return tracing::info!("this node is decommissioned and shuts down");
+        }
         tokio::time::sleep(INTERVAL).await;
     }
     tracing::error!("{REMOVED}");

@@ -163,6 +163,7 @@ impl Cluster {
 
 impl CallTimer<'_> {
     pub fn succeeded(self, plan_hash: u128) {
+        cluster_base::vitals::record_call(self.node, plan_hash, self.started);
         lock(&self.cluster.silent_since).remove(&self.node);
         let mut plans = lock(&self.cluster.plans);
         if plans.len() >= PLANS_MAX {

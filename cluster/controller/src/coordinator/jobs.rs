@@ -17,7 +17,9 @@ const ATTEMPTS_MAX: usize = 50;
 
 impl Coordinator {
     fn runners(&self) -> Vec<Box<dyn Runner>> {
-        crate::rebalance::runners()
+        let mut runners = crate::rebalance::runners();
+        runners.push(Box::new(self.fleet.runner()));
+        runners
     }
 
     /// Plans a change from the latest state and commits it, planning again after a conflict. An empty transaction makes
@@ -57,8 +59,12 @@ impl Coordinator {
         }
     }
 
-    fn step_jobs(&self, engine: &mut Engine, term: u64) {
-        let all = engine.step(Context::new(&self.state(), &self.observed(), wall_ms()));
+    fn step_jobs(self: &Arc<Self>, engine: &mut Engine, term: u64) {
+        let (state, observed) = (self.state(), self.observed());
+        let context = Context::new(&state, &observed, wall_ms());
+        self.update_voters();
+        let all = engine.step(context);
+        self.send_probes(context.now_ms);
         let planned = Instant::now();
         for changes in all {
             if planned.elapsed() > PLAN_LIFETIME || self.leading_term() != Some(term) {

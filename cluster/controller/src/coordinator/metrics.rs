@@ -33,6 +33,7 @@ impl Coordinator {
                 out = health.borrow().clone();
                 add_nodes(&state, &mut out);
                 add_jobs(&state, &mut out);
+                super::fleet::add_gauges(&state, &mut out);
             } else {
                 health.send_replace(Gauges::default());
             }

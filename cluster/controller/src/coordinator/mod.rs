@@ -1,6 +1,7 @@
 //! Connects the controller to the cluster: drives the supervisor and the periodic tasks, and serves operators.
 
 mod admin;
+mod fleet;
 mod jobs;
 mod metrics;
 mod periodic;
@@ -26,6 +27,7 @@ use crate::Controller;
 pub struct Coordinator {
     controller: Arc<dyn Deref<Target = Controller> + Send + Sync>,
     catalog: Arc<ReplicatedCatalog>,
+    fleet: fleet::Fleet,
     link: Arc<dyn Link>,
     observed: watch::Receiver<Arc<Observed>>,
     tasks: periodic::Tasks,
@@ -39,7 +41,14 @@ impl Coordinator {
         link: Arc<dyn Link>,
         observed: watch::Receiver<Arc<Observed>>,
     ) -> Arc<Coordinator> {
-        let coordinator = Arc::new(Coordinator { controller, catalog, link, observed, tasks: Default::default() });
+        let coordinator = Arc::new(Coordinator {
+            controller,
+            catalog,
+            link,
+            observed,
+            fleet: Default::default(),
+            tasks: Default::default(),
+        });
         coordinator.serve_probes();
         coordinator.serve_tasks();
         coordinator

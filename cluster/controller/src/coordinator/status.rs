@@ -21,6 +21,8 @@ pub struct ClusterStatus {
     term: u64,
     applied_index: u64,
     catalog_error: Option<String>,
+    /// The unfinished ones that have no parent.
+    jobs: Vec<serde_json::Value>,
     nodes: Vec<NodeStatus>,
     zones: BTreeMap<String, ZoneLoss>,
     tables: Vec<TableHealth>,
@@ -43,6 +45,7 @@ struct NodeStatus {
     /// `up`, `draining`, `unresponsive` (a server whose lease has not expired yet) or `down`.
     state: &'static str,
     enabled: bool,
+    claim_id: Option<String>,
     since_ms: i64,
     /// `leader`, `voter` or `observer`.
     raft: Option<&'static str>,
@@ -89,6 +92,12 @@ impl Coordinator {
             term: raft.term,
             applied_index: state.applied_index(),
             catalog_error: raft.error,
+            jobs: state
+                .jobs()
+                .unfinished()
+                .filter(|job| job.parent.is_none())
+                .map(crate::jobs::view::summary)
+                .collect(),
             nodes,
             zones: self.zone_loss(&state),
             tables,
@@ -156,6 +165,7 @@ impl Coordinator {
                     _ => "up",
                 },
                 enabled: node.enabled,
+                claim_id: topology.claim_on(node.id).map(|claim| claim.id.clone()),
                 since_ms: node.since_ms,
                 raft: (role == NodeRole::Controller).then(|| match node.id {
                     id if raft.leader == Some(id) => "leader",

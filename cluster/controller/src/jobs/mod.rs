@@ -1,5 +1,7 @@
 //! The job engine. It runs on the Raft leader and is pure (state in, transactions out), so that a simulator can run it.
 
+pub mod view;
+
 use cluster_catalog::State;
 use cluster_catalog::jobs::{Job, JobStatus, Op, Transaction};
 use cluster_routing::observed::Observed;

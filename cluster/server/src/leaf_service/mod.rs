@@ -9,6 +9,7 @@ use crate::replica::Throttles;
 use admission::Admission;
 use bytes::Bytes;
 use cluster_base::rpc::{Frames, Link, Method, Request, from_json, to_json};
+use cluster_base::vitals;
 use cluster_leaf::SegmentSource;
 use cluster_leaf::counters::{Counter, Counters};
 use cluster_leaf::metadata::{ColumnStatistics, SegmentDetails};
@@ -122,6 +123,7 @@ impl LeafServer {
 
     /// Dropping the future cancels the scan.
     async fn execute(&self, body: Bytes) -> Result<Response, Failure> {
+        let started = Instant::now();
         let ExecuteRequest { header, plan, params } = ExecuteRequest::decode(body)?;
         let deadline = Instant::now() + Duration::from_micros(header.remaining_micros);
         let plan = self.plans.resolve(header.plan_hash, plan)?;
@@ -142,6 +144,10 @@ impl LeafServer {
             AggregateMode::Partial => self.shards.run_partial(request.clone()).await,
         };
         let result = result.map_err(|error| self.classify(error, &request.snapshot))?;
+        vitals::record_request(
+            vitals::request_class(header.plan_hash, result.stats.total_docs, result.stats.num_docs_scanned),
+            started,
+        );
         Response::new(&request, header.mode, result, self.shards.registry(), permit)
     }
 

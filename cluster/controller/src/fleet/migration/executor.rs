@@ -1,0 +1,170 @@
+//! The protocol with which executors take host steps, keep them, and report their results.
+
+use cluster_catalog::State;
+use cluster_catalog::jobs::{JobStatus, Transaction};
+use cluster_placement::tenants::parse_tag;
+use cluster_types::NodeId;
+use serde::{Deserialize, Serialize};
+
+use super::{Host, Migration, Mode, Phase, Progress, find};
+use crate::fleet::{check_range, resolve_one};
+use crate::jobs::Context;
+use crate::{Error, Result};
+
+/// Without a heartbeat for this long, the step is offered again.
+pub(super) const LEASE_MS: i64 = 60_000;
+const TASKS_MAX: usize = 256;
+const EXECUTOR_BYTES_MAX: usize = 100;
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct TaskRequest {
+    /// Unique among the executors.
+    pub executor: String,
+    /// How many tasks it wants to hold at once. The default is 1.
+    pub max_tasks: Option<usize>,
+    /// Limits the tasks to `migrate`, `provision` or `rollback`.
+    pub actions: Option<Vec<TaskAction>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum TaskAction {
+    Migrate,
+    Provision,
+    Rollback,
+}
+
+#[derive(Debug, Clone, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Task {
+    pub token: String,
+    pub action: TaskAction,
+    pub instance: String,
+    pub node_id: NodeId,
+    pub host_id: String,
+    pub host: String,
+    /// Comma-separated.
+    pub role: String,
+    pub zone: String,
+    pub tenant: String,
+    pub lease_seconds: i64,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct TaskResult {
+    pub success: bool,
+    pub message: Option<String>,
+    /// The instance that a `provision` step has added.
+    pub replacement: Option<String>,
+}
+
+/// Returns all the tasks that the executor holds, so a lost response loses none.
+pub fn take(context: Context<'_>, id: &str, request: &TaskRequest) -> Result<(Transaction, Vec<Task>)> {
+    let (state, wanted) = (context.state, request.max_tasks.unwrap_or(1));
+    check_range("maxTasks", wanted, 1, TASKS_MAX)?;
+    check_range("the length of executor", request.executor.len(), 1, EXECUTOR_BYTES_MAX)?;
+    let migration = Migration::load(state, id)?;
+    let held =
+        migration.in_phase(Phase::Running).filter(|host| host.progress.executor.as_ref() == Some(&request.executor));
+    let mut tasks: Vec<Task> = held.filter_map(|host| migration.task(state, host, host.progress.attempt)).collect();
+    let proceeds = migration.job.status == JobStatus::Running && migration.in_phase(Phase::Failed).next().is_none();
+    let may_start = |host: &&Host<'_>| {
+        proceeds
+            && host.progress.undo == migration.rollback
+            && (migration.options.mode == Mode::OutOfPlace || state.topology().is_stoppable(host.id))
+            && request.actions.as_ref().is_none_or(|actions| actions.contains(&migration.action(host)))
+    };
+    let mut changes = Transaction::on(migration.job);
+    for host in migration.in_phase(Phase::Offered).filter(may_start).take(wanted.saturating_sub(tasks.len())) {
+        let (attempt, executor) = (host.progress.attempt + 1, Some(request.executor.clone()));
+        host.save(
+            state,
+            &Progress { attempt, executor, ..host.entering(Phase::Running, context.now_ms) },
+            &mut changes,
+        );
+        tasks.extend(migration.task(state, host, attempt));
+    }
+    Ok((changes, tasks))
+}
+
+/// Extends the lease, and returns whether it is still safe to stop the host.
+pub fn heartbeat(context: Context<'_>, id: &str, token: &str) -> Result<(Transaction, bool)> {
+    let (host, mut changes) = (holder(context.state, id, token)?, Transaction::default());
+    if host.progress.phase != Phase::Running {
+        return Err(Error::Refused(format!("task `{token}` has ended")));
+    }
+    host.save(context.state, &host.entering(Phase::Running, context.now_ms), &mut changes);
+    Ok((changes, context.state.topology().is_stoppable(host.id)))
+}
+
+/// Repeating a report changes nothing.
+pub fn report(context: Context<'_>, id: &str, token: &str, result: &TaskResult) -> Result<Transaction> {
+    let (host, mut changes) = (holder(context.state, id, token)?, Transaction::default());
+    if host.progress.phase == Phase::Running {
+        let replacement =
+            result.replacement.as_ref().map(|name| check_replacement(context.state, id, &host, name)).transpose()?;
+        let (phase, default) = if result.success { (Phase::Returning, "") } else { (Phase::Failed, "its step failed") };
+        let next = Progress { replacement, ..host.entering(phase, context.now_ms) };
+        host.save(context.state, &next.because(result.message.as_deref().unwrap_or(default)), &mut changes);
+    }
+    Ok(changes)
+}
+
+fn check_replacement(state: &State, id: &str, host: &Host<'_>, name: &str) -> Result<NodeId> {
+    let (migration, new) = (Migration::load(state, id)?, resolve_one(state.topology(), name)?);
+    let roles = |id| state.topology().node(id).map(|node| node.roles);
+    let problem = if migration.options.mode == Mode::InPlace {
+        "this migration is in place"
+    } else if migration.hosts.iter().any(|other| other.id == new || other.subject() == new) {
+        "it is part of the migration already"
+    } else if roles(new) != roles(host.id) {
+        "its roles differ"
+    } else {
+        return Ok(new);
+    };
+    Err(Error::Invalid(format!("`{name}` cannot replace {}: {problem}", host.name(state))))
+}
+
+/// A token is the number of the tenant's job, the node id and the attempt.
+fn holder<'a>(state: &'a State, id: &str, token: &str) -> Result<Host<'a>> {
+    find(state, id)?;
+    let unknown = || Error::not_found("task", token, None);
+    let numbers: Vec<u64> = token.split('-').map(str::parse).collect::<Result<_, _>>().map_err(|_| unknown())?;
+    let [tenant, node, attempt] = numbers[..] else { return Err(unknown()) };
+    let host = Host::load(state.jobs().get(&format!("{id}.{tenant}")).ok_or_else(unknown)?, NodeId(node))?;
+    if u64::from(host.progress.attempt) != attempt || host.progress.executor.is_none() {
+        return Err(Error::Refused(format!(
+            "the lease of task `{token}` has expired; stop working on the host and ask for tasks again"
+        )));
+    }
+    Ok(host)
+}
+
+impl Migration<'_> {
+    fn action(&self, host: &Host<'_>) -> TaskAction {
+        match self.options.mode {
+            Mode::OutOfPlace => TaskAction::Provision,
+            Mode::InPlace if host.progress.undo => TaskAction::Rollback,
+            Mode::InPlace => TaskAction::Migrate,
+        }
+    }
+
+    fn task(&self, state: &State, host: &Host<'_>, attempt: u32) -> Option<Task> {
+        let node = state.topology().node(host.id)?;
+        Some(Task {
+            token: format!("{}-{}-{attempt}", host.tenant.id.rsplit('.').next()?, host.id),
+            action: self.action(host),
+            instance: host.name(state),
+            node_id: host.id,
+            host_id: node.host_id.clone(),
+            host: node.address.ip.to_string(),
+            role: node.roles.to_string(),
+            zone: node.zone.clone(),
+            tenant: node.tags.iter().find_map(|tag| parse_tag(tag)).map_or("", |(tenant, _)| tenant).to_owned(),
+            lease_seconds: LEASE_MS / 1000,
+        })
+    }
+}

@@ -1,0 +1,186 @@
+//! One step of a migration: advances the hosts of the current wave, or starts the next wave.
+
+use std::collections::BTreeSet;
+
+use cluster_catalog::jobs::{Job, JobStatus, Transaction};
+
+use super::hosts::Stepper;
+use super::plan::group;
+use super::{Host, Migration, Mode, Phase, Progress, TENANT_KIND};
+use crate::fleet::validation::{Observation, sickness};
+use crate::fleet::{Gate, Probes, claims, instance, some_names};
+use crate::jobs::StepResult;
+
+/// Keeps a transaction within the size of a log entry.
+const HOSTS_PER_STEP: usize = 150;
+
+pub(in crate::fleet) fn step(
+    gate: &Gate<'_>,
+    probes: &mut Probes,
+    observation: &mut Option<Observation>,
+    job: &Job,
+    changes: &mut Transaction,
+) -> StepResult {
+    let migration = Migration::load(gate.context.state, &job.id)?;
+    let mut stepper = Stepper::new(gate, &migration, probes, changes);
+    stepper.observe(observation);
+    let advanced = migration.hosts.iter().filter(|host| stepper.advance(host, observation.as_ref()));
+    if advanced.take(HOSTS_PER_STEP).count() == 0 {
+        migration.conclude(gate, changes);
+    }
+    Ok(())
+}
+
+impl Migration<'_> {
+    /// Updates the jobs from the phases of the hosts.
+    fn conclude(&self, gate: &Gate<'_>, changes: &mut Transaction) {
+        let (job, state) = (self.job, gate.context.state);
+        if job.status == JobStatus::Cancelling {
+            return self.cancel(gate, changes);
+        }
+        let ending = if self.rollback { JobStatus::Cancelled } else { JobStatus::Done };
+        for (tenant, hosts) in self.tenants() {
+            let status = match hosts {
+                _ if hosts.iter().all(|host| host.progress.phase.is_settled()) => ending,
+                _ if hosts.iter().any(|host| host.progress.phase == Phase::Failed) => JobStatus::Halted,
+                _ if job.status == JobStatus::Running => JobStatus::Running,
+                _ => JobStatus::Paused,
+            };
+            changes.progress(tenant, settled(hosts), hosts.len() as u64, "");
+            if status != tenant.status {
+                changes.set_status(&tenant.id, status, "");
+            }
+        }
+        let (done, total) = (settled(&self.hosts), self.hosts.len() as u64);
+        let (status, message) = if let Some(host) = self.in_phase(Phase::Failed).next() {
+            let remedy = "run `gamay migrate retry`, `resume`, `skip` or `rollback`";
+            (JobStatus::Halted, format!("{} failed: {}; {remedy}", host.name(state), host.progress.message))
+        } else if done == total {
+            (ending, self.summary())
+        } else {
+            (job.status, self.waiting_for(gate).unwrap_or_else(|| self.start_wave(gate, changes)))
+        };
+        changes.progress(job, done, total, &message);
+        if status != job.status {
+            changes.set_status(&job.id, status, message);
+        }
+    }
+
+    /// Commands that are running keep their claims until they end.
+    fn cancel(&self, gate: &Gate<'_>, changes: &mut Transaction) {
+        let state = gate.context.state;
+        let (tenants, others): (Vec<&Job>, Vec<&Job>) = state
+            .jobs()
+            .tree(&self.job.id)
+            .into_iter()
+            .skip(1)
+            .filter(|job| !job.status.is_finished())
+            .partition(|job| job.kind == TENANT_KIND);
+        if self.in_phase(Phase::Running).next().is_some() || !others.is_empty() {
+            return changes.progress(self.job, self.job.done, self.job.total, "waiting for the running steps to end");
+        }
+        self.hosts.iter().for_each(|host| host.keep_in_service(state, changes));
+        tenants.iter().for_each(|tenant| changes.set_status(&tenant.id, JobStatus::Cancelled, ""));
+        changes.set_status(&self.job.id, JobStatus::Cancelled, self.summary());
+    }
+
+    /// Returns the job's message.
+    fn start_wave(&self, gate: &Gate<'_>, changes: &mut Transaction) -> String {
+        if self.job.status != JobStatus::Running {
+            return "no host is being worked on".to_owned();
+        }
+        let in_place = self.options.mode == Mode::InPlace;
+        let (mut pending, mut proven) = (Vec::new(), BTreeSet::new());
+        for host in &self.hosts {
+            match (host.progress.phase, gate.topology.node(host.subject())) {
+                (Phase::Done, Some(node)) => proven.extend([group(&host.tenant.id, node)]),
+                // A host that failed by itself waits until it is back or is skipped.
+                (Phase::Pending, Some(node)) if node.up || host.progress.attempt > 0 || !in_place => {
+                    pending.push((group(&host.tenant.id, node), node));
+                }
+                _ => {}
+            }
+        }
+        if pending.is_empty() {
+            let down = some_names(gate.topology, self.in_phase(Phase::Pending).map(|host| host.id));
+            return format!("waiting for {down} to come back; `gamay migrate skip` goes on without");
+        }
+        let wave = match self.options.next_wave(gate, &pending, (!self.rollback).then_some(&proven)) {
+            Ok(wave) => wave,
+            Err(reason) => return reason,
+        };
+        let (number, phase) = (self.wave() + 1, if in_place { Phase::Draining } else { Phase::Offered });
+        for host in self.hosts.iter().filter(|host| wave.nodes.contains(&host.id)) {
+            let Some(node) = gate.topology.node(host.id) else { continue };
+            let next = Progress {
+                instance: instance(node),
+                zone: node.zone.clone(),
+                wave: number,
+                ..host.entering(phase, gate.context.now_ms)
+            };
+            host.save(gate.context.state, &next, changes);
+        }
+        let canary = if wave.canaries == wave.nodes.len() { " (canary)" } else { "" };
+        let message = format!(
+            "wave {number} in zone {}{canary}: {}",
+            wave.zone,
+            some_names(gate.topology, wave.nodes.iter().copied())
+        );
+        changes.event(&self.job.id, &message);
+        if in_place {
+            changes.claim(claims::grant_to_job(gate, self.job, wave.nodes, self.options.waivers()));
+        }
+        message
+    }
+
+    /// Describes the host that is furthest behind in the current wave.
+    fn waiting_for(&self, gate: &Gate<'_>) -> Option<String> {
+        let host =
+            self.hosts.iter().filter(|host| host.progress.phase.is_active()).min_by_key(|host| host.progress.phase)?;
+        let Progress { phase, wave, zone, instance, .. } = &host.progress;
+        let claim = gate.topology.claim_on(host.id).zip(gate.topology.node(host.id));
+        let blocked = || claim.and_then(|(claim, node)| claims::waiting_for(gate, claim, node));
+        let detail = match phase {
+            Phase::Draining => blocked(),
+            Phase::Offered => {
+                blocked().or_else(|| Some("waiting for an executor, such as `gamay migrate work`".to_owned()))
+            }
+            Phase::Running => host.progress.executor.as_ref().map(|executor| format!("executor {executor}")),
+            Phase::Returning if self.options.mode == Mode::OutOfPlace => {
+                Some("waiting for its replacement to join".to_owned())
+            }
+            Phase::Returning => sickness(gate, host.id),
+            _ => host
+                .progress
+                .job
+                .as_ref()
+                .and_then(|id| gate.context.state.jobs().get(id))
+                .map(|job| job.message.clone()),
+        };
+        let detail =
+            detail.filter(|detail| !detail.is_empty()).map(|detail| format!(" ({detail})")).unwrap_or_default();
+        Some(format!("wave {wave} in zone {zone}: {instance} is {}{detail}", phase.name()))
+    }
+
+    fn summary(&self) -> String {
+        let done = |undo: bool| self.in_phase(Phase::Done).filter(|host| host.progress.undo == undo).count();
+        let counts = [
+            (done(true), "rolled back"),
+            (
+                self.in_phase(Phase::Done).filter(|host| !host.progress.message.is_empty()).count(),
+                "with inconclusive checks",
+            ),
+            (self.in_phase(Phase::Replaced).count(), "replaced"),
+            (self.in_phase(Phase::Skipped).count(), "skipped"),
+        ];
+        let others = counts.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} {what}"));
+        std::iter::once(format!("{} of {} hosts migrated", done(false), self.hosts.len()))
+            .chain(others)
+            .collect::<Vec<_>>()
+            .join(", ")
+    }
+}
+
+fn settled(hosts: &[Host<'_>]) -> u64 {
+    hosts.iter().filter(|host| host.progress.phase.is_settled()).count() as u64
+}

@@ -1,0 +1,83 @@
+//! Compares the latencies of a host with those of its peers, class by class.
+
+use std::collections::BTreeMap;
+
+use cluster_base::vitals::Sample;
+use serde::{Deserialize, Serialize};
+
+/// With fewer comparable requests there is no estimate.
+pub(super) const SAMPLES_MIN: usize = 30;
+const CLASS_SAMPLES_MIN: usize = 5;
+/// Queueing only ever adds time, so the faster requests say the most about the host itself.
+const TRIM_FASTEST: f64 = 0.05;
+const TRIM_SLOWEST: f64 = 0.5;
+/// How much healthy hosts are assumed to differ, as a variance of the logarithm.
+const HOST_VARIANCE: f64 = 0.15 * 0.15;
+/// A round trip is a stall if it takes this many times the median, and this much longer.
+const STALL_FACTOR: f64 = 3.0;
+const STALL_MICROS: f64 = 5_000.0;
+
+/// A difference between a host and its peers.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub(super) struct Estimate {
+    pub value: f64,
+    pub variance: f64,
+}
+
+impl Estimate {
+    /// The change since `before`. An uncertain baseline counts only in part.
+    pub fn minus(self, before: Estimate) -> Estimate {
+        let weight = HOST_VARIANCE / (HOST_VARIANCE + before.variance);
+        Estimate { value: self.value - weight * before.value, variance: self.variance + weight * before.variance }
+    }
+}
+
+/// The logarithm of how many times slower the host is: a difference of trimmed means, with Yuen's variance.
+pub(super) fn slowdown(host: &[Sample], peers: &[Sample]) -> Option<Estimate> {
+    let medians = class_medians(peers);
+    let residual = |sample: &Sample| Some((f64::from(sample.micros.max(1)) / medians.get(&sample.class)?).ln());
+    let host_classes: std::collections::BTreeSet<u32> = host.iter().map(|sample| sample.class).collect();
+    let own = trimmed_mean(host.iter().filter_map(residual).collect())?;
+    let others = trimmed_mean(
+        peers.iter().filter(|sample| host_classes.contains(&sample.class)).filter_map(residual).collect(),
+    )?;
+    Some(Estimate { value: own.value - others.value, variance: own.variance + others.variance })
+}
+
+/// The share of stalls among the host's round trips, minus the share among those of its peers.
+pub(super) fn excess_stalls(host: &[Sample], peers: &[Sample]) -> Option<Estimate> {
+    let medians = class_medians(peers);
+    let share = |samples: &[Sample]| {
+        let stalled = |sample: &Sample| {
+            Some(f64::from(sample.micros) > medians.get(&sample.class)? * STALL_FACTOR + STALL_MICROS)
+        };
+        let all: Vec<bool> = samples.iter().filter_map(stalled).collect();
+        let value = all.iter().filter(|stalled| **stalled).count() as f64 / all.len() as f64;
+        (all.len() >= SAMPLES_MIN).then(|| Estimate { value, variance: value * (1.0 - value) / all.len() as f64 })
+    };
+    let (own, others) = (share(host)?, share(peers)?);
+    Some(Estimate { value: own.value - others.value, variance: own.variance + others.variance })
+}
+
+fn class_medians(samples: &[Sample]) -> BTreeMap<u32, f64> {
+    let mut classes: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
+    samples.iter().for_each(|sample| classes.entry(sample.class).or_default().push(sample.micros.max(1)));
+    let median = |(class, mut micros): (u32, Vec<u32>)| {
+        let middle = micros.len() / 2;
+        (micros.len() >= CLASS_SAMPLES_MIN).then(|| (class, f64::from(*micros.select_nth_unstable(middle).1)))
+    };
+    classes.into_iter().filter_map(median).collect()
+}
+
+fn trimmed_mean(mut values: Vec<f64>) -> Option<Estimate> {
+    if values.len() < SAMPLES_MIN {
+        return None;
+    }
+    values.sort_by(f64::total_cmp);
+    let count = values.len() as f64;
+    let kept = &values[(count * TRIM_FASTEST) as usize..(count * (1.0 - TRIM_SLOWEST)) as usize];
+    let winsorized = || values.iter().map(|value| value.clamp(kept[0], kept[kept.len() - 1]));
+    let (centre, size) = (winsorized().sum::<f64>() / count, kept.len() as f64);
+    let squares: f64 = winsorized().map(|value| (value - centre).powi(2)).sum();
+    Some(Estimate { value: kept.iter().sum::<f64>() / size, variance: squares / (size * (size - 1.0)) })
+}
