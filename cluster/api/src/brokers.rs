@@ -34,9 +34,9 @@ fn id(node: &Node) -> Value {
     node.instance_name(NodeRole::Broker).into()
 }
 
-fn list(mut nodes: Vec<&Node>, shape: Shape) -> Value {
+fn list(directory: &Directory, mut nodes: Vec<&Node>, shape: Shape) -> Value {
     let online = LIST_OFFLINE.try_with(|()| ()).is_err();
-    nodes.retain(|node| (node.up && node.enabled) == online);
+    nodes.retain(|node| (node.up && node.enabled && !directory.state.topology().is_claimed(node.id)) == online);
     nodes.sort_by_key(|node| (node.address.ip, node.broker_port));
     nodes.dedup();
     nodes.into_iter().map(shape).collect()
@@ -44,19 +44,19 @@ fn list(mut nodes: Vec<&Node>, shape: Shape) -> Value {
 
 fn of_tables(app: &AppState, tables: &Tables, shape: Shape) -> Value {
     let directory = Directory::of(app);
-    list(tables.0.iter().flat_map(|table| directory.of_table(table, NodeRole::Broker)).collect(), shape)
+    list(&directory, tables.0.iter().flat_map(|table| directory.of_table(table, NodeRole::Broker)).collect(), shape)
 }
 
 fn of_tenant(app: &AppState, tenant: &str, shape: Shape) -> Result<Json<Value>, ApiError> {
     let directory = Directory::of(app);
     directory.require_tenant(tenant)?;
-    Ok(Json(list(directory.of_tenant(tenant, NodeRole::Broker), shape)))
+    Ok(Json(list(&directory, directory.of_tenant(tenant, NodeRole::Broker), shape)))
 }
 
 fn by_tenant(app: &AppState, shape: Shape) -> Value {
     let directory = Directory::of(app);
     let tenants = directory.tenants(NodeRole::Broker).into_iter();
-    tenants.map(|tenant| (tenant, list(directory.of_tenant(tenant, NodeRole::Broker), shape))).collect()
+    tenants.map(|tenant| (tenant, list(&directory, directory.of_tenant(tenant, NodeRole::Broker), shape))).collect()
 }
 
 /// Clients look a table up by its raw name or with its type.
@@ -70,7 +70,7 @@ fn by_table(app: &AppState, headers: &HeaderMap, shape: Shape) -> Map<String, Va
         brokers.entry(table.raw_name()).or_default().extend(&nodes);
         brokers.insert(table.name.clone(), nodes);
     }
-    brokers.into_iter().map(|(name, nodes)| (name, list(nodes, shape))).collect()
+    brokers.into_iter().map(|(name, nodes)| (name, list(&directory, nodes, shape))).collect()
 }
 
 #[derive(Debug, Deserialize, IntoParams)]

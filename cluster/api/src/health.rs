@@ -25,6 +25,9 @@ pub async fn admin() -> &'static str {
     responses((status = 200, description = "OK"), (status = 503, description = "some segments cannot be asked")))]
 pub async fn readiness(State(app): State<AppState>) -> impl IntoResponse {
     let view = app.broker.view();
+    if let Some(claim) = claim_before_restart(&app, &view) {
+        return (StatusCode::SERVICE_UNAVAILABLE, format!("draining for maintenance claim {claim}"));
+    }
     let missing: Vec<String> = view
         .tables()
         .flat_map(|table| {
@@ -36,6 +39,12 @@ pub async fn readiness(State(app): State<AppState>) -> impl IntoResponse {
     } else {
         (StatusCode::SERVICE_UNAVAILABLE, missing.join("\n"))
     }
+}
+
+/// Load balancers must drop a claimed node. Once it has restarted, tools wait for its readiness to end the claim.
+fn claim_before_restart<'a>(app: &AppState, view: &'a cluster_broker::view::View) -> Option<&'a str> {
+    let claim = view.state().topology().claim_on(view.local_node()?)?;
+    (chrono::DateTime::<chrono::Utc>::from(app.started).timestamp_millis() < claim.created_ms).then_some(&claim.id)
 }
 
 /// `OK` while the process runs

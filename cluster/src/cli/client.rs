@@ -76,6 +76,14 @@ impl Client {
         self.read(self.agent.get(self.url(path)).call())
     }
 
+    /// A GET, or a POST of `body`, that gives up on a frozen node.
+    pub(super) fn call_within(&self, path: &str, body: Option<&Value>, limit: std::time::Duration) -> Result<Answer> {
+        self.read(match body {
+            None => self.agent.get(self.url(path)).config().timeout_global(Some(limit)).build().call(),
+            Some(body) => self.agent.post(self.url(path)).config().timeout_global(Some(limit)).build().send_json(body),
+        })
+    }
+
     /// Gets a config with its secrets unmasked. If it has any, only an administrator may.
     pub(super) fn get_with_secrets(&self, path: &str) -> Result<Answer> {
         self.read(self.agent.get(self.url(path)).header("X-Gamay-Show-Secrets", "true").call())

@@ -105,11 +105,13 @@ fn print_status(status: &Value) -> Result<()> {
     }
     let nodes = items(&status["nodes"]).map(|node| {
         let state = format!("{}{}", text(&node["state"]), if node["enabled"] == true { "" } else { ", disabled" });
+        let state = if node["claimId"].is_null() { state } else { format!("{state}, {}", text(&node["claimId"])) };
         let is_server = items(&node["roles"]).any(|role| role == "server");
         let replicas = is_server.then(|| format!("{} of {}", node["onlineReplicas"], node["assignedReplicas"]));
         json!([node["zone"], node["instance"], node["roles"], state, node["raft"], replicas, node["id"]])
     });
     print_table(&["zone", "instance", "roles", "state", "raft", "replicas online", "node id"], nodes)?;
+    super::jobs::print_jobs(&status["jobs"])?;
     let zones = status["zones"].as_object().into_iter().flatten().map(|(zone, loss)| {
         let quorum = if loss["keepsQuorum"] == true { "kept" } else { "lost" };
         json!([zone, quorum, loss["remainingBrokers"], loss["unavailableSegments"], loss["tables"]])
@@ -170,7 +172,7 @@ fn print_catalog(catalog: &Value) -> Result<()> {
 }
 
 /// Each column is a heading and a JSON pointer.
-fn print_fields(objects: &Value, columns: &[(&str, &str)]) -> Result<()> {
+pub(super) fn print_fields(objects: &Value, columns: &[(&str, &str)]) -> Result<()> {
     let rows = items(objects).map(|object| columns.iter().map(|(_, pointer)| json!(object.pointer(pointer))).collect());
     print_table(&columns.iter().map(|(heading, _)| *heading).collect::<Vec<_>>(), rows)
 }

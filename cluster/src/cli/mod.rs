@@ -11,6 +11,7 @@ mod cluster;
 mod connection;
 pub mod health;
 pub mod ingest;
+mod jobs;
 mod join_token;
 pub mod local_files;
 pub mod look;
@@ -68,6 +69,8 @@ enum Command {
     Playground(playground::PlaygroundArgs),
     Simulate(simulate::SimulateArgs),
     Health(health::HealthArgs),
+    #[command(flatten)]
+    Jobs(jobs::Command),
     Backup(backup::BackupArgs),
     Restore(backup::RestoreArgs),
     #[command(flatten)]
@@ -121,6 +124,7 @@ pub fn main() -> ExitCode {
         Command::Playground(args) => playground::run(args),
         Command::Simulate(args) => simulate::run(args),
         Command::Health(args) => health::run(args),
+        Command::Jobs(command) => jobs::run(command),
         Command::Backup(args) => backup::backup(args),
         Command::Restore(args) => backup::restore(args),
         Command::Users(command) => users::run(command),
@@ -154,11 +158,14 @@ fn chain(error: &anyhow::Error) -> String {
 /// Log lines go to stderr; `GAMAY_LOG` chooses which (`info`, `debug`, `cluster=debug`).
 fn start_log(default: &str) {
     use tracing_subscriber::EnvFilter;
+    use tracing_subscriber::prelude::*;
     let filter = EnvFilter::try_from_env("GAMAY_LOG").unwrap_or_else(|_| EnvFilter::new(default));
     tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
         .with_ansi(std::io::stderr().is_terminal())
+        .finish()
+        .with(crate::roles::vitals::LogCounter)
         .init();
 }
 

@@ -93,6 +93,8 @@ impl Route<'_> {
             _ if self.method == "GET" => self.path == "/periodictask/run",
             // An audit record for each append would cost a catalog write.
             _ if self.path == "/tables/{tableName}/rows" => false,
+            // Executors poll these. The migration's history shows what they did.
+            _ if self.path.starts_with("/migrations/{jobId}/tasks") => self.path.ends_with("/result"),
             // Cancelling a query must work without a quorum.
             _ => !["/query/", "/clientQuery/", "/ingestFromFile/schema"].iter().any(|path| self.path.starts_with(path)),
         }
@@ -117,6 +119,8 @@ fn read_access(path: &str) -> Access {
         "/rebalanceStatus/{jobId}" | "/tenants/rebalanceStatus/{jobId}" => Access::ReadAll,
         "/tenants/{tenantName}/rebalanceJobs" => Access::ReadAll,
         "/tables/forceCommitStatus/{jobId}" => Access::ReadAll,
+        "/jobs" | "/jobs/{jobId}" | "/migrations/{jobId}" => Access::ReadAll,
+        "/maintenance/claims" | "/maintenance/claims/{claimId}" => Access::ReadAll,
         "/schemas/info" => Access::Listing("/schemasInfo"),
         "/metrics" | "/databases" | "/leader/tables" | "/segments/segmentReloadStatus/{jobId}" => Access::ReadAll,
         "/cluster/status" | "/cluster/configs" | "/cluster/unusedSettings" | "/deleted/tables" => Access::ReadAll,

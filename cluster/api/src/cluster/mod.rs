@@ -3,6 +3,9 @@
 mod catalog;
 mod context;
 pub(crate) mod directory;
+mod jobs;
+mod maintenance;
+mod migrations;
 mod nodes;
 mod periodic_tasks;
 mod placement;
@@ -22,6 +25,17 @@ pub(crate) fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(crate::join_tokens::create))
         .routes(routes!(nodes::set_state))
         .routes(routes!(nodes::update_tags))
+        .routes(routes!(jobs::list))
+        .routes(routes!(jobs::show))
+        .routes(routes!(jobs::act))
+        .routes(routes!(maintenance::claim, maintenance::list))
+        .routes(routes!(maintenance::show, maintenance::renew, maintenance::release))
+        .routes(routes!(maintenance::start_decommission))
+        .routes(routes!(migrations::start))
+        .routes(routes!(migrations::show))
+        .routes(routes!(migrations::take))
+        .routes(routes!(migrations::heartbeat))
+        .routes(routes!(migrations::report))
         .routes(routes!(catalog::show))
         .routes(routes!(tenants::create, tenants::update))
         .routes(routes!(tenants::delete))

@@ -2,8 +2,10 @@
 
 mod catalog;
 mod fleet;
+mod migration;
 mod rebalance;
 mod source;
+mod verdict;
 
 use super::client::{self, Client};
 use anyhow::Result;
@@ -30,6 +32,8 @@ enum Command {
         controller: String,
     },
     Rebalance(rebalance::Args),
+    Migration(migration::Args),
+    Verdict(verdict::Args),
     Catalog(catalog::Args),
 }
 
@@ -40,6 +44,8 @@ pub(super) fn run(args: SimulateArgs) -> Result<()> {
             json!({"file": file.to_string_lossy(), "bytes": std::fs::metadata(&file)?.len()})
         }
         Command::Rebalance(args) => rebalance::run(&args)?,
+        Command::Migration(args) => migration::run(&args)?,
+        Command::Verdict(args) => verdict::run(&args)?,
         Command::Catalog(args) => catalog::run(&args)?,
     };
     if args.json {
