@@ -51,6 +51,7 @@ mod read;
 mod reject;
 mod source;
 mod star_tree;
+pub mod stream_segment;
 pub mod table_settings;
 mod text;
 mod time_column;

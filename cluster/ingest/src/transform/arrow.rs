@@ -62,7 +62,7 @@ fn values(data: &Data, data_type: DataType, valid: Option<NullBuffer>) -> ArrayR
 }
 
 /// An array in the form of [`Type::arrow`] as a column.
-pub(super) fn column(array: &ArrayRef, target: &Target) -> Column {
+pub(crate) fn column(array: &ArrayRef, target: &Target) -> Column {
     let rows = array.len();
     let nulls = (array.null_count() > 0).then(|| Bitmap::from_fn(rows, |row| array.is_null(row)));
     let mut data = Data::with_capacity(target.data_type, rows, 0);

@@ -1,0 +1,102 @@
+//! Builds the segment file of rows that were consumed from a stream, holding one column in memory at a time.
+
+use std::fs::File;
+use std::io::BufWriter;
+use std::ops::Range;
+use std::path::Path;
+
+use arrow_array::ArrayRef;
+use cluster_types::{Schema, TableConfig};
+use segfmt::{ColumnInput, ColumnSpec, DataType, Identity, Segment, SegmentInfo, SegmentWriter};
+
+use crate::build::SortOrder;
+use crate::column::{Chunk, Column, Data, append};
+use crate::convert::Target;
+use crate::error::Error;
+use crate::progress::Cancel;
+use crate::star_tree::{SegmentFile, add_star_trees};
+use crate::table_settings::BuildSettings;
+use crate::transform;
+
+/// A hidden INT column with each row's number in stream order. It exists where a table with primary keys was sorted.
+pub const ARRIVAL_COLUMN: &str = "$arrival";
+/// A hidden BOOLEAN column of an upsert table. It exists where a row was older than its key's latest row on arrival.
+pub const OUT_OF_ORDER_COLUMN: &str = "$outOfOrder";
+
+pub struct StreamSegment<'a> {
+    pub name: &'a str,
+    pub schema: &'a Schema,
+    pub config: &'a TableConfig,
+    pub identity: Identity,
+    pub rows: u32,
+    pub out_of_order: &'a [u32],
+}
+
+impl StreamSegment<'_> {
+    /// Writes the file, without syncing it, and returns its footer. `read` gives at most a block of a column's rows.
+    pub fn write<E: From<Error>>(
+        &self,
+        path: &Path,
+        read: impl Fn(&ColumnSpec, Range<u32>) -> Result<ArrayRef, E>,
+    ) -> Result<Segment, E> {
+        let invalid = |error: cluster_types::Error| Error::Schema(error.to_string());
+        let in_file = |source| Error::SegmentFile { segment: self.name.to_owned(), source: Box::new(source) };
+        let specs = self.config.column_specs(self.schema).map_err(invalid)?;
+        let settings = BuildSettings::of(self.config, self.schema);
+        let column = |at: usize| -> Result<Column, E> {
+            let target = Target::new(&self.schema.columns()[at], b';', false);
+            let mut whole = Column::empty(target.data_type, target.multi_value);
+            for start in (0..self.rows).step_by(segfmt::BLOCK_ROWS as usize) {
+                let block = read(&specs[at], start..self.rows.min(start + segfmt::BLOCK_ROWS))?;
+                append(&mut whole, &transform::arrow::column(&block, &target), 0, block.len());
+            }
+            Ok(whole)
+        };
+
+        let sort: Vec<usize> = settings.sort_columns.iter().filter_map(|name| self.schema.position(name)).collect();
+        let mut order = None;
+        if !sort.is_empty() {
+            let types: Vec<_> = sort.iter().map(|at| specs[*at].data_type).collect();
+            let columns = sort.iter().map(|at| column(*at)).collect::<Result<_, E>>()?;
+            let keys = Chunk { rows: self.rows as usize, columns };
+            order = SortOrder::new((0..sort.len()).collect(), &types).sorted(&[keys], 1);
+        }
+
+        let info = SegmentInfo {
+            name: self.name.to_owned(),
+            table: self.config.table_name.clone(),
+            rows: self.rows.into(),
+            sort_columns: settings.sort_columns.to_vec(),
+            time_column: settings.time_column.map(str::to_owned),
+            identity: self.identity.clone(),
+        };
+        let file = File::create(path).map_err(Error::io("cannot create", path))?;
+        let mut writer = SegmentWriter::new(BufWriter::with_capacity(1 << 20, file), info).map_err(in_file)?;
+        let mut write = |spec: &ColumnSpec, mut column: Column| {
+            if let Some(order) = &order {
+                column = column.in_order(order, spec.data_type);
+            }
+            let (nulls, lists) = (column.nulls.as_ref(), column.lists.as_deref());
+            writer
+                .write_column(spec, ColumnInput { values: column.data.as_values(None), nulls, lists })
+                .map_err(in_file)
+        };
+        for (at, spec) in specs.iter().enumerate() {
+            write(spec, column(at)?)?;
+        }
+        if order.is_some() && self.config.has_primary_key_index() {
+            let numbers = Column { data: Data::I32((0..self.rows as i32).collect()), nulls: None, lists: None };
+            write(&ColumnSpec::new(ARRIVAL_COLUMN, DataType::Int), numbers)?;
+        }
+        if !self.out_of_order.is_empty() {
+            let mut flags = vec![0; self.rows as usize];
+            self.out_of_order.iter().for_each(|row| flags[*row as usize] = 1);
+            let flags = Column { data: Data::Bool(flags), nulls: None, lists: None };
+            write(&ColumnSpec::new(OUT_OF_ORDER_COLUMN, DataType::Boolean), flags)?;
+        }
+        writer.finish().map_err(in_file)?;
+        add_star_trees(path, &self.config.star_trees(self.schema).map_err(invalid)?, &Cancel::default())?;
+        let written = SegmentFile::open(path).map_err(std::io::Error::other).map_err(Error::io("cannot read", path))?;
+        Ok(written.segment)
+    }
+}
