@@ -376,6 +376,7 @@ impl Node {
         if self.member.has_cluster_ports() {
             self.data.drain();
         }
+        self.data.stop_consuming();
         drop(self.member);
         self.runtimes.shutdown(Duration::from_secs(5));
         ended

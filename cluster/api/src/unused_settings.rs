@@ -27,7 +27,9 @@ fn read_cluster_configs(configs: &[(&str, &str)]) -> String {
 
 /// The unused keys of a table config and of its schema.
 pub fn of_documents(config: &TableConfig, schema: &Schema) -> Vec<UnusedSetting> {
-    [table_readers().unused(config, schema), of_schema(schema)].concat()
+    let mut of_schema = of_schema(schema);
+    of_schema.retain(|setting| setting.key != "primaryKeyColumns" || !config.has_primary_key_index());
+    [table_readers().unused(config, schema), of_schema].concat()
 }
 
 /// Adds `unusedSettings` to the response for a config whose schema is in the catalog.

@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 pub mod counters;
+pub mod dead_letters;
 pub mod metadata;
 pub mod protocol;
 pub mod ranking;

@@ -8,6 +8,7 @@
 
 mod copies;
 pub mod leaf_service;
+pub mod realtime;
 pub mod replica;
 pub mod shard_metrics;
 
@@ -221,6 +222,10 @@ impl Server {
             Subject::Table(table) => {
                 for segment in table.segments() {
                     remove_if_there(&self.local_file(table.incarnation, segment.ordinal, segment.generation))?;
+                }
+                let partitions = realtime::table_dir(&self.segments, table.incarnation);
+                if partitions.exists() {
+                    fs::remove_dir_all(partitions)?;
                 }
                 match fs::remove_dir(self.segments.join(table.incarnation.0.to_string())) {
                     Err(error)

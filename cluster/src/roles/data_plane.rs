@@ -9,6 +9,7 @@ use cluster_base::data_dir::DataDir;
 use cluster_base::gauges::OnScrape;
 use cluster_base::metrics::Metrics;
 use cluster_broker::ClusterLeaves;
+use cluster_broker::transforms::SqlTransformPlanner;
 use cluster_catalog::CatalogClient;
 use cluster_controller::assign::assign_table;
 use cluster_controller::distribution::Distribution;
@@ -18,6 +19,7 @@ use cluster_routing::observed::Observed;
 use cluster_routing::reports::watch_servers;
 use cluster_server::Server;
 use cluster_server::leaf_service::{LeafLimits, LeafServer};
+use cluster_server::realtime::{Consumers, Services};
 use cluster_server::replica::Replicas;
 use cluster_types::{NodeRole, Roles};
 use shard::{Residency, Shards};
@@ -28,6 +30,8 @@ use tokio::sync::watch;
 
 /// How long a start waits for the first report of each server that is recorded as up.
 const REPORTS_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a start waits for stream partitions to read their uncommitted rows again.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time for brokers to learn that a server drains.
 const DRAIN_NOTICE: Duration = Duration::from_millis(500);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
@@ -37,6 +41,7 @@ pub(crate) struct DataPlane {
     pub distribution: Arc<Distribution>,
     pub observed: watch::Receiver<Arc<Observed>>,
     server: Option<(Arc<Replicas>, Arc<LeafServer>)>,
+    consumers: Option<Arc<Consumers>>,
 }
 
 impl DataPlane {
@@ -96,6 +101,27 @@ impl DataPlane {
             cluster_stream::LogHost::start(dir.root(), link.clone(), catalog.clone(), catalog.watch(), storage.clone())
         };
         let logs = server.is_some().then(start_logs);
+        let consumers = server.as_ref().map(|(replicas, service)| {
+            let services = Services {
+                link: link.clone(),
+                catalog: catalog.clone(),
+                states: catalog.watch(),
+                replicas: replicas.clone(),
+                objects: objects.clone(),
+                streams: cluster_stream::Streams::new(link.clone(), catalog.watch(), storage.clone()),
+                planner: Arc::new(SqlTransformPlanner),
+                shards: shards.clone(),
+                segments_dir: dir.segments(),
+                scratch: dir.work().join(format!("commits-{}", catalog.operation())),
+                runtime: storage.clone(),
+            };
+            let (consumers, started) = (Consumers::start(services, metrics), Instant::now());
+            service.serve_partitions_of(consumers.clone());
+            while consumers.loading() > 0 && started.elapsed() < RECOVERY_TIMEOUT {
+                std::thread::sleep(Duration::from_millis(10));
+            }
+            consumers
+        });
         let distribution = Distribution::serve(
             catalog.clone(),
             catalog.watch(),
@@ -113,14 +139,20 @@ impl DataPlane {
         }
         let uploader = distribution.clone();
         storage.spawn(async move { uploader.backfill().await });
-        DataPlane { leaves, distribution, observed, server }
+        DataPlane { leaves, distribution, observed, server, consumers }
+    }
+
+    pub fn stop_consuming(&self) {
+        self.consumers.iter().for_each(|consumers| consumers.stop());
     }
 
     /// The HTTP routes of a node that is only a server.
     pub fn server_routes(&self, app: AppState) -> Router {
         let replicas = self.server.as_ref().map(|(replicas, _)| replicas.clone());
+        let consumers = self.consumers.clone();
         let readiness = move || async move {
-            match replicas.map_or(0, |replicas| replicas.pending()) {
+            let loading = consumers.map_or(0, |consumers| consumers.loading());
+            match replicas.map_or(0, |replicas| replicas.pending()) + loading {
                 0 => (StatusCode::OK, "OK".to_owned()),
                 pending => (StatusCode::SERVICE_UNAVAILABLE, format!("{pending} assigned segments are not loaded")),
             }

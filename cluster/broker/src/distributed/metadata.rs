@@ -25,6 +25,7 @@ const STATISTICS_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Default)]
 pub(crate) struct RemoteRows {
     pub segments: HashMap<(TableIncarnation, SegmentOrdinal), SegmentDetails>,
+    pub dead_letters: Vec<super::dead_letters::PartitionLetters>,
     pub batches: Vec<RecordBatch>,
     pub partitions: Vec<(NodeId, PartitionStatus)>,
 }

@@ -7,6 +7,7 @@
 mod buffer;
 mod call;
 mod cluster;
+mod dead_letters;
 mod gather;
 mod inspect;
 mod metadata;

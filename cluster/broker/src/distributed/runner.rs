@@ -203,6 +203,12 @@ impl ClusterRunner {
                 let (_, observed) = self.view.cluster.newest();
                 remote.partitions = fetch_statuses(&self.view.cluster.link, &observed, None).await;
             }
+            "system.dead_letters" => {
+                let (found, unread) =
+                    super::dead_letters::fetch(&*self.view.cluster.link, &local.view, local.deadline).await;
+                remote.dead_letters = found;
+                lock(&local.unavailable).extend(unread);
+            }
             "system.queries" if local.view.is_restricted() => {}
             "system.nodes" | "system.queries" => remote.batches = peers::rows(&self.view.cluster, &leaf.table).await,
             _ => {}

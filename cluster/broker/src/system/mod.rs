@@ -5,6 +5,7 @@
 //! source (E-7): whatever SQL can do with a table it can do with these.
 
 mod catalog;
+mod dead_letters;
 mod node;
 mod rows;
 mod standard;
@@ -38,7 +39,7 @@ pub struct SystemTable {
 type Definition = (&'static str, &'static [(&'static str, Type)], fn(&Known<'_>, &mut Rows));
 
 static TABLES: LazyLock<Vec<SystemTable>> = LazyLock::new(|| {
-    let all = [catalog::TABLES, node::TABLES, standard::TABLES, streams::TABLES].concat();
+    let all = [catalog::TABLES, node::TABLES, dead_letters::TABLES, standard::TABLES, streams::TABLES].concat();
     let table =
         |(name, columns, fill): Definition| SystemTable { info: Arc::new(TableInfo::system(name, columns)), fill };
     all.into_iter().map(table).collect()

@@ -31,6 +31,8 @@ impl Default for TableReaders {
                     .then(|| cluster_types::StreamConfig::of(config))
             })
             .with(TableConfig::star_trees)
+            .with(TableConfig::upsert)
+            .with(TableConfig::dedup)
             .with(|config, _| {
                 // An invalid value has no effect, so its error must not pass for one.
                 let policy = cluster_placement::Policy::of(config);
@@ -127,7 +129,7 @@ impl TableReaders {
 
 /// The keys of a schema that do not change its columns.
 pub fn of_schema(schema: &Schema) -> Vec<UnusedSetting> {
-    find("schema", &json!(schema), |document| {
+    let mut unused = find("schema", &json!(schema), |document| {
         let mut document = document.clone();
         // Only validated, and a validation error would pass for an effect.
         document["primaryKeyColumns"] = Value::Null;
@@ -144,5 +146,9 @@ pub fn of_schema(schema: &Schema) -> Vec<UnusedSetting> {
             ),
             Err(error) => error.to_string(),
         }
-    })
+    });
+    for setting in unused.iter_mut().filter(|setting| setting.key == "primaryKeyColumns") {
+        setting.message.push_str(" except in a REALTIME table with upsertConfig or dedupConfig");
+    }
+    unused
 }

@@ -5,6 +5,7 @@ mod plans;
 mod response;
 mod snapshots;
 
+use crate::realtime::Consumers;
 use crate::replica::Throttles;
 use admission::Admission;
 use bytes::Bytes;
@@ -50,6 +51,7 @@ pub struct LeafServer {
     plans: PlanCache,
     snapshots: SnapshotCache,
     throttles: std::sync::OnceLock<Arc<Throttles>>,
+    consumers: std::sync::OnceLock<Arc<Consumers>>,
     counters: Counters,
     requests: Counter,
     sent_bytes: Counter,
@@ -69,6 +71,7 @@ impl LeafServer {
             admission: Admission::new(limits.queries_max, limits.memory_bytes),
             plans: PlanCache::default(),
             throttles: Default::default(),
+            consumers: Default::default(),
             snapshots: SnapshotCache::new(source.clone()),
             requests: counters.add("leaf_requests", "Leaf requests received from brokers"),
             sent_bytes: counters.add("leaf_sent_bytes", "Bytes of leaf responses sent to brokers"),
@@ -100,6 +103,11 @@ impl LeafServer {
         self.throttles.get_or_init(|| throttles);
     }
 
+    /// Lets requests read stream partitions.
+    pub fn serve_partitions_of(&self, consumers: Arc<Consumers>) {
+        self.consumers.get_or_init(|| consumers);
+    }
+
     pub fn metrics(&self) -> Counters {
         self.counters.clone()
     }
@@ -127,7 +135,13 @@ impl LeafServer {
         let ExecuteRequest { header, plan, params } = ExecuteRequest::decode(body)?;
         let deadline = Instant::now() + Duration::from_micros(header.remaining_micros);
         let plan = self.plans.resolve(header.plan_hash, plan)?;
-        let snapshot = self.snapshots.get(header.table, header.cache_version, &header.segments)?;
+        let mut snapshot = self.snapshots.get(header.table, header.cache_version, &header.segments)?;
+        let mut consuming = None;
+        if !header.partitions.is_empty() {
+            let starting = || Failure::Unavailable("the server is starting".to_owned());
+            let pinned = self.consumers.get().ok_or_else(starting)?.pin(&header).await?;
+            (snapshot, consuming) = (snapshot.extended(pinned.handles), Some(pinned.stats));
+        }
         let permit = self.admission.admit(deadline).await?;
         let request = LeafRequest {
             whole: header.mode == AggregateMode::Final || plan.options.top.is_some(),
@@ -148,7 +162,7 @@ impl LeafServer {
             vitals::request_class(header.plan_hash, result.stats.total_docs, result.stats.num_docs_scanned),
             started,
         );
-        Response::new(&request, header.mode, result, self.shards.registry(), permit)
+        Response::new(&request, header.mode, result, consuming, self.shards.registry(), permit)
     }
 
     fn classify(&self, error: shard::Error, snapshot: &TableSnapshot) -> Failure {

@@ -3,7 +3,7 @@
 use super::admission::Permit;
 use arrow_array::RecordBatch;
 use bytes::Bytes;
-use cluster_leaf::protocol::{AggregateMode, Failure, Summary, encode_response};
+use cluster_leaf::protocol::{AggregateMode, ConsumingStats, Failure, Summary, encode_response};
 use cluster_leaf::ranking::{Cutoff, Finalizer, batch_of, retain};
 use cluster_types::ErrorCode;
 use futures_util::{Stream, TryStreamExt, stream};
@@ -46,6 +46,7 @@ impl Response {
         request: &LeafRequest,
         mode: AggregateMode,
         result: LeafAnswer,
+        consuming: Option<ConsumingStats>,
         registry: &Registry,
         mut permit: Permit,
     ) -> Result<Response, Failure> {
@@ -70,7 +71,7 @@ impl Response {
             finalizer: needs_values.then(|| Finalizer::new(plan, registry)).transpose()?,
             top,
             cutoff: None,
-            summary: Summary { finalized, stats, peak_memory_bytes: request.budget.most(), consuming: None },
+            summary: Summary { finalized, stats, peak_memory_bytes: request.budget.most(), consuming },
             _permit: permit,
         })
     }

@@ -16,6 +16,7 @@ use cluster_catalog::State;
 use cluster_deepstore::{Expected, Objects, PreparedSegment};
 use cluster_leaf::SegmentSource;
 use cluster_routing::observed::{Observed, ServerReport};
+use cluster_routing::partitions::Freshness;
 use cluster_routing::reports;
 use cluster_types::{Generation, NodeId, SegmentOrdinal, TableIncarnation, error_chain};
 use download::Downloader;
@@ -49,6 +50,7 @@ pub struct Replicas {
     started: Instant,
     wake: Notify,
     draining: AtomicBool,
+    partitions: Mutex<HashMap<(TableIncarnation, u32), Freshness>>,
     reloads: Mutex<Vec<oneshot::Sender<()>>>,
     report: watch::Sender<Arc<ServerReport>>,
     observed: watch::Sender<Arc<Observed>>,
@@ -77,6 +79,7 @@ impl Replicas {
             started: Instant::now(),
             wake: Notify::new(),
             draining: AtomicBool::new(false),
+            partitions: Mutex::default(),
             reloads: Mutex::default(),
             report: watch::Sender::default(),
             observed,
@@ -159,6 +162,20 @@ impl Replicas {
         self.downloader.bytes.clone()
     }
 
+    /// Adds a stream partition to this server's reports, or removes it.
+    pub(crate) fn report_partition(&self, table: TableIncarnation, partition: u32, freshness: Option<Freshness>) {
+        match freshness {
+            Some(freshness) => lock(&self.partitions).insert((table, partition), freshness),
+            None => lock(&self.partitions).remove(&(table, partition)),
+        };
+        self.publish();
+    }
+
+    /// Copies a file that is not committed yet.
+    pub(crate) async fn download(&self, replica: &Replica) -> io::Result<()> {
+        self.downloader.fetch(replica, Lane::New).await
+    }
+
     /// Unloads and deletes what is due, and returns what is to be loaded.
     fn step(&self) -> Vec<(Replica, bool)> {
         let state = self.catalog.borrow().clone();
@@ -236,8 +253,11 @@ impl Replicas {
         // Held to the end, so that reports are sent in order.
         let reconciler = lock(&self.reconciler);
         let disk = self.downloader.disk_usage(self.report.borrow().disk);
-        let report =
-            Arc::new(ServerReport { draining: self.draining.load(Ordering::Relaxed), disk, ..reconciler.report() });
+        let mut report = ServerReport { draining: self.draining.load(Ordering::Relaxed), disk, ..reconciler.report() };
+        for (&(table, partition), freshness) in lock(&self.partitions).iter() {
+            report.tables.entry(table).or_default().partitions.insert(partition, *freshness);
+        }
+        let report = Arc::new(report);
         if *self.report.borrow() != report {
             reports::record(&self.observed, self.node, report.clone());
             self.report.send_replace(report);

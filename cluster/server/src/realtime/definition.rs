@@ -1,0 +1,50 @@
+//! One version of a table's schema and config, parsed for consumption.
+
+use super::error::{Error, Result};
+use super::upsert::KeyRules;
+use cluster_catalog::{State, Table};
+use cluster_types::stream_config::StreamConfig;
+use cluster_types::{Schema, TableConfig};
+use segfmt::ColumnSpec;
+
+pub(super) struct Definition {
+    pub schema_version: u64,
+    pub config_version: u64,
+    pub schema: Schema,
+    pub config: TableConfig,
+    pub stream: StreamConfig,
+    pub columns: Vec<ColumnSpec>,
+    pub keys: Option<KeyRules>,
+}
+
+impl Definition {
+    pub fn of(state: &State, table: &Table) -> Result<Definition> {
+        let stored = state.schema(&table.schema).ok_or(Error::Outdated("the schema was deleted"))?;
+        let (schema, config) = (stored.schema().map_err(Clone::clone)?, table.config().map_err(Clone::clone)?);
+        Ok(Definition {
+            schema_version: stored.version,
+            config_version: table.config_version,
+            stream: StreamConfig::of(config)?,
+            columns: config.column_specs(schema)?,
+            keys: KeyRules::of(config, schema)?,
+            schema: schema.clone(),
+            config: config.clone(),
+        })
+    }
+
+    pub fn is_current(&self, state: &State, table: &Table) -> bool {
+        self.config_version == table.config_version
+            && state.schema(&table.schema).is_some_and(|schema| schema.version == self.schema_version)
+    }
+
+    /// Whether both turn the same messages into the same rows.
+    pub fn gives_same_rows(&self, other: &Definition) -> bool {
+        let (ours, theirs) = (&self.config, &other.config);
+        self.schema == other.schema
+            && self.stream.format == other.stream.format
+            && ours.transform_functions(&self.schema) == theirs.transform_functions(&self.schema)
+            && ours.filter_function() == theirs.filter_function()
+            && ours.complex_types() == theirs.complex_types()
+            && self.keys.as_ref().map(|keys| &keys.upsert) == other.keys.as_ref().map(|keys| &keys.upsert)
+    }
+}

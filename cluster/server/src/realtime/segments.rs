@@ -1,0 +1,314 @@
+//! This replica's segments of one partition, kept in step with the boundaries that the catalog decides.
+
+use super::consuming::{Consuming, Sealed};
+use super::definition::Definition;
+use super::error::{Error, Result};
+use super::metrics::Event;
+use super::partition::Partition;
+use super::timeline::{Listed, Timeline};
+use super::upsert::snapshot::{self, Snapshot};
+use super::upsert::{KeyRules, PrimaryKeys};
+use super::view::View;
+use arrow_array::cast::AsArray;
+use arrow_array::types::Int32Type;
+use arrow_array::{ArrayRef, RecordBatch};
+use cluster_catalog::realtime::Position;
+use cluster_catalog::{State, Table};
+use cluster_ingest::stream_segment::{ARRIVAL_COLUMN, OUT_OF_ORDER_COLUMN};
+use cluster_leaf::SegmentSource;
+use roaring::RoaringBitmap;
+use segfmt::{ColumnSpec, DataType};
+use shard::memory::{MemoryPool, Purpose, Reservation};
+use shard::{ConsumingSegment, SegmentHandle, SegmentKey};
+use std::fs;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+const SNAPSHOT_FILE: &str = "upsert.snapshot";
+const DELETED: Error = Error::Outdated("the partition was deleted");
+
+pub(super) struct Segments {
+    partition: Arc<Partition>,
+    pub definition: Arc<Definition>,
+    pub timeline: Timeline,
+    /// Oldest first. Every earlier segment is read from its file.
+    pub sealed: Vec<Arc<Sealed>>,
+    pub open: Consuming,
+    /// The next message to consume.
+    pub position: Position,
+    keys: Option<PrimaryKeys>,
+    key_memory: Reservation,
+    /// What is left to restore.
+    snapshot: Snapshot,
+}
+
+impl Segments {
+    /// A table with primary keys starts at its oldest segment, to index them all in order. Others start at the last commit.
+    pub fn new(partition: Arc<Partition>, definition: Arc<Definition>, table: &Arc<Table>) -> Result<Segments> {
+        let from_sequence = if definition.keys.is_some() { 0 } else { u64::MAX };
+        let timeline = Timeline::of(table, partition.id, from_sequence).ok_or(DELETED)?;
+        let first = &timeline.since(0)[0];
+        let snapshot = definition.keys.as_ref().and_then(|rules| read_snapshot(&partition, rules, &timeline));
+        Ok(Segments {
+            sealed: Vec::new(),
+            open: open_segment(&partition, &definition, first),
+            position: start_of(first),
+            keys: definition.keys.clone().map(|rules| PrimaryKeys::new(rules, first.sequence)),
+            key_memory: MemoryPool::global().reservation(Purpose::Consuming),
+            snapshot: snapshot.unwrap_or_default(),
+            partition,
+            definition,
+            timeline,
+        })
+    }
+
+    pub fn set_definition(&mut self, definition: Arc<Definition>) -> Result<()> {
+        if definition.keys.as_ref().map(KeyRules::fingerprint)
+            != self.definition.keys.as_ref().map(KeyRules::fingerprint)
+        {
+            return Err(Error::Outdated("the upsert or dedup settings changed"));
+        }
+        if let Some((keys, rules)) = self.keys.as_mut().zip(definition.keys.clone()) {
+            keys.set_rules(rules);
+        }
+        self.open.segment.set_columns(definition.columns.clone())?;
+        self.definition = definition;
+        Ok(())
+    }
+
+    pub fn set_table(&mut self, table: &Arc<Table>) -> Result<()> {
+        let in_memory = self.sealed.first().map_or(self.open.sequence, |sealed| sealed.sequence);
+        let from_sequence = if self.keys.is_some() { 0 } else { in_memory };
+        let timeline = Timeline::of(table, self.partition.id, from_sequence).ok_or(DELETED)?;
+        if let Some(keys) = &mut self.keys {
+            let generation = |listed: &Listed| listed.file.as_ref().map(|file| file.generation);
+            let mut indexed = timeline.since(0).iter().take_while(|listed| listed.sequence < in_memory);
+            if indexed.any(|listed| self.timeline.get(listed.sequence).and_then(generation) != generation(listed)) {
+                return Err(Error::Outdated("a committed segment was restored or replaced"));
+            }
+            keys.retain_segments(|sequence| sequence >= in_memory || timeline.get(sequence).is_some());
+        }
+        self.timeline = timeline;
+        Ok(())
+    }
+
+    /// Takes one step towards the catalog. Returns false if there is none to take now.
+    pub fn follow(&mut self, state: &State) -> Result<bool> {
+        let changed = self.release_sealed(state)? || self.close_open()?;
+        if changed {
+            self.partition.sealed.send_replace(self.sealed.clone());
+            self.account_keys();
+        }
+        Ok(changed)
+    }
+
+    /// Whether the open segment is the one that the catalog lists as consuming.
+    pub fn is_at_head(&self) -> bool {
+        self.open.sequence == self.timeline.partition.consuming.sequence
+    }
+
+    pub fn append(&mut self, batch: &RecordBatch, offsets: &[u64]) -> Result<()> {
+        let metrics = &self.partition.metrics;
+        let Some(keys) = &mut self.keys else {
+            metrics.count(Event::Row, offsets.len() as u64);
+            return self.open.append(batch, offsets.iter().copied());
+        };
+        let read = |sequence: u64, columns: &[ColumnSpec], rows: &[u32]| -> Result<RecordBatch> {
+            if sequence == self.open.sequence {
+                return Ok(self.open.segment.snapshot().take_columns(columns, rows)?);
+            }
+            if let Some(sealed) = self.sealed.iter().find(|sealed| sealed.sequence == sequence) {
+                return Ok(sealed.snapshot.take_columns(columns, rows)?);
+            }
+            let file = self.timeline.get(sequence).and_then(|listed| loaded(&self.partition, listed));
+            Ok(shard::read_rows(&*file.ok_or(Error::NotLoaded(sequence))?, columns, rows)?)
+        };
+        let applied = keys.apply(batch, &read)?;
+        let is_upsert = self.definition.keys.as_ref().is_some_and(|rules| rules.upsert.is_some());
+        metrics.count(if is_upsert { Event::OutOfOrder } else { Event::Duplicate }, applied.refused);
+        metrics.count(Event::TruncatedList, applied.truncated_lists);
+        metrics.count(Event::Row, applied.kept.len() as u64);
+        self.account_keys();
+        self.open.append(&applied.batch, applied.kept.iter().map(|row| offsets[*row as usize]))
+    }
+
+    pub fn view(&self, last_message_ms: Option<i64>) -> View {
+        View {
+            sealed: self.sealed.clone(),
+            open_sequence: self.open.sequence,
+            open: self.open.segment.snapshot(),
+            validity: self.keys.as_ref().and_then(PrimaryKeys::validity),
+            last_message_ms,
+        }
+    }
+
+    pub fn rows_in_memory(&self) -> u64 {
+        self.sealed.iter().map(|sealed| sealed.rows).chain([self.open.rows()]).map(u64::from).sum()
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        let sealed = self.sealed.iter().map(|sealed| &sealed.memory);
+        sealed.chain([&self.open.memory, &self.key_memory]).map(Reservation::bytes).sum()
+    }
+
+    /// Replaces the oldest sealed segment by its file.
+    fn release_sealed(&mut self, state: &State) -> Result<bool> {
+        let Some(sealed) = self.sealed.first() else { return Ok(false) };
+        match (self.timeline.get(sealed.sequence), &mut self.keys) {
+            (None, Some(_)) if sealed.rows > 0 => return Err(Error::Outdated("a sealed segment was discarded")),
+            (None, _) => {}
+            (Some(listed), None) => {
+                let servers = state.topology().replicas(self.partition.table, listed.ordinal);
+                let has_moved = listed.file.is_some() && !servers.contains(&self.partition.services.link.local());
+                if !has_moved && loaded(&self.partition, listed).is_none() {
+                    return Ok(false);
+                }
+            }
+            (Some(listed), Some(keys)) => {
+                let Some(file) = loaded(&self.partition, listed) else { return Ok(false) };
+                if file.rows() != u64::from(sealed.rows) {
+                    return Err(Error::Outdated("another replica committed different rows"));
+                }
+                keys.commit(sealed.sequence, sorted_positions(&file)?.as_deref());
+                write_snapshot(&self.partition, keys);
+            }
+        }
+        self.sealed.remove(0);
+        Ok(true)
+    }
+
+    /// Moves on to the next segment once the catalog has ended the open one.
+    fn close_open(&mut self) -> Result<bool> {
+        let Some(next) = self.timeline.since(self.open.sequence + 1).first() else { return Ok(false) };
+        let listed = self.timeline.get(self.open.sequence);
+        let end = listed.and_then(|listed| listed.end).unwrap_or(self.open.start);
+        let is_committed = listed.is_some_and(|listed| listed.file.is_some());
+        if self.position.offset < end || (is_committed && self.open.rows() == 0) {
+            return if is_committed && self.sealed.is_empty() { self.adopt_file() } else { Ok(false) };
+        }
+        let rows = self.open.offsets.rows_before(end);
+        let stays_empty = self.timeline.is_paused() && next.end.is_none() && !self.timeline.partition.seal_requested;
+        let continues = !stays_empty
+            && (end..=self.position.offset).contains(&next.start)
+            && self.open.offsets.rows_before(next.start) == rows
+            && self.timeline.partition.consuming.start.topic_id == self.position.topic_id;
+        let mut opened = open_segment(&self.partition, &self.definition, next);
+        if continues {
+            self.open.copy_tail(rows, &mut opened)?;
+        } else if rows < self.open.rows() && self.keys.is_some() {
+            return Err(Error::Outdated("this replica consumed past a pause or an offset reset"));
+        } else {
+            self.position = start_of(next);
+        }
+        let out_of_order = self.keys.as_mut().map(|keys| keys.seal(rows, next.sequence)).unwrap_or_default();
+        let closed = std::mem::replace(&mut self.open, opened);
+        if listed.is_some() {
+            self.sealed.push(Arc::new(closed.seal(rows, out_of_order, self.definition.clone())));
+        }
+        Ok(true)
+    }
+
+    /// Skips the rest of the open segment, which is already committed, and takes its keys from the file.
+    fn adopt_file(&mut self) -> Result<bool> {
+        let [listed, next, ..] = self.timeline.since(self.open.sequence) else { return Ok(false) };
+        if let Some(keys) = &mut self.keys {
+            let Some(file) = loaded(&self.partition, listed) else { return Ok(false) };
+            let Some(_permit) = self.partition.services.replicas.throttles().try_build() else { return Ok(false) };
+            let read = |_: u64, columns: &[ColumnSpec], rows: &[u32]| Ok(shard::read_rows(&file, columns, rows)?);
+            let sorted = sorted_positions(&file)?;
+            let positions = sorted.clone().unwrap_or_else(|| (0..file.rows() as u32).collect());
+            if let Some(current) = self.snapshot.remove(&listed.sequence) {
+                keys.restore(&positions, current, &read)?;
+                keys.seal(positions.len() as u32, next.sequence);
+            } else {
+                let unseen = positions.get(self.open.rows() as usize..);
+                let unseen = unseen.ok_or(Error::Outdated("another replica committed fewer rows"))?;
+                keys.replay(unseen, &out_of_order_rows(&file)?, &read)?;
+                keys.seal(positions.len() as u32, next.sequence);
+                keys.commit(listed.sequence, sorted.as_deref());
+                if next.file.is_none() {
+                    write_snapshot(&self.partition, keys);
+                }
+            }
+        }
+        self.partition.lacks_dead_letters.store(true, Ordering::Relaxed);
+        (self.open, self.position) = (open_segment(&self.partition, &self.definition, next), start_of(next));
+        Ok(true)
+    }
+
+    fn account_keys(&mut self) {
+        let Some(keys) = &self.keys else { return };
+        self.key_memory.force_resize(keys.bytes());
+        self.partition.metrics.keys.set(keys.count() as i64);
+        self.partition.metrics.key_bytes.set(self.key_memory.bytes() as i64);
+    }
+}
+
+fn start_of(listed: &Listed) -> Position {
+    Position { offset: listed.start, topic_id: listed.topic_id.clone(), leader_epoch: None }
+}
+
+fn open_segment(partition: &Partition, definition: &Definition, listed: &Listed) -> Consuming {
+    let key = SegmentKey { table_incarnation: partition.table.0, ordinal: listed.ordinal.0, generation: 0 };
+    let (columns, shards) = (definition.columns.clone(), &partition.services.shards);
+    Consuming::new(
+        listed.sequence,
+        listed.start,
+        ConsumingSegment::new(&listed.name, key, partition.id, columns, shards),
+    )
+}
+
+fn loaded(partition: &Partition, listed: &Listed) -> Option<Arc<SegmentHandle>> {
+    partition.services.replicas.handle(partition.table, listed.ordinal, listed.file.as_ref()?.generation)
+}
+
+fn hidden_column(file: &SegmentHandle, name: &str, data_type: DataType) -> Result<Option<ArrayRef>> {
+    if file.source().column(name).is_none() {
+        return Ok(None);
+    }
+    let rows: Vec<u32> = (0..file.rows() as u32).collect();
+    Ok(Some(shard::read_rows(file, &[ColumnSpec::new(name, data_type)], &rows)?.remove_column(0)))
+}
+
+fn out_of_order_rows(file: &SegmentHandle) -> Result<RoaringBitmap> {
+    let flags = hidden_column(file, OUT_OF_ORDER_COLUMN, DataType::Boolean)?;
+    Ok(flags.iter().flat_map(|flags| flags.as_boolean().values().set_indices_u32()).collect())
+}
+
+/// Each row's position in the file, in arrival order. `None` if the file is in arrival order.
+fn sorted_positions(file: &SegmentHandle) -> Result<Option<Vec<u32>>> {
+    let Some(arrivals) = hidden_column(file, ARRIVAL_COLUMN, DataType::Int)? else { return Ok(None) };
+    let mut positions = vec![0; file.rows() as usize];
+    for (position, arrival) in arrivals.as_primitive::<Int32Type>().values().iter().enumerate() {
+        positions[*arrival as usize] = position as u32;
+    }
+    Ok(Some(positions))
+}
+
+/// A snapshot is usable if it covers the committed segments up to some sequence, and nothing else.
+fn read_snapshot(partition: &Partition, rules: &KeyRules, timeline: &Timeline) -> Option<Snapshot> {
+    rules.upsert.as_ref().filter(|upsert| upsert.snapshots)?;
+    let bytes = fs::read(partition.dir().join(SNAPSHOT_FILE)).ok()?;
+    let fits = |snapshot: &Snapshot| {
+        let last = snapshot.keys().next_back().copied();
+        let mut covered = timeline.since(0).iter().take_while(|listed| Some(listed.sequence) <= last);
+        covered.all(|listed| listed.file.is_some() && snapshot.contains_key(&listed.sequence))
+    };
+    let snapshot = snapshot::decode(rules.fingerprint(), &bytes).filter(fits);
+    let (table, partition) = (&partition.table_name, partition.id);
+    match &snapshot {
+        Some(snapshot) => tracing::info!(%table, partition, segments = snapshot.len(), "restoring an upsert snapshot"),
+        None => tracing::warn!(%table, partition, "the upsert snapshot is damaged or outdated; reading all rows"),
+    }
+    snapshot
+}
+
+fn write_snapshot(partition: &Partition, keys: &PrimaryKeys) {
+    let Some(bytes) = keys.snapshot() else { return };
+    let path = partition.dir().join(SNAPSHOT_FILE);
+    let partial = path.with_extension("new");
+    let written = fs::create_dir_all(partition.dir()).and_then(|()| fs::write(&partial, bytes));
+    if let Err(error) = written.and_then(|()| fs::rename(&partial, &path)) {
+        tracing::warn!(%error, file = %path.display(), "cannot write the upsert snapshot; a restart will be slower");
+    }
+}

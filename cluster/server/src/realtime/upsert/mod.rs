@@ -1,0 +1,381 @@
+//! Upsert and dedup for one stream partition.
+//!
+//! The outcome depends only on the order of the rows: not on batching, segment boundaries or the clock. Replicas therefore
+//! agree without talking, a replica that ran past a sealed offset has nothing to undo, and a restart rebuilds the same
+//! index by replaying the stored rows in arrival order.
+
+mod index;
+mod merge;
+mod rules;
+pub(super) mod snapshot;
+#[cfg(test)]
+mod tests;
+
+pub(super) use rules::KeyRules;
+
+use super::error::Result;
+use arrow_array::{BooleanArray, RecordBatch, UInt32Array};
+use arrow_select::take::take_record_batch;
+use cluster_types::upsert_config::{MergeStrategy, UpsertConfig};
+use index::{KeyIndex, Location, RowId};
+use merge::Previous;
+use roaring::RoaringBitmap;
+use rules::EncodedKeys;
+use segfmt::ColumnSpec;
+use shard::Validity;
+use shard_plan::Type;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+const REPLAY_BATCH_ROWS: usize = 1 << 20;
+const NO_ROW: RowId = RowId::MAX;
+
+/// Reads at least the given columns of some rows of the segment with a sequence.
+pub(super) type ReadRows<'a> = &'a dyn Fn(u64, &[ColumnSpec], &[u32]) -> Result<RecordBatch>;
+
+/// The rows to store for a batch.
+pub(super) struct Applied {
+    pub batch: RecordBatch,
+    /// Their positions in the input.
+    pub kept: Vec<u32>,
+    /// Duplicates or out-of-order rows, whether kept or not.
+    pub refused: u64,
+    pub truncated_lists: u64,
+}
+
+enum Verdict {
+    New,
+    Replaces(Location),
+    Refused,
+}
+
+struct Segment {
+    sequence: u64,
+    first_row: RowId,
+    rows: u32,
+    validity: Validity,
+    /// Until the commit: for each row, the row that it made obsolete. That is itself if it came out of order.
+    obsoleted: Vec<RowId>,
+    /// After the commit: the rows, delete markers included, that no committed row has made obsolete.
+    current: Option<RoaringBitmap>,
+}
+
+impl Segment {
+    fn new(sequence: u64, first_row: RowId) -> Segment {
+        Segment { sequence, first_row, rows: 0, validity: Validity::default(), obsoleted: Vec::new(), current: None }
+    }
+
+    fn end(&self) -> RowId {
+        self.first_row + u64::from(self.rows)
+    }
+}
+
+/// After an error it is inconsistent and must be dropped.
+pub(super) struct PrimaryKeys {
+    rules: KeyRules,
+    index: KeyIndex,
+    /// By sequence. The last one is open.
+    segments: Vec<Segment>,
+    /// The greatest comparison value so far, which TTLs count back from.
+    watermark: f64,
+    keys_after_purge: usize,
+}
+
+impl PrimaryKeys {
+    pub fn new(rules: KeyRules, sequence: u64) -> PrimaryKeys {
+        PrimaryKeys {
+            index: KeyIndex::new(rules.key_bytes(), rules.version_bytes()),
+            rules,
+            segments: vec![Segment::new(sequence, 0)],
+            watermark: f64::NEG_INFINITY,
+            keys_after_purge: 0,
+        }
+    }
+
+    /// The new rules must have the same fingerprint.
+    pub fn set_rules(&mut self, rules: KeyRules) {
+        self.rules = rules;
+    }
+
+    /// Indexes new rows of the open segment.
+    pub fn apply(&mut self, batch: &RecordBatch, read: ReadRows<'_>) -> Result<Applied> {
+        let (encoded, first_row) = (self.rules.encode(batch), self.open().end());
+        let drops = self.rules.upsert.as_ref().is_none_or(|upsert| upsert.drop_out_of_order);
+        let mut applied = Applied { batch: batch.clone(), kept: Vec::new(), refused: 0, truncated_lists: 0 };
+        let mut verdicts = Vec::with_capacity(batch.num_rows());
+        for row in 0..batch.num_rows() {
+            let verdict = self.look_up(&encoded, row, first_row + verdicts.len() as u64, false);
+            let refused = matches!(verdict, Verdict::Refused);
+            applied.refused += u64::from(refused);
+            if !(refused && drops) {
+                self.push_row(&verdict, encoded.is_deleted(row));
+                verdicts.push(verdict);
+                applied.kept.push(row as u32);
+            }
+        }
+        if applied.kept.len() < batch.num_rows() {
+            applied.batch = take_record_batch(batch, &UInt32Array::from(applied.kept.clone()))?;
+        }
+        if let Some(upsert) = &self.rules.upsert {
+            self.rewrite(upsert, &mut applied, &verdicts, &encoded, first_row, read)?;
+        }
+        self.purge_expired();
+        Ok(applied)
+    }
+
+    /// Indexes more rows of the open segment from its committed file. `rows` are positions in the file, in arrival order.
+    pub fn replay(&mut self, rows: &[u32], out_of_order: &RoaringBitmap, read: ReadRows<'_>) -> Result<()> {
+        self.for_each_stored(rows, read, |keys, encoded, row, position| {
+            let id = keys.open().end();
+            // Retention may have deleted the row that it lost against.
+            let verdict = match out_of_order.contains(position) {
+                true => Verdict::Refused,
+                false => keys.look_up(encoded, row, id, keys.rules.upsert.is_none()),
+            };
+            keys.push_row(&verdict, encoded.is_deleted(row));
+        })
+    }
+
+    /// Replaces `replay` and `commit` for an empty open segment that a snapshot covers.
+    pub fn restore(&mut self, all_rows: &[u32], current: RoaringBitmap, read: ReadRows<'_>) -> Result<()> {
+        let (rows, obsolete): (Vec<u32>, Vec<u32>) = all_rows.iter().partition(|row| current.contains(**row));
+        let open = self.open();
+        (open.rows, open.validity, open.current) =
+            (all_rows.len() as u32, Validity::from_iter(obsolete), Some(current));
+        let first_row = open.first_row;
+        self.for_each_stored(&rows, read, |keys, encoded, row, position| {
+            keys.look_up(encoded, row, first_row + u64::from(position), true);
+            if encoded.is_deleted(row) {
+                keys.open().validity.invalidate(position);
+            }
+        })
+    }
+
+    /// Ends the open segment after `rows` rows. The others move to the next one and keep their ids.
+    /// Returns its out-of-order rows.
+    pub fn seal(&mut self, rows: u32, next_sequence: u64) -> Vec<u32> {
+        let open = self.open();
+        let mut next = Segment::new(next_sequence, open.first_row + u64::from(rows));
+        next.rows = open.rows - rows;
+        next.validity = (0..next.rows).filter(|row| !open.validity.is_valid(rows + row)).collect();
+        next.obsoleted = open.obsoleted.split_off(open.obsoleted.len().min(rows as usize));
+        // The sealed segment's memory still holds them.
+        (rows..open.rows).for_each(|row| _ = open.validity.invalidate(row));
+        open.rows = rows;
+        let is_late = |row: &u32| open.obsoleted.get(*row as usize) == Some(&(open.first_row + u64::from(*row)));
+        let out_of_order = (0..rows).filter(is_late).collect();
+        self.segments.push(next);
+        out_of_order
+    }
+
+    /// Switches the oldest uncommitted segment to its file. `positions` has each row's place there, if they were sorted.
+    pub fn commit(&mut self, sequence: u64, positions: Option<&[u32]>) {
+        let at = self.segments.partition_point(|segment| segment.sequence < sequence);
+        let segment = &mut self.segments[at];
+        let (ids, rows) = (segment.first_row..segment.end(), segment.rows);
+        let invalid = segment.validity.invalid_rows().filter(|row| *row < rows);
+        segment.validity = invalid.map(|row| positions.map_or(row, |positions| positions[row as usize])).collect();
+        segment.current.insert(RoaringBitmap::new()).insert_range(0..rows);
+        if let Some(positions) = positions {
+            let moved = |id: RowId| match ids.contains(&id) {
+                true => ids.start + u64::from(positions[(id - ids.start) as usize]),
+                false => id,
+            };
+            self.index.retain(|mut entry| {
+                let location = entry.location();
+                entry.set_location(Location { row: moved(location.row), ..location });
+                true
+            });
+            self.segments[at..].iter_mut().flat_map(|segment| &mut segment.obsoleted).for_each(|id| *id = moved(*id));
+        }
+        let mut obsoleted = std::mem::take(&mut self.segments[at].obsoleted);
+        obsoleted.retain(|id| *id != NO_ROW);
+        obsoleted.sort_unstable();
+        for segment in &mut self.segments[..=at] {
+            let [from, to] = [segment.first_row, segment.end()].map(|end| obsoleted.partition_point(|id| *id < end));
+            if let Some(current) = &mut segment.current {
+                *current -=
+                    obsoleted[from..to].iter().map(|id| (id - segment.first_row) as u32).collect::<RoaringBitmap>();
+            }
+        }
+    }
+
+    /// Forgets deleted segments, and the keys whose latest row was in one.
+    pub fn retain_segments(&mut self, keep: impl Fn(u64) -> bool) {
+        let deleted = self.segments.extract_if(.., |segment| !keep(segment.sequence));
+        if deleted.filter(|segment| segment.rows > 0).count() > 0 {
+            self.index.retain(|entry| locate(&self.segments, entry.location().row).is_some());
+        }
+    }
+
+    /// Each segment's visible rows, by sequence. `None` for dedup, which hides none.
+    pub fn validity(&self) -> Option<BTreeMap<u64, Validity>> {
+        self.rules.upsert.as_ref()?;
+        Some(self.segments.iter().map(|segment| (segment.sequence, segment.validity.clone())).collect())
+    }
+
+    /// `None` if the table takes no snapshots.
+    pub fn snapshot(&self) -> Option<Vec<u8>> {
+        self.rules.upsert.as_ref().filter(|upsert| upsert.snapshots)?;
+        let committed = self.segments.iter().filter_map(|segment| Some((segment.sequence, segment.current.as_ref()?)));
+        Some(snapshot::encode(self.rules.fingerprint(), committed))
+    }
+
+    pub fn count(&self) -> usize {
+        self.index.len()
+    }
+
+    pub fn bytes(&self) -> u64 {
+        // `current` is about as large as `validity`.
+        let of_segment = |segment: &Segment| 2 * segment.validity.bytes() + size_of_val(&segment.obsoleted[..]) as u64;
+        self.index.bytes() as u64 + self.segments.iter().map(of_segment).sum::<u64>()
+    }
+
+    fn open(&mut self) -> &mut Segment {
+        self.segments.last_mut().expect("one segment is always open")
+    }
+
+    /// Points the key at `id` unless the row is refused. `force` ignores what the index holds.
+    fn look_up(&mut self, encoded: &EncodedKeys, row: usize, id: RowId, force: bool) -> Verdict {
+        let (mut entry, existed) = self.index.entry(encoded.key(row));
+        let (previous, version) = (entry.location(), encoded.version(row));
+        let verdict = if force || !existed || self.rules.is_expired(entry.version(), previous.deleted, self.watermark) {
+            entry.version().copy_from_slice(version);
+            Verdict::New
+        } else if self.rules.upsert.is_some() && self.rules.advance(entry.version(), version) {
+            Verdict::Replaces(previous)
+        } else {
+            return Verdict::Refused;
+        };
+        entry.set_location(Location { row: id, deleted: encoded.is_deleted(row) });
+        if self.rules.keys_expire() {
+            self.watermark = self.watermark.max(self.rules.time(version));
+        }
+        verdict
+    }
+
+    fn push_row(&mut self, verdict: &Verdict, deleted: bool) {
+        let is_upsert = self.rules.upsert.is_some();
+        let open = self.open();
+        let obsolete = match verdict {
+            Verdict::New => None,
+            Verdict::Replaces(previous) => Some(previous.row),
+            Verdict::Refused => Some(open.end()),
+        };
+        if deleted {
+            open.validity.invalidate(open.rows);
+        }
+        if is_upsert {
+            open.obsoleted.push(obsolete.unwrap_or(NO_ROW));
+        }
+        open.rows += 1;
+        if let Some((segment, row)) = obsolete.and_then(|id| locate(&self.segments, id)) {
+            self.segments[segment].validity.invalidate(row);
+        }
+    }
+
+    /// `visit` gets a row's place in its batch and in the file.
+    fn for_each_stored(
+        &mut self,
+        positions: &[u32],
+        read: ReadRows<'_>,
+        visit: impl Fn(&mut PrimaryKeys, &EncodedKeys, usize, u32),
+    ) -> Result<()> {
+        let (sequence, columns) = (self.open().sequence, self.rules.indexed_columns());
+        for positions in positions.chunks(REPLAY_BATCH_ROWS) {
+            let encoded = self.rules.encode(&read(sequence, &columns, positions)?);
+            positions.iter().enumerate().for_each(|(row, position)| visit(self, &encoded, row, *position));
+            self.purge_expired();
+        }
+        Ok(())
+    }
+
+    /// Only frees memory: lookups already treat an expired key as absent.
+    fn purge_expired(&mut self) {
+        if self.rules.keys_expire() && self.index.len() > self.keys_after_purge + self.keys_after_purge / 4 {
+            self.index.retain(|mut entry| {
+                let deleted = entry.location().deleted;
+                !self.rules.is_expired(entry.version(), deleted, self.watermark)
+            });
+            self.keys_after_purge = self.index.len();
+        }
+    }
+
+    /// Merges the kept rows with those that they replace, and sets the out-of-order flag.
+    fn rewrite(
+        &self,
+        upsert: &UpsertConfig,
+        applied: &mut Applied,
+        verdicts: &[Verdict],
+        encoded: &EncodedKeys,
+        first_row: RowId,
+        read: ReadRows<'_>,
+    ) -> Result<()> {
+        let mut arrays = applied.batch.columns().to_vec();
+        if let Some(flag) = upsert.out_of_order_column {
+            let late: Vec<bool> = verdicts.iter().map(|verdict| matches!(verdict, Verdict::Refused)).collect();
+            arrays[flag] = Arc::new(BooleanArray::from(late));
+        }
+        let needs_merge = |at: &usize| match upsert.strategies[*at] {
+            MergeStrategy::ForceOverwrite => false,
+            MergeStrategy::Overwrite => arrays[*at].null_count() > 0,
+            _ => true,
+        };
+        let merged: Vec<usize> = (0..arrays.len()).filter(needs_merge).collect();
+        if !merged.is_empty() {
+            let specs: Vec<_> = merged.iter().map(|at| self.rules.columns[*at].clone()).collect();
+            let (previous, stored) = self.read_previous(verdicts, first_row, &specs, read)?;
+            // Only comparison values survive a delete.
+            let is_update = |row: usize| {
+                matches!(verdicts[row], Verdict::Replaces(old) if !old.deleted)
+                    && !encoded.is_deleted(applied.kept[row] as usize)
+            };
+            for (at, spec) in merged.into_iter().zip(&specs) {
+                let always = upsert.comparison_columns.contains(&at);
+                let previous = previous.iter().enumerate().map(|(row, old)| old.filter(|_| always || is_update(row)));
+                let stored: Vec<_> = stored.iter().map(|batch| &batch[spec.name.as_str()]).collect();
+                let ty = Type { data: spec.data_type, multi: spec.multi_value };
+                let (array, truncated) =
+                    merge::merge_column(upsert.strategies[at], ty, &arrays[at], &stored, previous)?;
+                arrays[at] = array;
+                applied.truncated_lists += truncated;
+            }
+        }
+        applied.batch = RecordBatch::try_new(applied.batch.schema(), arrays)?;
+        Ok(())
+    }
+
+    /// Reads the replaced rows, one batch per segment.
+    fn read_previous(
+        &self,
+        verdicts: &[Verdict],
+        first_row: RowId,
+        columns: &[ColumnSpec],
+        read: ReadRows<'_>,
+    ) -> Result<(Vec<Option<Previous>>, Vec<RecordBatch>)> {
+        let (mut previous, mut wanted) = (vec![None; verdicts.len()], Vec::new());
+        for (row, verdict) in verdicts.iter().enumerate() {
+            let Verdict::Replaces(old) = verdict else { continue };
+            match old.row.checked_sub(first_row) {
+                Some(earlier) => previous[row] = Some(Previous::Batch(earlier as usize)),
+                None => wanted.extend(locate(&self.segments, old.row).map(|(segment, at)| (segment, at, row))),
+            }
+        }
+        wanted.sort_unstable();
+        let mut stored = Vec::new();
+        for group in wanted.chunk_by(|a, b| a.0 == b.0) {
+            for (row, (.., new_row)) in group.iter().enumerate() {
+                previous[*new_row] = Some(Previous::Stored { batch: stored.len(), row });
+            }
+            let positions: Vec<u32> = group.iter().map(|(_, position, _)| *position).collect();
+            stored.push(read(self.segments[group[0].0].sequence, columns, &positions)?);
+        }
+        Ok((previous, stored))
+    }
+}
+
+/// The segment that has a row, and the row's position in it.
+fn locate(segments: &[Segment], id: RowId) -> Option<(usize, u32)> {
+    let at = segments.partition_point(|segment| segment.end() <= id);
+    Some((at, id.checked_sub(segments.get(at)?.first_row)? as u32))
+}

@@ -1,0 +1,63 @@
+//! What queries see of a partition: an immutable view that the consumer replaces as rows arrive.
+
+use super::consuming::Sealed;
+use cluster_catalog::Table;
+use cluster_leaf::SegmentSource;
+use cluster_leaf::protocol::{ConsumingStats, PartitionRead};
+use shard::{ConsumingSnapshot, SegmentHandle, Validity};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+pub(super) struct View {
+    pub sealed: Vec<Arc<Sealed>>,
+    pub open_sequence: u64,
+    pub open: ConsumingSnapshot,
+    /// For an upsert table, the visible rows of every segment, by sequence.
+    pub validity: Option<BTreeMap<u64, Validity>>,
+    pub last_message_ms: Option<i64>,
+}
+
+/// The sources that one query reads from partitions.
+#[derive(Default)]
+pub(crate) struct Pinned {
+    pub handles: Vec<Arc<SegmentHandle>>,
+    pub stats: ConsumingStats,
+}
+
+impl View {
+    /// Adds nothing and returns `None` if the result would have a hole. `table` must not be older than the view.
+    pub fn pin(
+        &self,
+        read: PartitionRead,
+        skip_upsert: bool,
+        table: &Table,
+        files: &dyn SegmentSource,
+        pinned: &mut Pinned,
+    ) -> Option<()> {
+        if read.from_sequence > self.open_sequence {
+            return None;
+        }
+        let validity = self.validity.as_ref().filter(|_| !skip_upsert);
+        let first_in_memory = self.sealed.first().map_or(self.open_sequence, |sealed| sealed.sequence);
+        let committed = table.stream().committed(read.partition).rev().map(|(ordinal, at)| (ordinal, at.sequence));
+        let wanted = committed.take_while(|(_, sequence)| *sequence >= read.from_sequence);
+        let mut handles = Vec::new();
+        for (ordinal, sequence) in wanted.filter(|(_, sequence)| *sequence < first_in_memory) {
+            let handle = files.handle(table.incarnation, ordinal, table.segment_by_ordinal(ordinal)?.generation)?;
+            handles.push(match validity {
+                Some(validity) => handle.with_validity(validity.get(&sequence)?),
+                None => handle,
+            });
+        }
+        pinned.handles.extend(handles.into_iter().rev());
+
+        let sealed = self.sealed.iter().map(|sealed| (sealed.sequence, &sealed.snapshot, Some(&sealed.validity)));
+        let in_memory = sealed.chain([(self.open_sequence, &self.open, None)]);
+        for (sequence, rows, own) in in_memory.filter(|(sequence, ..)| *sequence >= read.from_sequence) {
+            pinned.handles.extend(rows.handles(validity.map(|validity| &validity[&sequence]).or(own)));
+            pinned.stats.queried += 1;
+        }
+        pinned.stats.min_freshness_ms = pinned.stats.min_freshness_ms.into_iter().chain(self.last_message_ms).min();
+        Some(())
+    }
+}
