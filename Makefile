@@ -85,6 +85,13 @@ test-cluster: dev $(WEED)
 	@sh .ci/packages cluster
 	python3 cluster/tests/system/cluster_faults.py --gamay $(GAMAY_DEV) --weed $(WEED) $(ARGS)
 
+KILLS ?= 100
+.PHONY: test-realtime
+test-realtime: dev $(VENV)/ready
+	@sh .ci/packages test
+	cargo test --locked --workspace --lib ten_million_keys -- --ignored --nocapture
+	$(VENV)/bin/python cluster/tests/system/realtime_faults.py --gamay $(GAMAY_DEV) --kills $(KILLS) $(ARGS)
+
 $(TARGET)/seaweedfs/bin/weed:
 	@command -v micromamba >/dev/null || { echo "gamay: install micromamba, or SeaweedFS and set WEED=/path/to/weed" >&2; exit 1; }
 	micromamba create --quiet --yes --prefix $(abspath $(TARGET))/seaweedfs --channel conda-forge seaweedfs

@@ -17,6 +17,7 @@ import cluster_faults
 import cluster_manual
 import console
 import console_cluster
+import consuming_segments
 import documents
 import doors
 import environments
@@ -34,6 +35,7 @@ import security
 import security_protocols
 import storage
 import superset
+import upserts
 
 parser = argparse.ArgumentParser()
 parser.add_argument("--gamay", required=True)
@@ -47,7 +49,7 @@ args.debian = args.debian and os.path.abspath(args.debian)
 
 passed, failed, skipped = 0, 0, 0
 for module in (quickstart, documents, prompt, clients, superset, console, console_cluster, doors, random_sql, random_requests, storage,
-               file_formats, file_loads, remote_files,
+               file_formats, file_loads, remote_files, consuming_segments, upserts,
                security, security_protocols, environments, full_disk, cluster_manual, cluster_faults, quic_protocol, packages):
     for name, test in list(vars(module).items()):
         if not name.startswith("test_") or args.only not in f"{module.__name__}.{name}":
