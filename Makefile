@@ -7,6 +7,7 @@
 # make pgo          release binaries with profile-guided optimisation, for the three targets below
 # make deb          target/debian/gamay_VERSION.deb: binary, systemd unit, manual pages, completions
 # make bench        compare with other engines and the hardware limits; writes target/bench/report.html
+# make bench-rebalance  simulated planning and catalog sizes, then query p99 during a real rebalance
 # make figures      measure kernels, footer parsing and latency during slow queries
 # make profile      regenerate the PGO profile in perf/profiles (half an hour)
 # make docs         regenerate cluster/docs/commands.md and errors.md
@@ -22,6 +23,7 @@ NODE := $(TARGET)/node
 LINT := $(TARGET)/lint
 BENCH := $(TARGET)/bench
 WEED ?= $(TARGET)/seaweedfs/bin/weed
+PROMETHEUS := $(TARGET)/prometheus
 CONSOLE := cluster/console
 WITH_NODE := sh $(CONSOLE)/node.sh $(TARGET)/console
 CARGO_DEB_VERSION := 3.8.0
@@ -112,7 +114,7 @@ unit: $(CONSOLE)/dist/index.html.gz
 compat: dev
 	python3 cluster/tests/compat/check.py --gamay $(GAMAY_DEV)
 
-system: deb-dev $(VENV)/ready $(NODE)/ready
+system: $(PROMETHEUS)/usr/bin/promtool deb-dev $(VENV)/ready $(NODE)/ready
 	@sh .ci/packages test
 	$(VENV)/bin/python perf/test_bench.py
 	$(VENV)/bin/python cluster/tests/system/run.py --gamay $(GAMAY_DEV) --sample-data perf/data/nycflights13 \
@@ -132,6 +134,13 @@ $(VENV)/ready: cluster/tests/system/requirements.txt
 	$(VENV)/bin/python -m pip install --quiet --disable-pip-version-check -r $<
 	touch $@
 
+# Unpacked, because installing the package would start a service.
+$(PROMETHEUS)/usr/bin/promtool:
+	mkdir -p $(PROMETHEUS)
+	cd $(PROMETHEUS) && { apt-get download -qq prometheus || { apt-get update -qq && apt-get download -qq prometheus; }; }
+	cd $(PROMETHEUS) && if dpkg-deb -f prometheus_*.deb Depends Recommends | grep -q promtool; then apt-get download -qq promtool; fi
+	cd $(PROMETHEUS) && for package in *.deb; do dpkg-deb -x $$package . && rm $$package || exit 1; done
+
 $(NODE)/ready: cluster/tests/system/package.json
 	@sh .ci/packages test
 	mkdir -p $(NODE)
@@ -150,6 +159,12 @@ $(BENCH)/ready: perf/requirements.txt
 	python3 -m venv $(BENCH)
 	$(BENCH)/bin/python -m pip install --quiet --disable-pip-version-check -r $<
 	touch $@
+
+.PHONY: bench-rebalance
+bench-rebalance: build
+	$(GAMAY) simulate rebalance --servers 150 --add-servers 30 --segments 400000
+	$(GAMAY) simulate catalog --servers 10000 --zones 12 --tenants 200 --tables 4500 --segments 10000000
+	python3 perf/rebalance_latency.py --gamay $(GAMAY) $(ARGS)
 
 figures: pgo
 	$(WITH_PGO) sh perf/figures.sh

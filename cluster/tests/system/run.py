@@ -24,12 +24,14 @@ import environments
 import file_formats
 import file_loads
 import full_disk
+import monitoring
 import packages
 import prompt
 import quic_protocol
 import quickstart
 import random_requests
 import random_sql
+import rebalance
 import remote_files
 import security
 import security_protocols
@@ -50,6 +52,7 @@ args.debian = args.debian and os.path.abspath(args.debian)
 passed, failed, skipped = 0, 0, 0
 for module in (quickstart, documents, prompt, clients, superset, console, console_cluster, doors, random_sql, random_requests, storage,
                file_formats, file_loads, remote_files, consuming_segments, upserts,
+               monitoring, rebalance,
                security, security_protocols, environments, full_disk, cluster_manual, cluster_faults, quic_protocol, packages):
     for name, test in list(vars(module).items()):
         if not name.startswith("test_") or args.only not in f"{module.__name__}.{name}":

@@ -20,8 +20,10 @@ pub struct Evacuation {
 }
 
 impl Evacuation {
-    pub fn affects(&self, replicas: &[NodeId]) -> bool {
-        replicas.iter().any(|id| self.servers.contains(id)) && (replicas.len() == 1 || !self.sole_replicas_only)
+    /// A sole replica stays one while its replacement loads, hence `replication`.
+    pub fn affects(&self, replicas: &[NodeId], replication: usize) -> bool {
+        replicas.iter().any(|id| self.servers.contains(id))
+            && (replicas.len().min(replication) == 1 || !self.sole_replicas_only)
     }
 
     pub(super) fn plan(&self, layout: &Layout<'_>, excluded: &BTreeSet<NodeId>) -> Result<Vec<Move>, String> {
@@ -30,7 +32,7 @@ impl Evacuation {
             |tier| Picker::new(layout.topology, &layout.candidates(tier, &excluded), &BTreeSet::new(), layout.seed);
         let (mut slots, mut set_picker, sets) = (Slots::new(), picker(None), mirror_sets(&layout.slots));
         count_load(&mut set_picker, sets.keys().map(Vec::as_slice));
-        for (from, ids) in sets.iter().filter(|(from, _)| self.affects(from)) {
+        for (from, ids) in sets.iter().filter(|(from, _)| self.affects(from, layout.policy.replication)) {
             let to = self.replace(layout, None, &mut set_picker, from)?;
             slots.extend(ids.iter().map(|slot| (*slot, to.clone())));
         }
@@ -38,7 +40,7 @@ impl Evacuation {
         for (tier, segments) in &layout.segments {
             let mut picker = picker(*tier);
             count_load(&mut picker, segments.iter().map(|placed| placed.servers));
-            for placed in segments.iter().filter(|placed| self.affects(placed.servers)) {
+            for placed in segments.iter().filter(|placed| self.affects(placed.servers, layout.policy.replication)) {
                 moves.extend(match placed.slot {
                     Some(_) if layout.is_stream => None,
                     Some(slot) => placed.move_to(Some(slot), &slots[&slot]),
