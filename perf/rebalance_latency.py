@@ -84,7 +84,8 @@ def main() -> None:
             )
             print(
                 f"limit {rate} MiB/s: moved {(there[2] + back[2]) >> 20} MiB in {there[3] + back[3]:.1f} s;"
-                f" p99 {during:.2f} ms over {len(there[0] + back[0])} queries, idle {idle:.2f} ms, ratio {during / idle:.2f}"
+                f" p99 {during:.2f} ms over {len(there[0] + back[0])} queries,"
+                f" idle {idle:.2f} ms, ratio {during / idle:.2f}"
             )
 
 

@@ -20,6 +20,7 @@ mod playground;
 pub mod prompt;
 pub mod quickstart;
 pub mod reading;
+mod rebalance;
 pub mod reference;
 mod replication;
 pub mod segment;
@@ -67,6 +68,7 @@ enum Command {
     Cluster(cluster::ClusterArgs),
     Catalog(cluster::CatalogArgs),
     Playground(playground::PlaygroundArgs),
+    Rebalance(rebalance::RebalanceArgs),
     Simulate(simulate::SimulateArgs),
     Health(health::HealthArgs),
     #[command(flatten)]
@@ -122,6 +124,7 @@ pub fn main() -> ExitCode {
         Command::Cluster(args) => cluster::run(args),
         Command::Catalog(args) => cluster::run_catalog(args),
         Command::Playground(args) => playground::run(args),
+        Command::Rebalance(args) => rebalance::run(args),
         Command::Simulate(args) => simulate::run(args),
         Command::Health(args) => health::run(args),
         Command::Jobs(command) => jobs::run(command),

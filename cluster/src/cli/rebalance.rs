@@ -2,6 +2,7 @@
 
 use super::client::{self, Client, encode};
 use super::cluster::{items, print_table, text};
+use super::jobs::follow::Controllers;
 use anyhow::{Result, bail};
 use indicatif::HumanBytes;
 use serde_json::{Value, json};
@@ -69,7 +70,7 @@ pub(super) fn run(args: RebalanceArgs) -> Result<()> {
     let refusal = results.iter().find(|(_, result)| result["status"] == "FAILED").map(|(_, r)| text(&r["description"]));
     match answer["jobId"].as_str() {
         Some(id) if args.wait => {
-            let job = super::jobs::wait(&client, id)?;
+            let job = Controllers::new(&args.controller)?.wait(id)?;
             eprintln!("{id} is done: {}", text(&job["message"]));
             (answer["status"], answer["description"]) = (job["status"].clone(), job["message"].clone());
         }

@@ -9,6 +9,7 @@ mod migrations;
 mod nodes;
 mod periodic_tasks;
 mod placement;
+mod rebalance;
 pub(crate) mod replica_states;
 mod tenants;
 
@@ -39,6 +40,7 @@ pub(crate) fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(catalog::show))
         .routes(routes!(tenants::create, tenants::update))
         .routes(routes!(tenants::delete))
+        .merge(rebalance::routes())
         .routes(routes!(placement::zone_loss))
         .routes(routes!(placement::explain))
         .routes(routes!(periodic_tasks::names))
