@@ -8,6 +8,7 @@
 
 mod broker;
 mod cluster;
+mod commit;
 mod controller;
 mod disk;
 mod faults;
