@@ -31,8 +31,8 @@ pub struct SegmentHandle {
     path: PathBuf,
     source: Arc<dyn RowSource>,
     held: Held,
-    /// Where a chunk starts in its consuming segment, otherwise 0.
-    first_row: u32,
+    /// Where a chunk starts in its consuming segment.
+    first_row: Option<u32>,
 }
 
 /// What is given back when the handle goes.
@@ -83,18 +83,18 @@ impl SegmentHandle {
         };
         let star_trees = StarTreeSource::open_all(&segment, &file, &store, &name)?;
         let source = Arc::new(SegmentSource { star_trees, ..SegmentSource::new(segment, store, name, 0) });
-        let handle = Arc::new(SegmentHandle { key, path: path.to_owned(), source, held, first_row: 0 });
+        let handle = Arc::new(SegmentHandle { key, path: path.to_owned(), source, held, first_row: None });
         shards.segment_opened(&handle);
         Ok(handle)
     }
 
     /// A handle over any source: tables in memory, consuming segments.
     pub fn over(source: Arc<dyn RowSource>, key: SegmentKey) -> Arc<SegmentHandle> {
-        SegmentHandle::chunk(source, key, 0)
+        Arc::new(SegmentHandle { key, path: PathBuf::new(), source, held: Held::Nothing, first_row: None })
     }
 
     pub(crate) fn chunk(source: Arc<dyn RowSource>, key: SegmentKey, first_row: u32) -> Arc<SegmentHandle> {
-        Arc::new(SegmentHandle { key, path: PathBuf::new(), source, held: Held::Nothing, first_row })
+        Arc::new(SegmentHandle { key, path: PathBuf::new(), source, held: Held::Nothing, first_row: Some(first_row) })
     }
 
     /// A view in which queries see only the rows that are valid now. It shares the segment's data and caches.
@@ -118,7 +118,11 @@ impl SegmentHandle {
     }
 
     pub(crate) fn first_row(&self) -> u32 {
-        self.first_row
+        self.first_row.unwrap_or(0)
+    }
+
+    pub(crate) fn is_consuming(&self) -> bool {
+        self.first_row.is_some()
     }
 
     pub fn key(&self) -> SegmentKey {

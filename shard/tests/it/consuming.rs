@@ -162,7 +162,8 @@ fn full_blocks_are_encoded_and_read_back() {
         vec![aggregate("count", vec![], None), aggregate("max", vec![Expr::Column { index: 1, ty: Type::INT }], None)];
     let columns = vec![reference("$partitionId", Type::STRING), reference("$docId", Type::INT)];
     let plan = group_by(columns, vec![Expr::Column { index: 0, ty: Type::STRING }], aggregates);
-    let answer = run(&shards, &plan, &[], &TableSnapshot::new(handles));
+    let mut answer = run(&shards, &plan, &[], &TableSnapshot::new(handles));
+    assert_eq!(answer.stats.take_consuming_segments(), (1, 1));
     assert_eq!(answered(&plan, &answer), [r#"String("7") # Long(19999) # Int(69998)"#]);
     assert_eq!((answer.stats.num_segments_processed, answer.stats.num_segments_matched), (1, 1));
 }

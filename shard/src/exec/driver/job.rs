@@ -156,7 +156,8 @@ impl Job {
             Slot::New | Slot::Binding => {
                 let source = self.request.snapshot.source(shared.number);
                 let trees = self.aggregated.load(Ordering::Relaxed) && !source.star_trees().is_empty();
-                if trees || self.answered.load(Ordering::Relaxed) { 0 } else { source.rows() }
+                let all_valid = self.request.snapshot.segments[shared.number].validity().is_none();
+                if all_valid && (trees || self.answered.load(Ordering::Relaxed)) { 0 } else { source.rows() }
             }
             Slot::Bound(bound) => {
                 let blocks = bound.blocks.len().saturating_sub(shared.next.load(Ordering::Relaxed));
@@ -170,18 +171,20 @@ impl Job {
     /// Restates the segment counts so that the chunks of a consuming segment count as one.
     pub fn count_chunks_once(&self, stats: &mut LeafStats) {
         let snapshot = &self.request.snapshot;
-        if snapshot.later_chunks == 0 {
+        if !snapshot.has_consuming || self.pass.chosen().is_some() {
             return;
         }
         let count = |flag: fn(&SegmentSlot) -> &AtomicBool| {
             let slots = self.segments.all().iter().filter(|slot| flag(slot).load(Ordering::Relaxed));
             let first_chunk =
                 |slot: &SegmentSlot| snapshot.segments[..=slot.number].iter().rposition(|s| s.first_row() == 0);
-            slots.map(first_chunk).collect::<BTreeSet<_>>().len() as u64
+            let segments: BTreeSet<usize> = slots.filter_map(first_chunk).collect();
+            (segments.len() as u64, segments.iter().filter(|at| snapshot.segments[**at].is_consuming()).count() as u64)
         };
         stats.num_segments_queried -= snapshot.later_chunks as u64;
-        stats.num_segments_processed = count(|slot| &slot.processed);
-        stats.num_segments_matched = count(|slot| &slot.matched);
+        let (processed, matched) = (count(|slot| &slot.processed), count(|slot| &slot.matched));
+        (stats.num_segments_processed, stats.num_segments_matched) = (processed.0, matched.0);
+        stats.set_consuming_segments(processed.1, matched.1);
         let pruned = stats.num_segments_queried.saturating_sub(stats.num_segments_processed);
         stats.num_segments_pruned_by_value = stats.num_segments_pruned_by_value.min(pruned);
     }

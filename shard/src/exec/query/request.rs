@@ -22,6 +22,7 @@ pub struct TableSnapshot {
     pub(crate) largest: u64,
     /// Handles that continue a consuming segment. Statistics do not count them as segments.
     pub(crate) later_chunks: usize,
+    pub(crate) has_consuming: bool,
     /// The snapshot that this one extends. Its segments come first.
     pub(crate) base: Option<Arc<TableSnapshot>>,
     pub(crate) numberings: Numberings,
@@ -38,7 +39,8 @@ impl TableSnapshot {
         let blocks = segments.iter().map(|s| u64::from(s.source().blocks())).sum();
         let largest = segments.iter().map(|s| s.rows()).max().unwrap_or(0);
         let later_chunks = segments.iter().filter(|s| s.first_row() > 0).count();
-        TableSnapshot { segments, rows, blocks, largest, later_chunks, ..TableSnapshot::default() }
+        let has_consuming = segments.iter().any(|s| s.is_consuming());
+        TableSnapshot { segments, rows, blocks, largest, has_consuming, later_chunks, ..TableSnapshot::default() }
     }
 
     /// This snapshot plus segments that are pinned for one query. It reuses the cached pruning bounds.
@@ -179,7 +181,20 @@ pub struct OperatorProfile {
     pub nanos: u64,
 }
 
+/// The profile entry that counts consuming segments. A new field of [`LeafStats`] would break its users.
+const CONSUMING_SEGMENTS: &str = "consuming segments";
+
 impl LeafStats {
+    /// Removes and returns how many of the processed and of the matched segments were consuming.
+    pub fn take_consuming_segments(&mut self) -> (u64, u64) {
+        let entry = self.profile.extract_if(.., |entry| entry.name == CONSUMING_SEGMENTS).next();
+        entry.map_or((0, 0), |entry| (entry.rows_in, entry.rows_out))
+    }
+
+    pub(crate) fn set_consuming_segments(&mut self, processed: u64, matched: u64) {
+        self.operator(CONSUMING_SEGMENTS, "", |entry| (entry.rows_in, entry.rows_out) = (processed, matched));
+    }
+
     pub(crate) fn add(&mut self, other: &LeafStats) {
         self.num_docs_scanned += other.num_docs_scanned;
         self.num_entries_scanned_in_filter += other.num_entries_scanned_in_filter;
