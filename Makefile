@@ -153,6 +153,7 @@ bench: pgo $(BENCH)/ready
 	mkdir -p $(BENCH)/runs
 	$(BENCH)/bin/python perf/bench.py --target $(PGO)/release --cache $(BENCH)/data --baselines perf/baselines \
 	    --out $(BENCH)/runs/$$(date -u +%Y%m%dT%H%M%S).json --html $(BENCH)/report.html --history $(BENCH)/runs $(ARGS)
+	$(if $(ARGS),,$(BENCH_LIVE))
 
 $(BENCH)/ready: perf/requirements.txt
 	@sh .ci/packages test
@@ -165,6 +166,11 @@ bench-rebalance: build
 	$(GAMAY) simulate rebalance --servers 150 --add-servers 30 --segments 400000
 	$(GAMAY) simulate catalog --servers 10000 --zones 12 --tenants 200 --tables 4500 --segments 10000000
 	python3 perf/rebalance_latency.py --gamay $(GAMAY) $(ARGS)
+
+BENCH_LIVE = $(BENCH)/bin/python perf/live_queries.py --gamay $(PGO)/release/gamay --cache $(BENCH)/data --out $(BENCH)/live.json
+.PHONY: bench-live
+bench-live: pgo $(BENCH)/ready
+	$(BENCH_LIVE) $(ARGS)
 
 figures: pgo
 	$(WITH_PGO) sh perf/figures.sh
