@@ -51,7 +51,9 @@ impl Response {
         mut permit: Permit,
     ) -> Result<Response, Failure> {
         permit.finish_scan();
-        let LeafAnswer { batches, spilled, finished, stats } = result;
+        let LeafAnswer { batches, spilled, finished, mut stats } = result;
+        let (processed, matched) = stats.take_consuming_segments();
+        let consuming = consuming.map(|pinned| ConsumingStats { processed, matched, ..pinned });
         let plan = &request.plan;
         let keys = match &plan.output {
             Output::Groups { keys, .. } => Some(keys.len()),
