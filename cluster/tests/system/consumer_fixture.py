@@ -51,7 +51,7 @@ class Table:
             "primaryKeyColumns": ["id"],
             "enableColumnBasedNullHandling": True,
             "dimensionFieldSpecs": [field(*column) for column in {"id": "LONG", "v": "LONG", **dict(columns)}.items()],
-            "dateTimeFieldSpecs": [{"name": "ts", "dataType": "LONG", "format": "EPOCH", "granularity": "1:MILLISECONDS"}],
+            "dateTimeFieldSpecs": [{"name": "ts", "dataType": "LONG", "format": "EPOCH|MILLISECONDS", "granularity": "1:MILLISECONDS"}],
         }
         self.stream = self.kafka.stream_configs(self.topic, {key: str(value) for key, value in dict(stream).items()})
         self.config = {

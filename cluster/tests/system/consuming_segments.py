@@ -103,7 +103,7 @@ def test_a_joining_replica_gets_the_dead_letters_and_the_rows_that_kafka_has_del
     with Playground(args.gamay, shape={"controller": 1, "broker": 1, "server": 1}) as cluster:
         table = Table(cluster, stream={ROWS: 100}, backlog=[b"bad", *numbered(0, 250)], upsertConfig={"mode": "FULL"})
         table.kafka.delete_records(table.topic, table.catch_up())
-        cluster.manage("add", "server")
+        cluster.manage("add", "--role=server", "--zone=b")
         table.config["segmentsConfig"]["replication"] = 2
         table.call("/tables/@", table.config, "PUT")
         table.call("/tables/@/rebalance?type=REALTIME")
