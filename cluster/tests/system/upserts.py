@@ -177,3 +177,16 @@ def test_replicas_that_ran_past_the_sealed_offset_apply_each_increment_once(args
         table.send(*(row(n % 10, 1000, n=1) for n in range(20)))
         on_each_replica(cluster, table, sums, [[10, 37, 37]])
         assert table.segments() == [[100]] * 3
+
+        # Under load, a pause finds the replicas at different offsets.
+        table.catch_up()
+        with ThreadPoolExecutor() as pool:
+            sending = pool.submit(lambda: [table.send(*(row(n, 1000, n=1) for n in range(10))) for _ in range(200)])
+            while not sending.done():
+                table.call("/tables/@/pauseConsumption")
+                table.expect("SELECT DISTINCT state, consuming_rows FROM system.partitions", [["paused", 0]])
+                assert table.rows("SELECT count(*) FROM @") == [[10]]
+                table.call("/tables/@/resumeConsumption")
+            sending.result()
+        table.catch_up()
+        table.expect(sums, [[10, 237, 237]])

@@ -22,7 +22,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// After this, plus the file's size at the lowest expected rate, the segment commits without the shared deep store.
 const UPLOAD_PATIENCE: Duration = Duration::from_secs(2);
 const UPLOAD_BYTES_PER_SECOND_MIN: u64 = 10 << 20;
-/// A build frees more memory than it takes, so it does not wait longer than this.
+/// A build frees more memory than it takes, so after this long it waits only for other builds.
 const MEMORY_PATIENCE: Duration = Duration::from_secs(5);
 
 /// A file that is durable on this server.
@@ -199,8 +199,10 @@ fn build(partition: &Partition, segment: &OpenSegment, end: u64, rows: &Sealed) 
 }
 
 fn reserve(bytes: u64) -> Reservation {
-    let (mut memory, started) = (MemoryPool::global().reservation(Purpose::Load), Instant::now());
-    while memory.try_resize(bytes).is_err() && started.elapsed() < MEMORY_PATIENCE {
+    let pool = MemoryPool::global();
+    let (mut memory, started) = (pool.reservation(Purpose::Load), Instant::now());
+    let is_busy = || pool.reserved(Purpose::Load) > pool.share(Purpose::Load) / 2;
+    while memory.try_resize(bytes).is_err() && (started.elapsed() < MEMORY_PATIENCE || is_busy()) {
         std::thread::sleep(Duration::from_millis(20));
     }
     memory.force_resize(bytes);

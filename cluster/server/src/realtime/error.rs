@@ -2,7 +2,7 @@
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
-    /// The rows in memory contradict the catalog. Expected after a reset, a pause or a config change.
+    /// The rows in memory contradict the catalog. Expected after an offset reset or a config change.
     #[error("{0}")]
     Outdated(&'static str),
     #[error("segment {0} of the partition is not loaded")]

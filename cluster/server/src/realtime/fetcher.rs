@@ -13,6 +13,8 @@ use std::thread::{self, Thread};
 use std::time::Duration;
 
 const BATCH_MESSAGES: usize = 8192;
+/// A partial update can be far smaller than the row that it becomes.
+const PARTIAL_BATCH_MESSAGES: usize = 1024;
 const POLL_WAIT: Duration = Duration::from_millis(250);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// How often the end of the stream is looked up while nothing is read.
@@ -92,9 +94,11 @@ impl Worker {
         let mut decoder = self.retry(|| Decoder::new(&definition.stream, schema, config, services.planner.clone()))?;
         let mut reader =
             self.retry(|| stream.reader(*id, from.offset, from.topic_id.as_deref().unwrap_or_default()))?;
+        let upsert = definition.keys.as_ref().and_then(|keys| keys.upsert.as_ref());
+        let limit = if upsert.is_some_and(|upsert| upsert.partial) { PARTIAL_BATCH_MESSAGES } else { BATCH_MESSAGES };
         let mut wait = Duration::from_millis(10);
         loop {
-            let messages = self.retry(|| reader.poll(BATCH_MESSAGES, wait))?;
+            let messages = self.retry(|| reader.poll(limit, wait))?;
             wait = POLL_WAIT;
             let decoded = if messages.is_empty() { None } else { Some(self.retry(|| decoder.decode(&messages))?) };
             *lock(&self.status) = Status { end_offset: Some(messages.end_offset), error: None };

@@ -69,11 +69,12 @@ impl Limits {
     }
 }
 
-/// Whether a segment with messages is old enough, or this server wants it sealed.
+/// Whether a segment with messages is old enough, its table is paused, or this server wants it sealed.
 pub(super) fn is_due(partition: &Partition, segments: &Segments) -> bool {
     let age_ms = now_ms().saturating_sub(segments.timeline.partition.consuming.created_ms).max(0);
     segments.position.offset > segments.open.start
         && (Duration::from_millis(age_ms as u64) >= segments.definition.stream.flush.time
+            || (segments.timeline.is_paused() && segments.open.rows() > 0)
             || segments.open.sequence < partition.seal_before.load(Ordering::Relaxed))
 }
 

@@ -187,7 +187,11 @@ impl Segments {
             return if is_committed && self.sealed.is_empty() { self.adopt_file() } else { Ok(false) };
         }
         let rows = self.open.offsets.rows_before(end);
-        let stays_empty = self.timeline.is_paused() && next.end.is_none() && !self.timeline.partition.seal_requested;
+        // Rows past a pause are dropped. With a key index that would mean reloading it, so they are committed instead.
+        let stays_empty = self.keys.is_none()
+            && self.timeline.is_paused()
+            && next.end.is_none()
+            && !self.timeline.partition.seal_requested;
         let continues = !stays_empty
             && (end..=self.position.offset).contains(&next.start)
             && self.open.offsets.rows_before(next.start) == rows
@@ -196,7 +200,7 @@ impl Segments {
         if continues {
             self.open.copy_tail(rows, &mut opened)?;
         } else if rows < self.open.rows() && self.keys.is_some() {
-            return Err(Error::Outdated("this replica consumed past a pause or an offset reset"));
+            return Err(Error::Outdated("this replica consumed past an offset reset"));
         } else {
             self.position = start_of(next);
         }
@@ -213,7 +217,11 @@ impl Segments {
         let [listed, next, ..] = self.timeline.since(self.open.sequence) else { return Ok(false) };
         if let Some(keys) = &mut self.keys {
             let Some(file) = loaded(&self.partition, listed) else { return Ok(false) };
-            let Some(_permit) = self.partition.services.replicas.throttles().try_build() else { return Ok(false) };
+            // A replica that is only one commit behind must not wait for a rebalance.
+            let permit = self.partition.services.replicas.throttles().try_build();
+            if permit.is_none() && next.file.is_some() {
+                return Ok(false);
+            }
             let read = |_: u64, columns: &[ColumnSpec], rows: &[u32]| Ok(shard::read_rows(&file, columns, rows)?);
             let sorted = sorted_positions(&file)?;
             let positions = sorted.clone().unwrap_or_else(|| (0..file.rows() as u32).collect());

@@ -2,10 +2,11 @@
 
 use crate::realtime::error::Result;
 use arrow_array::ArrayRef;
+use arrow_buffer::OffsetBuffer;
 use cluster_types::upsert_config::MergeStrategy;
 use segfmt::decimal;
 use segfmt::value::{cmp_f32, cmp_f64, normalize_f32, normalize_f64};
-use shard_plan::eval::value::from_scalars;
+use shard_plan::eval::value::{from_scalars, list_of};
 use shard_plan::{Scalar, Type, scalar_at};
 use std::cmp::{Ordering, max_by, min_by};
 
@@ -38,7 +39,18 @@ pub(super) fn merge_column(
         };
         merged.push(merge(strategy, old, scalar_at(&**new, ty, row)?, &mut truncated)?);
     }
-    Ok((from_scalars(ty, &merged)?, truncated))
+    Ok((to_array(ty, &merged)?, truncated))
+}
+
+fn to_array(ty: Type, rows: &[Scalar]) -> shard_plan::Result<ArrayRef> {
+    if !ty.multi {
+        return from_scalars(ty, rows);
+    }
+    let lists: Vec<&[Scalar]> =
+        rows.iter().map(|row| if let Scalar::List(_, list) = row { &list[..] } else { &[] }).collect();
+    let offsets = OffsetBuffer::from_lengths(lists.iter().map(|list| list.len()));
+    let valid = rows.iter().map(|row| matches!(row, Scalar::List(..))).collect();
+    list_of(ty.element(), offsets, from_scalars(ty.element(), &lists.concat())?, Some(valid))
 }
 
 fn merge(strategy: MergeStrategy, old: Scalar, new: Scalar, truncated: &mut u64) -> Result<Scalar> {
