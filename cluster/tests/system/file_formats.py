@@ -15,13 +15,14 @@ STOCK = [["bolt", 2, 10], ["nut", 3, 20]]
 
 # Content, expected rows, options.
 READ = [
+    ("```csv\nitem,n,m\nbolt,2,10\nnut,3,20\n```\n", STOCK),
     ("Stock,,\n,,\nitem,n,m\nbolt,2,10\nnut,3,20\n", STOCK),
     ("Stock, May\nExported;2024-05-01\n\nitem;n;m\nbolt;2;10\nnut;3;20\n", STOCK),
     ("# by hand\r\nitem\tn\tm\r\nbolt\t2\t10\r\nnut\t3\t20\r\n", STOCK),
     (",Stock,,\n,item,n,m\n,bolt,2,10\n,nut,3,20\n", STOCK),
     ("item;n;m;;\nbolt;2;10\nnut;3;20;\n", STOCK),
     ('item,n,m\nbolt,2,10\n\ufeff"Item","N","M"\nnut,3,20\n', STOCK),
-    ("item,n,m\nbolt,2,10\nnut,3,20\nTotal,5,\n\n", STOCK),
+    ("item,n,m\nbolt,2,10\nnut,3,20\nTotal,5,\n,,\n", STOCK),
     ("item,n,m\n bolt ,2,10\n,,\nnut,3,20\n,,\n", STOCK, "--trim", "--skip-empty-rows"),
     ("bolt;2;10\nnut;3;20\n", STOCK, "--header", "item,n,m"),
     ("firm,n\nBP,2\nEni,3\nTotal,4\n", [["BP", 2], ["Eni", 3], ["Total", 4]]),
@@ -55,6 +56,10 @@ READ = [
 
 # Content, and what the error names.
 REFUSED = [
+    ("Report,\nname,city\nAnn,Oslo\n", "--skip-lines 1"),
+    ("id,price,n\n,$,-\n1,2,3\n2,3,4\n", "line 2", "units"),
+    ("2001,Ayr\n2002,Leer\n2003,Brig\n", "--header"),
+    ("a,b\n1,2\nb,a\n3,4\n", "line 3", "another order"),
     ("id,day\n1,01/02/2024\n", "line 2", "'day'", "--date-order"),
     ("id;n\n1;1,200\n", "line 2", "--decimal-mark"),
     ('id,a,b\n1,52.520,"1,2"\n', "'a'", "--decimal-mark"),
@@ -118,6 +123,12 @@ def check_evidence_after_the_first_batch(t):
 def check_dates_in_json(t):
     t.load('{"day": "2024-03-25"}', name="input.json")
     t.expect([[MAR25]])
+
+
+def check_notes_on_values_that_stay_as_written(t):
+    t.load("name,day,share\n Ann ,45376,5%\n", says=["--trim", "date serials", "a unit"])
+    t.expect([[" Ann ", 45376, "5%"]])
+    t.new_table().load('{"day": "25.03.2024"}', name="input.json", says=["not ISO 8601"])
 
 
 def replace_once(data, old, new):

@@ -50,6 +50,7 @@ pub(super) fn find_title(rows: &[Row]) -> Option<Title> {
     let is_list = || below.is_empty() || header.has_spaces || below.iter().any(|row| row.cells.len() < widest);
     let is_likely = match first.cells.len() {
         1 => are_names && !is_list(),
+        2 if first.used() == 1 => are_names && !is_list() && widest == 2 && below.iter().all(|row| row.filled() == 2),
         _ => names.len() >= first.filled() + 2 && (are_names || first.filled() == 1) && first.cells.len() >= widest,
     };
     (is_certain || is_likely).then_some(Title { lines: header.lines_above, is_certain })

@@ -4,7 +4,7 @@ use super::Seen;
 use crate::batch::{CellKind, TextColumn};
 use crate::error::Shown;
 use crate::locale::{Date, has_ambiguous_point, is_missing, is_value, plain_number, suggest_grouping};
-use crate::number::{Look, look};
+use crate::number::{Look, double, look};
 use crate::{DateOrder, DecimalMark};
 
 /// This many strings among numbers may be mistakes; more make an ordinary text column.
@@ -102,7 +102,7 @@ impl Cells {
             if self.samples.is_empty() {
                 self.first_line = line;
             }
-            self.samples.push(cell[..cell.len().min(SAMPLE_BYTES_MAX)].to_vec());
+            self.samples.push(cell.get(..SAMPLE_BYTES_MAX).map_or(cell, <[u8]>::trim_ascii_end).to_vec());
         }
         if self.is_plainly_text() {
             return;
@@ -190,6 +190,11 @@ impl Cells {
             || (self.numbers.any() && (self.dates.any() || (!self.has_amounts && self.plain_cells == 0)))
             || (self.dates.any() && self.plain_cells > 0 && !self.plain.time_like())
             || (self.missing.any() && self.values() == 0)
+    }
+
+    /// Whether the first cells are all numbers in this range.
+    pub(super) fn are_within(&self, range: std::ops::RangeInclusive<f64>) -> bool {
+        !self.samples.is_empty() && self.samples.iter().all(|cell| double(cell).is_some_and(|v| range.contains(&v)))
     }
 
     /// Quoted cells such as "1.1" and "1.10": no number format pads some values and not others.

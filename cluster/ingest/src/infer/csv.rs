@@ -12,7 +12,7 @@ use crate::batch::{OnBadRow, Wanted};
 use crate::csv::CsvReader;
 use crate::error::{Error, Place, Result, Shown};
 use crate::locale::is_value;
-use crate::number::int;
+use crate::number::{int, trim};
 use crate::parse_options::Parsing;
 use crate::source::Source;
 
@@ -50,6 +50,13 @@ pub(super) fn infer(
         );
         return Err(Error::data(Place::line(&source.name, line), reason));
     }
+    if let Some(line) =
+        other_header(names, columns).filter(|_| !parsing.options.keep_text && !parsing.options.keep_all_rows)
+    {
+        let reason = "this line looks like a header with other columns or another order; load the parts as separate files, \
+                      or use --keep-all-rows if it is data";
+        return Err(Error::data(Place::line(&source.name, line), reason));
+    }
     // What spreadsheets leave behind the last column is none.
     let there = (0..names.len()).filter(|i| !nameless[*i] || !columns[*i].samples.is_empty());
     let inferred = there.map(|i| {
@@ -64,6 +71,9 @@ pub(super) fn infer(
 fn kinds(profile: &Profile, column: usize, keep_text: bool) -> Result<Seen> {
     let (cells, text) = (&profile.columns[column], Seen::of_type(DataType::String));
     if cells.is_text() {
+        if let Some(padded) = cells.samples.iter().find(|cell| cells.has_unquoted && trim(cell).len() < cell.len()) {
+            profile.note_padding(column, padded);
+        }
         if let Some(reason) = why_text(cells) {
             profile.note(column, &format!("is text because {reason}"));
         }
@@ -72,6 +82,15 @@ fn kinds(profile: &Profile, column: usize, keep_text: bool) -> Result<Seen> {
     if cells.are_versions() && profile.columns.iter().any(|other| other.has_unquoted) {
         profile.note(column, "is text because its quoted values look like versions, such as 1.1 and 1.10");
         return Ok(text);
+    }
+    let name = profile.names[column].to_lowercase();
+    let is_date_name =
+        name.split(|c: char| !c.is_alphabetic()).any(|word| matches!(word, "date" | "day" | "time" | "at" | "on"));
+    if is_date_name && cells.are_within(30_000.0..=60_000.0) {
+        profile.note(
+            column,
+            "is numeric, but may hold spreadsheet date serials; if so, format them as dates before saving",
+        );
     }
     if keep_text {
         return Ok(if cells.numbers.any() || cells.dates.any() || cells.missing.any() { text } else { cells.plain });
@@ -131,8 +150,17 @@ fn second_header(columns: &[Cells]) -> Option<u64> {
     let is_label =
         |cells: &&Cells| [cells.texts.line, cells.missing.line].contains(&line) && !is_value(&cells.samples[0]);
     let spoiled = filled.iter().filter(|c| c.texts.cells == 1 && c.texts.line == line && c.values() > 1).count();
-    let is_enough = spoiled > 1 || (spoiled == filled.len() && columns.len() > 1);
+    let texts = filled.iter().filter(|cells| cells.texts.line == line).count();
+    let is_enough = spoiled > 1 || (spoiled == 1 && texts == 1 && columns.len() > 1);
     (is_enough && filled.iter().all(is_label)).then_some(line)
+}
+
+/// The line in which a column's name is the first text below numbers or dates.
+fn other_header(names: &[String], columns: &[Cells]) -> Option<u64> {
+    let is_name = |text: &Count| names.iter().any(|name| Shown(name.as_bytes()).to_string() == text.example);
+    let mut typed = columns.iter().filter(|cells| cells.values() > 0 && cells.texts.line != cells.first_line);
+    let first = typed.next().filter(|cells| names.len() > 1 && is_name(&cells.texts))?;
+    typed.all(|cells| cells.texts.line == first.texts.line).then_some(first.texts.line)
 }
 
 /// Whether the header is likely a row: in each column that is no text, its cell is a value like those below.
@@ -145,9 +173,11 @@ fn is_row(names: &[String], nameless: &[bool], columns: &[Cells]) -> bool {
         crate::timestamp::millis(name.as_bytes()).is_some() || crate::locale::Date::parse(name.as_bytes()).is_some()
     };
     let is_period = |name: &str, cells: &Cells| is_date(name) && !cells.dates.any() && !cells.plain.time_like();
+    let are_years = |cells: &Cells| cells.samples.len() > 1 && cells.are_within(1900.0..=2100.0);
     !typed.is_empty()
         && typed.iter().all(|(name, cells, resembles)| *resembles && !is_period(name, cells))
-        && !are_counted(typed.iter().map(|(name, ..)| name.as_str()))
+        && (!are_counted(typed.iter().map(|(name, ..)| name.as_str()))
+            || typed.iter().all(|(_, cells, _)| are_years(cells)))
 }
 
 /// Whether numbers are names after all: years, as tables with a column for each have them, or numbers that count the columns.

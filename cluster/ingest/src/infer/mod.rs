@@ -212,6 +212,14 @@ pub fn infer_schema_with(
         {
             (column.data_type, column.seen) = (DataType::Timestamp, Some(Seen::of_type(DataType::Timestamp)));
         }
+        for column in
+            found.iter().filter(|c| c.kinds().has_regional_date() && options.time_column.as_ref() != Some(&c.name))
+        {
+            let (file, name) = (&source.name, crate::error::Shown(column.name.as_bytes()));
+            parsing.notes.add(format!(
+                "{file}: column {name} is text because its dates are not ISO 8601; as the time column, it can have a format"
+            ));
+        }
         partition::add_columns(&source.partition, &mut found);
         files.push(found);
     }

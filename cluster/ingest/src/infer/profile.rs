@@ -124,6 +124,12 @@ impl Profile {
         }
     }
 
+    pub(super) fn note_padding(&self, column: usize, cell: &[u8]) {
+        if !self.parsing.options.trim {
+            self.note(column, &format!("keeps the spaces around {} (--trim removes them)", Shown(cell)));
+        }
+    }
+
     pub(super) fn note(&self, column: usize, text: &str) {
         self.parsing.notes.add(format!("{}: column {} {text}", self.file, Shown(self.names[column].as_bytes())));
     }

@@ -25,6 +25,8 @@ const DATE: u16 = 1 << 11;
 const TEXT: u16 = 1 << 12;
 /// Of a type of its own; nobody has looked at the values.
 const ANY_LONG: u16 = 1 << 13;
+/// With `TEXT`: the first string of a JSON column is a date such as 25.03.2024.
+const REGIONAL_DATE: u16 = 1 << 14;
 
 const INTEGERS: u16 = INT | LONG | WIDE_LONG | BIG_INTEGER | ANY_LONG;
 const FRACTIONS: u16 = FRACTION | LONG_FRACTION | BARE_EXPONENT | SPECIAL;
@@ -117,9 +119,16 @@ impl Seen {
                 BARE_EXPONENT => FRACTION,
                 number => number,
             },
-            CellKind::Text if self.0 & TEXT == 0 => Self::time(bytes),
+            CellKind::Text if self.0 & TEXT == 0 => match Self::time(bytes) {
+                TEXT if crate::locale::Date::parse(bytes).is_some() => TEXT | REGIONAL_DATE,
+                kind => kind,
+            },
             CellKind::Text | CellKind::Json | CellKind::List => TEXT,
         };
+    }
+
+    pub(super) fn has_regional_date(self) -> bool {
+        self.0 & REGIONAL_DATE != 0
     }
 
     pub(super) fn has_fractions(self) -> bool {

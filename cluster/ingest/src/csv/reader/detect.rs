@@ -128,6 +128,10 @@ impl CsvReader {
             }
             return options.skip_empty_rows;
         }
+        // The end of a Markdown code fence; its start is skipped as a title.
+        if self.fields.len() < self.named_width && bytes[..record.len].trim_ascii() == b"```" {
+            return true;
+        }
         let is_name = |(column, field): (usize, &Field)| {
             let name = names.get(column).filter(|_| !self.header.nameless[column]).map_or("", |name| name.as_str());
             trim(&bytes[field.start..field.end]).eq_ignore_ascii_case(name.as_bytes())
@@ -158,12 +162,14 @@ impl CsvReader {
                 "skipped repeated headers: {rows}, the first in line {first_line} (--keep-all-rows loads them)"
             ));
         }
-        let Some(&line) = lines.last().filter(|_| !self.wanted.parsing.options.keep_all_rows) else { return };
         let in_file_order: Vec<_> = self.targets.iter().filter_map(|target| columns[(*target)?].as_ref()).collect();
-        match find_total(&in_file_order, lines.len()) {
+        let last = (0..lines.len()).rfind(|row| in_file_order.iter().any(|column| !column.cell(*row).1.is_empty()));
+        let Some(last) = last.filter(|_| !self.wanted.parsing.options.keep_all_rows) else { return };
+        let line = lines[last];
+        match find_total(&in_file_order, last + 1) {
             Some(Total::Certain) => {
                 self.note(&format!("skipped the totals in line {line} (--keep-all-rows loads them)"));
-                lines.pop();
+                lines.truncate(last);
                 columns.iter_mut().flatten().for_each(|column| column.truncate(lines.len()));
             }
             Some(Total::Possible) => self.note(&format!("line {line} may hold totals, but is loaded as a row")),
