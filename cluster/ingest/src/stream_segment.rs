@@ -77,9 +77,8 @@ impl StreamSegment<'_> {
                 column = column.in_order(order, spec.data_type);
             }
             let (nulls, lists) = (column.nulls.as_ref(), column.lists.as_deref());
-            writer
-                .write_column(spec, ColumnInput { values: column.data.as_values(None), nulls, lists })
-                .map_err(in_file)
+            let input = ColumnInput { values: column.data.as_values(None), nulls, lists };
+            writer.write_partitioned_column(spec, input, self.config.partitioner(&spec.name).as_ref()).map_err(in_file)
         };
         for (at, spec) in specs.iter().enumerate() {
             write(spec, column(at)?)?;
