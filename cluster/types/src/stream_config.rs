@@ -351,7 +351,9 @@ impl Keys {
             bytes = bytes.or(self.parse(&key(name), "a size such as 200M", parse_size)?);
         }
         let time = self.parse(&key("threshold.time"), "a period such as 6h, or milliseconds", |text| {
-            parse_period(text).or_else(|| text.parse().ok().map(Duration::from_millis)).filter(|time| !time.is_zero())
+            parse_period(text)
+                .or_else(|| text.parse().ok().filter(|ms| *ms < 1 << 42).map(Duration::from_millis))
+                .filter(|time| !time.is_zero())
         })?;
         let rows = rows.or((bytes.is_none() && !by_size).then_some(5_000_000));
         Ok(FlushThresholds {
@@ -362,15 +364,9 @@ impl Keys {
     }
 }
 
-/// `1d2h30m15s`, or any of its parts.
+/// At most 100 years, so that adding it to a time cannot overflow.
 fn parse_period(text: &str) -> Option<Duration> {
-    let mut seconds = None;
-    for part in text.to_ascii_lowercase().split_inclusive(char::is_alphabetic) {
-        let units = [('d', 86_400), ('h', 3_600), ('m', 60), ('s', 1)];
-        let (count, unit) = units.into_iter().find_map(|(name, unit)| Some((part.strip_suffix(name)?, unit)))?;
-        seconds = Some(count.parse::<u32>().ok()?.checked_mul(unit)?.checked_add(seconds.unwrap_or(0))?);
-    }
-    seconds.map(|seconds| Duration::from_secs(seconds.into()))
+    crate::period::parse_period(text).map(Duration::from_millis).filter(|period| period.as_secs() <= 36_500 * 86_400)
 }
 
 fn parse_size(text: &str) -> Option<u64> {

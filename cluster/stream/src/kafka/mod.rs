@@ -21,8 +21,8 @@ use ffi::Fetcher;
 /// librdkafka follows a re-created topic silently, but only after a failed fetch and `fetch.error.backoff.ms`. Messages are
 /// returned only if the topic id was confirmed more recently than that.
 const ID_CHECK_INTERVAL: Duration = Duration::from_millis(400);
-/// An idle reader checks earlier, which keeps the round trip off the path of the next message.
-const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(300);
+/// An idle reader checks too, to notice an outage.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 pub(crate) struct Kafka {
