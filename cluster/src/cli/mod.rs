@@ -13,6 +13,7 @@ pub mod health;
 pub mod ingest;
 mod jobs;
 mod join_token;
+mod live_sample;
 pub mod local_files;
 pub mod look;
 pub mod pinot_admin;

@@ -2,9 +2,9 @@
 
 use super::answer::print::{Format, Look};
 use super::client::Client;
-use super::ingest;
 use super::sql::{Asker, Output};
 use super::start::{NodeArgs, print_doors, serve};
+use super::{ingest, live_sample};
 use anyhow::{Context, Result, bail};
 use clap::parser::ValueSource;
 use std::io::ErrorKind;
@@ -15,6 +15,7 @@ use std::time::Instant;
 
 /// Start a node, load the sample data (nycflights13) and show three queries
 ///
+/// Flights are also replayed into the real-time table flights_live until it is dropped.
 /// Later starts reuse the loaded tables. If the default controller or broker port is in use, a free port is chosen.
 #[derive(Debug, clap::Args)]
 pub struct QuickstartArgs {
@@ -124,6 +125,13 @@ pub fn run(mut args: QuickstartArgs) -> Result<()> {
     let asker = Asker::new(Client::broker(&broker)?, Vec::new());
     for query in QUERIES {
         show(&asker, query)?;
+    }
+    match live_sample::start(Client::controller(&controller)?, &Client::broker(&broker)?) {
+        Ok(()) => println!(
+            "\nflights are streaming into {0}; repeat `SELECT count(*) FROM {0}` to watch it grow",
+            live_sample::TABLE
+        ),
+        Err(error) => eprintln!("warning: no live table: {error:#}"),
     }
     println!("\ncontroller {controller}   (open it in a browser; its paths: {controller}/help)");
     println!("broker     {broker}   (POST {broker}/query/sql with {{\"sql\": \"...\"}})");

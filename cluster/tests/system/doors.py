@@ -170,7 +170,7 @@ def test_dashboards(args):
                           string_to_array(current_setting('search_path'), ',') parts)"""
         tables = ask(f"SELECT CASE WHEN {in_path} THEN quote_ident(table_name) ELSE table_schema || '.' || table_name END AS t "
                      f"FROM information_schema.tables WHERE table_schema NOT IN ('pg_catalog', 'information_schema', 'system') ORDER BY 1")
-        assert [t for (t,) in tables] == ["airlines", "airports", "flights", "planes", "weather"], tables
+        assert [t for (t,) in tables] == ["airlines", "airports", "flights", "flights_live", "planes", "weather"], tables
         columns = ask(f"SELECT column_name, data_type FROM information_schema.columns WHERE quote_ident(table_name) = 'airlines' AND {in_path}")
         assert columns == [("carrier", "text"), ("name", "text")], columns
         assert ask("SELECT current_setting('server_version_num')::int / 100") == [(1600,)]
@@ -184,7 +184,7 @@ def test_dashboards(args):
         relations = ask("""SELECT c.oid, c.*, d.description, pg_get_expr(c.relpartbound, c.oid) AS bound FROM pg_catalog.pg_class c
                            LEFT OUTER JOIN pg_catalog.pg_description d ON d.objoid = c.oid AND d.objsubid = 0 AND d.classoid = 'pg_class'::regclass
                            WHERE c.relnamespace = %s AND c.relkind NOT IN ('i', 'I', 'c') ORDER BY c.relname""", 2200)
-        assert [r[2] for r in relations] == ["airlines", "airports", "flights", "planes", "weather"], relations
+        assert [r[2] for r in relations] == ["airlines", "airports", "flights", "flights_live", "planes", "weather"], relations
         keys = ask("""SELECT * FROM (SELECT n.nspname, ct.relname, a.attname, (information_schema._pg_expandarray(i.indkey)).n AS seq
                         FROM pg_catalog.pg_class ct JOIN pg_catalog.pg_attribute a ON ct.oid = a.attrelid
                         JOIN pg_catalog.pg_namespace n ON ct.relnamespace = n.oid JOIN pg_catalog.pg_index i ON a.attrelid = i.indrelid
@@ -274,7 +274,7 @@ def test_adbc(args):
             schemas = {schema["db_schema_name"]: schema["db_schema_tables"] for schema in catalog["catalog_db_schemas"]}
             tables = {table["table_name"]: table for table in schemas["public"]}
             assert "segments" in {table["table_name"] for table in schemas["system"]}
-            assert catalog["catalog_name"] == "gamay" and set(tables) == {"airlines", "airports", "flights", "planes", "weather"}
+            assert catalog["catalog_name"] == "gamay" and set(tables) == {"airlines", "airports", "flights", "flights_live", "planes", "weather"}
             assert [c["column_name"] for c in tables["airlines"]["table_columns"]] == ["carrier", "name"]
             assert connection.adbc_get_table_schema("airlines").names == ["carrier", "name"]
             with connection.cursor() as cursor:

@@ -61,6 +61,8 @@ def test_first_and_second_start(args):
         assert node.rows("SELECT COUNT(*) FROM flights") == [[336776]]
         tables = json.loads(node.text("GET", node.controller + "/tables"))["tables"]
         assert {"flights", "airlines", "airports", "planes", "weather"} <= set(tables), tables
+        live = "SELECT count(DISTINCT ts), count(DISTINCT origin) FROM flights_live WHERE ts > ago('PT1H')"
+        node.wait_until(lambda: min(node.rows(live)[0]) >= 3, 60)
         assert node.stop() == 0
 
         started = time.time()
