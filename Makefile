@@ -8,6 +8,7 @@
 # make deb          target/debian/gamay_VERSION.deb: binary, systemd unit, manual pages, completions
 # make bench        compare with other engines and the hardware limits; writes target/bench/report.html
 # make bench-rebalance  simulated planning and catalog sizes, then query p99 during a real rebalance
+# make bench-stream only Kafka ingestion, beside ClickHouse's Kafka engine
 # make figures      measure kernels, footer parsing and latency during slow queries
 # make profile      regenerate the PGO profile in perf/profiles (half an hour)
 # make docs         regenerate cluster/docs/commands.md and errors.md
@@ -154,6 +155,21 @@ bench: pgo $(BENCH)/ready
 	$(BENCH)/bin/python perf/bench.py --target $(PGO)/release --cache $(BENCH)/data --baselines perf/baselines \
 	    --out $(BENCH)/runs/$$(date -u +%Y%m%dT%H%M%S).json --html $(BENCH)/report.html --history $(BENCH)/runs $(ARGS)
 	$(if $(ARGS),,$(BENCH_LIVE))
+	$(if $(ARGS),,$(BENCH_STREAM))
+
+CLICKHOUSE ?= $(BENCH)/clickhouse/usr/sbin/clickhouse-server
+BENCH_STREAM = $(BENCH)/bin/python perf/stream_bench.py --gamay $(PGO)/release/gamay --clickhouse $(CLICKHOUSE) --out $(BENCH)/stream.json
+.PHONY: bench-stream
+bench: $(CLICKHOUSE)
+bench-stream: pgo $(BENCH)/ready $(CLICKHOUSE)
+	@sh .ci/packages bench
+	$(BENCH_STREAM) $(ARGS)
+
+# Unpacked rather than installed, which would start a service. The Kafka engine does not work in chdb.
+$(BENCH)/clickhouse/usr/sbin/clickhouse-server:
+	@sh .ci/packages bench
+	mkdir -p $(BENCH)/clickhouse
+	cd $(BENCH)/clickhouse && apt-get download clickhouse-server && dpkg -x clickhouse-server_*.deb .
 
 $(BENCH)/ready: perf/requirements.txt
 	@sh .ci/packages test
