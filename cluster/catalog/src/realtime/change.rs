@@ -68,6 +68,7 @@ impl RealtimeChange {
         match self {
             RealtimeChange::Seal(Seal { node, .. }) | RealtimeChange::Uploaded { node, .. } => Some(*node),
             RealtimeChange::Commit(commit) => Some(commit.node),
+            RealtimeChange::MoveStreamLog { host, .. } => Some(*host),
             _ => None,
         }
     }

@@ -60,7 +60,7 @@ impl MessageTypes {
 
 /// Confluent writes a count and that many indexes as zigzag varints. A count of zero means the first type.
 fn read_index(file: &FileDescriptor, payload: &mut &[u8]) -> Option<MessageDescriptor> {
-    let mut next = || decode_varint(payload).ok().filter(|n| n % 2 == 0).map(|n| (n / 2) as usize);
+    let mut next = || decode_varint(payload).ok().filter(|n| n.is_multiple_of(2)).map(|n| (n / 2) as usize);
     let count = next()?;
     let outer = file.messages().nth(if count == 0 { 0 } else { next()? })?;
     (1..count).try_fold(outer, |parent, _| parent.child_messages().nth(next()?))
