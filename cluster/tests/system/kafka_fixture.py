@@ -28,7 +28,8 @@ KAFKA_VERSION, REGISTRY_VERSION = "4.3.1", "2.3.1.Final"
 TOOLS = Path(os.environ.get("CARGO_TARGET_DIR") or Path(__file__).resolve().parents[3] / "target").resolve() / "kafka"
 JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 USER, PASSWORD = "reader", "test-only-secret"
-POM = f"""<project><modelVersion>4.0.0</modelVersion><groupId>test</groupId><artifactId>kafka</artifactId><version>1</version>
+POM = f"""<project><modelVersion>4.0.0</modelVersion>
+<groupId>test</groupId><artifactId>kafka</artifactId><version>1</version>
 <dependencies>
 <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka_2.13</artifactId>
 <version>{KAFKA_VERSION}</version></dependency>

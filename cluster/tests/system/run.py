@@ -36,6 +36,9 @@ import remote_files
 import security
 import security_protocols
 import storage
+import stream_embedded
+import stream_formats
+import stream_scenarios
 import superset
 import upserts
 
@@ -53,7 +56,8 @@ passed, failed, skipped = 0, 0, 0
 for module in (quickstart, documents, prompt, clients, superset, console, console_cluster, doors, random_sql, random_requests, storage,
                file_formats, file_loads, remote_files, consuming_segments, upserts,
                monitoring, rebalance,
-               security, security_protocols, environments, full_disk, cluster_manual, cluster_faults, quic_protocol, packages):
+               security, security_protocols, environments, full_disk, cluster_manual, cluster_faults, quic_protocol, packages,
+               stream_scenarios, stream_formats, stream_embedded):
     for name, test in list(vars(module).items()):
         if not name.startswith("test_") or args.only not in f"{module.__name__}.{name}":
             continue

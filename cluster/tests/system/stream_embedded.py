@@ -10,6 +10,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from clusters import Playground, wait_for
+from secure_node import SecureNode
 from stream_tables import Table, call, eventually, ids, shared_node
 
 HTTP = {"streamType": "http"}
@@ -125,6 +126,18 @@ def test_follow_creates_the_table_and_outlasts_crashes(args):
         for _ in range(2):
             await_growth(table)
             table.crash()
+
+
+def test_appends_need_permission_and_stream_secrets_are_masked(args):
+    keys = "sasl.jaas.config sasl.password ssl.client.key ssl.keystore.key ssl.key.password basic.auth.user.info"
+    table = Table(None, {**HTTP, **{f"stream.kafka.{key}": "hunter2" for key in keys.split()}})
+    with SecureNode(args.gamay, "--secure") as node:
+        node.call(node.admin, "POST", "/schemas", table.schema).ok()
+        assert "hunter2" not in str(node.call(node.admin, "POST", "/tables", table.config).ok())
+        reader, writer = (node.user(may.lower(), tables=[table.name], permissions=[may]) for may in ("READ", "CREATE"))
+        for who, status in (None, 401), (reader, 403), (writer, 200):
+            assert node.call(who, "POST", f"/tables/{table.name}/rows", {"id": 1}).status == status
+        assert "hunter2" not in str(node.call(reader, "GET", f"/tables/{table.name}").ok()) + node.log.read_text()
 
 
 def test_the_log_follows_its_partition(args):

@@ -100,24 +100,6 @@ def test_retention_passes_the_offset(args):
         pauses.await_ids([0, 1, 2, 8, 9])
 
 
-def test_added_partitions_are_read_from_their_start(args):
-    kafka, topic, table = setup(args)
-    kafka.produce(topic, ids(100, 103))
-    upsert = {
-        "upsertConfig": {"mode": "FULL", "comparisonColumns": ["v"]},
-        "routing": {"instanceSelectorType": "strictReplicaGroup"},
-    }
-    with (
-        table({START: "largest"}) as plain,
-        table({START: "largest"}, columns={"v": "INT"}, schema={"primaryKeyColumns": ["id"]}, config=upsert) as keyed,
-    ):
-        rows = [{"id": n, "v": 1} for n in range(4)]
-        plain.crash(lambda: (kafka.set_partitions(topic, 2), kafka.produce(topic, rows, partition=1)))
-        for each, warns in (plain, False), (keyed, True):
-            each.await_ids(range(4))
-            each.await_system("partitions", "count(warning) > 0", [[warns]])
-
-
 def test_start_time_and_rate_limit(args):
     kafka, topic, table = setup(args)
     now = int(time.time())

@@ -14,7 +14,7 @@ from node import Node
 
 @functools.cache
 def shared_node(gamay):
-    node = Node(gamay, "start")
+    node = Node(gamay, "start", ["--postgres-port", "0", "--flight-port", "0"])
     atexit.register(node.stop)
     return node
 
