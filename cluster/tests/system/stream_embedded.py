@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import shutil
 import signal
 import subprocess
 import threading
@@ -94,6 +95,13 @@ def test_keys_survive_crashes_and_trimming(args):
         assert table.call("POST", "/rows", b"{}", {"Database": "other"})[0] == 404
         table.await_ids(range(20_000))
         table.await_dead_letters({20_000: "column 'id'"})
+        table.stream("commit")
+        assert post(table, [{"id": -1}], "lost")[0] == 200
+        table.crash(lambda: shutil.rmtree(log))
+        assert post(table, [{"id": 20_000}], "c")[0] == 200
+        table.await_ids(range(20_001))
+        table.await_system("stream_events", "from_offset", [[20_001]])
+    call("POST", node.controller + "/periodictask/run?taskname=DeletedSegmentPurger")
     eventually(log.exists, False)
 
 

@@ -95,8 +95,12 @@ def test_schema_registry(args):
             json.dumps(avro_schema("geo.Place")),
             references=[{"name": "geo.Place", "subject": "place", "version": 1}],
         )
-        second_type = registry.register("proto", PROTO, "PROTOBUF") + b"\2\2"
-        plain = registry.register("json", '{"type": "object"}', "JSON")
+        place = "message Place { string city = 1; }"
+        registry.register("imported", 'syntax = "proto3";' + place, "PROTOBUF")
+        importing = PROTO.replace(place, 'import "place.proto"; message First {}')
+        references = [{"name": "place.proto", "subject": "imported", "version": 1}]
+        second_type = registry.register("proto", importing, "PROTOBUF", references) + b"\2\2"
+        plain = registry.register("json", '{"$schema": "http://json-schema.org/draft-07/schema#"}', "JSON")
         kafka.produce(
             topic,
             [
