@@ -5,6 +5,7 @@
   appended    after one more segment of 1,000 rows
   stream idle the six segments in a REALTIME table, before any row arrives
   ingesting   that table at --rate rows/s, with a commit every --commit-seconds
+  stopped     afterwards, which separates the cost of the added segments from the competition for CPU
 
 Queries run in turn over HTTP, so each one meets rows that it has not seen. Times are medians in milliseconds.
 Exit code 1: a result differs from DuckDB's, ingestion fell behind, or a phase is over 1.5x slower than idle
@@ -204,6 +205,7 @@ def run_phases(args: argparse.Namespace, node: Node, folder: Path) -> tuple[dict
         producer.result()
     node.await_rows(rows + len(later))
     rate = len(later) / (time.monotonic() - started)
+    phases["stopped"] = node.measure(rest, warm_up=0)
     commits = node.query("SELECT COUNT(*) FROM system.segments")[0][0] - len(segments)
     print(f"{rows:,} rows, then {len(later):,} at {rate:,.0f} rows/s with {commits} commits")
     if rate < 0.9 * args.rate or commits < args.seconds // args.commit_seconds - 1:
