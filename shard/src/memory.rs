@@ -5,18 +5,22 @@
 //! third-party code is counted too. An allocation never fails because of a budget: the budget remembers that it is
 //! over, and the query sees it at its next vector. What grows in one large step asks first ([`Budget::reserve`]).
 
+mod checks;
 mod growing;
 mod pool;
+pub(crate) mod step;
+mod usage;
 
 pub use pool::{MemoryPool, OutOfMemory, Purpose, Reservation};
+pub(crate) use usage::SEGMENT_BYTES;
 
 use crate::error::{Error, Result};
 use crate::io::spill::{QueryFile, SpillSpace};
 use shard_plan::spill::SpillFile;
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::{Arc, OnceLock};
 use tikv_jemallocator::Jemalloc;
 
 /// A thread passes its count on to the shared counters in steps of this many bytes.
@@ -47,7 +51,6 @@ unsafe impl GlobalAlloc for GamayAllocator {
     }
 
     unsafe fn dealloc(&self, ptr: *mut u8, layout: Layout) {
-        count(-(layout.size() as i64));
         // SAFETY: the caller's promise is passed on; who gave it is told by the layout alone.
         unsafe {
             match growing::is_large(layout) {
@@ -55,6 +58,7 @@ unsafe impl GlobalAlloc for GamayAllocator {
                 false => Jemalloc.dealloc(ptr, layout),
             }
         }
+        count(-(layout.size() as i64));
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
@@ -119,6 +123,7 @@ fn count(bytes: i64) {
 fn settle(bytes: i64) {
     INSTALLED.store(true, Ordering::Relaxed);
     PROCESS.fetch_add(bytes, Ordering::Relaxed);
+    usage::allocated(bytes.max(0) as u64);
     let _ = CURRENT.try_with(|current| {
         let budget = current.get();
         if !budget.is_null() {
@@ -130,6 +135,12 @@ fn settle(bytes: i64) {
 
 fn flush() {
     let _ = PENDING.try_with(|pending| settle(pending.replace(0)));
+}
+
+/// Checks the budget that this thread is charged to, if any.
+fn check_current(bytes: usize) -> shard_plan::Result<()> {
+    // SAFETY: `Charge` set the pointer, holds the `Arc` behind it and clears the pointer before it lets go.
+    unsafe { CURRENT.get().as_ref() }.map_or(Ok(()), |budget| budget.check_step(bytes as u64))
 }
 
 /// Bytes that the process holds through its allocator; 0 when [`GamayAllocator`] is not installed.
@@ -155,6 +166,7 @@ pub struct Budget {
     handed_over: AtomicBool,
     /// Where groups go that do not fit; of the whole only.
     spill: Option<QueryFile>,
+    interrupt: OnceLock<checks::Interrupt>,
 }
 
 impl Budget {
@@ -174,7 +186,15 @@ impl Budget {
 
     fn make(limit: u64, whole: Option<Arc<Budget>>, spill: Option<QueryFile>) -> Arc<Budget> {
         let (used, most) = (AtomicI64::new(0), AtomicI64::new(0));
-        Arc::new(Budget { used, most, limit, whole, handed_over: AtomicBool::new(false), spill })
+        Arc::new(Budget {
+            used,
+            most,
+            limit,
+            whole,
+            handed_over: AtomicBool::new(false),
+            spill,
+            interrupt: OnceLock::new(),
+        })
     }
 
     /// The query's space on disk.
@@ -185,7 +205,11 @@ impl Budget {
 
     /// Whether the query uses more than one part in `parts` of its memory and has a disk for the rest.
     pub fn is_tight(&self, parts: u64) -> bool {
-        self.spill().is_some() && self.used() > self.limit / parts
+        let used = self.used();
+        // On a full node a query spills earlier.
+        let is_crowded =
+            || used > self.limit / parts / 4 && !MemoryPool::global().admits_query(used, used * (parts - 1));
+        self.spill().is_some() && (used > self.limit / parts || is_crowded())
     }
 
     fn add(&self, bytes: i64) {
@@ -245,7 +269,7 @@ impl Budget {
         if used.saturating_add(bytes) > self.limit {
             return Err(Error::Memory { limit: self.limit, used, operator });
         }
-        Ok(())
+        Ok(checks::check_node(used.saturating_add(bytes), bytes)?)
     }
 }
 
@@ -273,6 +297,7 @@ pub fn charge(budget: Option<Arc<Budget>>) -> Charge {
 impl Drop for Charge {
     fn drop(&mut self) {
         flush();
+        usage::promise(0);
         CURRENT.with(|current| current.set(self.previous));
     }
 }

@@ -77,7 +77,8 @@ impl From<shard_plan::Error> for SqlError {
             shard_plan::Error::Evaluation { .. } => ErrorCode::QueryExecution,
             shard_plan::Error::Signature(_) => ErrorCode::QueryValidation,
             shard_plan::Error::Plan(_) => ErrorCode::QueryPlanning,
-            shard_plan::Error::Memory(_) => ErrorCode::ServerResourceLimitExceeded,
+            shard_plan::Error::Memory(_) | shard_plan::Error::WorkLimit => ErrorCode::ServerResourceLimitExceeded,
+            shard_plan::Error::Timeout => ErrorCode::ExecutionTimeout,
             shard_plan::Error::Stopped(_) => ErrorCode::QueryCancellation,
             _ => ErrorCode::QueryExecution,
         };

@@ -23,6 +23,7 @@ use crate::error::{Error, Result};
 use crate::eval::value::{list_of, nulls, repeat, scalar_at};
 use crate::scalar::Scalar;
 use crate::types::Type;
+use crate::{gather, limits};
 use arrow_array::cast::AsArray;
 use arrow_array::types::{
     ArrowPrimitiveType, Float32Type, Float64Type, Int32Type, Int64Type, TimestampMillisecondType,
@@ -109,6 +110,9 @@ pub fn cast_array(array: &ArrayRef, from: Type, to: Type, lenient: bool) -> Resu
     if from.multi {
         return cast_elements(array.as_list::<i32>(), from, to, lenient);
     }
+    if let bytes @ limits::SMALL_VALUE_BYTES.. = gather::array_bytes(array.as_ref()) {
+        limits::reserve(bytes * 3)?;
+    }
     let cast = Cast { to: to.data, lenient };
     match from.data {
         DataType::Int => cast.cast_longs::<Int32Type>(array, i64::from),
@@ -174,7 +178,7 @@ impl Cast {
             .map(|value| match value.map(&convert) {
                 None => Ok(None),
                 Some(Ok(v)) => Ok(Some(v)),
-                Some(Err(_)) if self.lenient => Ok(None),
+                Some(Err(e)) if self.lenient && !e.is_limit() => Ok(None),
                 Some(Err(e)) => Err(e),
             })
             .collect()
@@ -411,7 +415,7 @@ pub fn scalar_to_text(scalar: &Scalar) -> String {
         Scalar::Long(v) => v.to_string(),
         Scalar::Float(v) => float_text(*v),
         Scalar::Double(v) => double_text(*v),
-        Scalar::BigDecimal(v) => decimal_ops::to_text(v).unwrap_or_else(|_| hex_text(v)),
+        Scalar::BigDecimal(v) => segfmt::decimal::to_plain_string(v).unwrap_or_else(|_| hex_text(v)),
         Scalar::Boolean(v) => v.to_string(),
         Scalar::Timestamp(v) => format_timestamp(*v),
         Scalar::String(v) | Scalar::Json(v) => v.to_string(),

@@ -1,6 +1,7 @@
 //! BIG_DECIMAL arithmetic and conversions on segfmt's canonical bytes (E-10).
 
 use crate::error::{Error, Result};
+use crate::limits;
 use bigdecimal::num_bigint::BigInt;
 use bigdecimal::rounding::RoundingMode;
 use bigdecimal::{BigDecimal, Zero};
@@ -10,8 +11,17 @@ use std::num::NonZeroU64;
 /// Significant digits of a quotient, as Java's `MathContext.DECIMAL128`.
 const QUOTIENT_DIGITS: NonZeroU64 = NonZeroU64::new(34).expect("34 is not zero");
 
+/// Never fails for a number in the range of a DOUBLE.
+fn tick(digits: usize) -> Result<()> {
+    if digits > 1024 { limits::tick(digits.saturating_mul(digits) / 256) } else { Ok(()) }
+}
+
 pub fn decode(bytes: &[u8]) -> Result<BigDecimal> {
-    decimal::decode(bytes).map_err(|e| Error::evaluation(e.to_string()))
+    let value = decimal::decode(bytes).map_err(|e| Error::evaluation(e.to_string()))?;
+    // Arithmetic writes out the zeros of the exponent, and is quadratic in the digits.
+    let digits = bytes.len() + value.fractional_digit_count().unsigned_abs() as usize;
+    tick(digits)?;
+    Ok(value)
 }
 
 /// # Errors
@@ -87,6 +97,7 @@ pub fn negate(a: &[u8]) -> Result<Vec<u8>> {
 
 /// Rounds to `scale` digits after the point.
 pub fn round(a: &[u8], scale: i64, mode: RoundingMode) -> Result<Vec<u8>> {
+    tick(scale.unsigned_abs() as usize)?;
     encode(&decode(a)?.with_scale_round(scale, mode))
 }
 
@@ -95,6 +106,7 @@ pub fn round(a: &[u8], scale: i64, mode: RoundingMode) -> Result<Vec<u8>> {
 /// # Errors
 /// When more than `precision - scale` digits stand before the point.
 pub fn to_precision(a: &[u8], precision: i64, scale: i64) -> Result<Vec<u8>> {
+    tick(scale.unsigned_abs() as usize)?;
     let rounded = decode(a)?.with_scale_round(scale, RoundingMode::HalfUp);
     let (unscaled, _) = rounded.as_bigint_and_exponent();
     if unscaled.magnitude().to_str_radix(10).len() as i64 > precision && unscaled != BigInt::from(0) {
@@ -124,6 +136,7 @@ pub fn from_f32(v: f32) -> Result<Vec<u8>> {
 }
 
 pub fn parse(text: &str) -> Result<Vec<u8>> {
+    tick(text.len().min(decimal::MAX_DIGITS))?;
     decimal::parse(text.trim())
         .map_err(|_| Error::evaluation(format!("cannot cast '{}' to BIG_DECIMAL", crate::cast::shown(text))))
 }
@@ -147,7 +160,9 @@ pub fn to_i64(a: &[u8]) -> Result<Option<i64>> {
 }
 
 pub fn to_text(a: &[u8]) -> Result<String> {
-    decimal::to_plain_string(a).map_err(|e| Error::evaluation(e.to_string()))
+    let text = decimal::to_plain_string(a).map_err(|e| Error::evaluation(e.to_string()))?;
+    tick(text.len())?;
+    Ok(text)
 }
 
 #[cfg(test)]

@@ -19,11 +19,21 @@ pub enum Error {
     /// The query was cancelled or is past its deadline.
     #[error("{0}")]
     Stopped(String),
+    #[error("the query ran past its timeout (timeoutMs)")]
+    Timeout,
+    /// See [`crate::limits::WorkLimit`].
+    #[error("a value is too large to compute here; use a shorter one")]
+    WorkLimit,
 }
 
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 impl Error {
+    /// Whether the query hit a limit. Unlike a bad value, that must never turn into NULL or a default.
+    pub fn is_limit(&self) -> bool {
+        matches!(self, Error::Memory(_) | Error::Stopped(_) | Error::Timeout | Error::WorkLimit)
+    }
+
     /// A failed evaluation whose expression is not known yet; [`Error::in_expression`] adds it on the way up.
     pub fn evaluation(what: impl Into<String>) -> Error {
         Error::Evaluation { what: what.into(), expression: String::new() }

@@ -78,6 +78,7 @@ impl ByteTable {
     ) -> Result<ArrayRef> {
         let is_null = |i: usize| nulls.as_ref().is_some_and(|n| n.is_null(i));
         let total = ids.clone().enumerate().filter(|(i, _)| !is_null(*i)).map(|(_, id)| self.get(id).len()).sum();
+        crate::limits::reserve(total)?;
         let mut data = Vec::with_capacity(total);
         let mut lengths = Vec::with_capacity(ids.len());
         for (i, id) in ids.enumerate() {

@@ -21,6 +21,17 @@ pub trait MemoryBudget: Send + Sync + Debug {
     fn limit(&self) -> usize {
         usize::MAX
     }
+
+    /// Applies the query's limits to everything that this thread allocates, until the meter is dropped.
+    fn meter_thread(&self) -> Option<Box<dyn ThreadMeter>> {
+        None
+    }
+}
+
+/// See [`MemoryBudget::meter_thread`].
+pub trait ThreadMeter {
+    /// What the thread has allocated and not freed.
+    fn bytes(&self) -> usize;
 }
 
 /// Bytes of the values that columns show. Columns decoded from one message share its buffer, so that counting whole buffers

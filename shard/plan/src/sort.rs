@@ -1,6 +1,7 @@
 //! Orders rows: NULLs first or last, NaN greatest, strings and decimals by their bytes (E-10), ties by position.
 
 use crate::error::{Error, Result};
+use crate::gather;
 use crate::group::normalize;
 use crate::leaf::SortKey;
 use crate::memory::column_bytes;
@@ -148,12 +149,7 @@ pub fn sort_indices(keys: &[(ArrayRef, SortOptions)], limit: Option<usize>) -> R
 
 /// `columns` at `indices`.
 pub fn take(columns: &[ArrayRef], indices: &UInt32Array) -> Result<Vec<ArrayRef>> {
-    columns
-        .iter()
-        .map(|c| {
-            arrow_select::take::take(c, indices, None).map_err(|e| Error::Plan(format!("rows cannot be taken: {e}")))
-        })
-        .collect()
+    columns.iter().map(|c| gather::take(c.as_ref(), indices)).collect()
 }
 
 /// Columns of several batches, one after another.
@@ -162,7 +158,7 @@ pub fn concat(batches: &[Vec<ArrayRef>]) -> Result<Vec<ArrayRef>> {
     (0..first.len())
         .map(|i| {
             let parts: Vec<&dyn Array> = batches.iter().map(|b| b[i].as_ref()).collect();
-            arrow_select::concat::concat(&parts).map_err(|e| Error::Memory(format!("rows cannot be joined up: {e}")))
+            gather::concat(&parts)
         })
         .collect()
 }

@@ -4,6 +4,7 @@ use arrow_array::ArrayRef;
 use arrow_schema::DataType as ArrowType;
 use segfmt::value::normalize_f64;
 use segfmt::{DataType, ScalarRef};
+use shard_plan::limits;
 use shard_plan::{BoundExpr, CompareOp, Expr, Registry, Scalar, Type, scalar_at};
 
 /// Dictionary entries evaluated between two looks at the clock.
@@ -111,7 +112,7 @@ pub(crate) fn computed(expr: &Expr, registry: &Registry, params: &[Scalar]) -> O
     if !bound.columns().is_empty() || !bound.is_deterministic() {
         return None;
     }
-    scalar_at(&bound.eval(&[], 1).ok()?, bound.ty(), 0).ok()
+    scalar_at(&limits::with_work_limit(limits::FOLDING_WORK, || bound.eval(&[], 1)).ok()?, bound.ty(), 0).ok()
 }
 
 /// Plan columns with only one of them there.

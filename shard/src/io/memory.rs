@@ -3,8 +3,10 @@
 //! Where the pages of a read lie side by side in memory, a disk takes one order for all of them. With small pages it takes one for
 //! each 4 KiB: direct reads of a virtual disk were seen to be four times as slow.
 
+use crate::memory::SEGMENT_BYTES;
 use std::io;
 use std::ptr::NonNull;
+use std::sync::atomic::Ordering;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// A huge page.
@@ -41,6 +43,8 @@ impl Mapping {
             return Err(io::Error::last_os_error());
         }
         let base = NonNull::new(base.cast::<u8>()).ok_or_else(|| io::Error::other("mmap returned null"))?;
+        // One huge page of each mapping is only there for alignment.
+        SEGMENT_BYTES.fetch_add((len - HUGE) as u64, Ordering::Relaxed);
         Ok(Mapping { base, len })
     }
 }
@@ -49,6 +53,7 @@ impl Drop for Mapping {
     fn drop(&mut self) {
         // SAFETY: this mapping was made by `new` and nothing borrows it any more. Unmapping owned memory does not fail.
         unsafe { libc::munmap(self.base.as_ptr().cast(), self.len) };
+        SEGMENT_BYTES.fetch_sub((self.len - HUGE) as u64, Ordering::Relaxed);
     }
 }
 

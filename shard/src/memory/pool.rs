@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// A query of this size is never refused.
 const TINY_QUERY_BYTES: u64 = 1 << 20;
 
-static GLOBAL: MemoryPool = MemoryPool::new(u64::MAX, super::process_bytes);
+static GLOBAL: MemoryPool = MemoryPool::new(u64::MAX, super::usage::estimate);
 
 /// What a [`Reservation`] is for. Each purpose has a maximum share of the limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,6 +70,7 @@ impl MemoryPool {
     }
 
     pub fn set_limit(&self, bytes: u64) {
+        shard_plan::limits::install(super::check_current);
         self.limit.store(bytes, Ordering::Relaxed);
     }
 
@@ -115,6 +116,11 @@ impl MemoryPool {
         let limit = self.limit();
         let ceiling = if total <= limit / 128 { limit } else { self.high_water().saturating_sub(total / 8) };
         self.used().saturating_add(additional) <= ceiling
+    }
+
+    /// Whether only small queries are admitted.
+    pub fn is_full(&self) -> bool {
+        self.used() > self.high_water()
     }
 
     fn high_water(&self) -> u64 {

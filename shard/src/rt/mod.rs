@@ -14,6 +14,7 @@ mod bell;
 pub(crate) mod callers;
 mod glommio;
 pub mod metrics;
+pub(crate) mod offload;
 mod pace;
 mod probe;
 mod schedule;

@@ -165,7 +165,7 @@ impl Scheduler {
         self.metrics.slice(took);
         // Other processes may hold the core meanwhile, and a debug build takes thirty times as long.
         debug_assert!(
-            ran.is_none_or(|ran| affinity::cpu_time() - ran <= SLICE_MAX * 400),
+            crate::memory::step::take_checked() || ran.is_none_or(|ran| affinity::cpu_time() - ran <= SLICE_MAX * 400),
             "E-16: a slice of {} ran {took:?} without looking at the clock",
             task.work.name()
         );

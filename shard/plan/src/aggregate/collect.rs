@@ -177,6 +177,7 @@ impl Accumulator for Collected {
         if i32::try_from(total).is_err() {
             return Err(Error::Memory(format!("{total} bytes of joined strings in one column")));
         }
+        crate::limits::reserve(total * 2 + values.len() * size_of::<&str>())?;
         let joined = (0..lists.len()).map(|group| {
             let range = lists.value_offsets()[group] as usize..lists.value_offsets()[group + 1] as usize;
             lists.is_valid(group).then(|| range.map(|i| values.value(i)).collect::<Vec<_>>().join(separator))

@@ -14,6 +14,7 @@ use super::rows::{column, field, integer_param, try_each_row};
 use crate::error::{Error, Result};
 use crate::function::{Accumulator, Aggregate, AggregateSignature, StateKind};
 use crate::group::{ByteColumn, bit_keys};
+use crate::limits;
 use crate::scalar::Scalar;
 use crate::types::Type;
 use arrow_array::{Array, ArrayRef, BinaryArray, BooleanArray, Int64Array, StringArray};
@@ -248,18 +249,21 @@ pub struct HyperLogLogs {
 }
 
 impl HyperLogLogs {
-    fn offer(&mut self, group: usize, hash: u32) {
-        let log2m = self.log2m;
-        let held = &mut self.held;
-        self.sketches[group]
-            .get_or_insert_with(|| {
-                *held += 1 << log2m;
-                HyperLogLog::new(log2m)
-            })
-            .offer(hash);
+    #[inline]
+    fn offer(&mut self, group: usize, hash: u32) -> Result<()> {
+        match &mut self.sketches[group] {
+            Some(sketch) => sketch.offer(hash),
+            none => {
+                limits::reserve(1 << self.log2m)?;
+                self.held += 1 << self.log2m;
+                none.insert(HyperLogLog::new(self.log2m)).offer(hash);
+            }
+        }
+        Ok(())
     }
 
     fn merge_bytes(&mut self, group: usize, bytes: &[u8]) -> Result<()> {
+        limits::reserve(bytes.len() * 2)?;
         let sketch = HyperLogLog::from_bytes(bytes)?;
         match &mut self.sketches[group] {
             Some(mine) => mine.merge(&sketch),
@@ -288,9 +292,9 @@ impl Accumulator for HyperLogLogs {
                     DataType::BigDecimal => {
                         let text =
                             segfmt::decimal::to_plain_string(value).map_err(|e| Error::evaluation(e.to_string()))?;
-                        self.offer(group, murmur_bytes(text.as_bytes()));
+                        self.offer(group, murmur_bytes(text.as_bytes()))?;
                     }
-                    _ => self.offer(group, murmur_bytes(value)),
+                    _ => self.offer(group, murmur_bytes(value))?,
                 }
                 Ok(())
             });
@@ -299,11 +303,10 @@ impl Accumulator for HyperLogLogs {
         bit_keys(&args[0], &mut keys)?;
         // Java hashes a float's 32 bits as an int, which widens with its sign.
         let narrow = matches!(args[0].data_type(), ArrowType::Float32);
-        super::rows::each_row(groups, filter, args, |row, group| {
+        try_each_row(groups, filter, args, |row, group| {
             let key = keys[row];
-            self.offer(group, murmur_long(if narrow { i64::from(key as i32) } else { key as i64 }));
-        });
-        Ok(())
+            self.offer(group, murmur_long(if narrow { i64::from(key as i32) } else { key as i64 }))
+        })
     }
 
     fn merge(&mut self, state: &[ArrayRef], groups: &[u32]) -> Result<()> {
@@ -321,9 +324,13 @@ impl Accumulator for HyperLogLogs {
 
     fn finish(&mut self) -> Result<ArrayRef> {
         if !self.raw {
-            let counts = self.sketches.iter().map(|s| s.as_ref().map_or(0, HyperLogLog::cardinality));
-            return Ok(Arc::new(Int64Array::from_iter_values(counts)));
+            let counts = self
+                .sketches
+                .iter()
+                .map(|s| s.as_ref().map_or(Ok(0), |s| limits::tick(s.registers.len()).map(|()| s.cardinality())));
+            return Ok(Arc::new(Int64Array::from(counts.collect::<Result<Vec<_>>>()?)));
         }
+        limits::reserve_column(((self.sketches.len() << self.log2m).max(self.held)) / 2 * 3)?;
         let empty = HyperLogLog::new(self.log2m);
         let hex = self.sketches.iter().map(|s| {
             s.as_ref().unwrap_or(&empty).to_bytes().iter().fold(String::new(), |mut hex, byte| {
@@ -349,5 +356,6 @@ fn bytes_of<'s>(sketches: impl Iterator<Item = Option<&'s HyperLogLog>> + Clone)
     if i32::try_from(total).is_err() {
         return Err(Error::Memory(format!("{total} bytes of HyperLogLog sketches in one column")));
     }
+    limits::reserve(total)?;
     Ok(Arc::new(sketches.map(|s| s.map(HyperLogLog::to_bytes)).collect::<BinaryArray>()))
 }

@@ -4,6 +4,7 @@
 use crate::cast::cast_scalar;
 use crate::error::{Error, Result};
 use crate::function::{Accumulator, Aggregate, AggregateSignature, StateKind};
+use crate::gather::take;
 use crate::scalar::Scalar;
 use crate::types::Type;
 use arrow_array::cast::AsArray;
@@ -160,9 +161,6 @@ pub(crate) fn unnest(
     filter: Option<&BooleanArray>,
 ) -> Result<(ArrayRef, Vec<ArrayRef>, Vec<u32>)> {
     let offsets = list.value_offsets();
-    let take = |values: &dyn Array, indices: &UInt32Array| {
-        arrow_select::take::take(values, indices, None).map_err(|e| Error::Plan(format!("elements of a list: {e}")))
-    };
     let kept = kept(filter, std::slice::from_ref(&(std::sync::Arc::new(list.clone()) as ArrayRef)));
     let total = (offsets[list.len()] - offsets[0]) as usize;
     let mut element_groups = Vec::with_capacity(total);

@@ -113,6 +113,7 @@ impl Pattern {
     /// # Errors
     /// When a letter has no meaning or a quote is not closed.
     pub fn new(pattern: &str) -> Result<Pattern> {
+        crate::limits::reserve(pattern.len() * 64)?;
         let bad = |what: String| Error::Signature(format!("date pattern '{pattern}': {what}"));
         let mut items: Vec<Item> = Vec::new();
         let literal = |items: &mut Vec<Item>, c: char| match items.last_mut() {

@@ -194,6 +194,7 @@ impl Template {
     /// # Errors
     /// Where the template has what PostgreSQL refuses or what is not written here.
     pub fn new(template: &str) -> Result<Template> {
+        crate::limits::reserve(template.len() * 64)?;
         let mut items: Vec<Item> = Vec::new();
         let literal = |items: &mut Vec<Item>, c: char| match items.last_mut() {
             Some(Item::Text(text)) => text.push(c),

@@ -8,6 +8,7 @@ use crate::cast::{can_cast, is_infallible};
 use crate::error::{Error, Result};
 use crate::expr::Expr;
 use crate::function::{Datum, Registry};
+use crate::limits;
 use crate::scalar::Scalar;
 use crate::types::Type;
 use std::sync::Arc;
@@ -111,7 +112,7 @@ fn fold(node: Node) -> Node {
         return node;
     }
     let cx = Context { columns: &[], element: None, rows: 1 };
-    let folded = node.eval(&cx).and_then(|datum| match datum {
+    let folded = limits::with_work_limit(limits::FOLDING_WORK, || node.eval(&cx)).and_then(|datum| match datum {
         Datum::Scalar(scalar) => Ok(scalar),
         Datum::Array(array) => super::scalar_at(array.as_ref(), node.ty, 0),
     });

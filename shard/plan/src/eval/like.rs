@@ -1,6 +1,7 @@
 //! SQL LIKE, compiled once: each pattern shape has the cheapest matcher that is linear in the text.
 
 use crate::error::{Error, Result};
+use crate::limits;
 use arrow_buffer::{BooleanBuffer, BooleanBufferBuilder};
 use memchr::memmem::Finder;
 use regex::Regex;
@@ -64,6 +65,7 @@ impl Like {
     /// # Errors
     /// When the pattern ends in its escape character or is too large to compile.
     pub fn new(pattern: &str, escape: Option<char>, insensitive: bool) -> Result<Like> {
+        limits::reserve(pattern.matches('%').count() * size_of::<Finder>())?;
         let tokens = tokens(pattern, escape)?;
         let matcher = if insensitive || tokens.contains(&Token::One) {
             Matcher::Pattern(compile(pattern, &tokens, insensitive)?)
@@ -71,6 +73,10 @@ impl Like {
             by_pieces(&tokens)
         };
         Ok(Like { matcher })
+    }
+
+    pub(super) fn regex_bytes(&self) -> Option<usize> {
+        if let Matcher::Pattern(regex) = &self.matcher { Some(regex.as_str().len()) } else { None }
     }
 
     pub fn matches(&self, text: &str) -> bool {
@@ -178,5 +184,6 @@ fn compile(pattern: &str, tokens: &[Token], insensitive: bool) -> Result<Regex> 
         }
     }
     source.push_str(r"\z");
+    limits::reserve_regex(&source)?;
     Regex::new(&source).map_err(|e| Error::Signature(format!("LIKE pattern '{pattern}' is too large: {e}")))
 }

@@ -14,6 +14,7 @@ use crate::expr::CompareOp;
 use crate::function::{Datum, Kernel};
 use crate::scalar::Scalar;
 use crate::types::Type;
+use crate::{gather, limits};
 use arrow_array::cast::AsArray;
 use arrow_array::{Array, ArrayRef, BooleanArray, NullArray, UInt32Array};
 use arrow_buffer::{BooleanBuffer, NullBuffer};
@@ -258,7 +259,7 @@ impl Node {
         // A non-deterministic function has another value in every row.
         let constant = self.deterministic && args.iter().all(is_scalar);
         let rows = if constant { 1 } else { cx.rows };
-        let result = kernel.call(args, rows).map_err(|e| e.in_expression(|| text.to_owned()))?;
+        let result = super::call::call(kernel, args, rows).map_err(|e| e.in_expression(|| text.to_owned()))?;
         if result.len() != rows {
             return Err(Error::Plan(format!("{text} returned {} rows for {rows}", result.len())));
         }
@@ -319,14 +320,23 @@ fn like_column(array: &ArrayRef, like: &Like, negated: bool) -> Result<BooleanAr
         let found = if negated { !&found } else { found };
         return Ok(BooleanArray::new(found, texts.nulls().cloned()));
     }
-    let found =
-        BooleanBuffer::collect_bool(texts.len(), |i| texts.is_valid(i) && like.matches(texts.value(i)) != negated);
+    let mut checked = Ok(());
+    let found = BooleanBuffer::collect_bool(texts.len(), |i| {
+        if let Some(pattern_bytes) = like.regex_bytes()
+            && checked.is_ok()
+        {
+            checked = limits::tick_pairs(texts.value(i).len(), pattern_bytes);
+        }
+        checked.is_ok() && texts.is_valid(i) && like.matches(texts.value(i)) != negated
+    });
+    checked?;
     Ok(BooleanArray::new(found, texts.nulls().cloned()))
 }
 
 /// Evaluates a term on `open` rows only when it may fail, and spreads its result over all rows.
 #[inline(never)]
 fn term(part: &Node, open: &BooleanBuffer, rest: bool, cx: &Context) -> Result<BooleanArray> {
+    limits::tick(cx.rows)?;
     if !part.fallible || open.count_set_bits() == cx.rows {
         return boolean(part.eval(cx)?, cx.rows);
     }
@@ -383,9 +393,7 @@ fn quantified(all: bool, list: &Node, predicate: &Node, cx: &Context) -> Result<
         let owners =
             offsets.windows(2).enumerate().flat_map(|(row, w)| std::iter::repeat_n(row as u32, (w[1] - w[0]) as usize));
         let owners = UInt32Array::from_iter_values(owners);
-        let selected = cx.map(&[predicate], count, &|column| {
-            arrow_select::take::take(column.as_ref(), &owners, None).map_err(arrow)
-        })?;
+        let selected = cx.map(&[predicate], count, &|column| gather::take(column.as_ref(), &owners))?;
         let inner = Context { columns: &selected.columns, element: Some(&elements), rows: count };
         boolean(predicate.eval(&inner)?, count)?
     };
@@ -433,8 +441,8 @@ fn first(values: &[Node], cx: &Context) -> Result<Datum> {
         let mut next = 0..found.len();
         let place = |row: usize| if valid.value(row) { (0, row) } else { (1, next.next().unwrap_or(0)) };
         let places: Vec<(usize, usize)> = (0..cx.rows).map(place).collect();
-        let merged = arrow_select::interleave::interleave(&[known.as_ref(), found.as_ref()], &places);
-        best = Datum::Array(merged.map_err(arrow)?);
+        let merged = gather::interleave(&[known.as_ref(), found.as_ref()], &places);
+        best = Datum::Array(merged?);
     }
     Ok(best)
 }
@@ -494,5 +502,5 @@ fn case(ty: Type, branches: &[(Node, Node)], otherwise: Option<&Node>, cx: &Cont
     if sources.len() == 1 {
         return Ok(Datum::Scalar(Scalar::Null(ty)));
     }
-    arrow_select::interleave::interleave(&sources, &places).map(Datum::Array).map_err(arrow)
+    gather::interleave(&sources, &places).map(Datum::Array)
 }

@@ -5,6 +5,7 @@ use crate::error::{Error, Result};
 use crate::function::Datum;
 use crate::scalar::Scalar;
 use crate::types::Type;
+use crate::{gather, limits};
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Float32Type, Float64Type, Int32Type, Int64Type, TimestampMillisecondType};
 use arrow_array::{
@@ -121,6 +122,11 @@ pub fn nulls(ty: Type, rows: usize) -> ArrayRef {
 
 /// One value as a column of `rows` rows.
 pub fn repeat(scalar: &Scalar, rows: usize) -> Result<ArrayRef> {
+    match gather::scalar_bytes(scalar) {
+        ..limits::SMALL_VALUE_BYTES if rows <= 1 => {}
+        0 => limits::reserve(rows * 8)?,
+        bytes => limits::reserve_column(bytes.saturating_mul(rows))?,
+    }
     Ok(match scalar {
         Scalar::Null(ty) => nulls(*ty, rows),
         Scalar::Int(v) => Arc::new(Int32Array::from_value(*v, rows)),
@@ -208,6 +214,7 @@ pub fn scalar_at(array: &dyn Array, ty: Type, row: usize) -> Result<Scalar> {
     }
     if ty.multi {
         let list = array.as_list::<i32>().value(row);
+        limits::reserve(list.len() * 3 * size_of::<Scalar>() + gather::array_bytes(list.as_ref()))?;
         let element = ty.element();
         let values: Result<Vec<Scalar>> = (0..list.len()).map(|i| scalar_at(list.as_ref(), element, i)).collect();
         return Ok(Scalar::List(ty.data, values?.into()));

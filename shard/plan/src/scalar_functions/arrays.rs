@@ -2,13 +2,14 @@
 //! moves the values of any type.
 
 use super::define::{Function, Site, coerce, kernel};
-use super::shapes::build_texts;
+use super::shapes::{build_texts, reserve_text};
 use crate::cast::{can_cast, scalar_to_text};
 use crate::error::{Error, Result};
 use crate::eval::compare::compare_scalars;
 use crate::eval::in_set::InSet;
 use crate::eval::value::{Ints, Lists, Strings, into_array, list_of, scalar_at};
 use crate::function::{Datum, Kernel, Registry, Signature};
+use crate::limits;
 use crate::scalar::Scalar;
 use crate::types::Type;
 use arrow_array::cast::AsArray;
@@ -18,6 +19,9 @@ use segfmt::DataType;
 use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
+
+/// Working memory for an element that is handled as a single value.
+const ELEMENT_BYTES: usize = 96;
 
 pub(super) fn register(r: &mut Registry) {
     let mut add = |f: Function| r.add_scalar(Arc::new(f));
@@ -205,6 +209,7 @@ fn moved(site: &Site, order: fn(&[Scalar], Range<usize>) -> Result<Vec<usize>>) 
 }
 
 fn scalars(lists: &ListArray, ty: Type, range: Range<usize>) -> Result<Vec<Scalar>> {
+    limits::reserve(range.len() * ELEMENT_BYTES)?;
     range.map(|i| scalar_at(lists.values().as_ref(), ty.element(), i)).collect()
 }
 
@@ -358,6 +363,7 @@ fn concat(site: &Site, union: bool) -> Result<Arc<dyn Kernel>> {
         for row in 0..rows {
             let places: Vec<usize> = range_of(&a, row).chain(range_of(&b, row).map(|i| i + shift)).collect();
             let kept = if union {
+                limits::reserve(places.len() * ELEMENT_BYTES)?;
                 let values: Vec<Scalar> =
                     places.iter().map(|i| scalar_at(both.as_ref(), ty.element(), *i)).collect::<Result<_>>()?;
                 distinct(&values, 0..values.len())?.into_iter().map(|k| places[k]).collect()
@@ -382,14 +388,18 @@ fn to_text(site: &Site) -> Result<Arc<dyn Kernel>> {
         let null_text = if with_null { Some(Strings::of(&args[2])?) } else { None };
         build_texts(rows, |row| {
             let Some(between) = between.get(row).filter(|_| lists.is_valid(row)) else { return Ok(None) };
-            let mut parts = Vec::new();
+            let mut parts: Vec<String> = Vec::new();
             for value in scalars(&lists, ty, range_of(&lists, row))? {
+                limits::reserve(parts.last().map_or(0, String::len))?;
                 match (&value, &null_text) {
                     (Scalar::Null(_), Some(text)) => parts.extend(text.get(row).map(str::to_owned)),
                     (Scalar::Null(_), None) => {}
                     (value, _) => parts.push(scalar_to_text(value)),
                 }
             }
+            reserve_text(
+                parts.iter().map(|part| part.len() + between.len()).sum::<usize>().saturating_sub(between.len()),
+            )?;
             Ok(Some(parts.join(between).into()))
         })
     })
@@ -397,9 +407,9 @@ fn to_text(site: &Site) -> Result<Arc<dyn Kernel>> {
 
 /// The parts between separators; separators that stand together count as one, as in Pinot. With a limit, the last part
 /// holds the rest.
-fn parts<'a>(text: &'a str, separator: &str, limit: Option<usize>) -> Vec<&'a str> {
+fn parts<'a>(text: &'a str, separator: &str, limit: Option<usize>) -> Result<Vec<&'a str>> {
     if separator.is_empty() {
-        return text.split_whitespace().collect();
+        return text.split_whitespace().map(|part| limits::reserve(size_of::<&str>()).map(|()| part)).collect();
     }
     let mut out = Vec::new();
     let mut rest = text;
@@ -408,16 +418,17 @@ fn parts<'a>(text: &'a str, separator: &str, limit: Option<usize>) -> Vec<&'a st
             rest = after;
         }
         if rest.is_empty() {
-            return out;
+            return Ok(out);
         }
         match rest.find(separator).filter(|_| limit.is_none_or(|n| n == 0 || out.len() + 1 < n)) {
             Some(at) => {
+                limits::reserve(size_of::<&str>())?;
                 out.push(&rest[..at]);
                 rest = &rest[at..];
             }
             None => {
                 out.push(rest);
-                return out;
+                return Ok(out);
             }
         }
     }
@@ -433,10 +444,11 @@ fn split(site: &Site) -> Result<Arc<dyn Kernel>> {
         let mut valid = Vec::with_capacity(rows);
         for row in 0..rows {
             let limit = limit.as_ref().and_then(|l| l.get(row)).map(|l| usize::try_from(l).unwrap_or(0));
-            let found = s.get(row).zip(by.get(row)).map(|(s, by)| parts(s, by, limit));
+            let found = s.get(row).zip(by.get(row)).map(|(s, by)| parts(s, by, limit)).transpose()?;
             valid.push(found.is_some());
             let found = found.unwrap_or_default();
             lengths.push(found.len());
+            limits::reserve(found.len() * 2 * size_of::<&str>())?;
             texts.extend(found);
         }
         let values: ArrayRef = Arc::new(StringArray::from(texts));
@@ -451,7 +463,7 @@ fn split_part() -> Result<Arc<dyn Kernel>> {
         let (s, by, place) = (Strings::of(&args[0])?, Strings::of(&args[1])?, Ints::of(&args[2])?);
         build_texts(rows, |row| {
             let (Some(s), Some(by), Some(place)) = (s.get(row), by.get(row), place.get(row)) else { return Ok(None) };
-            let parts = parts(s, by, None);
+            let parts = parts(s, by, None)?;
             let place = if place < 0 { i64::from(place) + parts.len() as i64 } else { i64::from(place) };
             Ok(Some(usize::try_from(place).ok().and_then(|at| parts.get(at)).copied().unwrap_or("null").into()))
         })

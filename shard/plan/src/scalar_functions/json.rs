@@ -7,6 +7,7 @@ use crate::cast::{cast_array, shown};
 use crate::error::{Error, Result};
 use crate::eval::value::{Strings, into_array, list_of, nulls};
 use crate::function::{Datum, Kernel, Registry, Signature};
+use crate::limits;
 use crate::scalar::Scalar;
 use crate::types::Type;
 use arrow_array::{Array, ArrayRef, BooleanArray, StringArray};
@@ -15,6 +16,8 @@ use segfmt::DataType;
 use serde_json::Value;
 use std::borrow::Cow;
 use std::sync::Arc;
+
+const SMALL_DOCUMENT_BYTES: usize = 16 << 10;
 
 pub(super) fn register(r: &mut Registry) {
     let mut add = |f: Function| r.add_scalar(Arc::new(f));
@@ -113,11 +116,12 @@ impl Path {
         Ok(Path { steps })
     }
 
-    fn find<'v>(&self, root: &'v Value) -> Vec<&'v Value> {
+    fn find<'v>(&self, root: &'v Value) -> Result<Vec<&'v Value>> {
         let mut found = vec![root];
         for step in &self.steps {
             let mut next = Vec::new();
             for value in found {
+                let before = next.len();
                 match (step, value) {
                     (Step::Key(key), Value::Object(map)) => next.extend(map.get(key)),
                     (Step::Index(at), Value::Array(items)) => {
@@ -138,10 +142,11 @@ impl Path {
                     }),
                     _ => {}
                 }
+                limits::reserve((next.len() - before + 1) * size_of::<&Value>())?;
             }
             found = next;
         }
-        found
+        Ok(found)
     }
 }
 
@@ -156,6 +161,15 @@ fn below<'v>(value: &'v Value, visit: &mut dyn FnMut(&'v Value)) {
 }
 
 fn parse(text: &str) -> Result<Value> {
+    // Every value follows one of these characters, and a container has room for four.
+    if text.len() > SMALL_DOCUMENT_BYTES {
+        let slots = |byte| match byte {
+            b'[' | b'{' => 5,
+            b',' | b':' => 1,
+            _ => 0,
+        };
+        limits::reserve(text.len() + text.bytes().map(slots).sum::<usize>() * size_of::<Value>())?;
+    }
     serde_json::from_str(text).map_err(|e| Error::evaluation(format!("'{}' is not JSON: {e}", shown(text))))
 }
 
@@ -165,6 +179,10 @@ fn text_of(value: &Value) -> String {
         Value::String(text) => text.clone(),
         other => other.to_string(),
     }
+}
+
+fn reserved(text: String) -> Result<String> {
+    limits::reserve(text.len() + size_of::<String>()).map(|()| text)
 }
 
 fn path_of(site: &Site) -> Result<Path> {
@@ -237,11 +255,11 @@ fn scalar(path: Path, ty: Type, default: Option<usize>) -> Result<Arc<dyn Kernel
             let Some(text) = v.get(i) else { return Ok(default.as_ref().and_then(|d| d.get(i)).map(Cow::Borrowed)) };
             let root = match (parse(text), &default) {
                 (Ok(root), _) => root,
-                (Err(_), Some(default)) => return Ok(default.get(i).map(Cow::Borrowed)),
-                (Err(e), None) => return Err(e),
+                (Err(e), Some(default)) if !e.is_limit() => return Ok(default.get(i).map(Cow::Borrowed)),
+                (Err(e), _) => return Err(e),
             };
             let default = default.as_ref().and_then(|d| d.get(i));
-            let found = path.find(&root).into_iter().find(|v| !v.is_null()).map(|v| Cow::Owned(text_of(v)));
+            let found = path.find(&root)?.into_iter().find(|v| !v.is_null()).map(|v| Cow::Owned(text_of(v)));
             Ok(found.or(default.map(Cow::Borrowed)))
         })?;
         if ty == Type::STRING { Ok(texts) } else { cast_array(&texts, Type::STRING, ty, false) }
@@ -259,12 +277,12 @@ fn many(site: &Site, ty: Type, empty: bool) -> Result<Arc<dyn Kernel>> {
         lists(rows, ty, |i| {
             let Some(text) = v.get(i) else { return Ok(None) };
             let root = parse(text)?;
-            let found = path.find(&root);
+            let found = path.find(&root)?;
             let items: Vec<String> = match found.as_slice() {
                 [Value::Array(items)] => items.iter().map(text_of).collect(),
                 [] | [Value::Null] if !empty => return Ok(None),
                 [Value::Null] => Vec::new(),
-                many => many.iter().map(|v| text_of(v)).collect(),
+                many => many.iter().map(|v| reserved(text_of(v))).collect::<Result<_>>()?,
             };
             Ok(Some(items))
         })
@@ -282,6 +300,7 @@ fn lists(rows: usize, ty: Type, f: impl Fn(usize) -> Result<Option<Vec<String>>>
         lengths.push(items.len());
         texts.extend(items);
     }
+    limits::reserve_column(texts.iter().map(String::len).sum())?;
     let texts: ArrayRef = Arc::new(StringArray::from(texts));
     let values = cast_array(&texts, Type::STRING, ty.element(), false)?;
     let nulls = Some(NullBuffer::from(valid)).filter(|n| n.null_count() > 0);
@@ -295,7 +314,7 @@ fn exists(site: &Site) -> Result<Arc<dyn Kernel>> {
     let path = path_of(site)?;
     kernel(move |args, rows| {
         let v = Strings::of(&args[0])?;
-        let one = |i| v.get(i).map(|text| Ok(!path.find(&parse(text)?).is_empty())).transpose();
+        let one = |i| v.get(i).map(|text| Ok(!path.find(&parse(text)?)?.is_empty())).transpose();
         Ok(Arc::new((0..rows).map(one).collect::<Result<BooleanArray>>()?))
     })
 }
@@ -326,13 +345,15 @@ fn keys(site: &Site) -> Result<Arc<dyn Kernel>> {
             let Some(text) = v.get(i) else { return Ok(None) };
             let root = parse(text)?;
             let mut out = Vec::new();
-            path.find(&root).into_iter().for_each(|value| members(value, &base, deep, &mut out));
+            path.find(&root)?.into_iter().try_for_each(|value| members(value, &base, deep, &mut out))?;
             Ok(Some(out))
         })
     })
 }
 
-fn members(value: &Value, at: &str, deep: bool, out: &mut Vec<String>) {
+fn members(value: &Value, at: &str, deep: bool, out: &mut Vec<String>) -> Result<()> {
+    let count = value.as_array().map(Vec::len).or(value.as_object().map(|map| map.len())).unwrap_or(0);
+    limits::reserve(count * 2 * (at.len() + 2 * size_of::<String>()))?;
     let children: Vec<(String, &Value)> = match value {
         Value::Object(map) => map.iter().map(|(key, v)| (format!("{at}['{key}']"), v)).collect(),
         Value::Array(items) => items.iter().enumerate().map(|(i, v)| (format!("{at}[{i}]"), v)).collect(),
@@ -341,9 +362,10 @@ fn members(value: &Value, at: &str, deep: bool, out: &mut Vec<String>) {
     for (path, child) in children {
         out.push(path.clone());
         if deep {
-            members(child, &path, deep, out);
+            members(child, &path, deep, out)?;
         }
     }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -354,7 +376,7 @@ mod tests {
     fn paths() {
         let root: Value = serde_json::from_str(r#"{"a":{"b":[10,{"k":"v"}],"x y":1},"k":2}"#).unwrap();
         let find = |path: &str| {
-            let texts: Vec<String> = Path::parse(path).unwrap().find(&root).into_iter().map(text_of).collect();
+            let texts: Vec<String> = Path::parse(path).unwrap().find(&root).unwrap().into_iter().map(text_of).collect();
             texts.join("|")
         };
         for (path, want) in [

@@ -2,10 +2,11 @@
 //! once per distinct text of a vector.
 
 use super::define::{Function, Site, kernel};
-use super::shapes::build_texts;
+use super::shapes::{build_texts, sized};
 use crate::error::{Error, Result};
 use crate::eval::value::{Ints, Strings};
 use crate::function::{Datum, Kernel, Registry};
+use crate::limits;
 use crate::types::Type;
 use arrow_array::{BooleanArray, Int32Array};
 use regex::{Captures, Regex, RegexBuilder};
@@ -13,6 +14,11 @@ use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::Arc;
+
+/// What finding one match counts as, in bytes of work.
+const MATCH_WORK: usize = 256;
+const FEW_GROUPS: usize = 16;
+const REPEATED_STATES: usize = 100_000;
 
 pub(super) fn register(r: &mut Registry) {
     let mut add = |f: Function| r.add_scalar(Arc::new(f));
@@ -28,6 +34,7 @@ pub(super) fn register(r: &mut Registry) {
 }
 
 fn compile(pattern: &str, flags: &str) -> Result<Regex> {
+    limits::reserve_regex(pattern)?;
     let mut builder = RegexBuilder::new(pattern);
     for flag in flags.chars() {
         match flag {
@@ -38,11 +45,15 @@ fn compile(pattern: &str, flags: &str) -> Result<Regex> {
             _ => return Err(Error::Signature(format!("regular expression flag '{flag}': use i, c, m or s"))),
         };
     }
-    builder.build().map_err(|e| {
+    let regex = builder.build().map_err(|e| {
         let text = e.to_string();
         let reason = text.lines().last().unwrap_or_default().trim_start_matches("error: ");
         Error::Signature(format!("regular expression '{}': {reason}", crate::cast::shown(pattern)))
-    })
+    })?;
+    // Matching keeps the position of every group for every state. Counted repetition multiplies the states.
+    let states = if pattern.contains('{') { REPEATED_STATES } else { pattern.len() * 2 };
+    limits::reserve(regex.captures_len().saturating_sub(FEW_GROUPS) * states * 32)?;
+    Ok(regex)
 }
 
 /// The pattern argument of one call site.
@@ -87,14 +98,17 @@ struct RowPatterns<'a> {
 
 impl RowPatterns<'_> {
     /// Calls `f` with the pattern of a row; `None` where it is NULL.
-    fn with<T>(&self, row: usize, f: impl FnOnce(&Regex) -> T) -> Result<Option<T>> {
+    fn with<T>(&self, row: usize, subject: &str, f: impl FnOnce(&Regex) -> T) -> Result<Option<T>> {
         if let Some(regex) = self.fixed {
+            limits::tick_pairs(subject.len(), regex.as_str().len() * regex.captures_len())?;
             return Ok(Some(f(regex)));
         }
         let Some(text) = self.texts.as_ref().and_then(|t| t.get(row)) else { return Ok(None) };
+        limits::tick_pairs(subject.len(), text.len())?;
         let mut seen = self.seen.borrow_mut();
         if !seen.contains_key(text) {
-            let regex = compile(text, self.flags).map_err(|e| Error::evaluation(e.to_string()))?;
+            let regex = compile(text, self.flags)
+                .map_err(|e| if e.is_limit() { e } else { Error::evaluation(e.to_string()) })?;
             seen.insert(text.to_owned(), regex);
         }
         Ok(seen.get(text).map(f))
@@ -109,7 +123,7 @@ fn like(site: &Site) -> Result<Arc<dyn Kernel>> {
     let patterns = Patterns::of(site, Some(2))?;
     kernel(move |args, rows| {
         let (s, p) = (Strings::of(&args[0])?, patterns.rows(&args[1])?);
-        let one = |i| s.get(i).map_or(Ok(None), |s| p.with(i, |regex| regex.is_match(s)));
+        let one = |i| s.get(i).map_or(Ok(None), |s| p.with(i, s, |regex| regex.is_match(s)));
         Ok(Arc::new((0..rows).map(one).collect::<Result<BooleanArray>>()?))
     })
 }
@@ -134,7 +148,7 @@ fn extract(site: &Site) -> Result<Arc<dyn Kernel>> {
                 },
                 None => 0,
             };
-            let found = p.with(i, |regex| {
+            let found = p.with(i, text, |regex| {
                 let captures = regex.captures(text)?;
                 captures.get(usize::try_from(group).ok()?).map(|m| Cow::Borrowed(m.as_str()))
             })?;
@@ -158,7 +172,7 @@ fn substr(site: &Site) -> Result<Arc<dyn Kernel>> {
         let (s, p) = (Strings::of(&args[0])?, patterns.rows(&args[1])?);
         build_texts(rows, |i| {
             let Some(text) = s.get(i) else { return Ok(None) };
-            Ok(p.with(i, |regex| regex.find(text).map(|m| Cow::Borrowed(m.as_str())))?.flatten())
+            Ok(p.with(i, text, |regex| regex.find(text).map(|m| Cow::Borrowed(m.as_str())))?.flatten())
         })
     })
 }
@@ -170,7 +184,14 @@ fn count(site: &Site) -> Result<Arc<dyn Kernel>> {
     let patterns = Patterns::of(site, None)?;
     kernel(move |args, rows| {
         let (s, p) = (Strings::of(&args[0])?, patterns.rows(&args[1])?);
-        let one = |i| s.get(i).map_or(Ok(None), |s| p.with(i, |regex| regex.find_iter(s).count() as i32));
+        let one = |i| {
+            s.get(i).map_or(Ok(None), |s| {
+                p.with(i, s, |regex| {
+                    regex.find_iter(s).try_fold(0, |count, _| limits::tick(MATCH_WORK).map(|()| count + 1))
+                })?
+                .transpose()
+            })
+        };
         Ok(Arc::new((0..rows).map(one).collect::<Result<Int32Array>>()?))
     })
 }
@@ -194,7 +215,7 @@ fn replace(site: &Site) -> Result<Arc<dyn Kernel>> {
             let (Some(start), Some(occurrence)) = (start, occurrence) else { return Ok(None) };
             let skip = usize::try_from(start).unwrap_or(0);
             let at = text.char_indices().nth(skip).map_or(text.len(), |(at, _)| at);
-            p.with(i, |regex| replaced(regex, text, at, by, occurrence))?.transpose()
+            p.with(i, text, |regex| replaced(regex, text, at, by, occurrence))?.transpose()
         })
     })
 }
@@ -203,9 +224,12 @@ fn replaced<'a>(regex: &Regex, text: &'a str, from: usize, by: &str, occurrence:
     let mut out = String::new();
     let mut done = from;
     let mut any = false;
-    let matches = regex.captures_iter(&text[from..]).enumerate();
-    let wanted = matches.filter(|(k, _)| occurrence < 0 || *k as i64 == i64::from(occurrence));
-    for (_, captures) in wanted {
+    for (k, captures) in regex.captures_iter(&text[from..]).enumerate() {
+        limits::tick(MATCH_WORK + by.len())?;
+        if occurrence >= 0 && k as i64 != i64::from(occurrence) {
+            continue;
+        }
+        sized(out.as_str().into())?;
         let Some(whole) = captures.get(0) else { continue };
         if !any {
             out.push_str(&text[..from]);
@@ -240,7 +264,9 @@ fn expand(captures: &Captures, by: &str, out: &mut String) -> Result<()> {
                 }
                 match group {
                     Some(group) if group < captures.len() => {
-                        out.push_str(captures.get(group).map_or("", |m| m.as_str()));
+                        let group = captures.get(group).map_or("", |m| m.as_str());
+                        limits::reserve(group.len())?;
+                        out.push_str(group);
                     }
                     _ => {
                         return Err(Error::evaluation(format!("the replacement '{by}' names no group of the pattern")));

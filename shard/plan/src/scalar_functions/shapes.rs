@@ -4,6 +4,8 @@ use super::define::kernel;
 use crate::error::{Error, Result};
 use crate::eval::value::{Doubles, Longs, Millis, Strings};
 use crate::function::Kernel;
+use crate::limits;
+use arrow_array::builder::StringBuilder;
 use arrow_array::types::{Float64Type, Int32Type};
 use arrow_array::{ArrayRef, BooleanArray, Int32Array, Int64Array, PrimitiveArray, StringArray};
 use segfmt::value::normalize_f64;
@@ -117,8 +119,24 @@ pub fn text_predicate(f: impl Fn(&str, &str) -> bool + Send + Sync + 'static) ->
 
 /// All rows to text; a NULL argument is for `f` to see.
 pub fn build_texts<'a>(rows: usize, f: impl Fn(usize) -> Result<Option<Cow<'a, str>>>) -> Result<ArrayRef> {
-    let one = |i| f(i)?.map(sized).transpose();
-    Ok(Arc::new((0..rows).map(one).collect::<Result<StringArray>>()?))
+    let (mut texts, mut bytes) = (StringBuilder::with_capacity(rows, 0), 0);
+    for row in 0..rows {
+        let text = f(row)?.map(sized).transpose()?;
+        let len = text.as_ref().map_or(0, |text| text.len());
+        bytes += len;
+        limits::check_column(bytes)?;
+        limits::reserve(len)?;
+        texts.append_option(text);
+    }
+    Ok(Arc::new(texts.finish()))
+}
+
+/// Call before building a string that can be far longer than its arguments.
+pub(super) fn reserve_text(bytes: usize) -> Result<()> {
+    if bytes > MAX_TEXT {
+        return Err(Error::evaluation(format!("a text of {bytes} bytes is too long; the limit is {MAX_TEXT}")));
+    }
+    limits::reserve(bytes)
 }
 
 /// Integer conversion for lengths and positions.

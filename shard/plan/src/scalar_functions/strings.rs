@@ -2,10 +2,11 @@
 //! 0 as in Pinot, SQL's `SUBSTRING(s FROM i FOR n)` from 1.
 
 use super::define::{Function, coerce, kernel};
-use super::shapes::{build_texts, text_predicate, text_to_int, texts, to_int};
+use super::shapes::{build_texts, reserve_text, text_predicate, text_to_int, texts, to_int};
 use crate::error::{Error, Result};
 use crate::eval::value::{Ints, Strings};
 use crate::function::{Kernel, Registry, Signature};
+use crate::limits;
 use crate::types::Type;
 use arrow_array::Int32Array;
 use std::borrow::Cow;
@@ -64,9 +65,7 @@ pub(super) fn register(r: &mut Registry) {
     add(Function::new("strrpos", "STRING, STRING[, INT]", Type::INT, |s| position(s.args.len(), false)));
     add(Function::new("lpad", "STRING, INT[, STRING]", Type::STRING, |s| pad(s.args.len(), true)));
     add(Function::new("rpad", "STRING, INT[, STRING]", Type::STRING, |s| pad(s.args.len(), false)));
-    add(Function::new("replace", "STRING, STRING, STRING", Type::STRING, |_| {
-        three_texts(|s, from, to| if from.is_empty() { s.into() } else { s.replace(from, to).into() })
-    }));
+    add(Function::new("replace", "STRING, STRING, STRING", Type::STRING, |_| three_texts(replace)));
     add(Function::new("remove", "STRING, STRING", Type::STRING, |_| {
         kernel(|args, rows| {
             let (s, what) = (Strings::of(&args[0])?, Strings::of(&args[1])?);
@@ -78,7 +77,7 @@ pub(super) fn register(r: &mut Registry) {
         })
     }));
     add(Function::new("translate", "STRING, STRING, STRING", Type::STRING, |_| {
-        three_texts(|s, from, to| translate(s, from, to).into())
+        three_texts(|s, from, to| translate(s, from, to).map(Cow::Owned))
     }));
     add(Function::typed(
         "repeat",
@@ -228,7 +227,7 @@ fn chr() -> Result<Arc<dyn Kernel>> {
 /// Pinot's concat(a, b, separator) of three; of any other number the texts in order.
 fn concat(site: &super::define::Site) -> Result<Arc<dyn Kernel>> {
     if site.args.len() == 3 {
-        return three_texts(|a, b, separator| [a, separator, b].concat().into());
+        return three_texts(|a, b, separator| Ok([a, separator, b].concat().into()));
     }
     kernel(|args, rows| {
         let parts = args.iter().map(Strings::of).collect::<Result<Vec<_>>>()?;
@@ -255,6 +254,7 @@ fn joined(separator: usize) -> Result<Arc<dyn Kernel>> {
             let mut first = true;
             for text in parts[separator + 1..].iter().filter_map(|p| p.get(i)) {
                 if !std::mem::take(&mut first) {
+                    reserve_text(out.len() + between.len())?;
                     out.push_str(between);
                 }
                 out.push_str(text);
@@ -265,13 +265,13 @@ fn joined(separator: usize) -> Result<Arc<dyn Kernel>> {
 }
 
 fn three_texts(
-    f: impl for<'a> Fn(&'a str, &str, &str) -> Cow<'a, str> + Send + Sync + 'static,
+    f: impl for<'a> Fn(&'a str, &str, &str) -> Result<Cow<'a, str>> + Send + Sync + 'static,
 ) -> Result<Arc<dyn Kernel>> {
     kernel(move |args, rows| {
         let (a, b, c) = (Strings::of(&args[0])?, Strings::of(&args[1])?, Strings::of(&args[2])?);
         build_texts(rows, |i| {
             Ok(match (a.get(i), b.get(i), c.get(i)) {
-                (Some(a), Some(b), Some(c)) => Some(f(a, b, c)),
+                (Some(a), Some(b), Some(c)) => Some(f(a, b, c)?),
                 _ => None,
             })
         })
@@ -300,6 +300,7 @@ fn trim(count: usize, start: bool, end: bool) -> Result<Arc<dyn Kernel>> {
         let set = if count > 1 { Some(Strings::of(&args[1])?) } else { None };
         build_texts(rows, |i| {
             let Some(text) = s.get(i) else { return Ok(None) };
+            limits::tick_pairs(text.len(), set.as_ref().and_then(|set| set.get(i)).map_or(0, str::len))?;
             Ok(match &set {
                 None => Some(trimmed(text, start, end, char::is_whitespace).into()),
                 Some(set) => set.get(i).map(|set| trimmed(text, start, end, |c| set.contains(c)).into()),
@@ -330,6 +331,7 @@ fn sql_trim() -> Result<Arc<dyn Kernel>> {
                 "TRAILING" => (false, true),
                 _ => return Err(Error::evaluation(format!("trim takes BOTH, LEADING or TRAILING, got '{side}'"))),
             };
+            limits::tick_pairs(s.len(), set.len())?;
             Ok(Some(trimmed(s, start, end, |c| set.contains(c)).into()))
         })
     })
@@ -350,6 +352,7 @@ fn position(count: usize, forward: bool) -> Result<Arc<dyn Kernel>> {
             };
             let (Some(s), Some(find)) = (s.get(i), find.get(i)) else { return Ok(None) };
             let Some(skip) = n.checked_sub(1).and_then(|n| usize::try_from(n).ok()) else { return Ok(Some(-1)) };
+            limits::tick_pairs(skip.min(s.len()), find.len())?;
             let at = if forward { overlapping(s, find).nth(skip) } else { overlapping_back(s, find).nth(skip) };
             at.map_or(Ok(-1), |at| to_int(characters(&s[..at]))).map(Some)
         };
@@ -392,41 +395,51 @@ fn pad(count: usize, left: bool) -> Result<Arc<dyn Kernel>> {
             if missing == 0 || fill.is_empty() {
                 return Ok(Some(s.into()));
             }
-            too_long(missing)?;
+            reserve_text(missing)?;
+            limits::reserve(missing * if fill.is_ascii() { 2 } else { 8 })?;
             let padding: String = fill.chars().cycle().take(missing).collect();
             Ok(Some(if left { padding + s } else { [s, &padding].concat() }.into()))
         })
     })
 }
 
-fn too_long(length: usize) -> Result<()> {
-    if length > super::shapes::MAX_TEXT {
-        return Err(Error::evaluation(format!("a text of {length} characters is too long")));
-    }
-    Ok(())
-}
-
 fn repeat(s: &str, separator: &str, n: i32) -> Result<String> {
     let n = usize::try_from(n).unwrap_or(0);
-    too_long((s.len() + separator.len()).saturating_mul(n))?;
-    if separator.is_empty() { Ok(s.repeat(n)) } else { Ok(vec![s; n].join(separator)) }
+    reserve_text((s.len() + separator.len()).saturating_mul(n))?;
+    let mut out = if separator.is_empty() { s.repeat(n) } else { [s, separator].concat().repeat(n) };
+    out.truncate(out.len().saturating_sub(separator.len()));
+    Ok(out)
 }
 
 /// Replaces each character of `from` by the one at the same place in `to`, or drops it where `to` is shorter.
-fn translate(s: &str, from: &str, to: &str) -> String {
+fn translate(s: &str, from: &str, to: &str) -> Result<String> {
+    limits::tick_pairs(s.len(), from.len())?;
     let to: Vec<char> = to.chars().collect();
-    s.chars()
-        .filter_map(|c| match from.chars().position(|f| f == c) {
-            Some(at) => to.get(at).copied(),
-            None => Some(c),
-        })
-        .collect()
+    let mut out = String::with_capacity(s.len());
+    for c in s.chars() {
+        limits::tick(from.len())?;
+        out.extend(from.chars().position(|f| f == c).map_or(Some(c), |at| to.get(at).copied()));
+    }
+    Ok(out)
+}
+
+fn replace<'a>(s: &'a str, from: &str, to: &str) -> Result<Cow<'a, str>> {
+    if from.is_empty() {
+        return Ok(s.into());
+    }
+    if to.len() > from.len() * 2 {
+        reserve_text(s.len() + s.matches(from).count() * (to.len() - from.len()))?;
+    }
+    Ok(s.replace(from, to).into())
 }
 
 fn levenshtein(a: &str, b: &str) -> Result<i32> {
+    limits::tick_pairs(a.len(), b.len())?;
+    limits::reserve(b.len() * 12)?;
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();
     for (i, x) in a.chars().enumerate() {
+        limits::tick(b.len())?;
         let mut diagonal = row[0];
         row[0] = i + 1;
         for (j, y) in b.iter().enumerate() {

@@ -46,7 +46,7 @@ impl Weighter<Question, Answer> for Bytes {
 }
 
 static ANSWERED: LazyLock<Cache<Question, Answer, Bytes>> =
-    LazyLock::new(|| Cache::with_weighter(ANSWERS, BYTES_MAX, Bytes));
+    LazyLock::new(|| Cache::with_weighter(ANSWERS, BYTES_MAX.min(memory::MemoryPool::global().limit() / 64), Bytes));
 
 impl Weighter<Question, Arc<Entries>> for Bytes {
     fn weight(&self, question: &Question, entries: &Arc<Entries>) -> u64 {
@@ -55,7 +55,7 @@ impl Weighter<Question, Arc<Entries>> for Bytes {
 }
 
 static ENTRIES: LazyLock<Cache<Question, Arc<Entries>, Bytes>> =
-    LazyLock::new(|| Cache::with_weighter(FUNCTIONS, BYTES_MAX, Bytes));
+    LazyLock::new(|| Cache::with_weighter(FUNCTIONS, BYTES_MAX.min(memory::MemoryPool::global().limit() / 64), Bytes));
 
 impl Question {
     /// Of a function of one column. `None`: it has a parameter.

@@ -1,7 +1,6 @@
 //! An open dictionary of a column, and its entries as Arrow arrays.
 
 use crate::error::Result;
-use crate::exec::column::decode::arrow;
 use crate::exec::column::dictionary_pages::DictionaryPages;
 use crate::source::StoredColumn;
 use crate::source::stored::DictionaryCell;
@@ -103,7 +102,7 @@ impl Dict {
     pub(crate) fn values(&self, ids: &[u32], nulls: Option<NullBuffer>) -> Result<ArrayRef> {
         if let Some(entries) = &self.entries {
             let indices = UInt32Array::new(ids.to_vec().into(), nulls);
-            return arrow_select::take::take(entries, &indices, None).map_err(arrow);
+            return Ok(shard_plan::gather::take(entries, &indices)?);
         }
         let broken = |e| self.column.broken(0, e);
         let dictionary = self.cell.borrow_dependent();
@@ -121,7 +120,7 @@ impl Dict {
             let entries = bytes_array(data, bytes, lengths, None)?;
             let place = |id: &u32| distinct.partition_point(|known| known < id) as u32;
             let places = UInt32Array::new(ids.iter().map(place).collect(), nulls);
-            return arrow_select::take::take(&entries, &places, None).map_err(arrow);
+            return Ok(shard_plan::gather::take(&entries, &places)?);
         }
         if let Some(values) = dictionary.as_i32() {
             return Ok(Arc::new(Int32Array::new(ids.iter().map(|id| values[*id as usize]).collect(), nulls)));
@@ -146,6 +145,7 @@ impl Dict {
         let mut buffer = Vec::new();
         for id in ids {
             let value = dictionary.get_bytes(*id, &mut buffer).map_err(broken)?;
+            shard_plan::limits::reserve(value.len())?;
             bytes.extend_from_slice(value);
             lengths.push(value.len());
         }
@@ -190,6 +190,6 @@ impl Dict {
         }
         let all = self.range(lo..hi + 1)?;
         let indices = UInt32Array::new(ids.iter().map(|id| id - lo).collect(), nulls);
-        arrow_select::take::take(&all, &indices, None).map_err(arrow)
+        Ok(shard_plan::gather::take(&all, &indices)?)
     }
 }

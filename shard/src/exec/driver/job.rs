@@ -19,6 +19,7 @@ use crate::io::{ReadDone, ReadQueue, ReadRequest};
 use crate::lock;
 use crate::memory::Budget;
 use crate::rt::callers::Running;
+use crate::rt::offload::Offloaded;
 use crate::rt::task::{Class, Progress, Slice, Waker, Work};
 use crate::rt::{Inbox, Shards};
 use shard_plan::Registry;
@@ -49,6 +50,8 @@ pub(crate) struct Job {
     pub pass: Pass,
     /// See [`Shards::run_partial`].
     pub partial: bool,
+    /// Its workers have threads of their own.
+    pub offloaded: bool,
     pub segments: Slots,
     /// For an ordered LIMIT.
     pub best_first: Option<BestFirst>,
@@ -141,6 +144,10 @@ impl Job {
     pub fn wake_all(&self) {
         let waiting = std::mem::take(&mut *lock(&self.waiting));
         waiting.iter().for_each(Waker::wake);
+    }
+
+    fn work(&self, worker: Box<Worker>) -> Box<dyn Work> {
+        if self.offloaded { Box::new(Offloaded::new(worker)) } else { worker }
     }
 
     /// Few segments, all in memory: no step of the query can wait.
@@ -255,18 +262,42 @@ fn stats_of(request: &LeafRequest, left: &[u32], pass: &Pass) -> LeafStats {
 enum Started {
     /// The caller's thread was enough.
     Answered(Result<LeafAnswer>),
-    Running(flume::Receiver<Result<LeafAnswer>>, crate::exec::query::request::CancelToken),
+    Running(flume::Receiver<Result<LeafAnswer>>, Box<Restart>),
+}
+
+/// Starts a job again if its steps prove too long for a shard.
+struct Restart {
+    shards: Shards,
+    request: LeafRequest,
+    pass: Pass,
+    partial: bool,
+}
+
+impl Restart {
+    fn is_needed(outcome: &Result<LeafAnswer>) -> bool {
+        matches!(outcome, Err(Error::Plan(shard_plan::Error::WorkLimit)))
+    }
+
+    fn start(self) -> Result<Started> {
+        self.shards.start_job_on(self.request, self.pass, self.partial, true)
+    }
 }
 
 impl Started {
     /// Dropping the future cancels the query.
     async fn answer(self) -> Result<LeafAnswer> {
-        let (answer, token) = match self {
+        let (answer, restart) = match self {
             Started::Answered(answer) => return answer,
-            Started::Running(answer, token) => (answer, token),
+            Started::Running(answer, restart) => (answer, restart),
         };
-        let mut guard = CancelOnDrop(Some(token));
-        let outcome = answer.recv_async().await.unwrap_or(Err(Error::Stopping));
+        let mut guard = CancelOnDrop(Some(restart.request.cancel.clone()));
+        let mut outcome = answer.recv_async().await.unwrap_or(Err(Error::Stopping));
+        if Restart::is_needed(&outcome) {
+            outcome = match restart.start()? {
+                Started::Answered(outcome) => outcome,
+                Started::Running(answer, _) => answer.recv_async().await.unwrap_or(Err(Error::Stopping)),
+            };
+        }
         guard.0 = None;
         outcome
     }
@@ -274,7 +305,10 @@ impl Started {
     fn answer_blocking(self) -> Result<LeafAnswer> {
         match self {
             Started::Answered(answer) => answer,
-            Started::Running(answer, _) => answer.recv().unwrap_or(Err(Error::Stopping)),
+            Started::Running(answer, restart) => match answer.recv().unwrap_or(Err(Error::Stopping)) {
+                outcome if Restart::is_needed(&outcome) => restart.start()?.answer_blocking(),
+                outcome => outcome,
+            },
         }
     }
 }
@@ -368,7 +402,7 @@ impl Shards {
         }
         let workers = (1..shards).map(|n| Worker::new(job.clone(), n, shards)).collect::<Result<Vec<_>>>()?;
         for (worker, shard) in workers.into_iter().zip(first + 1..) {
-            self.submit_beside(shard, Class::Query, Box::new(worker));
+            self.submit_beside(shard, Class::Query, job.work(Box::new(worker)));
         }
         Ok(true)
     }
@@ -411,6 +445,10 @@ impl Shards {
     }
 
     fn start_job(&self, request: LeafRequest, pass: Pass, partial: bool) -> Result<Started> {
+        self.start_job_on(request, pass, partial, false)
+    }
+
+    fn start_job_on(&self, request: LeafRequest, pass: Pass, partial: bool, offloaded: bool) -> Result<Started> {
         request.check(0, Instant::now())?;
         let inner = &self.inner;
         let prepared = Prepared::of(&request, &inner.registry)?;
@@ -423,10 +461,9 @@ impl Shards {
             best_first.sort(&mut left);
         }
         let (reply, answer) = flume::bounded(1);
-        let token = request.cancel.clone();
         let stats = stats_of(&request, &left, &pass);
         let job = Arc::new(Job {
-            budget: Budget::part(&request.budget),
+            budget: request.budget_part(),
             request,
             registry: inner.registry.clone(),
             dictionaries: self.dictionaries(),
@@ -436,6 +473,7 @@ impl Shards {
             prepared,
             pass,
             partial,
+            offloaded,
             segments: Slots::new(&left),
             best_first,
             table_keys: OnceLock::new(),
@@ -455,7 +493,10 @@ impl Shards {
             running: inner.callers.query(),
         });
         let shards = self.count();
-        let begins_here = !inner.caller_time.is_zero() && job.never_waits();
+        let restart = || {
+            Box::new(Restart { shards: self.clone(), request: job.request.clone(), pass: job.pass.clone(), partial })
+        };
+        let begins_here = !offloaded && !inner.caller_time.is_zero() && job.never_waits();
         let here = if begins_here { self.shard_here() } else { None };
         let first = here.unwrap_or_else(|| self.next_shard());
         let mut worker = Box::new(Worker::new(job.clone(), 0, shards)?);
@@ -466,13 +507,15 @@ impl Shards {
             if progress == Progress::Done {
                 // One that failed answers when it goes.
                 drop(worker);
-                return Ok(match enlisted {
-                    true => match self.await_briefly(&answer) {
-                        Some(answer) => Started::Answered(answer),
-                        None => Started::Running(answer, token),
-                    },
-                    false => Started::Answered(answer.try_recv().unwrap_or(Err(Error::Stopping))),
-                });
+                let outcome = match enlisted {
+                    true => self.await_briefly(&answer),
+                    false => Some(answer.try_recv().unwrap_or(Err(Error::Stopping))),
+                };
+                return match outcome {
+                    Some(outcome) if Restart::is_needed(&outcome) => restart().start(),
+                    Some(outcome) => Ok(Started::Answered(outcome)),
+                    None => Ok(Started::Running(answer, restart())),
+                };
             }
         }
         if !enlisted {
@@ -480,10 +523,10 @@ impl Shards {
         }
         // A thread that is alone with its query has nothing else to do.
         if inner.callers.at_work() == 0 && (begins_here || inner.callers.are_single()) {
-            self.submit_instead(first, Class::Query, worker);
+            self.submit_instead(first, Class::Query, job.work(worker));
         } else {
-            self.submit(first, Class::Query, worker);
+            self.submit(first, Class::Query, job.work(worker));
         }
-        Ok(Started::Running(answer, token))
+        Ok(Started::Running(answer, restart()))
     }
 }

@@ -21,6 +21,7 @@ use crate::exec::query::request::LeafStats;
 use crate::exec::star_tree::tree_scan::{TreeScan, TreeStep};
 use crate::lock;
 use crate::memory;
+use crate::memory::step::StepLimit;
 use crate::rt::task::{Progress, Slice, Work};
 use arrow_array::ArrayRef;
 use shard_plan::Error as PlanError;
@@ -177,6 +178,8 @@ impl Worker {
             if !matches!(self.state, State::Overflow { .. }) {
                 self.job.budget.check(self.operator())?;
             }
+            let evaluates = matches!(self.state, State::Keys | State::Bind(..) | State::Scan);
+            let _limit = (evaluates && !self.job.offloaded).then(|| StepLimit::new(now));
             match &mut self.state {
                 State::Keys => match self.job.plan_keys(slice)? {
                     true => self.state = State::Next,

@@ -360,6 +360,7 @@ pub(crate) fn evaluate(bound: &BoundGroups, columns: &[ArrayRef], rows: usize) -
     for key in 0..keys.len() {
         let Some(list) = decode::as_list(&keys[key]) else { continue };
         let offsets = list.value_offsets();
+        shard_plan::limits::reserve(list.values().len() * 32)?;
         let mut parents = Vec::new();
         let mut elements = Vec::new();
         for row in 0..list.len() {

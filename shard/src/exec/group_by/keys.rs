@@ -6,7 +6,6 @@
 use crate::error::{Error, Result};
 use crate::exec::aggregate::feed::{id_column, takes_steps};
 use crate::exec::column::bound_column::{BoundColumn, substitute};
-use crate::exec::column::decode::arrow;
 use crate::exec::column::input::Input;
 use crate::exec::column::loads::{column_ids, column_steps};
 use crate::exec::column::nulls::{may_be_null, null_places};
@@ -147,9 +146,7 @@ impl KeyPlan {
     pub fn values(&self, columns: &[BoundColumn], ids: &[u32]) -> Result<ArrayRef> {
         match self {
             KeyPlan::Constant(value) => Ok(shard_plan::repeat(value, ids.len())?),
-            KeyPlan::Mapped { values, .. } => {
-                arrow_select::take::take(values, &UInt32Array::from(ids.to_vec()), None).map_err(arrow)
-            }
+            KeyPlan::Mapped { values, .. } => Ok(shard_plan::gather::take(values, &UInt32Array::from(ids.to_vec()))?),
             KeyPlan::Ids { column, numbers, function, .. } => {
                 let last = numbers.len();
                 let nulls = NullBuffer::new(BooleanBuffer::collect_bool(ids.len(), |i| ids[i] < last));

@@ -11,6 +11,9 @@ use arrow_schema::{Field, Schema};
 use shard_plan::{ColumnRef, Error as PlanError, Expr, Output, Registry};
 use std::sync::{Arc, OnceLock};
 
+/// What a cached plan may keep of compiled patterns and constants, as a fraction of the node's memory.
+const KEPT_FRACTION: u64 = 8192;
+
 #[derive(Debug)]
 pub(crate) struct Prepared {
     pub output: BoundOutput,
@@ -32,13 +35,13 @@ impl Prepared {
         if let Some(known) = plan.made.get() {
             return Ok(known);
         }
-        if has_parameters(&plan.output) {
-            return Ok(Arc::new(Prepared::new(request, registry)?));
-        }
-        // It outlives the query.
-        let _uncharged = memory::charge(None);
+        // It may outlive the query, so it counts only while it is built.
+        let budget = request.budget_part();
+        let _charge = memory::charge(Some(budget.clone()));
         let made = Arc::new(Prepared::new(request, registry)?);
-        plan.made.keep(made.clone());
+        if !has_parameters(&plan.output) && budget.own_bytes() <= memory::MemoryPool::global().limit() / KEPT_FRACTION {
+            plan.made.keep(made.clone());
+        }
         Ok(made)
     }
 

@@ -122,6 +122,11 @@ impl LeafRequest {
         }
     }
 
+    /// A part of the query's budget, under which long steps end with the request.
+    pub(crate) fn budget_part(&self) -> Arc<Budget> {
+        Budget::part(&self.budget).interrupted_by(self.deadline, self.cancel.flag.clone())
+    }
+
     /// Whether the query may go on.
     pub(crate) fn check(&self, scanned: u64, now: Instant) -> Result<()> {
         if self.cancel.is_cancelled() {

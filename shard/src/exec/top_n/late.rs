@@ -15,7 +15,7 @@ use std::sync::Arc;
 const BLOCKS_A_ROW: u64 = 2;
 
 /// Which pass over the rows a job is.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) enum Pass {
     /// The only one.
     #[default]

@@ -1,0 +1,69 @@
+//! Runs work whose steps are too long for a shard on a thread of its own, which the kernel can preempt.
+//!
+//! A proxy stays on the shard to pass on wake-ups. The thread inherits the shard's CPUs and priority.
+
+use crate::io::reads::{Blocking, ReadDone, ReadQueue, ReadRequest};
+use crate::rt::task::{Progress, SLICE_MAX, Slice, Work};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Instant;
+
+const STACK_BYTES: usize = 16 << 20;
+
+pub(crate) struct Offloaded {
+    unstarted: Option<(Box<dyn Work>, flume::Receiver<()>)>,
+    wake: flume::Sender<()>,
+}
+
+impl Offloaded {
+    pub fn new(work: Box<dyn Work>) -> Offloaded {
+        let (wake, woken) = flume::bounded(1);
+        Offloaded { unstarted: Some((work, woken)), wake }
+    }
+}
+
+impl Work for Offloaded {
+    fn run(&mut self, slice: &Slice<'_>) -> Progress {
+        if let Some((mut work, woken)) = self.unstarted.take() {
+            let (shard, task, inbox, proxy) = (slice.shard, slice.task, slice.inbox.clone(), slice.waker());
+            let run = move || {
+                while !woken.is_disconnected() {
+                    let until = Instant::now() + SLICE_MAX;
+                    match work.run(&Slice { shard, until, task, inbox: &inbox, reads: &BlockingReads }) {
+                        Progress::Again => {}
+                        Progress::Waiting if woken.recv().is_ok() => {}
+                        Progress::Waiting | Progress::Done => return,
+                    }
+                }
+            };
+            // Work that is dropped unfinished, after a panic or without a thread, fails its query.
+            let started =
+                std::thread::Builder::new().name("slow-scan".to_owned()).stack_size(STACK_BYTES).spawn(move || {
+                    let _ = catch_unwind(AssertUnwindSafe(run));
+                    proxy.wake();
+                });
+            if let Err(error) = started {
+                tracing::warn!(%error, "cannot start a thread for a slow scan");
+            }
+        }
+        match self.wake.try_send(()) {
+            Err(flume::TrySendError::Disconnected(())) => Progress::Done,
+            _ => Progress::Waiting,
+        }
+    }
+
+    fn name(&self) -> &'static str {
+        "offload"
+    }
+}
+
+struct BlockingReads;
+
+impl ReadQueue for BlockingReads {
+    fn read(&self, request: ReadRequest, done: ReadDone) {
+        done(request.file.read(request.offset, request.len));
+    }
+
+    fn run(&self, work: Blocking) {
+        work();
+    }
+}
