@@ -1,6 +1,7 @@
 //! Depth limits for plans. Planning, execution and `Drop` all recurse, and a flat statement can have a deep plan: joins
 //! and CTEs that read each other form chains, and merging projections nests their expressions.
 
+use crate::checkpoint::checkpoint;
 use crate::error::Result;
 use crate::plan::{Body, Plan};
 use cluster_statement::nesting::too_deep;
@@ -63,6 +64,7 @@ fn each_expr(node: &LogicalPlan, mut visit: impl FnMut(&Expr, usize)) {
     let _ = node.apply_expressions(|root| {
         let mut pending = vec![(root, 1)];
         while let Some((expr, depth)) = pending.pop() {
+            checkpoint();
             visit(expr, depth);
             expr.apply_children(|child| {
                 pending.push((child, depth + 1));

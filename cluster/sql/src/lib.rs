@@ -18,6 +18,7 @@
 mod above;
 mod analyzer;
 pub mod catalog;
+mod checkpoint;
 mod context;
 mod depth;
 pub mod error;

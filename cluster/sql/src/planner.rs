@@ -4,6 +4,7 @@ use crate::analyzer::analyze::{analyze, in_zone};
 use crate::analyzer::provider::Provider;
 use crate::analyzer::session::Session;
 use crate::catalog::{TableCatalog, TableInfo};
+use crate::checkpoint::{copy, interruptible, planning_bytes, when_slow};
 use crate::depth;
 use crate::error::{Result, SqlError, from_datafusion};
 use crate::plan::{Body, Explain, First, LeafQuery, Plan, Profile, ResultColumn, SqlRequest};
@@ -23,6 +24,7 @@ use datafusion::optimizer::AnalyzerRule;
 use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingFunction;
 use datafusion::sql::planner::{NullOrdering, ParserOptions, SqlToRel};
 use datafusion::sql::sqlparser::ast;
+use shard_plan::memory::MemoryBudget;
 use shard_plan::{LeafOptions, Registry, Type};
 use std::any::Any;
 use std::collections::HashMap;
@@ -78,9 +80,18 @@ pub struct Unplanned {
     profile: Profile,
     /// The same for queries that one plan will do for.
     pub likeness: u64,
+    budget: Option<Arc<dyn MemoryBudget>>,
+    when_slow: Option<fn()>,
 }
 
 impl Unplanned {
+    /// Makes planning count against the query's memory and end with the query.
+    /// The planning thread calls `when_slow` if it takes long.
+    pub fn limit_by(&mut self, budget: Arc<dyn MemoryBudget>, when_slow: fn()) {
+        self.when_slow = Some(when_slow);
+        self.budget = Some(budget);
+    }
+
     /// Request and text merged.
     pub fn options(&self) -> &QueryOptions {
         &self.statement.options
@@ -129,7 +140,7 @@ impl Planner {
     }
 
     /// Plans what [`Planner::begin`] left, on a thread of its own. Whoever stops waiting leaves the thread behind: it ends
-    /// when the plan is made, drops `hold` then and keeps the plan for the next time. `settle` is the first that it calls.
+    /// when the plan is made or [`Unplanned::limit_by`] stops it, and drops `hold` then. `settle` is the first that it calls.
     pub async fn plan_aside<H: Send + 'static>(
         self: &Arc<Self>,
         query: Box<Unplanned>,
@@ -187,10 +198,16 @@ impl Planner {
         }
         leaf_options(&statement.options)?;
         let likeness = self.cache.likeness(&mut shape);
-        Ok(Begun::Unplanned(Box::new(Unplanned { statement, profile, likeness })))
+        Ok(Begun::Unplanned(Box::new(Unplanned { statement, profile, likeness, budget: None, when_slow: None })))
     }
 
     fn finish_unplanned(&self, query: Unplanned, catalog: &dyn TableCatalog) -> Result<Planned> {
+        let meter = query.budget.as_ref().and_then(|budget| budget.meter_thread());
+        interruptible(meter, query.statement.sql.len(), || self.plan_and_cache(query, catalog))?
+    }
+
+    fn plan_and_cache(&self, query: Unplanned, catalog: &dyn TableCatalog) -> Result<Planned> {
+        when_slow(query.when_slow);
         let Unplanned { mut statement, profile, .. } = query;
         let now_ms = clock();
         let options = std::mem::take(&mut statement.options);
@@ -201,9 +218,14 @@ impl Planner {
         let params = params::bind(&plan.params, &shape, || now_ms)?;
         let kept = !volatile && explain.is_none();
         if kept {
-            self.cache.insert(&mut shape, &plan.params, &plan);
+            self.cache.insert_sized(&mut shape, &plan.params, &plan, planning_bytes() + text.len());
         }
         Ok(Planned { plan, params, options, explain, sql, cached: false, kept })
+    }
+
+    /// Evicts plans until those left take at most `bytes`.
+    pub fn trim_cache(&self, bytes: usize) {
+        self.cache.trim(bytes);
     }
 
     /// Plans held in the cache.
@@ -249,7 +271,7 @@ impl Planner {
                 .map_err(|e| from_datafusion(e, ErrorCode::QueryValidation))?;
             in_zone(&session, analyze(&session, logical)?)
         };
-        let logical = match plan(query.clone()) {
+        let logical = match plan(copy(&query)) {
             Ok(logical) => logical,
             // Planned once more with the place of each call in its name, only for an error that names its own.
             Err(error) if error.position.is_none() && error.code != ErrorCode::SqlParsing => {

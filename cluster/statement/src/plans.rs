@@ -34,6 +34,13 @@ struct Entry<P> {
     plan: Arc<P>,
     used: AtomicU64,
     shape: Arc<[u8]>,
+    bytes: usize,
+}
+
+impl<P> Known<P> {
+    fn bytes(&self) -> usize {
+        self.plans.values().map(|entry| entry.bytes).sum()
+    }
 }
 
 impl<P> Clone for Known<P> {
@@ -73,6 +80,11 @@ impl<P> PlanCache<P> {
 
     /// `params` are the plan's.
     pub fn insert(&self, shape: &mut Shape<'_>, params: &[ParamSlot], plan: &Arc<P>) {
+        self.insert_sized(shape, params, plan, 0);
+    }
+
+    /// [`PlanCache::insert`] for a plan that takes `bytes` of memory.
+    pub fn insert_sized(&self, shape: &mut Shape<'_>, params: &[ParamSlot], plan: &Arc<P>, bytes: usize) {
         if self.entries == 0 {
             return;
         }
@@ -88,8 +100,26 @@ impl<P> PlanCache<P> {
         let mut known = Known::clone(&self.known.load());
         let shape = known.shapes.get_key_value(shape.key()).map_or_else(|| shape.key().into(), |(key, _)| key.clone());
         known.shapes.insert(shape.clone(), is_param.into());
-        known.plans.insert(key, Arc::new(Entry { plan: plan.clone(), used: AtomicU64::new(used), shape }));
-        while known.plans.len() > self.entries {
+        known.plans.insert(key, Arc::new(Entry { plan: plan.clone(), used: AtomicU64::new(used), shape, bytes }));
+        self.evict_and_store(known, usize::MAX);
+    }
+
+    /// Evicts plans until those left take at most `bytes_max`.
+    pub fn trim(&self, bytes_max: usize) {
+        let _adding = self.adding.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.known.load().bytes() > bytes_max {
+            self.evict_and_store(Known::clone(&self.known.load()), bytes_max);
+        }
+    }
+
+    fn evict_and_store(&self, mut known: Known<P>, bytes_max: usize) {
+        known.plans.retain(|_, entry| {
+            if entry.bytes > bytes_max {
+                known.shapes.remove(&entry.shape);
+            }
+            entry.bytes <= bytes_max
+        });
+        while known.plans.len() > self.entries || known.bytes() > bytes_max {
             let used = |entry: &Entry<P>| entry.used.load(Ordering::Relaxed);
             let Some(oldest) = known.plans.iter().min_by_key(|(_, e)| used(e)).map(|(k, _)| k.clone()) else { break };
             if let Some(gone) = known.plans.remove(&oldest)

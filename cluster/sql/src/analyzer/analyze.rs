@@ -3,6 +3,7 @@
 use crate::analyzer::lower::{Lowering, each_set};
 use crate::analyzer::session::Session;
 use crate::analyzer::subqueries::Subqueries;
+use crate::checkpoint::checkpoint;
 use crate::error::{Result, SqlError, external, from_datafusion};
 use crate::functions::aggregates::BoundAggregate;
 use crate::functions::calls::{BoundCall, Expand};
@@ -59,6 +60,7 @@ fn outer_types(node: LogicalPlan, outer: &DFSchema) -> DfResult<Transformed<Logi
 }
 
 fn analyze_node(session: &Session, plan: LogicalPlan) -> DfResult<LogicalPlan> {
+    checkpoint();
     match &plan {
         // LIMIT's numbers are DataFusion's own; scans and the like have no expressions of ours.
         LogicalPlan::Limit(_) | LogicalPlan::TableScan(_) | LogicalPlan::EmptyRelation(_) => {

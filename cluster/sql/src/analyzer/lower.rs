@@ -4,6 +4,7 @@
 //! which DataFusion's executor and the leaf extraction both understand.
 
 use crate::analyzer::session::Session;
+use crate::checkpoint::checkpoint;
 use crate::error::{Result, SqlError, external};
 use crate::functions::calls::{Arithmetic, BoundCall, Named, NamedCall, argument_types, cast_target, narrow, operand};
 use crate::functions::coerce::{Asks, Mark, Side, Typed, comparison, follower, unify};
@@ -90,6 +91,7 @@ impl Lowering<'_> {
     }
 
     pub fn typed(&self, expr: Expr) -> Result<Typed> {
+        checkpoint();
         if let Expr::Literal(value, metadata) = &expr {
             let literal = if value.is_null() && matches!(value, ScalarValue::Null) { None } else { scalar_of(value) };
             let param = metadata.as_ref().and_then(|m| m.inner().get(PARAM_KEY)).and_then(|m| mark_of(m));
@@ -125,6 +127,7 @@ impl Lowering<'_> {
     }
 
     fn node(&self, expr: Expr) -> Result<Expr> {
+        checkpoint();
         match expr {
             Expr::Literal(value, metadata) => match scalar_of(&value) {
                 Some(scalar) if !value.is_null() => Ok(Expr::Literal(literal_of(&narrow(scalar))?, metadata)),

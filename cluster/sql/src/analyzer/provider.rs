@@ -1,9 +1,11 @@
 //! What DataFusion's SQL planner asks us: tables, functions, what operators mean.
 
 use crate::catalog::TableInfo;
+use crate::checkpoint::checkpoint;
 use crate::error::{Position, SqlError, external};
 use crate::functions::aggregates::NamedAggregate;
 use crate::functions::calls::{Arithmetic, Named, NamedCall};
+use crate::functions::window_values::reserving;
 use crate::plan::Profile;
 use crate::syntax::places;
 use crate::typing::field;
@@ -56,6 +58,7 @@ impl ContextProvider for Provider {
     }
 
     fn get_expr_planners(&self) -> &[Arc<dyn ExprPlanner>] {
+        checkpoint();
         &self.planners
     }
 
@@ -90,6 +93,7 @@ impl ContextProvider for Provider {
     }
 
     fn options(&self) -> &ConfigOptions {
+        checkpoint();
         &self.options
     }
 
@@ -124,11 +128,11 @@ fn window_function(name: &str) -> Option<Arc<WindowUDF>> {
         "percent_rank" => w::rank::percent_rank_udwf(),
         "cume_dist" => w::cume_dist::cume_dist_udwf(),
         "ntile" => w::ntile::ntile_udwf(),
-        "lead" => w::lead_lag::lead_udwf(),
-        "lag" => w::lead_lag::lag_udwf(),
-        "first_value" => w::nth_value::first_value_udwf(),
-        "last_value" => w::nth_value::last_value_udwf(),
-        "nth_value" => w::nth_value::nth_value_udwf(),
+        "lead" => reserving(w::lead_lag::lead_udwf()),
+        "lag" => reserving(w::lead_lag::lag_udwf()),
+        "first_value" => reserving(w::nth_value::first_value_udwf()),
+        "last_value" => reserving(w::nth_value::last_value_udwf()),
+        "nth_value" => reserving(w::nth_value::nth_value_udwf()),
         _ => return None,
     })
 }

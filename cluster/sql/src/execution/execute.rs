@@ -13,6 +13,7 @@ use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use futures::future::{AbortHandle, abortable};
 use shard_plan::eval::value::scalar_at;
+use shard_plan::limits::WorkLimit;
 use shard_plan::memory::{Reservation, column_bytes};
 use shard_plan::reduce_exec::{Reducer, is_answer};
 use shard_plan::sort::{SortOptions, sort_indices};
@@ -27,6 +28,7 @@ pub use crate::context::ExecuteContext;
 
 /// A leaf's answer of more rows is reduced on a thread of its own: on the edge it would stand in front of small queries.
 const REDUCE_IN_PLACE_ROWS: usize = 8192;
+const REDUCE_IN_PLACE_BYTES: usize = 4 << 20;
 
 /// What a leaf answers: rows or states as the plan's output says, and what it cost.
 #[derive(Debug, Clone, Default)]
@@ -133,24 +135,7 @@ async fn run_leaf(
     let mut answer = runner.run(leaf.clone(), params.clone(), Portion::WHOLE).await?;
     let start = Instant::now();
     context.check()?;
-    let (batch, limited) = if answer.rows() <= REDUCE_IN_PLACE_ROWS {
-        reduced(leaf, reduce, &mut answer, &params, context)?
-    } else {
-        let (leaf, reduce) = (leaf.clone(), reduce.clone());
-        let (params, context) = (params.clone(), context.clone());
-        let mut answer = LeafAnswer {
-            batches: std::mem::take(&mut answer.batches),
-            spilled: std::mem::take(&mut answer.spilled),
-            merged: answer.merged,
-            finished: answer.finished,
-            stats: LeafStats::default(),
-        };
-        let threads = context.threads.clone();
-        threads
-            .spawn_blocking(move || reduced(&leaf, &reduce, &mut answer, &params, &context))
-            .await
-            .map_err(ended)??
-    };
+    let (batch, limited) = reduce_anywhere(leaf, reduce, &mut answer, &params, context).await?;
     answer.stats.num_groups_limit_reached |= limited;
     let operators = (context.measured && !before.is_empty())
         .then(|| operators::with_subqueries(plan, &params, &answer.stats, &before));
@@ -164,6 +149,36 @@ async fn run_leaf(
         reduce_nanos,
         operators,
     })
+}
+
+/// Reduces on the calling thread if that is little work, otherwise on a thread of the query's own.
+async fn reduce_anywhere(
+    leaf: &Arc<LeafPlan>,
+    reduce: &Arc<ReducePlan>,
+    answer: &mut LeafAnswer,
+    params: &Arc<[Scalar]>,
+    context: &ExecuteContext,
+) -> Result<(RecordBatch, bool)> {
+    if answer.rows() <= REDUCE_IN_PLACE_ROWS && answer.spilled.is_empty() {
+        let (batches, limit) = (answer.batches.clone(), WorkLimit::new(REDUCE_IN_PLACE_BYTES));
+        match reduced(leaf, reduce, answer, params, context) {
+            Err(_) if limit.is_reached() => answer.batches = batches,
+            outcome => return outcome,
+        }
+    }
+    let (leaf, reduce, params, own) = (leaf.clone(), reduce.clone(), params.clone(), context.clone());
+    let mut answer = LeafAnswer {
+        batches: std::mem::take(&mut answer.batches),
+        spilled: std::mem::take(&mut answer.spilled),
+        merged: answer.merged,
+        finished: answer.finished,
+        stats: LeafStats::default(),
+    };
+    let task = context.threads.spawn_blocking(move || {
+        let _meter = own.budget.meter_thread();
+        reduced(&leaf, &reduce, &mut answer, &params, &own)
+    });
+    task.await.map_err(ended)?
 }
 
 async fn run_above(plan: Arc<Plan>, runner: Arc<dyn LeafRunner>, context: &ExecuteContext) -> Result<QueryResult> {
@@ -198,7 +213,7 @@ async fn with_subqueries(
     for First { param, leaf, reduce } in &planned.plan.first {
         let mut answer = runner.run(leaf.clone(), params.clone(), Portion::WHOLE).await?;
         context.check()?;
-        let (rows, limited) = reduced(leaf, reduce, &mut answer, &params, context)?;
+        let (rows, limited) = reduce_anywhere(leaf, reduce, &mut answer, &params, context).await?;
         answer.stats.num_groups_limit_reached |= limited;
         let slot = &planned.plan.params[*param];
         let column = conform(rows.column(0), slot.ty)?;

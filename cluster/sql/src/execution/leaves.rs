@@ -66,6 +66,10 @@ impl LeafContext {
         self.runs().iter().filter(|run| run.number == number).cloned().collect()
     }
 
+    pub fn forget_runs(&self) {
+        self.runs().clear();
+    }
+
     fn runs(&self) -> MutexGuard<'_, Vec<LeafRun>> {
         self.runs.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -1,5 +1,6 @@
 //! Runs what is above the leaves: DataFusion's physical plan, under the query's budget, deadline and disk.
 
+use crate::checkpoint::interruptible;
 use crate::error::{Result, SqlError, external, from_datafusion};
 use crate::execution::execute::{answer_schema, shaped};
 use crate::execution::join::ChooseJoins;
@@ -7,6 +8,7 @@ use crate::execution::leaves::LeafContext;
 use crate::execution::operators::{self, Operator};
 use crate::execution::orders::HideEqualities;
 use crate::execution::pool::BudgetPool;
+use crate::functions::batch_memory::{self, BATCH_ROWS, batch_rows};
 use crate::functions::watch::WatchPlan;
 use crate::plan::{Body, Plan};
 use cluster_types::ErrorCode;
@@ -21,9 +23,6 @@ use datafusion::prelude::SessionConfig;
 use futures::StreamExt;
 use shard_plan::memory::{Reservation, column_bytes};
 use std::sync::Arc;
-
-/// Rows per batch above the leaves.
-const BATCH_ROWS: usize = 8192;
 
 /// The most that a sort keeps for the merge of what it wrote to disk.
 const MERGE_BYTES: usize = 10 << 20;
@@ -51,6 +50,20 @@ const REPEATABLE: &[&str] = &[
 
 /// Runs the plan to the end: the answer, and what DataFusion measured if that is wanted.
 pub async fn run(plan: Arc<Plan>, leaves: Arc<LeafContext>) -> Result<(Vec<RecordBatch>, Option<Operator>)> {
+    if let Body::Above { plan, .. } = &plan.body {
+        batch_memory::start(plan, leaves.budget().limit())
+            .map_err(|e| from_datafusion(e, ErrorCode::QueryExecution))?;
+    }
+    loop {
+        let rows = batch_rows();
+        match run_once(plan.clone(), leaves.clone()).await {
+            Err(_) if batch_rows() < rows => leaves.forget_runs(),
+            outcome => return outcome,
+        }
+    }
+}
+
+async fn run_once(plan: Arc<Plan>, leaves: Arc<LeafContext>) -> Result<(Vec<RecordBatch>, Option<Operator>)> {
     let failed = |e| from_datafusion(e, ErrorCode::QueryExecution);
     let (config, runtime) = (config(&leaves), runtime(&leaves)?);
     let physical = operators(&plan, &config, &runtime).await.map_err(failed)?;
@@ -76,12 +89,17 @@ async fn operators(plan: &Plan, config: &SessionConfig, runtime: &Arc<RuntimeEnv
     let Body::Above { plan: logical, operators: known, .. } = &plan.body else {
         return Err(external(SqlError::planning("a leaf has no operators above it")));
     };
-    if let Some(known) = known.get() {
+    // Some operators fix their batch size when they are planned.
+    let is_default = batch_rows() == BATCH_ROWS;
+    if let Some(known) = known.get().filter(|_| is_default) {
         return reset_plan_states(known.clone());
     }
     let state = session(config.clone(), runtime.clone());
-    let made = state.query_planner().create_physical_plan(logical, &state).await?;
-    if !is_repeatable(&made) {
+    let mut planning = state.query_planner().create_physical_plan(logical, &state);
+    let made =
+        std::future::poll_fn(|context| interruptible(None, 0, || planning.as_mut().poll(context)).map_err(external)?)
+            .await?;
+    if !is_default || !is_repeatable(&made) {
         return Ok(made);
     }
     reset_plan_states(known.get_or_init(|| made).clone())
@@ -93,7 +111,7 @@ fn is_repeatable(plan: &Arc<dyn ExecutionPlan>) -> bool {
 
 fn config(leaves: &Arc<LeafContext>) -> SessionConfig {
     let mut config = SessionConfig::new()
-        .with_batch_size(BATCH_ROWS)
+        .with_batch_size(batch_rows())
         .with_target_partitions(1)
         .with_repartition_joins(false)
         .with_sort_spill_reservation_bytes((leaves.budget().limit() / 16).min(MERGE_BYTES))

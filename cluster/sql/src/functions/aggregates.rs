@@ -2,7 +2,9 @@
 //!
 //! Above joins and in windows a SUM is the same SUM as in a leaf: 128 bits inside, an error when the result overflows.
 
+use crate::checkpoint::checkpoint;
 use crate::error::{Position, Result, SqlError, external};
+use crate::functions::batch_memory::{grow_window, result_bytes};
 use crate::functions::calls::argument_types;
 use crate::functions::watch;
 use crate::plan::Profile;
@@ -138,6 +140,7 @@ impl Hash for NamedAggregate {
 
 impl AggregateUDFImpl for NamedAggregate {
     fn name(&self) -> &str {
+        checkpoint();
         &self.label
     }
 
@@ -235,6 +238,7 @@ impl Hash for BoundAggregate {
 
 impl AggregateUDFImpl for BoundAggregate {
     fn name(&self) -> &str {
+        checkpoint();
         &self.label
     }
 
@@ -267,7 +271,7 @@ impl AggregateUDFImpl for BoundAggregate {
     }
 
     fn accumulator(&self, args: AccumulatorArgs) -> DfResult<Box<dyn Accumulator>> {
-        Ok(Box::new(One { groups: self.groups(args.name)? }))
+        Ok(Box::new(One { groups: self.groups(args.name)?, new_rows: 0 }))
     }
 
     fn create_sliding_accumulator(&self, args: AccumulatorArgs) -> DfResult<Box<dyn Accumulator>> {
@@ -357,6 +361,7 @@ impl Groups {
 
     /// The finished values of all groups; the states stay.
     fn finished(&mut self) -> DfResult<ArrayRef> {
+        watch::check().map_err(external)?;
         let states = self.states()?;
         let mut last = self.fresh()?;
         last.resize(self.groups);
@@ -444,6 +449,8 @@ impl GroupsAccumulator for Groups {
 #[derive(Debug)]
 struct One {
     groups: Groups,
+    /// Added since the last result. A window repeats its result for each of them.
+    new_rows: usize,
 }
 
 impl One {
@@ -455,12 +462,18 @@ impl One {
 impl Accumulator for One {
     fn update_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
         self.groups.grow(1)?;
+        self.new_rows += One::row_count(values);
         self.groups.update(values, &vec![0; One::row_count(values)], None)
     }
 
     fn evaluate(&mut self) -> DfResult<ScalarValue> {
         self.groups.grow(1)?;
-        ScalarValue::try_from_array(&self.groups.finished()?, 0)
+        let value = ScalarValue::try_from_array(&self.groups.finished()?, 0)?;
+        // Arrow repeats a list through an index for each element.
+        let copies =
+            std::mem::take(&mut self.new_rows).max(1) * if matches!(value, ScalarValue::List(_)) { 2 } else { 1 };
+        grow_window(result_bytes(&value).saturating_mul(copies))?;
+        Ok(value)
     }
 
     fn state(&mut self) -> DfResult<Vec<ScalarValue>> {
@@ -538,7 +551,9 @@ impl Accumulator for Sliding {
             // The next frame shares most rows with this one, and DataFusion adds them one by one.
             self.batches = VecDeque::from([columns]);
         }
-        ScalarValue::try_from_array(&last.finish().map_err(external)?, 0)
+        let value = ScalarValue::try_from_array(&last.finish().map_err(external)?, 0)?;
+        grow_window(result_bytes(&value))?;
+        Ok(value)
     }
 
     fn state(&mut self) -> DfResult<Vec<ScalarValue>> {

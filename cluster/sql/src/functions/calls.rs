@@ -5,7 +5,9 @@
 //! ```
 //! A [`BoundCall`] runs our own evaluator, so that a function means the same above and below the leaves.
 
+use crate::checkpoint::{checkpoint, is_planning};
 use crate::error::{Position, Result, SqlError, external};
+use crate::functions::batch_memory::{admit_width, grow_window, value_bytes};
 use crate::plan::Profile;
 use crate::typing::{field, scalar_of, type_of};
 use datafusion::arrow::array::ArrayRef;
@@ -16,6 +18,7 @@ use datafusion::logical_expr::{
     ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 use shard_plan::eval::{BoundExpr, scalar_text};
+use shard_plan::limits::{self, WorkLimit};
 use shard_plan::{Expr, Registry, Scalar, ScalarFn, Type};
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, OnceLock};
@@ -177,6 +180,7 @@ impl Arithmetic {
 
 impl PartialEq for NamedCall {
     fn eq(&self, other: &Self) -> bool {
+        checkpoint();
         self.name == other.name
     }
 }
@@ -191,10 +195,12 @@ impl Hash for NamedCall {
 
 impl ScalarUDFImpl for NamedCall {
     fn name(&self) -> &str {
+        checkpoint();
         &self.name
     }
 
     fn signature(&self) -> &Signature {
+        checkpoint();
         &self.signature
     }
 
@@ -270,7 +276,7 @@ pub struct BoundCall {
     signature: Signature,
     /// Equal templates, equal keys.
     key: String,
-    bound: OnceLock<Result<BoundExpr, shard_plan::Error>>,
+    bound: OnceLock<BoundExpr>,
 }
 
 impl std::fmt::Debug for BoundCall {
@@ -296,6 +302,7 @@ impl BoundCall {
 
 impl PartialEq for BoundCall {
     fn eq(&self, other: &Self) -> bool {
+        checkpoint();
         self.key == other.key
     }
 }
@@ -304,16 +311,19 @@ impl Eq for BoundCall {}
 
 impl Hash for BoundCall {
     fn hash<H: Hasher>(&self, state: &mut H) {
+        checkpoint();
         self.key.hash(state);
     }
 }
 
 impl ScalarUDFImpl for BoundCall {
     fn name(&self) -> &str {
+        checkpoint();
         &self.name
     }
 
     fn signature(&self) -> &Signature {
+        checkpoint();
         &self.signature
     }
 
@@ -334,14 +344,32 @@ impl ScalarUDFImpl for BoundCall {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        let bound = self.bound.get_or_init(|| BoundExpr::bind(&self.template, &self.registry, &[]));
-        let bound = bound.as_ref().map_err(|e| external(e.clone()))?;
+        // A failure is not cached: it may be this query's limit.
+        let bound = match self.bound.get() {
+            Some(bound) => bound,
+            None => {
+                let bound = BoundExpr::bind(&self.template, &self.registry, &[]).map_err(external)?;
+                self.bound.get_or_init(|| bound)
+            }
+        };
         let constant = self.signature.volatility == Volatility::Immutable
             && args.args.iter().all(|a| matches!(a, ColumnarValue::Scalar(_)));
         let rows = if constant { 1 } else { args.number_rows };
+        // The optimizer leaves a constant unfolded if it fails.
+        let _limit = is_planning().then(|| WorkLimit::new(limits::FOLDING_WORK));
+        let repeated =
+            |arg: &ColumnarValue| if let ColumnarValue::Scalar(value) = arg { value_bytes(value) * rows } else { 0 };
+        limits::reserve_column(args.args.iter().map(repeated).sum()).map_err(external)?;
         let columns = args.args.iter().map(|a| a.to_array(rows)).collect::<DfResult<Vec<ArrayRef>>>()?;
-        let values = bound.eval(&columns, rows).map_err(|e| external(self.named(e, &args, &columns, rows)))?;
+        let values = bound
+            .eval(&columns, rows)
+            .map_err(|e| external(if e.is_limit() { e } else { self.named(e, &args, &columns, rows) }))?;
         Ok(if constant {
+            if !is_planning() {
+                let bytes = shard_plan::gather::array_bytes(values.as_ref());
+                admit_width(bytes)?;
+                grow_window(bytes * args.number_rows)?;
+            }
             ColumnarValue::Scalar(datafusion::scalar::ScalarValue::try_from_array(&values, 0)?)
         } else {
             ColumnarValue::Array(values)
@@ -374,6 +402,7 @@ impl ScalarUDFImpl for Expand {
     }
 
     fn signature(&self) -> &Signature {
+        checkpoint();
         &self.signature
     }
 

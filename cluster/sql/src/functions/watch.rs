@@ -7,6 +7,7 @@
 
 use crate::context::ExecuteContext;
 use crate::error::{Result, SqlError, external};
+use crate::functions::batch_memory;
 use cluster_types::ErrorCode;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{FieldRef, Schema};
@@ -21,11 +22,13 @@ use datafusion::physical_plan::joins::utils::JoinFilter;
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, NestedLoopJoinExecBuilder};
 use datafusion::physical_plan::metrics::MetricsSet;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{
     ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, ReplaceChildrenOptions,
 };
 use futures::StreamExt;
 use futures::future::{AbortHandle, Abortable};
+use shard_plan::limits;
 use std::cell::RefCell;
 use std::fmt;
 use std::future::Future;
@@ -37,6 +40,9 @@ thread_local! {
     static QUERY: RefCell<Option<Query>> = const { RefCell::new(None) };
 }
 
+/// Makes every few checks also look at memory.
+const CHECK_WORK: usize = 16 << 10;
+
 struct Query {
     context: ExecuteContext,
     /// Aborted when nobody waits for the answer any more.
@@ -47,7 +53,7 @@ struct Query {
 pub fn check() -> Result<()> {
     QUERY.with_borrow(|query| match query {
         Some(query) if query.asked.is_aborted() => Err(abandoned()),
-        Some(query) => query.context.check(),
+        Some(query) => query.context.check().and_then(|()| Ok(limits::tick(CHECK_WORK)?)),
         None => Ok(()),
     })
 }
@@ -64,6 +70,7 @@ pub fn run<T>(
 ) -> Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
     let runtime = runtime.map_err(|e| SqlError::new(ErrorCode::Internal, format!("start a query's runtime: {e}")))?;
+    let _meter = context.budget.meter_thread();
     QUERY.set(Some(Query { context, asked }));
     let _turn = Turn;
     runtime.block_on(work).unwrap_or_else(|_| Err(abandoned()))
@@ -190,7 +197,8 @@ impl ExecutionPlan for Watched {
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
-        self.plan.execute(partition, context).map(stream)
+        let is_window = self.plan.is::<WindowAggExec>() || self.plan.is::<BoundedWindowAggExec>();
+        Ok(stream(batch_memory::bounded(self.plan.execute(partition, context)?, is_window)))
     }
 }
 

@@ -1,8 +1,9 @@
 //! DataFusion's optimizer, kept from what would change an answer.
 
+use crate::checkpoint::checkpoint;
 use crate::optimizer::lists::lists_as_calls;
 use datafusion::common::Result as DfResult;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Aggregate, Expr, Filter, LogicalPlan};
@@ -12,6 +13,8 @@ use datafusion::optimizer::{ApplyOrder, Optimizer, OptimizerConfig, OptimizerCon
 use datafusion::scalar::ScalarValue;
 use shard_plan::Registry;
 use std::sync::Arc;
+
+const PUSHDOWN_GROWTH_MAX: usize = 100_000;
 
 /// Optimizes a typed plan.
 pub fn exactly_optimized(plan: LogicalPlan, registry: &Arc<Registry>) -> DfResult<LogicalPlan> {
@@ -26,9 +29,29 @@ pub fn exactly_optimized(plan: LogicalPlan, registry: &Arc<Registry>) -> DfResul
             *rule = Arc::new(Filters(PushDownFilter::new()));
         }
     }
+    optimizer.rules = optimizer.rules.into_iter().map(|rule| Arc::new(Interruptible(rule)) as _).collect();
     let plan = optimizer.optimize(plan, &context, |_, _| {})?;
     let keys = ExtractEquijoinPredicate;
     plan.transform_up_with_subqueries(|node| keys.rewrite(node, &context)).map(|t| t.data)
+}
+
+/// A rule with a checkpoint at each operator.
+#[derive(Debug)]
+struct Interruptible(Arc<dyn OptimizerRule + Send + Sync>);
+
+impl OptimizerRule for Interruptible {
+    fn name(&self) -> &str {
+        self.0.name()
+    }
+
+    fn apply_order(&self) -> Option<ApplyOrder> {
+        self.0.apply_order()
+    }
+
+    fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> DfResult<Transformed<LogicalPlan>> {
+        checkpoint();
+        self.0.rewrite(plan, config)
+    }
 }
 
 /// `x IN (1, NULL)` as `x IN (1) OR NULL`: lists of one column are joined to one, and the NULL in them would be lost.
@@ -105,9 +128,35 @@ impl OptimizerRule for Filters {
                 let one = Filter::try_new(both, Arc::clone(&below.input))?;
                 Ok(Transformed::yes(self.rewrite(LogicalPlan::Filter(one), config)?.data))
             }
+            _ if pushdown_growth(filter)? > PUSHDOWN_GROWTH_MAX => Ok(Transformed::no(plan)),
             _ => self.0.rewrite(plan, config),
         }
     }
+}
+
+/// The expression nodes that moving a filter down would add in one step, which has no checkpoint.
+fn pushdown_growth(filter: &Filter) -> DfResult<usize> {
+    let size = |expr: &Expr| {
+        let mut nodes = 0usize;
+        expr.apply(|_| {
+            nodes += 1;
+            Ok(TreeNodeRecursion::Continue)
+        })
+        .map(|_| nodes)
+    };
+    let inlined = match filter.input.as_ref() {
+        LogicalPlan::Projection(projection) => &projection.expr,
+        LogicalPlan::Aggregate(aggregate) => &aggregate.group_expr,
+        LogicalPlan::Union(union) => return Ok(size(&filter.predicate)? * union.inputs.len()),
+        _ => return Ok(0),
+    };
+    let mut growth = 0;
+    for (column, uses) in filter.predicate.column_refs_counts() {
+        if let Some(expr) = filter.input.schema().maybe_index_of_column(column).and_then(|at| inlined.get(at)) {
+            growth += uses * (size(expr)? - 1);
+        }
+    }
+    Ok(growth)
 }
 
 fn has_row_without_input(aggregate: &Aggregate) -> bool {

@@ -2,6 +2,7 @@
 
 use crate::analyzer::correlate::as_list;
 use crate::analyzer::lower::{PARAM_KEY, compare_op, mark_of};
+use crate::checkpoint::checkpoint;
 use crate::functions::calls::BoundCall;
 use crate::pushdown::extract::{Extractor, Leaf};
 use crate::typing::{scalar_of, type_of};
@@ -44,6 +45,7 @@ pub struct Converter<'a> {
 impl Converter<'_> {
     /// `None` when only DataFusion can evaluate it.
     pub fn convert(&mut self, expr: &Expr) -> Option<Ir> {
+        checkpoint();
         match expr {
             Expr::Alias(alias) => self.convert(&alias.expr),
             Expr::Column(column) => self.outputs.get(self.schema.maybe_index_of_column(column)?).cloned(),
@@ -286,6 +288,7 @@ pub fn substitute(template: &Ir, args: &[Ir]) -> Option<Ir> {
 
 /// The expression with every column replaced by what `replace` makes of it.
 pub fn map_columns(expr: &Ir, replace: &mut dyn FnMut(u32, Type) -> Option<Ir>) -> Option<Ir> {
+    checkpoint();
     let mut each = |e: &Ir| map_columns(e, replace);
     let mut boxed = |e: &Ir| each(e).map(Box::new);
     Some(match expr {

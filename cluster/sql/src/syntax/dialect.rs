@@ -1,5 +1,6 @@
 //! Pinot's SQL for the parser (E-4), and the guard that keeps hostile nesting from the stack.
 
+use crate::checkpoint::checkpoint;
 use crate::depth::MAX_SYNTAX_DEPTH;
 use crate::error::{Result, SqlError};
 use cluster_statement::lexer;
@@ -9,7 +10,7 @@ use datafusion::sql::sqlparser::ast::{self, Expr};
 use datafusion::sql::sqlparser::dialect::{Dialect, Precedence};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError, ParserOptions};
-use datafusion::sql::sqlparser::tokenizer::Token;
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use std::cell::Cell;
 
 pub use crate::plan::Explain;
@@ -32,6 +33,7 @@ impl PinotDialect {
 
 impl Dialect for PinotDialect {
     fn parse_prefix(&self, _parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
+        checkpoint();
         match self.left.get().checked_sub(1) {
             Some(left) => {
                 self.left.set(left);
@@ -114,6 +116,7 @@ impl Dialect for PinotDialect {
     ///
     /// The parser still builds the node: doing so here would clone the left side, whose depth is not checked yet.
     fn parse_infix(&self, parser: &mut Parser<'_>, _expr: &Expr, _precedence: u8) -> Option<Result<Expr, ParserError>> {
+        checkpoint();
         let follows = |keywords: &[Keyword]| {
             keywords.iter().enumerate().all(|(n, keyword)| matches!(&parser.peek_nth_token_ref(n).token, Token::Word(word) if word.keyword == *keyword))
         };
@@ -144,6 +147,9 @@ pub fn parse(statement: &mut Statement, max_depth: usize) -> Result<(Option<Expl
         .at(line, column));
     }
     let failed = |error: ParserError| parser_error(sql, error, max_depth);
+    // The parser keeps a token for each space too.
+    let tokens = statement.tokens.len() + sql.bytes().filter(u8::is_ascii_whitespace).count();
+    shard_plan::limits::reserve(tokens * size_of::<TokenWithSpan>())?;
     let dialect = PinotDialect::new(sql);
     let mut parser = Parser::new(&dialect)
         .with_recursion_limit(max_depth * 8)

@@ -2,6 +2,7 @@
 
 use super::Rewriter;
 use super::expr::{call, case, cast, extract, number, take, text, type_name};
+use crate::checkpoint::copy;
 use crate::error::{Result, SqlError};
 use crate::syntax::scope::Aliases;
 use cluster_statement::params::CLOCK;
@@ -225,7 +226,7 @@ impl Rewriter<'_> {
     pub(crate) fn named_window(&self, name: &Ident) -> Result<WindowSpec> {
         let known = self.scopes.last().map(|scope| scope.windows.as_slice()).unwrap_or_default();
         let found = known.iter().find(|(known, _)| *known == name.value.to_lowercase());
-        found.map(|(_, window)| window.clone()).ok_or_else(|| {
+        found.map(|(_, window)| copy(window)).ok_or_else(|| {
             let place = name.span.start;
             SqlError::validation(format!("there is no window {} in a WINDOW clause", name.value))
                 .at(place.line, place.column)

@@ -2,6 +2,7 @@
 
 use super::quantified::write_out;
 use super::{CAST, DAY, DECIMAL, MAX_EXPRESSION_DEPTH, PARAM, Rewriter, TRY_CAST, name_of};
+use crate::checkpoint::copy;
 use crate::depth::MAX_LEAF_DEPTH;
 use crate::error::{Result, SqlError};
 use crate::syntax::scope::{Aliases, resolve};
@@ -18,6 +19,7 @@ const COMPUTED_DEPTH: usize = 8;
 
 impl Rewriter<'_> {
     pub(crate) fn enter(&mut self) -> Result<()> {
+        self.grow(1)?;
         self.depth += 1;
         if self.depth > MAX_EXPRESSION_DEPTH {
             return Err(SqlError::parsing(format!(
@@ -343,7 +345,7 @@ impl Rewriter<'_> {
                 if let Some(operand) = operand.take() {
                     for CaseWhen { condition, .. } in conditions.iter_mut() {
                         let right = Box::new(take(condition));
-                        *condition = Expr::BinaryOp { left: operand.clone(), op: BinaryOperator::Eq, right };
+                        *condition = Expr::BinaryOp { left: copy(&operand), op: BinaryOperator::Eq, right };
                     }
                 }
                 for CaseWhen { condition, result } in conditions {
@@ -553,7 +555,7 @@ fn tuple_in(parts: &[Expr], rows: &[Expr], negated: bool) -> Result<Expr> {
             .iter()
             .zip(values)
             .map(|(l, r)| Expr::BinaryOp {
-                left: Box::new(l.clone()),
+                left: Box::new(copy(l)),
                 op: BinaryOperator::Eq,
                 right: Box::new(r.clone()),
             })

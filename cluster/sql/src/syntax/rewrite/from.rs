@@ -93,6 +93,7 @@ impl Rewriter<'_> {
                     .then(|| self.ctes.iter().rev().find(|cte| cte.name.eq_ignore_ascii_case(&written)).cloned())
                     .flatten();
                 self.stack_relation(cte.as_ref().map_or(0, |cte| cte.height))?;
+                self.grow(cte.as_ref().map_or(0, |cte| cte.size))?;
                 let (known, columns, also) = match cte {
                     Some(cte) => (cte.internal, cte.columns, vec![written]),
                     None => {

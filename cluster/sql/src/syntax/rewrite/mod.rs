@@ -17,6 +17,7 @@ mod ties;
 pub use query::OutputName;
 
 use crate::catalog::{TableCatalog, TableInfo, find_table};
+use crate::checkpoint::{checkpoint, too_large};
 use crate::depth::{MAX_RELATION_DEPTH, MAX_SYNTAX_DEPTH};
 use crate::error::Result;
 use crate::functions::calls::{CAST, DAY, DECIMAL, PARAM, TRY_CAST};
@@ -38,6 +39,12 @@ const MAX_SUBQUERY_DEPTH: usize = 16;
 /// How many queries a set operation may join on one side.
 pub const MAX_SET_DEPTH: usize = 500;
 
+/// The largest statement, in expressions.
+const MAX_EXPANDED_SIZE: usize = 1_000_000;
+const RELATION_SIZE: usize = 50;
+/// Planning is quadratic in the columns of a SELECT.
+const MAX_COLUMNS: usize = 10_000;
+
 /// Names of the functions that need OVER.
 pub fn window_functions() -> impl Iterator<Item = &'static str> {
     calls::WINDOW_FUNCTIONS.iter().map(|(_, name)| *name)
@@ -52,6 +59,8 @@ pub(crate) struct Cte {
     pub columns: Vec<Column>,
     /// See [`Rewriter::height`].
     pub height: usize,
+    /// See [`Rewriter::size`].
+    pub size: usize,
 }
 
 /// What the pass knows and finds.
@@ -85,6 +94,8 @@ pub struct Rewriter<'a> {
     pub(crate) depth: usize,
     /// The longest chain of tables and queries in the current query so far, with CTEs expanded.
     height: usize,
+    /// Expressions and relations so far, counting a CTE once for each reference.
+    size: usize,
     /// Calls that lists of subscripts and interval parts add around the current expression.
     nested_calls: usize,
     /// Subqueries inside of expressions that are open now.
@@ -117,6 +128,7 @@ impl<'a> Rewriter<'a> {
             in_filter: false,
             depth: 0,
             height: 0,
+            size: 0,
             nested_calls: 0,
             subqueries: 0,
         }
@@ -145,6 +157,17 @@ impl<'a> Rewriter<'a> {
         self.height = self.height.max(other) + 1;
         if self.height > MAX_RELATION_DEPTH {
             return Err(too_deep("joins, subqueries and WITH queries are", MAX_RELATION_DEPTH));
+        }
+        self.grow(RELATION_SIZE)
+    }
+
+    fn grow(&mut self, nodes: usize) -> Result<()> {
+        checkpoint();
+        self.size += nodes;
+        if self.size > MAX_EXPANDED_SIZE {
+            return Err(too_large(format_args!(
+                "{MAX_EXPANDED_SIZE} expressions, where a table or subquery counts as {RELATION_SIZE}"
+            )));
         }
         Ok(())
     }

@@ -9,6 +9,7 @@
 
 use super::expr::{case, take};
 use super::set_all::{derived, parsed};
+use crate::checkpoint::copy;
 use crate::error::{Result, SqlError};
 use cluster_statement::chain::balanced;
 use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Ident, Query, SetExpr, UnaryOperator, Value};
@@ -60,7 +61,7 @@ fn with_each(left: Expr, op: &BinaryOperator, values: Vec<Expr>, all: bool) -> E
         (BinaryOperator::Eq, false) => Expr::InList { expr: Box::new(left), list: values, negated: false },
         (BinaryOperator::NotEq, true) => Expr::InList { expr: Box::new(left), list: values, negated: true },
         _ => {
-            let each = values.into_iter().map(|value| binary(left.clone(), op.clone(), value));
+            let each = values.into_iter().map(|value| binary(copy(&left), op.clone(), value));
             let joined = if all { BinaryOperator::And } else { BinaryOperator::Or };
             Expr::Nested(Box::new(balanced(joined, each.collect())))
         }

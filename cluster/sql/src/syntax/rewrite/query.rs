@@ -2,6 +2,7 @@
 
 use super::set_all::{derived, parsed};
 use super::{Cte, MAX_SET_DEPTH, MAX_SUBQUERY_DEPTH, Rewriter};
+use crate::checkpoint::{checkpoint, copy, too_large};
 use crate::error::{Result, SqlError};
 use crate::plan::Profile;
 use crate::syntax::names::output_name;
@@ -54,14 +55,16 @@ impl Rewriter<'_> {
                 return Err(SqlError::validation("WITH RECURSIVE is not supported"));
             }
             for cte in &mut with.cte_tables {
+                let outer_size = std::mem::take(&mut self.size);
                 let outputs = self.query(&mut cte.query)?;
+                let size = std::mem::replace(&mut self.size, outer_size);
                 let columns = self.alias_columns(Some(&mut cte.alias), outputs)?;
                 let name = cte.alias.name.value.clone();
                 // The planner knows no name twice: the inner one gets a number, which no name that is written ends with.
                 let is_known = self.ctes[..ctes].iter().any(|cte| cte.name.eq_ignore_ascii_case(&name));
                 let internal = if is_known { format!("{name} #{}", self.ctes.len()) } else { name.clone() };
                 cte.alias.name = quoted(&internal, &cte.alias.name);
-                self.ctes.push(Cte { name, internal, columns, height: std::mem::take(&mut self.height) });
+                self.ctes.push(Cte { name, internal, columns, size, height: std::mem::take(&mut self.height) });
             }
         }
         if let Some(pipe) = query.pipe_operators.first() {
@@ -183,6 +186,7 @@ impl Rewriter<'_> {
         }
         let read = if outermost { order_by.as_deref().map(read_by).unwrap_or_default() } else { Vec::new() };
         let outputs = self.projection(&mut select.projection, &read)?;
+        Self::reserve_aliases(select);
         match &mut select.group_by {
             GroupByExpr::All(_) => {}
             GroupByExpr::Expressions(exprs, modifiers) => {
@@ -191,7 +195,7 @@ impl Rewriter<'_> {
                     self.text_as_alias(expr);
                     match self.aliased(expr, &select.projection) {
                         // Pinot's first engine groups by an alias even where a column has its name.
-                        Some(aliased) if self.profile == Profile::Sse => *expr = aliased.clone(),
+                        Some(aliased) if self.profile == Profile::Sse => *expr = copy(aliased),
                         _ => self.expr(expr, Aliases::AfterColumns)?,
                     }
                     super::sets::ordinals(expr, &select.projection);
@@ -220,7 +224,7 @@ impl Rewriter<'_> {
                     if let Expr::Identifier(_) = expr
                         && let Some(selected) = super::ties::selected(expr, &select.projection)
                     {
-                        *expr = selected.clone();
+                        *expr = copy(selected);
                     }
                     ControlFlow::<()>::Continue(())
                 });
@@ -241,12 +245,33 @@ impl Rewriter<'_> {
         Ok(outputs)
     }
 
+    /// DataFusion replaces aliases and ordinals by their expressions without a checkpoint, so the copies are tried here first.
+    fn reserve_aliases(select: &Select) {
+        let mut copies = Vec::new();
+        if let GroupByExpr::Expressions(keys, _) = &select.group_by {
+            copies.extend(keys.iter().filter_map(|key| super::ties::selected(key, &select.projection)).map(copy));
+        }
+        let mut expand = |expr: &Expr| {
+            if matches!(expr, Expr::Identifier(_)) {
+                copies.extend(super::ties::selected(expr, &select.projection).map(copy));
+            }
+            ControlFlow::<()>::Continue(())
+        };
+        let _ = visit_expressions(&select.group_by, &mut expand);
+        let _ = visit_expressions(&select.having, &mut expand);
+        let _ = visit_expressions(&select.qualify, &mut expand);
+    }
+
     /// Writes `*` out, resolves the expressions, and gives every column a name. An alias that is one of the names
     /// in `read` is another one to the planner, which would not tell it from the column.
     fn projection(&mut self, items: &mut Vec<SelectItem>, read: &[String]) -> Result<Vec<OutputName>> {
         let mut outputs: Vec<OutputName> = Vec::new();
         let mut rewritten = Vec::with_capacity(items.len());
+        let written = items.len();
         for item in std::mem::take(items) {
+            if written.max(outputs.len()) > super::MAX_COLUMNS {
+                return Err(too_large(format_args!("{} columns", super::MAX_COLUMNS)));
+            }
             match item {
                 SelectItem::Wildcard(options) => {
                     let scope = self.scopes.last().cloned().unwrap_or_default();
@@ -345,7 +370,7 @@ impl Rewriter<'_> {
             }
             key => vec![key],
         });
-        Some(each.map(|key| super::ties::selected(key, &select.projection).unwrap_or(key).clone()).collect())
+        Some(each.map(|key| copy(super::ties::selected(key, &select.projection).unwrap_or(key))).collect())
     }
 
     fn has_aggregate(&self, node: &impl Visit) -> bool {
@@ -476,9 +501,11 @@ fn expand(
 /// Adds an output column under a name of its own.
 fn push(expr: Expr, visible: String, is_column: bool, items: &mut Vec<SelectItem>, outputs: &mut Vec<OutputName>) {
     let taken = |name: &str, outputs: &[OutputName]| outputs.iter().any(|o| o.internal.eq_ignore_ascii_case(name));
+    checkpoint();
     let mut internal = visible.clone();
     let mut n = 1;
     while internal.is_empty() || taken(&internal, outputs) {
+        checkpoint();
         n += 1;
         internal = format!("{visible}#{n}");
     }

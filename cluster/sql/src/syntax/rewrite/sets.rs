@@ -1,6 +1,7 @@
 //! GROUP BY's sets of keys: ROLLUP, CUBE, GROUPING SETS.
 
 use super::ties::selected;
+use crate::checkpoint::{copy, too_large};
 use crate::error::{Result, SqlError};
 use datafusion::sql::sqlparser::ast::{Expr, GroupByWithModifier, SelectItem};
 
@@ -27,7 +28,7 @@ pub fn ordinals(key: &mut Expr, items: &[SelectItem]) {
         if matches!(key, Expr::Value(_))
             && let Some(expr) = selected(key, items)
         {
-            *key = expr.clone();
+            *key = copy(expr);
         }
     }
 }
@@ -38,18 +39,28 @@ const CUBE_KEYS_MAX: usize = 10;
 /// `ROLLUP(x, x)` as `GROUPING SETS ((x), (x), ())`: the planner has one column for a key, and looks for two.
 pub fn each_key_once(key: &mut Expr) -> Result<()> {
     let (Expr::Rollup(parts) | Expr::Cube(parts) | Expr::GroupingSets(parts)) = &*key else { return Ok(()) };
+    let (what, limit) = match &*key {
+        Expr::Cube(_) => ("keys in a CUBE", 16),
+        Expr::Rollup(_) => ("keys in a ROLLUP", 64),
+        _ => ("grouping sets", 4096),
+    };
+    if parts.len() > limit {
+        return Err(too_large(format_args!("{limit} {what}")));
+    }
     if parts.iter().flatten().enumerate().all(|(n, key)| !parts.iter().flatten().take(n).any(|other| other == key)) {
         return Ok(());
     }
     let mut sets: Vec<Vec<Expr>> = match &*key {
-        Expr::Rollup(parts) => (0..=parts.len()).rev().map(|n| parts[..n].concat()).collect(),
+        Expr::Rollup(parts) => {
+            (0..=parts.len()).rev().map(|n| parts[..n].iter().flatten().map(copy).collect()).collect()
+        }
         Expr::Cube(parts) if parts.len() > CUBE_KEYS_MAX => {
             let message = format!("a CUBE of more than {CUBE_KEYS_MAX} keys has one of them twice; leave that out");
             return Err(SqlError::validation(message));
         }
         Expr::Cube(parts) => {
             let chosen = |set: usize| parts.iter().enumerate().filter(move |(n, _)| set >> n & 1 == 1);
-            (0..1 << parts.len()).rev().map(|set| chosen(set).flat_map(|(_, keys)| keys.clone()).collect()).collect()
+            (0..1 << parts.len()).rev().map(|set| chosen(set).flat_map(|(_, keys)| copy(keys)).collect()).collect()
         }
         _ => parts.clone(),
     };

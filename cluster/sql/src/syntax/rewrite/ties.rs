@@ -3,6 +3,7 @@
 
 use super::expr::call;
 use super::quantified::binary;
+use crate::checkpoint::copy;
 use crate::error::{Result, SqlError};
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Distinct, Expr, OrderByExpr, OrderByKind, Query, SelectItem, SetExpr, Spanned, Value, WindowSpec,
@@ -70,7 +71,7 @@ fn over(
 ) -> Expr {
     for key in partition_by.iter_mut().chain(order_by.iter_mut().map(|key| &mut key.expr)) {
         if let Some(selected) = selected(key, items) {
-            *key = selected.clone();
+            *key = copy(selected);
         }
     }
     let window = WindowSpec { window_name: None, partition_by, order_by, window_frame: None };

@@ -1,0 +1,156 @@
+//! Bounds the memory that DataFusion's operators allocate without reserving it.
+//!
+//! They size batches in rows, and joins and projections repeat one value for a whole batch. So when a row turns out too wide
+//! for the batch size, the query starts again with smaller batches. Window operators buffer whole partitions; what they are
+//! about to copy is reserved as it accumulates.
+
+use crate::error::{SqlError, external};
+use datafusion::arrow::array::{RecordBatch, UInt32Array};
+use datafusion::arrow::compute::take_record_batch;
+use datafusion::common::Result as DfResult;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::execution::SendableRecordBatchStream;
+use datafusion::logical_expr::{Expr, GroupingSet, LogicalPlan};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::scalar::ScalarValue;
+use futures::{StreamExt, TryStreamExt, stream};
+use shard_plan::gather::{array_bytes, widest};
+use shard_plan::limits;
+use std::cell::Cell;
+
+/// Rows per batch when rows are narrow.
+pub const BATCH_ROWS: usize = 8192;
+const BATCH_BYTES_MIN: usize = 8 << 20;
+const BATCH_BYTES_MAX: usize = 256 << 20;
+/// Growth of a window's buffers between two reservations.
+const WINDOW_STEP: usize = 256 << 10;
+
+#[derive(Clone, Copy)]
+struct Sizing {
+    rows: usize,
+    bytes: usize,
+    /// What window operators add to each row in constant arguments and results.
+    window_width: usize,
+    /// Scalar subqueries among their arguments.
+    window_subqueries: usize,
+}
+
+thread_local! {
+    static SIZING: Cell<Sizing> = const { Cell::new(Sizing { rows: BATCH_ROWS, bytes: usize::MAX, window_width: 0, window_subqueries: 0 }) };
+    /// The widest batch of one value, which may be the result of a scalar subquery.
+    static SCALAR_WIDTH: Cell<usize> = const { Cell::new(0) };
+    /// While a window operator is running: the bytes that it will copy into its next batch.
+    static WINDOW: Cell<Option<usize>> = const { Cell::new(None) };
+}
+
+/// Sets the batch size for the plan that this thread is about to run.
+pub fn start(plan: &LogicalPlan, memory_limit: usize) -> DfResult<()> {
+    let (mut widest_node, mut window_width, mut subqueries) = (1usize, 0usize, 0usize);
+    let mut window_subqueries = 0;
+    plan.apply_with_subqueries(|node| {
+        let (mut width, earlier) = (0, subqueries);
+        node.apply_expressions(|root| {
+            width += size_of::<u64>();
+            root.apply(|expr| {
+                match expr {
+                    Expr::Literal(value, _) => width += value_bytes(value),
+                    Expr::ScalarSubquery(_) => subqueries += 1,
+                    Expr::GroupingSet(GroupingSet::Cube(keys)) => width += size_of::<u64>() << keys.len().min(32),
+                    Expr::GroupingSet(GroupingSet::GroupingSets(sets)) => width += size_of::<u64>() * sets.len(),
+                    _ => {}
+                }
+                Ok(TreeNodeRecursion::Continue)
+            })
+        })?;
+        widest_node = widest_node.max(width);
+        if matches!(node, LogicalPlan::Window(_)) {
+            window_width = window_width.max(width);
+            window_subqueries += subqueries - earlier;
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    let bytes = (memory_limit / 16).clamp(BATCH_BYTES_MIN, BATCH_BYTES_MAX) / subqueries.max(1);
+    SIZING.set(Sizing { rows: (bytes / widest_node).clamp(1, BATCH_ROWS), bytes, window_width, window_subqueries });
+    SCALAR_WIDTH.set(0);
+    WINDOW.set(None);
+    Ok(())
+}
+
+/// If this has fallen after a run failed, the run is to be repeated.
+pub fn batch_rows() -> usize {
+    SIZING.get().rows
+}
+
+/// The variable-width part of a value.
+pub fn value_bytes(value: &ScalarValue) -> usize {
+    match value {
+        ScalarValue::List(list) => array_bytes(list.as_ref()),
+        _ => value.size().saturating_sub(size_of::<ScalarValue>()),
+    }
+}
+
+/// What a value takes as one row of a column.
+pub fn result_bytes(value: &ScalarValue) -> usize {
+    value_bytes(value) + size_of::<u64>()
+}
+
+/// Call for a value that may be repeated in every row of a batch.
+pub fn admit_width(width: usize) -> DfResult<()> {
+    let sizing = SIZING.get();
+    if sizing.rows == 1 || width.saturating_mul(sizing.rows) <= sizing.bytes {
+        return Ok(());
+    }
+    // A quarter, so that there are few restarts.
+    SIZING.set(Sizing { rows: (sizing.bytes / width / 4).max(1), ..sizing });
+    Err(external(SqlError::execution("rows are too wide for the batch size")))
+}
+
+/// Adds to what the running window operator will copy. Does nothing in other operators.
+pub fn grow_window(bytes: usize) -> DfResult<()> {
+    let Some(before) = WINDOW.get() else { return Ok(()) };
+    let after = before.saturating_add(bytes);
+    WINDOW.set(Some(after));
+    if after / WINDOW_STEP == before / WINDOW_STEP { Ok(()) } else { limits::reserve(after).map_err(external) }
+}
+
+/// Applies the limits to an operator's output.
+pub fn bounded(mut batches: SendableRecordBatchStream, is_window: bool) -> SendableRecordBatchStream {
+    let schema = batches.schema();
+    let mut window = is_window.then_some(0);
+    let polled = stream::poll_fn(move |context| {
+        let consumer = WINDOW.replace(window);
+        let next = batches.poll_next_unpin(context);
+        window = WINDOW.replace(consumer).map(|bytes| if next.is_ready() { 0 } else { bytes });
+        next
+    });
+    let admitted = polled.map(|batch| batch.and_then(admit)).map_ok(|batch| stream::iter(split(batch)));
+    Box::pin(RecordBatchStreamAdapter::new(schema, admitted.try_flatten()))
+}
+
+fn admit(batch: RecordBatch) -> DfResult<RecordBatch> {
+    let width: usize = batch.columns().iter().map(|column| widest(column.as_ref())).sum();
+    admit_width(width)?;
+    limits::reserve(width * batch.num_rows().min(batch_rows())).map_err(external)?;
+    if batch.num_rows() == 1 && batch.num_columns() == 1 {
+        SCALAR_WIDTH.set(SCALAR_WIDTH.get().max(width));
+    }
+    if WINDOW.get().is_some() {
+        let Sizing { window_width, window_subqueries, .. } = SIZING.get();
+        let bytes: usize = batch.columns().iter().map(|column| array_bytes(column.as_ref())).sum();
+        grow_window(bytes + batch.num_rows() * (window_width + window_subqueries * SCALAR_WIDTH.get()))?;
+    }
+    Ok(batch)
+}
+
+/// Cuts an oversized batch. The parts are copies, because a sort would count the whole buffer for each slice.
+fn split(batch: RecordBatch) -> impl Iterator<Item = DfResult<RecordBatch>> {
+    let (rows, step) = (batch.num_rows(), batch_rows());
+    let keep = batch.num_columns() == 0 || rows == 0 || (step == BATCH_ROWS && rows <= 2 * step);
+    (0..if keep { 1 } else { rows }).step_by(step).map(move |start| {
+        if keep {
+            return Ok(batch.clone());
+        }
+        let len = step.min(rows - start);
+        Ok(take_record_batch(&batch.slice(start, len), &UInt32Array::from_iter_values(0..len as u32))?)
+    })
+}
