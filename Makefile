@@ -3,6 +3,7 @@
 # make dev          target/debug/gamay: incremental, with debug assertions
 # make test         everything that CI runs: lint, unit, compat and system
 # make test-cluster every fault under load: processes, S3 outage, network partitions
+# make test-memory  every function at extreme arguments under a memory limit: [DURATION=600] [ARGS="--seed N"]
 # make test-crate   the tests of one crate: CRATE=cluster-catalog [TESTS=--lib] [ARGS=name]
 # make pgo          release binaries with profile-guided optimisation, for the three targets below
 # make deb          target/debian/gamay_VERSION.deb: binary, systemd unit, manual pages, completions
@@ -98,6 +99,10 @@ test-realtime: dev $(VENV)/ready
 $(TARGET)/seaweedfs/bin/weed:
 	@command -v micromamba >/dev/null || { echo "gamay: install micromamba, or SeaweedFS and set WEED=/path/to/weed" >&2; exit 1; }
 	micromamba create --quiet --yes --prefix $(abspath $(TARGET))/seaweedfs --channel conda-forge seaweedfs
+
+.PHONY: test-memory
+test-memory: build
+	python3 cluster/tests/system/memory_stress.py --gamay $(GAMAY) --seconds $(or $(DURATION),600) $(ARGS)
 
 test-crate:
 	@sh .ci/test-crate "$(CRATE)" "$(TESTS)" $(ARGS)

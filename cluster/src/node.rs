@@ -182,7 +182,7 @@ impl Node {
                 .chain(member.has_cluster_ports().then(|| cluster_note.to_owned()))
                 .collect(),
         };
-        let broker = Arc::new(Broker::new(
+        let broker = Broker::new(
             BrokerOptions {
                 id: name(NodeRole::Broker),
                 address: broker_address,
@@ -200,7 +200,10 @@ impl Node {
             data.leaves.clone(),
             metrics.clone(),
             runtimes.above().clone(),
-        ));
+        );
+        let catalog = Arc::downgrade(&member.catalog);
+        let broker =
+            Arc::new(broker.with_health_check(move || Some(format!("catalog: {}", catalog.upgrade()?.problem()?))));
         broker.serve_peers();
         let app = AppState(Arc::new(App {
             controller: control.controller.clone(),
@@ -224,7 +227,7 @@ impl Node {
         for (role, socket, routes) in served.into_iter().flatten() {
             let (routes, tls) = security::protect(security.as_ref(), role, routes, &app, &member.link);
             let serving =
-                serve::serve_with(socket, hosts.guard(routes), serve::Limits::default(), tls, stopping.clone());
+                serve::serve_with(socket, hosts.guard(routes), http_limits(memory_bytes), tls, stopping.clone());
             listeners.push((role, runtimes.edge().spawn(serving)));
         }
         if let Some(socket) = postgres_socket {
@@ -432,6 +435,13 @@ fn allow_descriptors() {
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
         tracing::warn!(%error, descriptors = limit.current, "no more descriptors: a node with more streamed segments does not open all");
     }
+}
+
+/// Connections scale with memory, and leave most file descriptors to segments.
+fn http_limits(memory_bytes: u64) -> serve::Limits {
+    let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    let connections = (memory_bytes >> 20).clamp(1024, 16_384).min(descriptors / 4);
+    serve::Limits { connections: connections as usize, ..serve::Limits::default() }
 }
 
 fn memory(options: &NodeOptions, limits: &NodeLimits) -> u64 {

@@ -89,6 +89,7 @@ fn of_catalog(error: &cluster_catalog::Error) -> StatusCode {
             _ => StatusCode::BAD_REQUEST,
         },
         Error::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
+        Error::DiskFull => StatusCode::INSUFFICIENT_STORAGE,
         Error::Poisoned { .. } | Error::NoQuorum { .. } | Error::Stopped => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     }

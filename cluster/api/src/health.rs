@@ -20,9 +20,9 @@ pub async fn admin() -> &'static str {
     "GOOD"
 }
 
-/// `OK` when all segments of all tables can be asked
+/// `OK` when all segments of all tables can be asked and the catalog can be written
 #[utoipa::path(get, path = "/health/readiness", tag = "Health",
-    responses((status = 200, description = "OK"), (status = 503, description = "some segments cannot be asked")))]
+    responses((status = 200, description = "OK"), (status = 503, description = "some segments cannot be asked, or the disk is full or has failed")))]
 pub async fn readiness(State(app): State<AppState>) -> impl IntoResponse {
     let view = app.broker.view();
     if let Some(claim) = claim_before_restart(&app, &view) {
@@ -33,6 +33,7 @@ pub async fn readiness(State(app): State<AppState>) -> impl IntoResponse {
         .flat_map(|table| {
             table.unavailable().iter().map(move |u| format!("{}/{}: {}", table.table().name, u.segment, u.reason))
         })
+        .chain(app.broker.node_problem())
         .collect();
     if missing.is_empty() {
         (StatusCode::OK, "OK".to_owned())

@@ -5,6 +5,7 @@ use super::parameters::in_database;
 use super::staging::Staging;
 use super::tables::config_value;
 use super::{ApiError, AppState, receive, uploads};
+use crate::memory::reserve_load;
 use crate::one_node::Controller;
 use axum::Json;
 use axum::extract::{Request, State};
@@ -70,8 +71,10 @@ pub async fn from_file(
         Err(error) => Err(error),
         Ok(name) => {
             let cancel = work.0.clone();
+            let memory = reserve_load().await?;
             let ingest = move |controller: &Controller| {
-                controller.ingest_file_with_notes(&table, &path, name.as_deref(), &config, staging.path(), &cancel)
+                let file = (path.as_path(), name.as_deref());
+                controller.ingest_file_with_notes(&table, file, &config, staging.path(), &cancel, Some(memory.bytes()))
             };
             app.control(ingest).await
         }
@@ -117,9 +120,10 @@ pub async fn schema_of_file(
     let name = receive::file(request, &path, &app.limits).await?;
     let work = EndsWithRequest::default();
     let cancel = work.0.clone();
+    let memory = reserve_load().await?;
     let infer = move |controller: &Controller| {
         let found = controller.infer_schema_with_notes(&table, &path, name.as_deref(), &config, options, &cancel);
-        drop(staging);
+        drop((staging, memory));
         found
     };
     let mut found = app.control(infer).await?;
@@ -164,9 +168,11 @@ pub async fn from_uri(
     let staging = Staging::create(&app).await?;
     let work = EndsWithRequest::default();
     let cancel = work.0.clone();
+    let memory = reserve_load().await?;
     let ingest = move |controller: &Controller| {
         let name = path.file_name().map(|name| name.to_string_lossy().into_owned());
-        controller.ingest_file_with_notes(&table, &path, name.as_deref(), &config, staging.path(), &cancel)
+        let file = (path.as_path(), name.as_deref());
+        controller.ingest_file_with_notes(&table, file, &config, staging.path(), &cancel, Some(memory.bytes()))
     };
     let pushed = app.control(ingest).await;
     answer(&app, pushed, &unused, &format!("file: {} into table: {table_name}", parameters.source_uri_str))

@@ -24,6 +24,7 @@ pub mod instances;
 mod join_tokens;
 pub mod leader;
 mod list_filters;
+mod memory;
 pub mod one_node;
 pub mod openapi;
 pub mod other_sites;

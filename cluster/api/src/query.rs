@@ -87,6 +87,9 @@ async fn post(app: AppState, request: Request, profile: Profile) -> Response {
     let cursor = pairs(head.uri.query());
     let query = match receive::whole(body, app.limits.query).await {
         Ok(body) => QueryRequest::from_json(&body),
+        Err(error) if error.status == StatusCode::SERVICE_UNAVAILABLE => {
+            return refused(&app, &head.headers, error.status, ErrorCode::ServerOutOfCapacity, &error.message);
+        }
         Err(error) => return refused(&app, &head.headers, error.status, ErrorCode::JsonParsing, &error.message),
     };
     answer(app, query, head.headers, profile, &cursor).await

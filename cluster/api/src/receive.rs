@@ -2,6 +2,7 @@
 
 use super::ApiError;
 use super::app::BodyLimits;
+use crate::memory::reserve_body;
 use axum::body::{Body, Bytes};
 use axum::extract::{FromRequest, Multipart, Request};
 use axum::http::StatusCode;
@@ -18,11 +19,12 @@ pub async fn document(request: Request, limit: usize) -> Result<String, ApiError
         let mut form = open_form(request).await?;
         let field = form.next_field().await.map_err(broken_form)?;
         let mut field = field.ok_or_else(|| ApiError::bad_request("the form has no part"))?;
-        let mut bytes = Vec::new();
+        let (mut bytes, mut reserved) = (Vec::new(), None);
         while let Some(chunk) = field.chunk().await.map_err(broken_form)? {
             if bytes.len() + chunk.len() > limit {
                 return Err(too_large(limit as u64));
             }
+            reserve_body(&mut reserved, bytes.len() + chunk.len()).await?;
             bytes.extend_from_slice(&chunk);
         }
         bytes
@@ -48,6 +50,7 @@ pub async fn whole(body: Body, limit: usize) -> Result<Bytes, ApiError> {
     let mut chunks = body.into_data_stream();
     // Most bodies are one chunk, which is taken as it is.
     let (mut first, mut rest, mut length) = (Bytes::new(), Vec::new(), 0usize);
+    let mut reserved = None;
     while let Some(chunk) = chunks.next().await {
         let chunk = chunk.map_err(|e| ApiError::bad_request(format!("the body broke off: {e}")))?;
         length += chunk.len();
@@ -58,6 +61,7 @@ pub async fn whole(body: Body, limit: usize) -> Result<Bytes, ApiError> {
         } else if first.is_empty() {
             first = chunk;
         } else {
+            reserve_body(&mut reserved, length).await?;
             rest.extend_from_slice(&chunk);
         }
     }
@@ -113,7 +117,7 @@ fn check_room(path: &Path, bytes: u64, limits: &BodyLimits) -> Result<(), ApiErr
         StatusCode::INSUFFICIENT_STORAGE,
         format!(
             "the disk of {} is nearly full: {} MiB are free, {} MiB come in, and {} MiB stay free; drop what is not needed \
-             (`gamay table list`), or start the node with a smaller --disk-reserve-mib",
+             (`gamay table drop`) and delete its files (`gamay table purge`), or start the node with a smaller --disk-reserve-mib",
             folder.display(),
             free >> 20,
             bytes >> 20,
@@ -133,7 +137,7 @@ async fn write(
     let mut chunks = std::pin::pin!(chunks);
     let mut length = 0u64;
     let written = async {
-        let mut out = BufWriter::with_capacity(1 << 20, File::create(path).await.map_err(on_disk)?);
+        let mut out = BufWriter::with_capacity(128 << 10, File::create(path).await.map_err(on_disk)?);
         while let Some(chunk) = chunks.next().await {
             let chunk =
                 chunk.map_err(|e| ApiError::bad_request(format!("the file broke off after {length} bytes: {e}")))?;

@@ -35,6 +35,7 @@ const NOT_DESTRUCTIVE: &[(&str, &str)] = &[
     ("POST", "/segments/{tableName}/reload"),
     ("POST", "/segments/{tableName}/{segmentName}/reload"),
     ("POST", "/pushes/{pushId}/reserve"),
+    ("POST", "/pushes/{pushId}/renew"),
     ("POST", "/ingestFromFile/schema"),
 ];
 

@@ -73,6 +73,24 @@ pub(crate) async fn table(
     Ok(Json(json!({"table": table.name, "rows": rows, "segments": segments, "schema": schema, "restored": !dry_run})))
 }
 
+/// Delete the files of a dropped table, or of a table's deleted segments, for good
+#[utoipa::path(delete, path = "/deleted/tables/{tableName}", tag = "Table",
+    params(("tableName" = String, Path), ("dryRun" = Option<bool>, Query, description = "List what would go and change nothing")),
+    responses((status = 200, description = "`{table, bytes, entries, purged}`"), (status = 404, description = "nothing to purge")))]
+pub(crate) async fn purge(
+    State(app): State<AppState>,
+    Path(name): Path<String>,
+    parameters: Parameters,
+    headers: HeaderMap,
+) -> Result<Json<Value>, ApiError> {
+    let (table, dry_run) = (in_database(&name, &headers)?, parameters.flag("dryRun")?);
+    let name = table.clone();
+    let purged = app.control(move |controller| controller.purge_table(&name, dry_run)).await?;
+    let entries: Vec<Value> = purged.iter().map(|tombstone| describe(tombstone)).collect();
+    let bytes: u64 = entries.iter().filter_map(|entry| entry["bytes"].as_u64()).sum();
+    Ok(Json(json!({"table": table, "bytes": bytes, "entries": entries, "purged": !dry_run})))
+}
+
 /// Restore deleted segments
 #[utoipa::path(post, path = "/deleted/segments/{tableName}/undelete", tag = "Segment",
     params(("tableName" = String, Path),

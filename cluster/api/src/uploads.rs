@@ -71,6 +71,28 @@ pub async fn begin(
     Ok(Json(answer))
 }
 
+/// The pushes that are open on this controller
+#[utoipa::path(get, path = "/pushes", tag = "Push",
+    responses((status = 200, description = "`[{pushId, tableName, segments, idleSeconds}]`")))]
+pub(crate) async fn list(State(app): State<AppState>, headers: HeaderMap) -> Json<Value> {
+    let state = app.controller.state();
+    let pushes = app.controller.uploads().list().into_iter().filter_map(|(id, upload)| {
+        let table = state.table(upload.table).map(|table| &table.name);
+        let shown = table.is_none_or(|name| in_database(name, &headers).is_ok_and(|qualified| qualified == *name));
+        let (segments, idle) = (upload.segments().count(), upload.idle_time().as_secs());
+        shown.then(|| json!({"pushId": id, "tableName": table, "segments": segments, "idleSeconds": idle}))
+    });
+    Json(pushes.collect())
+}
+
+/// Renew the lease of a push
+#[utoipa::path(post, path = "/pushes/{pushId}/renew", tag = "Push", params(("pushId" = String, Path)),
+    responses((status = 200, description = "renewed"), (status = 404, description = "no such push")))]
+pub(crate) async fn renew(State(app): State<AppState>, Path(id): Path<String>) -> Result<Json<Value>, ApiError> {
+    app.controller.uploads().get(&id)?;
+    Ok(Json(json!({"status": format!("push {id} renewed")})))
+}
+
 /// Reserve the numbers that segments carry in their footers
 #[utoipa::path(post, path = "/pushes/{pushId}/reserve", tag = "Push", params(("pushId" = String, Path)), request_body = Vec<String>,
     responses((status = 200, description = "`{\"slots\": [{\"name\", \"ordinal\", \"generation\"}]}`"), (status = 404, description = "no such push")))]

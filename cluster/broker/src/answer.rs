@@ -48,7 +48,10 @@ impl Answer {
         Answer::failed(SqlError::new(code, message.to_string()))
     }
 
-    pub fn failed(error: SqlError) -> Answer {
+    pub fn failed(mut error: SqlError) -> Answer {
+        if error.message.len() > MESSAGE_BYTES_MAX {
+            error.message = format!("{}...", &error.message[..error.message.floor_char_boundary(MESSAGE_BYTES_MAX)]);
+        }
         Answer { rows: None, response: BrokerResponse::error(error.code, &error), error: Some(error) }
     }
 
@@ -56,6 +59,9 @@ impl Answer {
         Chunks { answer: self, next: Next::Head }
     }
 }
+
+/// An error may quote a value of any size.
+const MESSAGE_BYTES_MAX: usize = 64 * 1024;
 
 /// Holds an answer of some rows: the statistics alone are 1.8 KB.
 const SMALL_BYTES: usize = 4096;

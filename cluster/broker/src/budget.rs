@@ -1,20 +1,39 @@
 //! A query's memory above the leaves, counted where it is reserved, in the budget that its shards count in (E-17).
 
 use shard::SpillSpace;
-use shard::memory::Budget;
-use shard_plan::memory::MemoryBudget;
+use shard::memory::{Budget, Charge, charge};
+use shard_plan::memory::{MemoryBudget, ThreadMeter};
 use shard_plan::spill::SpillFile;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Instant;
 
 #[derive(Debug)]
 pub struct QueryBudget {
     query: Arc<Budget>,
+    interrupt: Option<(Instant, Arc<AtomicBool>)>,
+}
+
+struct Meter {
+    budget: Arc<Budget>,
+    _charge: Charge,
+}
+
+impl ThreadMeter for Meter {
+    fn bytes(&self) -> usize {
+        self.budget.own_bytes() as usize
+    }
 }
 
 impl QueryBudget {
     /// Groups that do not fit go to `disk`.
     pub fn new(limit: u64, disk: &Arc<SpillSpace>) -> QueryBudget {
-        QueryBudget { query: Budget::with_disk(limit, disk) }
+        QueryBudget { query: Budget::with_disk(limit, disk), interrupt: None }
+    }
+
+    /// Metered threads stop at the deadline or on the flag.
+    pub(crate) fn until(self, deadline: Instant, cancelled: Arc<AtomicBool>) -> QueryBudget {
+        QueryBudget { interrupt: Some((deadline, cancelled)), ..self }
     }
 
     /// For the query's leaves.
@@ -30,7 +49,10 @@ impl QueryBudget {
 
 impl MemoryBudget for QueryBudget {
     fn reserve(&self, bytes: usize) -> shard_plan::Result<()> {
-        self.query.hold(bytes as u64, "merge").map_err(|_| {
+        self.query.hold(bytes as u64, "merge").map_err(|error| {
+            if let shard::Error::Plan(node_is_full) = error {
+ return node_is_full;
+}
             shard_plan::Error::Memory(format!(
                 "the query needs more than its {} bytes of memory ({} held, {bytes} more asked for); filter or aggregate more, or \
                  raise --query-memory-mib",
@@ -38,6 +60,12 @@ impl MemoryBudget for QueryBudget {
                 self.query.used()
             ))
         })
+    }
+
+    fn meter_thread(&self) -> Option<Box<dyn ThreadMeter>> {
+        let (deadline, cancelled) = self.interrupt.clone()?;
+        let budget = Budget::meter(&self.query).interrupted_by(deadline, cancelled);
+        Some(Box::new(Meter { _charge: charge(Some(budget.clone())), budget }))
     }
 
     fn release(&self, bytes: usize) {

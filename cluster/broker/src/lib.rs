@@ -21,6 +21,7 @@ pub mod query;
 pub mod quota;
 mod replan;
 pub mod request;
+mod results;
 pub mod running;
 pub mod slots;
 pub mod statistics;
@@ -72,8 +73,8 @@ pub struct BrokerOptions {
     pub loopback_codec: bool,
 }
 
-/// Queries that are planned at once, with those whose clients have gone: planning cannot be stopped halfway.
-const PLANNING_MAX: usize = 8;
+/// Queries that are planned at once. Each has a thread, so that slow ones do not hold up the others.
+const PLANNING_MAX: usize = 64;
 
 /// Any thread; the edge runtime calls it.
 #[derive(Clone)]
@@ -89,6 +90,8 @@ pub struct Broker {
     /// What system tables show; it has the list of the queries that run.
     node: Arc<Node>,
     cursors: Arc<Cursors>,
+    unsent: Arc<results::UnsentResults>,
+    health_check: Option<Arc<dyn Fn() -> Option<String> + Send + Sync>>,
     quotas: Arc<quota::Quotas>,
     metrics: Arc<Metrics>,
     /// Run what takes long, a query each.
@@ -118,7 +121,31 @@ impl Broker {
         let quotas = Arc::new(quota::Quotas::new());
         let node = Arc::new(Node { facts, running });
         let (turns, cpus) = (Turns::new(), shard::usable_cpus().into());
-        Broker { options, planner, planning, turns, registry, server, node, cursors, quotas, metrics, threads, cpus }
+        Broker {
+            options,
+            planner,
+            planning,
+            turns,
+            registry,
+            server,
+            node,
+            cursors,
+            unsent: Arc::default(),
+            health_check: None,
+            quotas,
+            metrics,
+            threads,
+            cpus,
+        }
+    }
+
+    /// `check` says what is wrong with the node apart from its segments.
+    pub fn with_health_check(self, check: impl Fn() -> Option<String> + Send + Sync + 'static) -> Broker {
+        Broker { health_check: Some(Arc::new(check)), ..self }
+    }
+
+    pub fn node_problem(&self) -> Option<String> {
+        self.health_check.as_ref().and_then(|check| check())
     }
 
     pub fn running(&self) -> &Arc<RunningQueries> {

@@ -15,11 +15,12 @@ use cluster_base::metrics::QueryOutcome;
 use cluster_sql::explain::explain;
 use cluster_sql::operators;
 use cluster_sql::{
-    Begun, ExecuteContext, Explain, Planned, Profile, QueryResult, ResultColumn, SqlError, SqlRequest, TableCatalog,
-    Unplanned, execute,
+    Begun, ExecuteContext, Explain, Planned, PlannerOptions, Profile, QueryResult, ResultColumn, SqlError, SqlRequest,
+    TableCatalog, Unplanned, execute,
 };
 use cluster_types::{BrokerResponse, ErrorCode, QueryException};
 use shard::CancelToken;
+use shard::memory::MemoryPool;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,6 +34,15 @@ const ANSWER_GRACE: Duration = Duration::from_millis(500);
 
 /// Unavailable segments that one response names.
 const NAMED_SEGMENTS_MAX: usize = 1000;
+
+/// The plan cache's part of the node's memory.
+const PLAN_CACHE_FRACTION: u64 = 32;
+
+/// At normal priority a few slow statements would starve the shards.
+const SLOW_PLANNING_NICE: i32 = 15;
+
+/// Memory for tokens, for each byte of a statement.
+const TOKEN_BYTES: u64 = 32;
 
 /// A query's cancel flag, as the shards and as the operators above the leaves read it.
 #[derive(Debug, Default)]
@@ -97,7 +107,7 @@ impl Broker {
     ) -> Result<Answer, SqlError> {
         let view = self.server.view();
         let (sql, trace) = (query.sql.clone(), query.trace);
-        let planned = self.plan(query, door, database, &view, started).await?;
+        let planned = self.plan_as(Some(id), query, door, database, &view, started).await?;
         if client_id.is_none() {
             *client_id = planned.options.get("clientQueryId").map(str::to_owned);
         }
@@ -112,7 +122,8 @@ impl Broker {
                 let Begun::Unplanned(unplanned) = self.planner.begin(request, &replan::NoTables)? else {
                     return Err(error);
                 };
-                let planned = Box::pin(self.plan_anew(unplanned, &view, &replan::NoTables, started)).await?;
+                let planned =
+                    Box::pin(self.plan_anew((id, sql.clone()), unplanned, &view, &replan::NoTables, started)).await?;
                 Box::pin(self.run_plan(id, (&sql, trace), client_id, &planned, &view, started)).await
             }
             result => result,
@@ -134,7 +145,7 @@ impl Broker {
         let _slot = self.admit(deadline).await?;
 
         let analyze = planned.explain == Some(Explain::Analyze);
-        let budget = Arc::new(QueryBudget::new(self.options.query_memory_bytes, &self.options.spill));
+        let budget = self.budget(deadline, &cancel);
         let leaves = Arc::new(QueryLeaves {
             shards: self.server.shards().clone(),
             view: view.clone(),
@@ -173,6 +184,7 @@ impl Broker {
         };
         guard.finish();
         let mut result = result?;
+        self.unsent.admit(&mut result.batches, self.options.query_memory_bytes, deadline).await?;
         result.stats.thread_mem_allocated_bytes = result.stats.thread_mem_allocated_bytes.max(budget.most());
         let mut answer = complete(planned, result, leaves.take_unavailable(), trace);
         realtime.inspect(|stats| stats.fill(&mut answer.response));
@@ -188,25 +200,40 @@ impl Broker {
         view: &Arc<View>,
         started: Instant,
     ) -> Result<Planned, SqlError> {
+        self.plan_as(None, query, door, database, view, started).await
+    }
+
+    async fn plan_as(
+        &self,
+        id: Option<u64>,
+        query: QueryRequest,
+        door: Profile,
+        database: Option<String>,
+        view: &Arc<View>,
+        started: Instant,
+    ) -> Result<Planned, SqlError> {
+        admit_statement(query.sql.len())?;
         let mut options = query.options;
         let header = database.as_deref();
         database::check_option(header, &options)?;
         if let Some(database) = header {
             options.set("database", database);
         }
-        let request = SqlRequest { sql: query.sql, options, profile: door };
+        let request = SqlRequest { sql: query.sql.clone(), options, profile: door };
         // Checked again because the statement can set the option too. Cached plans name their tables in full.
         let unplanned = match self.planner.begin(request, &**view)? {
             Begun::Planned(planned) => return database::check_option(header, &planned.options).map(|()| planned),
             Begun::Unplanned(unplanned) => unplanned,
         };
         database::check_option(header, unplanned.options())?;
-        self.plan_anew(unplanned, view, &**view, started).await
+        let id = id.unwrap_or_else(|| self.running().next_id());
+        Box::pin(self.plan_anew((id, query.sql), unplanned, view, &**view, started)).await
     }
 
     /// A plan that another query caches meanwhile is used if it is current in `lookup`.
     async fn plan_anew(
         &self,
+        (id, sql): (u64, Arc<str>),
         unplanned: Box<Unplanned>,
         view: &Arc<View>,
         lookup: &dyn TableCatalog,
@@ -215,10 +242,13 @@ impl Broker {
         let catalog = database::catalog(view, unplanned.options());
         let timeout = unplanned.options().timeout_ms()?.map_or(self.options.timeout, Duration::from_millis);
         let deadline = started + timeout.min(TIMEOUT_MAX);
+        let cancel = Arc::new(QueryCancel::default());
+        // Dropping it stops the planning thread.
+        let _listed = self.running().register(id, sql, unplanned.options().get("clientQueryId"), cancel.clone());
         let planning = async {
             let work = unplanned.likeness;
             let turn = self.turns.take(work).await;
-            let unplanned = match turn {
+            let mut unplanned = match turn {
                 Some(_) => unplanned,
                 None => match self.planner.look_again(*unplanned, lookup)? {
                     Begun::Planned(planned) => return Ok(planned),
@@ -228,22 +258,44 @@ impl Broker {
             let Ok(permit) = self.planning.clone().acquire_owned().await else {
                 return Err(SqlError::new(ErrorCode::ServerOutOfCapacity, "the node is stopping"));
             };
+            unplanned.limit_by(self.budget(deadline + ANSWER_GRACE, &cancel), || {
+                drop(shard::yield_to_edge(SLOW_PLANNING_NICE))
+            });
             let cpus = self.cpus.clone();
             // Refused, it plans on the CPUs of the thread that asks.
             let settle = move || drop(shard::run_on(&cpus));
             let planned = self.planner.plan_aside(unplanned, catalog, (permit, turn), settle).await;
+            self.trim_plan_cache();
             if !planned.as_ref().is_ok_and(|planned| planned.kept) {
                 self.turns.left_nothing(work);
             }
             planned
         };
-        tokio::time::timeout_at(deadline.into(), planning).await.unwrap_or_else(|_| {
+        let planned = tokio::select! {
+            biased;
+            () = cancel.told.notified() => Ok(Err(SqlError::new(ErrorCode::QueryCancellation, "the query was cancelled"))),
+            planned = tokio::time::timeout_at(deadline.into(), planning) => planned,
+        };
+        planned.unwrap_or_else(|_| {
             let message = format!(
                 "planning the query took longer than its time of {} ms (timeoutMs); put long lists into a table and join it",
                 millis(timeout)
             );
             Err(SqlError::new(ErrorCode::BrokerTimeout, message))
         })
+    }
+
+    fn budget(&self, deadline: Instant, cancel: &QueryCancel) -> Arc<QueryBudget> {
+        Arc::new(
+            QueryBudget::new(self.options.query_memory_bytes, &self.options.spill)
+                .until(deadline, cancel.above.clone()),
+        )
+    }
+
+    /// Plans also grow after they are cached, by the patterns that they compile. So a full node drops them all.
+    fn trim_plan_cache(&self) {
+        let pool = MemoryPool::global();
+        self.planner.trim_cache(if pool.is_full() { 0 } else { (pool.limit() / PLAN_CACHE_FRACTION) as usize });
     }
 
     /// The query's own time, else the shortest of its tables, else the node's.
@@ -262,8 +314,8 @@ impl Broker {
         let Some(slot) = self.running().slot(deadline).await else {
             return Err(full(format!("{} queries run already, which is the most", self.running().limit())));
         };
-        // Above nine tenths of the limit nothing new starts (E-17).
-        let limit = self.options.memory_bytes / 10 * 9;
+        // Below the limit the pool refuses large queries as they grow, and small ones still run.
+        let limit = self.options.memory_bytes;
         while shard::memory::process_bytes() > limit {
             if Instant::now() >= deadline {
                 return Err(full(format!("the process uses more than {limit} bytes of memory")));
@@ -332,6 +384,18 @@ impl Broker {
         tables.dedup();
         Ok(tables)
     }
+}
+
+/// The tokens of a long statement are held while it waits to be planned.
+fn admit_statement(sql_bytes: usize) -> Result<(), SqlError> {
+    // A statement past the length limit is refused before it is split.
+    let bytes = sql_bytes.min(PlannerOptions::default().max_sql_bytes) as u64 * TOKEN_BYTES;
+    if MemoryPool::global().admits_query(bytes, bytes) {
+        return Ok(());
+    }
+    let message =
+        format!("the node has no memory free for a statement of {sql_bytes} bytes; retry later or raise --memory-mib");
+    Err(SqlError::new(ErrorCode::ServerOutOfCapacity, message))
 }
 
 /// Rows and statistics; segments that were missing make the answer partial and are named (I-2).

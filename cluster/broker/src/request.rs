@@ -51,6 +51,13 @@ impl QueryRequest {
         if let Ok(plain) = serde_json::from_slice::<Plain<'_>>(body) {
             return QueryRequest::new(&plain.sql, parse_options(&plain.options), plain.trace);
         }
+        // A parsed value takes 72 bytes, however short its text.
+        let bytes = (body.iter().filter(|byte| b"[{,:".contains(byte)).count() * 4 * size_of::<Value>()) as u64;
+        if !shard::memory::MemoryPool::global().admits_query(bytes, bytes) {
+            return Err(Error::json(
+                "the body has too many values for the node's free memory; send {\"sql\": \"...\"}",
+            ));
+        }
         let value: Value = serde_json::from_slice(body)
             .map_err(|e| Error::json(format!("the body is not JSON: {e}; send {{\"sql\": \"...\"}}")))?;
         let Value::Object(object) = value else {

@@ -35,6 +35,10 @@ pub enum Deletion {
         window_ms: u64,
     },
     RecordRetentionRun(RetentionRun),
+    /// Ends the recovery window of these tombstones now.
+    EndRecovery {
+        tombstones: Vec<u64>,
+    },
 }
 
 /// The latest retention run.
@@ -104,6 +108,17 @@ impl State {
                     self.deletion.schemas.insert(self.next_tombstone, schema.document().into());
                 }
                 self.drop_table(body)
+            }
+            Deletion::EndRecovery { tombstones } => {
+                self.require_level(2, "purge")?;
+                check_count("the number of tombstones", tombstones.len(), ROWS_MAX)?;
+                for id in tombstones {
+                    let tombstone = self.tombstones.get_mut(id).ok_or(Rejection::NoTombstone { id: *id })?;
+                    if tombstone.is_recoverable(self.log_time_ms) {
+                        Arc::make_mut(tombstone).delete_after_ms = self.log_time_ms;
+                    }
+                }
+                Ok(Outcome::Done)
             }
             Deletion::UndeleteTable { tombstone, schema } => self.undelete_table(*tombstone, schema),
             Deletion::UndeleteSegments { table, segments, window_ms } => {

@@ -38,6 +38,12 @@ pub enum Error {
     )]
     Poisoned { reason: String },
 
+    /// Nothing was logged, and changes work again as soon as there is space.
+    #[error(
+        "the disk of the data directory is full; free some space, for example with `gamay table drop` and `gamay table purge`"
+    )]
+    DiskFull,
+
     /// The store belongs to another cluster.
     #[error("the directory holds the catalog of cluster {found}, not of {expected}")]
     OtherCluster { found: String, expected: String },

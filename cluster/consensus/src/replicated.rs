@@ -3,13 +3,13 @@
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use cluster_base::rpc::Link;
 use cluster_catalog::log::Disk;
-use cluster_catalog::{Applied, CatalogClient, Command, Error, Recovery, Result, State};
+use cluster_catalog::{Applied, Body, CatalogClient, Command, Error, Recovery, Result, State};
 use cluster_types::{NodeId, OperationId};
 use tokio::sync::watch;
 
@@ -19,6 +19,14 @@ use crate::protocol::{Config, Core, Mode, Status};
 /// The core times requests out itself. This bounds the wait when its thread is stuck on the disk.
 const STALL_SECONDS: u64 = 30;
 
+/// With less space than this, counting the catalog's reserve, the disk is reported as full.
+const DISK_LOW_BYTES: u64 = 1280 << 10;
+/// Space that only deletions may use, and space that stays for Raft's own writes.
+const DELETION_BYTES: u64 = 256 << 10;
+const RAFT_BYTES: u64 = 128 << 10;
+/// More than any log entry.
+const DISK_AMPLE_BYTES: u64 = 64 << 20;
+
 /// Stops when it is dropped.
 pub struct ReplicatedCatalog {
     node: NodeId,
@@ -26,6 +34,7 @@ pub struct ReplicatedCatalog {
     thread: Mutex<Option<JoinHandle<()>>>,
     published: Published,
     recovery: Recovery,
+    disk: Weak<dyn Disk>,
     session: u64,
     sequence: AtomicU64,
 }
@@ -35,13 +44,23 @@ impl ReplicatedCatalog {
     pub fn open(disk: Arc<dyn Disk>, link: Arc<dyn Link>, mode: Mode) -> Result<Arc<ReplicatedCatalog>> {
         let (node, controller) = (link.local(), mode.is_controller());
         let random = || RandomState::new().hash_one(node);
+        let weak_disk = Arc::downgrade(&disk);
         let (core, recovery) = Core::open(disk, Config::new(node, mode, random()))?;
         let published =
             Published { state: watch::Sender::new(core.state().clone()), status: watch::Sender::new(core.status()) };
         let (driver, thread) = driver::spawn(core, link, controller, published.clone())
             .map_err(|e| Error::io("start the thread", "catalog", e))?;
         let (thread, sequence) = (Mutex::new(Some(thread)), AtomicU64::new(0));
-        Ok(Arc::new(ReplicatedCatalog { node, driver, thread, published, recovery, session: random(), sequence }))
+        Ok(Arc::new(ReplicatedCatalog {
+            node,
+            driver,
+            thread,
+            published,
+            recovery,
+            disk: weak_disk,
+            session: random(),
+            sequence,
+        }))
     }
 
     /// Clone the state out of a borrow at once: a held borrow blocks the catalog's thread.
@@ -55,6 +74,35 @@ impl ReplicatedCatalog {
 
     pub fn is_leader(&self) -> bool {
         self.published.status.borrow().leader == Some(self.node)
+    }
+
+    /// Why this node cannot record changes, or soon will not.
+    pub fn problem(&self) -> Option<String> {
+        if let Some(error) = self.status().error {
+            return Some(format!("{error}; fix the cause, and restart the node if this stays"));
+        }
+        (self.free_bytes() < DISK_LOW_BYTES).then(|| Error::DiskFull.to_string())
+    }
+
+    fn free_bytes(&self) -> u64 {
+        self.disk.upgrade().and_then(|disk| disk.free_bytes()).unwrap_or(u64::MAX)
+    }
+
+    /// A failed write stops the catalog until a restart, so a command that would not fit is refused first.
+    fn check_space(&self, command: &Command) -> Result<()> {
+        let body = if let Body::Fenced(fenced) = &command.body { &fenced.body } else { &command.body };
+        let kept = match body {
+            Body::Deletion(_) | Body::DropTable(_) | Body::DropSchema(_) | Body::DropSegments(_) => RAFT_BYTES,
+            // With login on, a deletion needs its audit record.
+            Body::ExpireSegments(_) | Body::PurgeTombstones(_) | Body::AbortPush(_) | Body::PutRecord(_) => RAFT_BYTES,
+            _ => RAFT_BYTES + DELETION_BYTES,
+        };
+        let free = self.free_bytes();
+        if free < DISK_AMPLE_BYTES && free < kept + command.encode(0)?.len() as u64 {
+            Err(Error::DiskFull)
+        } else {
+            Ok(())
+        }
     }
 
     /// What opening found.
@@ -100,6 +148,7 @@ impl CatalogClient for ReplicatedCatalog {
             // An oversized command fails here instead of crossing the network.
             command.encode(0)?;
         }
+        self.check_space(&command)?;
         self.submit(Some(command))
     }
 

@@ -189,18 +189,18 @@ impl Controller {
         folder: &Path,
         cancel: &Cancel,
     ) -> Result<Pushed> {
-        Ok(self.ingest_file_with_notes(table, file, name, config, folder, cancel)?.0)
+        Ok(self.ingest_file_with_notes(table, (file, name), config, folder, cancel, None)?.0)
     }
 
     /// As [`Controller::ingest_file`], with notes on how the file was interpreted.
     pub fn ingest_file_with_notes(
         &self,
         table: &Table,
-        file: &Path,
-        name: Option<&str>,
+        (file, name): (&Path, Option<&str>),
         config: &BatchConfig,
         folder: &Path,
         cancel: &Cancel,
+        memory_bytes: Option<u64>,
     ) -> Result<(Pushed, Vec<String>)> {
         let schema = self.schema_of(table)?;
         let format = config.format()?;
@@ -225,6 +225,12 @@ impl Controller {
         let mut options = IngestOptions::new(&raw, folder.join("segments"), folder.join("spill"));
         options.read = config.read_options()?;
         options.ignore_unknown = config.flag(IGNORE_UNKNOWN);
+        let mut parse = config.parse_options()?;
+        // The other half is for the reader and the segment writer.
+        if let Some(half) = memory_bytes.map(|bytes| bytes / 2).filter(|half| *half < options.memory_bytes) {
+            (options.memory_bytes, parse.fit_segments_to_memory) = (half, true);
+        }
+        options.rows_per_segment = earlier_cut(table, &names, parse.fit_segments_to_memory);
         options.names = names;
         options.identity = Identity {
             cluster_id: self.state().cluster().0,
@@ -251,7 +257,7 @@ impl Controller {
         options.transforms =
             self.transforms.plan(&schema, &table_config, &sources, &options.read, cancel).map_err(Error::Invalid)?;
         let job = IngestJob { sources, schema, table_config, options };
-        let built = job.run_with(&config.parse_options()?, &|_| Ok(()), &|_| {}, cancel);
+        let built = job.run_with(&parse, &|_| Ok(()), &|_| {}, cancel);
         let (report, notes) = built.map_err(|error| match error {
             cluster_ingest::Error::Repeated { .. } => {
                 Error::Invalid(format!("{error}; with a `{POSTFIX}` in batchConfigMapStr they are added once more"))
@@ -278,6 +284,14 @@ impl Controller {
         let inputs = file_push::input_names(&report.contents);
         Ok((self.push(table, files, inputs, PushMode::ReplaceByName)?, notes))
     }
+}
+
+/// A file that is sent again must replace its segments one for one, even if the node's memory limit has changed.
+fn earlier_cut(table: &Table, names: &SegmentNames, fits_to_memory: bool) -> Option<u64> {
+    const BLOCK_ROWS: u64 = 65_536;
+    let names = file_push::names(names, 2);
+    let first = table.segment(&names[0])?;
+    (table.segment(&names[1]).is_some() || (fits_to_memory && first.rows >= BLOCK_ROWS)).then_some(first.rows)
 }
 
 #[cfg(test)]

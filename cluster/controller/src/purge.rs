@@ -2,6 +2,7 @@
 
 use super::{Controller, Error, Result};
 use cluster_catalog::command::{PurgeTombstones, ROWS_MAX};
+use cluster_catalog::deletion::Deletion;
 use cluster_catalog::{Body, Tombstone};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -9,6 +10,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 impl Controller {
     /// Deletes the files of tombstones whose window has passed and then the tombstones. Returns how many tombstones went.
     pub fn purge(&self) -> Result<usize> {
+        self.uploads().expire();
         // Files go by log time alone: once that has passed a window, the catalog refuses to undelete. If the log cannot be
         // written, what was already due is still deleted, which may free the disk.
         let advanced = self.advance_log_time();
@@ -17,6 +19,26 @@ impl Controller {
         // Every batch is tried, so that a node that is down does not keep the others from freeing their disks.
         due.chunks(ROWS_MAX).map(|batch| self.purge_batch(batch)).fold(advanced, Result::and)?;
         Ok(due.len())
+    }
+
+    /// Deletes the files of dropped tables of this name, and of its deleted segments, without waiting for their recovery window.
+    pub fn purge_table(&self, name: &str, dry_run: bool) -> Result<Vec<Arc<Tombstone>>> {
+        let mut found = self.recoverable();
+        found
+            .retain(|tombstone| matches!(tombstone.table_name.strip_prefix(name), Some("" | "_OFFLINE" | "_REALTIME")));
+        if found.is_empty() {
+            let hint = "; see `gamay table deleted` and `gamay segment deleted`".to_owned();
+            return Err(Error::NotFound { what: "deleted data of table", name: name.to_owned(), hint });
+        }
+        if !dry_run {
+            for batch in found.chunks(ROWS_MAX) {
+                self.propose(Body::Deletion(Deletion::EndRecovery {
+                    tombstones: batch.iter().map(|t| t.id).collect(),
+                }))?;
+            }
+            self.purge()?;
+        }
+        Ok(found)
     }
 
     fn purge_batch(&self, due: &[Arc<Tombstone>]) -> Result<()> {

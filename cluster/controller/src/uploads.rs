@@ -14,7 +14,13 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// Uploads that may be open at once.
-const OPEN_MAX: usize = 64;
+const OPEN_MAX: usize = 256;
+
+/// How long after a call an upload keeps its place when all places are taken.
+const LEASE: Duration = Duration::from_secs(60);
+
+/// The same for an upload that was opened and never used.
+const FIRST_LEASE: Duration = Duration::from_secs(2);
 
 /// Segments of one upload.
 const SEGMENTS_MAX: usize = 100_000;
@@ -31,9 +37,14 @@ pub struct Upload {
     files: BTreeMap<String, PathBuf>,
     next_file: u64,
     last_call: Instant,
+    lease: Duration,
 }
 
 impl Upload {
+    pub fn idle_time(&self) -> Duration {
+        self.last_call.elapsed()
+    }
+
     /// Names and files of the segments that were sent, in the order of the names.
     pub fn segments(&self) -> impl Iterator<Item = (&str, &Path)> {
         self.files.iter().map(|(name, path)| (name.as_str(), path.as_path()))
@@ -53,22 +64,43 @@ impl Uploads {
     }
 
     pub fn begin(&self, id: String, table: TableIncarnation, mode: PushMode) -> Result<()> {
+        self.expire();
         let mut open = self.lock();
-        open.retain(|_, upload| {
-            let keep = upload.last_call.elapsed() < IDLE;
-            if !keep {
-                discard(&upload.folder);
-            }
-            keep
-        });
         if open.len() >= OPEN_MAX {
-            return Err(Error::Busy(format!("{OPEN_MAX} pushes are open already; commit or cancel one of them")));
+            let lapsed = open.iter().filter(|(_, upload)| upload.last_call.elapsed() >= upload.lease);
+            let oldest = lapsed.min_by_key(|(_, upload)| (upload.lease, upload.last_call)).map(|(id, _)| id.clone());
+            let Some((id, upload)) = oldest.and_then(|id| open.remove_entry(&id)) else {
+                return Err(Error::Busy(format!(
+                    "{OPEN_MAX} pushes are in progress (GET /pushes); retry later or cancel one"
+                )));
+            };
+            tracing::warn!(push = id, "cancelled an abandoned push to make room for a new one");
+            discard(&upload.folder);
         }
         let folder = self.work.join(format!("push-{id}"));
         fs::create_dir(&folder).map_err(Error::io("create", &folder))?;
-        let upload = Upload { table, mode, folder, files: BTreeMap::new(), next_file: 0, last_call: Instant::now() };
+        let upload = Upload {
+            table,
+            mode,
+            folder,
+            files: BTreeMap::new(),
+            next_file: 0,
+            last_call: Instant::now(),
+            lease: FIRST_LEASE,
+        };
         open.insert(id, upload);
         Ok(())
+    }
+
+    pub(crate) fn expire(&self) {
+        self.lock()
+            .extract_if(|_, upload| upload.last_call.elapsed() >= IDLE)
+            .for_each(|(_, upload)| discard(&upload.folder));
+    }
+
+    /// The open uploads by id. Renews no lease.
+    pub fn list(&self) -> BTreeMap<String, Upload> {
+        self.lock().iter().map(|(id, upload)| (id.clone(), upload.clone())).collect()
     }
 
     /// What the upload is for. Counts as a call.
@@ -118,6 +150,7 @@ impl Uploads {
         let mut open = self.lock();
         let upload = open.get_mut(id).ok_or_else(|| unknown(id))?;
         upload.last_call = Instant::now();
+        upload.lease = LEASE;
         act(upload)
     }
 
@@ -168,6 +201,7 @@ mod tests {
         let uploads = Uploads::new(dir.path().to_owned());
         for i in 0..OPEN_MAX {
             uploads.begin(i.to_string(), TableIncarnation(1), PushMode::Append).unwrap();
+            uploads.get(&i.to_string()).unwrap();
         }
         assert!(matches!(uploads.begin("x".into(), TableIncarnation(1), PushMode::Append), Err(Error::Busy(_))));
         uploads.cancel("3").unwrap();

@@ -108,6 +108,10 @@ impl Interner {
         Self { dict: Arc::default(), table: HashTable::new(), rows: 0, bytes_max, open: true, arrow: None }
     }
 
+    pub(crate) fn within(self, bytes: usize) -> Self {
+        Self { bytes_max: self.bytes_max.min(bytes), ..self }
+    }
+
     /// Looks whether numbering still pays; called after each chunk.
     fn review(&mut self, rows: usize) {
         self.rows += rows;

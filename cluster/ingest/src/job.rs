@@ -142,8 +142,14 @@ impl IngestJob {
         let contents =
             self.read(&mut store, &sorted_by, &plan, &mut rejects, input_bytes, &parsing, on_progress, cancel)?;
         let (rows, rows_rejected) = (store.rows(), rejects.count);
-        let rows_per_segment =
+        let mut rows_per_segment =
             rows_per_segment(rows, store.bytes(), store.largest_column_bytes(), self.options.rows_per_segment);
+        if parse.fit_segments_to_memory && self.options.rows_per_segment.is_none() {
+            // The writer holds a column about three times.
+            let segments =
+                (store.largest_column_bytes() * 3).max(store.bytes()).div_ceil(self.options.memory_bytes.max(1));
+            rows_per_segment = rows_per_segment.min(rows.div_ceil(segments.max(1)).max(1));
+        }
         let reject_files = rejects.finish()?;
         let on_built = |rows_built: u64| {
             on_progress(&Progress {

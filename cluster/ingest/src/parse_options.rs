@@ -24,6 +24,8 @@ pub struct ParseOptions {
     pub keep_text: bool,
     /// Inference: makes every column a dimension, because a schema lists metrics last.
     pub keep_column_order: bool,
+    /// Loading: dictionaries and segments shrink with the memory of the job, on which they otherwise do not depend.
+    pub fit_segments_to_memory: bool,
     /// Accepts numeric times outside 1971 to 2071.
     pub allow_any_time: bool,
     /// Accepts `007` in a numeric column.

@@ -64,7 +64,10 @@ impl IngestJob {
             |i: usize, target: &Target| target.is_strings() && !sorted_by.contains(&i) && running.is_idle();
         let numbered: Vec<bool> = targets.iter().enumerate().map(|(i, target)| is_numbered(i, target)).collect();
         let columns = numbered.iter().filter(|n| **n).count();
-        let mut interners: Vec<Option<Interner>> = numbered.iter().map(|n| n.then(|| Interner::new(columns))).collect();
+        let fits = parsing.options.fit_segments_to_memory;
+        let dictionary_bytes = if fits { self.options.memory_bytes as usize / 4 / columns.max(1) } else { usize::MAX };
+        let mut interners: Vec<Option<Interner>> =
+            numbered.iter().map(|n| n.then(|| Interner::new(columns).within(dictionary_bytes))).collect();
         let consumed = Arc::new(AtomicU64::new(0));
         let threads = self.options.threads.max(1);
         let with_texts = self.options.on_error != OnError::Fail;

@@ -6,6 +6,7 @@ use serde_json::Value;
 use std::fs::File;
 use std::io::{Cursor, Read};
 use std::path::Path;
+use std::sync::mpsc;
 use ureq::typestate::WithBody;
 use ureq::{Agent, RequestBuilder, SendBody};
 
@@ -84,6 +85,20 @@ impl Client {
         })
     }
 
+    /// Keeps a push's lease while `work` runs.
+    pub(super) fn renewing_push<T>(&self, id: &str, work: impl FnOnce() -> T) -> T {
+        const INTERVAL: std::time::Duration = std::time::Duration::from_secs(15);
+        let (_working, ended) = mpsc::channel::<()>();
+        let (client, path) = (self.clone(), format!("/pushes/{id}/renew"));
+        std::thread::spawn(move || {
+            while ended.recv_timeout(INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
+                // If the push is lost, its next call says so.
+                let _ = client.post(&path, &Value::Null);
+            }
+        });
+        work()
+    }
+
     /// Gets a config with its secrets unmasked. If it has any, only an administrator may.
     pub(super) fn get_with_secrets(&self, path: &str) -> Result<Answer> {
         self.read(self.agent.get(self.url(path)).header("X-Gamay-Show-Secrets", "true").call())
@@ -105,6 +120,10 @@ impl Client {
     }
 
     pub fn post(&self, path: &str, body: &Value) -> Result<Answer> {
+        // A route that reads no body closes the connection if one arrives late, which would fail the next call.
+        if body.is_null() && path.starts_with("/pushes") {
+            return self.read(self.agent.post(self.url(path)).send(""));
+        }
         self.read(self.agent.post(self.url(path)).send_json(body))
     }
 

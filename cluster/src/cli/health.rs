@@ -40,6 +40,6 @@ pub fn run(args: HealthArgs) -> Result<()> {
     if lines.iter().all(|(_, _, healthy, _)| *healthy) {
         Ok(())
     } else {
-        bail!("the node does not serve all of its tables")
+        bail!("the node does not serve all of its tables, or cannot record changes")
     }
 }

@@ -31,9 +31,12 @@ pub fn run(args: StatusArgs) -> Result<()> {
         ask(&broker, "SELECT table_name, name, error FROM system.segments WHERE error IS NOT NULL ORDER BY 1, 2")?;
     // This question is one of them.
     let running = ask(&broker, "SELECT id, running_ms, sql FROM system.queries WHERE sql NOT LIKE '%system.queries%'")?;
+    let readiness = broker.get("/health/readiness")?.body;
+    let catalog = readiness.as_str().and_then(|text| text.lines().find_map(|line| line.strip_prefix("catalog: ")));
     if args.json {
         let status = json!({
             "node": node,
+            "catalogProblem": catalog,
             "tables": tables,
             "partitions": partitions,
             "shards": shards,
@@ -89,9 +92,12 @@ pub fn run(args: StatusArgs) -> Result<()> {
             table["retention_held_segments"], table["segments"]
         );
     }
+    if let Some(problem) = catalog {
+        println!("degraded    {problem}");
+    }
     let stream_problems = super::stream::problems(&partitions);
     stream_problems.iter().for_each(|problem| println!("degraded    {problem}"));
-    if broken.is_empty() && stream_problems.is_empty() && total("retention_held_segments") == 0 {
+    if broken.is_empty() && catalog.is_none() && stream_problems.is_empty() && total("retention_held_segments") == 0 {
         println!("degraded    nothing");
     } else if !broken.is_empty() {
         println!("degraded    segments that cannot be asked:\n");

@@ -150,7 +150,7 @@ fn drop(args: DropArgs) -> Result<()> {
 }
 
 /// Asks whoever sits at the terminal; without one the answer is no.
-fn confirmed(what: &str) -> Result<bool> {
+pub(super) fn confirmed(what: &str) -> Result<bool> {
     if !io::stdin().is_terminal() {
         return Ok(false);
     }

@@ -21,6 +21,19 @@ pub(super) struct CommonArgs {
 pub(super) enum TableRecovery {
     /// List dropped tables that can be restored
     Deleted(CommonArgs),
+    /// Free the disk space of a dropped table, or of a table's deleted segments; they can then not be restored
+    Purge {
+        /// The table
+        table: String,
+        /// Skip the confirmation prompt
+        #[arg(long, short)]
+        yes: bool,
+        /// Report what would be deleted, without changing anything
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        common: CommonArgs,
+    },
     /// Restore a dropped table with its config, schema and rows
     Undelete {
         /// The dropped table
@@ -70,6 +83,23 @@ impl TableRecovery {
     pub(super) fn run(self) -> Result<()> {
         match self {
             Self::Deleted(common) => list(&common, "/deleted/tables", "rows"),
+            Self::Purge { table, yes, dry_run, common } => {
+                if !dry_run && !yes && !super::table::confirmed(&format!("the deleted data of `{table}` for good"))? {
+                    anyhow::bail!("nothing was purged; --yes skips the question");
+                }
+                let path = format!("/deleted/tables/{}?dryRun={dry_run}", encode(&table));
+                let purged = Client::controller(&common.controller)?.delete(&path)?.success()?;
+                if common.json {
+                    println!("{purged}");
+                } else {
+                    println!(
+                        "{} {} bytes of `{table}`",
+                        if dry_run { "would purge" } else { "purged" },
+                        purged["bytes"]
+                    );
+                }
+                Ok(())
+            }
             Self::Undelete { table, id, dry_run, common } => {
                 let mut path = format!("/deleted/tables/{}/undelete?dryRun={dry_run}", encode(&table));
                 path.extend(id.map(|id| format!("&id={id}")));

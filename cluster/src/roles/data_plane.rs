@@ -150,7 +150,11 @@ impl DataPlane {
     pub fn server_routes(&self, app: AppState) -> Router {
         let replicas = self.server.as_ref().map(|(replicas, _)| replicas.clone());
         let consumers = self.consumers.clone();
+        let broker = app.broker.clone();
         let readiness = move || async move {
+            if let Some(problem) = broker.node_problem() {
+                return (StatusCode::SERVICE_UNAVAILABLE, problem);
+            }
             let loading = consumers.map_or(0, |consumers| consumers.loading());
             match replicas.map_or(0, |replicas| replicas.pending()) + loading {
                 0 => (StatusCode::OK, "OK".to_owned()),

@@ -150,8 +150,10 @@ fn more_queries_than_slots() {
     node.ingest(&node.file("t.csv", sample_csv(20_000)), "t", &[]);
     let first = ask_in_background(&node, "clientQueryId=first");
     wait_for("the query's start", || running(&node).len() == 1);
-    let refused = node.ask_with("SELECT count(*) FROM t", "timeoutMs=100");
-    assert_eq!(refused["exceptions"][0]["errorCode"], 211, "{refused}");
+    // It is listed while it is planned, before it takes the slot.
+    wait_for("a refusal", || {
+        node.ask_with("SELECT count(*) FROM t", "timeoutMs=100")["exceptions"][0]["errorCode"] == 211
+    });
     node.delete(&format!("{}/query/first?client=true", node.broker));
     assert_eq!(first.join().unwrap()["exceptions"][0]["errorCode"], 503);
     assert_eq!(node.count("t"), Some(20_000));

@@ -24,6 +24,7 @@ import environments
 import file_formats
 import file_loads
 import full_disk
+import memory_limit
 import monitoring
 import packages
 import prompt
@@ -55,7 +56,7 @@ args.debian = args.debian and os.path.abspath(args.debian)
 passed, failed, skipped = 0, 0, 0
 for module in (quickstart, documents, prompt, clients, superset, console, console_cluster, doors, random_sql, random_requests, storage,
                file_formats, file_loads, remote_files, consuming_segments, upserts,
-               monitoring, rebalance,
+               memory_limit, monitoring, rebalance,
                security, security_protocols, environments, full_disk, cluster_manual, cluster_faults, quic_protocol, packages,
                stream_scenarios, stream_formats, stream_embedded):
     for name, test in list(vars(module).items()):

@@ -63,7 +63,7 @@ impl Route<'_> {
 
             ("POST", "/pushes" | "/segments" | "/v2/segments" | "/ingestFromFile/schema") => Access::Load("tableName"),
             ("POST", "/ingestFromFile") => Access::Load("tableNameWithType"),
-            ("POST", "/pushes/{pushId}/reserve" | "/pushes/{pushId}/commit")
+            ("POST", "/pushes/{pushId}/reserve" | "/pushes/{pushId}/renew" | "/pushes/{pushId}/commit")
             | ("PUT", "/pushes/{pushId}/segments/{segmentName}")
             | ("DELETE", "/pushes/{pushId}") => Access::Push,
             _ => Access::Admin,

@@ -4,6 +4,9 @@ use super::holder;
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 
+/// Connections that the kernel queues. Beyond it a client waits a second before it tries again.
+const BACKLOG: i32 = 4096;
+
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("{role} port {port} on {address} is in use by {holder}; stop it, or choose another with --{role}-port")]
@@ -37,6 +40,7 @@ pub fn check_address(address: IpAddr) -> Result<(), Error> {
 pub fn bind(role: &'static str, address: IpAddr, port: u16) -> Result<TcpListener, Error> {
     let bound = TcpListener::bind(SocketAddr::new(address, port)).and_then(|listener| {
         listener.set_nonblocking(true)?;
+        socket2::SockRef::from(&listener).listen(BACKLOG)?;
         Ok(listener)
     });
     bound.map_err(|source| match source.kind() {

@@ -1,6 +1,9 @@
 //! Sockets: listeners, the connections that they accept, and who holds a port.
 
+mod activity;
 pub mod holder;
 pub mod listener;
 pub mod serve;
 pub mod tls;
+
+pub use activity::shed_stalled_clients;

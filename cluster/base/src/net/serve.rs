@@ -1,5 +1,6 @@
 //! The accept loop of an HTTP listener: bounded connections, bounded headers, a clean stop.
 
+use super::activity::{Activity, TimedBody, TimedSocket};
 use super::tls::{Socket, Tls};
 use axum::Router;
 use axum::extract::ConnectInfo;
@@ -10,21 +11,25 @@ use hyper_util::service::TowerToHyperService;
 use std::collections::HashMap;
 use std::net::TcpListener;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::{Semaphore, oneshot, watch};
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 use tower::ServiceExt;
+
+/// A new client has this long to send its request before its connection counts as idle.
+const IDLE_MIN: Duration = Duration::from_millis(200);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// What one listener takes from the outside.
 #[derive(Debug, Clone)]
 pub struct Limits {
-    /// Connections at once; more wait in the kernel's queue. Default 1,024.
+    /// Connections at once; a further one replaces those idle longest, or waits if none is idle. Default 1,024.
     pub connections: usize,
     /// Headers of a request. Default 100.
     pub headers: usize,
     /// Bytes of a request's line and headers together. Default 64 KiB.
     pub header_bytes: usize,
-    /// Time for the headers of a request, and that a kept-alive connection may be idle. Default 60 s.
+    /// Time for the headers of a request, and that a connection may be idle or stalled. Default 60 s.
     pub header_timeout: Duration,
     /// Time that requests in flight get to end after a stop. Default 10 s.
     pub drain: Duration,
@@ -64,13 +69,9 @@ pub async fn serve_with(
     let permits = Arc::new(Semaphore::new(limits.connections));
     let mut connections = JoinSet::new();
     // One a connection: it looks at its own at each request, not at one that all share. They go when the listener stops.
-    let mut open: HashMap<tokio::task::Id, oneshot::Sender<()>> = HashMap::new();
+    let mut open: HashMap<tokio::task::Id, OpenConnection> = HashMap::new();
+    let mut warned: Option<Instant> = None;
     loop {
-        let permit = tokio::select! {
-            biased;
-            () = stopped(&mut stop) => break,
-            permit = permits.clone().acquire_owned() => permit.expect("the semaphore is never closed"),
-        };
         let accepted = tokio::select! {
             biased;
             () = stopped(&mut stop) => break,
@@ -85,6 +86,25 @@ pub async fn serve_with(
                 continue;
             }
         };
+        let permit = loop {
+            while let Some(ended) = connections.try_join_next_with_id() {
+                open.remove(&ended.map_or_else(|error| error.id(), |(id, ())| id));
+            }
+            if let Ok(permit) = permits.clone().try_acquire_owned() {
+                break Some(permit);
+            }
+            if warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+                warned = Some(Instant::now());
+                tracing::warn!(limit = limits.connections, "too many HTTP connections; closing those idle longest");
+            }
+            close_idle(&open);
+            tokio::select! {
+                () = stopped(&mut stop) => break None,
+                permit = permits.clone().acquire_owned() => break permit.ok(),
+                () = tokio::time::sleep(IDLE_MIN / 4) => {}
+            }
+        };
+        let Some(permit) = permit else { break };
         if let Err(error) = stream.set_nodelay(true) {
             tracing::debug!(%error, "set TCP_NODELAY");
         }
@@ -94,11 +114,18 @@ pub async fn serve_with(
             .max_headers(limits.headers)
             .max_buf_size(limits.header_bytes);
         let (tls, client) = (tls.clone(), tls.is_some().then_some(ConnectInfo(peer)));
+        let (activity, stall) = (Activity::new(), limits.header_timeout);
+        let (of_requests, of_responses, of_socket) = (activity.clone(), activity.clone(), activity.clone());
         let service = router.clone().map_request(move |mut request: hyper::Request<Incoming>| {
             if let Some(client) = client {
                 request.extensions_mut().insert(client);
             }
-            without_slash(request)
+            of_requests.set_busy();
+            without_slash(request).map(|body| TimedBody::new(body, of_requests.clone(), stall))
+        });
+        let service = service.map_response(move |response: axum::response::Response| {
+            of_responses.set_waiting();
+            response
         });
         let (kept, mut stopping) = oneshot::channel();
         let task = connections.spawn(async move {
@@ -113,6 +140,7 @@ pub async fn serve_with(
                     _ = &mut stopping => return,
                 },
             };
+            let socket = TimedSocket::new(socket, of_socket, stall);
             let connection = http.serve_connection(TokioIo::new(socket), TowerToHyperService::new(service));
             let mut connection = std::pin::pin!(connection);
             let ended = tokio::select! {
@@ -126,10 +154,7 @@ pub async fn serve_with(
                 tracing::debug!(%error, "connection ended");
             }
         });
-        open.insert(task.id(), kept);
-        while let Some(ended) = connections.try_join_next_with_id() {
-            open.remove(&ended.map_or_else(|error| error.id(), |(id, ())| id));
-        }
+        open.insert(task.id(), OpenConnection { task, activity, _stop: kept });
     }
     drop((listener, open));
     let drained = tokio::time::timeout(limits.drain, async { while connections.join_next().await.is_some() {} }).await;
@@ -137,6 +162,20 @@ pub async fn serve_with(
         tracing::warn!(connections = connections.len(), "requests did not end in time and are cut off");
     }
     Ok(())
+}
+
+struct OpenConnection {
+    task: AbortHandle,
+    activity: Arc<Activity>,
+    _stop: oneshot::Sender<()>,
+}
+
+/// Closes the connections that have waited longest for their clients: a few at once, because finding them takes a scan.
+fn close_idle(open: &HashMap<tokio::task::Id, OpenConnection>) {
+    let mut idle: Vec<_> = open.values().map(|open| (open.activity.idle_time(), &open.task)).collect();
+    idle.retain(|(time, _)| *time >= IDLE_MIN);
+    idle.sort_unstable_by_key(|(time, _)| std::cmp::Reverse(*time));
+    idle.iter().take(open.len().div_ceil(16)).for_each(|(_, task)| task.abort());
 }
 
 /// Pinot's paths may end with a slash, and its Java client writes them so.
@@ -164,4 +203,48 @@ fn without_slash<B>(mut request: hyper::Request<B>) -> hyper::Request<B> {
 pub async fn stopped(stop: &mut watch::Receiver<bool>) {
     // The guard of the value is dropped here: it must not be held across another await.
     let _ = stop.wait_for(|stop| *stop).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use axum::body::{Body, Bytes};
+    use axum::routing::{get, post};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    #[tokio::test]
+    async fn a_stalled_body_and_a_stalled_reader_time_out() {
+        let (dropped, mut response_dropped) = tokio::sync::mpsc::channel::<oneshot::Receiver<()>>(1);
+        let endless = move || async move {
+            let (alive, ended) = oneshot::channel();
+            dropped.send(ended).await.unwrap();
+            Body::from_stream(futures_util::stream::repeat_with(move || {
+                let _alive = &alive;
+                Ok::<_, std::io::Error>(vec![0u8; 1 << 16])
+            }))
+        };
+        let router = Router::new().route("/in", post(|body: Bytes| async { body })).route("/out", get(endless));
+        let listener = crate::net::listener::bind("test", [127, 0, 0, 1].into(), 0).unwrap();
+        let (address, (_stop, stopping)) = (listener.local_addr().unwrap(), watch::channel(false));
+        tokio::spawn(serve(
+            listener,
+            router,
+            Limits { header_timeout: Duration::from_secs(1), ..Limits::default() },
+            stopping,
+        ));
+        let send = async |request: &str| {
+            let mut socket = tokio::net::TcpStream::connect(address).await.unwrap();
+            socket.write_all(request.as_bytes()).await.unwrap();
+            socket
+        };
+        let _reader = send("GET /out HTTP/1.1\r\n\r\n").await;
+        let mut sender = send("POST /in HTTP/1.1\r\nContent-Length: 9\r\n\r\nhalf").await;
+        let both = async {
+            let mut response = String::new();
+            sender.read_to_string(&mut response).await.unwrap();
+            assert!(response.contains("transferred nothing"), "{response}");
+            response_dropped.recv().await.unwrap().await.unwrap_err();
+        };
+        tokio::time::timeout(Duration::from_secs(30), both).await.unwrap();
+    }
 }

@@ -14,6 +14,10 @@ pub trait Disk: Send + Sync {
     fn remove(&self, name: &str) -> io::Result<()>;
     /// Makes created, renamed and removed names last.
     fn sync_dir(&self) -> io::Result<()>;
+    /// How many more bytes can be written, if that is known.
+    fn free_bytes(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// An open file.

@@ -59,13 +59,17 @@ impl FileDisk {
     /// Sets disk space aside, if there is any, that writes draw on when the disk is full. A node can then still start and
     /// log the deletions that free the disk.
     pub fn with_reserve(self) -> FileDisk {
+        self.refill_reserve();
+        self
+    }
+
+    fn refill_reserve(&self) {
         let refill = |mut file: File| {
             let missing = RESERVE_BYTES.saturating_sub(file.metadata()?.len());
             io::copy(&mut io::repeat(1).take(missing), &mut file)
         };
         // On a full disk the reserve stays as small as it is.
         let _ = OpenOptions::new().create(true).append(true).open(self.root.join(RESERVE)).and_then(refill);
-        self
     }
 }
 
@@ -92,6 +96,16 @@ impl Disk for FileDisk {
 
     fn remove(&self, name: &str) -> io::Result<()> {
         std::fs::remove_file(self.root.join(name))
+    }
+
+    fn free_bytes(&self) -> Option<u64> {
+        let disk = rustix::fs::statvfs(&self.root).ok().filter(|disk| disk.f_blocks > 0)?;
+        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+        let reserve = std::fs::metadata(self.root.join(RESERVE)).ok().map(|file| file.len());
+        if free > 2 * RESERVE_BYTES && reserve.is_some_and(|bytes| bytes < RESERVE_BYTES) {
+            self.refill_reserve();
+        }
+        Some(free.saturating_add(reserve.unwrap_or(0)))
     }
 
     fn sync_dir(&self) -> io::Result<()> {

@@ -34,7 +34,7 @@ impl Admission {
             running: Arc::new(Semaphore::new(running_max)),
             accepted: Arc::new(Semaphore::new(accepted_max)),
             accepted_max,
-            memory_high_water: memory_bytes / 10 * 9,
+            memory_high_water: memory_bytes,
         }
     }
 

@@ -142,7 +142,7 @@ impl Load<'_> {
         let table = encode(&format!("{}_OFFLINE", self.table.raw_name));
         let begun = self.controller.post(&format!("/pushes?tableName={table}&mode={mode}"), &Value::Null)?.success()?;
         let id = begun["pushId"].as_str().context("the controller's answer has no pushId")?.to_owned();
-        let sent = self.build_and_send(&begun, &id);
+        let sent = self.controller.renewing_push(&id, || self.build_and_send(&begun, &id));
         match sent {
             Ok(report) => {
                 let said = json!({"inputs": file_push::input_names(&report.contents)});
