@@ -247,9 +247,14 @@ fn cell(seed: u64, (name, reached): Point, disturb: &dyn Fn(&mut Run) -> Checked
 #[test]
 fn a_rebalance_survives_every_fault_and_event_at_every_point() {
     let (mut cells, mut failures) = (0, Vec::new());
+    // The whole matrix runs with the long simulations.
+    let stride = if std::env::var_os("GAMAY_SIM_SEEDS").is_some() { 1 } else { 4 };
     for point in POINTS {
         let mut check = |what: &str, disturb: &dyn Fn(&mut Run) -> Checked| {
             cells += 1;
+            if cells % stride != 0 {
+                return;
+            }
             let failure = cell(cells, point, disturb).err();
             failures.extend(failure.map(|failure| format!("cell {cells}, {}, {what}: {failure:?}", point.0)));
         };
@@ -263,6 +268,6 @@ fn a_rebalance_survives_every_fault_and_event_at_every_point() {
         }
         EVENTS.iter().for_each(|(name, event)| check(name, event));
     }
-    println!("{cells} cells");
+    println!("{} of {cells} cells", cells / stride);
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }

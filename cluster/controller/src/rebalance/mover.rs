@@ -267,26 +267,27 @@ impl<'a> Mover<'a> {
         self.absence(id).or(is_full.then_some(Cause::DiskFull)).inspect(|cause| self.wait(*cause, id, "")).is_none()
     }
 
-    /// The present servers and the new ones. A host never has two replicas, so a move within a host drops the old
-    /// replica first, and borrows a server elsewhere if too few would be left.
+    /// The present servers and the new ones. A host never has two replicas, so a move within a host comes last and drops
+    /// the old replica first, while a borrowed server on another host stands in.
     fn extended(&mut self, moving: &Moving<'a, '_>) -> Vec<NodeId> {
-        let mut servers = moving.current.to_vec();
-        for id in moving.missing() {
-            let Some(old) = self.on_host_of(id, &servers) else {
-                servers.push(id);
-                continue;
-            };
-            if let Some(rest) = self.without(moving, &servers, old) {
-                servers = [rest, vec![id]].concat();
-            } else if let Some((other, part)) = servers.iter().find_map(|id| Some((*id, self.unserved(moving, *id)?))) {
-                self.explain(other, &part);
-            } else if let Some(spare) = self.spare(id, &[&servers[..], &moving.plan.to].concat()) {
-                servers.push(spare);
-            } else {
-                self.wait(Cause::SameHost, id, "");
+        let Moving { plan, current, .. } = *moving;
+        let direct: Vec<_> = moving.missing().filter(|id| self.on_host_of(*id, current).is_none()).collect();
+        let within_host = moving.missing().find_map(|id| Some((self.on_host_of(id, current)?, id)));
+        let Some((old, new)) = within_host.filter(|_| direct.is_empty()) else { return [current, &direct].concat() };
+        let mut others = current.iter().filter(|id| **id != old && !self.lost.contains(id));
+        if let Some((id, part)) = others.find_map(|id| Some((*id, self.unserved(moving, *id)?))) {
+            self.explain(id, &part);
+            return current.to_vec();
+        }
+        let has_borrowed = current.iter().any(|id| !plan.from.contains(id) && !plan.to.contains(id));
+        match (self.spare(moving, old, new).filter(|_| !has_borrowed), self.without(moving, current, old)) {
+            (Some(spare), _) => [current, &[spare]].concat(),
+            (None, Some(rest)) => [rest, vec![new]].concat(),
+            (None, None) => {
+                self.wait(Cause::SameHost, new, "");
+                current.to_vec()
             }
         }
-        servers
     }
 
     fn on_host_of(&self, id: NodeId, servers: &[NodeId]) -> Option<NodeId> {
@@ -294,12 +295,14 @@ impl<'a> Mover<'a> {
         servers.iter().copied().find(|other| host(*other) == host(id))
     }
 
-    fn spare(&self, like: NodeId, taken: &[NodeId]) -> Option<NodeId> {
-        let tags = &self.topology.node(like)?.tags;
+    fn spare(&self, moving: &Moving<'_, '_>, old: NodeId, new: NodeId) -> Option<NodeId> {
+        let (tags, taken) = (&self.topology.node(new)?.tags, &[moving.current, &moving.plan.to].concat());
+        let zone = |id| self.topology.node(id).map(|node| &node.zone);
+        let shares_zone = |id| moving.current.iter().any(|other| *other != old && zone(*other) == zone(id));
         let is_peer = |node: &&Node| node.enabled && !node.tags.is_disjoint(tags);
         let peers = self.topology.nodes_with(NodeRole::Server).filter(is_peer).map(|node| node.id);
         let free = peers.filter(|id| self.absence(*id).is_none() && self.on_host_of(*id, taken).is_none());
-        free.min_by_key(|id| self.loading.get(id))
+        free.min_by_key(|id| (shares_zone(*id), self.loading.get(id)))
     }
 
     /// `None` if dropping `old` would leave fewer than `minAvailableReplicas`.
