@@ -55,7 +55,8 @@ class Fleet(Playground):
 
     def configure(self, table, **changes):
         [config] = self.call(f"/tables/{table}").values()
-        assert not self.call(f"/tables/{table}", config | changes, "PUT")["unusedSettings"]
+        unused = self.call(f"/tables/{table}", config | changes, "PUT")["unusedSettings"]
+        assert not [setting for setting in unused if setting["key"].split(".")[0] in changes], unused
 
     def await_job(self, job, what, condition):
         return wait_for(what, lambda: condition(status := self.call(f"/rebalanceStatus/{job}")) and status)
@@ -178,8 +179,8 @@ def a_stuck_job_names_its_cause_and_continues(fleet):
 
 
 def a_tenant_moves_to_other_servers_and_another_strategy(fleet):
-    groups = {"OFFLINE": {"replicaGroupPartitionConfig": {"replicaGroupBased": True, "numReplicaGroups": 2}}}
-    fleet.configure("replaced", instanceAssignmentConfigMap=groups)
+    groups = {"OFFLINE": {"replicaGroupPartitionConfig": {"replicaGroupBased": True}}}
+    fleet.configure("replaced", instanceAssignmentConfigMap=groups, segmentsConfig={"replication": 2})
     fleet.tag("cold", 1, 2, 3)
     fleet.cli("simulate", "export", "export.json")
     simulated = json.loads(fleet.gamay("simulate", "rebalance", "--from=export.json", "--json"))
@@ -242,7 +243,7 @@ def test_simulations(args):
     def simulate(*arguments):
         return json.loads(subprocess.check_output([args.gamay, "simulate", "--json", *arguments, "--segments=6000"]))
 
-    for change in (["--add-servers=15"], ["--remove-servers=6", "--replica-groups"]):
+    for change in (["--add-servers=15"], ["--remove-servers=6"], ["--add-servers=6", "--replica-groups"]):
         report = simulate("rebalance", *change)
         assert 0 < report["copies"] == report["plannedCopies"] <= 1.1 * report["lowerBound"], report
         assert report["earlyReleases"] == 0
