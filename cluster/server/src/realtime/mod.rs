@@ -14,6 +14,7 @@ mod dead_letters;
 mod definition;
 mod error;
 mod fetcher;
+mod lag;
 mod metrics;
 mod partition;
 mod readiness;
@@ -27,6 +28,7 @@ mod view;
 pub use partition::Services;
 pub(crate) use partition::table_dir;
 
+use cluster_base::gauges::OnScrape;
 use cluster_base::metrics::Metrics;
 use cluster_base::rpc::{Request, RpcError, from_json, to_json};
 use cluster_catalog::realtime::{Seal, partition_ordinal};
@@ -71,8 +73,10 @@ pub struct Consumers {
 
 impl Consumers {
     pub fn start(services: Services, metrics: &mut Metrics) -> Arc<Consumers> {
-        let (services, metrics) = (Arc::new(services), Families::register(metrics));
-        let consumers = Arc::new(Consumers { services, metrics, running: Mutex::new(Some(BTreeMap::new())) });
+        let (services, families) = (Arc::new(services), Families::register(metrics));
+        let consumers = Arc::new(Consumers { services, metrics: families, running: Mutex::new(Some(BTreeMap::new())) });
+        let measured = Arc::downgrade(&consumers);
+        metrics.collect(OnScrape(move || measured.upgrade().map(|this| this.lag_gauges()).unwrap_or_default()));
         consumers.reconcile(true);
         consumers.serve();
         let this = consumers.clone();
