@@ -5,6 +5,7 @@
 
 #![deny(unsafe_code)]
 
+mod aggregation;
 mod decode;
 mod embedded;
 mod files;
@@ -23,6 +24,7 @@ use cluster_types::{StreamConfig, TableIncarnation};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
+pub use aggregation::aggregations_as_transforms;
 pub use decode::{Decoded, Decoder, Rejected};
 pub use embedded::{APPEND_BYTES_MAX, Appended, LogError, LogHost};
 pub use messages::{Message, Messages};

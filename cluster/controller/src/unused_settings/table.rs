@@ -92,6 +92,9 @@ impl TableReaders {
     }
 
     fn read(&self, mut config: TableConfig, schema: &Schema) -> String {
+        if config.table_type == cluster_types::TableType::Realtime {
+            config = cluster_stream::aggregations_as_transforms(&config).unwrap_or(config);
+        }
         // Only validated, and a validation error would pass for an effect.
         if let Some(ingestion) = &mut config.ingestion_config {
             ingestion.aggregation_configs.clear();

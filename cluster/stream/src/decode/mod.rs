@@ -68,6 +68,7 @@ impl Decoder {
             MessageFormat::Csv(properties) => ReadOptions::from_properties(properties).map_err(StreamError::Config)?,
             _ => ReadOptions::default(),
         };
+        let config = &crate::aggregations_as_transforms(config)?;
         let reader = MessageReader::new(schema, config, csv, planner).map_err(StreamError::Config)?;
         let fixed = |schema, skip_bytes| Framing::Fixed { schema: Arc::new(schema), skip_bytes };
         let framing = match &stream.format {
