@@ -49,7 +49,7 @@ impl Controller {
         let mut found = self.tables_named(name, table_type)?;
         if found.len() > 1 {
             return Err(Error::Invalid(format!(
-                "table `{name}` has an offline and a realtime half; say which with type="
+                "table `{name}` has an offline and a realtime half; add _OFFLINE or _REALTIME to its name"
             )));
         }
         Ok(found.remove(0))

@@ -127,12 +127,15 @@ fn show(args: ShowArgs) -> Result<()> {
 fn drop(args: DropArgs) -> Result<()> {
     let broker = Client::broker(&args.broker)?;
     let name = known(&broker, &args.table)?;
-    let sql =
-        format!("SELECT sum(\"rows\") AS r, sum(segments) AS s FROM system.tables WHERE name = {}", literal(&name));
+    let sql = format!(
+        "SELECT sum(\"rows\") AS r, sum(segments) AS s, max(type) AS t FROM system.tables WHERE name = {}",
+        literal(&name)
+    );
     let found = ask(&broker, &sql)?.objects().pop().unwrap_or_default();
     let number = |key: &str| found[key].as_u64().unwrap_or(0);
     let (rows, segments) = (number("r"), number("s"));
     let what = format!("table `{name}` with {} in {}", counted(rows, "row"), counted(segments, "segment"));
+    let what = if found["t"] == "REALTIME" { format!("{what}, and its uncommitted rows") } else { what };
     if !args.dry_run {
         if !args.yes && !confirmed(&what)? {
             bail!("{what} was not dropped; --yes drops it without a question");

@@ -11,6 +11,9 @@ use serde_json::json;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+/// Halves that were dropped this close together come back together.
+const ONE_DROP_MS: i64 = 10_000;
+
 /// Where the schema of a restored table came from.
 #[derive(Debug, Clone, Copy, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -42,8 +45,25 @@ impl Controller {
             return Err(Error::Exists { what: "table", name: table.name.clone(), advice });
         }
         let (schema, source) = self.schema_to_restore(tombstone, &table)?;
+        let restored_schema = Schema::from_json(&schema.document)?;
+        for half in self.state().resolve(&table.raw_name()).iter().filter(|half| half.raw_name() == table.raw_name()) {
+            self.check_halves(table.config()?, half.config()?, &restored_schema)?;
+        }
         if !dry_run {
             self.propose(Body::Deletion(Deletion::UndeleteTable { tombstone, schema }))?;
+        }
+        // Dropping a hybrid table drops its offline half just before the other.
+        let dropped_ms = tombstones.iter().find(|t| t.id == tombstone).map_or(0, |t| t.dropped_ms);
+        let offline = format!("{name}_OFFLINE");
+        let other_half = tombstones.iter().rev().find(|t| {
+            matches!(t.subject, Subject::Table(_)) && t.table_name == offline && dropped_ms - t.dropped_ms < ONE_DROP_MS
+        });
+        if let Some(half) = other_half.filter(|_| id.is_none() && table.name != offline)
+            && self.state().table_by_name(&offline).is_none()
+            && let Subject::Table(half_table) = &half.subject
+            && self.check_halves(table.config()?, half_table.config()?, &restored_schema).is_ok()
+        {
+            self.undelete_table(&offline, Some(half.id), dry_run)?;
         }
         Ok((table, source))
     }

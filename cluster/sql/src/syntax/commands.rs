@@ -56,7 +56,7 @@ fn show(words: &mut Words<'_>, catalog: &dyn TableCatalog) -> Result<String> {
     }
     if words.take(&["SEGMENTS"]) {
         let of = match words.take(&["FROM", "IN"]) {
-            true => format!("table_name = {}", text(&words.table(catalog)?.name)),
+            true => format!("table_name = {}", text(raw_name(&*words.table(catalog)?))),
             false => "TRUE".to_owned(),
         };
         return Ok(format!(
@@ -74,8 +74,13 @@ fn show(words: &mut Words<'_>, catalog: &dyn TableCatalog) -> Result<String> {
     Err(words.expected(SHOWN))
 }
 
+/// The system tables list the halves of a hybrid table under one name.
+fn raw_name(table: &TableInfo) -> &str {
+    ["_OFFLINE", "_REALTIME"].into_iter().find_map(|suffix| table.name.strip_suffix(suffix)).unwrap_or(&table.name)
+}
+
 fn columns(table: &TableInfo) -> String {
-    let (schema, name) = table.name.split_once('.').unwrap_or(("default", &table.name));
+    let (schema, name) = raw_name(table).split_once('.').unwrap_or(("default", raw_name(table)));
     format!(
         "SELECT column_name AS name, pinot_type AS type, field_type, is_nullable AS nullable, column_default AS \"default\" \
          FROM information_schema.columns WHERE table_schema = {} AND table_name = {} ORDER BY ordinal_position {ALL}",
