@@ -5,6 +5,7 @@
 //! on the single-stage door.
 
 mod files;
+mod realtime;
 
 use crate::harness::Node;
 use files::{parquet_files, repository};

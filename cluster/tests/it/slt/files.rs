@@ -1,10 +1,12 @@
 //! Reads and checks sqllogictest files, for one node and for a cluster.
 
 use serde_json::Value;
+use sqllogictest::{DB, DBOutput, DefaultColumnType, Record, Runner};
+use std::io;
 use std::path::{Path, PathBuf};
 
 /// Takes SQL and query options, and returns the broker's response.
-type Query<'a> = &'a dyn Fn(&str, &str) -> Value;
+type Query<'a> = &'a (dyn Fn(&str, &str) -> Value + Sync);
 
 pub fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
@@ -20,67 +22,28 @@ pub fn parquet_files(folder: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// A record of an slt file: `query TYPES [rowsort]`, the statement, `----`, the rows; or `statement error TEXT`, the statement.
-struct Record<'f> {
-    line: usize,
-    head: &'f str,
-    sql: String,
-    rows: Vec<&'f str>,
+struct Connection<'a> {
+    query: Query<'a>,
+    options: &'static str,
 }
 
-fn records(text: &str) -> Vec<Record<'_>> {
-    let mut found = Vec::new();
-    let mut lines = text.lines().enumerate().peekable();
-    while let Some((number, head)) = lines.next() {
-        if head.is_empty() || head.starts_with('#') {
-            continue;
-        }
-        assert!(head.starts_with("query ") || head.starts_with("statement error"), "line {}: {head}", number + 1);
-        let query = head.starts_with("query ");
-        let (mut sql, mut rows) = (Vec::new(), Vec::new());
-        while let Some((_, line)) = lines.next_if(|(_, line)| if query { *line != "----" } else { !line.is_empty() }) {
-            sql.push(line);
-        }
-        if query {
-            lines.next();
-            while let Some((_, line)) = lines.next_if(|(_, line)| !line.is_empty()) {
-                rows.push(line);
-            }
-        }
-        found.push(Record { line: number + 1, head, sql: sql.join("\n"), rows });
-    }
-    found
-}
+impl DB for Connection<'_> {
+    type Error = io::Error;
+    type ColumnType = DefaultColumnType;
 
-/// Why the record fails, if it does.
-fn failure(query: Query<'_>, multistage: bool, record: &Record<'_>) -> Option<String> {
-    let answer = query(&record.sql, if multistage { "useMultistageEngine=true" } else { "" });
-    let error =
-        answer["exceptions"].as_array().and_then(|e| e.first()).map(|e| e["message"].as_str().unwrap_or_default());
-    if let Some(wanted) = record.head.strip_prefix("statement error") {
-        return match error {
-            Some(message) if message.to_lowercase().contains(wanted.trim()) => None,
-            Some(message) => Some(format!("wanted an error with `{}`, got: {message}", wanted.trim())),
-            None => Some(format!("wanted an error, got {answer}")),
-        };
-    }
-    if let Some(message) = error {
-        return Some(message.to_owned());
-    }
-    let kinds = strings(&answer["resultTable"]["dataSchema"]["columnDataTypes"]);
-    let mut rows: Vec<String> = answer["resultTable"]["rows"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .map(|row| {
+    fn run(&mut self, sql: &str) -> io::Result<DBOutput<DefaultColumnType>> {
+        let answer = (self.query)(sql, self.options);
+        if let Some(exception) = answer["exceptions"].get(0) {
+            return Err(io::Error::other(exception["message"].as_str().unwrap_or_default().to_lowercase()));
+        }
+        let kinds = strings(&answer["resultTable"]["dataSchema"]["columnDataTypes"]);
+        // One string per row, because `make.py` sorts whole lines.
+        let rows = answer["resultTable"]["rows"].as_array().into_iter().flatten().map(|row| {
             let values = row.as_array().expect("rows are arrays");
-            values.iter().zip(&kinds).map(|(v, k)| text(v, k)).collect::<Vec<_>>().join(" ")
-        })
-        .collect();
-    if record.head.ends_with("rowsort") {
-        rows.sort_unstable();
+            vec![values.iter().zip(&kinds).map(|(v, k)| text(v, k)).collect::<Vec<_>>().join(" ")]
+        });
+        Ok(DBOutput::Rows { types: vec![DefaultColumnType::Any; kinds.len()], rows: rows.collect() })
     }
-    (rows != record.rows).then(|| format!("wanted {:?}, got {rows:?}", record.rows))
 }
 
 fn strings(value: &Value) -> Vec<String> {
@@ -112,16 +75,14 @@ pub fn check_files(query: Query<'_>) {
     files.sort();
     let (mut run, mut failures) = (0, Vec::new());
     for file in files {
-        let name = file.file_name().and_then(|n| n.to_str()).expect("plain file names").to_owned();
-        let multistage = name != "pinot_sse.slt";
-        let content = std::fs::read_to_string(&file).expect("a readable slt file");
-        for record in records(&content) {
-            run += 1;
+        let options = if file.ends_with("pinot_sse.slt") { "" } else { "useMultistageEngine=true" };
+        let mut runner = Runner::new(|| std::future::ready(io::Result::Ok(Connection { query, options })));
+        // White space in values matters.
+        runner.with_normalizer(String::clone);
+        for record in sqllogictest::parse_file(&file).expect("a valid slt file") {
+            run += usize::from(matches!(record, Record::Query { .. } | Record::Statement { .. }));
             // The second time its plan is known.
-            let failure = || failure(query, multistage, &record);
-            if let Some(why) = failure().or_else(failure) {
-                failures.push(format!("{name}:{}: {}\n    {why}", record.line, record.sql));
-            }
+            failures.extend((0..2).find_map(|_| runner.run(record.clone()).err()).map(|error| error.to_string()));
         }
     }
     assert!(run > 700, "only {run} records ran");
