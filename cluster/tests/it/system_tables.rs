@@ -18,6 +18,11 @@ fn every_system_table_has_rows_that_fit_its_columns() {
     for table in tables.as_array().unwrap() {
         let name = format!("{}.{}", table[0].as_str().unwrap(), table[1].as_str().unwrap());
         let rows = node.rows(&format!("SELECT * FROM {name}"));
+        // The real-time system tests read rows of these.
+        if ["system.dead_letters", "system.partitions", "system.stream_events"].contains(&name.as_str()) {
+            assert_eq!(rows, json!([]), "{name}");
+            continue;
+        }
         assert!(!rows.as_array().unwrap().is_empty(), "{name}");
         let columns = node.rows(&format!("DESCRIBE {name}"));
         assert_eq!(columns.as_array().unwrap().len(), rows[0].as_array().unwrap().len(), "{name}");

@@ -32,6 +32,8 @@ import quic_protocol
 import quickstart
 import random_requests
 import random_sql
+import realtime_cluster
+import realtime_operations
 import rebalance
 import remote_files
 import security
@@ -56,6 +58,7 @@ args.debian = args.debian and os.path.abspath(args.debian)
 passed, failed, skipped = 0, 0, 0
 for module in (quickstart, documents, prompt, clients, superset, console, console_cluster, doors, random_sql, random_requests, storage,
                file_formats, file_loads, remote_files, consuming_segments, upserts,
+               realtime_operations, realtime_cluster,
                memory_limit, monitoring, rebalance,
                security, security_protocols, environments, full_disk, cluster_manual, cluster_faults, quic_protocol, packages,
                stream_scenarios, stream_formats, stream_embedded):
