@@ -6,6 +6,8 @@ use std::ops::Range;
 use std::path::Path;
 
 use arrow_array::ArrayRef;
+use arrow_array::cast::AsArray;
+use arrow_array::types::{Float32Type, Float64Type, Int32Type, Int64Type, TimestampMillisecondType};
 use cluster_types::{Schema, TableConfig};
 use segfmt::{ColumnInput, ColumnSpec, DataType, Identity, Segment, SegmentInfo, SegmentWriter};
 
@@ -13,6 +15,7 @@ use crate::build::SortOrder;
 use crate::column::{Chunk, Column, Data, append};
 use crate::convert::Target;
 use crate::error::Error;
+use crate::intern::Interner;
 use crate::progress::Cancel;
 use crate::star_tree::{SegmentFile, add_star_trees};
 use crate::table_settings::BuildSettings;
@@ -46,9 +49,11 @@ impl StreamSegment<'_> {
         let column = |at: usize| -> Result<Column, E> {
             let target = Target::new(&self.schema.columns()[at], b';', false);
             let mut whole = Column::empty(target.data_type, target.multi_value);
+            whole.data = Data::with_capacity(target.data_type, self.rows as usize, 0);
+            let mut strings = Interner::new(1);
             for start in (0..self.rows).step_by(segfmt::BLOCK_ROWS as usize) {
                 let block = read(&specs[at], start..self.rows.min(start + segfmt::BLOCK_ROWS))?;
-                append(&mut whole, &transform::arrow::column(&block, &target), 0, block.len());
+                append(&mut whole, &convert(&block, &target, &mut strings), 0, block.len());
             }
             Ok(whole)
         };
@@ -57,7 +62,8 @@ impl StreamSegment<'_> {
         let mut order = None;
         if !sort.is_empty() {
             let types: Vec<_> = sort.iter().map(|at| specs[*at].data_type).collect();
-            let columns = sort.iter().map(|at| column(*at)).collect::<Result<_, E>>()?;
+            let plain = |column: Column| Column { data: column.data.expanded(), ..column };
+            let columns = sort.iter().map(|at| column(*at).map(plain)).collect::<Result<_, E>>()?;
             let keys = Chunk { rows: self.rows as usize, columns };
             order = SortOrder::new((0..sort.len()).collect(), &types).sorted(&[keys], 1);
         }
@@ -76,8 +82,9 @@ impl StreamSegment<'_> {
             if let Some(order) = &order {
                 column = column.in_order(order, spec.data_type);
             }
+            let strings = column.data.dict().map(|dict| dict.read());
             let (nulls, lists) = (column.nulls.as_ref(), column.lists.as_deref());
-            let input = ColumnInput { values: column.data.as_values(None), nulls, lists };
+            let input = ColumnInput { values: column.data.as_values(strings.as_ref()), nulls, lists };
             writer.write_partitioned_column(spec, input, self.config.partitioner(&spec.name).as_ref()).map_err(in_file)
         };
         for (at, spec) in specs.iter().enumerate() {
@@ -98,4 +105,29 @@ impl StreamSegment<'_> {
         let written = SegmentFile::open(path).map_err(std::io::Error::other).map_err(Error::io("cannot read", path))?;
         Ok(written.segment)
     }
+}
+
+/// Strings stay dictionary ids where that pays, so that the writer hashes each distinct value only once.
+fn convert(block: &ArrayRef, target: &Target, strings: &mut Interner) -> Column {
+    if let Some(dictionary) = block.as_dictionary_opt::<Int32Type>() {
+        if block.null_count() == 0
+            && let Some(data) = strings.arrow(block, &[])
+        {
+            return Column { data, nulls: None, lists: None };
+        }
+        let values = arrow_select::take::take(dictionary.values(), dictionary.keys(), None);
+        return convert(&values.expect("a block's values fit one array"), target, strings);
+    }
+    let data = match (target.data_type, target.multi_value || block.null_count() > 0) {
+        (DataType::Int, false) => Data::I32(block.as_primitive::<Int32Type>().values().to_vec()),
+        (DataType::Long, false) => Data::I64(block.as_primitive::<Int64Type>().values().to_vec()),
+        (DataType::Timestamp, false) => Data::I64(block.as_primitive::<TimestampMillisecondType>().values().to_vec()),
+        (DataType::Float, false) => Data::F32(block.as_primitive::<Float32Type>().values().to_vec()),
+        (DataType::Double, false) => Data::F64(block.as_primitive::<Float64Type>().values().to_vec()),
+        _ => {
+            let column = transform::arrow::column(block, target);
+            return if target.is_strings() { Column { data: strings.column(column.data), ..column } } else { column };
+        }
+    };
+    Column { data, nulls: None, lists: None }
 }

@@ -22,7 +22,9 @@ class SingleNode(Cluster):
 
     def up(self, **env):
         with self.log.open("w") as log:
-            self.process = subprocess.Popen([self.binary, "start", *self.flags], env=self.env | env, stdout=log, stderr=log)
+            self.process = subprocess.Popen(
+                [self.binary, "start", *self.flags], env=self.env | env, stdout=log, stderr=log
+            )
         wait_for("the node", lambda: self.request("broker-1", "/health"))
 
     def down(self):
@@ -41,7 +43,9 @@ def field(name, kind):
 class Table:
     """Every table has the primary key `id` and the time column `ts`. In SQL, `@` stands for its name."""
 
-    def __init__(self, cluster, columns=(), stream=(), index=(), replicas=1, partitions=1, kafka=None, backlog=(), **more):
+    def __init__(
+        self, cluster, columns=(), stream=(), index=(), replicas=1, partitions=1, kafka=None, backlog=(), **more
+    ):
         self.cluster, self.kafka, self.name = cluster, kafka or shared_kafka(), f"t{uuid.uuid4().hex[:8]}"
         self.topic = self.kafka.create_topic(partitions)
         self.producer = self.kafka.producer()
@@ -51,7 +55,9 @@ class Table:
             "primaryKeyColumns": ["id"],
             "enableColumnBasedNullHandling": True,
             "dimensionFieldSpecs": [field(*column) for column in {"id": "LONG", "v": "LONG", **dict(columns)}.items()],
-            "dateTimeFieldSpecs": [{"name": "ts", "dataType": "LONG", "format": "EPOCH|MILLISECONDS", "granularity": "1:MILLISECONDS"}],
+            "dateTimeFieldSpecs": [
+                {"name": "ts", "dataType": "LONG", "format": "EPOCH|MILLISECONDS", "granularity": "1:MILLISECONDS"}
+            ],
         }
         self.stream = self.kafka.stream_configs(self.topic, {key: str(value) for key, value in dict(stream).items()})
         self.config = {
@@ -89,24 +95,32 @@ class Table:
         wait_for(f"{sql} to return {str(expected)[:500]}", matches, 60)
 
     def partitions(self, columns):
-        return self.rows(f"SELECT {columns} FROM system.partitions WHERE table_name LIKE '@%' LIMIT 100")
+        return self.rows(f"SELECT {columns} FROM system.partitions WHERE table_name = '@' LIMIT 100")
 
     def segments(self, columns='"rows"'):
-        found = self.rows(f"SELECT name, {columns} FROM system.segments WHERE table_name LIKE '@%' LIMIT 10000")
+        found = self.rows(f"SELECT name, {columns} FROM system.segments WHERE table_name = '@' LIMIT 10000")
         return [row[1:] for row in sorted(found, key=lambda row: int(row[0].split("__")[2]))]
 
     def await_stall(self, reason):
-        self.expect(f"SELECT count(*) FROM system.partitions WHERE table_name LIKE '@%' AND error LIKE '%{reason}%'", [[1]])
+        self.expect(
+            f"SELECT count(*) FROM system.partitions WHERE table_name = '@' AND error LIKE '%{reason}%'", [[1]]
+        )
 
     def catch_up(self):
         end = self.kafka.end_offset(self.topic)
-        self.expect("SELECT DISTINCT current_offset, state FROM system.partitions WHERE table_name LIKE '@%'", [[end, "consuming"]])
+        self.expect(
+            "SELECT DISTINCT current_offset, state FROM system.partitions WHERE table_name = '@'",
+            [[end, "consuming"]],
+        )
         return end
 
     def commit(self):
         end = self.catch_up()
         self.call("/tables/@/forceCommit")
-        self.expect("SELECT DISTINCT committed_offset, consuming_rows FROM system.partitions WHERE table_name LIKE '@%'", [[end, 0]])
+        self.expect(
+            "SELECT DISTINCT committed_offset, consuming_rows FROM system.partitions WHERE table_name = '@'",
+            [[end, 0]],
+        )
 
     def metric(self, name):
         metrics = self.cluster.request("server-1", "/metrics")

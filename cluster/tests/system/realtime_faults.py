@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Kills servers, controllers and Kafka with SIGKILL while a transactional producer writes numbered rows.
 
-Three tables of two replicas get the same rows: one appends, one upserts and counts, one deduplicates. Every answer during
-the run is checked. At the end each replica must hold exactly what an independent consumer reads from Kafka.
+Three tables of two replicas get the same rows: one appends, one upserts and counts, one deduplicates. Every answer
+is checked. At the end each replica must hold exactly what an independent consumer reads from Kafka.
 """
 
 import argparse
@@ -17,15 +17,15 @@ from concurrent.futures import ThreadPoolExecutor
 
 from clusters import Playground, wait_for
 from confluent_kafka import Consumer, KafkaException, TopicPartition
-from kafka_fixture import Kafka
 from consumer_fixture import ROWS, Table
+from kafka_fixture import Kafka
 
 PARTITIONS, KEYS, TRANSACTION_ROWS = 3, 600, 150
 COLUMNS = {"n": "LONG", "aborted": "INT"}
 
 
 class Load:
-    """Row `v` has the key `v % KEYS` in the upsert table, and the key `v` in the others. The dedup table gets it twice."""
+    """Row `v` has the key `v % KEYS` in the upsert table and `v` in the others. The dedup table gets it twice."""
 
     def __init__(self, cluster, kafka, seed):
         shared = {"replicas": 2, "partitions": PARTITIONS, "kafka": kafka, "index": {"sortedColumn": ["id"]}}
@@ -77,7 +77,9 @@ class Load:
                 self.counts["answers checked"] += 1
 
     def committed_numbers(self):
-        consumer = Consumer({**self.kafka.client, "group.id": "truth", "enable.partition.eof": True, "enable.auto.commit": False})
+        consumer = Consumer(
+            {**self.kafka.client, "group.id": "truth", "enable.partition.eof": True, "enable.auto.commit": False}
+        )
         consumer.assign([TopicPartition(self.append.topic, partition, 0) for partition in range(PARTITIONS)])
         numbers, deadline = [], time.monotonic() + 120
         ends = {partition: self.kafka.end_offset(self.append.topic, partition) for partition in range(PARTITIONS)}
@@ -111,7 +113,7 @@ def run(gamay, kills, seed):
         load = Load(cluster, kafka, seed)
         load.transact(KEYS, abort=False)
         # From here on every replica has every key.
-        load.upsert.expect("SELECT sum(\"rows\") FROM system.segments WHERE table_name LIKE '@%'", [[KEYS]])
+        load.upsert.expect("SELECT sum(\"rows\") FROM system.segments WHERE table_name = '@'", [[KEYS]])
         load.await_replicas()
         workers = [pool.submit(load.produce), pool.submit(load.check_answers)]
         try:
@@ -126,7 +128,9 @@ def run(gamay, kills, seed):
                     kafka.kill()
                     kafka.start()
                 else:
-                    victim = wait_for("a leader", cluster.leader) if number % 6 == 3 else choice.choice(cluster.named(kind))
+                    victim = (
+                        wait_for("a leader", cluster.leader) if number % 6 == 3 else choice.choice(cluster.named(kind))
+                    )
                     cluster.signal([victim], signal.SIGKILL)
                     # Some outages outlast a few seals and the server's lease.
                     time.sleep(6 if number % 20 == 10 else choice.uniform(0, 1))

@@ -35,7 +35,9 @@ def test_a_late_row_loses_and_is_counted_and_dropped_or_flagged(args):
     with SingleNode(args.gamay) as node:
         for config, stored in cases:
             table = Table(node, {"late": "BOOLEAN"}, backlog=messages, upsertConfig={"mode": "FULL", **config})
-            assert not [unused for unused in table.created["unusedSettings"] if unused["key"].startswith(("upsert", "primary"))], table.created
+            assert not [
+                unused for unused in table.created["unusedSettings"] if unused["key"].startswith(("upsert", "primary"))
+            ], table.created
             for step in (table.catch_up, table.commit):
                 step()
                 table.expect(LATEST, [[1, 2], [2, 3]])
@@ -64,9 +66,16 @@ def test_partial_strategies_dedup_and_refused_configs(args):
         table.schema["dimensionFieldSpecs"].insert(0, field("added", "INT"))
         table.call("/schemas/@", table.schema, "PUT")
         table.send(row("k", 3, added=7), row("k", 4))
-        table.expect(f"SELECT ts, added, {', '.join(columns)} FROM @", [[4, 7, *(merged for _, _, merged in updates.values())]])
+        table.expect(
+            f"SELECT ts, added, {', '.join(columns)} FROM @", [[4, 7, *(merged for _, _, merged in updates.values())]]
+        )
 
-        dedup = Table(node, index={"sortedColumn": ["v"]}, dedupConfig={"metadataTTL": 100}, backlog=[row(1, 0, 9), row(1, 1, 8), row(2, 90, 7)])
+        dedup = Table(
+            node,
+            index={"sortedColumn": ["v"]},
+            dedupConfig={"metadataTTL": 100},
+            backlog=[row(1, 0, 9), row(1, 1, 8), row(2, 90, 7)],
+        )
         dedup.commit()
         node.restart()
         dedup.send(row(1, 91, 6), row(3, 150, 5), row(2, 151, 4), row(1, 152, 3))
@@ -85,7 +94,9 @@ def test_partial_strategies_dedup_and_refused_configs(args):
 def test_a_deleted_key_stays_deleted_when_segments_go_and_the_node_restarts(args):
     with SingleNode(args.gamay) as node:
         messages = [row(1, 1, 1), row(2, 1, 1), row(1, 5, gone=True), row(2, 2, 2), row(1, 3, 3), row(2, 3, 3)]
-        table = Table(node, {"gone": "BOOLEAN"}, {ROWS: 2}, backlog=messages, upsertConfig={"deleteRecordColumn": "gone"})
+        table = Table(
+            node, {"gone": "BOOLEAN"}, {ROWS: 2}, backlog=messages, upsertConfig={"deleteRecordColumn": "gone"}
+        )
         table.expect("SELECT committed_offset, consuming_rows FROM system.partitions", [[6, 0]])
         [first], [with_marker], _ = table.segments("name")
         assert "would bring back" in refusal(lambda: table.call(f"/segments/@_REALTIME/{with_marker}", method="DELETE"))
@@ -156,7 +167,9 @@ def test_every_answer_has_each_key_once_and_ties_go_to_the_later_offset_on_all_r
         assert answers >= 5 and len(table.segments()) >= 5
         assert table.rows("SELECT max(v), min(n) FROM @") == [[-rounds, rounds]]
         assert table.rows("SELECT DISTINCT v FROM @") == [[-rounds]]
-        on_each_replica(cluster, table, "SELECT v, count(*), sum(n) FROM @ GROUP BY v", [[-rounds, keys, keys * rounds]])
+        on_each_replica(
+            cluster, table, "SELECT v, count(*), sum(n) FROM @ GROUP BY v", [[-rounds, keys, keys * rounds]]
+        )
 
 
 def test_replicas_that_ran_past_the_sealed_offset_apply_each_increment_once(args):

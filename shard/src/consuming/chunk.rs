@@ -89,6 +89,12 @@ impl Chunk {
         read_column(self.layout.position(&spec.name).map(column), spec, self.rows_per_block(), &rows)
     }
 
+    /// A column of a full block, if it can be decoded in bulk.
+    pub fn read_block(&self, spec: &ColumnSpec) -> Result<Option<ArrayRef>> {
+        let at = self.layout.position(&spec.name).filter(|_| self.arrays.is_empty());
+        at.map_or(Ok(None), |at| crate::exec::read_block::first_block(self.encoded(at)))
+    }
+
     fn unencoded(&self, at: usize) -> ColumnHandle {
         let (ty, array) = (type_of(&self.layout.columns[at]), self.arrays[at].clone());
         ColumnHandle { ty, has_nulls: array.null_count() > 0, kind: ColumnKind::Arrays([array].into()) }

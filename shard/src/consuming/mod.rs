@@ -160,6 +160,16 @@ impl ConsumingSnapshot {
         self.take_columns(columns, &rows.collect::<Vec<u32>>())
     }
 
+    /// One column of a range of rows. A whole block is fastest, and may come as an Arrow dictionary with `Int32` keys.
+    pub fn read_block(&self, column: &ColumnSpec, rows: Range<u32>) -> Result<ArrayRef> {
+        if let Some((chunk, _)) = self.chunks.iter().find(|(chunk, _)| chunk.range == rows)
+            && let Some(array) = chunk.read_block(column)?
+        {
+            return Ok(array);
+        }
+        Ok(self.read_columns(std::slice::from_ref(column), rows)?.remove_column(0))
+    }
+
     /// All columns of some rows, in the order given.
     pub fn take(&self, rows: &[u32]) -> Result<RecordBatch> {
         self.take_columns(&self.layout.columns, rows)

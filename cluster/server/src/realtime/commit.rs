@@ -169,7 +169,7 @@ fn build(partition: &Partition, segment: &OpenSegment, end: u64, rows: &Sealed) 
     };
     let footer = writer.write::<Error>(&path, |column, range| {
         check_pending()?;
-        Ok(rows.snapshot.read_columns(std::slice::from_ref(column), range)?.remove_column(0))
+        Ok(rows.snapshot.read_block(column, range)?)
     })?;
     crash_point::reached("commit.built");
 

@@ -23,7 +23,7 @@ const SHARD: Layers = &[
     &["exec::top_n"],
     &["exec::star_tree"],
     &["exec::driver"],
-    &["consuming", "exec::read"],
+    &["consuming", "exec::read", "exec::read_block"],
 ];
 
 const SQL: Layers = &[

@@ -37,6 +37,7 @@ pub(crate) mod loads;
 pub(crate) mod nulls;
 pub(crate) mod ranks;
 pub(crate) mod read;
+pub(crate) mod read_block;
 pub(crate) mod room;
 pub(crate) mod runs;
 pub mod selection;

@@ -124,7 +124,7 @@ impl ReadQueue for SyncReads {
 }
 
 /// Reads through the buffer pool on this thread.
-fn fetch<T>(get: impl Fn(&Slice<'_>) -> Result<Fetched<T>>) -> Result<T> {
+pub(super) fn fetch<T>(get: impl Fn(&Slice<'_>) -> Result<Fetched<T>>) -> Result<T> {
     let slice = Slice { shard: 0, until: Instant::now(), task: 0, inbox: Inbox::nowhere(), reads: &SyncReads };
     let mut requested = false;
     loop {
