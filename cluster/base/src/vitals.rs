@@ -96,7 +96,7 @@ pub fn record_request(class: u32, started: Instant) {
     if let Some(percent) = *SLOWDOWN_PERCENT {
         let slowed = started.elapsed() * (100 + u32::from(percent)) / 100;
         while started.elapsed() < slowed {
-            std::thread::yield_now();
+            std::hint::spin_loop();
         }
     }
     REQUESTS.record(None, class, started);

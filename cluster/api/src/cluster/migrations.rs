@@ -16,7 +16,12 @@ use serde_json::{Value, json};
     responses((status = 200, description = "`{\"jobId\", \"hosts\", \"waves\", \"warnings\"}`"),
     (status = 404, description = "no such instance or tenant"), (status = 409, description = "impossible; the error names the remedy")))]
 pub(super) async fn start(cluster: Cluster, request: Request) -> Result<Json<Value>, ApiError> {
-    let request = receive::json(request, cluster.app.limits.document).await?;
+    let body: Value = receive::json(request, cluster.app.limits.document).await?;
+    if body.get("mode").is_none() {
+        return Err(ApiError::bad_request("mode is missing; use in-place or out-of-place"));
+    }
+    let request =
+        serde_json::from_value(body).map_err(|error| ApiError::bad_request(format!("invalid body: {error}")))?;
     cluster.transact_with_gate(move |gate| migration::start(&gate, &request)).await
 }
 

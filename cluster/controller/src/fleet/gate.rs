@@ -220,8 +220,9 @@ impl<'a> Gate<'a> {
         for (table, set) in self.sets.of(node.id) {
             let replication = table.replication.min(set.servers.len());
             let (cause, required) = match self.settings.min_available_replicas {
-                _ if replication <= 1 && (waivers.downtime || waivers.drain) => continue,
-                _ if replication <= 1 => (Cause::SoleReplica, 1),
+                _ if set.servers.len() == 1 && (waivers.downtime || waivers.drain) => continue,
+                _ if set.servers.len() == 1 => (Cause::SoleReplica, 1),
+                _ if replication == 1 => (Cause::Replicas, 1),
                 min @ 1.. => (Cause::Replicas, min.unsigned_abs()),
                 down => (Cause::Replicas, replication.saturating_sub(down.unsigned_abs()).max(1)),
             };

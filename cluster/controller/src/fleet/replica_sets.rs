@@ -86,7 +86,12 @@ impl ReplicaSets {
             grouped.entry(servers).or_default().segments.push((segment.ordinal, segment.generation));
         }
         for partition in table.stream().partitions() {
-            grouped.entry(state.consumers(id, partition.id)).or_default().partitions.push(partition.id);
+            let set = grouped.entry(state.consumers(id, partition.id)).or_default();
+            set.partitions.push(partition.id);
+            // Consumers serve the latest segment from memory until they have loaded it.
+            if let Some((latest, _)) = table.stream().committed(partition.id).next_back() {
+                set.segments.retain(|(ordinal, _)| *ordinal != latest);
+            }
         }
         grouped.entry(inputs.2.as_slice()).or_default();
         let mut sets = Vec::new();

@@ -66,8 +66,11 @@ impl World {
 
     fn add_table(&mut self, replicas: &[Vec<NodeId>], realtime: bool) {
         let table = TableIncarnation(self.state.tables().len() as u64 + 1);
-        let name = format!("t{table}_{}", if realtime { "REALTIME" } else { "OFFLINE" });
-        let config = json!({"tableName": name, "segmentsConfig": {"replication": replicas[0].len()}}).to_string();
+        let kind = if realtime { "REALTIME" } else { "OFFLINE" };
+        let name = format!("t{table}_{kind}");
+        let config =
+            json!({"tableName": name, "tableType": kind, "segmentsConfig": {"replication": replicas[0].len()}})
+                .to_string();
         self.json(json!({"createTable": {"name": name, "schema": "s", "document": config}}));
         let mut assign = Assign { table, if_version: 0, slots: Vec::new(), segments: Vec::new() };
         for (id, servers) in (0..).zip(replicas) {
@@ -289,4 +292,24 @@ fn jobs_keep_their_locks_children_and_claims_through_a_snapshot() {
     assert!(!world.state.topology().is_claimed(NodeId(1)));
     world.transact(rival).unwrap();
     assert!(matches!(world.transact(|changes| changes.signal("a", Signal::Retry)), Err(Rejection::Locked { .. })));
+}
+
+#[test]
+fn a_stored_migration_continues_and_pauses_when_it_is_abandoned() {
+    let (mut world, stored) = (World::small(), include_str!("migration-format-1.jsonl").lines().map(str::as_bytes));
+    let chunks: Vec<_> = world.state.encode().chain(stored.clone().map(<[u8]>::to_vec)).collect();
+    world.state = State::decode(chunks.iter().map(Vec::as_slice)).unwrap();
+    assert!(stored.into_iter().all(|chunk| world.state.encode().any(|encoded| encoded == chunk)));
+    let request = serde_json::from_value(json!({"executor": "e"})).unwrap();
+    assert_eq!(migration::executor::take(world.gate().context(), "m", &request).unwrap().1[0].token, "1-1-2");
+
+    let mut engine = crate::jobs::Engine::new(vec![Box::new(FleetRunner::new(Arc::default(), Arc::default()))]);
+    for minute in 0..20 {
+        world.now_ms = minute * 60_000;
+        assert_eq!(world.state.topology().is_claimed(NodeId(1)), minute < 18, "minute {minute}");
+        for changes in engine.step(Context::new(&world.state, &world.observed, world.now_ms)) {
+            world.apply(Body::Transaction(changes)).unwrap();
+        }
+    }
+    assert_eq!(world.state.jobs().get("m").unwrap().status, JobStatus::Paused);
 }

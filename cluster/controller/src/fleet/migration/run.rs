@@ -13,6 +13,9 @@ use crate::jobs::StepResult;
 
 /// Keeps a transaction within the size of a log entry.
 const HOSTS_PER_STEP: usize = 150;
+/// A job's claims do not expire, so an abandoned migration must give its hosts back.
+const ABANDONED_MS: i64 = 15 * 60 * 1000;
+const NO_EXECUTOR: &str = "waiting for an executor, such as `gamay migrate work`";
 
 pub(in crate::fleet) fn step(
     gate: &Gate<'_>,
@@ -55,6 +58,11 @@ impl Migration<'_> {
         let (status, message) = if let Some(host) = self.in_phase(Phase::Failed).next() {
             let remedy = "run `gamay migrate retry`, `resume`, `skip` or `rollback`";
             (JobStatus::Halted, format!("{} failed: {}; {remedy}", host.name(state), host.progress.message))
+        } else if self.is_abandoned(gate.context.now_ms) {
+            (
+                JobStatus::Paused,
+                "no executor took a step; continue with `gamay migrate resume --exec COMMAND`".to_owned(),
+            )
         } else if done == total {
             (ending, self.summary())
         } else {
@@ -64,6 +72,11 @@ impl Migration<'_> {
         if status != job.status {
             changes.set_status(&job.id, status, message);
         }
+    }
+
+    fn is_abandoned(&self, now_ms: i64) -> bool {
+        let active_ms = self.hosts.iter().map(|host| host.progress.since_ms).fold(self.job.updated_ms, i64::max);
+        self.job.message.contains(NO_EXECUTOR) && now_ms - active_ms > ABANDONED_MS
     }
 
     /// Commands that are running keep their claims until they end.
@@ -142,9 +155,7 @@ impl Migration<'_> {
         let blocked = || claim.and_then(|(claim, node)| claims::waiting_for(gate, claim, node));
         let detail = match phase {
             Phase::Draining => blocked(),
-            Phase::Offered => {
-                blocked().or_else(|| Some("waiting for an executor, such as `gamay migrate work`".to_owned()))
-            }
+            Phase::Offered => blocked().or_else(|| Some(NO_EXECUTOR.to_owned())),
             Phase::Running => host.progress.executor.as_ref().map(|executor| format!("executor {executor}")),
             Phase::Returning if self.options.mode == Mode::OutOfPlace => {
                 Some("waiting for its replacement to join".to_owned())
