@@ -5,6 +5,7 @@
 # make test-realtime 100 kills of servers, controllers and Kafka during ingestion
 # make test-cluster every fault under load: processes, S3 outage, network partitions
 # make test-memory  every function at extreme arguments under a memory limit: [DURATION=600] [ARGS="--seed N"]
+# make test-fleet   rebalances and migrations under load
 # make test-crate   the tests of one crate: CRATE=cluster-catalog [TESTS=--lib] [ARGS=name]
 # make pgo          release binaries with profile-guided optimisation, for the three targets below
 # make deb          target/debian/gamay_VERSION.deb: binary, systemd unit, manual pages, completions
@@ -96,6 +97,11 @@ test-realtime: dev $(VENV)/ready
 	@sh .ci/packages test
 	cargo test --locked --workspace --lib ten_million_keys -- --ignored --nocapture
 	$(VENV)/bin/python cluster/tests/system/realtime_faults.py --gamay $(GAMAY_DEV) --kills $(KILLS) $(ARGS)
+
+.PHONY: test-fleet
+test-fleet: dev $(VENV)/ready
+	@sh .ci/packages test
+	$(VENV)/bin/python cluster/tests/system/fleet_operations.py --gamay $(GAMAY_DEV) $(ARGS)
 
 $(TARGET)/seaweedfs/bin/weed:
 	@command -v micromamba >/dev/null || { echo "gamay: install micromamba, or SeaweedFS and set WEED=/path/to/weed" >&2; exit 1; }

@@ -1,11 +1,14 @@
 //! A controller's work: supervising while it leads, and pushing segments in the order of a real push.
 
+use std::sync::{Arc, Mutex};
+
 use cluster_catalog::command::{AbortPush, PurgeTombstones, PushSegments, ReserveSegments};
 use cluster_catalog::jobs::Op;
 use cluster_catalog::state::{Subject, deep_store_key};
 use cluster_catalog::topology::TopologyChange;
 use cluster_catalog::{Body, NewSegment, Outcome, PushMode, State};
 use cluster_controller::distribution::rule::{Readiness, readiness};
+use cluster_controller::fleet::{FleetRunner, Probes, Reading};
 use cluster_controller::jobs::{Context, Engine};
 use cluster_controller::rebalance;
 use cluster_controller::supervisor::Supervisor;
@@ -15,6 +18,7 @@ use cluster_server::replica::plan::ReplicaId;
 use cluster_types::{NodeId, OperationId, TableIncarnation};
 use serde_json::json;
 
+use crate::cluster::Cluster;
 use crate::trace::Checked;
 use crate::world::{Bug, World};
 
@@ -27,6 +31,7 @@ pub struct Controller {
     supervisor: Option<(u64, Supervisor, Engine)>,
     /// Tickets of the supervisor's last step.
     proposed: Vec<u64>,
+    probes: Arc<Mutex<Probes>>,
     pub push: Option<Push>,
 }
 
@@ -51,7 +56,7 @@ enum Stage {
 
 impl Controller {
     pub fn start(id: NodeId) -> Controller {
-        Controller { id, supervisor: None, proposed: Vec::new(), push: None }
+        Controller { id, supervisor: None, proposed: Vec::new(), probes: Arc::default(), push: None }
     }
 
     pub fn step(&mut self, world: &mut World, state: &State, observed: &Observed) {
@@ -65,9 +70,8 @@ impl Controller {
         let Some(term) = cluster.leading_term(self.id).filter(|_| self.proposed.is_empty()) else { return };
         let now = cluster.monotonic_ms(self.id);
         self.supervisor.take_if(|(led, ..)| *led != term);
-        let (_, supervisor, engine) = self
-            .supervisor
-            .get_or_insert_with(|| (term, Supervisor::new(self.id, now), Engine::new(rebalance::runners())));
+        let (_, supervisor, engine) =
+            self.supervisor.get_or_insert_with(|| (term, Supervisor::new(self.id, now), engine(&self.probes)));
         for node in state.topology().nodes().filter(|node| cluster.reaches(self.id, node.id)) {
             supervisor.renew(node.id, now);
         }
@@ -76,6 +80,7 @@ impl Controller {
             self.proposed.push(cluster.submit(self.id, Some(Body::Topology(change))));
         }
         let wall_ms = cluster.now as i64 + cluster.node(self.id).clock.wall_offset_ms;
+        answer_probes(cluster, self.id, &mut self.probes.lock().unwrap(), wall_ms, world.bad_build);
         for changes in engine.step(Context::new(state, observed, wall_ms)) {
             let assigns = changes.ops.iter().any(|op| matches!(op, Op::Command(_)));
             cluster.note(if assigns { "job assigns" } else { "job" }, format!("{changes:?}"));
@@ -119,6 +124,25 @@ impl Controller {
             world.cluster.submit(self.id, Some(Body::PurgeTombstones(PurgeTombstones { ids })));
         }
         Ok(())
+    }
+}
+
+fn engine(probes: &Arc<Mutex<Probes>>) -> Engine {
+    let mut runners = rebalance::runners();
+    runners.push(Box::new(FleetRunner::new(Arc::default(), probes.clone())));
+    Engine::new(runners)
+}
+
+fn answer_probes(cluster: &Cluster, leader: NodeId, probes: &mut Probes, wall_ms: i64, bad_build: bool) {
+    probes.voters = cluster.status(leader).unwrap().voters;
+    for probe in probes.take(wall_ms) {
+        let reading = cluster.state(probe.node).filter(|_| cluster.reaches(leader, probe.node)).map(|state| {
+            let (mut reading, boots) = (Reading::default(), cluster.node(probe.node).boots);
+            (reading.vitals.applied_index, reading.vitals.started_ms) = (state.applied_index(), boots as i64);
+            reading.vitals.logs.extend((bad_build && boots > 1).then(|| (format!("ERROR on {}", probe.node), 1)));
+            reading
+        });
+        probes.answer(probe, reading);
     }
 }
 

@@ -14,6 +14,7 @@ mod disk;
 mod faults;
 mod history;
 mod invariants;
+mod migration;
 mod network;
 mod node;
 mod rebalance;

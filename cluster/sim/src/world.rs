@@ -24,6 +24,8 @@ pub enum Bug {
 pub struct World {
     pub cluster: Cluster,
     pub bug: Option<Bug>,
+    /// Whether restarted nodes log a new kind of error.
+    pub bad_build: bool,
     /// The intact segment files on each node's disk.
     pub files: BTreeSet<(ReplicaId, NodeId)>,
     /// `None` without a shared deep store.
@@ -50,6 +52,7 @@ impl World {
             files,
             deep_store,
             deep_store_down_until: 0,
+            bad_build: false,
             open,
             once_loaded,
             staged_by,

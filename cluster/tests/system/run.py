@@ -24,6 +24,7 @@ import environments
 import file_formats
 import file_loads
 import full_disk
+import maintenance
 import memory_limit
 import monitoring
 import packages
@@ -59,7 +60,7 @@ passed, failed, skipped = 0, 0, 0
 for module in (quickstart, documents, prompt, clients, superset, console, console_cluster, doors, random_sql, random_requests, storage,
                file_formats, file_loads, remote_files, consuming_segments, upserts,
                realtime_operations, realtime_cluster,
-               memory_limit, monitoring, rebalance,
+               maintenance, memory_limit, monitoring, rebalance,
                security, security_protocols, environments, full_disk, cluster_manual, cluster_faults, quic_protocol, packages,
                stream_scenarios, stream_formats, stream_embedded):
     for name, test in list(vars(module).items()):
