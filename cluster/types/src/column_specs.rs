@@ -77,7 +77,8 @@ impl TableConfig {
             }
         }
         for key in ["upsertConfig", "dedupConfig", "task"] {
-            if self.other.get(key).is_some_and(|v| !v.is_null()) {
+            let is_used = key != "task" && self.has_primary_key_index();
+            if !is_used && self.other.get(key).is_some_and(|v| !v.is_null()) {
                 notes.push(format!("{key} is kept in the config and not acted on"));
             }
         }
