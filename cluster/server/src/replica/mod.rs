@@ -86,7 +86,14 @@ impl Replicas {
         });
         let loads = replicas.step();
         let assigned: Vec<_> = loads.iter().map(|(replica, _)| replica).collect();
-        Server::open_all(&assigned, |replica| replicas.finish(replica, replicas.open_local(replica, false)));
+        Server::open_all(&assigned, |replica| {
+            // A segment that was assigned while this server was down is not here yet. Only a failed retry is an error.
+            let opened = replicas.open_local(replica, false).map_err(|error| error_chain(&error));
+            if let Err(reason) = &opened {
+                tracing::warn!(segment = %replica.name, %reason, "a segment has no usable local copy yet");
+            }
+            replicas.record_load(replica, opened);
+        });
         reports::record(&replicas.observed, replicas.node, Arc::default());
         replicas.publish();
         reports::serve(&**link, replicas.report.subscribe());
@@ -230,6 +237,10 @@ impl Replicas {
             let table = self.catalog.borrow().table(replica.id.0).map(|table| table.name.clone()).unwrap_or_default();
             tracing::error!(%table, segment = %replica.name, %reason, "a segment cannot be served");
         }
+        self.record_load(replica, outcome);
+    }
+
+    fn record_load(&self, replica: &Replica, outcome: Result<Arc<SegmentHandle>, String>) {
         // Held while the handle is added, so that a report of damage cannot come in between.
         let mut reconciler = lock(&self.reconciler);
         let outcome = outcome.map(|handle| self.set_handle(replica.id, Some(handle)));
