@@ -153,7 +153,8 @@ def freshness(gamay: str, seconds: float, rate: int) -> dict[str, float]:
     """Milliseconds from produce() until a query returns the event. `rate` other events a second cause four commits."""
     kafka = shared_kafka()
     topic, producer = kafka.create_topic(), kafka.producer(settings={"linger.ms": 0})
-    load, delays = events(0, int(rate * seconds)), []
+    load = events(0, int(rate * seconds))
+    delays: list[float] = []
 
     def send_load() -> None:
         for number, event in enumerate(load):
