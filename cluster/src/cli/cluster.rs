@@ -18,6 +18,8 @@ enum ClusterCommand {
     Status(CommonArgs),
     /// Remove a node for good; other servers take over its replicas at once
     Remove(RemoveArgs),
+    /// End an upgrade: turn on the new features; older versions cannot run afterwards
+    Finalize(FinalizeArgs),
     Token(super::join_token::JoinTokenArgs),
 }
 
@@ -58,10 +60,20 @@ struct RemoveArgs {
     common: CommonArgs,
 }
 
+#[derive(Debug, clap::Args)]
+struct FinalizeArgs {
+    /// Check that every node is upgraded and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
 pub(super) fn run(args: ClusterArgs) -> Result<()> {
     match args.command {
         ClusterCommand::Status(args) => args.show("/cluster/status", print_status),
         ClusterCommand::Remove(args) => remove(args),
+        ClusterCommand::Finalize(args) => finalize(args),
         ClusterCommand::Token(args) => super::join_token::run(args),
     }
 }
@@ -86,6 +98,13 @@ fn remove(args: RemoveArgs) -> Result<()> {
     let path = format!("/instances/{}?dryRun={}&force={}", encode(&args.instance), args.dry_run, args.force);
     let answer = Client::controller(&args.common.controller)?.delete(&path)?.success()?;
     items(&answer["warnings"]).for_each(|warning| eprintln!("warning: {}", text(warning)));
+    println!("{}", if args.common.json { format!("{answer:#}") } else { text(&answer["status"]) });
+    Ok(())
+}
+
+fn finalize(args: FinalizeArgs) -> Result<()> {
+    let path = format!("/cluster/finalize?dryRun={}", args.dry_run);
+    let answer = Client::controller(&args.common.controller)?.post(&path, &Value::Null)?.success()?;
     println!("{}", if args.common.json { format!("{answer:#}") } else { text(&answer["status"]) });
     Ok(())
 }

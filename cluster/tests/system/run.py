@@ -44,6 +44,7 @@ import stream_embedded
 import stream_formats
 import stream_scenarios
 import superset
+import upgrades
 import upserts
 
 parser = argparse.ArgumentParser()
@@ -59,7 +60,7 @@ args.debian = args.debian and os.path.abspath(args.debian)
 passed, failed, skipped = 0, 0, 0
 for module in (quickstart, documents, prompt, clients, superset, console, console_cluster, doors, random_sql, random_requests, storage,
                file_formats, file_loads, remote_files, consuming_segments, upserts,
-               realtime_operations, realtime_cluster,
+               realtime_operations, realtime_cluster, upgrades,
                maintenance, memory_limit, monitoring, rebalance,
                security, security_protocols, environments, full_disk, cluster_manual, cluster_faults, quic_protocol, packages,
                stream_scenarios, stream_formats, stream_embedded):

@@ -3,6 +3,7 @@
 mod catalog;
 mod context;
 pub(crate) mod directory;
+mod finalize;
 mod jobs;
 mod maintenance;
 mod migrations;
@@ -38,6 +39,7 @@ pub(crate) fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(migrations::heartbeat))
         .routes(routes!(migrations::report))
         .routes(routes!(catalog::show))
+        .routes(routes!(finalize::finalize))
         .routes(routes!(tenants::create, tenants::update))
         .routes(routes!(tenants::delete))
         .merge(rebalance::routes())

@@ -1,6 +1,7 @@
 //! Connects the controller to the cluster: drives the supervisor and the periodic tasks, and serves operators.
 
 mod admin;
+mod feature_level;
 mod fleet;
 mod jobs;
 mod metrics;
@@ -49,6 +50,7 @@ impl Coordinator {
             fleet: Default::default(),
             tasks: Default::default(),
         });
+        coordinator.serve_feature_level();
         coordinator.serve_probes();
         coordinator.serve_tasks();
         coordinator
