@@ -61,7 +61,8 @@ fn documents_and_segments_go_to_the_selected_database() {
 }
 
 /// These describe the whole cluster, and need access to all tables.
-const CLUSTER_WIDE: [&str; 4] = ["/metrics", "/cluster/catalog", "/cluster/status", "/safety/zoneLoss"];
+const CLUSTER_WIDE: [&str; 5] =
+    ["/metrics", "/cluster/export", "/cluster/catalog", "/cluster/status", "/safety/zoneLoss"];
 
 #[test]
 fn no_route_reaches_a_table_of_another_database() {
