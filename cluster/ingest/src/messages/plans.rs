@@ -80,7 +80,7 @@ impl Kind {
             Kind::List(element) => &[(element, true), (Json, false), (Long, true)],
         };
         let field = |&(data_type, multi_value): &(DataType, bool)| {
-            let dimension_field_specs = vec![FieldJson::new("field", &data_type.to_string())];
+            let dimension_field_specs = vec![FieldJson::new("field", data_type.to_string())];
             let json = SchemaJson { schema_name: "message".to_owned(), dimension_field_specs, ..SchemaJson::default() };
             let plain = Schema::new(json).expect("every data type makes a valid column").columns()[0].clone();
             FieldSpec { name: name.to_owned(), multi_value, max_length: None, ..plain }
