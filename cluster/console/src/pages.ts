@@ -14,4 +14,5 @@ export const PAGES: readonly Page[] = [
   { id: "load", title: "Load", icon: "load", key: "l" },
   { id: "activity", title: "Activity", icon: "activity", key: "a" },
   { id: "cluster", title: "Cluster", icon: "cluster", key: "c" },
+  { id: "operations", title: "Operations", icon: "options", key: "o" },
 ];

@@ -16,6 +16,7 @@ const OTHERS = {
   load: lazy(async () => (await import("./load/page")).LoadPage),
   activity: lazy(async () => (await import("./activity/page")).ActivityPage),
   cluster: lazy(async () => (await import("./cluster/page")).ClusterPage),
+  operations: lazy(async () => (await import("./operations/page")).OperationsPage),
 };
 
 export function Shell() {
@@ -28,7 +29,7 @@ export function Shell() {
   }, [path, page]);
   const Other = OTHERS[page.id as keyof typeof OTHERS];
   return (
-    <div class="shell">
+    <div class="shell" onDragOver={allowFiles} onDropCapture={loadDropped}>
       <nav class="rail" aria-label="Pages">
         <a class="brand" href={link("query")} aria-label="Gamay"><Mark /><span>Gamay</span></a>
         <ul>
@@ -62,6 +63,20 @@ export function Shell() {
   );
 }
 
+function allowFiles(event: DragEvent): void {
+  if (event.dataTransfer?.types.includes("Files")) event.preventDefault();
+}
+
+/** Files dropped outside the drop zone go to the Load page too. */
+function loadDropped(event: DragEvent): void {
+  const files = [...(event.dataTransfer?.files ?? [])];
+  if (files.length === 0 || (event.target as Element).closest(".drop")) return;
+  event.preventDefault();
+  event.stopPropagation();
+  go("load");
+  void import("./load/queue").then(({ add }) => add(files, ""));
+}
+
 function Health() {
   const { value, error } = useLoaded(async () => ({ version: await version(), missing: await degraded() }), "version", 10_000);
   if (value?.missing && !error) return <p class="health warn" role="status" title={value.missing}><a href={link("tables")}>Data is missing</a></p>;
@@ -92,7 +107,7 @@ function ThemeButton() {
 function watchKeys(onHelp: () => void): () => void {
   let afterG = false;
   const onKey = (event: KeyboardEvent) => {
-    const digit = event.altKey && !event.ctrlKey && !event.metaKey ? /^Digit([1-5])$/.exec(event.code) : null;
+    const digit = event.altKey && !event.ctrlKey && !event.metaKey ? /^Digit([1-6])$/.exec(event.code) : null;
     if (digit) {
       event.preventDefault();
       return go(PAGES[Number(digit[1]) - 1]!.id);

@@ -17,6 +17,7 @@ import cluster_faults
 import cluster_manual
 import console
 import console_cluster
+import console_operations
 import consuming_segments
 import documents
 import doors
@@ -58,7 +59,7 @@ args.gamay, args.sample_data = os.path.abspath(args.gamay), os.path.abspath(args
 args.debian = args.debian and os.path.abspath(args.debian)
 
 passed, failed, skipped = 0, 0, 0
-for module in (quickstart, documents, prompt, clients, superset, console, console_cluster, doors, random_sql, random_requests, storage,
+for module in (quickstart, documents, prompt, clients, superset, console, console_cluster, console_operations, doors, random_sql, random_requests, storage,
                file_formats, file_loads, remote_files, consuming_segments, upserts,
                realtime_operations, realtime_cluster, upgrades,
                maintenance, memory_limit, monitoring, rebalance,

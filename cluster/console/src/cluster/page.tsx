@@ -1,5 +1,6 @@
 import { clusterStatus } from "../data/cluster";
 import { bytes, count, duration, instant } from "../data/format";
+import { claims } from "../data/jobs";
 import { nodes, type Node } from "../data/node";
 import { unusedOfCluster } from "../data/unused_settings";
 import { useLoaded } from "../ui/load";
@@ -15,6 +16,7 @@ export function ClusterPage() {
   const { samples, error } = useSamples();
   const found = useLoaded(nodes, "nodes", 10_000);
   const status = useLoaded(clusterStatus, "status", 2_000);
+  const claimed = useLoaded(claims, "claims", 2_000);
   const failure = error ?? status.error ?? found.error;
   const unused = useLoaded(unusedOfCluster, "unused", 10_000);
   const now = samples.at(-1)?.values ?? new Map<string, number>();
@@ -24,7 +26,8 @@ export function ClusterPage() {
       <header class="page-head"><h1>Cluster</h1></header>
       {failure && <Failure>{failure}</Failure>}
       <UnusedSettings settings={unused.value ?? []} />
-      {status.value && <Topology status={status.value} />}
+      {status.value && <Topology status={status.value} claims={claimed.value ?? []} />}
+      {claimed.error && <p class="muted">Maintenance claims are unavailable: {claimed.error}</p>}
       <h2 class="section">Processes</h2>
       {found.value?.map((node) => <NodeCard key={node.name} node={node} figures={status.value?.nodes.length === 1 ? now : undefined} />)}
       <h2 class="section">Shards of this node</h2>
@@ -45,6 +48,9 @@ export function ClusterPage() {
   );
 }
 
+/** The unit that the node uses in its own description. */
+const gibibytes = (size: number): string => `${(size / 2 ** 30).toFixed(2)} GiB`;
+
 function NodeCard({ node, figures }: { node: Node; figures: Map<string, number> | undefined }) {
   const facts = {
     Version: node.version,
@@ -63,7 +69,7 @@ function NodeCard({ node, figures }: { node: Node; figures: Map<string, number> 
       <h2>{node.name}</h2>
       <dl>{Object.entries(facts).map(([name, value]) => <div key={name}><dt>{name}</dt><dd>{value}</dd></div>)}</dl>
       <label class="memory">
-        <span>Memory <span class="muted">{bytes(node.memoryUsed)} of {bytes(node.memoryLimit)}</span></span>
+        <span>Memory <span class="muted">{gibibytes(node.memoryUsed)} of {gibibytes(node.memoryLimit)}</span></span>
         <meter min={0} max={node.memoryLimit} high={node.memoryLimit * 0.9} value={node.memoryUsed} />
       </label>
       <ul class="muted">{node.machine.map((line) => <li key={line}>{line}</li>)}</ul>

@@ -1,13 +1,14 @@
 import type { JSX } from "preact";
 import type { ClusterNode, ClusterStatus, TableHealth, ZoneLoss } from "../data/cluster";
-import { bytes, count, counted } from "../data/format";
+import { bytes, count, counted, duration } from "../data/format";
+import type { Claim } from "../data/jobs";
 import { Failure } from "../ui/notice";
 import "./topology.css";
 
 const TABLES_NAMED_MAX = 3;
 
 /** The nodes by zone, the cost of losing each zone, and the replicas of each table. */
-export function Topology({ status }: { status: ClusterStatus }): JSX.Element {
+export function Topology({ status, claims }: { status: ClusterStatus; claims: Claim[] }): JSX.Element {
   const zones = Object.entries(status.zones);
   const up = status.nodes.filter((node) => node.state === "up").length;
   return (
@@ -22,7 +23,7 @@ export function Topology({ status }: { status: ClusterStatus }): JSX.Element {
         {zones.map(([zone, loss]) => (
           <section key={zone} class="card cluster-zone" aria-label={`Zone ${zone}`}>
             <h2>Zone {zone}</h2>
-            <ul>{status.nodes.filter((node) => node.zone === zone).map((node) => <NodeRow key={node.id} node={node} />)}</ul>
+            <ul>{status.nodes.filter((node) => node.zone === zone).map((node) => <NodeRow key={node.id} node={node} claims={claims} />)}</ul>
             <LossCost loss={loss} />
           </section>
         ))}
@@ -32,7 +33,7 @@ export function Topology({ status }: { status: ClusterStatus }): JSX.Element {
   );
 }
 
-function NodeRow({ node }: { node: ClusterNode }): JSX.Element {
+function NodeRow({ node, claims }: { node: ClusterNode; claims: Claim[] }): JSX.Element {
   const details = [
     node.raft !== null && `${node.raft === "observer" ? "observer" : "voter"}, leads ${counted(node.leadPartitions, "partition")}`,
     node.roles.includes("broker") && "routes queries",
@@ -43,6 +44,12 @@ function NodeRow({ node }: { node: ClusterNode }): JSX.Element {
       <div class="grow">
         <span class="mono">{node.instance}</span>
         <p class="muted">{details.filter(Boolean).join(" · ")}</p>
+        {claims.flatMap((claim) => claim.instances.filter(({ nodeId }) => nodeId === node.id).map(({ phase, waitingFor }) => (
+          <p key={claim.reason}>
+            <span class="tag strong">claimed: {phase}</span>{" "}
+            {[claim.reason, waitingFor, claim.expiresAtMs && `expires in ${duration(Math.max(0, claim.expiresAtMs - Date.now()))}`].filter(Boolean).join(" · ")}
+          </p>
+        )))}
       </div>
       {node.raft === "leader" && <span class="tag strong">leader</span>}
       {!node.enabled && <span class="tag">disabled</span>}

@@ -26,6 +26,7 @@ export async function degraded(): Promise<string | undefined> {
 }
 
 export interface Table {
+  kind: "offline" | "real-time" | "hybrid";
   name: string;
   rows: number;
   bytes: number;
@@ -37,10 +38,14 @@ export interface Table {
 }
 
 export async function tables(): Promise<Table[]> {
-  const rows = await select("SELECT name, rows, bytes, segments, unavailable_segments, start_time, end_time FROM system.tables ORDER BY name");
+  const rows = await select(
+    "SELECT name, SUM(rows) AS total_rows, SUM(bytes) AS bytes, SUM(segments) AS segments, SUM(unavailable_segments) AS unavailable_segments, " +
+      "MIN(start_time) AS start_time, MAX(end_time) AS end_time, COUNT(*) AS halves, MAX(type) AS type FROM system.tables GROUP BY name ORDER BY name",
+  );
   return rows.map((row) => ({
     name: String(row["name"]),
-    rows: number(row["rows"]),
+    kind: number(row["halves"]) > 1 ? "hybrid" : row["type"] === "REALTIME" ? "real-time" : "offline",
+    rows: number(row["total_rows"]),
     bytes: number(row["bytes"]),
     segments: number(row["segments"]),
     unavailable: number(row["unavailable_segments"]),
@@ -63,7 +68,7 @@ export async function tableNames(): Promise<TableName[]> {
   const rows = await select(
     "SELECT table_schema, table_name, column_name, pinot_type FROM information_schema.columns ORDER BY table_schema, table_name, ordinal_position",
   );
-  const sizes = new Map((await select("SELECT name, rows FROM system.tables")).map((row) => [String(row["name"]), number(row["rows"])]));
+  const sizes = new Map((await tables()).filter((table) => table.kind === "offline").map((table) => [table.name, table.rows]));
   const named = Map.groupBy(rows, (row) => (row["table_schema"] === "default" ? "" : `${row["table_schema"]}.`) + String(row["table_name"]));
   const all = [...named].map(([name, columns]) => ({
     name,
@@ -163,6 +168,7 @@ export interface SegmentColumn {
   encodings: string[];
   /** Its indexes included. */
   bytes: number;
+  /** A lower bound if there are nulls: their placeholder is not counted, but may be a real value too. */
   distinct: number | undefined;
   min: string | undefined;
   max: string | undefined;
@@ -183,7 +189,7 @@ export async function segmentColumnsOf(table: string): Promise<SegmentColumn[]> 
     type: String(row["type"]),
     encodings: list(row["encoding"]),
     bytes: number(row["bytes"]) + number(row["index_bytes"]),
-    distinct: typeof row["distinct_values"] === "number" ? row["distinct_values"] : undefined,
+    distinct: typeof row["distinct_values"] === "number" ? row["distinct_values"] - Math.sign(number(row["null_rows"])) : undefined,
     min: text(row["min_value"]),
     max: text(row["max_value"]),
     nulls: number(row["null_rows"]),

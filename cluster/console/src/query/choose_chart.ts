@@ -14,6 +14,7 @@ export interface Choice {
   split: number | undefined;
 }
 
+const NOT_ADDITIVE = /(^|[^a-z])(avg|average|mean|median|min|max|ratio|rate|percent[a-z]*)([^a-z]|$)/i;
 const DATE = /^\d{4}-\d\d(-\d\d([ T]\d\d:\d\d(:\d\d(\.\d+)?)?)?)?Z?$/;
 
 export function roleOf(column: Column, rows: Json[][], i: number): Role {
@@ -92,6 +93,8 @@ export interface Drawn {
   left: number;
   /** The most rows that are added up in one point. */
   together: number;
+  /** Such rows are averaged instead, because a sum of their values means nothing. */
+  averaged?: boolean;
 }
 
 /** Rows as lines over sorted places; milliseconds where the place is a time. */
@@ -120,11 +123,13 @@ export function lines(columns: Column[], rows: Json[][], choice: Choice): Drawn 
     }
   }
   const all = [...found].map(([name, one]) => ({ name, ...one }));
+  const averaged = choice.values.some((i) => NOT_ADDITIVE.test(columns[i]!.name.replace(/([a-z])([A-Z])/g, "$1_$2")));
   const byText = choice.split !== undefined && !isNumeric(columns[choice.split]!.type);
   const shown = byText ? all.sort((a, b) => b.sum - a.sum) : all;
   return {
     x,
-    series: shown.slice(0, LINES).map(({ name, values }) => ({ name, values })),
+    series: shown.slice(0, LINES).map((one) => ({ name: one.name, values: one.values.map((sum, i) => (averaged && sum !== null ? sum / one.rows[i]! : sum)) })),
+    averaged,
     left: Math.max(0, all.length - LINES),
     together: all.reduce((most, one) => one.rows.reduce((a, b) => Math.max(a, b), most), 0),
   };

@@ -10,7 +10,7 @@ export interface LinesProps extends Drawn {
   by: string;
 }
 
-export function Lines({ x, series, left, together, time, by }: LinesProps) {
+export function Lines({ x, series, left, together, averaged, time, by }: LinesProps) {
   const host = useRef<HTMLDivElement>(null);
   useEffect(() => {
     const element = host.current;
@@ -46,7 +46,7 @@ export function Lines({ x, series, left, together, time, by }: LinesProps) {
     <>
       <div class="lines" ref={host} role="img" aria-label={`Lines of ${names} over ${x.length} places`} />
       {left > 0 && <p class="muted lines-note">The {LINES} largest of {left + LINES} lines</p>}
-      {together > 1 && <p class="muted lines-note">Rows of the same {by} are added up, up to {count(together)} in one point</p>}
+      {together > 1 && <p class="muted lines-note">Rows of the same {by} are {averaged ? "averaged without weights" : "added up"}, up to {count(together)} in one point</p>}
     </>
   );
 }

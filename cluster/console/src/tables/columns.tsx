@@ -55,7 +55,7 @@ function share(part: number): string {
 function distinct(parts: SegmentColumn[]): string {
   const most = parts.reduce<number | undefined>((max, part) => (part.distinct === undefined ? max : Math.max(max ?? 0, part.distinct)), undefined);
   if (most === undefined) return "–";
-  return parts.length > 1 ? `≥ ${count(most)}` : count(most);
+  return parts.length > 1 || parts[0]!.nulls > 0 ? `≥ ${count(most)}` : count(most);
 }
 
 export function labels(parts: SegmentColumn[]): string[] {

@@ -25,7 +25,8 @@ type Verdict = { kind: "checking" } | { kind: "good"; unknown: string[] } | { ki
 const unsaved = new Map<string, string>();
 
 export function forgetUnsaved(table: string): void {
-  unsaved.delete(`config ${table}`);
+  unsaved.delete(`offline ${table}`);
+  unsaved.delete(`realtime ${table}`);
   unsaved.delete(`schema ${table}`);
 }
 
@@ -35,7 +36,7 @@ export function ConfigEditor({ table, part, documents, onSaved }: ConfigEditorPr
   const host = useRef<HTMLDivElement>(null);
   const view = useRef<EditorView | undefined>(undefined);
   const [kept, setKept] = useState(original);
-  const key = `${part} ${table}`;
+  const key = `${part === "config" ? documents.configs[0]?.type : part} ${table}`;
   const [text, setText] = useState(unsaved.get(key) ?? original);
   const [verdict, setVerdict] = useState<Verdict>();
   const [saved, setSaved] = useState(false);
@@ -108,7 +109,7 @@ export function ConfigEditor({ table, part, documents, onSaved }: ConfigEditorPr
 
 function bodyOf(document: Json, part: "config" | "schema", { schema, configs }: Documents): Json {
   const first = configs[0] ?? { type: "offline", config: {} };
-  return { schema: part === "schema" ? document : schema, [first.type]: part === "config" ? document : first.config };
+  return { ...Object.fromEntries(configs.map(({ type, config }) => [type, config])), schema: part === "schema" ? document : schema, [first.type]: part === "config" ? document : first.config };
 }
 
 async function check(text: string, part: "config" | "schema", documents: Documents): Promise<{ verdict: Verdict; place?: number }> {

@@ -40,6 +40,7 @@ function AllTables() {
                   <tr key={table.name}>
                     <td>
                       <a class="table-name" href={link("tables", table.name)}>{table.name}</a>
+                      {table.kind !== "offline" && <> <span class="tag strong" title="Rows and size count committed segments only">{table.kind}</span></>}
                       {table.unavailable > 0 && <span class="tag broken">{counted(table.unavailable, "segment")} cannot be read</span>}
                     </td>
                     <td class="number">{count(table.rows)}</td>

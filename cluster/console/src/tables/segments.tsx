@@ -82,7 +82,7 @@ function SegmentDialog({ segment, columns, onClose }: { segment: Segment; column
               <tr key={column.column}>
                 <td><strong>{column.column}</strong></td>
                 <td class="labels">{labels([column]).map((label) => <span key={label} class="tag">{label}</span>)}</td>
-                <td class="number">{column.distinct === undefined ? "–" : count(column.distinct)}</td>
+                <td class="number">{column.distinct === undefined ? "–" : (column.nulls > 0 ? "≥ " : "") + count(column.distinct)}</td>
                 <td><Bounds low={column.min} high={column.max} type={column.type} /></td>
                 <td class="number nowrap">{bytes(column.bytes)}</td>
               </tr>

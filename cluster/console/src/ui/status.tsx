@@ -1,0 +1,11 @@
+import type { JSX } from "preact";
+
+export function toneOf(status: string): string {
+  if (/^(done|pass|passed|consuming)$/i.test(status)) return "health-good";
+  if (/^(failed|halted|error|stalled|unreachable|unassigned)$/i.test(status)) return "health-bad";
+  return /^(warn|paused|lagging|inconclusive|skipped)$/i.test(status) ? "health-warn" : "muted";
+}
+
+export function Status({ value }: { value: string }): JSX.Element {
+  return <strong class={toneOf(value)}>{value.toLowerCase()}</strong>;
+}
