@@ -54,3 +54,10 @@ test("figures as people read them", () => {
   assert.deepEqual([0.04, 9.96, 369, 2500, 61_000, 7_260_000].map(duration), ["40 µs", "10.0 ms", "369 ms", "2.5 s", "61.0 s", "2 h 1 min"]);
   assert.deepEqual([Date.UTC(2024, 0, 1), Date.UTC(2024, 0, 1, 10, 5), 1.5].map(time), ["2024-01-01", "2024-01-01 10:05", "1970-01-01 00:00:00.001"]);
 });
+
+test("averages that share a point are not added up", () => {
+  for (const [name, expected] of [["avg(delay)", 15], ["meanDelay", 15], ["minutes", 30]] as const) {
+    const drawn = lines([column("month", "INT"), column(name, "DOUBLE")], [[1, 10], [1, 20]], { kind: "lines", x: 0, values: [1], split: undefined });
+    assert.deepEqual(drawn.series[0]!.values, [expected]);
+  }
+});

@@ -25,7 +25,7 @@ async function check(page, url) {
   await api("/schemas", { schemaName: "events", dateTimeFieldSpecs: [{ name: "ts", dataType: "LONG", format: "1:MILLISECONDS:EPOCH", granularity: "1:MILLISECONDS" }] });
   const table = { tableName: "events", segmentsConfig: { timeColumnName: "ts", replication: "1" } };
   await api("/tables", { ...table, tableType: "OFFLINE" });
-  await api("/tables", { ...table, tableType: "REALTIME", tableIndexConfig: { streamConfigs: { streamType: "http" } } });
+  await api("/tables", { ...table, tableType: "REALTIME", tableIndexConfig: { streamConfigs: { streamType: "http", stopOnDecodeError: "true" } } });
 
   await page.goto(`${url}/#/tables`);
   await see("hybrid");
@@ -68,13 +68,36 @@ async function check(page, url) {
   await shot("claims");
   await api(`/maintenance/claims/${claimId}`, undefined, "DELETE");
 
-  await api("/migrations", { mode: "in-place", instances });
+  const { jobId } = await api("/migrations", { mode: "in-place", instances });
   await page.goto(`${url}/#/operations`);
   await page.getByRole("link", { name: /migrat/i }).click();
   await page.getByRole("region", { name: "Timeline" }).getByTitle(/ offered/).waitFor();
-  await button("Pause").click();
-  await see("paused");
+  const { tasks } = await api(`/migrations/${jobId}/tasks`, { executor: "test" });
+  await page.getByTitle(/ running/).waitFor();
+  await api(`/migrations/${jobId}/tasks/${tasks[0].token}/result`, { success: false, message: "no image" });
+  await page.getByTitle(/ failed.*no image/).waitFor();
+  await see("halted");
   await shot("migration");
+  await button("Cancel").click();
+  await see("cancelled");
+
+  await api("/tables/events/rows", { ts: "soon" });
+  await page.goto(`${url}/#/tables/events`);
+  await page.getByRole("row", { name: /stalled.*soon/ }).waitFor();
+  await page.getByRole("tab", { name: "Real-time config" }).click();
+  const before = await api("/tableConfigs/events", undefined, "GET");
+  const metadata = { customConfigs: { owner: "ops" } };
+  await page.getByLabel("Table config").click();
+  await page.keyboard.press("Control+a");
+  await page.keyboard.insertText(JSON.stringify({ ...before.realtime, metadata }));
+  await button("Save").click();
+  await see("Saved");
+  const after = await api("/tableConfigs/events", undefined, "GET");
+  assert.deepEqual([after.offline, after.realtime.metadata], [before.offline, metadata]);
+
+  const dataTransfer = await page.evaluateHandle("{ const data = new DataTransfer(); data.items.add(new File(['id\\n1'], 'dropped.csv')); data }");
+  await page.dispatchEvent("main", "drop", { dataTransfer });
+  await button("Load the file").waitFor();
 }
 
 async function main() {

@@ -69,7 +69,7 @@ function NodeCard({ node, figures }: { node: Node; figures: Map<string, number> 
       <h2>{node.name}</h2>
       <dl>{Object.entries(facts).map(([name, value]) => <div key={name}><dt>{name}</dt><dd>{value}</dd></div>)}</dl>
       <label class="memory">
-        <span>Memory <span class="muted">{gibibytes(node.memoryUsed)} of {gibibytes(node.memoryLimit)}</span></span>
+        <span>Memory in use <span class="muted">{gibibytes(node.memoryUsed)} of {gibibytes(node.memoryLimit)} allowed</span></span>
         <meter min={0} max={node.memoryLimit} high={node.memoryLimit * 0.9} value={node.memoryUsed} />
       </label>
       <ul class="muted">{node.machine.map((line) => <li key={line}>{line}</li>)}</ul>

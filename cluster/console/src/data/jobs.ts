@@ -21,6 +21,7 @@ export interface MigratedHost {
   instance: string;
   zone: string;
   phase: string;
+  sinceMs: number | null;
   wave: number | null;
   message: string;
   checks: { name: string; outcome: string; detail: string }[];
@@ -50,7 +51,9 @@ export async function controlJob(id: string, action: string): Promise<void> {
 export async function migration(id: string): Promise<{ hosts: MigratedHost[]; events: JobEvent[] }> {
   const { hosts, children } = (await call("GET", `/migrations/${encodeURIComponent(id)}`)) as unknown as JobDetails & { hosts: MigratedHost[] };
   const tenants = await Promise.all(children.map((child) => jobDetails(child.jobId)));
-  return { hosts, events: tenants.flatMap((tenant) => tenant.history) };
+  // The history omits the phases before an executor takes a host.
+  const waiting = hosts.flatMap(({ instance, phase, sinceMs }) => (sinceMs && ["pending", "draining", "offered"].includes(phase) ? [{ timeMs: sinceMs, text: `${instance} ${phase}` }] : []));
+  return { hosts, events: [...tenants.flatMap((tenant) => tenant.history), ...waiting] };
 }
 
 export async function claims(): Promise<Claim[]> {

@@ -40,7 +40,7 @@ export function JobPage({ id }: { id: string }): JSX.Element {
   const failure = action.error ?? error;
   return (
     <div class="panels">
-      <header class="toolbar">
+      <header class="inline-row">
         <h1 class="grow">Job: {job?.title ?? id}</h1>
         {job?.parentId === null && ACTIONS[job.status]?.map((name) => (
           <button key={name} class="button" disabled={action.busy} onClick={() => action.run(() => controlJob(id, name.toLowerCase()).then(again))}>{name}</button>

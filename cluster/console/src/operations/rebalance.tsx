@@ -52,7 +52,7 @@ export function RebalanceForm(): JSX.Element {
         <div class="rebalance-options">{fields(true)}</div>
         <details><summary>Advanced options</summary><div class="rebalance-options">{fields(false)}</div></details>
       </section>
-      <div class="toolbar">
+      <div class="inline-row">
         <button class="button" disabled={!table || action.busy} onClick={() => action.run(async () => setPreview({ inputs, plan: await rebalance(table, { ...options, dryRun: "true" }) }))}>Preview</button>
         <button class="button primary" disabled={action.busy || !moves || moves.totalSegmentsToBeMoved + moves.totalSegmentsToBeDeleted === 0} onClick={() => plan && action.run(() => start(plan))}>Start this plan</button>
       </div>
@@ -66,7 +66,7 @@ function Field({ option: { name, description, schema }, value, onChange }: { opt
   const warning = WARNINGS[`${name}=${value}`];
   return (
     <div>
-      <label class="toolbar">
+      <label class="inline-row">
         <strong>{name}</strong>
         {schema.type === "boolean"
           ? <input type="checkbox" checked={value === "true"} onChange={(event) => onChange(String(event.currentTarget.checked))} />

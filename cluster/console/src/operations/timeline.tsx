@@ -13,7 +13,7 @@ export const clock = (ms: number): string => `${new Date(ms).toISOString().slice
 
 /** The phases of each host on a shared time axis. */
 export function Timeline({ job }: { job: Job }): JSX.Element {
-  const { value, error } = useLoaded(() => migration(job.jobId), job.jobId, isFinished(job) ? undefined : 3000);
+  const { value, error } = useLoaded(() => migration(job.jobId), job.jobId, isFinished(job) ? undefined : 2000);
   const end = Math.max(job.updatedAtMs, isFinished(job) ? 0 : Date.now());
   const width = (ms: number): string => `${(100 * ms) / Math.max(1, end - job.createdAtMs)}%`;
   // A phase change is recorded as "INSTANCE PHASE".
@@ -24,7 +24,7 @@ export function Timeline({ job }: { job: Job }): JSX.Element {
     <section class="card panel panels" aria-label="Timeline">
       <h2>Timeline: {duration(end - job.createdAtMs)} from {clock(job.createdAtMs)}</h2>
       {error && <Failure>{error}</Failure>}
-      <p class="toolbar">{PHASES.map((phase) => <span key={phase}><span aria-hidden="true" style={{ color: colorOf(phase) }}>■</span> {phase}</span>)}</p>
+      <p class="inline-row">{PHASES.map((phase) => <span key={phase}><span aria-hidden="true" style={{ color: colorOf(phase) }}>■</span> {phase}</span>)}</p>
       {hosts.length < all.length && <p class="muted">Showing {hosts.length} unfinished hosts of {all.length}.</p>}
       {hosts.map((host) => (
         <div key={host.instance} class="host-row">

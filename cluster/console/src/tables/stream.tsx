@@ -20,7 +20,7 @@ export function Stream({ table }: { table: string }): JSX.Element {
   return (
     <div class="panels">
       <LiveRows table={table} />
-      <div class="toolbar">
+      <div class="inline-row">
         <h2 class="grow">Partitions</h2>
         <button class="button" disabled={action.busy || !value} onClick={() => send(value?.paused ? "resumeConsumption" : "pauseConsumption")}>{value?.paused ? "Resume" : "Pause"}</button>
         <button class="button" disabled={action.busy || !value || value.paused} onClick={() => send("forceCommit")}>Force commit</button>
