@@ -137,9 +137,16 @@ const checks = {
     assert.match(await filter.textContent(), /µs|ms/);
   },
 
+  async "live tables have a chart that moves"({ page }) {
+    await page.goto(`${controller}/#/tables/flights_live`);
+    const rows = page.getByRole("heading", { name: /rows now/ });
+    await rows.filter({ hasNotText: await rows.innerText() }).waitFor();
+    await page.locator(".live-rows canvas").waitFor();
+  },
+
   async "tables tell their columns and segments"({ page }) {
     await page.goto(`${controller}/#/tables`);
-    await page.getByRole("link", { name: "flights" }).click();
+    await page.getByRole("link", { name: "flights", exact: true }).click();
     await page.getByRole("row", { name: /^tailnum/ }).waitFor();
     await page.getByRole("tab", { name: "Segments" }).click();
     await page.getByRole("img", { name: /Ranges of \d+ segments?/ }).waitFor();
