@@ -232,8 +232,9 @@ impl Node {
         }
         if let Some(socket) = postgres_socket {
             let waiting_max = usize::try_from(memory(&options, &limits) / 32).unwrap_or(usize::MAX);
-            let serving =
-                Postgres::with_security(broker.clone(), waiting_max, security.clone()).serve(socket, stopping.clone());
+            let serving = Postgres::with_security(broker.clone(), waiting_max, security.clone())
+                .spilling_to(data_dir.work())
+                .serve(socket, stopping.clone());
             listeners.push(("postgres", runtimes.edge().spawn(serving)));
         }
         if let Some(socket) = flight_socket {

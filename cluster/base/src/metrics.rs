@@ -106,12 +106,10 @@ impl Collector for QueryDurationCollector {
             let counts = durations.buckets.iter().map(|count| count.load(Ordering::Relaxed));
             let buckets: Vec<(f64, u64)> = ends.zip(counts).collect();
             let count = buckets.iter().map(|(_, count)| count).sum();
-            if count > 0 {
-                let seconds = durations.nanos.load(Ordering::Relaxed) as f64 / 1e9;
-                let labels = QueryLabels { outcome };
-                let mut encoder = family.encode_family(&labels)?;
-                encoder.encode_histogram::<NoLabelSet>(seconds, count, &buckets, None)?;
-            }
+            let seconds = durations.nanos.load(Ordering::Relaxed) as f64 / 1e9;
+            let labels = QueryLabels { outcome };
+            let mut encoder = family.encode_family(&labels)?;
+            encoder.encode_histogram::<NoLabelSet>(seconds, count, &buckets, None)?;
         }
         Ok(())
     }
@@ -134,6 +132,10 @@ impl Metrics {
             registry: Registry::default(),
         };
         let m = &metrics;
+        // `rate()` misses the first event of a series that did not start at zero.
+        for outcome in [PushOutcome::ok, PushOutcome::error] {
+            m.pushes.get_or_create(&PushLabels { outcome }).inc_by(0);
+        }
         registry.register_collector(Box::new(QueryDurationCollector(m.query_durations.clone())));
         registry.register("queries_running", "Queries that run now", m.queries_running.clone());
         registry.register("docs_scanned", "Rows that passed the filters of queries", m.docs_scanned.clone());

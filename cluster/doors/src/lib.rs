@@ -5,6 +5,7 @@
 
 mod batches;
 pub mod flight;
+mod operand;
 pub mod postgres;
 pub mod quic;
 mod security;
@@ -17,6 +18,9 @@ use cluster_broker::view::View;
 use cluster_sql::{ColumnInfo, TableCatalog, TableInfo};
 use cluster_types::ErrorCode;
 use std::sync::Arc;
+
+/// How long a result waits for a client that reads none of it.
+const WRITE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
 
 /// The name of the one database, for clients that ask for one.
 pub const DATABASE: &str = "gamay";

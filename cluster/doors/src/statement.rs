@@ -118,6 +118,26 @@ impl Prepared {
         self.bind(&samples)
     }
 
+    /// A query for the expression that a parameter is compared with, and whether the parameter is an array of its type.
+    pub(crate) fn type_probe(&self, number: usize) -> Option<(Bound, bool)> {
+        let found = tokens(&self.text).ok()?;
+        let mark = self.marks.iter().rfind(|mark| mark.number == number)?;
+        let at = found.iter().position(|token| token.start == mark.start)?;
+        let operand = crate::operand::compared_with(&self.text, &found, at)?;
+        let mut sql = String::new();
+        for (prefix, range) in [("", operand.with), ("SELECT ", operand.expression), (" ", operand.from)] {
+            sql.push_str(prefix);
+            let mut at = range.start;
+            for mark in self.marks.iter().filter(|mark| range.contains(&mark.start)) {
+                sql.push_str(&self.text[at..mark.start]);
+                write_literal(&self.types[mark.number].map_or(Scalar::Null(Type::STRING), sample), &mut sql);
+                at = mark.end;
+            }
+            sql.push_str(&self.text[at..range.end]);
+        }
+        Some((Bound { sql, shifts: Vec::new() }, operand.array))
+    }
+
     /// The types, with text where nothing is known.
     pub fn known_types(&self) -> Vec<Ty> {
         self.types.iter().map(|ty| ty.unwrap_or(Ty::TEXT)).collect()
@@ -225,7 +245,7 @@ fn type_at(sql: &str, found: &[Token], at: usize, tables: &[Arc<TableInfo>]) -> 
     // Over the operator, the bracket of a list and its other elements, back to the column.
     let column = |at: usize| {
         if is_clock(sql, found, at) {
-            return Some(Ty::TIMESTAMP);
+            return Some(Ty::TIMESTAMPTZ);
         }
         let name = unquoted(found.get(at).filter(|token| is_name(token))?.text(sql));
         tables.iter().find_map(|table| table.column(&name)).map(|column| ty_of(column.ty))
@@ -282,6 +302,9 @@ fn type_named(sql: &str, found: &[Token], at: usize) -> Option<Ty> {
     let first = found.get(at).filter(|token| is_name(token))?;
     let is_array = found.get(at + 1).is_some_and(|token| token.is_mark(b'['));
     let two = found.get(at + 1).filter(|token| token.kind == Kind::Word);
+    if first.is_word(sql, "TIMESTAMP") && two.is_some_and(|second| second.is_word(sql, "WITH")) {
+        return Some(Ty::TIMESTAMPTZ);
+    }
     let two = two.and_then(|second| Ty::parse(&format!("{} {}", first.text(sql), second.text(sql))));
     let ty = two.or_else(|| Ty::parse(first.text(sql)))?;
     Some(if is_array { ty.array() } else { ty })
@@ -362,8 +385,8 @@ mod tests {
                 &[Some(Ty::INT8), Some(Ty::FLOAT8), Some(Ty::TEXTS)],
             ),
             ("SELECT $1", &[None]),
-            ("SELECT now() > $1, $2 < CURRENT_DATE", &[Some(Ty::TIMESTAMP), Some(Ty::TIMESTAMP)]),
-            ("SELECT $1 <= now()", &[Some(Ty::TIMESTAMP)]),
+            ("SELECT now() > $1, $2 < CURRENT_DATE", &[Some(Ty::TIMESTAMPTZ), Some(Ty::TIMESTAMPTZ)]),
+            ("SELECT $1 <= now()", &[Some(Ty::TIMESTAMPTZ)]),
             ("SELECT upper($1) FROM t", &[None]),
             ("SELECT '$1 ?' FROM t -- $2", &[]),
             ("SELECT a FROM t WHERE a > 5 AND $1 = \"b b\"", &[Some(Ty::TEXT)]),

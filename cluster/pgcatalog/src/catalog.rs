@@ -562,7 +562,7 @@ pub fn function(database: &Database, name: &str) -> Option<u32> {
     let of_form = FORMS.iter().zip(0..).find_map(|(form, n)| {
         let ty = match name.strip_suffix(form)? {
             "array_" => ANY_ARRAY,
-            name => TYPES.iter().find(|info| info.name == name)?.ty.0,
+            name => TYPES.iter().find(|info| info.name == name.trim_end_matches('_'))?.ty.0,
         };
         Some(form_function(ty, n))
     });
@@ -575,5 +575,8 @@ pub fn function_name(database: &Database, oid: u32) -> Option<String> {
     }
     let form = oid.checked_sub(FORM_FUNCTIONS)?;
     let name = if form / 4 == ANY_ARRAY { "array_" } else { Ty(form / 4).info()?.name };
-    Some(format!("{name}{}", FORMS[form as usize % 4]))
+    // ADBC recognises a type by the exact name of its receive function.
+    let separated = ["time", "date", "interval", "numeric", "json", "uuid", "void", "record", "any"];
+    let separator = if separated.iter().any(|prefix| name.starts_with(prefix)) { "_" } else { "" };
+    Some(format!("{name}{separator}{}", FORMS[form as usize % 4]))
 }

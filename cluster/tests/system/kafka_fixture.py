@@ -42,13 +42,13 @@ def run(command, directory):
     assert done.returncode == 0, f"{command}:\n{done.stdout}{done.stderr}"
 
 
-def install(name, *commands):
+def install(name, *commands, pom=POM):
     directory = TOOLS / name
     directory.mkdir(parents=True, exist_ok=True)
     with (directory / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not (directory / "ready").exists():
-            (directory / "pom.xml").write_text(POM)
+            (directory / "pom.xml").write_text(pom)
             for command in commands:
                 run(command.split(), directory)
             (directory / "ready").touch()

@@ -21,6 +21,7 @@ import console_operations
 import consuming_segments
 import documents
 import doors
+import drivers
 import environments
 import file_formats
 import file_loads
@@ -60,7 +61,7 @@ args.debian = args.debian and os.path.abspath(args.debian)
 
 passed, failed, skipped = 0, 0, 0
 for module in (quickstart, documents, prompt, clients, superset, console, console_cluster, console_operations, doors, random_sql, random_requests, storage,
-               file_formats, file_loads, remote_files, consuming_segments, upserts,
+               drivers, file_formats, file_loads, remote_files, consuming_segments, upserts,
                realtime_operations, realtime_cluster, upgrades,
                maintenance, memory_limit, monitoring, rebalance,
                security, security_protocols, environments, full_disk, cluster_manual, cluster_faults, quic_protocol, packages,

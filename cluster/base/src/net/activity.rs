@@ -24,9 +24,15 @@ fn now_ms() -> u64 {
     START.elapsed().as_millis() as u64
 }
 
-/// Closes the HTTP connections that have been stalled in a request body or a response for two seconds.
+/// Closes the connections that have been stalled in a request body or a response for two seconds.
 pub fn shed_stalled_clients() {
     PRESSURE_UNTIL_MS.store(now_ms() + 2 * CHECK_INTERVAL.as_millis() as u64, Ordering::Relaxed);
+}
+
+/// Completes when a transfer has waited too long for its client: after `limit`, or sooner if others need its memory.
+pub async fn stall_deadline(limit: Duration) -> io::Error {
+    let mut timer = StallTimer { limit, running: None };
+    std::future::poll_fn(|context| timer.poll_expired(context)).await
 }
 
 pub(super) struct Activity {

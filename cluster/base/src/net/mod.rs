@@ -6,4 +6,4 @@ pub mod listener;
 pub mod serve;
 pub mod tls;
 
-pub use activity::shed_stalled_clients;
+pub use activity::{shed_stalled_clients, stall_deadline};

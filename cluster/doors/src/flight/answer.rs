@@ -1,10 +1,12 @@
 //! Answers as streams of record batches, and errors as gRPC's.
 
+use crate::WRITE_TIMEOUT;
 use arrow_array::RecordBatch;
 use arrow_flight::FlightData;
 use arrow_flight::encode::FlightDataEncoderBuilder;
 use arrow_flight::error::FlightError;
 use arrow_schema::SchemaRef;
+use cluster_base::net::stall_deadline;
 use cluster_sql::{ResultColumn, SqlError};
 use cluster_types::ErrorCode;
 use futures_util::{Stream, StreamExt, TryStreamExt};
@@ -16,7 +18,27 @@ pub type Batches = Pin<Box<dyn Stream<Item = Result<FlightData, Status>> + Send>
 /// Sends rows a slice at a time, as the client reads.
 pub fn stream(columns: &[ResultColumn], batches: Vec<RecordBatch>) -> Response<Batches> {
     let (schema, slices) = crate::batches::slices(columns, batches);
-    encoded(schema, futures_util::stream::iter(slices).map_err(FlightError::from))
+    let mut messages = encoded(schema, futures_util::stream::iter(slices).map_err(FlightError::from)).into_inner();
+    // HTTP/2 stops polling the response of a stalled client, so a task owns the rows and can free them.
+    let (sender, mut receiver) = tokio::sync::mpsc::channel(1);
+    tokio::spawn(async move {
+        loop {
+            let slot = tokio::select! {
+                biased;
+                slot = sender.reserve() => slot,
+                _ = stall_deadline(WRITE_TIMEOUT) => return,
+            };
+            let Ok(slot) = slot else { return };
+            let Some(message) = messages.next().await else { return slot.send(None) };
+            slot.send(Some(message));
+        }
+    });
+    // Only an explicit end marks a complete result.
+    let dropped = || Some(Err(Status::deadline_exceeded("the client stopped reading the result; run the query again")));
+    let received = futures_util::stream::poll_fn(move |context| {
+        receiver.poll_recv(context).map(|message| message.unwrap_or_else(dropped))
+    });
+    Response::new(received.fuse().boxed())
 }
 
 /// A small table of the catalog.

@@ -12,7 +12,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
-/// Connections at once; more wait in the kernel's queue.
+/// Connections at once; more are closed on arrival.
 const CONNECTIONS: usize = 256;
 
 pub struct Limited {
@@ -24,7 +24,7 @@ pub struct Limited {
 /// Handshakes run concurrently, so that a slow client delays nobody.
 pub fn accepted(listener: TcpListener, tls: Option<Tls>) -> impl Stream<Item = io::Result<Limited>> {
     let handshakes = plain(listener).map(move |connection| encrypt(connection, tls.clone()));
-    handshakes.buffer_unordered(CONNECTIONS).filter_map(|connection| std::future::ready(connection.map(Ok)))
+    handshakes.buffer_unordered(CONNECTIONS + 1).filter_map(|connection| std::future::ready(connection.map(Ok)))
 }
 
 async fn encrypt(mut connection: Limited, tls: Option<Tls>) -> Option<Limited> {
@@ -38,10 +38,13 @@ async fn encrypt(mut connection: Limited, tls: Option<Tls>) -> Option<Limited> {
 fn plain(listener: TcpListener) -> impl Stream<Item = Limited> {
     let permits = Arc::new(Semaphore::new(CONNECTIONS));
     futures_util::stream::unfold((listener, permits), |(listener, permits)| async move {
-        let permit = permits.clone().acquire_owned().await.ok()?;
         loop {
             match listener.accept().await {
                 Ok((stream, _)) => {
+                    let Ok(permit) = permits.clone().try_acquire_owned() else {
+                        tracing::debug!(limit = CONNECTIONS, "refused a Flight SQL connection");
+                        continue;
+                    };
                     if let Err(error) = stream.set_nodelay(true) {
                         tracing::debug!(%error, "set TCP_NODELAY");
                     }

@@ -1,5 +1,6 @@
 //! What a statement asks for: rows of tables, rows of the catalog, or something of the connection.
 
+use super::copy::CopyFormat;
 use super::error::PgError;
 use crate::statement::Prepared;
 use cluster_pgcatalog::CatalogQuery;
@@ -17,6 +18,15 @@ pub enum Command {
         name: String,
         value: String,
     },
+    SetLocal {
+        name: String,
+        value: Option<String>,
+    },
+    Copy {
+        query: Box<Command>,
+        format: CopyFormat,
+        header: bool,
+    },
     Reset(Option<String>),
     /// All of them without a name.
     Show(Option<String>),
@@ -30,6 +40,7 @@ pub enum Command {
     Declare {
         name: String,
         query: Box<Command>,
+        hold: bool,
     },
     Fetch {
         name: String,
@@ -167,13 +178,15 @@ impl Command {
             "UNLISTEN" => Ok(Command::Ignored("UNLISTEN")),
             "DECLARE" => {
                 let name = words.name()?;
+                let mut hold = false;
                 while words.at < words.found.len() && !words.skip(&["FOR"]) {
+                    hold |= words.peek() == "WITH";
                     words.at += 1;
                 }
                 let start = words.found.get(words.at).map_or(sql.len(), |token| token.start);
                 // Places in its errors are those of the whole text.
                 let text = format!("{}{}", " ".repeat(start), &sql[start..]);
-                Ok(Command::Declare { name, query: Box::new(query(&text, tables)?) })
+                Ok(Command::Declare { name, query: Box::new(query(&text, tables)?), hold })
             }
             "FETCH" | "MOVE" => {
                 words.skip(&["FORWARD", "NEXT"]);
@@ -193,7 +206,8 @@ impl Command {
             | "REVOKE" | "COMMENT" | "VACUUM" | "ANALYZE" | "REINDEX" | "CLUSTER" | "REFRESH" | "LOCK" | "CALL"
             | "DO" => Err(PgError::new("25006", format!("cannot execute {verb}: this connection only reads"))
                 .hint("load data with `gamay ingest`, and change tables over the controller's REST API")),
-            "COPY" | "PREPARE" | "EXECUTE" | "LISTEN" | "NOTIFY" => {
+            "COPY" => copy(words, tables),
+            "PREPARE" | "EXECUTE" | "LISTEN" | "NOTIFY" => {
                 Err(PgError::new("0A000", format!("{verb} is not supported")))
             }
             _ => query(sql, tables),
@@ -203,7 +217,8 @@ impl Command {
     /// What names it when it is done.
     pub fn tag(&self) -> &'static str {
         match self {
-            Command::Set { .. } => "SET",
+            Command::Set { .. } | Command::SetLocal { .. } => "SET",
+            Command::Copy { .. } => "COPY",
             Command::Reset(_) => "RESET",
             Command::Show(_) => "SHOW",
             Command::Begin => "BEGIN",
@@ -227,7 +242,44 @@ fn query(sql: &str, tables: &dyn TableCatalog) -> Result<Command, PgError> {
     })
 }
 
+fn copy(mut words: Words<'_>, tables: &dyn TableCatalog) -> Result<Command, PgError> {
+    let unsupported = || {
+        PgError::new("0A000", "this form of COPY is not supported")
+            .hint("use COPY (query) TO STDOUT with the options FORMAT and HEADER; load data with `gamay ingest`")
+    };
+    let sql = words.sql;
+    let to = words.found.windows(2).rposition(|pair| pair[0].is_word(sql, "TO") && pair[1].is_word(sql, "STDOUT"));
+    let to = to.filter(|to| *to > 1).ok_or_else(unsupported)?;
+    let (first, last) = (&words.found[1], &words.found[to - 1]);
+    let text = match words.found[1..to].iter().find(|token| token.is_mark(b'(')) {
+        None => format!("SELECT * FROM {}", &sql[first.start..last.end]),
+        Some(_) if !last.is_mark(b')') => return Err(unsupported()),
+        // The padding keeps the positions in errors.
+        Some(open) if first.is_mark(b'(') => format!("{}{}", " ".repeat(open.end), &sql[open.end..last.start]),
+        Some(open) => format!("SELECT {} FROM {}", &sql[open.end..last.start], &sql[first.start..open.start]),
+    };
+    words.at = to + 2;
+    let (mut format, mut header) = (CopyFormat::Text, false);
+    while words.at < words.found.len() {
+        if words.skip(&["WITH", "(", ")", ",", "FORMAT"]) {
+            continue;
+        }
+        match words.name()?.to_ascii_uppercase().as_str() {
+            "TEXT" => format = CopyFormat::Text,
+            "CSV" => format = CopyFormat::Csv,
+            "BINARY" => format = CopyFormat::Binary,
+            "HEADER" => header = words.skip(&["TRUE", "ON", "1"]) || !words.skip(&["FALSE", "OFF", "0"]),
+            _ => return Err(unsupported()),
+        }
+    }
+    if header && format == CopyFormat::Binary {
+        return Err(PgError::new("0A000", "the binary format has no HEADER option"));
+    }
+    Ok(Command::Copy { query: Box::new(query(&text, tables)?), format, header })
+}
+
 fn set(mut words: Words<'_>) -> Result<Command, PgError> {
+    let local = words.peek() == "LOCAL";
     words.skip(&["SESSION", "LOCAL"]);
     // Whether a transaction may write changes nothing.
     if matches!(words.peek().as_str(), "TRANSACTION" | "CHARACTERISTICS" | "CONSTRAINTS" | "AUTHORIZATION") {
@@ -247,6 +299,9 @@ fn set(mut words: Words<'_>) -> Result<Command, PgError> {
             name
         }
     };
+    if local {
+        return Ok(Command::SetLocal { name, value: (words.peek() != "DEFAULT").then(|| words.rest()) });
+    }
     if words.peek() == "DEFAULT" {
         return Ok(Command::Reset(Some(name)));
     }

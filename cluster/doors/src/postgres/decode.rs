@@ -44,7 +44,7 @@ fn from_text(text: &str, ty: Ty) -> Result<Scalar, PgError> {
             Ok(Value::Bool(value)) => Some(Scalar::Boolean(value)),
             _ => None,
         },
-        DataType::Timestamp => parse_timestamp(trimmed).map(Scalar::Timestamp),
+        DataType::Timestamp => timestamp(trimmed, ty).map(Scalar::Timestamp),
         DataType::Bytes => trimmed.strip_prefix("\\x").and_then(parse_hex).map(|bytes| Scalar::Bytes(bytes.into())),
         DataType::Json => Some(Scalar::Json(text.into())),
         DataType::String => Some(Scalar::String(text.into())),
@@ -55,6 +55,19 @@ fn from_text(text: &str, ty: Ty) -> Result<Scalar, PgError> {
             format!("invalid input syntax for type {ty}: \"{}\"", text.chars().take(100).collect::<String>()),
         )
     })
+}
+
+/// As in PostgreSQL, only `timestamptz` applies an offset, and `date` also drops the time.
+fn timestamp(text: &str, ty: Ty) -> Option<i64> {
+    let Some(date_end) = text.find([' ', 'T', 't']) else { return parse_timestamp(text) };
+    let zone = text[date_end + 1..].find(|c: char| c == '+' || c == '-' || c.is_ascii_alphabetic());
+    let (local, offset) = text.split_at(zone.map_or(text.len(), |at| date_end + 1 + at));
+    let (local, shift) = (parse_timestamp(local)?, parse_timestamp(&format!("1970-01-01 00:00:00{offset}"))?);
+    match ty {
+        Ty::TIMESTAMPTZ => local.checked_add(shift),
+        Ty::DATE => parse_timestamp(&text[..date_end]),
+        _ => Some(local),
+    }
 }
 
 fn from_binary(mut bytes: &[u8], ty: Ty) -> Result<Scalar, PgError> {

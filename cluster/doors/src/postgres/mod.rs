@@ -8,6 +8,7 @@
 
 mod catalog;
 mod command;
+mod copy;
 mod decode;
 mod encode;
 mod error;
@@ -17,23 +18,33 @@ mod queries;
 mod rows;
 mod session;
 mod settings;
+mod spill;
 mod startup;
 mod wire;
 
 use crate::Security;
 use cluster_base::net::serve::stopped;
 use cluster_broker::Broker;
-use std::collections::HashMap;
+use error::{PgError, no_room};
+use rows::Rows;
+use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
 use std::net::TcpListener;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, Semaphore, oneshot, watch};
 use tokio::task::JoinSet;
 
-/// Connections at once; more wait in the kernel's queue.
+/// Connections at once; more are refused.
 const CONNECTIONS: usize = 256;
+
+/// Sockets that have yet to send a startup message or a cancel request; one more closes the oldest.
+const STARTING_MAX: usize = 512;
+
+/// Cursors may keep this many times as much on disk as in memory.
+const SPILL_FACTOR: usize = 32;
 
 /// Time that queries in flight get to end after a stop.
 const DRAIN: Duration = Duration::from_secs(10);
@@ -47,6 +58,9 @@ pub struct Postgres {
     /// Bytes of rows that clients have asked for and not fetched.
     waiting: AtomicUsize,
     waiting_max: usize,
+    spilled: AtomicUsize,
+    spill_directory: OnceLock<PathBuf>,
+    slots: Arc<Semaphore>,
 }
 
 /// How another connection stops this one's query.
@@ -72,32 +86,43 @@ impl Postgres {
             numbers: AtomicU64::new(0),
             waiting: AtomicUsize::new(0),
             waiting_max,
+            spilled: AtomicUsize::new(0),
+            spill_directory: OnceLock::new(),
+            slots: Arc::new(Semaphore::new(CONNECTIONS)),
         })
+    }
+
+    /// Lets cursors that do not fit in memory move to `directory`. The first call decides.
+    pub fn spilling_to(self: Arc<Self>, directory: PathBuf) -> Arc<Postgres> {
+        self.spill_directory.get_or_init(|| directory);
+        self
     }
 
     /// Serves until `stop` turns true, then lets queries in flight end.
     pub async fn serve(self: Arc<Self>, listener: TcpListener, mut stop: watch::Receiver<bool>) -> std::io::Result<()> {
         let listener = tokio::net::TcpListener::from_std(listener)?;
-        let permits = Arc::new(Semaphore::new(CONNECTIONS));
+        let mut starting: VecDeque<oneshot::Sender<()>> = VecDeque::new();
         let mut connections = JoinSet::new();
         loop {
             let accepted = tokio::select! {
                 biased;
                 () = stopped(&mut stop) => break,
-                accepted = async {
-                    let permit = permits.clone().acquire_owned().await;
-                    (permit, listener.accept().await)
-                } => accepted,
+                accepted = listener.accept() => accepted,
             };
-            let (Ok(permit), Ok((stream, _))) = accepted else {
+            let Ok((stream, _)) = accepted else {
                 // Out of descriptors, or the peer is gone already.
                 tokio::time::sleep(Duration::from_millis(50)).await;
                 continue;
             };
+            starting.retain(|socket| !socket.is_closed());
+            if starting.len() >= STARTING_MAX {
+                starting.pop_front();
+            }
+            let (keep, evicted) = oneshot::channel();
+            starting.push_back(keep);
             let (door, stop) = (self.clone(), stop.clone());
             connections.spawn(async move {
-                let _permit = permit;
-                if let Err(error) = session::run(stream, door, stop).await {
+                if let Err(error) = session::run(stream, door, evicted, stop).await {
                     tracing::debug!(%error, "a PostgreSQL connection ended");
                 }
             });
@@ -131,10 +156,33 @@ impl Postgres {
         self.connections.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Keeps the rows of an open cursor in memory if they fit, otherwise on disk.
+    async fn hold(self: &Arc<Self>, rows: &mut Rows) -> Result<Waiting, PgError> {
+        // Half of the memory is left for the current pages of spilled cursors.
+        let roomy = self.waiting.load(Ordering::Relaxed) + rows.bytes() <= self.waiting_max / 2;
+        let batches = if roomy || rows.bytes() <= spill::PAGE_BYTES { Vec::new() } else { rows.batches() };
+        let Some(directory) = self.spill_directory.get().filter(|_| !batches.is_empty()).cloned() else {
+            return self.wait(rows.bytes()).ok_or_else(no_room);
+        };
+        let mut waiting = self.wait(spill::PAGE_BYTES).ok_or_else(no_room)?;
+        waiting.spilled = batches.iter().map(spill::value_bytes).sum();
+        let others = self.spilled.fetch_add(waiting.spilled, Ordering::Relaxed);
+        if others + waiting.spilled > self.waiting_max.saturating_mul(SPILL_FACTOR) {
+            return Err(no_room());
+        }
+        let file = tokio::task::spawn_blocking(move || spill::SpillFile::write(&directory, &batches)).await;
+        let file = file.map_err(|error| PgError::new("XX000", error.to_string()))?.map_err(|error| {
+            PgError::new("58030", format!("cannot spill a cursor: {error}"))
+                .hint("free disk space or select fewer rows")
+        })?;
+        rows.read_from(file);
+        Ok(waiting)
+    }
+
     /// Counts rows that wait for their client; `None` where others' take all the room.
     fn wait(self: &Arc<Self>, bytes: usize) -> Option<Waiting> {
         let before = self.waiting.fetch_add(bytes, Ordering::Relaxed);
-        let waiting = Waiting { door: self.clone(), bytes };
+        let waiting = Waiting { door: self.clone(), bytes, spilled: 0 };
         (before.saturating_add(bytes) <= self.waiting_max).then_some(waiting)
     }
 }
@@ -155,10 +203,12 @@ impl Drop for Entry {
 struct Waiting {
     door: Arc<Postgres>,
     bytes: usize,
+    spilled: usize,
 }
 
 impl Drop for Waiting {
     fn drop(&mut self) {
+        self.door.spilled.fetch_sub(self.spilled, Ordering::Relaxed);
         self.door.waiting.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }

@@ -3,12 +3,14 @@
 use super::Waiting;
 use super::command::{Command, split};
 use super::decode::parameter;
-use super::error::{PgError, no_portal, no_room, no_statement};
+use super::error::{PgError, no_portal, no_statement};
 use super::rows::{Column, Formats, Rows, description};
 use super::session::Session;
 use super::wire::Fault;
 use crate::statement::Prepared;
+use crate::types::ty_of;
 use cluster_pgcatalog::Ty;
+use cluster_sql::Profile;
 use pgwire::messages::PgWireBackendMessage as Out;
 use pgwire::messages::data::{NoData, ParameterDescription};
 use pgwire::messages::extendedquery::{
@@ -22,6 +24,9 @@ use std::sync::Arc;
 /// Prepared statements and open cursors of one connection at most, and the bytes of their texts and values.
 const NAMED_MAX: usize = 1_000;
 const NAMED_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// Parameters of one statement whose types the planner is asked for.
+const PROBES_MAX: usize = 64;
 
 /// A prepared statement.
 pub(super) struct Statement {
@@ -42,10 +47,19 @@ pub(super) struct Portal {
     pub(super) rows: Option<(Rows, Option<Waiting>)>,
     /// Made by DECLARE: Sync leaves it open.
     pub(super) cursor: bool,
+    pub(super) lifetime: Lifetime,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Lifetime {
+    Transaction,
+    /// WITH HOLD, in a transaction that has yet to commit.
+    SessionOnCommit,
+    Session,
 }
 
 impl Session {
-    pub(super) fn parse(&mut self, parse: Parse) -> Result<(), Fault> {
+    pub(super) async fn parse(&mut self, parse: Parse) -> Result<(), Fault> {
         let parts = split(&parse.query)?;
         if parts.len() > 1 {
             return Err(PgError::new("42601", "cannot insert multiple commands into a prepared statement").into());
@@ -59,6 +73,23 @@ impl Session {
             let declared = Ty(*oid);
             if declared != Ty::UNKNOWN && (declared.info().is_some() || declared.element().is_some()) {
                 *ty = declared;
+            }
+        }
+        if let Some(prepared) = prepared(&command).filter(|_| !matches!(command, Command::Catalog(..))) {
+            let undeclared = |n: usize| parse.type_oids.get(n).is_none_or(|oid| *oid == 0 || Ty(*oid) == Ty::UNKNOWN);
+            let unknown: Vec<usize> =
+                (0..types.len()).filter(|n| prepared.types[*n].is_none() && undeclared(*n)).take(PROBES_MAX).collect();
+            for number in unknown {
+                let Some((probe, array)) = prepared.type_probe(number) else { continue };
+                let (broker, request) = (self.broker.clone(), self.request(&probe));
+                let planned =
+                    self.unless_stopped(async move { broker.columns_of(request, Profile::Mse).await }).await?;
+                // An expression that cannot be planned alone, such as a correlated one, leaves the default.
+                if let Ok([column]) = planned.as_deref() {
+                    let ty = ty_of(column.ty);
+                    let ty = ty.element().unwrap_or(ty);
+                    types[number] = if array { ty.array() } else { ty };
+                }
             }
         }
         let name = parse.name.unwrap_or_default();
@@ -98,6 +129,7 @@ impl Session {
             bytes,
             rows: None,
             cursor: false,
+            lifetime: Lifetime::Transaction,
         };
         self.open(bind.portal_name.unwrap_or_default(), portal)?;
         Ok(self.wire.put(Out::BindComplete(BindComplete::new()))?)
@@ -180,7 +212,7 @@ impl Session {
         let mut next = rows.take(most);
         let (count, left) = (next.len(), rows.len());
         if left > 0 && waiting.is_none() {
-            *waiting = Some(self.door.wait(rows.bytes()).ok_or_else(no_room)?);
+            *waiting = Some(self.door.hold(rows).await?);
         }
         let formats = portal.formats.clone();
         self.send(&mut next, &formats).await?;
@@ -207,7 +239,7 @@ impl Session {
 fn prepared(command: &Command) -> Option<&Prepared> {
     match command {
         Command::Query(prepared) | Command::Catalog(prepared, _) => Some(prepared),
-        Command::Declare { query, .. } => match query.as_ref() {
+        Command::Declare { query, .. } | Command::Copy { query, .. } => match query.as_ref() {
             Command::Query(prepared) | Command::Catalog(prepared, _) => Some(prepared),
             _ => None,
         },

@@ -3,8 +3,8 @@
 use super::catalog::database;
 use super::command::Command;
 use super::decode::catalog_value;
-use super::error::{PgError, cancelled, no_portal, no_room, no_statement, warning};
-use super::prepared::Portal;
+use super::error::{PgError, cancelled, no_portal, no_statement, warning};
+use super::prepared::{Lifetime, Portal};
 use super::rows::{Column, Formats, Rows};
 use super::session::Session;
 use super::wire::Fault;
@@ -69,16 +69,34 @@ impl Session {
             Command::Show(name) => return Ok(Some(self.shown(name.as_deref()))),
             Command::Set { name, value } => {
                 self.settings.set(name, value)?;
+                if name.eq_ignore_ascii_case("TimeZone") && !value.eq_ignore_ascii_case("UTC") {
+                    let message = "timestamps stay in UTC; SET gamay.timeZone to show them in another zone";
+                    self.wire.put(Out::NoticeResponse(warning(message)))?;
+                }
+                self.tell_setting(name)?;
+            }
+            Command::SetLocal { name, value } => {
+                self.settings.set_local(name, value.as_deref())?;
                 self.tell_setting(name)?;
             }
             Command::Reset(name) => {
                 self.settings.reset(name.as_deref());
                 name.iter().try_for_each(|name| self.tell_setting(name))?;
             }
-            Command::Begin => self.status = TransactionStatus::Transaction,
+            Command::Begin => {
+                self.status = TransactionStatus::Transaction;
+                self.settings.begin_transaction();
+            }
             Command::Commit | Command::Rollback => {
+                let commit = matches!(command, Command::Commit) && self.status != TransactionStatus::Error;
                 self.status = TransactionStatus::Idle;
-                self.portals.clear();
+                self.portals.retain(|_, portal| {
+                    if commit && portal.lifetime == Lifetime::SessionOnCommit {
+                        portal.lifetime = Lifetime::Session;
+                    }
+                    portal.lifetime == Lifetime::Session
+                });
+                self.end_settings(commit)?;
             }
             Command::Savepoint(tag) => {
                 if *tag == "ROLLBACK" && self.status == TransactionStatus::Error {
@@ -94,13 +112,13 @@ impl Session {
             Command::Deallocate(_, Some(name)) => {
                 self.statements.remove(name).ok_or_else(|| no_statement(name))?;
             }
-            Command::Declare { name, query } => {
-                let rows = match query.as_ref() {
-                    Command::Query(prepared) => self.of_tables(prepared, values).await?,
-                    Command::Catalog(prepared, query) => self.of_catalog(prepared, query, values).await?,
-                    _ => return Err(PgError::new("42601", "DECLARE CURSOR needs a query").into()),
-                };
-                let waiting = Some(self.door.wait(rows.bytes()).ok_or_else(no_room)?);
+            Command::Copy { query, format, header } => {
+                let rows = self.of_query(query, values).await?;
+                self.copy_out(rows, *format, *header).await?;
+            }
+            Command::Declare { name, query, hold } => {
+                let mut rows = self.of_query(query, values).await?;
+                let waiting = Some(self.door.hold(&mut rows).await?);
                 let portal = Portal {
                     command: Command::clone(query),
                     values: Vec::new(),
@@ -109,6 +127,11 @@ impl Session {
                     bytes: 0,
                     rows: Some((rows, waiting)),
                     cursor: true,
+                    lifetime: match (hold, self.status) {
+                        (false, _) => Lifetime::Transaction,
+                        (true, TransactionStatus::Idle) => Lifetime::Session,
+                        (true, _) => Lifetime::SessionOnCommit,
+                    },
                 };
                 self.open(name.clone(), portal)?;
             }
@@ -124,6 +147,18 @@ impl Session {
             Command::Empty | Command::Ignored(_) => {}
         }
         Ok(None)
+    }
+
+    async fn of_query(&mut self, query: &Command, values: &[Scalar]) -> Result<Rows, Fault> {
+        match query {
+            Command::Query(prepared) => self.of_tables(prepared, values).await,
+            Command::Catalog(prepared, query) => self.of_catalog(prepared, query, values).await,
+            _ => Err(PgError::new("42601", "DECLARE CURSOR and COPY need a query").into()),
+        }
+    }
+
+    pub(super) fn end_settings(&mut self, commit: bool) -> Result<(), PgError> {
+        self.settings.end_transaction(commit).iter().try_for_each(|name| self.tell_setting(name))
     }
 
     pub(super) fn tell_setting(&mut self, name: &str) -> Result<(), PgError> {

@@ -2,6 +2,7 @@
 
 use super::encode::{self, Cell};
 use super::error::PgError;
+use super::spill::{PAGE_BYTES, SpillFile};
 use crate::types::{ty_of, type_of};
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Float32Type, Float64Type, Int32Type, Int64Type, TimestampMillisecondType};
@@ -60,6 +61,8 @@ enum Data {
     /// What is left of each batch.
     Arrow(std::collections::VecDeque<RecordBatch>),
     Catalog(std::vec::IntoIter<Vec<Value>>),
+    /// A file and the next row in it.
+    Spilled(Arc<SpillFile>, usize),
 }
 
 impl Rows {
@@ -83,7 +86,18 @@ impl Rows {
         match &self.data {
             Data::Arrow(batches) => batches.iter().map(RecordBatch::get_array_memory_size).sum(),
             Data::Catalog(rows) => rows.len() * self.columns.len() * 64,
+            Data::Spilled(..) => PAGE_BYTES,
         }
+    }
+
+    /// The batches in memory.
+    pub fn batches(&self) -> Vec<RecordBatch> {
+        if let Data::Arrow(batches) = &self.data { batches.iter().cloned().collect() } else { Vec::new() }
+    }
+
+    /// Replaces the batches by a file of the same rows.
+    pub fn read_from(&mut self, file: SpillFile) {
+        self.data = Data::Spilled(Arc::new(file), 0);
     }
 
     /// The answer in the types that the client was told before the values of the parameters were known.
@@ -111,6 +125,10 @@ impl Rows {
         let count = count.min(self.left);
         self.left -= count;
         let data = match &mut self.data {
+            Data::Spilled(file, next) => {
+                *next += count;
+                Data::Spilled(file.clone(), *next - count)
+            }
             Data::Catalog(rows) => Data::Catalog(rows.take(count).collect::<Vec<_>>().into_iter()),
             Data::Arrow(batches) => {
                 let (mut taken, mut missing) = (std::collections::VecDeque::new(), count);
@@ -136,6 +154,16 @@ impl Rows {
         let columns = self.columns.clone();
         let mut written = 0;
         match &mut self.data {
+            Data::Spilled(file, next) => {
+                let batch = file
+                    .read(*next, self.left)
+                    .map_err(|error| PgError::new("58030", format!("cannot read a spilled cursor: {error}")))?;
+                let left = batch.num_rows();
+                let mut page = Rows { columns, data: Data::Arrow([batch].into()), left };
+                page.write(formats, out)?;
+                written = left - page.left;
+                *next += written;
+            }
             Data::Catalog(rows) => {
                 while out.len() < CHUNK_BYTES
                     && let Some(row) = rows.next()

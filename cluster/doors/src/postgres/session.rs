@@ -8,7 +8,7 @@ use super::rows::{Formats, Rows, description};
 use super::settings::Settings;
 use super::startup::begin;
 use super::wire::{Fault, Wire};
-use super::{Entry, Postgres};
+use super::{CONNECTIONS, Entry, Postgres};
 use crate::security::broker_for;
 use cluster_auth::Principal;
 use cluster_base::net::serve::stopped;
@@ -25,10 +25,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::net::TcpStream;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 /// Time for the messages before the first query.
 const STARTUP: Duration = Duration::from_secs(30);
+
+/// Negotiation carries the major version too.
+const PROTOCOL_3_0: i32 = 3 << 16;
 
 pub(super) struct Session {
     pub(super) door: Arc<Postgres>,
@@ -46,12 +49,18 @@ pub(super) struct Session {
     skipping: bool,
 }
 
-pub async fn run(stream: TcpStream, door: Arc<Postgres>, mut stop: watch::Receiver<bool>) -> io::Result<()> {
+pub async fn run(
+    stream: TcpStream,
+    door: Arc<Postgres>,
+    evicted: oneshot::Receiver<()>,
+    mut stop: watch::Receiver<bool>,
+) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let client = stream.peer_addr()?.ip();
     let mut wire = Wire::new(stream, door.security.is_some());
     let begun = tokio::select! {
         begun = tokio::time::timeout(STARTUP, begin(&mut wire, &door)) => begun,
+        _ = evicted => Ok(Err(too_many_connections())),
         () = stopped(&mut stop) => return Ok(()),
     };
     let startup = match begun {
@@ -59,6 +68,9 @@ pub async fn run(stream: TcpStream, door: Arc<Postgres>, mut stop: watch::Receiv
         Ok(Err(fault)) => return end(wire, fault).await,
         // The client is gone, wanted to cancel, or said nothing.
         Ok(Ok(None)) | Err(_) => return Ok(()),
+    };
+    let Ok(_slot) = door.slots.clone().try_acquire_owned() else {
+        return end(wire, too_many_connections()).await;
     };
     let user = startup.parameters.get("user").cloned().unwrap_or_else(|| "gamay".to_owned());
     let entry = door.enter();
@@ -96,6 +108,11 @@ pub async fn run(stream: TcpStream, door: Arc<Postgres>, mut stop: watch::Receiv
     }
 }
 
+fn too_many_connections() -> Fault {
+    let message = format!("too many connections: the limit is {CONNECTIONS}");
+    PgError::fatal("53300", message).hint("close idle connections or use a pool").into()
+}
+
 async fn end(mut wire: Wire, fault: Fault) -> io::Result<()> {
     match fault {
         Fault::Io(error) => Err(error),
@@ -111,7 +128,7 @@ impl Session {
     async fn greet(&mut self, startup: &Startup, client: IpAddr) -> Result<(), Fault> {
         let later: Vec<String> = startup.parameters.keys().filter(|name| name.starts_with("_pq_.")).cloned().collect();
         if startup.protocol_number_minor > 0 || !later.is_empty() {
-            self.wire.put(Out::NegotiateProtocolVersion(NegotiateProtocolVersion::new(0, later)))?;
+            self.wire.put(Out::NegotiateProtocolVersion(NegotiateProtocolVersion::new(PROTOCOL_3_0, later)))?;
         }
         if let Some(security) = &self.door.security {
             let login = tokio::time::timeout(STARTUP, log_in(&mut self.wire, security, &self.user, client));
@@ -143,6 +160,9 @@ impl Session {
     }
 
     async fn ready(&mut self) -> Result<(), Fault> {
+        if self.status == TransactionStatus::Idle {
+            self.end_settings(true)?;
+        }
         self.wire.put(Out::ReadyForQuery(ReadyForQuery::new(self.status)))?;
         Ok(self.wire.flush().await?)
     }
@@ -175,7 +195,7 @@ impl Session {
         let done = match message {
             In::Parse(parse) => {
                 text.clone_from(&parse.query);
-                self.parse(parse)
+                self.parse(parse).await
             }
             In::Bind(bind) => self.bind(bind),
             In::Describe(describe) => self.describe(describe, &mut text).await,
@@ -252,6 +272,8 @@ impl Session {
 
     pub(super) fn complete(&mut self, command: &Command, rows: Option<usize>) -> Result<(), Fault> {
         let tag = match rows {
+            // COPY has sent its own row count.
+            _ if matches!(command, Command::Copy { .. }) => return Ok(()),
             Some(rows) if !matches!(command, Command::Show(_)) => format!("{} {rows}", command.tag()),
             _ => command.tag().to_owned(),
         };

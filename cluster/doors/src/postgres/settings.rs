@@ -71,12 +71,21 @@ const MOST: usize = 200;
 pub struct Settings {
     values: Vec<(String, String)>,
     at_start: Vec<(String, String)>,
+    /// The values that ROLLBACK restores.
+    on_rollback: Option<Vec<(String, String)>>,
+    /// The settings without SET LOCAL, which COMMIT restores.
+    on_commit: Option<Box<Settings>>,
 }
 
 impl Settings {
     pub fn new(user: &str) -> Settings {
         let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
-        let mut settings = Settings { values: KNOWN.iter().map(owned).collect(), at_start: Vec::new() };
+        let mut settings = Settings {
+            values: KNOWN.iter().map(owned).collect(),
+            at_start: Vec::new(),
+            on_rollback: None,
+            on_commit: None,
+        };
         settings.put("session_authorization", user);
         settings.begin();
         settings
@@ -85,6 +94,32 @@ impl Settings {
     /// What is set now is what RESET goes back to.
     pub fn begin(&mut self) {
         self.at_start.clone_from(&self.values);
+    }
+
+    pub fn begin_transaction(&mut self) {
+        self.on_rollback.get_or_insert_with(|| self.values.clone());
+    }
+
+    /// Returns the names of the settings that changed back.
+    pub fn end_transaction(&mut self, commit: bool) -> Vec<String> {
+        let committed = self.on_commit.take().map(|settings| settings.values);
+        let Some(values) = self.on_rollback.take().filter(|_| !commit).or(committed) else { return Vec::new() };
+        let before = std::mem::replace(&mut self.values, values);
+        self.values.iter().filter(|setting| !before.contains(setting)).map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Sets a value, or the default, until the transaction ends.
+    pub fn set_local(&mut self, name: &str, value: Option<&str>) -> Result<(), PgError> {
+        let session = self.on_commit.take().unwrap_or_else(|| Box::new(self.clone()));
+        let result = match value {
+            Some(value) => self.set(name, value),
+            None => {
+                self.reset(Some(name));
+                Ok(())
+            }
+        };
+        self.on_commit = Some(session);
+        result
     }
 
     pub fn all(&self) -> &[(String, String)] {
@@ -115,6 +150,9 @@ impl Settings {
             "client_encoding" => matches!(lower.replace(['-', '_'], "").as_str(), "utf8" | "unicode"),
             "datestyle" => lower.starts_with("iso"),
             "standard_conforming_strings" => matches!(lower.as_str(), "on" | "true" | "1"),
+            "statement_timeout" | "lock_timeout" | "idle_in_transaction_session_timeout" => {
+                duration_ms(value).is_some()
+            }
             "bytea_output" => lower == "hex",
             "server_version" | "server_version_num" | "server_encoding" | "integer_datetimes" | "is_superuser" => {
                 return Err(PgError::new("55P02", format!("parameter \"{name}\" cannot be changed")));
@@ -130,11 +168,14 @@ impl Settings {
         // Clients compare it with the word.
         let value = if name.eq_ignore_ascii_case("client_encoding") { "UTF8" } else { value };
         self.put(name, value);
-        Ok(())
+        self.on_commit.as_mut().map_or(Ok(()), |session| session.set(name, value))
     }
 
     /// To what it was at the start; all without a name.
     pub fn reset(&mut self, name: Option<&str>) {
+        if let Some(session) = &mut self.on_commit {
+            session.reset(name);
+        }
         match name {
             None => self.values.clone_from(&self.at_start),
             Some(name) => {
@@ -147,16 +188,7 @@ impl Settings {
 
     /// Milliseconds that a statement may take, where the client says it.
     pub fn timeout_ms(&self) -> Option<u64> {
-        let text = &self.get("statement_timeout")?.1;
-        let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic() || c == ' ');
-        let unit = match text[digits.len()..].trim() {
-            "" | "ms" => 1,
-            "s" => 1000,
-            "min" => 60_000,
-            "h" => 3_600_000,
-            _ => return None,
-        };
-        digits.parse::<u64>().ok().filter(|time| *time > 0).map(|time| time.saturating_mul(unit))
+        duration_ms(&self.get("statement_timeout")?.1).filter(|time| *time > 0)
     }
 
     pub fn options(&self) -> QueryOptions {
@@ -170,6 +202,20 @@ impl Settings {
         }
         options
     }
+}
+
+fn duration_ms(text: &str) -> Option<u64> {
+    let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic() || c == ' ');
+    let unit = match text[number.len()..].trim() {
+        "us" => 0.001,
+        "" | "ms" => 1.0,
+        "s" => 1e3,
+        "min" => 6e4,
+        "h" => 3.6e6,
+        "d" => 8.64e7,
+        _ => return None,
+    };
+    number.trim().parse::<f64>().ok().filter(|time| *time >= 0.0).map(|time| (time * unit).round() as u64)
 }
 
 #[cfg(test)]

@@ -1,7 +1,9 @@
 //! One connection's socket: whole messages in, buffered messages out.
 
 use super::error::PgError;
+use crate::WRITE_TIMEOUT;
 use bytes::BytesMut;
+use cluster_base::net::stall_deadline;
 use cluster_base::net::tls::{Socket, Tls};
 use pgwire::messages::response::SslResponse;
 use pgwire::messages::{DecodeContext, PgWireBackendMessage, PgWireFrontendMessage, ProtocolVersion};
@@ -109,16 +111,29 @@ impl Wire {
     }
 
     pub async fn flush(&mut self) -> io::Result<()> {
-        let sent = self.stream.write_all(&self.output).await;
+        let sent = async {
+            for chunk in self.output.chunks(128 << 10) {
+                let write = async {
+                    self.stream.write_all(chunk).await?;
+                    self.stream.flush().await
+                };
+                tokio::select! {
+                    biased;
+                    written = write => written?,
+                    error = stall_deadline(WRITE_TIMEOUT) => return Err(error),
+                }
+            }
+            Ok(())
+        };
+        let sent = sent.await;
         self.output.clear();
-        sent?;
-        self.stream.flush().await
+        sent
     }
 
     pub async fn close(mut self) {
         // The client may be gone.
         let _ = self.flush().await;
-        let _ = self.stream.shutdown().await;
+        let _ = tokio::time::timeout(WRITE_TIMEOUT, self.stream.shutdown()).await;
     }
 }
 

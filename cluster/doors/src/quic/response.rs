@@ -5,6 +5,7 @@ use arrow_ipc::MetadataVersion;
 use arrow_ipc::writer::{IpcWriteOptions, StreamWriter};
 use arrow_schema::ArrowError;
 use bytes::Bytes;
+use cluster_base::net::stall_deadline;
 use cluster_broker::answer::AnswerRows;
 use cluster_client::protocol::frame;
 use cluster_client::{ErrorKind, Refusal};
@@ -101,10 +102,18 @@ async fn write_frames(stream: &mut SendStream, kind: u8, bytes: Vec<u8>) -> Resu
     Ok(())
 }
 
-async fn write(stream: &mut SendStream, chunks: &mut [Bytes]) -> Result<(), Failure> {
-    let Ok(written) = timeout(WRITE_TIMEOUT, stream.write_all_chunks(chunks)).await else {
-        let _ = stream.reset(TOO_SLOW);
-        return Err(Failure::Abandoned);
-    };
-    written.map_err(|_| Failure::Abandoned)
+async fn write(stream: &mut SendStream, mut chunks: &mut [Bytes]) -> Result<(), Failure> {
+    while chunks.iter().any(|chunk| !chunk.is_empty()) {
+        let written = tokio::select! {
+            biased;
+            written = stream.write_chunks(chunks) => written,
+            _ = stall_deadline(WRITE_TIMEOUT) => {
+                let _ = stream.reset(TOO_SLOW);
+                return Err(Failure::Abandoned);
+            }
+        };
+        let written = written.map_err(|_| Failure::Abandoned)?;
+        chunks = &mut chunks[written.chunks..];
+    }
+    Ok(())
 }

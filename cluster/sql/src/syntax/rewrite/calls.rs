@@ -15,6 +15,12 @@ use datafusion::sql::sqlparser::tokenizer::Span;
 use shard_plan::datetime::parse_period;
 use shard_plan::function::canonical_name;
 
+/// Pinot also reads a quoted `"*"` as the star, and Grafana's query builder writes it that way.
+fn is_star(argument: &FunctionArgExpr) -> bool {
+    matches!(argument, FunctionArgExpr::Wildcard | FunctionArgExpr::QualifiedWildcard(_))
+        || matches!(argument, FunctionArgExpr::Expr(Expr::Identifier(name)) if name.value == "*")
+}
+
 /// DataFusion's window functions that are Pinot's too, by canonical name.
 pub const WINDOW_FUNCTIONS: &[(&str, &str)] = &[
     ("rownumber", "row_number"),
@@ -270,8 +276,8 @@ impl Rewriter<'_> {
         }
         if name == "count" {
             if let FunctionArguments::List(list) = &mut function.args
-                && let [FunctionArg::Unnamed(FunctionArgExpr::Wildcard | FunctionArgExpr::QualifiedWildcard(_))] =
-                    list.args.as_slice()
+                && let [FunctionArg::Unnamed(argument)] = list.args.as_slice()
+                && is_star(argument)
             {
                 list.args.clear();
             }
