@@ -89,7 +89,7 @@ def replication(fleet):
 
 def segment_files(fleet):
     files = {}
-    for path in (path for name in fleet.named("server") for path in (fleet.folder / name / "segments").rglob("*")):
+    for path in (path for name in fleet.named("server") for path in (fleet.folder / name).glob("segments/*/*.seg")):
         with contextlib.suppress(FileNotFoundError):
             files |= {path: (path.stat().st_ino, path.stat().st_mtime_ns)} if path.is_file() else {}
     return files
