@@ -2,6 +2,7 @@
 
 use super::backup_folder::SavedSegment;
 use super::client::{Client, encode};
+use super::cluster::items;
 use anyhow::{Context, Result, ensure};
 use cluster_controller::realtime::Checkpoint;
 use cluster_types::TableConfig;
@@ -13,11 +14,26 @@ const COMMIT_SECONDS: u64 = 60;
 /// After a restore Kafka delivers the uncommitted rows again, but the embedded log is not part of a backup.
 pub(super) fn commit_embedded(controller: &Client, table: &str, documents: &Value) -> Result<()> {
     let Some(config) = documents.get("realtime") else { return Ok(()) };
-    if StreamConfig::of(&TableConfig::from_json(&config.to_string())?)?.is_embedded()
-        && let Err(error) = super::stream::commit(controller, table, &[], COMMIT_SECONDS)
-    {
+    if !StreamConfig::of(&TableConfig::from_json(&config.to_string())?)?.is_embedded() {
+        eprintln!(
+            "note: a restore reads the uncommitted rows of `{table}` from Kafka, if it still has them; \
+             run `gamay stream commit {table}` first to include them"
+        );
+    } else if let Err(error) = commit_log(controller, table) {
         eprintln!("warning: the backup of `{table}` lacks its uncommitted rows: {error:#}");
     }
+    Ok(())
+}
+
+/// A paused or stalled table commits what it has consumed, which may be less than its log has acknowledged.
+fn commit_log(controller: &Client, table: &str) -> Result<()> {
+    super::stream::commit(controller, table, &[], COMMIT_SECONDS)?;
+    let info = controller.get(&format!("/tables/{}/consumingSegmentsInfo", encode(table)))?.success()?;
+    let segments = info["_segmentToConsumingInfoMap"].as_object().into_iter().flat_map(|map| map.values());
+    ensure!(
+        segments.flat_map(items).all(|consumer| consumer["consumerState"] == "CONSUMING"),
+        "it is paused or stalled; resume it and back it up again"
+    );
     Ok(())
 }
 

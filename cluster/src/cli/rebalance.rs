@@ -89,7 +89,7 @@ fn entries(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
 
 fn print_result(table: &str, result: &Value) -> Result<()> {
     if result["status"] == "NO_OP" {
-        println!("{table} is already balanced");
+        println!("{table}: {}", text(&result["description"]));
         return Ok(());
     }
     println!("{table}, plan {}", text(&result["planId"]));

@@ -139,8 +139,9 @@ pub(super) fn summaries(replicas: &[Value]) -> impl Iterator<Item = String> {
     let partitions = replicas.chunk_by(|a, b| label(a) == label(b));
     partitions.filter_map(|replicas| replicas.iter().max_by_key(|row| row["current_offset"].as_u64())).map(|row| {
         let number = |key: &str| row[key].as_u64().map_or_else(|| "unknown".to_owned(), |value| value.to_string());
-        let (offset, lag, delay) = (number("current_offset"), number("offset_lag"), number("delay_ms"));
-        format!("{}: {} at offset {offset}, lag {lag}, delay {delay} ms", label(row), text(&row["state"]))
+        let (offset, lag) = (number("current_offset"), number("offset_lag"));
+        let delay = row["delay_ms"].as_u64().map_or_else(|| "unknown".to_owned(), |ms| format!("{ms} ms"));
+        format!("{}: {} at offset {offset}, lag {lag}, delay {delay}", label(row), text(&row["state"]))
     })
 }
 

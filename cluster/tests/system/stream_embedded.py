@@ -5,6 +5,7 @@ import json
 import shutil
 import signal
 import subprocess
+import tempfile
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -134,6 +135,22 @@ def test_follow_creates_the_table_and_outlasts_crashes(args):
         for _ in range(2):
             await_growth(table)
             table.crash()
+
+
+def test_rows_that_are_left_out_are_reported(args):
+    node = shared_node(args.gamay)
+    with Table(node, HTTP) as table, tempfile.TemporaryDirectory() as folder:
+
+        def gamay(*arguments, lines=""):
+            command = [args.gamay, *arguments, "--table", table.name, "--controller", node.controller]
+            return subprocess.run(command, input=lines, capture_output=True, text=True, timeout=90).stderr
+
+        assert "nothing was sent" in gamay("ingest", "-", "--follow", lines="id\n1\n")
+        assert "system.dead_letters" in gamay("ingest", "-", "--follow", lines='{"id": 1.5}\n{"id": 1}\n')
+        assert "warning" not in gamay("backup", folder, "--broker", node.broker)
+        table.stream("pause")
+        gamay("ingest", "-", "--follow", lines='{"id": 2}\n')
+        assert "paused or stalled" in gamay("backup", folder, "--broker", node.broker)
 
 
 def test_appends_need_permission_and_stream_secrets_are_masked(args):

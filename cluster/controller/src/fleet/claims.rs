@@ -167,7 +167,8 @@ pub fn describe(gate: &Gate<'_>, claim: &Claim) -> Value {
 pub(super) fn waiting_for(gate: &Gate<'_>, claim: &Claim, node: &Node) -> Option<String> {
     match (obstacle(gate, claim, node), drains(gate, claim).last()) {
         (Some(_), Some(job)) if job.status != JobStatus::Done => {
-            Some(format!("job `{}`, which moves its sole replicas, is {}: {}", job.id, job.status, job.message))
+            let status = format!("job `{}`, which moves its sole replicas, is {}: {}", job.id, job.status, job.message);
+            Some(status.trim_end_matches(": ").to_owned())
         }
         (Some(denial), _) => Some(denial.reason),
         (None, _) if gate.topology.is_stoppable(node.id) => None,

@@ -92,6 +92,9 @@ impl Preview<'_> {
     pub fn result(&self, job: Option<&str>, offsets: &[(NodeId, PartitionStatus)]) -> Value {
         let (status, description) = match (job, self.check()) {
             (_, Err(refusal)) => ("FAILED", refusal),
+            _ if self.moves().is_empty() && !self.options.include_consuming => {
+                ("NO_OP", "Nothing moves; includeConsuming=false skips stream partitions and their segments".to_owned())
+            }
             _ if self.moves().is_empty() => ("NO_OP", "The table is already balanced".to_owned()),
             (Some(id), _) => ("IN_PROGRESS", format!("Started; see GET /rebalanceStatus/{id}")),
             (None, _) => ("DONE", "Dry run: nothing was changed".to_owned()),

@@ -36,6 +36,14 @@ pub(super) fn run(args: &IngestArgs) -> Result<()> {
     let reader = std::thread::spawn(move || read_lines(&sender));
     let (mut rows, mut created) = (0, None);
     while let Some(batch) = next_batch(&chunks, &cancel) {
+        let is_object = |line: &[u8]| line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line).starts_with(b"{");
+        ensure!(
+            rows > 0 || batch.split(|byte| *byte == b'\n').any(is_object),
+            "--follow reads one JSON object per line, and the input starts with something else; nothing was sent"
+        );
+        if rows == 0 && !args.dry_run {
+            eprintln!("note: lines that do not fit the schema become no rows; see SELECT * FROM system.dead_letters");
+        }
         if !exists && created.is_none() {
             let (schema, config) = plan_table(args, name, &batch, &cancel)?;
             if !args.dry_run {

@@ -79,7 +79,10 @@ impl TablePlan {
         let documents = found.success()?;
         let schema = given_schema.map_or_else(|| Schema::from_json(&documents["schema"].to_string()), Ok)?;
         if given_config.is_none() && documents["offline"].is_null() {
-            bail!("table `{raw_name}` consumes a stream; use --follow, or add an OFFLINE half with --table-config");
+            bail!(
+                "table `{raw_name}` consumes a stream; send the rows to its Kafka topic, or as JSON lines with --follow \
+                 if its stream type is http. Files need an OFFLINE half (--table-config), which upsert tables cannot have"
+            );
         }
         let config = given_config.map_or_else(|| TableConfig::from_json(&documents["offline"].to_string()), Ok)?;
         if let Some(replicas) = args.replication

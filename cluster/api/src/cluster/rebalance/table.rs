@@ -54,7 +54,7 @@ pub(super) async fn start(
     parameters: Parameters,
 ) -> Result<Json<Value>, ApiError> {
     let Ok([table]) = <[_; 1]>::try_from(tables) else {
-        return Err(ApiError::bad_request("this is a hybrid table; name one half, with type=OFFLINE or type=REALTIME"));
+        return Err(ApiError::bad_request("this is a hybrid table; add _OFFLINE or _REALTIME to its name"));
     };
     let mut options = Options::default();
     for (name, _) in Options::HELP {
