@@ -59,8 +59,9 @@ impl TablePlan {
                     schema.name()
                 );
             }
+            let mark = inferred && given_config.is_none();
             let mut config = given_config.unwrap_or_else(|| default_config(&name, &schema, args));
-            if inferred && let Value::Object(custom) = config.metadata.entry("customConfigs").or_insert(json!({})) {
+            if mark && let Value::Object(custom) = config.metadata.entry("customConfigs").or_insert(json!({})) {
                 custom.entry(INFERRED_SCHEMA).or_insert(json!("true"));
             }
             check_name(&config, &raw_name)?;
