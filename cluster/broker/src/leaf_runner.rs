@@ -206,7 +206,7 @@ pub(crate) fn statistics(stats: shard::LeafStats, segments: u64, missing: u64) -
 }
 
 /// Pinot's code for what went wrong on a shard.
-fn sql_error(error: shard::Error) -> SqlError {
+pub(crate) fn sql_error(error: shard::Error) -> SqlError {
     let code = match &error {
         shard::Error::Plan(inner) => return inner.clone().into(),
         shard::Error::Memory { .. } => ErrorCode::ServerResourceLimitExceeded,

@@ -4,8 +4,10 @@ use cluster_catalog::{State, Table};
 use cluster_ingest::TimeColumn;
 use cluster_sql::ColumnInfo;
 use cluster_types::{TableConfig, TableType};
+use shard::TableSnapshot;
+use shard::source::SEGMENT_NAME;
 use shard_plan::leaf::ColumnRef;
-use shard_plan::{CompareOp, Expr, LeafPlan, Scalar};
+use shard_plan::{CompareOp, Expr, LeafPlan, Scalar, Type};
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -52,20 +54,58 @@ impl TimeBoundary {
     /// The plan for one half.
     pub(crate) fn restrict(&self, plan: &LeafPlan, half: TableType) -> LeafPlan {
         let mut plan = plan.clone();
-        let index = plan.columns.iter().position(|column| *column == self.column).unwrap_or_else(|| {
-            plan.columns.push(self.column.clone());
-            plan.columns.len() - 1
-        });
-        let side = Expr::Compare {
-            op: if half == TableType::Offline { CompareOp::LtEq } else { CompareOp::Gt },
-            left: Box::new(Expr::Column { index: index as u32, ty: self.column.ty }),
-            right: Box::new(Expr::Literal(self.value.clone())),
-        };
-        plan.filter = Some(match plan.filter.take() {
-            None => side,
-            Some(Expr::And(terms)) => Expr::And([side].into_iter().chain(terms).collect()),
-            Some(filter) => Expr::And(vec![side, filter]),
-        });
-        plan
+        let side = self.side(&mut plan, half);
+        with_filter(plan, side)
     }
+
+    /// The plan for one scan of both halves, which it tells apart by segment name. `None` if their names interleave.
+    pub(crate) fn restrict_both(
+        &self,
+        plan: &LeafPlan,
+        offline: &TableSnapshot,
+        realtime: &TableSnapshot,
+    ) -> Option<LeafPlan> {
+        let names = || realtime.segments.iter().map(|segment| segment.source().name());
+        let Some((first, last)) = names().min().zip(names().max()) else {
+            return Some(self.restrict(plan, TableType::Offline));
+        };
+        if offline.segments.iter().any(|segment| (first..=last).contains(&segment.source().name())) {
+            return None;
+        }
+        let (mut plan, text) = (plan.clone(), |name: &str| Scalar::String(name.into()));
+        let name = ColumnRef { name: SEGMENT_NAME.to_owned(), ty: Type::STRING, nulls: false, default: text("") };
+        let is_realtime = Expr::And(vec![
+            compare(&mut plan, &name, CompareOp::GtEq, text(first)),
+            compare(&mut plan, &name, CompareOp::LtEq, text(last)),
+        ]);
+        let sides = Expr::Or(vec![
+            Expr::And(vec![Expr::Not(Box::new(is_realtime.clone())), self.side(&mut plan, TableType::Offline)]),
+            Expr::And(vec![is_realtime, self.side(&mut plan, TableType::Realtime)]),
+        ]);
+        Some(with_filter(plan, sides))
+    }
+
+    fn side(&self, plan: &mut LeafPlan, half: TableType) -> Expr {
+        let op = if half == TableType::Offline { CompareOp::LtEq } else { CompareOp::Gt };
+        compare(plan, &self.column, op, self.value.clone())
+    }
+}
+
+/// Adds the column to the plan if it is missing.
+fn compare(plan: &mut LeafPlan, column: &ColumnRef, op: CompareOp, value: Scalar) -> Expr {
+    let index = plan.columns.iter().position(|other| other == column).unwrap_or_else(|| {
+        plan.columns.push(column.clone());
+        plan.columns.len() - 1
+    });
+    let left = Box::new(Expr::Column { index: index as u32, ty: column.ty });
+    Expr::Compare { op, left, right: Box::new(Expr::Literal(value)) }
+}
+
+fn with_filter(mut plan: LeafPlan, term: Expr) -> LeafPlan {
+    plan.filter = Some(match plan.filter.take() {
+        None => term,
+        Some(Expr::And(terms)) => Expr::And([term].into_iter().chain(terms).collect()),
+        Some(filter) => Expr::And(vec![term, filter]),
+    });
+    plan
 }

@@ -12,5 +12,5 @@ mod source;
 mod suspects;
 
 pub use served::{ServedTable, ServedTables, Unavailable};
-pub use source::SegmentSource;
+pub use source::{SegmentSource, StreamSource};
 pub use suspects::Suspects;

@@ -1,7 +1,10 @@
 //! How the leaf service finds a server's segments.
 
+use crate::protocol::{ConsumingStats, PartitionRead};
+use cluster_catalog::Table;
+use cluster_routing::observed::SegmentSet;
 use cluster_types::{Generation, SegmentOrdinal, TableIncarnation};
-use shard::SegmentHandle;
+use shard::{SegmentHandle, TableSnapshot};
 use std::sync::Arc;
 
 /// The segment replicas that a server has loaded.
@@ -23,4 +26,16 @@ pub trait SegmentSource: Send + Sync {
 
     /// Takes a scan's error; if it names a damaged copy, that copy is unloaded and downloaded again.
     fn report_corrupt(&self, error: &shard::Error);
+}
+
+/// How a broker reads the real-time tables of the server in its own process.
+pub trait StreamSource: Send + Sync {
+    /// `None` unless all of the segments and partitions can be read at once.
+    fn pin(
+        &self,
+        table: &Table,
+        segments: &SegmentSet,
+        partitions: &[PartitionRead],
+        skip_upsert: bool,
+    ) -> Option<(Arc<TableSnapshot>, ConsumingStats)>;
 }

@@ -235,6 +235,35 @@ def test_hybrid_tables_count_each_row_once_while_offline_segments_arrive(args):
         check_hybrid(node, "dated", {"dataType": "STRING", "format": "1:DAYS:SIMPLE_DATE_FORMAT:yyyy-MM-dd"}, date)
 
 
+def test_one_node_scans_both_halves_at_once_unless_they_share_a_segment_name(args):
+    with Operated(args) as node:
+
+        def leaf_requests():
+            lines = node.text("GET", f"{node.controller}/metrics").splitlines()
+            return next(float(line.split()[-1]) for line in lines if line.startswith("gamay_leaf_requests"))
+
+        body = documents("t", {"streamType": "http"})
+        body["offline"] = {"tableName": "t", "tableType": "OFFLINE", "segmentsConfig": {"timeColumnName": "ts"}}
+        node.call("POST", "/tableConfigs", body)
+        rows = [{"id": n, "k": n % 2, "ts": START + n * DAY} for n in range(9)]
+        top = "SELECT k, count(*) FROM t GROUP BY k ORDER BY 2 DESC LIMIT 1"
+        node.append("t", rows)
+        node.load("t", rows[:5])
+        node.expect(top, [[0, 5]])
+        before = leaf_requests()
+        assert (node.rows(top), leaf_requests()) == ([[0, 5]], before)
+
+        node.gamay("stream commit t")
+        node.call("DELETE", "/segments/t?type=OFFLINE")
+        [name] = node.rows('SELECT "$segmentName" FROM t LIMIT 1')[0]
+        with urllib.request.urlopen(f"{node.controller}/segments/t_REALTIME/{name}", timeout=60) as file:
+            url = f"{node.controller}/v2/segments?tableName=t&tableType=OFFLINE"
+            upload = urllib.request.Request(url, file.read(), {"Content-Type": "application/octet-stream"})
+        urllib.request.urlopen(upload, timeout=60).close()
+        node.expect("SELECT count(*) FROM t_OFFLINE", [[9]])
+        assert node.rows(top) == [[0, 5]]
+
+
 def check_hybrid(node, table, time, value):
     body = documents(table, {"streamType": "http", FLUSH_ROWS: "25"}, time)
     body["offline"] = {"tableName": table, "tableType": "OFFLINE"}

@@ -3,13 +3,13 @@
 use crate::lock;
 use cluster_base::rpc::Link;
 use cluster_catalog::State;
-use cluster_leaf::SegmentSource;
 use cluster_leaf::counters::{Counter, Counters};
+use cluster_leaf::{SegmentSource, StreamSource};
 use cluster_routing::observed::Observed;
 use cluster_routing::{RetryBudget, ServerLoad};
 use cluster_types::{NodeId, NodeRole};
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
@@ -25,6 +25,7 @@ pub(crate) struct Cluster {
     pub observed: watch::Receiver<Arc<Observed>>,
     /// The server of this process.
     pub source: Option<Arc<dyn SegmentSource>>,
+    pub stream_source: OnceLock<Arc<dyn StreamSource>>,
     pub runtime: tokio::runtime::Handle,
     pub counters: Counters,
     pub failovers: Counter,
@@ -65,6 +66,7 @@ impl Cluster {
             catalog,
             observed,
             source,
+            stream_source: OnceLock::new(),
             runtime,
             failovers: counters.add("leaf_failovers", "Leaf requests rerouted from a failed or silent server"),
             hedges: counters.add("leaf_hedges", "Leaf requests duplicated because a server was slow"),

@@ -9,6 +9,7 @@ mod call;
 mod cluster;
 mod dead_letters;
 mod gather;
+mod in_process;
 mod inspect;
 mod metadata;
 mod peers;

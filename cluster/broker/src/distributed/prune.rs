@@ -16,7 +16,7 @@ const LIST_MAX: usize = 1024;
 /// The segments that may have matching rows; `None` is all of them.
 pub(super) async fn prune(table: &RoutedTable, plan: &LeafPlan, params: &[Scalar]) -> Option<SegmentSet> {
     let settings = table.settings;
-    if !(settings.prune_time || settings.prune_partitions || settings.prune_empty) {
+    if !settings.has_pruners() {
         return None;
     }
     let condition = |name: &str| {

@@ -16,10 +16,15 @@ struct Totals {
 
 impl RealtimeStats {
     pub(super) fn add(&self, responses: &[Response]) {
+        for Response { summary, .. } in responses {
+            self.record(summary.consuming.and_then(|consuming| consuming.min_freshness_ms), summary.stats.cpu_nanos);
+        }
+    }
+
+    pub(super) fn record(&self, freshness_ms: Option<i64>, cpu_nanos: u64) {
         let mut totals = lock(&self.0);
-        let freshness = responses.iter().filter_map(|response| response.summary.consuming?.min_freshness_ms);
-        totals.min_freshness_ms = freshness.chain(totals.min_freshness_ms).min();
-        totals.cpu_nanos += responses.iter().map(|response| response.summary.stats.cpu_nanos).sum::<u64>();
+        totals.min_freshness_ms = freshness_ms.into_iter().chain(totals.min_freshness_ms).min();
+        totals.cpu_nanos += cpu_nanos;
     }
 
     /// Until now, the response counts all CPU time as offline.

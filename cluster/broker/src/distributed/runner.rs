@@ -1,6 +1,7 @@
 //! Runs each leaf of a query in this process if all of its segments are here, and on the servers otherwise.
 
 use super::call::{LeafCall, Response};
+use super::in_process::InProcessScan;
 use super::metadata::RemoteRows;
 use super::prune::prune;
 use super::realtime::RealtimeStats;
@@ -9,6 +10,7 @@ use super::{gather, peers};
 use crate::leaf_runner::{QueryLeaves, portion_rows};
 use crate::lock;
 use crate::time_boundary::TimeBoundary;
+use cluster_catalog::Table;
 use cluster_leaf::ServedTable;
 use cluster_leaf::protocol::{DESCRIBE, encode_params};
 use cluster_routing::observed::SegmentSet;
@@ -25,13 +27,13 @@ use std::sync::{Arc, Mutex};
 /// The most parameter bytes, summed over servers, that a subquery's list may take before the query runs as a join.
 const LIST_BROADCAST_BYTES_MAX: usize = 32 << 20;
 
-/// The statistics are absent for a query that runs wholly in this process.
+/// The statistics are absent for a single node's query of offline tables.
 pub(crate) fn runner(
     local: Arc<QueryLeaves>,
     budget: Arc<dyn MemoryBudget>,
     planned: &Planned,
 ) -> (Arc<dyn LeafRunner>, Option<Arc<RealtimeStats>>) {
-    // Only the leaf service reads consuming segments, on a single node too.
+    // Only the server knows its consuming segments, on a single node too.
     let needs_servers = || planned.plan.tables.iter().any(|table| !local.view.is_offline(&table.name));
     let Some(view) = local.view.cluster().filter(|view| view.has_peers || needs_servers()).cloned() else {
         return (local, None);
@@ -83,6 +85,12 @@ impl LeafRunner for ClusterRunner {
                     result => return result,
                 }
             }
+            if portion == Portion::WHOLE
+                && let Some(scan) = self.pin_in_process(&leaf)
+                && let Some(answer) = scan.run(&self.local, params.clone(), &self.realtime).await?
+            {
+                return Ok(answer);
+            }
             Box::pin(self.run_remote(&leaf, &params, portion)).await
         })
     }
@@ -97,14 +105,37 @@ impl LeafRunner for ClusterRunner {
 }
 
 impl ClusterRunner {
+    /// Only a route chooses between replicas and applies segment pruners.
+    fn pin_in_process(&self, leaf: &Arc<LeafPlan>) -> Option<InProcessScan> {
+        if self.view.has_peers || self.local.loopback_codec {
+            return None;
+        }
+        let halves: Vec<_> = self.local.view.halves(&leaf.table).collect();
+        if halves.iter().any(|half| self.view.tables[&half.table().incarnation].settings.has_pruners()) {
+            return None;
+        }
+        let realtime = &self.view.tables[&halves.last()?.table().incarnation];
+        let scan = InProcessScan::pin(leaf.clone(), realtime, self.skip_upsert)?;
+        if let [offline, _] = &halves[..]
+            && let Some(boundary) = self.boundary(offline.table(), &realtime.table)
+        {
+            return scan.with_offline(offline, &boundary);
+        }
+        Some(scan)
+    }
+
+    fn boundary(&self, offline: &Table, realtime: &Table) -> Option<TimeBoundary> {
+        let compute = || TimeBoundary::of(self.local.view.state(), offline, realtime);
+        lock(&self.view.boundaries).entry(offline.incarnation).or_insert_with(compute).clone()
+    }
+
     fn scans<'a>(&'a self, leaf: &'a LeafPlan) -> Vec<Scan<'a>> {
         let halves = self.local.view.halves(&leaf.table).map(|served| &*self.view.tables[&served.table().incarnation]);
         let mut scans: Vec<_> = halves.map(|table| Scan { table, plan: Cow::Borrowed(leaf), portion: None }).collect();
         let [offline, realtime] = &mut scans[..] else { return scans };
-        let compute = || TimeBoundary::of(self.local.view.state(), &offline.table.table, &realtime.table.table);
-        let boundary =
-            lock(&self.view.boundaries).entry(offline.table.table.incarnation).or_insert_with(compute).clone();
-        let Some(boundary) = boundary else { return scans.split_off(1) };
+        let Some(boundary) = self.boundary(&offline.table.table, &realtime.table.table) else {
+            return scans.split_off(1);
+        };
         offline.plan = Cow::Owned(boundary.restrict(leaf, TableType::Offline));
         realtime.plan = Cow::Owned(boundary.restrict(leaf, TableType::Realtime));
         scans

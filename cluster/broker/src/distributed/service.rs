@@ -8,7 +8,7 @@ use arc_swap::ArcSwap;
 use cluster_base::rpc::Link;
 use cluster_catalog::{State, Table};
 use cluster_leaf::counters::Counters;
-use cluster_leaf::{SegmentSource, ServedTable, Unavailable};
+use cluster_leaf::{SegmentSource, ServedTable, StreamSource, Unavailable};
 use cluster_routing::observed::{Observed, SegmentSet, TableReport};
 use cluster_types::{NodeId, TableIncarnation};
 use shard::Shards;
@@ -59,6 +59,11 @@ impl ClusterLeaves {
                 _ = refresh.tick() => drop(self.view()),
             }
         }
+    }
+
+    /// Lets a single node scan its real-time tables in process.
+    pub fn read_streams_from(&self, source: Arc<dyn StreamSource>) {
+        self.cluster.stream_source.get_or_init(|| source);
     }
 
     pub fn metrics(&self) -> Counters {

@@ -27,6 +27,10 @@ pub struct RoutingSettings {
 }
 
 impl RoutingSettings {
+    pub(super) fn has_pruners(self) -> bool {
+        self.prune_time || self.prune_partitions || self.prune_empty
+    }
+
     pub fn of(config: &TableConfig) -> RoutingSettings {
         let Some(routing) = &config.routing else { return RoutingSettings::default() };
         let prunes = |name: &str| routing.segment_pruner_types.iter().any(|kind| kind.eq_ignore_ascii_case(name));

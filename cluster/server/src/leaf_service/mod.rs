@@ -11,10 +11,13 @@ use admission::Admission;
 use bytes::Bytes;
 use cluster_base::rpc::{Frames, Link, Method, Request, from_json, to_json};
 use cluster_base::vitals;
-use cluster_leaf::SegmentSource;
+use cluster_catalog::Table;
 use cluster_leaf::counters::{Counter, Counters};
 use cluster_leaf::metadata::{ColumnStatistics, SegmentDetails};
-use cluster_leaf::protocol::{self, AggregateMode, ExecuteRequest, Failure, MetadataRequest};
+use cluster_leaf::protocol::{
+    self, AggregateMode, ConsumingStats, ExecuteRequest, Failure, MetadataRequest, PartitionRead,
+};
+use cluster_leaf::{SegmentSource, StreamSource};
 use cluster_routing::observed::SegmentSet;
 use cluster_types::{ErrorCode, Generation, SegmentOrdinal};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -182,6 +185,23 @@ impl LeafServer {
             shard::Error::Deadline { .. } => Failure::query(ErrorCode::ExecutionTimeout, reason),
             _ => Failure::query(ErrorCode::QueryExecution, reason),
         }
+    }
+}
+
+impl StreamSource for LeafServer {
+    fn pin(
+        &self,
+        table: &Table,
+        segments: &SegmentSet,
+        partitions: &[PartitionRead],
+        skip_upsert: bool,
+    ) -> Option<(Arc<TableSnapshot>, ConsumingStats)> {
+        let snapshot = self.snapshots.get(table.incarnation, Some(table.version), segments).ok()?;
+        let mut pinned = Default::default();
+        for read in partitions {
+            self.consumers.get()?.try_pin(table.incarnation, *read, skip_upsert, &mut pinned)?;
+        }
+        Some((snapshot.extended(pinned.handles), pinned.stats))
     }
 }
 

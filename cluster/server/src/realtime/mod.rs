@@ -118,7 +118,7 @@ impl Consumers {
     pub(crate) async fn pin(&self, header: &ExecuteHeader) -> Result<Pinned, Failure> {
         let (mut pinned, mut missing, started) = (Pinned::default(), SegmentSet::default(), Instant::now());
         for read in &header.partitions {
-            while self.try_pin(header, *read, &mut pinned).is_none() {
+            while self.try_pin(header.table, *read, header.skip_upsert, &mut pinned).is_none() {
                 if started.elapsed() >= READ_PATIENCE {
                     missing.insert(partition_ordinal(read.partition), Generation(0));
                     break;
@@ -132,10 +132,16 @@ impl Consumers {
         Err(Failure::Missing { segments: missing, reason: "the partition is still loading".to_owned() })
     }
 
-    fn try_pin(&self, header: &ExecuteHeader, read: PartitionRead, pinned: &mut Pinned) -> Option<()> {
-        let view = self.partition(header.table, read.partition)?.view.load_full()?;
+    pub(crate) fn try_pin(
+        &self,
+        table: TableIncarnation,
+        read: PartitionRead,
+        skip_upsert: bool,
+        pinned: &mut Pinned,
+    ) -> Option<()> {
+        let view = self.partition(table, read.partition)?.view.load_full()?;
         let state = self.services.state();
-        view.pin(read, header.skip_upsert, state.table(header.table)?, &*self.services.replicas, pinned)
+        view.pin(read, skip_upsert, state.table(table)?, &*self.services.replicas, pinned)
     }
 
     fn partition(&self, table: TableIncarnation, id: u32) -> Option<Arc<Partition>> {
