@@ -60,6 +60,16 @@ impl Entries {
         &self.pages[page][start..start + self.key_bytes]
     }
 
+    /// Reads the keys in page order. A table that grows by itself reads them in hash order, with a cache miss for each.
+    fn larger_table(&self, len: u32) -> HashTable<u32> {
+        let mut table = HashTable::with_capacity(len as usize * 3 / 2 + 1);
+        let entries = self.pages.iter().flat_map(|page| page.chunks_exact(self.entry_bytes));
+        for (number, entry) in (0..len).zip(entries) {
+            table.insert_unique(xxh3_64(&entry[..self.key_bytes]), number, |number| xxh3_64(self.key(*number)));
+        }
+        table
+    }
+
     fn bytes(&mut self, number: u32) -> &mut [u8] {
         let (page, start) = self.position(number);
         &mut self.pages[page][start..start + self.entry_bytes]
@@ -113,6 +123,9 @@ impl KeyIndex {
             return (entries.value(*number), true);
         }
         let number = table.len() as u32;
+        if table.len() == table.capacity() {
+            *table = entries.larger_table(number);
+        }
         if number.is_multiple_of(entries.per_page) {
             entries.pages.push(Box::new([0; PAGE_BYTES]));
         }
