@@ -23,7 +23,7 @@ static IN_FLIGHT: Semaphore = Semaphore::const_new(64 << 20);
 #[utoipa::path(post, path = "/tables/{tableName}/rows", tag = "Table",
     params(("tableName" = String, Path),
         ("Idempotency-Key" = Option<String>, Header, description = "A request that repeats a key is stored only once")),
-    request_body(content = String, content_type = "application/x-ndjson"),
+    request_body(content((String = "application/x-ndjson"), (String = "text/plain"))),
     responses((status = 200, description = "the rows are on disk"), (status = 404, description = "no such table"),
         (status = 409, description = "the key was used for other rows"), (status = 413, description = "the body is too large"),
         (status = 429, description = "nothing was stored; retry later"),

@@ -44,6 +44,7 @@ ADMIN_READS = {
     "/audit",
     "/queries",
     "/cluster/catalog",
+    "/cluster/export",
     "/periodictask/run",
     "/periodictask/status",
 }

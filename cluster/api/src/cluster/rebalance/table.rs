@@ -47,7 +47,7 @@ impl IntoParams for OptionParameters {
 #[utoipa::path(post, path = "/tables/{tableName}/rebalance", tag = "Table", operation_id = "rebalance_table",
     params(("tableName" = String, Path), TypeParameter, OptionParameters),
     responses((status = 200, description = "`{\"jobId\", \"status\", \"preChecksResult\", \"rebalanceSummaryResult\"}`"),
-        (status = 409, description = "refused, with the cause and the remedy")))]
+        (status = 404, description = "no such table"), (status = 409, description = "refused, with the cause and the remedy")))]
 pub(super) async fn start(
     cluster: Cluster,
     Tables(tables): Tables,
@@ -90,7 +90,8 @@ pub(super) fn refuse_conflict(state: &cluster_catalog::State, table: &cluster_ca
 
 /// Cancel a table's rebalance; finished moves are kept
 #[utoipa::path(delete, path = "/tables/{tableName}/rebalance", tag = "Table", operation_id = "cancel_table_rebalance",
-    params(("tableName" = String, Path), TypeParameter), responses((status = 200, description = "the ids of the cancelled jobs")))]
+    params(("tableName" = String, Path), TypeParameter), responses((status = 200, description = "the ids of the cancelled jobs"),
+        (status = 404, description = "no such table")))]
 pub(super) async fn cancel(cluster: Cluster, Tables(tables): Tables) -> Result<Json<Value>, ApiError> {
     transact(&cluster, move |context, changes| {
         let ids: Vec<_> = tables.iter().filter_map(|table| Some(&moving_job(context.state, table)?.id)).collect();
@@ -114,7 +115,8 @@ pub(super) async fn status(cluster: Cluster, Path(id): Path<String>) -> Result<J
 /// A table's rebalance jobs
 #[utoipa::path(get, path = "/table/{tableName}/jobs", tag = "Table", operation_id = "table_jobs",
     params(("tableName" = String, Path), TypeParameter, ("jobTypes" = Option<String>, Query, description = "TABLE_REBALANCE")),
-    responses((status = 200, description = "`{jobId: {\"jobType\", \"REBALANCE_PROGRESS_STATS\"}}`")))]
+    responses((status = 200, description = "`{jobId: {\"jobType\", \"REBALANCE_PROGRESS_STATS\"}}`"),
+        (status = 404, description = "no such table")))]
 pub(super) async fn jobs(
     cluster: Cluster,
     Tables(tables): Tables,

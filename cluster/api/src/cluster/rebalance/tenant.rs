@@ -151,7 +151,7 @@ fn selects(allowed: &[String], denied: &[String], table: &Table) -> bool {
         ("includeTables" = Option<String>, Query, description = "Comma-separated; all by default"),
         ("excludeTables" = Option<String>, Query, description = "Comma-separated")),
     responses((status = 200, description = "`{\"jobId\", \"rebalanceTableResults\"}`"),
-        (status = 409, description = "refused, with the cause and the remedy")))]
+        (status = 404, description = "no such tenant or table"), (status = 409, description = "refused, with the cause and the remedy")))]
 pub(super) async fn start(
     cluster: Cluster,
     Path(tenant): Path<String>,
