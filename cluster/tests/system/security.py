@@ -43,6 +43,7 @@ ADMIN_READS = {
     "/tokens",
     "/audit",
     "/queries",
+    "/pushes",
     "/cluster/catalog",
     "/cluster/export",
     "/periodictask/run",
