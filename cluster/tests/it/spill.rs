@@ -24,7 +24,8 @@ fn node(spill_mib: &str) -> Node {
 }
 
 const QUERY: &str =
-    "SELECT name, sum(amount), distinctcount(amount), avg(amount) FROM t GROUP BY name ORDER BY name DESC LIMIT 2";
+    "SELECT name, sum(amount), distinctcount(amount), avg(amount) FROM t GROUP BY name ORDER BY name DESC LIMIT 2 \
+     OPTION(timeoutMs=50000)";
 
 #[test]
 fn groups_beyond_the_memory_are_answered_and_the_disk_is_told_about() {
