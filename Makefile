@@ -193,6 +193,8 @@ $(BENCH)/ready: perf/requirements.txt
 bench-rebalance: build
 	$(GAMAY) simulate rebalance --servers 150 --add-servers 30 --segments 400000
 	$(GAMAY) simulate catalog --servers 10000 --zones 12 --tenants 200 --tables 4500 --segments 10000000
+	for what in migration verdict; do \
+	    $(GAMAY) simulate $$what --servers 14000 --zones 12 --tenants 215 --tables 4500 --segments 450000 || exit 1; done
 	python3 perf/rebalance_latency.py --gamay $(GAMAY) $(ARGS)
 
 BENCH_LIVE = $(BENCH)/bin/python perf/live_queries.py --gamay $(PGO)/release/gamay --cache $(BENCH)/data --out $(BENCH)/live.json
