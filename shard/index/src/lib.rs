@@ -1,0 +1,1 @@
+//! Secondary indexes that are built from a segment and stored beside it.
