@@ -29,6 +29,11 @@ pub enum DataType {
 }
 
 impl DataType {
+    /// Whether `wider` is a larger numeric type that holds every value of this one exactly.
+    pub fn widens_to(self, wider: DataType) -> bool {
+        matches!((self, wider), (Self::Int, Self::Long) | (Self::Int | Self::Float, Self::Double))
+    }
+
     /// All types, in the order of their stored numbers.
     pub const ALL: [Self; 10] = [
         Self::Int,

@@ -29,6 +29,16 @@ impl cluster_ingest::TransformPlanner for SqlTransformPlanner {
         plan(schema, config, sources, read, &|_| {}, cancel).map_err(|error| format!("{error:#}"))
     }
 
+    fn plan_stored(&self, schema: &Schema, config: &TableConfig) -> Result<Transforms, String> {
+        let mut functions = config.transform_functions(schema);
+        // The others read source fields, which segments do not keep.
+        functions.retain(|function| plan_over(schema, &[], &[*function], None).is_ok());
+        if functions.is_empty() {
+            return Ok(Transforms::default());
+        }
+        plan_over(schema, &[], &functions, None).map_err(|error| format!("{error:#}"))
+    }
+
     fn plan_typed(
         &self,
         schema: &Schema,

@@ -94,6 +94,7 @@ impl State {
             Body::SetTableState(body) => self.set_table_state(body),
             Body::ReserveSegments(body) => self.reserve(body),
             Body::PushSegments(body) => self.push(body),
+            Body::ReplaceSegments(body) => self.replace_segments(body),
             Body::AbortPush(body) => self.abort_push(body),
             Body::DropSegments(body) => self.drop_segments(body),
             Body::PurgeTombstones(body) => self.purge(body),
@@ -216,7 +217,7 @@ impl State {
     }
 
     /// Changes what a query does not see, which leaves the version alone.
-    fn change_unseen<T>(&mut self, table: TableIncarnation, change: impl FnOnce(&mut Table) -> T) -> T {
+    pub(crate) fn change_unseen<T>(&mut self, table: TableIncarnation, change: impl FnOnce(&mut Table) -> T) -> T {
         change(Arc::make_mut(self.tables.get_mut(&table).expect("the table was looked up before")))
     }
 
@@ -274,7 +275,7 @@ impl State {
         self.tombstones.insert(id, Arc::new(tombstone));
     }
 
-    fn bury_segments(
+    pub(crate) fn bury_segments(
         &mut self,
         table: TableIncarnation,
         reason: TombstoneReason,
@@ -387,7 +388,7 @@ impl State {
     }
 
     /// Makes all segments of a push visible in one version of the table.
-    fn publish(&mut self, body: &PushSegments, segments: &[Arc<NewSegment>]) -> Applied {
+    pub(crate) fn publish(&mut self, body: &PushSegments, segments: &[Arc<NewSegment>]) -> Applied {
         let table = self.require_table(body.table)?;
         check_names(table, body.mode, segments)?;
         check_ordinals(table, segments.len())?;
@@ -598,7 +599,7 @@ pub(crate) fn insert(
     Ok(replaced)
 }
 
-fn remove(table: &mut Table, segment: &Segment) {
+pub(crate) fn remove(table: &mut Table, segment: &Segment) {
     table.segments.remove(&segment.ordinal);
     table.names.remove(&segment.name);
     table.stream.remove(segment.ordinal);

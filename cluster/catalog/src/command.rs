@@ -15,6 +15,7 @@ use crate::deletion::Deletion;
 use crate::jobs::Transaction;
 use crate::realtime::RealtimeChange as Realtime;
 pub use crate::records::PutRecord;
+use crate::replacement::ReplaceSegments;
 use crate::topology::{Fenced, TopologyChange as Topology};
 use crate::{Error, Result};
 
@@ -48,6 +49,7 @@ pub enum Body {
     SetTableState(SetTableState),
     ReserveSegments(ReserveSegments),
     PushSegments(PushSegments),
+    ReplaceSegments(ReplaceSegments),
     AbortPush(AbortPush),
     DropSegments(DropSegments),
     PurgeTombstones(PurgeTombstones),
@@ -418,6 +420,7 @@ bodies! {
     SetTableState = "setTableState";
     ReserveSegments = "reserveSegments";
     PushSegments = "pushSegments";
+    ReplaceSegments = "replaceSegments";
     AbortPush = "abortPush";
     DropSegments = "dropSegments";
     PurgeTombstones = "purgeTombstones";

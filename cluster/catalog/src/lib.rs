@@ -24,6 +24,7 @@ pub mod jobs;
 pub mod log;
 pub mod realtime;
 pub mod records;
+pub mod replacement;
 pub mod snapshot;
 pub mod state;
 pub mod topology;

@@ -26,6 +26,7 @@ pub mod quota;
 pub mod realtime;
 pub mod rebalance;
 pub mod reload;
+pub mod replace;
 pub mod retention;
 mod retention_hold;
 pub mod schemas;

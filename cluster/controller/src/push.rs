@@ -76,16 +76,7 @@ impl Controller {
             return Err(Error::Invalid("the push has no segments".to_owned()));
         }
         rules::check_added(table, files.iter().map(|file| file.name.as_str()))?;
-        let schema = self.schema_of(table)?;
-        let verified = files.into_iter().map(|file| verify(file, &schema)).collect::<Result<Vec<_>>>()?;
-        crash_point::reached(crash_point::PUSH_VERIFIED);
-        let mut verified = self.number(table, verified)?;
-        if let Some(first) = verified.first_mut() {
-            first.inputs = inputs;
-        }
-        crash_point::reached(crash_point::PUSH_RESERVED);
-        let time_column = self.ranged_time_column(table, &schema)?;
-        let rows = verified.iter().map(|s| new_segment(s, &schema, time_column)).collect::<Result<Vec<_>>>()?;
+        let (verified, rows) = self.prepare_push(table, files, inputs, "")?;
         crate::quota::check_storage(table, mode, &rows)?;
 
         let operation = self.next_operation();
@@ -107,6 +98,29 @@ impl Controller {
             bytes: verified.iter().map(|s| s.bytes).sum(),
             replaced: if let Outcome::Pushed { replaced, .. } = done? { replaced } else { 0 },
         })
+    }
+
+    /// Verifies and numbers the files, and returns them with their catalog entries.
+    pub(super) fn prepare_push(
+        &self,
+        table: &Table,
+        files: Vec<SegmentFile>,
+        inputs: Vec<String>,
+        key_suffix: &str,
+    ) -> Result<(Vec<Verified>, Vec<NewSegment>)> {
+        let schema = self.schema_of(table)?;
+        let can_cast = self.state().feature_level() >= 3;
+        let verified = files.into_iter().map(|file| verify(file, &schema, can_cast)).collect::<Result<Vec<_>>>()?;
+        crash_point::reached(crash_point::PUSH_VERIFIED);
+        let mut verified = self.number(table, verified)?;
+        verified.iter_mut().for_each(|file| file.key.push_str(key_suffix));
+        if let Some(first) = verified.first_mut() {
+            first.inputs = inputs;
+        }
+        crash_point::reached(crash_point::PUSH_RESERVED);
+        let time_column = self.ranged_time_column(table, &schema)?;
+        let rows = verified.iter().map(|s| new_segment(s, &schema, time_column)).collect::<Result<Vec<_>>>()?;
+        Ok((verified, rows))
     }
 
     /// The column that gives a table's new segments their time range.
@@ -141,6 +155,9 @@ impl Controller {
             let identity = &segment.info().identity;
             let slot = (SegmentOrdinal(identity.ordinal), Generation(identity.generation));
             let ours = identity.cluster_id == cluster.0 && identity.table_incarnation == table.incarnation.0;
+            // A reload may have published a later generation since the number was reserved.
+            let visible = current.as_ref().and_then(|table| table.segment_by_ordinal(slot.0));
+            let ours = ours && visible.is_none_or(|visible| visible.generation < slot.1);
             (ours && !staged.contains(&slot) && reserved.get(&slot) == Some(&file.name)).then_some(slot)
         };
         let slots: Vec<_> = segments.iter().map(|(file, segment, _)| own_slot(file, segment)).collect();
@@ -208,7 +225,7 @@ impl Controller {
 
     /// After a failure: objects that this very push may have written and that no command names are deleted. When the catalog cannot say
     /// whether it has them, they stay. Returns whether the push has left nothing that nobody names.
-    fn take_back(&self, table: &Table, segments: &[Verified], push: OperationId) -> bool {
+    pub(super) fn take_back(&self, table: &Table, segments: &[Verified], push: OperationId) -> bool {
         let host = match &self.server {
             Servers::Local(host) => host,
             Servers::Cluster(cluster) => {
@@ -249,7 +266,7 @@ pub fn check(name: &str, path: &Path) -> Result<()> {
 }
 
 /// A segment file whose bytes are whole and whose columns are those of the schema.
-fn verify(file: SegmentFile, schema: &Schema) -> Result<(SegmentFile, Segment, u64)> {
+fn verify(file: SegmentFile, schema: &Schema, can_cast: bool) -> Result<(SegmentFile, Segment, u64)> {
     if !file.checked {
         check(&file.name, &file.path)?;
     }
@@ -265,7 +282,7 @@ fn verify(file: SegmentFile, schema: &Schema) -> Result<(SegmentFile, Segment, u
                 "segment `{segment}` has a column `{column}` that schema `{schema}` lacks{hint}"
             )));
         };
-        if (field.data_type, field.multi_value) != (column.data_type(), column.multi_value()) {
+        if !is_readable_as(column, field, can_cast) {
             let shown = |data_type: segfmt::DataType, multi: bool| {
                 format!("{}{}", data_type.pinot_name(), if multi { "_ARRAY" } else { "" })
             };
@@ -280,6 +297,12 @@ fn verify(file: SegmentFile, schema: &Schema) -> Result<(SegmentFile, Segment, u
         }
     }
     Ok((file, segment, bytes))
+}
+
+/// Whether the column has the field's type or, if all servers `can_cast`, a narrower one.
+pub(crate) fn is_readable_as(column: &segfmt::Column, field: &cluster_types::FieldSpec, can_cast: bool) -> bool {
+    column.multi_value() == field.multi_value
+        && (column.data_type() == field.data_type || (can_cast && column.data_type().widens_to(field.data_type)))
 }
 
 /// Reads a part of a segment file, as the verifier asks for it.

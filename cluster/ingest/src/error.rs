@@ -88,6 +88,13 @@ pub enum Error {
         #[source]
         source: Box<segfmt::Error>,
     },
+    #[error("segment {segment}, column {column}")]
+    Rewrite {
+        segment: String,
+        column: String,
+        #[source]
+        source: Box<dyn std::error::Error + Send + Sync>,
+    },
     /// Who was given the finished segment refused it.
     #[error("segment {segment}: built, and not taken")]
     NotTaken {
@@ -116,6 +123,13 @@ impl Error {
 
     pub(crate) fn file(file: &str, reason: impl Into<String>) -> Self {
         Error::File { file: file.to_owned(), reason: reason.into() }
+    }
+
+    pub(crate) fn rewrite<E: Into<Box<dyn std::error::Error + Send + Sync>>>(
+        segment: &str,
+        column: &str,
+    ) -> impl FnOnce(E) -> Self {
+        move |source| Error::Rewrite { segment: segment.to_owned(), column: column.to_owned(), source: source.into() }
     }
 
     pub(crate) fn io(what: &'static str, path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Self {

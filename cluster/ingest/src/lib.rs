@@ -49,6 +49,7 @@ mod places;
 mod progress;
 mod read;
 mod reject;
+pub mod rewrite;
 mod source;
 mod star_tree;
 pub mod stream_segment;

@@ -21,7 +21,8 @@ use crate::star_tree::{SegmentFile, add_star_trees};
 use crate::table_settings::BuildSettings;
 use crate::transform;
 
-/// A hidden INT column with each row's number in stream order. It exists where a table with primary keys was sorted.
+/// A hidden INT column with each row's number in stream order. A table with primary keys has it where rows were sorted
+/// or removed.
 pub const ARRIVAL_COLUMN: &str = "$arrival";
 /// A hidden BOOLEAN column of an upsert table. It exists where a row was older than its key's latest row on arrival.
 pub const OUT_OF_ORDER_COLUMN: &str = "$outOfOrder";
@@ -42,12 +43,24 @@ impl StreamSegment<'_> {
         path: &Path,
         read: impl Fn(&ColumnSpec, Range<u32>) -> Result<ArrayRef, E>,
     ) -> Result<Segment, E> {
+        let specs = self.config.column_specs(self.schema).map_err(|error| Error::Schema(error.to_string()))?;
+        self.write_columns(path, &specs, None, read)
+    }
+
+    /// `arrivals` has the rows' numbers in the stream, unless they count up from 0.
+    pub(crate) fn write_columns<E: From<Error>>(
+        &self,
+        path: &Path,
+        specs: &[ColumnSpec],
+        arrivals: Option<Vec<i32>>,
+        read: impl Fn(&ColumnSpec, Range<u32>) -> Result<ArrayRef, E>,
+    ) -> Result<Segment, E> {
         let invalid = |error: cluster_types::Error| Error::Schema(error.to_string());
         let in_file = |source| Error::SegmentFile { segment: self.name.to_owned(), source: Box::new(source) };
-        let specs = self.config.column_specs(self.schema).map_err(invalid)?;
         let settings = BuildSettings::of(self.config, self.schema);
         let column = |at: usize| -> Result<Column, E> {
-            let target = Target::new(&self.schema.columns()[at], b';', false);
+            let mut target = Target::new(&self.schema.columns()[at], b';', false);
+            target.default_null = specs[at].default_null.clone();
             let mut whole = Column::empty(target.data_type, target.multi_value);
             whole.data = Data::with_capacity(target.data_type, self.rows as usize, 0);
             let mut strings = Interner::new(1);
@@ -90,8 +103,9 @@ impl StreamSegment<'_> {
         for (at, spec) in specs.iter().enumerate() {
             write(spec, column(at)?)?;
         }
-        if order.is_some() && self.config.has_primary_key_index() {
-            let numbers = Column { data: Data::I32((0..self.rows as i32).collect()), nulls: None, lists: None };
+        if (order.is_some() || arrivals.is_some()) && self.config.has_primary_key_index() {
+            let numbers = arrivals.unwrap_or_else(|| (0..self.rows as i32).collect());
+            let numbers = Column { data: Data::I32(numbers), nulls: None, lists: None };
             write(&ColumnSpec::new(ARRIVAL_COLUMN, DataType::Int), numbers)?;
         }
         if !self.out_of_order.is_empty() {

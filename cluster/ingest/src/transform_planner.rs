@@ -15,6 +15,11 @@ pub trait TransformPlanner: Send + Sync {
         cancel: &Cancel,
     ) -> Result<Transforms, String>;
 
+    /// Plans the derived columns that can be computed from the schema's other columns.
+    fn plan_stored(&self, _schema: &Schema, _config: &TableConfig) -> Result<Transforms, String> {
+        Err("this planner cannot plan transforms for stored rows".to_owned())
+    }
+
     /// Plans without sample files. `types` lists the types that a field outside the schema may take, the best first.
     fn plan_typed(
         &self,

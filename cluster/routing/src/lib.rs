@@ -7,6 +7,7 @@ pub mod observed;
 pub mod partitions;
 mod rate;
 pub mod reports;
+pub mod rewrites;
 mod select;
 mod table;
 mod tails;

@@ -10,6 +10,7 @@ mod copies;
 pub mod leaf_service;
 pub mod realtime;
 pub mod replica;
+mod rewrite;
 pub mod shard_metrics;
 
 use arc_swap::ArcSwap;

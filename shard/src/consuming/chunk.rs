@@ -6,6 +6,7 @@ use crate::source::encode::{encode, type_of};
 use crate::source::{ColumnHandle, ColumnKind, DOC_ID, PARTITION_ID, RowSource};
 use arrow_array::{Array, ArrayRef, Int32Array, new_null_array};
 use segfmt::{BLOCK_ROWS, Codec, ColumnSpec, EncodingHint, Physical};
+use shard_plan::cast::cast_array;
 use shard_plan::memory::column_bytes;
 use shard_plan::{Scalar, Type};
 use std::collections::HashMap;
@@ -76,10 +77,10 @@ impl Chunk {
 
     /// A column of a chunk that is not a full block.
     pub fn array(&self, spec: &ColumnSpec) -> ArrayRef {
-        match self.layout.position(&spec.name) {
-            Some(at) => self.arrays[at].clone(),
-            None => new_null_array(&type_of(spec).arrow(), self.range.len()),
-        }
+        let cast = |at: usize| cast_array(&self.arrays[at], type_of(&self.layout.columns[at]), type_of(spec), true);
+        // Only a column that was dropped and added again can have a type with no cast.
+        let array = self.layout.position(&spec.name).and_then(|at| cast(at).ok());
+        array.unwrap_or_else(|| new_null_array(&type_of(spec).arrow(), self.range.len()))
     }
 
     /// Reads strictly ascending rows, numbered as in the segment.
@@ -92,6 +93,7 @@ impl Chunk {
     /// A column of a full block, if it can be decoded in bulk.
     pub fn read_block(&self, spec: &ColumnSpec) -> Result<Option<ArrayRef>> {
         let at = self.layout.position(&spec.name).filter(|_| self.arrays.is_empty());
+        let at = at.filter(|at| type_of(&self.layout.columns[*at]) == type_of(spec));
         at.map_or(Ok(None), |at| crate::exec::read_block::first_block(self.encoded(at)))
     }
 

@@ -56,11 +56,15 @@ impl ConsumingSegment {
         self.current.clone()
     }
 
-    /// Switches to a new schema version. Added columns are null in earlier rows.
+    /// Switches to a new schema version. Added columns are null in earlier rows, and widened ones are cast when read.
     pub fn set_columns(&mut self, columns: Vec<ColumnSpec>) -> Result<()> {
         let old = &self.current.layout;
         for spec in &columns {
-            if old.position(&spec.name).is_some_and(|at| type_of(&old.columns[at]) != type_of(spec)) {
+            let fits = |old: &ColumnSpec| {
+                old.multi_value == spec.multi_value
+                    && (old.data_type == spec.data_type || old.data_type.widens_to(spec.data_type))
+            };
+            if old.position(&spec.name).is_some_and(|at| !fits(&old.columns[at])) {
                 let message = format!("column {} cannot change its type in consuming segment {}", spec.name, old.name);
                 return Err(PlanError::Plan(message).into());
             }

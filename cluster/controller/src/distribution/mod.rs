@@ -4,6 +4,7 @@
 mod consumed;
 mod files;
 mod publish;
+mod replicas;
 pub mod rule;
 
 use crate::SegmentHost;

@@ -29,13 +29,29 @@ impl Distribution {
         mode: PushMode,
         push: OperationId,
     ) -> Result<Outcome> {
+        let (part, window_ms) = (self.stage(table, files, rows, mode, push)?, REPLACE_WINDOW_MS);
+        let last = PushSegments { table, push, part, last: true, mode, segments: Vec::new(), window_ms };
+        let outcome = self.propose(Body::PushSegments(last))?;
+        self.follow(&self.catalog.snapshot());
+        Ok(outcome)
+    }
+
+    /// Everything but the last step, so queries see no change. Returns the number of parts so far.
+    pub(crate) fn stage(
+        &self,
+        table: TableIncarnation,
+        files: &[Verified],
+        rows: &[NewSegment],
+        mode: PushMode,
+        push: OperationId,
+    ) -> Result<u32> {
         let mut part = 0;
-        let mut send = |segments: &[NewSegment], last| {
+        let mut send = |segments: &[NewSegment]| {
             let body = PushSegments {
                 table,
                 push,
                 part,
-                last,
+                last: false,
                 mode,
                 segments: segments.to_vec(),
                 window_ms: REPLACE_WINDOW_MS,
@@ -44,18 +60,21 @@ impl Distribution {
             self.propose(Body::PushSegments(body))
         };
         for rows in rows.chunks(ROWS_MAX) {
-            send(rows, false)?;
+            send(rows)?;
         }
         self.store(files)?;
         crash_point::reached(crash_point::PUSH_STORED);
         // See `StagedPush::is_stored`.
-        send(&[], false)?;
-        assign_table(&*self.catalog, table)?;
-        self.runtime.block_on(self.await_ready(table, files))?;
+        send(&[])?;
+        self.await_staged(table, rows)?;
         crash_point::reached(crash_point::PUSH_OPENED);
-        let outcome = send(&[], true)?;
-        self.follow(&self.catalog.snapshot());
-        Ok(outcome)
+        Ok(part)
+    }
+
+    /// Blocks until staged segments may become visible.
+    pub(crate) fn await_staged(&self, table: TableIncarnation, segments: &[NewSegment]) -> Result<()> {
+        assign_table(&*self.catalog, table)?;
+        self.runtime.block_on(self.await_ready(table, segments))
     }
 
     /// Afterwards the push is either published or can never be.
@@ -86,7 +105,7 @@ impl Distribution {
             .map_err(failed)
     }
 
-    async fn await_ready(&self, table: TableIncarnation, files: &[Verified]) -> Result<()> {
+    async fn await_ready(&self, table: TableIncarnation, segments: &[NewSegment]) -> Result<()> {
         let mut reports = self.observed.clone();
         let (mut waiting_for, mut since) = (None, Instant::now());
         loop {
@@ -94,19 +113,27 @@ impl Distribution {
             if state.table(table).is_none() {
                 return Err(cluster_catalog::Error::from(Rejection::NoTable { table }).into());
             }
-            let mut all =
-                files.iter().map(|s| (s, readiness(&state, &observed, self.link.local(), (table, s.slot.0, s.slot.1))));
+            // Servers never load the segments of an aborted push.
+            let mut staged = state.table(table).into_iter().flat_map(|table| table.staged());
+            if let Some(first) = segments.first()
+                && !staged.any(|(_, push)| push.segments().any(|segment| segment.key == first.key))
+            {
+                return Err(Error::Busy("the push was aborted; nothing was changed, push again".to_owned()));
+            }
+            let mut all = segments.iter().filter_map(|s| {
+                Some((s, readiness(&state, &observed, self.link.local(), (table, s.ordinal?, s.generation?))))
+            });
             let Some((segment, status)) = all.find(|(_, status)| *status != Readiness::Ready) else { return Ok(()) };
             let (limit, reason) = match &status {
                 Readiness::Blocked(reason) => (BLOCKED_MAX, reason.as_str()),
                 _ => (LOADING_MAX, "a server is still loading it after 30 minutes"),
             };
-            if waiting_for != Some((segment.slot, limit)) {
-                (waiting_for, since) = (Some((segment.slot, limit)), Instant::now());
+            if waiting_for != Some((segment.ordinal, limit)) {
+                (waiting_for, since) = (Some((segment.ordinal, limit)), Instant::now());
             } else if since.elapsed() > limit {
                 return Err(Error::Busy(format!(
                     "segment `{}` cannot be served: {reason}; nothing was changed, see `gamay cluster status` and push again",
-                    segment.file.name
+                    segment.name
                 )));
             }
             // The timeout picks up changes of the assignment.

@@ -1,6 +1,6 @@
 //! Selects deleted segments, verifies their files and adds them back to their table.
 
-use crate::push::{SegmentFile, Verified, new_segment, open};
+use crate::push::{SegmentFile, Verified, is_readable_as, new_segment, open};
 use crate::tables::REPLACE_WINDOW_MS;
 use crate::{Controller, Error, Result};
 use cluster_catalog::command::ROWS_MAX;
@@ -87,9 +87,9 @@ impl Controller {
         let copy = self.local_copy(name, key, deleted.bytes)?;
         let path = copy.path.clone();
         let (segment, bytes) = open(&path, name)?;
+        let can_cast = self.state().feature_level() >= 3;
         for column in segment.columns() {
-            let stored = (column.data_type(), column.multi_value());
-            if schema.column(column.name()).is_some_and(|field| (field.data_type, field.multi_value) != stored) {
+            if schema.column(column.name()).is_some_and(|field| !is_readable_as(column, field, can_cast)) {
                 return Err(Error::Invalid(format!(
                     "column `{}` has changed type since segment `{name}` was built; change the schema back first",
                     column.name()

@@ -14,14 +14,14 @@ mod read;
 mod states;
 mod tree;
 
-pub(crate) use read::SegmentFile;
+pub(crate) use read::{ColumnReader, SegmentFile};
 
 use std::fs::{File, OpenOptions};
 use std::io::{BufWriter, Seek, SeekFrom, Write};
 use std::path::Path;
 
 use cluster_types::{Schema, StarTreeSpec};
-use segfmt::index::star_tree::MAX_DIMENSIONS;
+use segfmt::index::star_tree::{MAX_DIMENSIONS, StateColumn};
 use segfmt::{SegmentExtender, SegmentInfo};
 
 use crate::error::{Error, Result};
@@ -80,6 +80,25 @@ pub(crate) fn add_star_trees(path: &Path, trees: &[StarTreeSpec], cancel: &Cance
         trees.iter().try_for_each(add)
     };
     extend(path, &segment, grow).map_err(|(tree, e)| failed(&tree, e))
+}
+
+/// Whether the segment has exactly these trees, judged by their dimensions and aggregates.
+pub(crate) fn are_built(file: &SegmentFile, trees: &[StarTreeSpec]) -> Result<bool, Failure> {
+    let mut stored = file.segment.star_trees().iter();
+    for spec in trees {
+        let names = dimensions(file, spec);
+        if names.is_empty() {
+            continue;
+        }
+        let Some(region) = stored.next() else { return Ok(false) };
+        let tree = file.star_tree(region)?;
+        let states = tree.records().columns().iter().skip(tree.dimensions().len());
+        let states = states.filter_map(|column| StateColumn::parse(column.name()).ok()).filter(|state| state.part == 0);
+        if tree.dimensions() != names || !states.eq(states::plan(file, spec)?.iter().map(|wanted| wanted.name(0))) {
+            return Ok(false);
+        }
+    }
+    Ok(stored.next().is_none())
 }
 
 pub(crate) type Extender<'a> = SegmentExtender<&'a mut BufWriter<File>>;

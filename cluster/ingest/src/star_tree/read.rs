@@ -39,6 +39,14 @@ impl SegmentFile {
         read(&self.file, end, self.segment.file_len() - end)
     }
 
+    pub(super) fn star_tree(&self, region: &segfmt::Region) -> segfmt::Result<segfmt::index::StarTree> {
+        segfmt::index::StarTree::open(region, |offset, len| {
+            let mut bytes = vec![0; len];
+            self.file.read_exact_at(&mut bytes, offset)?;
+            Ok(bytes)
+        })
+    }
+
     fn checked(&self, offset: u64, len: u64, crc: u32) -> Result<AlignedBuf, Failure> {
         let bytes = read(&self.file, offset, len)?;
         segfmt::verify_crc(&bytes, crc)?;

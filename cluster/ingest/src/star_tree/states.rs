@@ -69,7 +69,7 @@ impl Gathered {
         Ok(made)
     }
 
-    fn name(&self, part: u32) -> StateColumn {
+    pub(super) fn name(&self, part: u32) -> StateColumn {
         StateColumn {
             function: self.kind.family.to_owned(),
             version: self.aggregate.state_version(),

@@ -7,6 +7,7 @@
 //!
 //! Uncommitted rows exist only in memory and in the stream, from which a restart reads them again.
 
+mod arrivals;
 mod commit;
 mod consumer;
 mod consuming;
@@ -23,10 +24,12 @@ mod segments;
 mod stall;
 mod timeline;
 mod upsert;
+mod valid_rows;
 mod view;
 
 pub use partition::Services;
 pub(crate) use partition::table_dir;
+pub(crate) use upsert::key_index_columns;
 
 use cluster_base::gauges::OnScrape;
 use cluster_base::metrics::Metrics;
@@ -79,6 +82,8 @@ impl Consumers {
         metrics.collect(OnScrape(move || measured.upgrade().map(|this| this.lag_gauges()).unwrap_or_default()));
         consumers.reconcile(true);
         consumers.serve();
+        consumers.serve_valid_rows();
+        crate::rewrite::serve(&consumers.services);
         let this = consumers.clone();
         consumers.services.runtime.spawn(async move {
             let mut states = this.services.states.clone();
@@ -120,6 +125,9 @@ impl Consumers {
         for read in &header.partitions {
             while self.try_pin(header.table, *read, header.skip_upsert, &mut pinned).is_none() {
                 if started.elapsed() >= READ_PATIENCE {
+                    if !std::mem::replace(&mut pinned.accepts_replaced, true) {
+                        continue;
+                    }
                     missing.insert(partition_ordinal(read.partition), Generation(0));
                     break;
                 }

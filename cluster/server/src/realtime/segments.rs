@@ -1,5 +1,6 @@
 //! This replica's segments of one partition, kept in step with the boundaries that the catalog decides.
 
+use super::arrivals::{moves, out_of_order_rows, sorted_positions};
 use super::consuming::{Consuming, Sealed};
 use super::definition::Definition;
 use super::error::{Error, Result};
@@ -9,17 +10,14 @@ use super::timeline::{Listed, Timeline};
 use super::upsert::snapshot::{self, Snapshot};
 use super::upsert::{KeyRules, PrimaryKeys};
 use super::view::View;
-use arrow_array::cast::AsArray;
-use arrow_array::types::Int32Type;
-use arrow_array::{ArrayRef, RecordBatch};
+use arrow_array::RecordBatch;
 use cluster_catalog::realtime::Position;
 use cluster_catalog::{State, Table};
-use cluster_ingest::stream_segment::{ARRIVAL_COLUMN, OUT_OF_ORDER_COLUMN};
 use cluster_leaf::SegmentSource;
-use roaring::RoaringBitmap;
-use segfmt::{ColumnSpec, DataType};
+use segfmt::ColumnSpec;
 use shard::memory::{MemoryPool, Purpose, Reservation};
 use shard::{ConsumingSegment, SegmentHandle, SegmentKey};
+use std::collections::BTreeMap;
 use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -37,6 +35,10 @@ pub(super) struct Segments {
     /// The next message to consume.
     pub position: Position,
     keys: Option<PrimaryKeys>,
+    /// The committed files that `keys` refers to, by sequence. They may be older generations than the catalog's.
+    indexed: Arc<BTreeMap<u64, Arc<SegmentHandle>>>,
+    /// The epoch of the server's loaded segments at which `indexed` last matched the timeline.
+    indexed_epoch: Option<u64>,
     key_memory: Reservation,
     /// What is left to restore.
     snapshot: Snapshot,
@@ -54,6 +56,8 @@ impl Segments {
             open: open_segment(&partition, &definition, first),
             position: start_of(first),
             keys: definition.keys.clone().map(|rules| PrimaryKeys::new(rules, first.sequence)),
+            indexed: Arc::default(),
+            indexed_epoch: None,
             key_memory: MemoryPool::global().reservation(Purpose::Consuming),
             snapshot: snapshot.unwrap_or_default(),
             partition,
@@ -81,12 +85,13 @@ impl Segments {
         let from_sequence = if self.keys.is_some() { 0 } else { in_memory };
         let timeline = Timeline::of(table, self.partition.id, from_sequence).ok_or(DELETED)?;
         if let Some(keys) = &mut self.keys {
-            let generation = |listed: &Listed| listed.file.as_ref().map(|file| file.generation);
             let mut indexed = timeline.since(0).iter().take_while(|listed| listed.sequence < in_memory);
-            if indexed.any(|listed| self.timeline.get(listed.sequence).and_then(generation) != generation(listed)) {
-                return Err(Error::Outdated("a committed segment was restored or replaced"));
+            if indexed.any(|listed| !self.indexed.contains_key(&listed.sequence)) {
+                return Err(Error::Outdated("a committed segment was restored"));
             }
             keys.retain_segments(|sequence| sequence >= in_memory || timeline.get(sequence).is_some());
+            Arc::make_mut(&mut self.indexed).retain(|sequence, _| timeline.get(*sequence).is_some());
+            self.indexed_epoch = None;
         }
         self.timeline = timeline;
         Ok(())
@@ -94,7 +99,7 @@ impl Segments {
 
     /// Takes one step towards the catalog. Returns false if there is none to take now.
     pub fn follow(&mut self, state: &State) -> Result<bool> {
-        let changed = self.release_sealed(state)? || self.close_open()?;
+        let changed = self.switch_files()? || self.release_sealed(state)? || self.close_open()?;
         if changed {
             self.partition.sealed.send_replace(self.sealed.clone());
             self.account_keys();
@@ -120,8 +125,7 @@ impl Segments {
             if let Some(sealed) = self.sealed.iter().find(|sealed| sealed.sequence == sequence) {
                 return Ok(sealed.snapshot.take_columns(columns, rows)?);
             }
-            let file = self.timeline.get(sequence).and_then(|listed| loaded(&self.partition, listed));
-            Ok(shard::read_rows(&*file.ok_or(Error::NotLoaded(sequence))?, columns, rows)?)
+            Ok(shard::read_rows(self.indexed.get(&sequence).ok_or(Error::NotLoaded(sequence))?, columns, rows)?)
         };
         let applied = keys.apply(batch, &read)?;
         let is_upsert = self.definition.keys.as_ref().is_some_and(|rules| rules.upsert.is_some());
@@ -138,6 +142,8 @@ impl Segments {
             open_sequence: self.open.sequence,
             open: self.open.segment.snapshot(),
             validity: self.keys.as_ref().and_then(PrimaryKeys::validity),
+            indexed: self.indexed.clone(),
+            current: self.keys.as_ref().map(PrimaryKeys::current_rows).unwrap_or_default(),
             last_message_ms,
         }
     }
@@ -149,6 +155,31 @@ impl Segments {
     pub fn memory_bytes(&self) -> u64 {
         let sealed = self.sealed.iter().map(|sealed| &sealed.memory);
         sealed.chain([&self.open.memory, &self.key_memory]).map(Reservation::bytes).sum()
+    }
+
+    /// Moves the key index over to the files that were replaced or downloaded again, once they are loaded.
+    fn switch_files(&mut self) -> Result<bool> {
+        let Some(keys) = &mut self.keys else { return Ok(false) };
+        let epoch = self.partition.services.replicas.table_epoch(self.partition.table);
+        if self.indexed_epoch.replace(epoch) == Some(epoch) {
+            return Ok(false);
+        }
+        let mut is_replaced = false;
+        for (sequence, old) in Arc::make_mut(&mut self.indexed) {
+            let file = self.timeline.get(*sequence).and_then(|listed| loaded(&self.partition, listed));
+            let Some(file) = file else { continue };
+            if file.key() != old.key() {
+                keys.replace(*sequence, &moves(old, &file)?);
+                is_replaced = true;
+            }
+            *old = file;
+        }
+        // While a snapshot is being restored, the rows that it marks as replaced depend on its later segments.
+        if is_replaced && snapshot::last_sequence(&self.snapshot) < Some(self.open.sequence) {
+            write_snapshot(&self.partition, keys, &self.indexed);
+        }
+        // A new view also lets go of deleted files.
+        Ok(true)
     }
 
     /// Replaces the oldest sealed segment by its file.
@@ -170,7 +201,8 @@ impl Segments {
                     return Err(Error::Outdated("another replica committed different rows"));
                 }
                 keys.commit(sealed.sequence, sorted_positions(&file)?.as_deref());
-                write_snapshot(&self.partition, keys);
+                Arc::make_mut(&mut self.indexed).insert(sealed.sequence, file);
+                write_snapshot(&self.partition, keys, &self.indexed);
             }
         }
         self.sealed.remove(0);
@@ -225,9 +257,15 @@ impl Segments {
             let read = |_: u64, columns: &[ColumnSpec], rows: &[u32]| Ok(shard::read_rows(&file, columns, rows)?);
             let sorted = sorted_positions(&file)?;
             let positions = sorted.clone().unwrap_or_else(|| (0..file.rows() as u32).collect());
-            if let Some(current) = self.snapshot.remove(&listed.sequence) {
+            let generation = file.key().generation;
+            Arc::make_mut(&mut self.indexed).insert(listed.sequence, file.clone());
+            if let Some(current) = self.snapshot.remove(&snapshot::key(listed.sequence, generation)) {
                 keys.restore(&positions, current, &read)?;
                 keys.seal(positions.len() as u32, next.sequence);
+            } else if (generation > 0 && self.open.rows() > 0)
+                || snapshot::last_sequence(&self.snapshot) >= Some(listed.sequence)
+            {
+                return Err(Error::Outdated("a segment was replaced while it was being indexed"));
             } else {
                 let unseen = positions.get(self.open.rows() as usize..);
                 let unseen = unseen.ok_or(Error::Outdated("another replica committed fewer rows"))?;
@@ -235,7 +273,7 @@ impl Segments {
                 keys.seal(positions.len() as u32, next.sequence);
                 keys.commit(listed.sequence, sorted.as_deref());
                 if next.file.is_none() {
-                    write_snapshot(&self.partition, keys);
+                    write_snapshot(&self.partition, keys, &self.indexed);
                 }
             }
         }
@@ -270,37 +308,15 @@ fn loaded(partition: &Partition, listed: &Listed) -> Option<Arc<SegmentHandle>> 
     partition.services.replicas.handle(partition.table, listed.ordinal, listed.file.as_ref()?.generation)
 }
 
-fn hidden_column(file: &SegmentHandle, name: &str, data_type: DataType) -> Result<Option<ArrayRef>> {
-    if file.source().column(name).is_none() {
-        return Ok(None);
-    }
-    let rows: Vec<u32> = (0..file.rows() as u32).collect();
-    Ok(Some(shard::read_rows(file, &[ColumnSpec::new(name, data_type)], &rows)?.remove_column(0)))
-}
-
-fn out_of_order_rows(file: &SegmentHandle) -> Result<RoaringBitmap> {
-    let flags = hidden_column(file, OUT_OF_ORDER_COLUMN, DataType::Boolean)?;
-    Ok(flags.iter().flat_map(|flags| flags.as_boolean().values().set_indices_u32()).collect())
-}
-
-/// Each row's position in the file, in arrival order. `None` if the file is in arrival order.
-fn sorted_positions(file: &SegmentHandle) -> Result<Option<Vec<u32>>> {
-    let Some(arrivals) = hidden_column(file, ARRIVAL_COLUMN, DataType::Int)? else { return Ok(None) };
-    let mut positions = vec![0; file.rows() as usize];
-    for (position, arrival) in arrivals.as_primitive::<Int32Type>().values().iter().enumerate() {
-        positions[*arrival as usize] = position as u32;
-    }
-    Ok(Some(positions))
-}
-
 /// A snapshot is usable if it covers the committed segments up to some sequence, and nothing else.
 fn read_snapshot(partition: &Partition, rules: &KeyRules, timeline: &Timeline) -> Option<Snapshot> {
     rules.upsert.as_ref().filter(|upsert| upsert.snapshots)?;
     let bytes = fs::read(partition.dir().join(SNAPSHOT_FILE)).ok()?;
     let fits = |snapshot: &Snapshot| {
-        let last = snapshot.keys().next_back().copied();
+        let last = snapshot::last_sequence(snapshot);
+        let key = |listed: &Listed| Some(snapshot::key(listed.sequence, listed.file.as_ref()?.generation.0));
         let mut covered = timeline.since(0).iter().take_while(|listed| Some(listed.sequence) <= last);
-        covered.all(|listed| listed.file.is_some() && snapshot.contains_key(&listed.sequence))
+        covered.all(|listed| key(listed).is_some_and(|key| snapshot.contains_key(&key)))
     };
     let snapshot = snapshot::decode(rules.fingerprint(), &bytes).filter(fits);
     let (table, partition) = (&partition.table_name, partition.id);
@@ -311,8 +327,8 @@ fn read_snapshot(partition: &Partition, rules: &KeyRules, timeline: &Timeline) -
     snapshot
 }
 
-fn write_snapshot(partition: &Partition, keys: &PrimaryKeys) {
-    let Some(bytes) = keys.snapshot() else { return };
+fn write_snapshot(partition: &Partition, keys: &PrimaryKeys, files: &BTreeMap<u64, Arc<SegmentHandle>>) {
+    let Some(bytes) = keys.snapshot(|sequence| files[&sequence].key().generation) else { return };
     let path = partition.dir().join(SNAPSHOT_FILE);
     let partial = path.with_extension("new");
     let written = fs::create_dir_all(partition.dir()).and_then(|()| fs::write(&partial, bytes));

@@ -14,6 +14,10 @@ pub(super) struct View {
     pub open: ConsumingSnapshot,
     /// For an upsert table, the visible rows of every segment, by sequence.
     pub validity: Option<BTreeMap<u64, Validity>>,
+    /// For a table with primary keys, the committed files that its row numbers refer to, by sequence.
+    pub indexed: Arc<BTreeMap<u64, Arc<SegmentHandle>>>,
+    /// Their rows that no committed row has replaced.
+    pub current: BTreeMap<u64, Arc<roaring::RoaringBitmap>>,
     pub last_message_ms: Option<i64>,
 }
 
@@ -22,6 +26,8 @@ pub(super) struct View {
 pub(crate) struct Pinned {
     pub handles: Vec<Arc<SegmentHandle>>,
     pub stats: ConsumingStats,
+    /// The query has waited long enough for the consumer to switch to a segment's new generation.
+    pub accepts_replaced: bool,
 }
 
 impl View {
@@ -43,7 +49,11 @@ impl View {
         let wanted = committed.take_while(|(_, sequence)| *sequence >= read.from_sequence);
         let mut handles = Vec::new();
         for (ordinal, sequence) in wanted.filter(|(_, sequence)| *sequence < first_in_memory) {
-            let handle = files.handle(table.incarnation, ordinal, table.segment_by_ordinal(ordinal)?.generation)?;
+            let generation = table.segment_by_ordinal(ordinal)?.generation;
+            let handle = match validity.and(self.indexed.get(&sequence)) {
+                Some(old) if old.key().generation != generation.0 => pinned.accepts_replaced.then(|| old.clone())?,
+                _ => files.handle(table.incarnation, ordinal, generation)?,
+            };
             handles.push(match validity {
                 Some(validity) => handle.with_validity(validity.get(&sequence)?),
                 None => handle,

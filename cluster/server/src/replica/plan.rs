@@ -1,6 +1,7 @@
 //! Decides what a server loads, unloads and deletes. Pure: the simulator runs the same functions.
 
 use super::Settings;
+use cluster_catalog::replacement::REWRITE_KEY_SUFFIX;
 use cluster_catalog::{State, Table};
 use cluster_deepstore::shared_store_url;
 use cluster_routing::observed::ServerReport;
@@ -115,7 +116,8 @@ impl Reconciler {
                     Phase::Failed { .. } | Phase::Deleted => {
                         let lacks =
                             |table: &Arc<Table>| table.segment_by_ordinal(id.1).is_none_or(|s| s.generation != id.2);
-                        entry.is_new |= previous.or(state.table(table)).is_some_and(lacks);
+                        entry.is_new |=
+                            previous.or(state.table(table)).is_some_and(lacks) && !key.ends_with(REWRITE_KEY_SUFFIX);
                         entry.phase = Phase::Loading;
                         actions.push(Action::Load { replica: replica(), suspect: entry.failures > 0 });
                     }

@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout};
 
 /// How soon a waiter notices a changed limit.
 const RECHECK: Duration = Duration::from_millis(50);
+const BUILD_NICE: i32 = 19;
 const BACKOFF_TICK: Duration = Duration::from_secs(1);
 /// Absorbs timer granularity, which would otherwise cap high rates.
 const BURST_SECONDS: f64 = 0.02;
@@ -20,7 +21,7 @@ const BURST_SECONDS: f64 = 0.02;
 pub(super) enum Lane {
     /// Segments that a push or commit waits for.
     New,
-    /// Moves and repairs.
+    /// Moves, repairs and rewrites.
     Background,
 }
 
@@ -111,6 +112,26 @@ impl Throttles {
     /// For rebuilding a primary-key index.
     pub fn try_build(&self) -> Option<Permit<'_>> {
         self.builds.try_acquire(self.limits(Lane::Background).builds)
+    }
+
+    /// Waits for a build permit, then runs `build` on a thread of the lowest priority. Blocks.
+    pub fn run_build<T: Send>(&self, build: impl FnOnce() -> T + Send) -> T {
+        let _permit = loop {
+            match self.try_build() {
+                Some(permit) => break permit,
+                None => std::thread::sleep(RECHECK),
+            }
+        };
+        let niced = || {
+            if let Err(error) = shard::yield_to_edge(BUILD_NICE) {
+                tracing::warn!(%error, "a segment is built at normal priority");
+            }
+            build()
+        };
+        std::thread::scope(|scope| {
+            let thread = std::thread::Builder::new().name("segment-build".to_owned()).spawn_scoped(scope, niced);
+            thread.expect("a thread can be started").join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        })
     }
 
     /// Waits until the lane's rate allows for `bytes`.

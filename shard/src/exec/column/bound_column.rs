@@ -20,6 +20,8 @@ pub(crate) struct BoundColumn {
     pub nulls: Option<Arc<[u64]>>,
     /// Nulls count, and rows are null (also for sources whose nulls are in their arrays).
     pub nullable: bool,
+    /// The column as it is stored, if that is in another type.
+    pub original: Option<Box<BoundColumn>>,
 }
 
 impl BoundColumn {
@@ -33,6 +35,7 @@ impl BoundColumn {
             dict: None,
             nulls: None,
             nullable: handle.has_nulls,
+            original: None,
         }
     }
 

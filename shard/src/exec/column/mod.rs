@@ -13,6 +13,7 @@
 //! | `chunks` | Cache of decompressed string chunks |
 //! | `frames` | Filtering and decoding of frame-of-reference integers |
 //! | `decode` | Materialization into Arrow arrays |
+//! | `converted` | Casts of columns that are stored in an older type |
 //! | `loads` | Unpacking of ids and numbers into plain vectors |
 //! | `computed` | Vectorized integer arithmetic |
 //! | `room` | Scratch buffers for column comparisons |
@@ -26,6 +27,7 @@ pub(crate) mod answers;
 pub(crate) mod bound_column;
 mod chunks;
 pub(crate) mod computed;
+mod converted;
 pub(crate) mod decode;
 pub(crate) mod dictionary;
 pub(crate) mod dictionary_pages;

@@ -14,6 +14,7 @@ use crate::source::{BlockColumn, ColumnHandle, ColumnKind, SegmentHandle};
 use arrow_array::{Array, ArrayRef, RecordBatch, RecordBatchOptions, UInt32Array, new_empty_array, new_null_array};
 use arrow_schema::{Field, Schema};
 use segfmt::{ColumnSpec, Physical};
+use shard_plan::cast::{can_cast, cast_array};
 use shard_plan::{Error as PlanError, Type};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -77,7 +78,7 @@ pub(crate) fn read_column(
 ) -> Result<Vec<ArrayRef>> {
     let ty = type_of(spec);
     let Some(column) = column else { return Ok(vec![new_null_array(&ty.arrow(), rows.len())]) };
-    if column.ty != ty {
+    if !can_cast(column.ty, ty) {
         let message = format!("column {} is stored as {}, not {ty}: rebuild the segment", spec.name, column.ty);
         return Err(PlanError::Plan(message).into());
     }
@@ -87,7 +88,7 @@ pub(crate) fn read_column(
         if let Some(cell) = fetch(|slice| stored.dictionary(slice))? {
             let mut dict = Dict::new(stored, cell)?;
             let dense = rows.len() * LOOKUP_COST >= dict.len() as usize;
-            if dense && dict.entries.is_none() && ty.data.physical() == Physical::Var {
+            if dense && dict.entries.is_none() && bound.ty.data.physical() == Physical::Var {
                 dict.entries = Some(dict.range(0..dict.len())?);
             }
             bound.dict = Some(dict);
@@ -106,7 +107,8 @@ pub(crate) fn read_column(
             ColumnKind::Constant(value) => BlockColumn::Constant(value.clone()),
             ColumnKind::Sequence => BlockColumn::Sequence { first: first.into() },
         };
-        arrays.push(decode::column(&bound, &values, first.into(), &local, &mut scratch)?);
+        let array = decode::column(&bound, &values, first.into(), &local, &mut scratch)?;
+        arrays.push(cast_array(&array, bound.ty, ty, false)?);
     }
     Ok(arrays)
 }

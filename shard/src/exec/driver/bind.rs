@@ -137,9 +137,9 @@ impl Binder {
                 .or_else(|| source.column(&reference.name))
                 .or_else(|| virtual_column(&reference.name, &*source, &job.host))
                 .unwrap_or_else(|| absent(reference));
-            if handle.ty != reference.ty {
+            if !shard_plan::cast::can_cast(handle.ty, reference.ty) {
                 return Err(PlanError::Plan(format!(
-                    "segment {} holds column {} as {}, the schema says {}: reload or rebuild the segment",
+                    "segment {} holds column {} as {}, the schema says {}: change the schema back or push the segment again",
                     source.name(),
                     reference.name,
                     handle.ty,
@@ -153,14 +153,16 @@ impl Binder {
                 *stored = copy;
             }
             let nullable = reference.nulls && handle.has_nulls;
-            columns.push(BoundColumn {
+            let column = BoundColumn {
                 reference: reference.clone(),
                 ty: handle.ty,
                 kind: handle.kind,
                 dict: None,
                 nulls: None,
                 nullable,
-            });
+                original: None,
+            };
+            columns.push(if column.ty == reference.ty { column } else { column.converted() });
         }
         Ok(Binder {
             index,
@@ -287,6 +289,10 @@ impl Binder {
     fn open_columns(&mut self, slice: &Slice<'_>) -> Result<bool> {
         let mut complete = true;
         for (column, whole) in self.columns.iter_mut().zip(&*self.whole) {
+            let (column, whole) = match column {
+                BoundColumn { original: Some(original), .. } => (&mut **original, &true),
+                column => (column, whole),
+            };
             let ColumnKind::Stored(stored) = &column.kind else { continue };
             if column.dict.is_none() {
                 let head = if *whole { Fetched::Here(None) } else { stored.dictionary_head(slice)? };
@@ -389,6 +395,8 @@ impl Binder {
         match (&request.plan.output, &self.keys) {
             // Its records include the invalid rows.
             _ if self.valid_rows.is_some() => Ok(None),
+            // Its states are of the stored types.
+            _ if self.columns.iter().any(|column| column.original.is_some()) => Ok(None),
             (Output::Groups { aggregates, .. }, Some(keys)) if request.plan.options.use_star_tree && !self.combined => {
                 star_tree::choose(&*self.source, &self.columns, self.filter.as_ref(), keys, aggregates, registry)
             }

@@ -81,6 +81,13 @@ impl Piece {
                 slice.waker().wake();
                 return Ok(false);
             }
+            if let Some(original) = &segment.columns[*column].original {
+                match original.cast_block(self.block, self.first_row, segment.source.block_rows(self.block), slice)? {
+                    Fetched::Here(values) => self.columns[*column] = values,
+                    Fetched::Later => complete = false,
+                }
+                continue;
+            }
             self.columns[*column] = match &segment.columns[*column].kind {
                 ColumnKind::Constant(value) => BlockColumn::Constant(value.clone()),
                 ColumnKind::Sequence => BlockColumn::Sequence { first: self.first_row as i64 },

@@ -96,6 +96,7 @@ pub(crate) struct Numberings {
 
 #[derive(Debug, Default)]
 struct Numbering {
+    ty: OnceLock<shard_plan::Type>,
     ids: Mutex<Option<Arc<TableIds>>>,
     absent: OnceLock<bool>,
     survey: OnceLock<Option<Survey>>,
@@ -122,11 +123,22 @@ impl Numberings {
         }
     }
 
+    /// A snapshot outlives schema versions, so what it knows of a column is dropped when the type changes.
+    fn typed(&self, column: &ColumnRef) -> Arc<Numbering> {
+        let known = self.column(&column.name);
+        if *known.ty.get_or_init(|| column.ty) == column.ty {
+            return known;
+        }
+        let fresh = Arc::new(Numbering { ty: column.ty.into(), ..Numbering::default() });
+        lock(&self.columns).insert(column.name.clone(), fresh.clone());
+        fresh
+    }
+
     /// Counts groups that had to be merged by value because the column has no numbers.
     pub fn merged_by_value(&self, all: &GlobalDictionaries, snapshot: &TableSnapshot, column: &ColumnRef, groups: u64) {
         let _uncharged = memory::charge(None);
         all.groups_merged_by_value.fetch_add(groups, Ordering::Relaxed);
-        if let Some(survey) = self.column(&column.name).survey(snapshot, column) {
+        if let Some(survey) = self.typed(column).survey(snapshot, column) {
             all.column(&snapshot.segments, column).merged_by_value(&snapshot.segments, survey, groups);
         }
     }
@@ -142,7 +154,7 @@ impl Numberings {
 
     /// Where the values of a column of integers lie that every segment stores. Null rows have none where NULL counts.
     pub fn span(&self, snapshot: &TableSnapshot, column: &ColumnRef) -> Result<Option<Span>> {
-        let numbering = self.column(&column.name);
+        let numbering = self.typed(column);
         let known = &numbering.spans[usize::from(!column.nulls)];
         if let Some(span) = known.get() {
             return Ok(*span);
@@ -159,7 +171,7 @@ impl Numberings {
         column: &ColumnRef,
         expired: &dyn Fn() -> bool,
     ) -> Numbered {
-        let numbering = self.column(&column.name);
+        let numbering = self.typed(column);
         let cached = lock(&numbering.ids).clone();
         if let Some(ids) = cached.filter(|ids| ids.column.matches(column) && ids.column.touch(&ids.dictionary)) {
             return Numbered::Here(ids);

@@ -6,12 +6,14 @@
 
 mod index;
 mod merge;
+mod replace;
 mod rules;
 pub(super) mod snapshot;
 #[cfg(test)]
 mod tests;
 
 pub(super) use rules::KeyRules;
+pub(crate) use rules::key_index_columns;
 
 use super::error::Result;
 use arrow_array::{BooleanArray, RecordBatch, UInt32Array};
@@ -57,7 +59,7 @@ struct Segment {
     /// Until the commit: for each row, the row that it made obsolete. That is itself if it came out of order.
     obsoleted: Vec<RowId>,
     /// After the commit: the rows, delete markers included, that no committed row has made obsolete.
-    current: Option<RoaringBitmap>,
+    current: Option<Arc<RoaringBitmap>>,
 }
 
 impl Segment {
@@ -141,7 +143,7 @@ impl PrimaryKeys {
         let (rows, obsolete): (Vec<u32>, Vec<u32>) = all_rows.iter().partition(|row| current.contains(**row));
         let open = self.open();
         (open.rows, open.validity, open.current) =
-            (all_rows.len() as u32, Validity::from_iter(obsolete), Some(current));
+            (all_rows.len() as u32, Validity::from_iter(obsolete), Some(Arc::new(current)));
         let first_row = open.first_row;
         self.for_each_stored(&rows, read, |keys, encoded, row, position| {
             keys.look_up(encoded, row, first_row + u64::from(position), true);
@@ -175,7 +177,7 @@ impl PrimaryKeys {
         let (ids, rows) = (segment.first_row..segment.end(), segment.rows);
         let invalid = segment.validity.invalid_rows().filter(|row| *row < rows);
         segment.validity = invalid.map(|row| positions.map_or(row, |positions| positions[row as usize])).collect();
-        segment.current.insert(RoaringBitmap::new()).insert_range(0..rows);
+        Arc::make_mut(segment.current.insert(Arc::default())).insert_range(0..rows);
         if let Some(positions) = positions {
             let moved = |id: RowId| match ids.contains(&id) {
                 true => ids.start + u64::from(positions[(id - ids.start) as usize]),
@@ -193,8 +195,8 @@ impl PrimaryKeys {
         obsoleted.sort_unstable();
         for segment in &mut self.segments[..=at] {
             let [from, to] = [segment.first_row, segment.end()].map(|end| obsoleted.partition_point(|id| *id < end));
-            if let Some(current) = &mut segment.current {
-                *current -=
+            if let Some(current) = segment.current.as_mut().filter(|_| from < to) {
+                *Arc::make_mut(current) -=
                     obsoleted[from..to].iter().map(|id| (id - segment.first_row) as u32).collect::<RoaringBitmap>();
             }
         }
@@ -214,10 +216,12 @@ impl PrimaryKeys {
         Some(self.segments.iter().map(|segment| (segment.sequence, segment.validity.clone())).collect())
     }
 
-    /// `None` if the table takes no snapshots.
-    pub fn snapshot(&self) -> Option<Vec<u8>> {
+    /// `None` if the table takes no snapshots. `generation` gives that of the file with a sequence.
+    pub fn snapshot(&self, generation: impl Fn(u64) -> u32) -> Option<Vec<u8>> {
         self.rules.upsert.as_ref().filter(|upsert| upsert.snapshots)?;
-        let committed = self.segments.iter().filter_map(|segment| Some((segment.sequence, segment.current.as_ref()?)));
+        let committed =
+            self.segments.iter().filter_map(|segment| Some((segment.sequence, segment.current.as_deref()?)));
+        let committed = committed.map(|(sequence, rows)| (snapshot::key(sequence, generation(sequence)), rows));
         Some(snapshot::encode(self.rules.fingerprint(), committed))
     }
 

@@ -155,6 +155,12 @@ impl KeyRules {
     }
 }
 
+/// The columns that a table's primary-key index is built from. Empty if it has none.
+pub(crate) fn key_index_columns(config: &TableConfig, schema: &Schema) -> cluster_types::Result<Vec<ColumnSpec>> {
+    let rules = if config.has_primary_key_index() { KeyRules::of(config, schema)? } else { None };
+    Ok(rules.map(|rules| rules.indexed_columns()).unwrap_or_default())
+}
+
 fn width(spec: &ColumnSpec) -> usize {
     if spec.data_type.physical() == Physical::Var { PREFIX_BYTES } else { NUMBER_BYTES }
 }

@@ -1,6 +1,6 @@
 //! The rows of each committed segment that no other committed row has replaced. A restart reads only those.
 //!
-//! Layout, little-endian: the magic, the fingerprint of the key rules, then a sequence (u64) and a Roaring bitmap per segment,
+//! Layout, little-endian: the magic, the fingerprint of the key rules, then a [`key`] (u64) and a Roaring bitmap per segment,
 //! and last the XXH3-64 of all that. The segments alone give the same index, so an unusable snapshot is ignored.
 
 use bytes::Buf;
@@ -10,8 +10,17 @@ use xxhash_rust::xxh3::xxh3_64;
 
 const MAGIC: &[u8] = b"GMYUPS01";
 
-/// By sequence.
+/// By [`key`].
 pub(crate) type Snapshot = BTreeMap<u64, RoaringBitmap>;
+
+/// Row numbers hold for one generation only. The catalog keeps sequences below 2^32.
+pub(crate) fn key(sequence: u64, generation: u32) -> u64 {
+    u64::from(generation) << 32 | sequence
+}
+
+pub(crate) fn last_sequence(snapshot: &Snapshot) -> Option<u64> {
+    snapshot.keys().map(|key| key & u64::from(u32::MAX)).max()
+}
 
 pub(super) fn encode<'a>(fingerprint: u64, segments: impl Iterator<Item = (u64, &'a RoaringBitmap)>) -> Vec<u8> {
     let mut bytes = [MAGIC, &fingerprint.to_le_bytes()].concat();

@@ -28,6 +28,10 @@ enum Action {
     Commit {
         sorted: bool,
     },
+    Rewrite {
+        choice: usize,
+        compact: bool,
+    },
     Restart {
         with_snapshot: bool,
     },
@@ -190,8 +194,23 @@ impl Replica {
         segment.positions = Some(positions);
         // Some restarts find a snapshot that lacks the last commit.
         if sequence % 3 != 2 {
-            self.snapshot = self.keys.snapshot().unwrap_or_default();
+            self.snapshot = self.keys.snapshot(|_| 0).unwrap_or_default();
         }
+    }
+
+    /// Reverses a committed segment and, if `compact`, drops its replaced rows.
+    fn rewrite(&mut self, choice: usize, compact: bool) {
+        let Some(sequence) = choice.checked_rem(self.committed()) else { return };
+        let (current, segment) = (self.keys.current_rows()[&(sequence as u64)].clone(), &mut self.segments[sequence]);
+        let rows = 0..segment.offsets.len() as u32;
+        let kept: Vec<u32> = rows.clone().rev().filter(|row| !compact || current.contains(*row)).collect();
+        let moves: Vec<_> = rows.map(|row| kept.iter().position(|kept| *kept == row).map(|at| at as u32)).collect();
+        segment.offsets.truncate(kept.len());
+        segment.out_of_order.retain(|_| !compact);
+        segment.positions = Some(segment.positions.iter().flatten().filter_map(|row| moves[*row as usize]).collect());
+        segment.rows = take_record_batch(&segment.rows, &UInt32Array::from(kept)).unwrap();
+        self.keys.replace(sequence as u64, &moves);
+        self.snapshot = self.keys.snapshot(|_| 0).unwrap_or_default();
     }
 
     fn restart(&mut self, with_snapshot: bool) {
@@ -237,6 +256,7 @@ fn action() -> impl Strategy<Value = Action> {
         4 => prop::collection::vec(row, 1..12).prop_map(Action::Consume),
         2 => (0..8usize).prop_map(Action::Seal),
         2 => any::<bool>().prop_map(|sorted| Action::Commit { sorted }),
+        2 => (0..50usize, any::<bool>()).prop_map(|(choice, compact)| Action::Rewrite { choice, compact }),
         1 => any::<bool>().prop_map(|with_snapshot| Action::Restart { with_snapshot }),
     ]
 }
@@ -268,6 +288,11 @@ proptest! {
                 }
                 Action::Seal(overshoot) => replica.seal(overshoot),
                 Action::Commit { sorted } => replica.commit(sorted),
+                // A replaced row may be all that kept an older row's key from expiring, so the oldest go first.
+                Action::Rewrite { choice, compact: true } if expires => {
+                    (0..=choice % 8).for_each(|sequence| replica.rewrite(sequence, true));
+                }
+                Action::Rewrite { choice, compact } => replica.rewrite(choice, compact),
                 Action::Restart { with_snapshot } => replica.restart(with_snapshot),
             }
             let model = batch(&settings.model(&replica.stream));

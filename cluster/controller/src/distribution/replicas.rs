@@ -1,0 +1,101 @@
+//! Calls to the servers that have loaded a segment.
+
+use super::Distribution;
+use crate::{Controller, Error, Result};
+use cluster_base::rpc::{Method, RpcError, from_json, to_json};
+use cluster_catalog::{Segment, Table};
+use cluster_ingest::Cancel;
+use cluster_routing::rewrites::{CURRENT_ROWS, SegmentRequest};
+use cluster_types::NodeId;
+use futures_util::TryStreamExt;
+use roaring::RoaringBitmap;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::io::Write;
+use std::time::Duration;
+
+const QUERY_TIMEOUT: Duration = Duration::from_secs(600);
+const CANCEL_POLL: Duration = Duration::from_millis(200);
+
+impl Controller {
+    /// The rows of a committed upsert segment, delete markers included, that no committed row has replaced.
+    ///
+    /// Before one of these is removed, all other rows must be gone from this and all earlier segments of the partition.
+    /// Otherwise a restart would bring back an older row of its key.
+    pub fn current_rows(&self, table: &Table, segment: &Segment) -> Result<RoaringBitmap> {
+        let cluster = self.replacing_cluster()?;
+        cluster.on_any_replica(table, segment, |node, request| {
+            let mut bytes = Vec::new();
+            cluster.receive(node, &CURRENT_ROWS, &request, QUERY_TIMEOUT, &Cancel::new(), &mut bytes)?;
+            RoaringBitmap::deserialize_from(&bytes[..]).map_err(|error| RpcError::Failed(error.to_string()))
+        })
+    }
+}
+
+impl Distribution {
+    /// Rotated by ordinal, which spreads the work on a table over its servers.
+    pub(crate) fn loaded_replicas(&self, table: &Table, segment: &Segment) -> Vec<NodeId> {
+        let (state, observed) = (self.catalog.snapshot(), self.observed.borrow().clone());
+        let mut nodes = state.topology().replicas(table.incarnation, segment.ordinal).to_vec();
+        nodes.retain(|node| observed.has(*node, table.incarnation, segment.ordinal, segment.generation));
+        let first = segment.ordinal.0 as usize % nodes.len().max(1);
+        nodes.rotate_left(first);
+        nodes
+    }
+
+    pub(crate) fn request(&self, table: &Table, segment: &Segment) -> SegmentRequest {
+        let index = self.catalog.snapshot().applied_index();
+        SegmentRequest { table: table.incarnation, ordinal: segment.ordinal, generation: segment.generation, index }
+    }
+
+    /// Tries one replica after another. The error is [`Error::Busy`] unless a server refused the request for good.
+    pub(crate) fn on_any_replica<T>(
+        &self,
+        table: &Table,
+        segment: &Segment,
+        call: impl Fn(NodeId, SegmentRequest) -> Result<T, RpcError>,
+    ) -> Result<T> {
+        let name = &segment.name;
+        let mut failure = Error::Busy(format!("no server has loaded segment `{name}`; see `gamay cluster status`"));
+        for node in self.loaded_replicas(table, segment) {
+            failure = match call(node, self.request(table, segment)) {
+                Ok(value) => return Ok(value),
+                Err(RpcError::Refused(reason)) => Error::Refused(reason),
+                Err(error) => Error::Busy(format!("segment `{name}`: {error}")),
+            };
+        }
+        Err(failure)
+    }
+
+    pub(crate) fn query<T: DeserializeOwned>(
+        &self,
+        node: NodeId,
+        method: &'static Method,
+        request: &impl Serialize,
+    ) -> Result<T, RpcError> {
+        let mut bytes = Vec::new();
+        self.receive(node, method, request, QUERY_TIMEOUT, &Cancel::new(), &mut bytes)?;
+        from_json(&bytes)
+    }
+
+    /// Writes the response frames to `out`. Blocks.
+    pub(crate) fn receive(
+        &self,
+        node: NodeId,
+        method: &'static Method,
+        request: &impl Serialize,
+        limit: Duration,
+        cancel: &Cancel,
+        out: &mut impl Write,
+    ) -> Result<(), RpcError> {
+        self.runtime.block_on(async {
+            let mut frames = self.link.call(node, method, to_json(request), Some(limit));
+            while !cancel.is_cancelled() {
+                let Ok(frame) = tokio::time::timeout(CANCEL_POLL, frames.try_next()).await else { continue };
+                let Some(frame) = frame? else { return Ok(()) };
+                out.write_all(&frame).map_err(|error| RpcError::Failed(error.to_string()))?;
+            }
+            Err(RpcError::Failed("cancelled".to_owned()))
+        })
+    }
+}

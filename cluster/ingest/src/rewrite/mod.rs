@@ -1,0 +1,132 @@
+//! Reads stored segments and writes them again under the current schema and table config.
+
+mod differences;
+mod read;
+
+pub use read::StoredSegment;
+
+use std::cell::RefCell;
+use std::ops::Range;
+use std::path::Path;
+
+use arrow_array::cast::AsArray;
+use arrow_array::types::Int32Type;
+use arrow_array::{ArrayRef, RecordBatch, new_null_array};
+use cluster_types::{Schema, TableConfig};
+use segfmt::{ColumnSpec, DataType, Identity, Segment, Value};
+
+use crate::stream_segment::{ARRIVAL_COLUMN, OUT_OF_ORDER_COLUMN, StreamSegment};
+use crate::{Cancel, Error, Result, Transforms};
+use read::{ColumnScan, concat, type_of};
+
+/// Writes one segment file, sorted and indexed as the config says. The file is not synced.
+pub struct SegmentBuilder<'a> {
+    pub name: &'a str,
+    pub schema: &'a Schema,
+    pub config: &'a TableConfig,
+    pub identity: Identity,
+    pub cancel: &'a Cancel,
+}
+
+impl SegmentBuilder<'_> {
+    /// Columns are matched by name and must have the schema's types. Absent ones are null.
+    pub fn write_batches(&self, batches: &[RecordBatch], path: &Path) -> Result<Segment> {
+        let rows = u32::try_from(batches.iter().map(RecordBatch::num_rows).sum::<usize>())
+            .map_err(|_| Error::Schema(format!("segment {} would have more than 2^32 rows", self.name)))?;
+        self.writer(rows).write(path, |spec, range| {
+            self.cancel.check()?;
+            let (mut parts, mut first) = (Vec::new(), 0);
+            for batch in batches {
+                let [start, end] =
+                    [range.start, range.end].map(|row| (row as usize).saturating_sub(first).min(batch.num_rows()));
+                first += batch.num_rows();
+                if start < end {
+                    parts.push(column_of(batch, spec)?.slice(start, end - start));
+                }
+            }
+            concat(type_of(spec), &parts).map_err(Error::rewrite(self.name, &spec.name))
+        })
+    }
+
+    /// Copies the rows at the ascending positions `keep`, or all rows, with one column in memory at a time.
+    /// `derived` fills the null rows of derived columns. A consumed segment keeps its place in the stream.
+    pub fn rewrite(
+        &self,
+        input: &StoredSegment,
+        keep: Option<&[u32]>,
+        derived: &Transforms,
+        path: &Path,
+    ) -> Result<Segment> {
+        let (footer, old) = (input.footer(), &input.footer().info().identity);
+        let rows = keep.map_or_else(|| (0..footer.rows() as u32).collect(), <[u32]>::to_vec);
+        assert!(rows.is_sorted() && rows.last().is_none_or(|row| u64::from(*row) < footer.rows()));
+        let hidden = |name: &str, data_type| {
+            footer.column(name).map(|_| input.scan(&ColumnSpec::new(name, data_type))?.take(&rows)).transpose()
+        };
+        let arrivals = match hidden(ARRIVAL_COLUMN, DataType::Int)? {
+            Some(stored) => Some(stored.as_primitive::<Int32Type>().values().to_vec()),
+            None => keep.map(|rows| rows.iter().map(|row| *row as i32).collect()),
+        };
+        let flags = hidden(OUT_OF_ORDER_COLUMN, DataType::Boolean)?;
+        let out_of_order: Vec<u32> =
+            flags.iter().flat_map(|flags| flags.as_boolean().values().set_indices_u32()).collect();
+
+        let mut config = self.config.clone();
+        if config.table_index_config.sorted_column.is_empty() {
+            let is_sortable = |name: &&String| self.schema.column(name).is_some_and(|field| !field.multi_value);
+            config.table_index_config.sorted_column =
+                footer.info().sort_columns.iter().take_while(is_sortable).cloned().collect();
+        }
+        let mut specs = config.column_specs(self.schema).map_err(|error| Error::Schema(error.to_string()))?;
+        for spec in &mut specs {
+            keep_stored_default(footer, spec).map_err(Error::rewrite(self.name, &spec.name))?;
+        }
+        let identity = Identity {
+            partition: old.partition,
+            sequence: old.sequence,
+            start_offset: old.start_offset.clone(),
+            end_offset: old.end_offset.clone(),
+            ..self.identity.clone()
+        };
+        let writer =
+            StreamSegment { config: &config, identity, out_of_order: &out_of_order, ..self.writer(rows.len() as u32) };
+        let current: RefCell<Option<ColumnScan<'_>>> = RefCell::new(None);
+        writer.write_columns(path, &specs, arrivals, |spec, range: Range<u32>| {
+            self.cancel.check()?;
+            let mut scan = match current.take().filter(|_| range.start > 0) {
+                Some(scan) => scan,
+                None => input.scan_derived(&spec.name, self.schema, self.config, derived)?,
+            };
+            let array = scan.take(&rows[range.start as usize..range.end as usize]);
+            current.replace(Some(scan));
+            array
+        })
+    }
+
+    fn writer(&self, rows: u32) -> StreamSegment<'_> {
+        let SegmentBuilder { name, schema, config, .. } = *self;
+        StreamSegment { name, schema, config, identity: self.identity.clone(), rows, out_of_order: &[] }
+    }
+}
+
+fn column_of(batch: &RecordBatch, spec: &ColumnSpec) -> Result<ArrayRef> {
+    let ty = type_of(spec);
+    match batch.column_by_name(&spec.name) {
+        None => Ok(new_null_array(&ty.arrow(), batch.num_rows())),
+        Some(array) if *array.data_type() == ty.arrow() => Ok(array.clone()),
+        Some(array) => Err(Error::Schema(format!("column {} is {ty}, not {}", spec.name, array.data_type()))),
+    }
+}
+
+/// Without null handling, queries see the default that a null row was stored with. A rewrite must not change that.
+fn keep_stored_default(footer: &Segment, spec: &mut ColumnSpec) -> segfmt::Result<()> {
+    let Some(column) = footer.column(&spec.name).filter(|column| column.has_nulls()) else { return Ok(()) };
+    spec.default_null = match (column.default_null()?, spec.data_type) {
+        (value, wanted) if value.data_type() == wanted => value,
+        (Value::Int(value), DataType::Long) => Value::Long(value.into()),
+        (Value::Int(value), DataType::Double) => Value::Double(value.into()),
+        (Value::Float(value), DataType::Double) => Value::Double(value.into()),
+        _ => return Ok(()),
+    };
+    Ok(())
+}
