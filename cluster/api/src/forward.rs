@@ -75,7 +75,10 @@ pub fn to_owner(routes: Router, controller: Arc<Controller>, link: Arc<dyn Link>
 async fn route(State(this): State<Arc<Forwarder>>, request: Request, next: Next) -> Response {
     let path = request.uri().path();
     let rest = path.strip_prefix("/pushes/").or_else(|| path.strip_prefix("/segments/segmentReloadStatus/"));
-    if let Some(id) = rest.and_then(|rest| rest.split('/').next()).filter(|id| !this.owns(id)).map(str::to_owned)
+    if let Some(id) = rest
+        .and_then(|rest| rest.split('/').next())
+        .filter(|id| !this.owns(id) && this.controller.state().jobs().get(id).is_none())
+        .map(str::to_owned)
         && let Some(owner) = this.owner(&id).await
     {
         return this.forward(owner, request).await.unwrap_or_else(|error| {

@@ -40,6 +40,7 @@ pub mod routing;
 mod rows;
 pub mod running;
 pub mod schemas;
+mod segment_admin;
 pub mod segment_metadata;
 pub mod segments;
 pub mod staging;

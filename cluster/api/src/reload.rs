@@ -1,65 +1,39 @@
 //! Reloading segments, and how a reload went.
 
-use super::extract::{Path, Tables};
-use super::parameters::{TypeParameter, in_database};
+use super::extract::{Path, Query, Tables};
 use super::{ApiError, AppState};
+use crate::segment_admin::reload as jobs;
 use axum::Json;
 use axum::extract::State;
 use axum::http::HeaderMap;
-use cluster_controller::reload::Reload;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
-/// Reload the segments of a table
-///
-/// Changes of schema and config show without it, and segments do not change. What a reload does is to open again, from the
-/// deep store, the segments that could not be opened. A new index is in the segments that are built from then on.
-#[utoipa::path(post, path = "/segments/{tableName}/reload", tag = "Segment", params(("tableName" = String, Path), TypeParameter),
-    responses((status = 200, description = "`{\"status\": \"{table: {reloadJobId}}\"}`"), (status = 404, description = "no such table")))]
-pub async fn table(State(app): State<AppState>, Tables(tables): Tables) -> Result<Json<Value>, ApiError> {
-    let reloads = app
-        .control(move |controller| {
-            Ok::<_, cluster_controller::Error>(
-                tables.iter().map(|table| controller.reload(table, None)).collect::<Vec<_>>(),
-            )
-        })
-        .await?;
-    let messages: Map<String, Value> = reloads.iter().map(|reload| (reload.table.clone(), message(reload))).collect();
-    Ok(Json(json!({"status": Value::Object(messages).to_string()})))
+/// Reloads all segments of a table.
+pub async fn table(state: State<AppState>, tables: Tables) -> Result<Json<Value>, ApiError> {
+    jobs::table_v1(state, tables).await
 }
 
-/// Reload the segments of a table (the older path)
-#[utoipa::path(post, path = "/tables/{tableName}/segments/reload", tag = "Segment", params(("tableName" = String, Path), TypeParameter),
-    responses((status = 200, description = "as for /segments/{tableName}/reload"), (status = 404, description = "no such table")))]
+/// The same as [`table`].
 pub async fn table_v1(state: State<AppState>, tables: Tables) -> Result<Json<Value>, ApiError> {
     table(state, tables).await
 }
 
-fn message(reload: &Reload) -> Value {
-    json!({"numMessagesSent": "1", "reloadJobId": reload.id, "reloadJobMetaZKStorageStatus": "SUCCESS"})
-}
-
-/// Reload a segment
-#[utoipa::path(post, path = "/segments/{tableName}/{segmentName}/reload", tag = "Segment",
-    params(("tableName" = String, Path), ("segmentName" = String, Path)),
-    responses((status = 200, description = "`{\"status\"}` with the job's id"), (status = 404, description = "no such segment")))]
+/// Reloads one segment.
 pub async fn segment(
-    State(app): State<AppState>,
-    Path((table, segment)): Path<(String, String)>,
+    state: State<AppState>,
+    path: Path<(String, String)>,
     headers: HeaderMap,
 ) -> Result<Json<Value>, ApiError> {
-    let (table, segment) = app.segment(&in_database(&table, &headers)?, &segment)?;
-    let reload = app
-        .control(move |controller| Ok::<_, cluster_controller::Error>(controller.reload(&table, Some(&segment))))
-        .await?;
-    let status =
-        format!("Submitted reload job id: {}, sent 1 reload messages. Job meta ZK storage status: SUCCESS", reload.id);
-    Ok(Json(json!({"status": status})))
+    jobs::segment(state, path, headers, Query(Vec::new())).await
 }
 
 /// How a reload went
 #[utoipa::path(get, path = "/segments/segmentReloadStatus/{jobId}", tag = "Segment", params(("jobId" = String, Path)),
     responses((status = 200, description = "`{totalSegmentCount, successCount, failureCount}`"), (status = 404, description = "no such job")))]
 pub async fn status(State(app): State<AppState>, Path(id): Path<String>) -> Result<Json<Value>, ApiError> {
+    if let Some(status) = jobs::status(&app.controller.state(), &id) {
+        return Ok(Json(status));
+    }
     let reload = app.controller.reloaded(&id)?;
     Ok(Json(json!({
         "totalSegmentCount": reload.segments,

@@ -34,6 +34,8 @@ const NOT_DESTRUCTIVE: &[(&str, &str)] = &[
     ("POST", "/tables/{tableName}/segments/reload"),
     ("POST", "/segments/{tableName}/reload"),
     ("POST", "/segments/{tableName}/{segmentName}/reload"),
+    ("POST", "/segments/{tableName}/reset"),
+    ("POST", "/segments/{tableName}/{segmentName}/reset"),
     ("POST", "/pushes/{pushId}/reserve"),
     ("POST", "/pushes/{pushId}/renew"),
     ("POST", "/ingestFromFile/schema"),
@@ -42,15 +44,15 @@ const NOT_DESTRUCTIVE: &[(&str, &str)] = &[
 /// Parameters that Pinot's clients send and that cannot narrow what a call destroys. They are reported, not refused.
 const HARMLESS: &[(&str, &[&str])] = &[
     // Pushes are always atomic.
-    ("enableParallelPushProtection", &["/segments", "/v2/segments"]),
+    ("enableParallelPushProtection", &["/segments", "/v2/segments", "/segments/batchUpload"]),
     // There are no minion tasks.
     ("ignoreActiveTasks", &["/tables/{tableName}", "/tableConfigs", "/tableConfigs/{tableName}"]),
     // Validation always runs.
     ("validationTypesToSkip", &["/tables/{tableName}", "/tableConfigs", "/tableConfigs/{tableName}"]),
     // Broker lists always follow the tags.
     ("updateBrokerResource", &["/instances/{instanceName}/updateTags"]),
-    // Queries see a schema change without a reload.
-    ("reload", &["/schemas/{schemaName}", "/tableConfigs/{tableName}"]),
+    // Replaced segments are never listed.
+    ("excludeReplacedSegments", &["/segments/{tableName}/choose"]),
 ];
 
 /// The routes of one port.

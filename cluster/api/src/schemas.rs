@@ -97,8 +97,10 @@ pub async fn get(
 }
 
 /// Replace a schema
-#[utoipa::path(put, path = "/schemas/{schemaName}", tag = "Schema", params(("schemaName" = String, Path), PutParameters),
-    request_body = Value, responses((status = 200, description = "replaced"), (status = 404, description = "no such schema")))]
+#[utoipa::path(put, path = "/schemas/{schemaName}", tag = "Schema", params(("schemaName" = String, Path), PutParameters,
+    ("reload" = Option<bool>, Query, description = "Then reload the tables of the schema")),
+    request_body = Value, responses((status = 200, description = "replaced"), (status = 404, description = "no such schema"),
+    (status = 409, description = "segments must be rewritten first")))]
 pub async fn update(
     State(app): State<AppState>,
     Path(name): Path<String>,
@@ -106,20 +108,26 @@ pub async fn update(
     request: Request,
 ) -> Result<Json<Value>, ApiError> {
     let name = in_database(&name, request.headers())?;
+    let reload = Query(crate::parameters::pairs(request.uri().query())).flag("reload")?;
     let body = crate::database::document(request, app.limits.document).await?;
     let (replace, force) = parameters.flags()?;
     let answered = name.clone();
-    app.control(move |controller| {
-        controller.schema(&name)?;
-        let schema = Schema::from_json(&body)?;
-        if schema.name() != name {
-            let message = format!("the body is schema `{}`, not `{name}`", schema.name());
-            return Err(cluster_controller::Error::Invalid(message));
-        }
-        controller.put_schema(&schema, replace, force)
-    })
-    .await?;
-    let answer = json!({"unrecognizedProperties": {}, "status": format!("{answered} successfully added")});
+    let jobs = app
+        .control(move |controller| {
+            controller.schema(&name)?;
+            let schema = Schema::from_json(&body)?;
+            if schema.name() != name {
+                let message = format!("the body is schema `{}`, not `{name}`", schema.name());
+                return Err(cluster_controller::Error::Invalid(message));
+            }
+            controller.put_schema(&schema, replace, force)?;
+            reload.then(|| crate::segment_admin::reload::tables_of_schema(controller, &name)).transpose()
+        })
+        .await?;
+    let mut answer = json!({"unrecognizedProperties": {}, "status": format!("{answered} successfully added")});
+    if let Some(jobs) = jobs {
+        answer["reloadJobs"] = jobs;
+    }
     crate::unused_settings::with_stored_schema(&app, &answered, answer).await
 }
 

@@ -39,30 +39,39 @@ fn named_lists(tables: &Tables, wanted: impl Fn(&Segment) -> bool) -> Json<Value
     Json(lists.collect())
 }
 
-#[derive(Debug, Deserialize, IntoParams)]
+#[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(rename_all = "camelCase")]
 pub struct SelectParameters {
     /// UTC milliseconds; segments that end before are left out
-    start_timestamp: Option<i64>,
+    pub(crate) start_timestamp: Option<i64>,
     /// UTC milliseconds; segments that begin then or later are left out
-    end_timestamp: Option<i64>,
+    pub(crate) end_timestamp: Option<i64>,
     /// true: also segments that begin before `startTimestamp` or end after `endTimestamp` are left out
-    exclude_overlapping: Option<bool>,
+    pub(crate) exclude_overlapping: Option<bool>,
+}
+
+impl SelectParameters {
+    pub(crate) fn is_unbounded(&self) -> bool {
+        self.start_timestamp.is_none() && self.end_timestamp.is_none()
+    }
+
+    pub(crate) fn contains(&self, segment: &Segment) -> bool {
+        let from = self.start_timestamp.unwrap_or(i64::MIN);
+        let to = self.end_timestamp.unwrap_or(i64::MAX);
+        match (segment.min_time_ms, segment.max_time_ms) {
+            (Some(min), Some(max)) if self.exclude_overlapping == Some(true) => min >= from && max < to,
+            (Some(min), Some(max)) => max >= from && min < to,
+            _ => self.is_unbounded(),
+        }
+    }
 }
 
 /// Names of a table's segments of a time range, by type
 #[utoipa::path(get, path = "/segments/{tableName}/select", tag = "Segment", params(("tableName" = String, Path), TypeParameter, SelectParameters),
     responses((status = 200, description = "`[{\"OFFLINE\": [...]}]`"), (status = 404, description = "no such table")))]
 pub async fn select(tables: Tables, Query(range): Query<SelectParameters>) -> Json<Value> {
-    let from = range.start_timestamp.unwrap_or(i64::MIN);
-    let to = range.end_timestamp.unwrap_or(i64::MAX);
-    let everything = range.start_timestamp.is_none() && range.end_timestamp.is_none();
-    named_lists(&tables, |segment| match (segment.min_time_ms, segment.max_time_ms) {
-        (Some(min), Some(max)) if range.exclude_overlapping == Some(true) => min >= from && max < to,
-        (Some(min), Some(max)) => max >= from && min < to,
-        _ => everything,
-    })
+    named_lists(&tables, |segment| range.contains(segment))
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -83,20 +92,21 @@ const SENT: &str = "0.seg";
 /// Push one segment file
 ///
 /// The body is a segment as `gamay segment build` writes it, plain or as a part of a form. Every byte is verified before it
-/// becomes visible. A segment of the same name is replaced.
+/// becomes visible. A segment of the same name is replaced. With the header `UPLOAD_TYPE: URI` or `METADATA`, the controller
+/// fetches the file from the header `DOWNLOAD_URI` instead.
 #[utoipa::path(post, path = "/v2/segments", tag = "Segment", params(PushParameters),
     request_body(content = Vec<u8>, content_type = "application/octet-stream"), responses(
     (status = 200, description = "visible"), (status = 400, description = "damaged, or it does not fit the table's schema"),
+    (status = 403, description = "the URI is not allowed, or the table is over its quota"),
     (status = 404, description = "no such table")))]
 pub async fn push(
     State(app): State<AppState>,
     Query(parameters): Query<PushParameters>,
     request: Request,
 ) -> Result<Json<Value>, ApiError> {
-    check_upload_type(request.headers())?;
     let headers = request.headers().clone();
     let staging = Staging::create(&app).await?;
-    let received = receive::file(request, &staging.path().join(SENT), &app.limits).await;
+    let received = crate::segment_admin::uri_push::receive_segment(&app, request, &staging.path().join(SENT)).await;
     let pushed = match received {
         Err(error) => Err(error),
         Ok(_) => push_file(&app, parameters, &headers, staging).await,
@@ -139,19 +149,6 @@ pub async fn push_v1(
     request: Request,
 ) -> Result<Json<Value>, ApiError> {
     push(app, parameters, request).await
-}
-
-fn check_upload_type(headers: &HeaderMap) -> Result<(), ApiError> {
-    match headers.get("upload_type").map(|value| value.to_str().unwrap_or_default().to_ascii_uppercase()).as_deref() {
-        None | Some("SEGMENT") => Ok(()),
-        Some(other) if !matches!(other, "URI" | "METADATA") => {
-            Err(ApiError::bad_request(format!("UPLOAD_TYPE `{other}` is none of SEGMENT, URI, METADATA")))
-        }
-        Some(other) => Err(ApiError::new(
-            axum::http::StatusCode::NOT_IMPLEMENTED,
-            format!("UPLOAD_TYPE {other} is not taken; send the segment itself (UPLOAD_TYPE: SEGMENT)"),
-        )),
-    }
 }
 
 /// Download a segment file

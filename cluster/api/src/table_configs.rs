@@ -121,8 +121,10 @@ pub async fn create(State(app): State<AppState>, request: Request) -> std::resul
 /// Change a table and its schema
 #[utoipa::path(put, path = "/tableConfigs/{tableName}", tag = "Table", request_body = Value, params(("tableName" = String, Path),
     ("paused" = Option<bool>, Query, description = "A new REALTIME table consumes nothing until it is resumed"),
+    ("reload" = Option<bool>, Query, description = "Then reload the tables of the schema"),
     ("forceTableSchemaUpdate" = Option<bool>, Query, description = "Accept a schema that removes or changes columns")),
-    responses((status = 200, description = "changed"), (status = 404, description = "no such table")))]
+    responses((status = 200, description = "changed"), (status = 404, description = "no such table"),
+    (status = 409, description = "segments must be rewritten first")))]
 pub async fn update(
     State(app): State<AppState>,
     Path(name): Path<String>,
@@ -130,6 +132,7 @@ pub async fn update(
     request: Request,
 ) -> std::result::Result<Json<Value>, ApiError> {
     let paused = Query(pairs(request.uri().query())).flag("paused")?;
+    let reload = Query(pairs(request.uri().query())).flag("reload")?;
     let force = Query(pairs(request.uri().query())).flag("forceTableSchemaUpdate")?;
     let body = crate::database::document(request, app.limits.document).await?;
     let name = in_database(&name, &headers)?;
@@ -143,7 +146,11 @@ pub async fn update(
                     checked.schema.name()
                 )));
             }
-            checked.store(controller, force, paused, format!("TableConfigs updated for {name}"))
+            let mut answer = checked.store(controller, force, paused, format!("TableConfigs updated for {name}"))?;
+            if reload {
+                answer["reloadJobs"] = crate::segment_admin::reload::tables_of_schema(controller, &name)?;
+            }
+            Ok(answer)
         })
         .await?;
     Ok(Json(answer))

@@ -21,8 +21,9 @@ fn table_readers() -> TableReaders {
 
 fn read_cluster_configs(configs: &[(&str, &str)]) -> String {
     let configs = || configs.iter().copied();
+    let sources = (allows_local_files(configs()), cluster_controller::push_source::allowed_prefixes(configs()));
     let controller = cluster_controller::settings::Settings::of(configs());
-    format!("{:?}", (controller, allows_local_files(configs()), cluster_server::replica::Settings::of(configs())))
+    format!("{:?}", (controller, sources, cluster_server::replica::Settings::of(configs())))
 }
 
 /// The unused keys of a table config and of its schema.

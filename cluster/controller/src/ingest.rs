@@ -5,6 +5,7 @@ use super::unused_settings::{self, UnusedSetting};
 use super::{Controller, Error, Result};
 use cluster_catalog::{PushMode, Table};
 use cluster_ingest::file_push;
+use cluster_ingest::table_settings::BuildSettings;
 use cluster_ingest::table_settings::PushSettings;
 use cluster_ingest::{
     Cancel, Format, InferOptions, Inference, IngestJob, IngestOptions, ParseOptions, ReadOptions, SegmentNames, Source,
@@ -58,7 +59,7 @@ impl BatchConfig {
                     config.format(),
                     config.read_options(),
                     config.parse_options(),
-                    config.flag(IGNORE_UNKNOWN),
+                    config.ignores_unknown(),
                     naming,
                     simple
                 )
@@ -74,6 +75,10 @@ impl BatchConfig {
                 "{setting}, but would change which segment is replaced; remove it and name the upload with `{POSTFIX}`"
             ))),
         }
+    }
+
+    fn ignores_unknown(&self) -> Option<bool> {
+        self.get(IGNORE_UNKNOWN)?.to_ascii_lowercase().parse().ok()
     }
 
     fn flag(&self, key: &str) -> bool {
@@ -224,7 +229,9 @@ impl Controller {
         let (ordinal, generation) = reserved[0];
         let mut options = IngestOptions::new(&raw, folder.join("segments"), folder.join("spill"));
         options.read = config.read_options()?;
-        options.ignore_unknown = config.flag(IGNORE_UNKNOWN);
+        // A declared schema chooses among a file's fields, as in jobs. An inferred one was meant to have them all.
+        let is_declared = !BuildSettings::of(table.config()?, &schema).has_inferred_schema;
+        options.ignore_unknown = config.ignores_unknown().unwrap_or(is_declared);
         let mut parse = config.parse_options()?;
         // The other half is for the reader and the segment writer.
         if let Some(half) = memory_bytes.map(|bytes| bytes / 2).filter(|half| *half < options.memory_bytes) {
@@ -261,6 +268,9 @@ impl Controller {
         let (report, notes) = built.map_err(|error| match error {
             cluster_ingest::Error::Repeated { .. } => {
                 Error::Invalid(format!("{error}; with a `{POSTFIX}` in batchConfigMapStr they are added once more"))
+            }
+            other if other.to_string().contains("--ignore-unknown-columns") => {
+                Error::Invalid(format!("{other}; in batchConfigMapStr the option is \"{IGNORE_UNKNOWN}\": true"))
             }
             other => other.into(),
         })?;

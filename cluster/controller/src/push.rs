@@ -77,13 +77,18 @@ impl Controller {
         }
         rules::check_added(table, files.iter().map(|file| file.name.as_str()))?;
         let (verified, rows) = self.prepare_push(table, files, inputs, "")?;
-        crate::quota::check_storage(table, mode, &rows)?;
+        let is_hidden = crate::lineage::Lineage::of(&self.state(), table).holds_back(&rows, mode)?;
+        // The end of a replacement checks the quota for all of its segments.
+        crate::quota::check_storage(table, if is_hidden { PushMode::ReplaceAll } else { mode }, &rows)?;
 
         let operation = self.next_operation();
         let index = self.state().applied_index();
         let record = Unfinished::write(&self.unfinished, operation, index, table.incarnation, &verified)?;
         let done = match &self.server {
             Servers::Local(host) => self.store_and_commit(&**host, table, &verified, rows, mode, operation),
+            Servers::Cluster(cluster) if is_hidden => {
+                cluster.stage(table.incarnation, &verified, &rows, mode, operation).map(|_| Outcome::Done)
+            }
             Servers::Cluster(cluster) => cluster.publish(table.incarnation, &verified, &rows, mode, operation),
         };
         if done.is_ok() {
@@ -345,11 +350,15 @@ pub fn open(path: &Path, name: &str) -> Result<(Segment, u64)> {
     Ok((Segment::open(&tail, bytes).map_err(failed)?, bytes))
 }
 
-pub(super) fn new_segment(verified: &Verified, schema: &Schema, time_column: Option<&str>) -> Result<NewSegment> {
-    let segment = &verified.segment;
-    let failed = |source| Error::Segment { name: verified.file.name.clone(), source };
+pub(super) fn time_range(
+    segment: &Segment,
+    name: &str,
+    schema: &Schema,
+    time_column: Option<&str>,
+) -> Result<(Option<i64>, Option<i64>)> {
+    let failed = |source| Error::Segment { name: name.to_owned(), source };
     let time = time_column.and_then(|name| Some((segment.column(name)?, schema.column(name)?)));
-    let (min_time_ms, max_time_ms) = match time {
+    Ok(match time {
         None => (None, None),
         Some((column, field)) => {
             let time = TimeColumn::of(field);
@@ -362,7 +371,12 @@ pub(super) fn new_segment(verified: &Verified, schema: &Schema, time_column: Opt
                 range => range,
             }
         }
-    };
+    })
+}
+
+pub(super) fn new_segment(verified: &Verified, schema: &Schema, time_column: Option<&str>) -> Result<NewSegment> {
+    let segment = &verified.segment;
+    let (min_time_ms, max_time_ms) = time_range(segment, &verified.file.name, schema, time_column)?;
     let partition = segment.columns().iter().find_map(|column| {
         column.partition().map(|p| SegmentPartition {
             column: column.name().to_owned(),

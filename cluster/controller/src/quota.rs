@@ -7,7 +7,6 @@ use crate::{Error, Result};
 
 /// Refuses a push that would grow the table beyond its quota. An unreadable quota is a warning in the cluster status.
 pub fn check_storage(table: &Table, mode: PushMode, segments: &[NewSegment]) -> Result<()> {
-    let Ok(Some(limit)) = storage_bytes(table.config()?) else { return Ok(()) };
     let replaced = match mode {
         PushMode::Append => 0,
         PushMode::ReplaceByName => {
@@ -15,6 +14,12 @@ pub fn check_storage(table: &Table, mode: PushMode, segments: &[NewSegment]) -> 
         }
         PushMode::ReplaceAll => table.bytes(),
     };
+    check_growth(table, replaced, segments)
+}
+
+/// The same for segments that take the place of `replaced` bytes.
+pub(crate) fn check_growth(table: &Table, replaced: u64, segments: &[NewSegment]) -> Result<()> {
+    let Ok(Some(limit)) = storage_bytes(table.config()?) else { return Ok(()) };
     let after = table.bytes().saturating_sub(replaced) + segments.iter().map(|new| new.bytes).sum::<u64>();
     if after <= limit.max(table.bytes()) {
         return Ok(());

@@ -42,12 +42,17 @@ impl Controller {
 
     /// Stores the outputs, waits until servers have loaded them, and swaps them in. Blocks.
     pub fn replace_segments(&self, replacement: Replacement<'_>) -> Result<Pushed> {
+        // Loads recognise a file that they have seen by these digests.
+        let digests: BTreeSet<_> = replacement.inputs.iter().flat_map(|input| &input.inputs).collect();
+        let digests = digests.into_iter().take(INPUTS_MAX).cloned().collect();
+        self.replace_recording(replacement, digests)
+    }
+
+    /// `digests` are those of the files that the rows of the outputs were loaded from.
+    pub(crate) fn replace_recording(&self, replacement: Replacement<'_>, digests: Vec<String>) -> Result<Pushed> {
         let cluster = self.replacing_cluster()?;
         check_keyed(&replacement)?;
         let Replacement { source, inputs, target, outputs, mut changes } = replacement;
-        // Loads recognise a file that they have seen by these digests.
-        let digests: BTreeSet<_> = inputs.iter().flat_map(|input| &input.inputs).collect();
-        let digests = digests.into_iter().take(INPUTS_MAX).cloned().collect();
         let (files, rows) = self.prepare_push(target, outputs, digests, REWRITE_KEY_SUFFIX)?;
         let (table, push) = (target.incarnation, self.next_operation());
         changes.command(Body::ReplaceSegments(ReplaceSegments {
@@ -63,6 +68,10 @@ impl Controller {
                 cluster.stage(table, &files, &rows, PushMode::ReplaceByName, push)?;
             }
             crash_point::reached("replace.loaded");
+            let state = self.state();
+            let lineage = crate::lineage::Lineage::of(&state, source);
+            let mut removed = inputs.iter().filter(|input| rows.iter().all(|row| *row.name != *input.name));
+            removed.try_for_each(|input| lineage.check_removable(&input.name))?;
             self.propose(Body::Transaction(changes))
         };
         let swapped = swap();
@@ -77,7 +86,18 @@ impl Controller {
         })
     }
 
+    /// A folder for outputs, which is removed when it is dropped or the node starts.
+    pub(crate) fn scratch_folder(&self, purpose: &str) -> Result<tempfile::TempDir> {
+        let name = format!("{purpose}-{}", self.next_operation());
+        let created = tempfile::Builder::new().prefix(&name).rand_bytes(0).tempdir_in(self.work());
+        created.map_err(Error::io("create a folder in", self.work()))
+    }
+
     /// Fails unless every node understands replacements.
+    pub fn check_can_replace(&self) -> Result<()> {
+        self.replacing_cluster().map(drop)
+    }
+
     pub(crate) fn replacing_cluster(&self) -> Result<&Distribution> {
         self.state().require_level(3, "rewriting and replacing segments").map_err(cluster_catalog::Error::from)?;
         self.distribution().ok_or_else(|| Error::Unsupported("an embedded controller cannot replace segments".into()))

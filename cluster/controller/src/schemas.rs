@@ -16,7 +16,7 @@ impl Controller {
     }
 
     /// Makes a schema, or replaces one. `may_replace`: an existing one may be replaced by one that keeps its columns;
-    /// `force`: by any, which makes queries on segments with other columns fail or read defaults.
+    /// `force`: by any. Queries cast the stored values to a changed type, and fail on those that do not fit.
     pub fn put_schema(&self, schema: &Schema, may_replace: bool, force: bool) -> Result<()> {
         let existing = self.state().schema(schema.name()).cloned();
         if let Some(existing) = &existing {
@@ -27,11 +27,11 @@ impl Controller {
                     advice: "; send it with override=true, or PUT it",
                 });
             }
-            if !force && let Ok(old) = existing.schema() {
-                old.check_evolution(schema)?;
+            crate::realtime::rules::check_schema_change(&self.state(), schema)?;
+            if let Ok(old) = existing.schema() {
+                self.prepare_schema_change(old, schema, force)?;
             }
         }
-        crate::realtime::rules::check_schema_change(&self.state(), schema)?;
         let if_version = Some(existing.map_or(0, |row| row.version));
         self.propose(Body::PutSchema(PutSchema {
             name: schema.name().to_owned(),
@@ -44,6 +44,6 @@ impl Controller {
     pub fn drop_schema(&self, name: &str) -> Result<()> {
         self.schema(name)?;
         self.propose(Body::DropSchema(DropSchema { name: name.to_owned() }))?;
-        Ok(())
+        self.forget_dropped_columns(name)
     }
 }

@@ -23,6 +23,7 @@ pub mod quickstart;
 pub mod reading;
 mod rebalance;
 pub mod reference;
+mod reload;
 mod replication;
 pub mod segment;
 pub mod shell;
@@ -70,6 +71,7 @@ enum Command {
     Catalog(cluster::CatalogArgs),
     Playground(playground::PlaygroundArgs),
     Rebalance(rebalance::RebalanceArgs),
+    Reload(reload::ReloadArgs),
     Simulate(simulate::SimulateArgs),
     Health(health::HealthArgs),
     #[command(flatten)]
@@ -126,6 +128,7 @@ pub fn main() -> ExitCode {
         Command::Catalog(args) => cluster::run_catalog(args),
         Command::Playground(args) => playground::run(args),
         Command::Rebalance(args) => rebalance::run(args),
+        Command::Reload(args) => reload::run(args),
         Command::Simulate(args) => simulate::run(args),
         Command::Health(args) => health::run(args),
         Command::Jobs(command) => jobs::run(command),

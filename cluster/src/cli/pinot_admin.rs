@@ -217,6 +217,7 @@ const INSTEAD: &[(&[&str], &str)] = &[
         &["StartController", "StartBroker", "StartServer", "StartMinion", "StartServiceManager"],
         "`gamay start` runs all roles in one process",
     ),
+    (&["LaunchBackfillIngestionJob"], "`gamay ingest --job SPEC --backfill START..END` replaces a time range"),
     (&["StartZookeeper"], "no ZooKeeper is needed: `gamay start` keeps the catalog itself"),
     (&["StopProcess"], "SIGTERM stops a node (`kill PID`, Ctrl-C or `systemctl stop gamay`)"),
     (&["ShowClusterInfo", "VerifyClusterState", "VerifySegmentState"], "`gamay status` says what is degraded"),

@@ -126,7 +126,11 @@ fn a_reload_opens_what_could_not_be_opened() {
         let status = node.post(path, &json!(null)).ok()["status"].as_str().unwrap().to_owned();
         let jobs: Value = serde_json::from_str(&status).unwrap();
         let id = jobs["t_OFFLINE"]["reloadJobId"].as_str().unwrap().to_owned();
-        let job = node.get(&format!("/segments/segmentReloadStatus/{id}")).ok();
+        let mut polls = (0..600).map(|_| {
+            std::thread::sleep(std::time::Duration::from_millis(50));
+            node.get(&format!("/segments/segmentReloadStatus/{id}")).ok()
+        });
+        let job = polls.find(|job| job["status"] != "RUNNING").unwrap();
         (job["successCount"].as_u64().unwrap(), job["failureCount"].as_u64().unwrap())
     };
     let (segments, none) = reload(&node, "/segments/t/reload");
@@ -211,7 +215,7 @@ fn a_segment_that_is_none_says_what_it_is() {
     assert!(status == 400 && said.contains("not a segment"), "{status} {said}");
     for upload_type in ["URI", "METADATA"] {
         let (status, said) = push(&[("UPLOAD_TYPE", upload_type), ("DOWNLOAD_URI", "file:///x")], b"");
-        assert!(status == 501 && said.contains(upload_type), "{status} {said}");
+        assert!(status == 403 && said.contains("allowedUriPrefixes"), "{status} {said}");
     }
     assert_eq!(push(&[("UPLOAD_TYPE", "BOGUS")], b"").0, 400);
 }

@@ -163,6 +163,15 @@ impl Schema {
     /// Whether `newer` may replace this schema while tables use it. Columns may be added; taking one away, or changing its
     /// type or whether it is multi-value, would make segments lie.
     pub fn check_evolution(&self, newer: &Schema) -> Result<()> {
+        self.check_columns_kept(newer, |old, new| old == new)
+    }
+
+    /// As [`Schema::check_evolution`], but a column may also get a wider numeric type.
+    pub fn check_widening_evolution(&self, newer: &Schema) -> Result<()> {
+        self.check_columns_kept(newer, |old, new| old == new || old.widens_to(new))
+    }
+
+    fn check_columns_kept(&self, newer: &Schema, may_become: fn(DataType, DataType) -> bool) -> Result<()> {
         let mut problems = Vec::new();
         if newer.name() != self.name() {
             problems.push(Error::invalid(
@@ -173,7 +182,7 @@ impl Schema {
         for old in self.columns() {
             let problem = match newer.column(&old.name) {
                 None => format!("column `{}` is missing; a column in use cannot be taken away", old.name),
-                Some(new) if new.data_type != old.data_type => format!(
+                Some(new) if !may_become(old.data_type, new.data_type) => format!(
                     "column `{}` cannot change from {} to {}",
                     old.name,
                     old.data_type.pinot_name(),

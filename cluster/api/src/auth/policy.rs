@@ -55,13 +55,20 @@ impl Route<'_> {
             | ("POST" | "DELETE", "/tables/{tableName}/timeBoundary")
             | ("PUT", "/tables/{tableName}/state" | "/tables/{tableName}/checkpoint")
             | ("POST", "/tables/{tableName}/segments/reload" | "/segments/{tableName}/reload")
+            | ("POST", "/segments/{tableName}/reset" | "/segments/{tableName}/{segmentName}/reset")
+            | ("POST", "/segments/{tableName}/uploadFromServerToDeepstore")
+            | ("POST", "/segments/{tableName}/updateZKTimeInterval")
             | ("POST", "/segments/{tableName}/{segmentName}/reload") => Access::Table(Update),
             ("DELETE", "/schemas/{schemaName}" | "/tables/{tableName}" | "/tableConfigs/{tableName}")
             | ("POST", "/tables/{tableName}/resetOffsets")
             | ("DELETE", "/segments/{tableName}" | "/segments/{tableName}/{segmentName}")
+            | ("DELETE", "/segments/{tableName}/choose" | "/deleteSegmentsFromSequenceNum/{tableName}")
+            | ("POST", "/segments/{tableName}/startReplaceSegments" | "/segments/{tableName}/endReplaceSegments")
+            | ("POST", "/segments/{tableName}/revertReplaceSegments")
             | ("POST", "/segments/{tableName}/delete" | "/tables/{tableName}/retention") => Access::Table(Delete),
 
             ("POST", "/pushes" | "/segments" | "/v2/segments" | "/ingestFromFile/schema") => Access::Load("tableName"),
+            ("POST", "/segments/batchUpload" | "/segments/reingested") => Access::Load("tableName"),
             ("POST", "/ingestFromFile") => Access::Load("tableNameWithType"),
             ("POST", "/pushes/{pushId}/reserve" | "/pushes/{pushId}/renew" | "/pushes/{pushId}/commit")
             | ("PUT", "/pushes/{pushId}/segments/{segmentName}")

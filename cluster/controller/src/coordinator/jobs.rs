@@ -18,6 +18,7 @@ const ATTEMPTS_MAX: usize = 50;
 impl Coordinator {
     fn runners(&self) -> Vec<Box<dyn Runner>> {
         let mut runners = crate::rebalance::runners();
+        runners.push(Box::new(crate::reload_job::Reloads::new(self.controller.clone())));
         runners.push(Box::new(self.fleet.runner()));
         runners
     }

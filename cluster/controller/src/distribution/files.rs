@@ -40,6 +40,26 @@ impl Controller {
         };
         cluster.read(name, key, 0..bytes, download).map_err(|remote| if path.exists() { error } else { remote })
     }
+
+    /// Puts a verified copy of a segment into the deep store, unless it has one. Returns whether it did.
+    pub fn restore_to_deep_store(&self, segment: &Segment, force: bool) -> Result<bool> {
+        let (cluster, key) = (self.replacing_cluster()?, &*segment.key);
+        let failed = |error| Error::Busy(format!("cannot write to the deep store: {error}"));
+        let copy = || self.local_copy(&segment.name, key, segment.bytes);
+        if let Some(shared) = cluster.objects.shared().map_err(failed)? {
+            if !force && cluster.runtime.block_on(shared.length(key)).map_err(failed)? == Some(segment.bytes) {
+                return Ok(false);
+            }
+            return cluster.runtime.block_on(shared.upload(&copy()?.path, key)).map(|()| true).map_err(failed);
+        }
+        let copy = copy()?;
+        if copy.path == self.deep_store().path(key)? {
+            return Ok(false);
+        }
+        self.deep_store().delete(key)?;
+        self.deep_store().put(&[(&copy.path, key)])?;
+        Ok(true)
+    }
 }
 
 impl Distribution {

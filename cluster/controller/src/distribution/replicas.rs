@@ -56,7 +56,10 @@ impl Distribution {
         call: impl Fn(NodeId, SegmentRequest) -> Result<T, RpcError>,
     ) -> Result<T> {
         let name = &segment.name;
-        let mut failure = Error::Busy(format!("no server has loaded segment `{name}`; see `gamay cluster status`"));
+        let mut failure = match self.load_failure(table, segment) {
+            Some(reason) => Error::Refused(format!("segment `{name}` cannot be loaded: {reason}")),
+            None => Error::Busy(format!("no server has loaded segment `{name}`; see `gamay cluster status`")),
+        };
         for node in self.loaded_replicas(table, segment) {
             failure = match call(node, self.request(table, segment)) {
                 Ok(value) => return Ok(value),
@@ -65,6 +68,25 @@ impl Distribution {
             };
         }
         Err(failure)
+    }
+
+    /// The reason, if every replica has failed to load the segment.
+    fn load_failure(&self, table: &Table, segment: &Segment) -> Option<String> {
+        let (state, observed) = (self.catalog.snapshot(), self.observed.borrow().clone());
+        let reasons = state.topology().replicas(table.incarnation, segment.ordinal).iter().map(|node| {
+            let mut failed = observed.servers.get(node)?.tables.get(&table.incarnation)?.failed.iter();
+            failed.find(|of| (of.0, of.1) == (segment.ordinal, segment.generation)).map(|of| of.2.clone())
+        });
+        reasons.collect::<Option<Vec<_>>>()?.pop()
+    }
+
+    pub(crate) fn query_any<T: DeserializeOwned>(
+        &self,
+        table: &Table,
+        segment: &Segment,
+        method: &'static Method,
+    ) -> Result<T> {
+        self.on_any_replica(table, segment, |node, request| self.query(node, method, &request))
     }
 
     pub(crate) fn query<T: DeserializeOwned>(

@@ -3,6 +3,7 @@
 mod checkpoint;
 mod discovery;
 mod operations;
+mod rewind;
 pub(crate) mod rules;
 
 pub use checkpoint::Checkpoint;

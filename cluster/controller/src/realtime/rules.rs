@@ -58,7 +58,9 @@ pub(crate) fn is_hybrid(state: &State, table: &Table) -> bool {
 
 /// The settings that give the stored rows and offsets their meaning.
 fn fixed_settings(config: &TableConfig, schema: &Schema) -> Result<impl PartialEq + use<>> {
-    let names = |columns: &[usize]| columns.iter().map(|at| schema.columns()[*at].name.clone()).collect::<Vec<_>>();
+    // The key index encodes an INT as it does a LONG, but not as a DOUBLE.
+    let typed = |at: &usize| (schema.columns()[*at].name.clone(), schema.columns()[*at].data_type.physical());
+    let names = |columns: &[usize]| columns.iter().map(typed).collect::<Vec<_>>();
     let upsert = config.upsert(schema)?.map(|of| {
         (of.partial, names(&of.key_columns), names(&of.comparison_columns), names(of.delete_column.as_slice()))
     });

@@ -132,7 +132,7 @@ impl Checker<'_> {
         }
         let indexes = Status::Pass.because(match older {
             0 => "Segments are copied with their indexes".to_owned(),
-            _ => format!("No index is rebuilt; {older} segments keep the indexes of an earlier table config"),
+            _ => format!("{older} segments were built under an earlier table config; see `gamay reload --dry-run`"),
         });
         if rows == 0 || !self.table.config().is_ok_and(|config| config.has_primary_key_index()) {
             return (indexes, Status::Pass.because("No primary-key index is rebuilt"));

@@ -211,6 +211,26 @@ pub fn read_text(text: &str, s3: &S3Access, cancel: &Cancel) -> Result<String> {
     crate::read_document(&copy).map_err(|e| Error::file(&redacted(text), e.to_string()))
 }
 
+/// Copies the one file that a URI names, unless it has more than `limit` bytes.
+pub fn copy_file(uri: &str, to: &Path, limit: u64) -> Result<()> {
+    let (s3, cancel) = (S3Access::default(), Cancel::new());
+    let too_large =
+        || Error::file(&redacted(uri), format!("it is larger than the {limit} bytes that there is room for"));
+    let check =
+        |bytes: u64, total: Option<u64>| if total.max(Some(bytes)) > Some(limit) { Err(too_large()) } else { Ok(()) };
+    let found = expand(uri, &s3, &cancel)?;
+    match (found.places.as_slice(), found.listed) {
+        ([place @ (Place::Web(_) | Place::Object { .. })], false) => {
+            remote::Client::new(&s3)?.copy(place, to, &check, &cancel)
+        }
+        ([Place::Local(path)], false) if path.is_file() => {
+            check(path.metadata().map_err(Error::io("cannot read", path))?.len(), None)?;
+            std::fs::copy(path, to).map(drop).map_err(Error::io("cannot copy", path))
+        }
+        _ => Err(Error::file(&redacted(uri), "it is not one file")),
+    }
+}
+
 /// Told the bytes that were copied, and how many there are where that is known; an error stops the copy.
 type OnBytes<'a> = dyn Fn(u64, Option<u64>) -> Result<()> + 'a;
 

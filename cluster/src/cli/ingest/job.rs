@@ -79,6 +79,9 @@ pub fn run(args: &IngestArgs, path: &Path, bar: &Bar, cancel: &Cancel) -> Result
     let text = cluster_ingest::read_document(path).with_context(|| format!("read {}", path.display()))?;
     let text = filled(&text, &args.values);
     let spec = JobSpec::parse(&path.display().to_string(), &text)?;
+    if args.backfill.is_some() && !(spec.job_type.creates() && spec.job_type.pushes()) {
+        bail!("a backfill needs a jobType that creates and pushes segments, such as SegmentCreationAndTarPush");
+    }
     if spec.job_type.creates() {
         // An invalid value would hide the effect of the keys next to it.
         spec.reading().and(spec.parse_options()).and_then(|_| spec.name_generator())?;
@@ -108,9 +111,21 @@ pub fn run(args: &IngestArgs, path: &Path, bar: &Bar, cancel: &Cancel) -> Result
             }
         }
     }
+    let table = job.config.name()?.to_string();
+    if let Some(backfill) = args.backfill.as_ref().filter(|_| args.dry_run) {
+        for controller in &controllers {
+            backfill.segments(controller, &table)?.iter().for_each(|name| bar.print(&format!("would replace {name}")));
+        }
+    }
     if job.spec.job_type.pushes() && !args.dry_run {
         for controller in &controllers {
-            job.push(controller, &mut made)?;
+            let Some(backfill) = &args.backfill else {
+                job.push(controller, &mut made)?;
+                continue;
+            };
+            let names: Vec<String> = made.files.keys().cloned().collect();
+            let id = backfill.replace(controller, &table, &names, || job.push(controller, &mut made))?;
+            bar.print(&format!("the backfill's segmentLineageEntryId is {id}"));
         }
         // Only the pushed segments: the folder may hold other files.
         for path in made.files.values().filter(|_| job.spec.clean_up_output_dir == Some(true)) {
@@ -260,6 +275,7 @@ impl Job<'_> {
                 // A file of more rows than one segment takes.
                 name.push_str(&format!("_{k}"));
             }
+            name.extend(self.args.backfill.as_ref().map(|backfill| backfill.suffix.as_str()));
             let bytes = rename_segment(&built.path, &name).with_context(|| format!("name segment {name}"))?;
             let mut path = built.path.clone();
             if let Some(output) = output.filter(|_| !self.args.dry_run) {
@@ -304,6 +320,7 @@ impl Job<'_> {
         };
         let settings = PushSettings::of(&self.config);
         let millis = built.min_time.zip(built.max_time).or_else(|| self.parsed(times.as_ref()?));
+        self.args.backfill.iter().try_for_each(|backfill| backfill.check_input(input, millis))?;
         let facts = SegmentFacts {
             table: &table,
             input,
@@ -335,7 +352,7 @@ impl Job<'_> {
             bail!("there are no segments to push");
         }
         let table = self.config.name()?.to_string();
-        let mode = if PushSettings::of(&self.config).replaces_all() {
+        let mode = if PushSettings::of(&self.config).replaces_all() && self.args.backfill.is_none() {
             "replaceAll"
         } else {
             for name in overwrite::check_table(controller, &table, &self.unused, &made.files)? {

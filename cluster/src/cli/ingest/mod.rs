@@ -1,6 +1,7 @@
 //! `gamay ingest`: files become segments here, in this process, and go to the node in one push.
 
 pub mod advice;
+mod backfill;
 pub mod bar;
 pub mod find;
 pub(super) mod follow;
@@ -44,6 +45,9 @@ pub struct IngestArgs {
     /// Value for ${NAME} in the job spec; other variables come from the environment
     #[arg(long = "value", value_name = "NAME=VALUE", requires = "job", value_parser = job::parse_value)]
     values: Vec<(String, String)>,
+    /// Atomically replace the segments of a time range by the job's: UTC dates or RFC 3339 times, the end exclusive
+    #[arg(long, value_name = "START..END", requires = "job", conflicts_with = "files", value_parser = backfill::Backfill::parse)]
+    backfill: Option<backfill::Backfill>,
     /// Input format (default: from the file extension)
     #[arg(long, value_name = "csv|tsv|json|jsonl|parquet|avro|orc", value_parser = parse_format)]
     format: Option<Format>,

@@ -95,7 +95,6 @@ fn conditions_on_a_replacement_are_never_dropped() {
     assert_error(node.post("/schemas?override=False", &schema("t")), 409, "exists");
     for (reply, parameter) in [
         (push("enableParallelPushProtection=true", &[]), "enableParallelPushProtection"),
-        (node.put("/schemas/t?reload=true", &schema("t")), "reload"),
         (node.put("/tables/t?validationTypesToSkip=ALL", &config("t")), "validationTypesToSkip"),
         (node.delete("/tables/t?ignoreActiveTasks=true"), "ignoreActiveTasks"),
     ] {

@@ -4,11 +4,13 @@ use super::{Cluster, find, metadata, transact, unreadable};
 use crate::ApiError;
 use crate::extract::{Parameters, Path, Tables};
 use crate::parameters::TypeParameter;
+use crate::segment_admin::reload;
 use axum::Json;
 use cluster_catalog::jobs::Signal;
 use cluster_controller::Error;
 use cluster_controller::rebalance::status::of_table_job;
 use cluster_controller::rebalance::{Options, Previewer, RELOCATION_KIND, TABLE_KIND, TableParams, moving_job};
+use cluster_controller::reload_job;
 use cluster_placement::rebalance::Goal;
 use cluster_types::TableType;
 use serde_json::{Map, Value, json};
@@ -114,7 +116,7 @@ pub(super) async fn status(cluster: Cluster, Path(id): Path<String>) -> Result<J
 
 /// A table's rebalance jobs
 #[utoipa::path(get, path = "/table/{tableName}/jobs", tag = "Table", operation_id = "table_jobs",
-    params(("tableName" = String, Path), TypeParameter, ("jobTypes" = Option<String>, Query, description = "TABLE_REBALANCE")),
+    params(("tableName" = String, Path), TypeParameter, ("jobTypes" = Option<String>, Query, description = "TABLE_REBALANCE, RELOAD_SEGMENT")),
     responses((status = 200, description = "`{jobId: {\"jobType\", \"REBALANCE_PROGRESS_STATS\"}}`"),
         (status = 404, description = "no such table")))]
 pub(super) async fn jobs(
@@ -122,13 +124,20 @@ pub(super) async fn jobs(
     Tables(tables): Tables,
     parameters: Parameters,
 ) -> Result<Json<Value>, ApiError> {
-    let wanted = parameters.one("jobTypes")?.is_none_or(|types| types.split(',').any(|kind| kind.trim() == JOB_TYPE));
+    let types = parameters.one("jobTypes")?;
+    let [wanted, with_reloads] = [JOB_TYPE, reload::JOB_TYPE]
+        .map(|name| types.is_none_or(|types| types.split(',').any(|kind| kind.trim() == name)));
     transact(&cluster, move |context, _| {
         let mut found = Map::new();
         for (job, params) in context.state.jobs().all().filter_map(|job| Some((job, TableParams::of(job)?))) {
             if wanted && tables.iter().any(|table| table.incarnation == params.table) {
                 let stats = &of_table_job(job, context.now_ms).map_err(unreadable)?["tableRebalanceProgressStats"];
                 found.insert(job.id.clone(), metadata(job, JOB_TYPE, ("tableName", &params.table_name), stats));
+            }
+        }
+        for (job, params) in context.state.jobs().all().filter_map(|job| Some((job, reload_job::Params::of(job)?))) {
+            if with_reloads && tables.iter().any(|table| table.incarnation == params.table) {
+                found.insert(job.id.clone(), reload::metadata(job, &params));
             }
         }
         Ok(found.into())

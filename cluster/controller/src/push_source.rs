@@ -1,0 +1,40 @@
+//! Fetches the segment of a URI or metadata push.
+
+use crate::{Controller, Error, Result};
+use cluster_ingest::locate;
+use std::path::Path;
+
+/// The controller fetches with its own network access and credentials, so an administrator must say from where.
+const ALLOWED_PREFIXES: &str = "gamay.controller.push.allowedUriPrefixes";
+
+/// Reads the comma-separated prefixes from the cluster configs. Each is a directory.
+pub fn allowed_prefixes<'a>(mut configs: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<String> {
+    let list = configs.find(|(key, _)| *key == ALLOWED_PREFIXES).map_or("", |(_, value)| value);
+    let prefixes = list.split(',').map(|prefix| prefix.trim().trim_end_matches('/'));
+    prefixes.filter(|prefix| !prefix.is_empty()).map(|prefix| format!("{prefix}/")).collect()
+}
+
+impl Controller {
+    /// Copies at most `limit` bytes to `to`. Blocks.
+    pub fn fetch_segment(&self, uri: &str, to: &Path, limit: u64) -> Result<()> {
+        // Java writes `file:/x`.
+        let local = uri.strip_prefix("file:").map(|path| format!("file://{}", path.strip_prefix("//").unwrap_or(path)));
+        let (uri, state) = (local.as_deref().unwrap_or(uri), self.state());
+        let is_allowed = allowed_prefixes(state.configs()).iter().any(|prefix| is_below(uri, prefix))
+            || (local.is_some() && crate::ingest::allows_local_files(state.configs()));
+        if !is_allowed {
+            return Err(Error::Forbidden(format!(
+                "`{}` is not below a prefix in the cluster config `{ALLOWED_PREFIXES}`; add one, or send the file itself",
+                locate::redacted(uri)
+            )));
+        }
+        locate::copy_file(uri, to, limit).map_err(|error| Error::Invalid(cluster_types::error_chain(&error)))
+    }
+}
+
+fn is_below(uri: &str, prefix: &str) -> bool {
+    uri.strip_prefix(prefix).is_some_and(|rest| {
+        // URL parsers decode dots and drop tabs.
+        !rest.to_ascii_lowercase().replace("%2e", ".").contains("..") && !rest.contains(char::is_control)
+    })
+}

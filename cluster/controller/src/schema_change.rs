@@ -1,0 +1,102 @@
+//! Keeps a schema change from altering what the stored rows mean.
+//!
+//! Segments know columns by name only. So before a dropped column comes back, its old values are removed, and before a
+//! default changes, the segments that are older than its column store the old one.
+
+use crate::reload_job::Rewrite;
+use crate::{Controller, Error, Result};
+use cluster_catalog::command::PutRecord;
+use cluster_catalog::jobs::JobStatus;
+use cluster_catalog::{Body, Table};
+use cluster_types::Schema;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+/// By schema name, the columns that it has lost, as a JSON list.
+const DROPPED_COLUMNS: &str = "droppedColumns";
+const REWRITE_WAIT: Duration = Duration::from_secs(20);
+
+impl Controller {
+    /// Returns once `new` may replace `old`.
+    pub(crate) fn prepare_schema_change(&self, old: &Schema, new: &Schema, force: bool) -> Result<()> {
+        if self.replacing_cluster().is_err() {
+            return if force { Ok(()) } else { old.check_evolution(new).map_err(Error::from) };
+        }
+        if !force {
+            old.check_widening_evolution(new)?;
+        }
+        let state = self.state();
+        let has_rows = |table: &Table| table.segment_count() > 0 || table.stream().partitions().len() > 0;
+        let mut tables: Vec<&Table> = state.tables().map(|table| &**table).collect();
+        tables.retain(|table| table.schema == new.name() && has_rows(table));
+        tables.iter().try_for_each(|table| check_partitioning(table, old, new))?;
+
+        let record = state.record(DROPPED_COLUMNS, new.name());
+        let mut dropped: BTreeSet<String> =
+            record.and_then(|record| serde_json::from_str(&record.value).ok()).unwrap_or_default();
+        let columns = new.columns().iter().filter_map(|field| match old.column(&field.name) {
+            None => dropped.contains(&field.name).then(|| (field.name.clone(), false)),
+            Some(before) => {
+                let changes_default = before.default_null.compare(&field.default_null).is_some_and(|by| by.is_ne());
+                (before.data_type == field.data_type && changes_default).then(|| (field.name.clone(), true))
+            }
+        });
+        // A table whose config needs a dropped column cannot be rewritten, and force must be able to undo that drop.
+        tables.retain(|table| !force || table.config().is_ok_and(|config| config.validate(old).is_ok()));
+        self.rewrite_columns(&tables, &columns.collect())?;
+
+        let known = dropped.len();
+        dropped
+            .extend(old.columns().iter().map(|field| &field.name).filter(|name| new.column(name).is_none()).cloned());
+        if dropped.len() > known {
+            self.record_dropped(new.name(), Some(&dropped), record.map_or(0, |record| record.version))?;
+        }
+        Ok(())
+    }
+
+    fn record_dropped(&self, schema: &str, columns: Option<&BTreeSet<String>>, version: u64) -> Result<()> {
+        let (namespace, key) = (DROPPED_COLUMNS.to_owned(), schema.to_owned());
+        let value = columns.map(|columns| serde_json::json!(columns).to_string());
+        self.propose(Body::PutRecord(PutRecord { namespace, key, value, if_version: Some(version) })).map(drop)
+    }
+
+    pub(crate) fn forget_dropped_columns(&self, schema: &str) -> Result<()> {
+        let version = self.state().record(DROPPED_COLUMNS, schema).map(|record| record.version);
+        version.map_or(Ok(()), |version| self.record_dropped(schema, None, version))
+    }
+
+    fn rewrite_columns(&self, tables: &[&Table], columns: &BTreeMap<String, bool>) -> Result<()> {
+        let Some((column, keeps_default)) = columns.first_key_value() else { return Ok(()) };
+        let start = |table: &&Table| self.start_reload(table, None, Rewrite::Columns(columns.clone()));
+        let deadline = Instant::now() + REWRITE_WAIT;
+        for id in tables.iter().map(start).collect::<Result<Vec<_>>>()? {
+            let advice = match self.await_job(&id, deadline) {
+                Some(job) if job.status == JobStatus::Done => continue,
+                Some(job) => format!("job `{id}` is {}: {}", job.status, job.message),
+                None => format!("run `gamay jobs wait {id}`, then send the schema again"),
+            };
+            let first = if *keeps_default { "store the old default" } else { "lose the old values" };
+            return Err(Error::Refused(format!(
+                "the schema is unchanged, because segments must first {first} of column `{column}`; {advice}"
+            )));
+        }
+        Ok(())
+    }
+}
+
+/// Brokers prune by partition, so a value must stay in the partition that it was stored under.
+fn check_partitioning(table: &Table, old: &Schema, new: &Schema) -> Result<()> {
+    for of in table.segments().filter_map(|segment| segment.partition.as_ref()) {
+        let [from, to] = [old, new].map(|schema| schema.column(&of.column).map(|field| field.data_type));
+        let is_stable = (from, to) == (Some(segfmt::DataType::Int), Some(segfmt::DataType::Long))
+            && !of.function.eq_ignore_ascii_case("HashCode");
+        if from.is_some() && to.is_some() && from != to && !is_stable {
+            return Err(Error::Invalid(format!(
+                "table `{}` is partitioned by column `{}`, whose values would move to other partitions in the new type; \
+                 remove it from segmentPartitionConfig and run `gamay reload --force` first",
+                table.name, of.column
+            )));
+        }
+    }
+    Ok(())
+}
