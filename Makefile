@@ -2,6 +2,7 @@
 # make build        target/release/gamay (honours CARGO_TARGET_DIR)
 # make dev          target/debug/gamay: incremental, with debug assertions
 # make test         everything that CI runs: lint, unit, compat and system
+# make test-tasks    kills workers at every step of minion tasks and DELETE
 # make test-realtime 100 kills of servers, controllers and Kafka during ingestion
 # make test-cluster every fault under load: processes, S3 outage, network partitions
 # make test-memory  every function at extreme arguments under a memory limit: [DURATION=600] [ARGS="--seed N"]
@@ -97,6 +98,10 @@ test-realtime: dev $(VENV)/ready
 	@sh .ci/packages test
 	cargo test --locked --workspace --lib ten_million_keys -- --ignored --nocapture
 	$(VENV)/bin/python cluster/tests/system/realtime_faults.py --gamay $(GAMAY_DEV) --kills $(KILLS) $(ARGS)
+
+.PHONY: test-tasks
+test-tasks: dev
+	python3 cluster/tests/system/minion_tasks.py $(GAMAY_DEV) $(ARGS)
 
 .PHONY: test-fleet
 test-fleet: dev $(VENV)/ready

@@ -130,10 +130,13 @@ impl Node {
         let flight_socket = open(NodeRole::Broker, "flight", options.flight_port)?;
         let (quic_listener, quic_address) =
             quic::bind(&member, extra.quic_port, &data_dir, &names, runtimes.edge()).map_err(cluster_error)?.unzip();
-        let open_server = |port| open(NodeRole::Server, "server", DoorPort::At(port));
+        let worker = if member.roles().contains(NodeRole::Minion) { NodeRole::Minion } else { NodeRole::Server };
+        let open_server = |port| open(worker, "server", DoorPort::At(port));
         let server_socket = match extra.cluster.server_port {
             Some(port) => open_server(port)?,
-            None if member.roles() == Roles::SERVER => open_server(8097).or_else(|_| open_server(0))?,
+            None if !member.roles().intersects(Roles::CONTROLLER.with(NodeRole::Broker)) => {
+                open_server(8097).or_else(|_| open_server(0))?
+            }
             None => None,
         };
         let address = |socket: &Option<TcpListener>| {
@@ -205,6 +208,7 @@ impl Node {
         let broker =
             Arc::new(broker.with_health_check(move || Some(format!("catalog: {}", catalog.upgrade()?.problem()?))));
         broker.serve_peers();
+        let minion = control.start_minion(&member, &data, broker.clone());
         let app = AppState(Arc::new(App {
             controller: control.controller.clone(),
             broker: broker.clone(),
@@ -225,7 +229,8 @@ impl Node {
             server_socket.map(|socket| ("server", socket, data.server_routes(app.clone()))),
         ];
         for (role, socket, routes) in served.into_iter().flatten() {
-            let (routes, tls) = security::protect(security.as_ref(), role, routes, &app, &member.link);
+            let (routes, tls) =
+                security::protect(security.as_ref(), role, routes.layer(minion.clone()), &app, &member.link);
             let serving =
                 serve::serve_with(socket, hosts.guard(routes), http_limits(memory_bytes), tls, stopping.clone());
             listeners.push((role, runtimes.edge().spawn(serving)));

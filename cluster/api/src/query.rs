@@ -12,6 +12,7 @@ use cluster_broker::answer::{Answer, Chunks};
 use cluster_broker::cursors;
 use cluster_broker::request::{self, QueryRequest};
 use cluster_sql::Profile;
+use cluster_statement::delete::Delete;
 use cluster_types::ErrorCode;
 use std::convert::Infallible;
 
@@ -85,13 +86,21 @@ pub async fn proxy_get(
 async fn post(app: AppState, request: Request, profile: Profile) -> Response {
     let (head, body) = request.into_parts();
     let cursor = pairs(head.uri.query());
-    let query = match receive::whole(body, app.limits.query).await {
-        Ok(body) => QueryRequest::from_json(&body),
+    let body = match receive::whole(body, app.limits.query).await {
+        Ok(body) => body,
         Err(error) if error.status == StatusCode::SERVICE_UNAVAILABLE => {
             return refused(&app, &head.headers, error.status, ErrorCode::ServerOutOfCapacity, &error.message);
         }
         Err(error) => return refused(&app, &head.headers, error.status, ErrorCode::JsonParsing, &error.message),
     };
+    let query = QueryRequest::from_json(&body);
+    if let Some(delete) = query.as_ref().ok().and_then(|query| Delete::parse(&query.sql, &query.options)) {
+        return respond(
+            Box::pin(crate::delete_rows::answer(&app, (&head, &body), delete, profile)).await,
+            &head.headers,
+        );
+    }
+    drop(body);
     answer(app, query, head.headers, profile, &cursor).await
 }
 

@@ -45,7 +45,7 @@ const NOT_DESTRUCTIVE: &[(&str, &str)] = &[
 const HARMLESS: &[(&str, &[&str])] = &[
     // Pushes are always atomic.
     ("enableParallelPushProtection", &["/segments", "/v2/segments", "/segments/batchUpload"]),
-    // There are no minion tasks.
+    // Dropping a table cancels its tasks.
     ("ignoreActiveTasks", &["/tables/{tableName}", "/tableConfigs", "/tableConfigs/{tableName}"]),
     // Validation always runs.
     ("validationTypesToSkip", &["/tables/{tableName}", "/tableConfigs", "/tableConfigs/{tableName}"]),

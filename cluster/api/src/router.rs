@@ -128,6 +128,7 @@ pub fn controller(app: AppState) -> Router {
         .routes(routes!(running::cancel_client))
         .routes(routes!(running::cancel_client_at_broker))
         .merge(crate::cluster::routes())
+        .merge(crate::tasks::routes())
         .merge(both());
     finish(routes, app).layer(middleware::from_fn(other_sites::refuse))
 }

@@ -154,13 +154,18 @@ pub async fn push_v1(
 /// Download a segment file
 #[utoipa::path(get, path = "/segments/{tableName}/{segmentName}", tag = "Segment",
     params(("tableName" = String, Path), ("segmentName" = String, Path)),
-    responses((status = 200, description = "the file"), (status = 404, description = "no such segment")))]
+    responses((status = 200, description = "the file"), (status = 404, description = "no such segment"),
+    (status = 409, description = "it has deleted rows")))]
 pub async fn download(
     State(app): State<AppState>,
     Path((table, segment)): Path<(String, String)>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let (_, segment) = app.segment(&in_database(&table, &headers)?, &segment)?;
+    let (table, segment) = app.segment(&in_database(&table, &headers)?, &segment)?;
+    if app.controller.state().deleted_parts(table.incarnation, segment.ordinal, segment.generation) > 0 {
+        let message = format!("`{}` has deleted rows that are not erased yet; see `gamay jobs list`", segment.name);
+        return Err(cluster_controller::Error::Refused(message).into());
+    }
     let row = segment.clone();
     let copy = app.control(move |controller| controller.local_copy(&row.name, &row.key, row.bytes)).await?;
     let open = tokio::fs::File::open(&copy.path).await;

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 
 fn table_readers() -> TableReaders {
     TableReaders::default()
+        .with(cluster_minion::config::in_effect)
         .with(|config, schema| TableInfo::from_schema("", schema, Some(config), 0))
         .with(|config, _| cluster_broker::time_boundary::TimeBoundary::margin_ms(config))
         .with(|config, _| (RoutingSettings::of(config), quota::queries_per_second(config)))
@@ -22,7 +23,8 @@ fn table_readers() -> TableReaders {
 fn read_cluster_configs(configs: &[(&str, &str)]) -> String {
     let configs = || configs.iter().copied();
     let sources = (allows_local_files(configs()), cluster_controller::push_source::allowed_prefixes(configs()));
-    let controller = cluster_controller::settings::Settings::of(configs());
+    let controller =
+        (cluster_controller::settings::Settings::of(configs()), cluster_minion::config::Settings::of(configs()));
     format!("{:?}", (controller, sources, cluster_server::replica::Settings::of(configs())))
 }
 

@@ -32,7 +32,7 @@ pub mod turns;
 pub mod view;
 
 pub use access::TableFilter;
-pub use distributed::{ClusterLeaves, QueryId, RoutingSettings, ServerRoutingStats, TableRoute};
+pub use distributed::{ClusterLeaves, QueryId, RoutingSettings, RowFilter, ServerRoutingStats, TableRoute};
 pub use leaf_service::LeafService;
 
 use crate::system::{Node, NodeFacts};

@@ -52,7 +52,7 @@ impl TimeBoundary {
     }
 
     /// The plan for one half.
-    pub(crate) fn restrict(&self, plan: &LeafPlan, half: TableType) -> LeafPlan {
+    pub fn restrict(&self, plan: &LeafPlan, half: TableType) -> LeafPlan {
         let mut plan = plan.clone();
         let side = self.side(&mut plan, half);
         with_filter(plan, side)

@@ -272,7 +272,7 @@ impl State {
         let delete_after_ms = self.log_time_ms.saturating_add(window_ms);
         let tombstone =
             Tombstone { id, table, table_name, reason, subject, dropped_ms: self.log_time_ms, delete_after_ms };
-        self.tombstones.insert(id, Arc::new(tombstone));
+        self.tombstones.insert(id, Arc::new(self.limit_recovery(tombstone)));
     }
 
     pub(crate) fn bury_segments(
@@ -491,6 +491,7 @@ impl State {
             for key in tombstone.keys() {
                 self.keys.remove(&key);
             }
+            self.forget_deleted_rows(&tombstone.clone())?;
             self.tombstones.remove(id);
             self.deletion.schemas.remove(id);
         }

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::apply::insert;
 use crate::check::{check_count, check_ordinals, check_segment, invalid};
 use crate::command::{DropTable, NewSegment, Outcome, PutSchema, ROWS_MAX, Rejection};
+use crate::deleted_rows::{HideRows, ReadSegment};
 use crate::state::{State, Subject, Tombstone, TombstoneReason};
 
 /// The body of [`crate::Body::Deletion`].
@@ -35,6 +36,17 @@ pub enum Deletion {
         window_ms: u64,
     },
     RecordRetentionRun(RetentionRun),
+    HideRows(HideRows),
+    /// A conflict if rows of the table were deleted after this log index.
+    ExpectNoDelete {
+        table: TableIncarnation,
+        since: u64,
+    },
+    /// A conflict if one of the segments was replaced, or has lost rows, since it was read.
+    ExpectUnchanged {
+        table: TableIncarnation,
+        segments: Vec<ReadSegment>,
+    },
     /// Ends the recovery window of these tombstones now.
     EndRecovery {
         tombstones: Vec<u64>,
@@ -119,6 +131,17 @@ impl State {
                     }
                 }
                 Ok(Outcome::Done)
+            }
+            Deletion::HideRows(body) => self.hide_rows(body),
+            Deletion::ExpectNoDelete { table, since } => match self.last_delete(*table).filter(|last| last > since) {
+                Some(found) => {
+                    Err(Rejection::Conflict { what: "the list of deleted rows".into(), expected: *since, found })
+                }
+                None => Ok(Outcome::Done),
+            },
+            Deletion::ExpectUnchanged { table, segments } => {
+                self.require_level(3, "minion tasks")?;
+                segments.iter().try_for_each(|read| self.expect_unchanged(*table, read)).map(|()| Outcome::Done)
             }
             Deletion::UndeleteTable { tombstone, schema } => self.undelete_table(*tombstone, schema),
             Deletion::UndeleteSegments { table, segments, window_ms } => {

@@ -18,6 +18,7 @@ mod catalog;
 mod check;
 mod client;
 pub mod command;
+pub mod deleted_rows;
 pub mod deletion;
 mod error;
 pub mod jobs;

@@ -17,8 +17,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use crate::protocol::{Input, Request, Response};
 
 static RAFT: Method = Method { name: "catalog.raft", plane: Plane::Control, callers: Roles::CONTROLLER };
-static REQUEST: Method = Method { name: "catalog.request", plane: Plane::Control, callers: Roles::ALL };
-static SNAPSHOT: Method = Method { name: "catalog.snapshot", plane: Plane::Bulk, callers: Roles::ALL };
+static REQUEST: Method = Method { name: "catalog.request", plane: Plane::Control, callers: Roles::ANY };
+static SNAPSHOT: Method = Method { name: "catalog.snapshot", plane: Plane::Bulk, callers: Roles::ANY };
 
 /// For each method, the bytes of received calls that may wait for the core. Further calls fail and are retried.
 const INBOX_BYTES_MAX: usize = 64 << 20;

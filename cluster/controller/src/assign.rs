@@ -37,7 +37,7 @@ pub(crate) fn propose(catalog: &dyn CatalogClient, change: TopologyChange) -> Re
 }
 
 /// Whether a change was rejected because it was planned from an outdated state.
-pub(crate) fn is_stale(error: &Error) -> bool {
+pub fn is_stale(error: &Error) -> bool {
     use Rejection::{Claimed, Conflict, NoNode, NoTable};
     matches!(
         error,

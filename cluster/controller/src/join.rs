@@ -54,6 +54,9 @@ impl JoinService {
     /// Returns the token and its expiry time; a dry run returns no token.
     pub fn issue(&self, roles: Roles, zone: &str, ttl_seconds: u64, dry_run: bool) -> Result<(Option<String>, i64)> {
         let zone = parse_label(zone).map_err(|error| Error::Invalid(format!("zone {error}")))?;
+        if roles.contains(NodeRole::Minion) {
+            self.catalog.snapshot().require_level(3, "the minion role").map_err(cluster_catalog::Error::from)?;
+        }
         if roles == Roles::NONE {
             return Err(Error::Invalid("name at least one role: controller, broker or server".to_owned()));
         }

@@ -41,6 +41,11 @@ impl Controller {
         Ok(found)
     }
 
+    /// Waits a few seconds at most for every broker to see what this node has committed.
+    pub fn await_brokers(&self) {
+        self.server().follow(&self.state());
+    }
+
     fn purge_batch(&self, due: &[Arc<Tombstone>]) -> Result<()> {
         for tombstone in due {
             for key in tombstone.keys() {
@@ -52,7 +57,7 @@ impl Controller {
     }
 
     /// Logs an empty entry if the clock has passed a window that log time has not.
-    fn advance_log_time(&self) -> Result<()> {
+    pub fn advance_log_time(&self) -> Result<()> {
         let state = self.state();
         if state.deletable(now_ms()).any(|tombstone| tombstone.delete_after_ms > state.log_time_ms()) {
             self.propose(Body::PurgeTombstones(PurgeTombstones { ids: Vec::new() }))?;

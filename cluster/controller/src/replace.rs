@@ -21,7 +21,8 @@ pub struct Replacement<'a> {
     pub target: &'a Table,
     /// One with the name of an input becomes its next generation, on the same servers and with the same offsets.
     pub outputs: Vec<SegmentFile>,
-    /// Committed together with the swap, such as a job's fence and progress.
+    /// Committed together with the swap, such as a job's fence and progress. Outputs that copy rows of the inputs need
+    /// `Deletion::ExpectUnchanged` here, or deleted rows would come back.
     pub changes: Transaction,
 }
 
@@ -87,7 +88,7 @@ impl Controller {
     }
 
     /// A folder for outputs, which is removed when it is dropped or the node starts.
-    pub(crate) fn scratch_folder(&self, purpose: &str) -> Result<tempfile::TempDir> {
+    pub fn scratch_folder(&self, purpose: &str) -> Result<tempfile::TempDir> {
         let name = format!("{purpose}-{}", self.next_operation());
         let created = tempfile::Builder::new().prefix(&name).rand_bytes(0).tempdir_in(self.work());
         created.map_err(Error::io("create a folder in", self.work()))

@@ -10,7 +10,7 @@ mod objects;
 mod shared;
 mod verify;
 
-pub use objects::{Chunks, Objects, SHARED_STORE_RECORD, Source, shared_store_url};
+pub use objects::{Chunks, Objects, SHARED_STORE_RECORD, STORAGE_ROLES, Source, shared_store_url};
 pub use shared::SharedStore;
 pub use verify::Expected;
 
@@ -105,6 +105,12 @@ impl DeepStore {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Also deletes the damaged copy that a repair has set aside.
+    pub fn purge(&self, key: &str) -> Result<(), Error> {
+        self.delete(key)?;
+        self.delete(&std::path::Path::new(key).with_extension("damaged").to_string_lossy())
     }
 }
 

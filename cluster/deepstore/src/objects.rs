@@ -17,7 +17,8 @@ use tokio::sync::watch;
 /// Namespace and key of the catalog record that holds the shared deep store's URL.
 pub const SHARED_STORE_RECORD: (&str, &str) = ("cluster", "deepStore");
 
-const STORAGE_ROLES: Roles = Roles::CONTROLLER.with(NodeRole::Server);
+/// The nodes that may have segment files.
+pub const STORAGE_ROLES: Roles = Roles::CONTROLLER.with(NodeRole::Server).with(NodeRole::Minion);
 static READ: Method = Method { name: "object.read", plane: Plane::Bulk, callers: STORAGE_ROLES };
 const CHUNK_BYTES: u64 = 256 << 10;
 /// A peer that sends nothing for this long is given up.

@@ -4,6 +4,7 @@
 
 pub mod counters;
 pub mod dead_letters;
+pub mod deleted_rows;
 pub mod metadata;
 pub mod protocol;
 pub mod ranking;

@@ -12,8 +12,11 @@ use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
-static WATCH: Method =
-    Method { name: "server.watch", plane: Plane::Control, callers: Roles::BROKER.with(NodeRole::Controller) };
+static WATCH: Method = Method {
+    name: "server.watch",
+    plane: Plane::Control,
+    callers: Roles::BROKER.with(NodeRole::Controller).with(NodeRole::Minion),
+};
 /// Retries a server's failed loads now; returns when each has been tried.
 pub static RELOAD: Method = Method { name: "server.reload", plane: Plane::Control, callers: Roles::CONTROLLER };
 

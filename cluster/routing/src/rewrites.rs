@@ -1,7 +1,7 @@
 //! The calls by which servers inspect and rewrite their segments. They need feature level 3.
 
 use cluster_base::rpc::Method;
-use cluster_types::{Generation, Plane, Roles, SegmentOrdinal, TableIncarnation};
+use cluster_types::{Generation, NodeRole, Plane, Roles, SegmentOrdinal, TableIncarnation};
 use serde::{Deserialize, Serialize};
 
 /// Takes a [`SegmentRequest`] and returns an [`Inspection`].
@@ -14,7 +14,7 @@ pub static REWRITE: Method = Method { name: "segment.rewrite", plane: Plane::Bul
 pub static RESET: Method = Method { name: "segment.reset", plane: Plane::Bulk, callers: Roles::CONTROLLER };
 /// Takes a [`SegmentRequest`] and returns, as a Roaring bitmap, the rows that no committed upsert has replaced.
 pub static CURRENT_ROWS: Method =
-    Method { name: "segment.currentRows", plane: Plane::Bulk, callers: Roles::CONTROLLER };
+    Method { name: "segment.currentRows", plane: Plane::Bulk, callers: Roles::CONTROLLER.with(NodeRole::Minion) };
 /// Takes a [`SegmentRequest`] and returns how many rows of an upsert segment queries see.
 pub static VALID_ROWS: Method = Method { name: "segment.validRows", plane: Plane::Bulk, callers: Roles::CONTROLLER };
 

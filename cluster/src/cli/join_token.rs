@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 /// Create a single-use token with which a new node joins
 #[derive(Debug, clap::Args)]
 pub(super) struct JoinTokenArgs {
-    /// Roles of the new node: any of controller, broker and server
+    /// Roles of the new node: any of controller, broker, server and minion
     #[arg(long, value_name = "ROLE,...")]
     roles: Roles,
     /// Availability zone of the new node

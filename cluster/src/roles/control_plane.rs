@@ -6,11 +6,15 @@ use cluster_api::one_node::Controller;
 use cluster_api::{AppState, forward, router};
 use cluster_base::data_dir::DataDir;
 use cluster_base::gauges::{OnScrape, ProcessUsage};
+use cluster_broker::Broker;
 use cluster_broker::transforms::SqlTransformPlanner;
 use cluster_controller::{Coordinator, Servers};
 use cluster_deepstore::DeepStore;
-use cluster_types::{NodeRole, error_chain};
+use cluster_minion::{Minion, Services};
+use cluster_types::{NodeRole, Roles, error_chain};
 use std::sync::Arc;
+
+const WORKER_ROLES: Roles = Roles::CONTROLLER.with(NodeRole::Minion);
 
 /// On a node without the controller role it only reads the catalog and answers lease probes.
 pub(crate) struct ControlPlane {
@@ -32,7 +36,10 @@ impl ControlPlane {
         let coordinator =
             Coordinator::new(controller.clone(), member.catalog.clone(), member.link.clone(), data.observed.clone());
         if member.roles().contains(NodeRole::Controller) {
+            coordinator.add_runners(cluster_minion::runners);
             member.control.spawn(coordinator.clone().run());
+        }
+        if member.roles().intersects(WORKER_ROLES) {
             let settling = controller.clone();
             let settle = move || {
                 if let Err(error) = settling.settle_pushes() {
@@ -43,6 +50,21 @@ impl ControlPlane {
             if member.has_cluster_ports() { drop(member.control.spawn_blocking(settle)) } else { settle() }
         }
         ControlPlane { controller, coordinator }
+    }
+
+    pub fn start_minion(&self, member: &Member, data: &DataPlane, broker: Arc<Broker>) -> Extension<Arc<Minion>> {
+        let minion = Minion::new(Services {
+            controller: self.controller.clone(),
+            coordinator: self.coordinator.clone(),
+            broker,
+            link: member.link.clone(),
+            server: data.local_server(),
+            runtime: member.storage.clone(),
+        });
+        if member.roles().intersects(WORKER_ROLES) {
+            member.storage.spawn(minion.clone().run());
+        }
+        Extension(minion)
     }
 
     pub fn register_metrics(&self, member: &Member, metrics: &mut cluster_base::metrics::Metrics) {

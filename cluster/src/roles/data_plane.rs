@@ -42,6 +42,7 @@ pub(crate) struct DataPlane {
     pub observed: watch::Receiver<Arc<Observed>>,
     server: Option<(Arc<Replicas>, Arc<LeafServer>)>,
     consumers: Option<Arc<Consumers>>,
+    logs: Option<Arc<cluster_stream::LogHost>>,
 }
 
 impl DataPlane {
@@ -123,6 +124,7 @@ impl DataPlane {
             }
             consumers
         });
+        let purged_logs = logs.clone();
         let distribution = Distribution::serve(
             catalog.clone(),
             catalog.watch(),
@@ -131,7 +133,7 @@ impl DataPlane {
             observed.clone(),
             storage.clone(),
             move |tombstone| {
-                logs.iter().try_for_each(|logs| logs.purge(tombstone))?;
+                purged_logs.iter().try_for_each(|logs| logs.purge(tombstone))?;
                 files.drop_files(tombstone)
             },
         );
@@ -140,7 +142,12 @@ impl DataPlane {
         }
         let uploader = distribution.clone();
         storage.spawn(async move { uploader.backfill().await });
-        DataPlane { leaves, distribution, observed, server, consumers }
+        DataPlane { leaves, distribution, observed, server, consumers, logs }
+    }
+
+    pub fn local_server(&self) -> Option<Arc<dyn cluster_minion::LocalServer>> {
+        let (replicas, consumers, logs) = (self.server.clone()?.0, self.consumers.clone()?, self.logs.clone()?);
+        Some(Arc::new(super::minion::ServerParts { replicas, consumers, logs }))
     }
 
     pub fn stop_consuming(&self) {

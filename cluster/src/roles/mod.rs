@@ -4,6 +4,7 @@ mod control_plane;
 mod data_plane;
 mod identity;
 mod member;
+mod minion;
 mod options;
 pub(crate) mod quic;
 pub(crate) mod removal;

@@ -15,7 +15,7 @@ pub(crate) struct ClusterOptions {
     /// Join a cluster with a token from `gamay cluster token`; needed on the first start only
     #[arg(long, value_name = "TOKEN", env = "GAMAY_JOIN_TOKEN", hide_env_values = true)]
     pub join: Option<JoinToken>,
-    /// Any of controller, broker and server, fixed at the first start (default: those of the token, or all)
+    /// Any of controller, broker, server and minion, fixed at the first start (default: those of the token, or all)
     #[arg(long, value_name = "ROLE,...")]
     pub roles: Option<Roles>,
     /// Nodes with the same host id never hold two replicas of a segment (default: the listen address)
@@ -51,7 +51,7 @@ pub(crate) struct ClusterOptions {
     /// UDP port for segments and snapshots (default: 8096, or a free port if that is taken)
     #[arg(long, value_name = "PORT")]
     pub bulk_port: Option<u16>,
-    /// HTTP port for health and metrics of a node that is only a server (default: 8097, or a free port if that is taken)
+    /// HTTP port for health and metrics of a node that is only a server or minion (default: 8097, or a free port if that is taken)
     #[arg(long, value_name = "PORT")]
     pub server_port: Option<u16>,
 }

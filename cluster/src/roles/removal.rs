@@ -10,7 +10,7 @@ use futures_util::stream::FuturesUnordered;
 use std::sync::Arc;
 use std::time::Duration;
 
-static PING: Method = Method { name: "node.ping", plane: Plane::Control, callers: Roles::ALL };
+static PING: Method = Method { name: "node.ping", plane: Plane::Control, callers: Roles::ANY };
 const INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const REMOVED: &str = "this node was removed from the cluster; join again with an empty --data-dir";
 

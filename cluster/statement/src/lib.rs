@@ -9,6 +9,7 @@
 //! allocation for each of its literals.
 
 pub mod chain;
+pub mod delete;
 pub mod error;
 pub mod lexer;
 pub mod nesting;

@@ -28,6 +28,7 @@ import file_loads
 import full_disk
 import maintenance
 import memory_limit
+import minion_tasks
 import monitoring
 import packages
 import prompt
@@ -39,6 +40,7 @@ import realtime_cluster
 import realtime_operations
 import rebalance
 import remote_files
+import row_deletes
 import security
 import security_protocols
 import storage
@@ -63,7 +65,7 @@ passed, failed, skipped = 0, 0, 0
 for module in (quickstart, documents, prompt, clients, superset, console, console_cluster, console_operations, doors, random_sql, random_requests, storage,
                drivers, file_formats, file_loads, remote_files, consuming_segments, upserts,
                realtime_operations, realtime_cluster, upgrades,
-               maintenance, memory_limit, monitoring, rebalance,
+               maintenance, memory_limit, minion_tasks, monitoring, rebalance, row_deletes,
                security, security_protocols, environments, full_disk, cluster_manual, cluster_faults, quic_protocol, packages,
                stream_scenarios, stream_formats, stream_embedded):
     for name, test in list(vars(module).items()):

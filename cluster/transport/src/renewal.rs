@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-static RENEW: Method = Method { name: "certificate.renew", plane: Plane::Control, callers: Roles::ALL };
+static RENEW: Method = Method { name: "certificate.renew", plane: Plane::Control, callers: Roles::ANY };
 const CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);

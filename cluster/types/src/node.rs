@@ -24,9 +24,10 @@ pub enum NodeRole {
     Controller,
     Broker,
     Server,
+    Minion,
 }
 
-const ROLES: [NodeRole; 3] = [NodeRole::Controller, NodeRole::Broker, NodeRole::Server];
+const ROLES: [NodeRole; 4] = [NodeRole::Controller, NodeRole::Broker, NodeRole::Server, NodeRole::Minion];
 
 impl NodeRole {
     pub fn name(self) -> &'static str {
@@ -34,6 +35,7 @@ impl NodeRole {
             NodeRole::Controller => "controller",
             NodeRole::Broker => "broker",
             NodeRole::Server => "server",
+            NodeRole::Minion => "minion",
         }
     }
 
@@ -54,7 +56,7 @@ impl FromStr for NodeRole {
 
     fn from_str(name: &str) -> Result<NodeRole, String> {
         let found = ROLES.into_iter().find(|role| role.name().eq_ignore_ascii_case(name.trim()));
-        found.ok_or_else(|| format!("`{name}` is not a role; use controller, broker or server"))
+        found.ok_or_else(|| format!("`{name}` is not a role; use controller, broker, server or minion"))
     }
 }
 
@@ -68,7 +70,10 @@ impl Roles {
     pub const CONTROLLER: Roles = Roles::NONE.with(NodeRole::Controller);
     pub const BROKER: Roles = Roles::NONE.with(NodeRole::Broker);
     pub const SERVER: Roles = Roles::NONE.with(NodeRole::Server);
+    /// The roles of a single node. Its controller also runs the minion tasks.
     pub const ALL: Roles = Roles::CONTROLLER.with(NodeRole::Broker).with(NodeRole::Server);
+    /// The callers of a method that every node uses.
+    pub const ANY: Roles = Roles::ALL.with(NodeRole::Minion);
 
     pub const fn with(self, role: NodeRole) -> Roles {
         Roles(self.0 | 1 << role as u8)

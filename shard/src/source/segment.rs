@@ -109,6 +109,11 @@ impl SegmentHandle {
         }
     }
 
+    /// Like [`SegmentHandle::with_validity`], but rows that are already hidden stay so.
+    pub fn without_rows(self: &Arc<Self>, deleted: &Validity) -> Arc<SegmentHandle> {
+        self.with_validity(&self.validity().map_or_else(|| deleted.clone(), |valid| valid.intersection(deleted)))
+    }
+
     /// `None` if all rows are valid.
     pub(crate) fn validity(&self) -> Option<&Validity> {
         match &self.held {

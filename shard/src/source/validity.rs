@@ -36,6 +36,24 @@ impl Validity {
         true
     }
 
+    /// The rows that are valid in both.
+    pub(crate) fn intersection(&self, other: &Validity) -> Validity {
+        let mut pages = Vec::clone(&self.pages);
+        pages.resize(pages.len().max(other.pages.len()), None);
+        let mut invalid = self.invalid + other.invalid;
+        for (page, other) in pages.iter_mut().zip(other.pages.iter()) {
+            let (Some(words), Some(others)) = (&mut *page, other) else {
+                *page = page.take().or_else(|| other.clone());
+                continue;
+            };
+            for (word, other) in Arc::make_mut(words).iter_mut().zip(others.iter()) {
+                invalid -= u64::from((*word & other).count_ones());
+                *word |= other;
+            }
+        }
+        Validity { pages: Arc::new(pages), invalid }
+    }
+
     pub fn is_valid(&self, row: u32) -> bool {
         self.invalid_word(row as usize / 64) >> (row % 64) & 1 == 0
     }

@@ -11,6 +11,7 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use cluster_auth::Permission::{self, Create, Delete, Read, Update};
 use cluster_auth::Principal;
+use cluster_auth::audit::Entry;
 use cluster_catalog::{PushMode, State};
 use cluster_types::TableName;
 
@@ -123,6 +124,14 @@ pub(super) fn require(user: &Principal, permission: Permission, state: &State, n
         || TableName::parse(name).is_ok_and(|name| user.may(permission, &name.raw()))
             && state.resolve(name).iter().all(|table| user.may(permission, &table.raw_name()));
     if allowed { Ok(()) } else { Err(denied(user, &format!("{permission} on table `{name}`"))) }
+}
+
+/// Checks a `DELETE` statement. Its audit entry leaves out the condition, which holds the values to erase.
+pub(crate) fn authorize_delete(head: &Parts, table: &str) -> Result<Option<Entry>, ApiError> {
+    let Ok(caller) = super::caller::current() else { return Ok(None) };
+    let user = caller.principal.ok_or(cluster_auth::Error::NoCredentials)?;
+    require(&user, Delete, &caller.port.app.controller.state(), table)?;
+    Ok(Some(Entry::new(&user, super::audit::client(&head.extensions), &format!("DELETE FROM {table}"), table)))
 }
 
 fn require_load(user: &Principal, state: &State, name: &str, replaces_all: bool) -> Result<(), ApiError> {

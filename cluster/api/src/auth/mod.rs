@@ -15,6 +15,7 @@ mod pushes;
 mod responses;
 mod users;
 
+pub(crate) use authorize::authorize_delete;
 pub(crate) use caller::{broker, claim_cursor};
 pub use guard::protect;
 pub(crate) use own_queries::answer;

@@ -134,6 +134,7 @@ fn read_access(path: &str) -> Access {
         "/safety/zoneLoss" | "/placement/explain" | "/periodictask/names" | "/debug/serverRoutingStats" => {
             Access::ReadAll
         }
+        _ if path.starts_with("/tasks/") || path == "/minions/status" => Access::ReadAll,
         _ if path.contains("{tableName}") || path.contains("{schemaName}") => Access::Table(Read),
         _ => Access::Admin,
     }

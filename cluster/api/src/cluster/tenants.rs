@@ -27,7 +27,7 @@ struct Tenant {
 }
 
 fn parse_role(text: &str) -> Result<NodeRole, ApiError> {
-    let role = text.parse().ok().filter(|role| *role != NodeRole::Controller);
+    let role = text.parse().ok().filter(|role| matches!(role, NodeRole::Broker | NodeRole::Server));
     role.ok_or_else(|| ApiError::bad_request(format!("a tenant's role must be BROKER or SERVER, not `{text}`")))
 }
 

@@ -90,6 +90,7 @@ impl LeafCall<'_> {
                 segments,
                 partitions,
                 skip_upsert: self.skip_upsert,
+                last_delete: self.query.view.state().last_delete(table.incarnation),
                 plan_hash: plan.hash,
                 mode,
                 remaining_micros: self.query.deadline.saturating_duration_since(Instant::now()).as_micros() as u64,

@@ -19,6 +19,7 @@ mod runner;
 mod scatter;
 #[cfg(test)]
 mod scatter_tests;
+mod segment_scan;
 mod service;
 mod table;
 mod threshold;
@@ -28,6 +29,7 @@ pub use inspect::{ServerRoutingStats, TableRoute};
 pub(crate) use metadata::RemoteRows;
 pub use peers::QueryId;
 pub(crate) use runner::runner;
+pub use segment_scan::RowFilter;
 pub use service::ClusterLeaves;
 pub(crate) use table::ClusterView;
 pub use table::RoutingSettings;

@@ -98,7 +98,7 @@ impl Broker {
 
 /// The other nodes' own rows of a system table.
 pub(super) async fn rows(cluster: &Cluster, table: &str) -> Vec<RecordBatch> {
-    let roles = if table == "system.queries" { QUERY_ROLES } else { Roles::ALL };
+    let roles = if table == "system.queries" { QUERY_ROLES } else { Roles::ANY };
     let decode = |frame: &[u8]| wire::decode_batches(frame, frame.len()).map_err(|e| RpcError::Failed(e.to_string()));
     broadcast(cluster, roles, &ROWS, to_json(&table), decode).await.concat()
 }

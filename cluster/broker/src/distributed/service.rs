@@ -8,6 +8,7 @@ use arc_swap::ArcSwap;
 use cluster_base::rpc::Link;
 use cluster_catalog::{State, Table};
 use cluster_leaf::counters::Counters;
+use cluster_leaf::deleted_rows::DeletedRows;
 use cluster_leaf::{SegmentSource, ServedTable, StreamSource, Unavailable};
 use cluster_routing::observed::{Observed, SegmentSet, TableReport};
 use cluster_types::{NodeId, TableIncarnation};
@@ -26,6 +27,7 @@ pub struct ClusterLeaves {
     shards: Shards,
     current: ArcSwap<Built>,
     building: Mutex<()>,
+    deleted: DeletedRows,
 }
 
 /// A view and its inputs.
@@ -47,7 +49,13 @@ impl ClusterLeaves {
     ) -> Arc<ClusterLeaves> {
         let empty = Built { view: Arc::new(View::empty(catalog.borrow().clone())), observed: Arc::default(), epoch: 0 };
         let cluster = Arc::new(Cluster::new(link, catalog, observed, source, runtime));
-        Arc::new(ClusterLeaves { cluster, shards, current: ArcSwap::from_pointee(empty), building: Mutex::default() })
+        Arc::new(ClusterLeaves {
+            cluster,
+            shards,
+            current: ArcSwap::from_pointee(empty),
+            building: Mutex::default(),
+            deleted: DeletedRows::default(),
+        })
     }
 
     /// Tracks silent servers and releases unloaded segments while no query does. Never returns.
@@ -111,6 +119,7 @@ impl ClusterLeaves {
             served_tables.insert(id, Arc::new(served));
             routed_tables.insert(id, routed);
         }
+        self.deleted.sweep(&state);
         let has_peers = state.topology().nodes().any(|node| node.id != self.cluster.link.local());
         let cluster = ClusterView {
             cluster: self.cluster.clone(),
@@ -141,7 +150,7 @@ impl ClusterLeaves {
             let mut servers = state.topology().replicas(id, ordinal).iter().chain(observed.servers.keys());
             if let Some(handle) = self.cluster.source.as_ref().and_then(|source| source.handle(id, ordinal, generation))
             {
-                open.push((segment.clone(), handle));
+                open.push((segment.clone(), self.deleted.hide(state, handle)));
             } else if !servers.any(|node| *node != local && observed.has(*node, id, ordinal, generation)) {
                 let reason = failures.get(&(ordinal, generation)).unwrap_or(&"no live server has loaded it");
                 // Consumers serve a segment that was just committed from memory.

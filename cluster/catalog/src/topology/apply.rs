@@ -16,6 +16,9 @@ use crate::{Body, Outcome, Rejection, State, Table, Tombstone};
 
 impl State {
     pub(crate) fn change_topology(&mut self, change: &TopologyChange) -> Result<Outcome, Rejection> {
+        if matches!(change, TopologyChange::RegisterNode(spec) if spec.roles.contains(NodeRole::Minion)) {
+            self.require_level(3, "the minion role")?;
+        }
         let (topology, now_ms) = (&mut self.topology, self.log_time_ms);
         match change {
             TopologyChange::RegisterNode(spec) => topology.register(spec, now_ms)?,

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use cluster_catalog::deletion::Deletion;
+use cluster_catalog::jobs::Op;
 use cluster_catalog::topology::TopologyChange;
 use cluster_catalog::{Body, Command, Error, Outcome, Rejection, State};
 use cluster_types::{NodeId, NodeRole, OperationId, Roles};
@@ -183,8 +185,25 @@ impl Core {
 
 fn may_propose(caller: Caller, body: &Body) -> bool {
     caller.roles.contains(NodeRole::Controller)
+        || (caller.roles.contains(NodeRole::Minion) && is_task_result(body))
         || matches!(body, Body::Realtime(change)
             if change.server() == Some(caller.node) && caller.roles.contains(NodeRole::Server))
         || matches!(body, Body::Topology(TopologyChange::RegisterNode(spec))
             if spec.id == caller.node && spec.roles.iter().all(|role| caller.roles.contains(role)))
+}
+
+/// A minion may replace segments and record that, but not change tables, users or nodes.
+fn is_task_result(body: &Body) -> bool {
+    match body {
+        Body::ReserveSegments(_) | Body::AbortPush(_) | Body::ReplaceSegments(_) => true,
+        Body::Topology(TopologyChange::Assign(_)) | Body::Deletion(Deletion::ExpectUnchanged { .. }) => true,
+        Body::PushSegments(push) => !push.last,
+        Body::PutRecord(record) => record.namespace.starts_with("task.table."),
+        Body::Transaction(changes) => changes.ops.iter().all(|op| match op {
+            Op::ExpectStep { key, .. } | Op::PutStep { key, .. } => key.starts_with("subtask/"),
+            Op::Command(body) => is_task_result(body),
+            _ => false,
+        }),
+        _ => false,
+    }
 }

@@ -15,12 +15,20 @@ use crate::{Error, Result};
 
 const ATTEMPTS_MAX: usize = 50;
 
+pub(super) type MakeRunners = fn() -> Vec<Box<dyn Runner>>;
+
 impl Coordinator {
     fn runners(&self) -> Vec<Box<dyn Runner>> {
         let mut runners = crate::rebalance::runners();
         runners.push(Box::new(crate::reload_job::Reloads::new(self.controller.clone())));
         runners.push(Box::new(self.fleet.runner()));
+        runners.extend(self.more_runners.get().into_iter().flat_map(|make| make()));
         runners
+    }
+
+    /// Registers the job kinds of crates above this one. Call it once, before [`Coordinator::run`].
+    pub fn add_runners(&self, make: MakeRunners) {
+        self.more_runners.get_or_init(|| make);
     }
 
     /// Plans a change from the latest state and commits it, planning again after a conflict. An empty transaction makes

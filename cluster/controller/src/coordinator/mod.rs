@@ -30,6 +30,7 @@ pub struct Coordinator {
     catalog: Arc<ReplicatedCatalog>,
     fleet: fleet::Fleet,
     link: Arc<dyn Link>,
+    more_runners: std::sync::OnceLock<jobs::MakeRunners>,
     observed: watch::Receiver<Arc<Observed>>,
     tasks: periodic::Tasks,
 }
@@ -48,6 +49,7 @@ impl Coordinator {
             link,
             observed,
             fleet: Default::default(),
+            more_runners: Default::default(),
             tasks: Default::default(),
         });
         coordinator.serve_feature_level();

@@ -156,7 +156,7 @@ impl Coordinator {
                 sku: node.sku.clone(),
                 weight: node.weight,
                 tags: node.tags.clone(),
-                url: (role != NodeRole::Server)
+                url: matches!(role, NodeRole::Controller | NodeRole::Broker)
                     .then(|| format!("{scheme}://{}", SocketAddr::new(node.address.ip, node.port(role)))),
                 state: match observed.servers.get(&node.id) {
                     _ if !node.up => "down",

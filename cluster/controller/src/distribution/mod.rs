@@ -25,7 +25,8 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-static AWAIT_INDEX: Method = Method { name: "catalog.awaitIndex", plane: Plane::Control, callers: Roles::CONTROLLER };
+static AWAIT_INDEX: Method =
+    Method { name: "catalog.awaitIndex", plane: Plane::Control, callers: Roles::CONTROLLER.with(NodeRole::Minion) };
 static PURGE: Method = Method { name: "object.purge", plane: Plane::Bulk, callers: Roles::CONTROLLER };
 
 /// How long a change waits for a broker or controller that is not yet recorded as down.
@@ -70,7 +71,7 @@ impl Distribution {
                     let tombstones = ids.iter().filter_map(|id| state.tombstone(*id));
                     tombstones.filter(|tombstone| tombstone.delete_after_ms <= state.log_time_ms()).try_for_each(
                         |tombstone| {
-                            tombstone.keys().iter().try_for_each(|key| store.delete(key)).map_err(io::Error::other)?;
+                            tombstone.keys().iter().try_for_each(|key| store.purge(key)).map_err(io::Error::other)?;
                             drop_links(tombstone)
                         },
                     )
@@ -143,7 +144,7 @@ impl SegmentHost for Distribution {
     /// Fails while a node is down, so that the tombstones stay until it is back or removed.
     fn drop_files(&self, tombstones: &[Arc<Tombstone>]) -> io::Result<()> {
         let request = (self.catalog.snapshot().applied_index(), tombstones.iter().map(|t| t.id).collect::<Vec<_>>());
-        let failures = self.broadcast(Roles::SERVER.with(NodeRole::Controller), &PURGE, &request, FILES_TIMEOUT);
+        let failures = self.broadcast(cluster_deepstore::STORAGE_ROLES, &PURGE, &request, FILES_TIMEOUT);
         if let Some(shared) = self.objects.shared()? {
             let mut keys = tombstones.iter().flat_map(|tombstone| tombstone.keys());
             keys.try_for_each(|key| self.runtime.block_on(shared.delete(&key)))?;

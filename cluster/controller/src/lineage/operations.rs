@@ -4,6 +4,7 @@ use super::{Entry, EntryState, Lineage, WINDOW_MS};
 use crate::push::SegmentFile;
 use crate::replace::Replacement;
 use crate::{Controller, Error, Result};
+use cluster_catalog::deletion::Deletion;
 use cluster_catalog::jobs::Transaction;
 use cluster_catalog::replacement::ReplaceSegments;
 use cluster_catalog::state::Subject;
@@ -103,8 +104,9 @@ impl Controller {
     }
 
     /// Pushes copies of the old files, so that servers have loaded them before queries need them.
-    fn restore_replaced(&self, lineage: &Lineage<'_>, entry: &Entry, changes: Transaction) -> Result<()> {
-        let table = lineage.table;
+    fn restore_replaced(&self, lineage: &Lineage<'_>, entry: &Entry, mut changes: Transaction) -> Result<()> {
+        let (table, since) = (lineage.table, self.state().applied_index());
+        changes.command(Body::Deletion(Deletion::ExpectNoDelete { table: table.incarnation, since }));
         let visible = |name: &String| {
             let gone = || format!("segment `{name}` has since been replaced or deleted; undo that first");
             table.segment(name).cloned().ok_or_else(|| Error::Refused(gone()))

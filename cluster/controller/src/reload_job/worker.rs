@@ -5,8 +5,9 @@ use crate::push::{self, SegmentFile};
 use crate::replace::Replacement;
 use crate::{Controller, Error, Result};
 use cluster_base::rpc::RpcError;
+use cluster_catalog::deletion::Deletion;
 use cluster_catalog::jobs::Transaction;
-use cluster_catalog::{Segment, Table};
+use cluster_catalog::{Body, Segment, Table};
 use cluster_ingest::Cancel;
 use cluster_routing::rewrites::{DIFFERENCES, INSPECT, Inspection, REWRITE};
 use cluster_types::{SegmentOrdinal, error_chain};
@@ -153,6 +154,10 @@ impl Worker {
     fn rewrite(&self, controller: &Controller, table: &Table, segment: &Arc<Segment>) -> Result<()> {
         let (cluster, name) = (controller.replacing_cluster()?, segment.name.to_string());
         let folder = controller.scratch_folder("reload")?;
+        let read = controller.state().read_segment(table.incarnation, segment);
+        if read.deleted_parts > 0 {
+            return Err(Error::Busy("a DELETE must first erase rows of the segment".to_owned()));
+        }
         let path = folder.path().join("segment");
         let (_, generation) = controller.reserve(table, vec![name.clone()])?[0];
         cluster.on_any_replica(table, segment, |node, request| {
@@ -161,7 +166,8 @@ impl Worker {
         })?;
         verify_at_low_priority(&name, &path)?;
         let (target, inputs) = (self.table(controller)?, std::slice::from_ref(segment));
-        let (outputs, changes) = (vec![SegmentFile { name, path, checked: true }], Transaction::default());
+        let (outputs, mut changes) = (vec![SegmentFile { name, path, checked: true }], Transaction::default());
+        changes.command(Body::Deletion(Deletion::ExpectUnchanged { table: table.incarnation, segments: vec![read] }));
         controller.replace_segments(Replacement { source: table, inputs, target: &target, outputs, changes }).map(drop)
     }
 }

@@ -35,6 +35,9 @@ pub struct ExecuteHeader {
     /// Also read the rows that an upsert has replaced.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skip_upsert: bool,
+    /// The server's catalog must include the `DELETE` at this log index.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_delete: Option<u64>,
     pub plan_hash: u128,
     pub mode: AggregateMode,
     pub remaining_micros: u64,

@@ -46,6 +46,7 @@ proptest! {
         ordinals.into_iter().for_each(|(ordinal, at)| segments.insert(SegmentOrdinal(ordinal), Generation(at)));
         let plan = encode(&plan(0));
         let header = ExecuteHeader {
+            last_delete: Some(7),
             partitions: vec![super::PartitionRead { partition: 3, from_sequence: 7 }],
             skip_upsert: true,
             table: TableIncarnation(1),

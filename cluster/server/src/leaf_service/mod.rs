@@ -13,6 +13,7 @@ use cluster_base::rpc::{Frames, Link, Method, Request, from_json, to_json};
 use cluster_base::vitals;
 use cluster_catalog::Table;
 use cluster_leaf::counters::{Counter, Counters};
+use cluster_leaf::deleted_rows::DeletedRows;
 use cluster_leaf::metadata::{ColumnStatistics, SegmentDetails};
 use cluster_leaf::protocol::{
     self, AggregateMode, ConsumingStats, ExecuteRequest, Failure, MetadataRequest, PartitionRead,
@@ -53,6 +54,7 @@ pub struct LeafServer {
     admission: Admission,
     plans: PlanCache,
     snapshots: SnapshotCache,
+    deleted: DeletedRows,
     throttles: std::sync::OnceLock<Arc<Throttles>>,
     consumers: std::sync::OnceLock<Arc<Consumers>>,
     counters: Counters,
@@ -76,6 +78,7 @@ impl LeafServer {
             throttles: Default::default(),
             consumers: Default::default(),
             snapshots: SnapshotCache::new(source.clone()),
+            deleted: DeletedRows::default(),
             requests: counters.add("leaf_requests", "Leaf requests received from brokers"),
             sent_bytes: counters.add("leaf_sent_bytes", "Bytes of leaf responses sent to brokers"),
             source,
@@ -93,6 +96,7 @@ impl LeafServer {
         loop {
             tokio::time::sleep(SWEEP_INTERVAL).await;
             self.snapshots.sweep();
+            self.consumers.get().inspect(|consumers| self.deleted.sweep(&consumers.state()));
         }
     }
 
@@ -140,10 +144,16 @@ impl LeafServer {
         let plan = self.plans.resolve(header.plan_hash, plan)?;
         let mut snapshot = self.snapshots.get(header.table, header.cache_version, &header.segments)?;
         let mut consuming = None;
+        let starting = || Failure::Unavailable("the server is starting".to_owned());
+        if header.last_delete.is_some() {
+            self.consumers.get().ok_or_else(starting)?.await_delete(&header).await?;
+        }
         if !header.partitions.is_empty() {
-            let starting = || Failure::Unavailable("the server is starting".to_owned());
             let pinned = self.consumers.get().ok_or_else(starting)?.pin(&header).await?;
             (snapshot, consuming) = (snapshot.extended(pinned.handles), Some(pinned.stats));
+        }
+        if let Some(consumers) = self.consumers.get() {
+            snapshot = self.deleted.hide_all(&consumers.state(), header.table, snapshot);
         }
         let permit = self.admission.admit(deadline).await?;
         let request = LeafRequest {
@@ -201,7 +211,8 @@ impl StreamSource for LeafServer {
         for read in partitions {
             self.consumers.get()?.try_pin(table.incarnation, *read, skip_upsert, &mut pinned)?;
         }
-        Some((snapshot.extended(pinned.handles), pinned.stats))
+        let state = self.consumers.get()?.state();
+        Some((self.deleted.hide_all(&state, table.incarnation, snapshot.extended(pinned.handles)), pinned.stats))
     }
 }
 

@@ -40,6 +40,17 @@ pub(super) fn run(partition: &Arc<Partition>, mut recovering: bool) {
         let failure = match catch_unwind(AssertUnwindSafe(|| Consumer::run(partition, recovering))) {
             Ok(Ok(())) => return,
             _ if partition.is_stopped() => return,
+            // The last view stays right, because scans hide deleted rows. It answers until the next one is ready.
+            Ok(Err(Error::KeysDeleted)) => {
+                partition.sealed.send_replace(Vec::new());
+                recovering = true;
+                continue;
+            }
+            Ok(Err(Error::Outdated(_))) if recovering && is_forgetting_keys(partition) => {
+                partition.sealed.send_replace(Vec::new());
+                thread::sleep(IDLE_WAIT);
+                continue;
+            }
             Ok(Err(Error::Outdated(reason))) => {
                 tracing::info!(table = %partition.table_name, partition = partition.id, reason, "reloading a partition");
                 None
@@ -68,6 +79,7 @@ struct Consumer {
     /// A batch whose messages from the current position on are not consumed yet.
     pending: Option<Batch>,
     sealer: Sealer,
+    last_delete: Option<u64>,
     readiness: Readiness,
     stall: Option<(Instant, Stall)>,
     seal_requested_at: Option<Instant>,
@@ -93,6 +105,7 @@ impl Consumer {
             fetcher: None,
             pending: None,
             sealer: Sealer::default(),
+            last_delete: state.last_delete_in(partition.table, partition.id),
             readiness: Readiness::new(recovering, Instant::now()),
             stall: None,
             seal_requested_at: None,
@@ -135,6 +148,12 @@ impl Consumer {
         let state = self.partition.services.state();
         let table = table_of(&self.partition, &state)?;
         if !Arc::ptr_eq(table, &self.segments.timeline.table) {
+            // Every replica must forget the keys at the same offset, which is that of the last commit.
+            if self.segments.definition.keys.is_some()
+                && self.last_delete != state.last_delete_in(self.partition.table, self.partition.id)
+            {
+                return Err(Error::KeysDeleted);
+            }
             self.segments.set_table(table)?;
         }
         if !self.segments.definition.is_current(&state, table) {
@@ -316,10 +335,15 @@ impl Consumer {
             stalled: stall.is_some(),
         };
         let was_ready = self.readiness.is_ready();
-        let freshness = self.readiness.update(&progress, Instant::now());
+        let freshness = match self.readiness.update(&progress, Instant::now()) {
+            Freshness::Loading if !self.readiness.is_ready() && self.partition.view.load().is_some() => {
+                Freshness::Lagging
+            }
+            freshness => freshness,
+        };
         let is_due = |since: &mut Instant| urgent || !was_ready || since.elapsed() >= PUBLISH_INTERVAL;
         if self.readiness.is_ready() && self.unpublished.take_if(is_due).is_some() {
-            self.partition.view.store(Some(Arc::new(segments.view(self.last_message_ms))));
+            self.partition.view.store(Some(Arc::new(segments.view(self.last_message_ms, self.last_delete))));
         }
         self.partition.update_status(|status| {
             (status.freshness, status.offset, status.end_offset) = (freshness, progress.offset, end_offset);
@@ -332,4 +356,9 @@ impl Consumer {
 
 fn table_of<'a>(partition: &Partition, state: &'a State) -> Result<&'a Arc<Table>> {
     state.table(partition.table).ok_or(Error::Outdated("the table was deleted"))
+}
+
+fn is_forgetting_keys(partition: &Partition) -> bool {
+    let state = partition.services.state();
+    partition.view.load_full().is_some_and(|view| view.has_deleted_keys(&state, partition.table, partition.id))
 }

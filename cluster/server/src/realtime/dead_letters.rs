@@ -64,6 +64,22 @@ pub(super) fn sync(dir: &Path) -> io::Result<()> {
     }
 }
 
+/// Also drops records that a crash cut short.
+pub(super) fn rewrite(dir: &Path, change: impl Fn(DeadLetter) -> DeadLetter) -> io::Result<()> {
+    for (name, old) in FILES.into_iter().zip(read(dir)?) {
+        let lines = DeadLetter::parse_lines(&old).flat_map(|letter| [b"\n", &to_json(&change(letter))[..]].concat());
+        let (new, partial): (Vec<u8>, _) = (lines.collect(), dir.join("dead-letters.new"));
+        if new != old {
+            let mut file = File::create(&partial)?;
+            file.write_all(&new)?;
+            file.sync_all()?;
+            fs::rename(&partial, dir.join(name))?;
+            sync_dir(dir)?;
+        }
+    }
+    Ok(())
+}
+
 pub(super) fn read(dir: &Path) -> io::Result<[Bytes; 2]> {
     let [previous, current] = FILES.map(|name| match fs::read(dir.join(name)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Bytes::new()),

@@ -5,6 +5,8 @@ pub(super) enum Error {
     /// The rows in memory contradict the catalog. Expected after an offset reset or a config change.
     #[error("{0}")]
     Outdated(&'static str),
+    #[error("a DELETE removed primary keys")]
+    KeysDeleted,
     #[error("segment {0} of the partition is not loaded")]
     NotLoaded(u64),
     #[error(transparent)]

@@ -13,6 +13,7 @@ mod consumer;
 mod consuming;
 mod dead_letters;
 mod definition;
+mod erase;
 mod error;
 mod fetcher;
 mod lag;
@@ -34,8 +35,10 @@ pub(crate) use upsert::key_index_columns;
 use cluster_base::gauges::OnScrape;
 use cluster_base::metrics::Metrics;
 use cluster_base::rpc::{Request, RpcError, from_json, to_json};
+use cluster_catalog::deleted_rows::Cutoff;
 use cluster_catalog::realtime::{Seal, partition_ordinal};
 use cluster_leaf::dead_letters::{DeadLetter, READ};
+use cluster_leaf::deleted_rows::READS_FILES;
 use cluster_leaf::protocol::{ExecuteHeader, Failure, PartitionRead};
 use cluster_routing::observed::SegmentSet;
 use cluster_routing::partitions::{Freshness, PARTITION_STATUS, PartitionStatus};
@@ -149,6 +152,7 @@ impl Consumers {
     ) -> Option<()> {
         let view = self.partition(table, read.partition)?.view.load_full()?;
         let state = self.services.state();
+        view.can_hide_deleted(&state, state.table(table)?, read).then_some(())?;
         view.pin(read, skip_upsert, state.table(table)?, &*self.services.replicas, pinned)
     }
 
@@ -200,6 +204,10 @@ impl Consumers {
         link.serve_json(&seal::RESCUE, move |_, seal: Seal| {
             let partition = this.partition(seal.table, seal.partition);
             async move { Ok(partition.is_some_and(|partition| seal::rescue(&partition, &seal))) }
+        });
+        let this = self.clone();
+        link.serve_json(&READS_FILES, move |_, (table, cutoffs): (TableIncarnation, Vec<Cutoff>)| {
+            std::future::ready(Ok(this.reads_files(table, &cutoffs)))
         });
         let services = self.services.clone();
         let read_dead_letters = move |request: Request| {
@@ -253,7 +261,10 @@ async fn copy_dead_letters(partition: &Arc<Partition>) -> io::Result<()> {
         }
         let partition = partition.clone();
         let store = move || {
-            lock(&partition.dead_letters).append(files.iter().flat_map(|file| DeadLetter::parse_lines(file)))?;
+            let mut stored = lock(&partition.dead_letters);
+            let redact = erase::redactor(&partition.services.state(), partition.table, partition.id);
+            stored.append(files.iter().flat_map(|file| DeadLetter::parse_lines(file)).map(redact))?;
+            drop(stored);
             dead_letters::sync(&partition.dir())
         };
         tokio::task::spawn_blocking(store).await??;

@@ -14,6 +14,7 @@ use arrow_array::RecordBatch;
 use cluster_catalog::realtime::Position;
 use cluster_catalog::{State, Table};
 use cluster_leaf::SegmentSource;
+use cluster_types::Generation;
 use segfmt::ColumnSpec;
 use shard::memory::{MemoryPool, Purpose, Reservation};
 use shard::{ConsumingSegment, SegmentHandle, SegmentKey};
@@ -99,7 +100,7 @@ impl Segments {
 
     /// Takes one step towards the catalog. Returns false if there is none to take now.
     pub fn follow(&mut self, state: &State) -> Result<bool> {
-        let changed = self.switch_files()? || self.release_sealed(state)? || self.close_open()?;
+        let changed = self.switch_files()? || self.release_sealed(state)? || self.close_open(state)?;
         if changed {
             self.partition.sealed.send_replace(self.sealed.clone());
             self.account_keys();
@@ -136,7 +137,7 @@ impl Segments {
         self.open.append(&applied.batch, applied.kept.iter().map(|row| offsets[*row as usize]))
     }
 
-    pub fn view(&self, last_message_ms: Option<i64>) -> View {
+    pub fn view(&self, last_message_ms: Option<i64>, last_delete: Option<u64>) -> View {
         View {
             sealed: self.sealed.clone(),
             open_sequence: self.open.sequence,
@@ -145,6 +146,7 @@ impl Segments {
             indexed: self.indexed.clone(),
             current: self.keys.as_ref().map(PrimaryKeys::current_rows).unwrap_or_default(),
             last_message_ms,
+            last_delete,
         }
     }
 
@@ -210,13 +212,13 @@ impl Segments {
     }
 
     /// Moves on to the next segment once the catalog has ended the open one.
-    fn close_open(&mut self) -> Result<bool> {
+    fn close_open(&mut self, state: &State) -> Result<bool> {
         let Some(next) = self.timeline.since(self.open.sequence + 1).first() else { return Ok(false) };
         let listed = self.timeline.get(self.open.sequence);
         let end = listed.and_then(|listed| listed.end).unwrap_or(self.open.start);
         let is_committed = listed.is_some_and(|listed| listed.file.is_some());
         if self.position.offset < end || (is_committed && self.open.rows() == 0) {
-            return if is_committed && self.sealed.is_empty() { self.adopt_file() } else { Ok(false) };
+            return if is_committed && self.sealed.is_empty() { self.adopt_file(state) } else { Ok(false) };
         }
         let rows = self.open.offsets.rows_before(end);
         // Rows past a pause are dropped. With a key index that would mean reloading it, so they are committed instead.
@@ -245,7 +247,7 @@ impl Segments {
     }
 
     /// Skips the rest of the open segment, which is already committed, and takes its keys from the file.
-    fn adopt_file(&mut self) -> Result<bool> {
+    fn adopt_file(&mut self, state: &State) -> Result<bool> {
         let [listed, next, ..] = self.timeline.since(self.open.sequence) else { return Ok(false) };
         if let Some(keys) = &mut self.keys {
             let Some(file) = loaded(&self.partition, listed) else { return Ok(false) };
@@ -259,8 +261,9 @@ impl Segments {
             let positions = sorted.clone().unwrap_or_else(|| (0..file.rows() as u32).collect());
             let generation = file.key().generation;
             Arc::make_mut(&mut self.indexed).insert(listed.sequence, file.clone());
+            let deleted = state.deleted_rows(self.partition.table, listed.ordinal, Generation(generation));
             if let Some(current) = self.snapshot.remove(&snapshot::key(listed.sequence, generation)) {
-                keys.restore(&positions, current, &read)?;
+                keys.restore(&positions, current - deleted, &read)?;
                 keys.seal(positions.len() as u32, next.sequence);
             } else if (generation > 0 && self.open.rows() > 0)
                 || snapshot::last_sequence(&self.snapshot) >= Some(listed.sequence)
@@ -269,7 +272,7 @@ impl Segments {
             } else {
                 let unseen = positions.get(self.open.rows() as usize..);
                 let unseen = unseen.ok_or(Error::Outdated("another replica committed fewer rows"))?;
-                keys.replay(unseen, &out_of_order_rows(&file)?, &read)?;
+                keys.replay(unseen, &(out_of_order_rows(&file)? | deleted), &read)?;
                 keys.seal(positions.len() as u32, next.sequence);
                 keys.commit(listed.sequence, sorted.as_deref());
                 if next.file.is_none() {

@@ -1,9 +1,10 @@
 //! What queries see of a partition: an immutable view that the consumer replaces as rows arrive.
 
 use super::consuming::Sealed;
-use cluster_catalog::Table;
+use cluster_catalog::{State, Table};
 use cluster_leaf::SegmentSource;
 use cluster_leaf::protocol::{ConsumingStats, PartitionRead};
+use cluster_types::{Generation, SegmentOrdinal, TableIncarnation};
 use shard::{ConsumingSnapshot, SegmentHandle, Validity};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,6 +20,8 @@ pub(super) struct View {
     /// Their rows that no committed row has replaced.
     pub current: BTreeMap<u64, Arc<roaring::RoaringBitmap>>,
     pub last_message_ms: Option<i64>,
+    /// The latest `DELETE` in the partition that `validity` includes.
+    pub last_delete: Option<u64>,
 }
 
 /// The sources that one query reads from partitions.
@@ -31,6 +34,30 @@ pub(crate) struct Pinned {
 }
 
 impl View {
+    pub fn first_in_memory(&self) -> u64 {
+        self.sealed.first().map_or(self.open_sequence, |sealed| sealed.sequence)
+    }
+
+    pub fn has_deleted_keys(&self, state: &State, table: TableIncarnation, partition: u32) -> bool {
+        self.validity.is_some() && self.last_delete != state.last_delete_in(table, partition)
+    }
+
+    /// Whether the catalog's bitmaps cover the deleted rows of this view. They refer to files, and go with them.
+    pub fn can_hide_deleted(&self, state: &State, table: &Table, read: PartitionRead) -> bool {
+        let id = table.incarnation;
+        let Some((cutoff, _)) = state.delete_cutoff(id, read.partition) else { return true };
+        let is_covered = |file: &Arc<SegmentHandle>| {
+            let (ordinal, old) = (SegmentOrdinal(file.key().ordinal), Generation(file.key().generation));
+            table.segment_by_ordinal(ordinal).filter(|new| new.generation != old).is_none_or(|new| {
+                new.generation.0 == old.0 + 1
+                    && state.deleted_parts(id, ordinal, new.generation) == 0
+                    && state.segment_state(id, ordinal, old).is_some()
+            })
+        };
+        self.first_in_memory().max(read.from_sequence) >= cutoff.sequence
+            && (!self.has_deleted_keys(state, id, read.partition) || self.indexed.values().all(is_covered))
+    }
+
     /// Adds nothing and returns `None` if the result would have a hole. `table` must not be older than the view.
     pub fn pin(
         &self,
@@ -44,7 +71,7 @@ impl View {
             return None;
         }
         let validity = self.validity.as_ref().filter(|_| !skip_upsert);
-        let first_in_memory = self.sealed.first().map_or(self.open_sequence, |sealed| sealed.sequence);
+        let first_in_memory = self.first_in_memory();
         let committed = table.stream().committed(read.partition).rev().map(|(ordinal, at)| (ordinal, at.sequence));
         let wanted = committed.take_while(|(_, sequence)| *sequence >= read.from_sequence);
         let mut handles = Vec::new();

@@ -12,7 +12,8 @@ pub use throttle::{Permit, Throttles};
 use crate::Server;
 use cluster_base::gauges::Gauges;
 use cluster_base::rpc::{Link, RpcError};
-use cluster_catalog::State;
+use cluster_catalog::state::Subject;
+use cluster_catalog::{State, Tombstone};
 use cluster_deepstore::{Expected, Objects, PreparedSegment};
 use cluster_leaf::SegmentSource;
 use cluster_routing::observed::{Observed, ServerReport};
@@ -23,7 +24,7 @@ use download::Downloader;
 use plan::{Action, Reconciler, Replica, ReplicaId};
 use prometheus_client::metrics::counter::Counter;
 use shard::SegmentHandle;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -141,6 +142,19 @@ impl Replicas {
     pub fn drain(&self) {
         self.draining.store(true, Ordering::Relaxed);
         self.publish();
+    }
+
+    /// Closes the table's segments whose files are due for deletion. Fails until they are closed.
+    pub fn close_erased(&self, state: &State, table: TableIncarnation) -> io::Result<()> {
+        let kept = state.tombstones().filter(|of| of.table == table && of.delete_after_ms > state.log_time_ms());
+        let slot = |of: &Arc<Tombstone>| if let Subject::Segment { slot, .. } = of.subject { slot } else { None };
+        let mut kept: BTreeSet<_> = kept.filter_map(slot).collect();
+        if let Some(table) = state.table(table) {
+            kept.extend(table.segments().map(|of| (of.ordinal, of.generation)).chain(table.staged_slots()));
+        }
+        let open = lock(&self.reconciler).retire_now(table, |id| !kept.contains(&(id.1, id.2)));
+        self.wake.notify_one();
+        if open == 0 { Ok(()) } else { Err(io::Error::other("replaced segments are still open")) }
     }
 
     /// How many assigned segments are not loaded.

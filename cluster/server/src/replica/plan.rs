@@ -185,6 +185,19 @@ impl Reconciler {
         }
     }
 
+    /// Ends the grace period of the table's retired replicas for which `is_due` holds. Returns how many are still open.
+    pub(super) fn retire_now(&mut self, table: TableIncarnation, is_due: impl Fn(ReplicaId) -> bool) -> usize {
+        let mut open = 0;
+        for (id, entry) in self.entries.iter_mut().filter(|(id, _)| id.0 == table && is_due(**id)) {
+            if let Phase::Loaded { unload_at } = &mut entry.phase {
+                *unload_at = Some(0);
+                self.wakeups.insert(id.0, 0);
+            }
+            open += usize::from(matches!(entry.phase, Phase::Loading | Phase::Loaded { .. }));
+        }
+        open
+    }
+
     /// When `step` has work without a change of the catalog.
     pub fn next_wakeup(&self) -> Option<u64> {
         self.wakeups.values().copied().min()

@@ -183,7 +183,8 @@ pub fn parse(statement: &mut Statement, max_depth: usize) -> Result<(Option<Expl
 fn instead_of(verb: &str) -> Option<&'static str> {
     Some(match verb.to_ascii_uppercase().as_str() {
         "INSERT" | "COPY" | "LOAD" | "MERGE" => "`gamay ingest FILE --table T` adds rows",
-        "UPDATE" | "DELETE" => "`gamay ingest FILE --table T --replace` replaces the rows of a table",
+        "DELETE" => "send DELETE with `gamay sql` or POST /query/sql",
+        "UPDATE" => "`gamay ingest FILE --table T --replace` replaces the rows of a table",
         "DROP" | "TRUNCATE" => "`gamay table drop T` drops a table",
         "CREATE" | "ALTER" => "`gamay ingest FILE --table T` makes a table, and PUT /tableConfigs/T changes one",
         _ => return None,

@@ -4,6 +4,7 @@ mod executor;
 pub(super) mod follow;
 mod maintenance;
 mod migrate;
+mod task;
 
 use super::client::{self, Client, encode};
 use super::cluster::{items, print_fields, print_table, text};
@@ -23,9 +24,12 @@ pub(super) enum Command {
     /// Migrate hosts wave by wave without downtime
     #[command(subcommand)]
     Migrate(migrate::Command),
-    /// Inspect and control rebalances, decommissions and migrations
+    /// Inspect and control rebalances, migrations, tasks and other jobs
     #[command(subcommand)]
     Jobs(JobsCommand),
+    /// Run and inspect minion tasks, such as merges and compactions
+    #[command(subcommand)]
+    Task(task::Command),
 }
 
 #[derive(Debug, clap::Subcommand)]
@@ -81,6 +85,7 @@ pub(super) fn run(command: Command) -> Result<()> {
         Command::ReplaceHost(args) => maintenance::replace(args),
         Command::Migrate(command) => migrate::run(command),
         Command::Jobs(command) => run_jobs(command),
+        Command::Task(command) => task::run(command),
     }
 }
 

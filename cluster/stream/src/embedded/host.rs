@@ -25,7 +25,7 @@ use tokio::task::JoinHandle;
 
 use super::client::call;
 use super::keys::write_synced;
-use super::log::{Log, is_log_file};
+use super::log::{Log, file_offset, is_log_file};
 use super::protocol::{Call, LOG, LogError, Request, pack, unpack};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -71,6 +71,19 @@ impl LogHost {
         }
         self.logs().remove(&tombstone.table);
         remove_dir(&self.root.join(tombstone.table.to_string()))
+    }
+
+    /// The oldest offset in any copy of the table's log on this server. Blocks.
+    pub fn oldest_stored(&self, table: TableIncarnation) -> io::Result<Option<u64>> {
+        let (dir, mut offsets) = (self.root.join(table.to_string()), Vec::new());
+        if dir.try_exists()? {
+            for epoch in fs::read_dir(dir)? {
+                for file in fs::read_dir(epoch?.path())? {
+                    offsets.extend(file?.file_name().to_str().and_then(file_offset));
+                }
+            }
+        }
+        Ok(offsets.into_iter().min())
     }
 
     fn logs(&self) -> MutexGuard<'_, HashMap<TableIncarnation, Opened>> {

@@ -65,7 +65,7 @@ pub(super) fn is_log_file(name: &str) -> bool {
     name == keys::FILE || file_offset(name).is_some()
 }
 
-fn file_offset(name: &str) -> Option<u64> {
+pub(super) fn file_offset(name: &str) -> Option<u64> {
     name.strip_suffix(".log")?.parse().ok()
 }
 

@@ -63,6 +63,7 @@ const CRATES: &[&str] = &[
     "controller",
     "server",
     "broker",
+    "minion",
     "api",
     "doors",
     "cluster",

@@ -134,7 +134,8 @@ impl MigrationRequest {
 
 /// A broker or server without tags.
 pub(super) fn is_spare(node: &Node) -> bool {
-    !node.roles.contains(NodeRole::Controller) && node.tags.iter().all(|tag| parse_tag(tag).is_none())
+    !node.roles.intersects(Roles::CONTROLLER.with(NodeRole::Minion))
+        && node.tags.iter().all(|tag| parse_tag(tag).is_none())
 }
 
 pub fn start(gate: &Gate<'_>, request: &MigrationRequest) -> Result<(Transaction, Value)> {

@@ -1,0 +1,95 @@
+//! Runs a filter on single segment files, as `DELETE` needs it: row numbers mean something only in one file.
+
+use super::call::LeafCall;
+use super::table::set_of;
+use crate::Broker;
+use crate::budget::QueryBudget;
+use crate::leaf_runner::QueryLeaves;
+use crate::request::QueryRequest;
+use crate::view::View;
+use arrow_array::RecordBatch;
+use cluster_catalog::{Segment, Table};
+use cluster_leaf::protocol::encode_params;
+use cluster_sql::{Body, Profile, SqlError};
+use cluster_types::{ErrorCode, TableIncarnation};
+use shard_plan::memory::MemoryBudget;
+use shard_plan::{LeafPlan, Output, Scalar};
+use std::sync::Arc;
+use std::time::Instant;
+
+/// The `WHERE` clause of a query on one table.
+pub struct RowFilter {
+    /// Both halves of a hybrid table, the offline one first.
+    pub tables: Vec<Arc<Table>>,
+    /// `None` if no row can match.
+    pub leaf: Option<Arc<LeafPlan>>,
+    pub params: Arc<[Scalar]>,
+}
+
+impl Broker {
+    /// Plans `SELECT count(*) FROM t WHERE ...`.
+    pub async fn plan_filter(
+        &self,
+        count: QueryRequest,
+        profile: Profile,
+        database: Option<String>,
+    ) -> Result<RowFilter, SqlError> {
+        let view = self.view();
+        let planned = self.plan(count, profile, database, &view, Instant::now()).await?;
+        let plan = &planned.plan;
+        let refused =
+            || SqlError::validation("DELETE needs a user table and a condition without subqueries or lookups");
+        let [table] = &plan.tables[..] else { return Err(refused()) };
+        let tables: Vec<_> = view.halves(&table.name).map(|served| served.table().clone()).collect();
+        let leaf = match &plan.body {
+            _ if tables.is_empty() || !plan.first.is_empty() => return Err(refused()),
+            Body::Leaf { leaf, .. } if matches!(leaf.output, Output::Groups { .. }) => Some(leaf.clone()),
+            Body::Above { leaves, .. } if leaves.is_empty() => None,
+            _ => return Err(refused()),
+        };
+        Ok(RowFilter { tables, leaf, params: planned.params.clone() })
+    }
+
+    /// Sees the rows that upserts have replaced, but not deleted ones. A missing segment is an error.
+    pub async fn scan_segment(
+        &self,
+        view: &Arc<View>,
+        (table, segment): (TableIncarnation, &Arc<Segment>),
+        plan: &LeafPlan,
+        params: &[Scalar],
+        deadline: Instant,
+    ) -> Result<Vec<RecordBatch>, SqlError> {
+        let unavailable = |reason: &str| {
+            SqlError::new(ErrorCode::BrokerSegmentUnavailable, format!("cannot search `{}`: {reason}", segment.name))
+        };
+        let routed = view.cluster().and_then(|cluster| cluster.tables.get(&table));
+        let table = routed.ok_or_else(|| unavailable("its table was dropped"))?;
+        let budget = QueryBudget::new(self.options.query_memory_bytes, &self.options.spill);
+        let query = QueryLeaves {
+            shards: self.server.shards().clone(),
+            view: view.clone(),
+            node: self.node.clone(),
+            deadline,
+            budget: budget.shared(),
+            cancel: Default::default(),
+            profile: false,
+            loopback_codec: false,
+            unavailable: Default::default(),
+        };
+        let (budget, rotation): (Arc<dyn MemoryBudget>, _) = (Arc::new(budget), table.next_rotation(None));
+        let route = table.route(Some(&set_of([segment])), rotation);
+        let call = LeafCall {
+            query: &query,
+            budget: &budget,
+            table,
+            route: &route,
+            rotation,
+            params: encode_params(params)?,
+            cache_segments: false,
+            skip_upsert: true,
+        };
+        let mut gathered = call.partial(plan, None).await?;
+        let reason = gathered.missing.first().map_or("no server has it", |(_, reason)| reason);
+        Ok(gathered.responses.pop().ok_or_else(|| unavailable(reason))?.buffer.batches)
+    }
+}

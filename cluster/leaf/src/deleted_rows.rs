@@ -1,0 +1,51 @@
+//! Hides deleted rows from scans.
+
+use cluster_base::rpc::Method;
+use cluster_catalog::State;
+use cluster_types::{Generation, NodeRole, Plane, Roles, SegmentOrdinal, TableIncarnation};
+use shard::{SegmentHandle, SegmentKey, TableSnapshot, Validity};
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// Takes a table and its cutoffs. Returns whether the server reads all rows before them from files.
+pub static READS_FILES: Method =
+    Method { name: "delete.readsFiles", plane: Plane::Bulk, callers: Roles::CONTROLLER.with(NodeRole::Minion) };
+
+/// Decoded bitmaps, with the number of parts that each was made of.
+#[derive(Default)]
+pub struct DeletedRows(Mutex<HashMap<SegmentKey, (usize, Validity)>>);
+
+impl DeletedRows {
+    pub fn hide(&self, state: &State, handle: Arc<SegmentHandle>) -> Arc<SegmentHandle> {
+        let (table, ordinal, generation) = ids(handle.key());
+        let parts = if state.has_deleted_rows(table) { state.deleted_parts(table, ordinal, generation) } else { 0 };
+        if parts == 0 {
+            return handle;
+        }
+        let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let cached = cache.entry(handle.key()).or_default();
+        if cached.0 != parts {
+            *cached = (parts, state.deleted_rows(table, ordinal, generation).into_iter().collect());
+        }
+        handle.without_rows(&cached.1)
+    }
+
+    pub fn hide_all(&self, state: &State, table: TableIncarnation, all: Arc<TableSnapshot>) -> Arc<TableSnapshot> {
+        if !state.has_deleted_rows(table) {
+            return all;
+        }
+        TableSnapshot::new(all.segments.iter().map(|handle| self.hide(state, handle.clone())).collect())
+    }
+
+    /// Frees the bitmaps of erased files.
+    pub fn sweep(&self, state: &State) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).retain(|key, _| {
+            let (table, ordinal, generation) = ids(*key);
+            state.deleted_parts(table, ordinal, generation) > 0
+        });
+    }
+}
+
+fn ids(key: SegmentKey) -> (TableIncarnation, SegmentOrdinal, Generation) {
+    (TableIncarnation(key.table_incarnation), SegmentOrdinal(key.ordinal), Generation(key.generation))
+}

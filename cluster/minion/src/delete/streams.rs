@@ -1,0 +1,87 @@
+//! Moves a table's consumed rows into files, where every replica numbers them alike.
+
+use super::poll;
+use crate::Minion;
+use anyhow::{Context, Result, bail, ensure};
+use cluster_catalog::Table;
+use cluster_catalog::deleted_rows::Cutoff;
+use cluster_controller::realtime::{ResetTarget, pending_segments};
+use cluster_leaf::deleted_rows::READS_FILES;
+use cluster_routing::partitions::{Freshness, fetch_statuses};
+use cluster_types::stream_config::{StartOffset, StreamConfig};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(3);
+const STATUS_HINT: &str = "see `gamay stream status`";
+
+/// Commits every row that a query could have seen, and every row that the embedded stream has acknowledged.
+pub(super) fn commit(minion: &Minion, table: &Table, deadline: Instant) -> Result<()> {
+    if table.stream().partitions().len() == 0 {
+        return Ok(());
+    }
+    let mut acknowledged = 0;
+    if StreamConfig::of(table.config().map_err(Clone::clone)?)?.is_embedded() {
+        acknowledged =
+            minion.controller.plan_reset(table, &[0], ResetTarget::Criteria(StartOffset::Largest))?[0].1.offset;
+    }
+    let is_paused = table.stream().pause().is_some();
+    let ends = poll(deadline, || {
+        let ends = consumed(minion, table)?;
+        ensure!(is_paused || ends[&0] >= acknowledged, "appended rows are not consumed yet; {STATUS_HINT}");
+        Ok(ends)
+    })?;
+    ensure!(ends[&0] >= acknowledged, "the table is paused and has rows in its log; run `gamay stream resume` first");
+    poll(deadline, || {
+        let state = minion.state();
+        let table = state.table(table.incarnation).context("the table was dropped")?;
+        let is_behind = |id: &u32, offset: u64| ends.get(id).is_some_and(|end| offset < *end);
+        let unsealed =
+            table.stream().partitions().filter(|of| !of.seal_requested && is_behind(&of.id, of.consuming.start.offset));
+        let unsealed: Vec<_> = unsealed.map(|partition| partition.id).collect();
+        // A pause commits by itself, and drops what a replica has read beyond it.
+        if table.stream().pause().is_some() && pending_segments(table).next().is_none() {
+            return Ok(());
+        }
+        if !unsealed.is_empty() {
+            minion.controller.force_commit(table, &unsealed)?;
+        }
+        match table.stream().partitions().find(|of| is_behind(&of.id, of.first_open().start.offset)) {
+            Some(partition) => bail!("`{}` is not committed yet; {STATUS_HINT}", partition.first_open().name),
+            None => Ok(()),
+        }
+    })
+}
+
+/// The next offset of each partition's most advanced replica.
+fn consumed(minion: &Minion, table: &Table) -> Result<BTreeMap<u32, u64>> {
+    let observed = minion.coordinator.observed();
+    let statuses = minion.runtime.block_on(fetch_statuses(&minion.link, &observed, Some(table.incarnation)));
+    let end = |id| {
+        let ready = statuses.iter().filter(|(_, of)| of.partition == id && of.freshness != Freshness::Loading);
+        ready
+            .map(|(_, status)| (id, status.offset))
+            .max()
+            .with_context(|| format!("no server has partition {id}; {STATUS_HINT}"))
+    };
+    table.stream().partitions().map(|partition| end(partition.id)).collect()
+}
+
+/// Where the table's files end. Waits until the live consumers read those files; the others refuse queries until they do.
+pub(super) fn cutoffs(minion: &Minion, table: &Table, deadline: Instant) -> Result<Vec<Cutoff>> {
+    let open = table.stream().partitions().map(|partition| (partition.id, partition.first_open()));
+    let cutoffs: Vec<_> =
+        open.map(|(partition, of)| Cutoff { partition, sequence: of.sequence, start: of.start.clone() }).collect();
+    let (state, request) = (minion.state(), (table.incarnation, &cutoffs));
+    let servers: BTreeSet<_> = cutoffs.iter().flat_map(|of| state.consumers(table.incarnation, of.partition)).collect();
+    for server in servers {
+        poll(deadline, || {
+            let call = async { minion.link.call_json::<_, bool>(*server, &READS_FILES, &request, CALL_TIMEOUT).await };
+            let is_ready =
+                !minion.coordinator.observed().servers.contains_key(server) || minion.runtime.block_on(call)?;
+            ensure!(is_ready, "a server is still loading segments or keys; {STATUS_HINT}");
+            Ok(())
+        })?;
+    }
+    Ok(cutoffs)
+}

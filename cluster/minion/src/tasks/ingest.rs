@@ -1,0 +1,152 @@
+//! `SegmentGenerationAndPushTask`: loads each new file of a folder once.
+
+use super::Planning;
+use crate::attempt::Attempt;
+use crate::config::{NODE_CREDENTIALS, Settings, TaskConfig};
+use crate::metadata::Metadata;
+use crate::subtask::Work;
+use anyhow::{Context, Error, Result, ensure};
+use cluster_catalog::State;
+use cluster_controller::ingest::{ALLOW_LOCAL_FILES, allows_local_files};
+use cluster_controller::push::SegmentFile;
+use cluster_ingest::job_spec::FilePattern;
+use cluster_ingest::locate::{self, Place, S3Access};
+use cluster_ingest::{Cancel, Format, IngestJob, IngestOptions, ParseOptions, ReadOptions, file_push};
+use cluster_types::TableConfig;
+use std::collections::BTreeSet;
+use xxhash_rust::xxh3::xxh3_128;
+
+#[derive(Debug)]
+pub(crate) struct Ingest(Vec<Folder>);
+
+#[derive(Debug)]
+struct Folder {
+    uri: String,
+    include: Option<FilePattern>,
+    exclude: Option<FilePattern>,
+    format: Option<Format>,
+    read: ReadOptions,
+    parse: ParseOptions,
+    s3: S3Access,
+}
+
+impl Folder {
+    fn new(config: &TaskConfig) -> Result<Folder> {
+        let uri = config.get("inputDirURI").context("set inputDirURI")?.to_owned();
+        let is_known = ["s3://", "s3a://", "file:/"].iter().any(|start| uri.starts_with(start));
+        ensure!(
+            is_known || (uri.starts_with('/') && !uri.contains("://")),
+            "inputDirURI must be an absolute path, file:// or s3://"
+        );
+        let pattern = |key| config.get(key).map(FilePattern::new).transpose().map_err(Error::msg);
+        let format = |name| Format::from_name(name).with_context(|| format!("inputFormat `{name}` is not supported"));
+        let (reader, store) = (config.under("recordReader.prop.").0, config.under("input.fs.prop."));
+        let [region, endpoint, access_key, secret_key] =
+            ["region", "endpoint", "accessKey", "secretKey"].map(|key| store.get(key).map(str::to_owned));
+        Ok(Folder {
+            uri,
+            include: pattern("includeFileNamePattern")?,
+            exclude: pattern("excludeFileNamePattern")?,
+            format: config.get("inputFormat").map(format).transpose()?,
+            read: ReadOptions::from_properties(&reader).map_err(Error::msg)?,
+            parse: ParseOptions::from_properties(&reader).map_err(Error::msg)?,
+            s3: S3Access { region, endpoint, access_key, secret_key },
+        })
+    }
+
+    /// Whoever may edit a table config would otherwise read with the rights of the node.
+    fn check_allowed(&self, state: &State, uri: &str) -> Result<()> {
+        if !uri.starts_with("s3") {
+            ensure!(
+                allows_local_files(state.configs()),
+                "to read local files, set the cluster config {ALLOW_LOCAL_FILES}=true"
+            );
+        } else if self.s3.access_key.is_none() || self.s3.secret_key.is_none() {
+            ensure!(
+                Settings::of(state.configs()).node_credentials,
+                "set input.fs.prop.accessKey and secretKey, or the cluster config {NODE_CREDENTIALS}=true"
+            );
+        }
+        Ok(())
+    }
+
+    fn selects(&self, file: &str) -> bool {
+        self.include.iter().all(|pattern| pattern.fits(file)) && !self.exclude.iter().any(|pattern| pattern.fits(file))
+    }
+}
+
+impl Ingest {
+    pub fn new(config: &TaskConfig, table: &TableConfig) -> Result<Ingest> {
+        ensure!(!table.has_primary_key_index(), "the rows of an upsert or dedup table must come through its stream");
+        let batch = table.ingestion_config.as_ref().and_then(|ingestion| ingestion.other.get("batchIngestionConfig"));
+        match batch
+            .and_then(|batch| batch["batchConfigMaps"].as_array())
+            .filter(|_| config.get("inputDirURI").is_none())
+        {
+            None => Ok(Ingest(vec![Folder::new(config)?])),
+            Some(maps) => {
+                let folders = maps.iter().map(|map| Folder::new(&TaskConfig::from_json(map).overridden_by(config)));
+                folders.collect::<Result<_>>().map(Ingest)
+            }
+        }
+    }
+
+    pub fn plan(&self, planning: &Planning<'_>) -> Result<Vec<Work>> {
+        let (mut work, mut seen) = (Vec::new(), BTreeSet::new());
+        for (source, folder) in self.0.iter().enumerate() {
+            folder.check_allowed(planning.state, &folder.uri)?;
+            for file in locate::expand(&folder.uri, &folder.s3, &Cancel::new())?.places.iter().map(Place::name) {
+                let is_new = planning.metadata.get::<String>(planning.state, &file_id(&file)).is_none();
+                if work.len() < planning.subtasks_max && is_new && folder.selects(&file) && seen.insert(file.clone()) {
+                    work.push(Work::Ingest { source, file });
+                }
+            }
+        }
+        Ok(work)
+    }
+
+    pub fn run(&self, attempt: &Attempt<'_>, metadata: &Metadata, source: usize, file: &str) -> Result<()> {
+        let (table, id) = (&attempt.table, file_id(file));
+        if metadata.get::<String>(&attempt.state, &id).is_some() {
+            return attempt.complete("the file was already loaded");
+        }
+        let folder = self.0.get(source).context("its entry in batchConfigMaps was removed")?;
+        folder.check_allowed(&attempt.state, file)?;
+        let prefix = format!("{}_{id}", table.raw_name());
+        let outputs = build(attempt, folder, file, &prefix)?;
+        let mut changes = attempt.claim.completed(&format!("{file} became {} segments", outputs.len()));
+        changes.ops.extend(metadata.put(&id, &file).ops);
+        // They exist if the metadata was deleted to load the files again.
+        let earlier: Vec<_> = table.segments().filter(|segment| segment.name.starts_with(&prefix)).cloned().collect();
+        attempt.publish(&earlier, table, outputs, changes)
+    }
+}
+
+fn file_id(file: &str) -> String {
+    format!("{:032x}", xxh3_128(file.as_bytes()))
+}
+
+fn build(attempt: &Attempt<'_>, folder: &Folder, file: &str, prefix: &str) -> Result<Vec<SegmentFile>> {
+    let (scratch, cancel, table) = (attempt.scratch.path(), &attempt.claim.cancel, &attempt.table);
+    let place = match file.strip_prefix("s3://").and_then(|rest| rest.split_once('/')) {
+        Some((bucket, key)) => Place::Object { bucket: bucket.to_owned(), key: key.to_owned() },
+        None => Place::Local(file.into()),
+    };
+    let sources = locate::open(&[place], folder.format, scratch, &folder.s3, &|_| {}, cancel)?;
+    let (schema, table_config, memory) = (attempt.schema.clone(), attempt.config.clone(), attempt.reserve_memory()?);
+    let mut options = IngestOptions::new(&table.raw_name(), scratch.join("segments"), scratch.join("spill"));
+    prefix.clone_into(&mut options.names.prefix);
+    options.identity = attempt.minion.controller.reserve_identity(table, &file_push::names(&options.names, 1)[0])?;
+    options.transforms =
+        cluster_broker::transforms::plan(&schema, &table_config, &sources, &folder.read, &|_| {}, cancel)?;
+    // The other half of the memory is for the reader and the segment writer.
+    (options.read, options.ignore_unknown, options.memory_bytes) = (folder.read.clone(), true, memory.bytes() / 2);
+    let (job, mut parse) = (IngestJob { sources, schema, table_config, options }, folder.parse.clone());
+    parse.fit_segments_to_memory = true;
+    let (report, _) = attempt.throttled(|| Ok(job.run_with(&parse, &|_| Ok(()), &|_| {}, cancel)?))?;
+    Ok(report
+        .segments
+        .into_iter()
+        .map(|built| SegmentFile { name: built.name, path: built.path, checked: false })
+        .collect())
+}
