@@ -3,6 +3,7 @@
 #
 # A node listens on one address, by default loopback: only with the host's network can anything outside of the
 # container ask it. Options of `gamay start` go after the image's name, behind `start --data-dir /var/lib/gamay`.
+# To join a cluster, add `--listen ADDRESS` there and pass `--env GAMAY_JOIN_TOKEN` to docker.
 
 # The version that perf/profiles is for.
 FROM rust:1.95-bookworm AS build
@@ -12,11 +13,11 @@ RUN CARGO_TARGET_DIR=/target make deb && mv /target/debian/gamay_*.deb /gamay.de
 
 FROM debian:bookworm-slim
 RUN --mount=type=bind,from=build,source=/gamay.deb,target=/mnt/gamay.deb \
-    apt-get update && apt-get install -y --no-install-recommends /mnt/gamay.deb && rm -rf /var/lib/apt/lists/* && \
+    apt-get update && apt-get install -y --no-install-recommends /mnt/gamay.deb ca-certificates && rm -rf /var/lib/apt/lists/* && \
     useradd --system --create-home --home-dir /var/lib/gamay gamay
 USER gamay
 VOLUME /var/lib/gamay
 STOPSIGNAL SIGTERM
-HEALTHCHECK --interval=10s --timeout=5s --start-period=60s CMD ["gamay", "health"]
+HEALTHCHECK --interval=10s --timeout=5s --start-period=60s CMD ["gamay", "health", "--data-dir", "/var/lib/gamay"]
 ENTRYPOINT ["gamay"]
 CMD ["start", "--data-dir", "/var/lib/gamay"]

@@ -64,7 +64,7 @@ impl Client {
         Client::new(url, "broker")
     }
 
-    fn new(url: &str, role: &'static str) -> Result<Client> {
+    pub(super) fn new(url: &str, role: &'static str) -> Result<Client> {
         let (base, agent) = connection::choose(url, role)?;
         Ok(Client { base, role, agent })
     }

@@ -22,9 +22,13 @@ pub(super) fn use_token(token: &str) {
     AUTHORIZATION.get_or_init(|| with_scheme(token));
 }
 
+pub(super) fn trust_ca_of(data_dir: &Path) {
+    CA_FILE.get_or_init(|| security::ca_file(data_dir));
+}
+
 /// Trusts the node in `data_dir`, and logs in as its administrator if that token is still there.
 pub(super) fn use_admin_of(data_dir: &Path) {
-    CA_FILE.get_or_init(|| security::ca_file(data_dir));
+    trust_ca_of(data_dir);
     if let Ok(token) = std::fs::read_to_string(data_dir.join(security::ADMIN_TOKEN_FILE)) {
         use_token(&token);
     }

@@ -13,13 +13,19 @@ pub struct HealthArgs {
     /// Address of the broker; GAMAY_BROKER sets the default
     #[arg(long, default_value_t = client::broker_address())]
     broker: String,
+    /// If this directory belongs to a cluster member, check that node's own ports instead, trusting its CA
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<std::path::PathBuf>,
     /// Print JSON
     #[arg(long)]
     json: bool,
 }
 
 pub fn run(args: HealthArgs) -> Result<()> {
-    let clients = [("controller", Client::controller(&args.controller)?), ("broker", Client::broker(&args.broker)?)];
+    let clients = match args.data_dir.as_deref().map(super::local_member::clients).transpose()?.flatten() {
+        Some(clients) => clients,
+        None => vec![("controller", Client::controller(&args.controller)?), ("broker", Client::broker(&args.broker)?)],
+    };
     let mut lines = Vec::new();
     for (role, client) in &clients {
         let said = client.get("/health/readiness").and_then(|answer| answer.success());

@@ -15,6 +15,7 @@ mod jobs;
 mod join_token;
 mod live_sample;
 pub mod local_files;
+mod local_member;
 pub mod look;
 pub mod pinot_admin;
 mod playground;

@@ -44,6 +44,13 @@ pub(super) fn save(data_dir: &Path, mut flags: Table, ports: &[(&str, u16)]) -> 
     crate::roles::replace_file(&data_dir.join(SAVED), &format!("{header}\n{flags}"))
 }
 
+/// The flags of a cluster member's last start.
+pub(super) fn saved(data_dir: &Path) -> Result<Option<Table>> {
+    let path = data_dir.join(SAVED);
+    let exists = path.try_exists().with_context(|| format!("read {}", path.display()))?;
+    exists.then(|| read(&path).with_context(|| format!("read {}", path.display()))).transpose()
+}
+
 fn given(start: &Command, matches: &ArgMatches) -> Table {
     let flag = |flag: &clap::Arg| {
         let id = flag.get_id().as_str();

@@ -25,7 +25,7 @@ def run(*command, **options):
     return done.stdout
 
 
-def small_debian(folder):
+def small_debian(folder, include="systemd,libhwloc15"):
     """This machine's release, from the mirror that its apt uses, with what the package depends on."""
     release = re.search(r"^VERSION_CODENAME=(\S+)", Path("/etc/os-release").read_text(), re.M).group(1)
     root = folder / f"root-{release}"
@@ -35,7 +35,7 @@ def small_debian(folder):
         mirror = re.search(rf"^{release} main (\S+)", targets, re.M).group(1)
         started = root.with_suffix(".started")
         shutil.rmtree(started, ignore_errors=True)
-        run("debootstrap", "--variant=minbase", "--include=systemd,libhwloc15", release, str(started), mirror)
+        run("debootstrap", "--variant=minbase", f"--include={include}", release, str(started), mirror)
         started.rename(root)
     return root
 
@@ -104,6 +104,7 @@ def test_service(args):
         shutil.copy(package, root / "tmp/gamay.deb")
         run("chroot", root, "dpkg", "--install", "/tmp/gamay.deb")
         assert run("chroot", root, "systemd-analyze", "verify", "--man=no", "gamay.service") == ""
+        run("chroot", root, "systemd-analyze", "security", "--offline=yes", "--threshold=30", "gamay.service")
         for page in ("man/man1/gamay.1", "man/man1/gamay-start.1", "bash-completion/completions/gamay"):
             assert (root / "usr/share" / page).stat().st_size > 0
         options = f'GAMAY_OPTIONS="--controller-port {controller} --broker-port {broker}"\n'
