@@ -1,12 +1,13 @@
 # make quickstart   build, start one node with sample data, run three queries, keep serving
 # make build        target/release/gamay (honours CARGO_TARGET_DIR)
 # make dev          target/debug/gamay: incremental, with debug assertions
-# make test         everything that CI runs: lint, unit, compat and system
+# make test         everything that CI runs: lint, lint-ansible, unit, compat and system
 # make test-tasks    kills workers at every step of minion tasks and DELETE
 # make test-realtime 100 kills of servers, controllers and Kafka during ingestion
 # make test-cluster every fault under load: processes, S3 outage, network partitions
 # make test-memory  every function at extreme arguments under a memory limit: [DURATION=600] [ARGS="--seed N"]
 # make test-fleet   rebalances and migrations under load
+# make test-ansible every playbook on six systemd hosts, as root: [OLD_GAMAY=binary] [ARGS="up site"]
 # make test-crate   the tests of one crate: CRATE=cluster-catalog [TESTS=--lib] [ARGS=name]
 # make pgo          release binaries with profile-guided optimisation, for the three targets below
 # make deb          target/debian/gamay_VERSION.deb: binary, systemd unit, manual pages, completions
@@ -86,7 +87,35 @@ $(CARGO_DEB)/bin/cargo-deb:
 	env -u CARGO_TARGET_DIR CARGO_PROFILE_DEV_DEBUG=false \
 	    cargo install --debug --quiet --locked --no-default-features --root $(CARGO_DEB) cargo-deb@$(CARGO_DEB_VERSION)
 
-test: lint unit compat system
+test: lint lint-ansible unit compat system
+
+ANSIBLE := $(abspath $(TARGET))/ansible
+# The last commit at the previous feature level.
+OLD_COMMIT := 294e522
+OLD_GAMAY ?= $(TARGET)/gamay-$(OLD_COMMIT)
+.PHONY: lint-ansible test-ansible
+lint-ansible: $(ANSIBLE)/ready dev
+	$(ANSIBLE)/bin/python ansible/tests/static.py $(GAMAY_DEV)
+
+test-ansible: $(ANSIBLE)/ready $(VENV)/ready $(OLD_GAMAY) deb-dev
+	@sh .ci/packages ansible
+	PYTHONPATH=cluster/tests/system $(ANSIBLE)/bin/python ansible/tests/proof.py --gamay $(GAMAY_DEV) --old-gamay $(OLD_GAMAY) \
+	    --package $(TARGET)/deb-dev/debian/gamay_*.deb --bench-python $(VENV)/bin/python --cache $(TARGET)/ansible-test $(ARGS)
+
+$(ANSIBLE)/ready: ansible/requirements.txt
+	@sh .ci/packages lint
+	python3 -m venv $(ANSIBLE)
+	$(ANSIBLE)/bin/python -m pip install --quiet --disable-pip-version-check -r $<
+	touch $@
+
+# In a target directory of its own, where cargo cannot confuse the crates of the two versions.
+$(TARGET)/gamay-$(OLD_COMMIT):
+	@sh .ci/packages build
+	mkdir -p $@.build
+	git archive $(OLD_COMMIT) | tar -x -C $@.build
+	cd $@.build && cargo build --locked -p cluster --bin gamay --target-dir target
+	strip -o $@ $@.build/target/debug/gamay
+	rm -rf $@.build
 
 test-cluster: dev $(WEED)
 	@sh .ci/packages cluster

@@ -1,0 +1,23 @@
+"""Which packages a host has run. They are told apart by digest, because two builds may have one version number."""
+
+import json
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+
+FILE = Path("/var/lib/gamay-packages.json")
+
+
+@dataclass
+class History:
+    current: str = ""
+    # The cluster's feature level at the time when each earlier package was replaced.
+    replaced: dict[str, int] = field(default_factory=dict)
+
+    @staticmethod
+    def load() -> "History":
+        history = History(**json.loads(FILE.read_text())) if FILE.exists() else History()
+        return history if Path("/usr/bin/gamay").exists() else History("", history.replaced)
+
+    def save(self) -> None:
+        FILE.with_suffix(".new").write_text(json.dumps(asdict(self)))
+        FILE.with_suffix(".new").replace(FILE)

@@ -1,0 +1,49 @@
+from ansible.module_utils.basic import AnsibleModule
+from ansible_collections.gamay.cluster.plugins.module_utils.package_history import History
+
+DOCUMENTATION = """
+module: install
+short_description: Install a Gamay package
+description:
+  - Unlike M(ansible.builtin.apt), it also replaces another build of the same version, and records what it replaced.
+  - The package restarts the service, so the module refuses to run while the node does.
+author: The Gamay authors
+options:
+  path: {description: The package on the host., type: path, required: true}
+  sha256: {description: Its digest., type: str, required: true}
+  feature_level: {description: The present feature level of the cluster., type: int, default: 0}
+"""
+
+APT = "apt-get --quiet --yes -o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force-confold".split()
+
+
+def main() -> None:
+    options = {
+        "path": {"type": "path", "required": True},
+        "sha256": {"type": "str", "required": True},
+        "feature_level": {"type": "int", "default": 0},
+    }
+    module = AnsibleModule(options, supports_check_mode=True)
+    path, digest, history = module.params["path"], module.params["sha256"], History.load()
+    if history.current == digest or module.check_mode:
+        module.exit_json(changed=history.current != digest)
+    if module.sha256(path) != digest:
+        module.fail_json(f"{path} is not the package that was checked. Run the playbook again.")
+    if module.run_command("systemctl is-active gamay")[0] == 0:
+        module.fail_json("The node is running. Use the playbook rolling_upgrade.")
+    module.run_command_environ_update = {"DEBIAN_FRONTEND": "noninteractive"}
+    install = [*APT, "install", "--reinstall", "--allow-downgrades", "--no-remove", path]
+    if module.run_command([*install, "--download-only"])[0]:
+        module.run_command([*APT, "update"], check_rc=True)
+    if history.current:
+        history.replaced[history.current] = module.params["feature_level"]
+    # After an interrupted installation, both an upgrade and a rollback must install again.
+    History("", history.replaced).save()
+    module.run_command(install, check_rc=True)
+    history.replaced.pop(digest, None)
+    History(digest, history.replaced).save()
+    module.exit_json(changed=True)
+
+
+if __name__ == "__main__":
+    main()

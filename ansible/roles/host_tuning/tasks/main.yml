@@ -1,0 +1,5 @@
+---
+- name: Tune the kernel
+  gamay.cluster.kernel_settings:
+    sysctl: "{{ host_tuning_sysctl }}"
+    sysfs: "{{ host_tuning_sysfs }}"

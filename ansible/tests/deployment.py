@@ -1,0 +1,215 @@
+"""The inventory of the test hosts, the playbooks, and clients of the cluster."""
+
+import contextlib
+import functools
+import itertools
+import json
+import os
+import re
+import shutil
+import ssl
+import subprocess
+import sys
+import threading
+import time
+import urllib.request
+from pathlib import Path
+
+from clusters import wait_for
+from hosts import ADDRESSES
+from packages import run
+
+REPOSITORY = Path(__file__).resolve().parents[2]
+CONTROLLERS, SERVERS = ["a1", "b1", "c1"], ["a2", "b2", "c2"]
+MEMBERS = sorted(CONTROLLERS + SERVERS)
+SECRET = "not-for-logs \"quoted\" 'too' back\\slash $HOME %n"
+FLIGHTS = "SELECT origin, count(*) FROM flights GROUP BY origin ORDER BY origin"
+BY_ORIGIN = [["EWR", 120835], ["JFK", 111279], ["LGA", 104662]]
+
+
+def repackage(package, binary, result):
+    """The same package around another binary."""
+    tree = result.with_suffix("")
+    run("dpkg-deb", "--raw-extract", package, tree)
+    run("strip", "-o", tree / "usr/bin/gamay", binary)
+    run("dpkg-deb", "-Zzstd", "-z1", "--build", tree, result)
+    shutil.rmtree(tree)
+
+
+def changes(log):
+    """The hosts and tasks that reported a change."""
+    tasks = re.findall(r"^(?:TASK|RUNNING HANDLER) \[(?:\S+ : )?(.*)\] \*+\n((?:(?!TASK|RUNNING).*\n)*)", log, re.M)
+    return {(host, task) for task, output in tasks for host in re.findall(r"^changed: \[(\w+)", output, re.M)}
+
+
+class Deployment:
+    def __init__(self, args, hosts):
+        self.args, self.hosts, self.folder, self.sh = args, hosts, hosts.folder, hosts.sh
+        self.secrets, self.inventory_file = self.folder / "secrets", self.folder / "hosts.json"
+
+    def package(self, age):
+        path = self.folder / f"{age}.deb"
+        if not path.exists():
+            repackage(self.args.package, self.args.old_gamay if age == "old" else self.args.gamay, path)
+        return str(path)
+
+    def write_inventory(self):
+        def host(name):
+            if name in SERVERS:
+                return {"gamay_zone": name[0], "gamay_roles": ["server"], "gamay_sku": "loop-4g"}
+            return {"gamay_zone": name[0], "gamay_roles": ["controller", "broker"]}
+
+        connection = {
+            "ansible_user": "root",
+            "ansible_pipelining": True,
+            "ansible_ssh_private_key_file": f"{self.folder}/key",
+            "ansible_ssh_common_args": f"-F none -o UserKnownHostsFile={self.folder}/known_hosts",
+            "ansible_python_interpreter": "/usr/bin/python3",
+        }
+        settings = {
+            "gamay_package": self.package("old"),
+            "gamay_cli": self.args.gamay,
+            "gamay_secrets_dir": str(self.secrets),
+            "gamay_deep_store": "file:///mnt/deep",
+            "gamay_skus": {"loop-4g": {"disks": ["/opt/data-disk"], "options": {"weight": 50}}},
+            "gamay_options": {"shards": 1, "memory-mib": 1024},
+            "gamay_environment": {"EXAMPLE_SECRET": SECRET},
+            "gamay_batch_size": 2,
+            "gamay_settle_seconds": 1,
+            "gamay_health_timeout": 180,
+            "gamay_job_timeout": 300,
+            # One setting of the host's own network namespace, and plain files in place of sysfs.
+            "host_tuning_sysctl": {"net.core.somaxconn": 5000},
+            "host_tuning_sysfs": {"/opt/nvme*.scheduler": "none"},
+        }
+        addresses = {name: {"ansible_host": ADDRESSES[name]} for name in [*MEMBERS, "spare"]}
+        inventory = {
+            "all": {"hosts": addresses, "vars": connection},
+            "gamay": {"hosts": {name: host(name) for name in MEMBERS}, "vars": settings},
+            "gamay_monitoring": {"hosts": {"spare": {}}},
+        }
+        self.inventory_file.write_text(json.dumps(inventory))
+
+    @contextlib.contextmanager
+    def inventory(self):
+        """Edits the group gamay."""
+        inventory = json.loads(self.inventory_file.read_text())
+        yield inventory["gamay"]
+        self.inventory_file.write_text(json.dumps(inventory))
+
+    @functools.cached_property
+    def ansible(self):
+        """Installs the collection as a user would, and returns Ansible's environment."""
+        environment = {
+            "PATH": f"{sys.prefix}/bin:{os.environ['PATH']}",
+            "LC_ALL": "C.UTF-8",
+            "ANSIBLE_HOME": f"{self.folder}/ansible",
+            "ANSIBLE_FORKS": "8",
+            "ANSIBLE_TIMEOUT": "60",
+        }
+        install = "ansible-galaxy collection install --force --offline".split()
+        run(*install, REPOSITORY / "ansible", env=environment, stdin=subprocess.DEVNULL)
+        return environment
+
+    def play(self, name, *flags, fails_with=None, **variables):
+        """Runs a playbook with its most revealing output, which must hold no secret."""
+        command = ["ansible-playbook", "-vvv", "--diff", "-i", self.inventory_file, f"gamay.cluster.{name}", *flags]
+        command += [f"--extra-vars=gamay_{key}={value}" for key, value in variables.items()]
+        path, started = self.folder / f"{time.strftime('%H%M%S')}-{name}.log", time.monotonic()
+        with open(path, "w") as output:
+            code = subprocess.call(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, env=self.ansible)
+        log = path.read_text()
+        errors = "\n".join(re.findall(r"^\[ERROR\].*(?:\n.+)*", log, re.M))
+        assert bool(code) == bool(fails_with) and (fails_with or "") in errors, f"see {path}\n{errors[:3000]}"
+        credentials = [*self.secrets.glob("admin.*"), *self.hosts.root("spare").glob("etc/prometheus/*.token")]
+        secrets = [file.read_text().strip() for file in credentials]
+        for secret in (SECRET.split()[0], "GAMAY_JOIN_TOKEN=", "PRIVATE KEY", *secrets):
+            assert secret not in log, f"{path} shows a secret that starts with {secret[:6]}"
+        outcome = f"stopped by {fails_with!r}" if code else f"{len(changes(log))} changes"
+        print(f"     {' '.join([name, *flags])}: {outcome}, {time.monotonic() - started:.0f} s", flush=True)
+        return log
+
+    def client_environment(self):
+        return os.environ | {
+            "GAMAY_CONTROLLER": ",".join(f"https://{ADDRESSES[name]}:9000" for name in CONTROLLERS),
+            "GAMAY_BROKER": ",".join(f"https://{ADDRESSES[name]}:8099" for name in CONTROLLERS),
+            "GAMAY_CA_FILE": f"{self.secrets}/ca.pem",
+            "GAMAY_TOKEN": (self.secrets / "admin.token").read_text().strip(),
+        }
+
+    def gamay(self, *arguments):
+        command = [self.args.gamay, *arguments, "--json"]
+        done = subprocess.run(command, env=self.client_environment(), capture_output=True, text=True, timeout=600)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return json.loads(done.stdout)
+
+    def ingest(self, sample, table):
+        file = REPOSITORY / f"perf/data/nycflights13/{sample}.parquet"
+        self.gamay("ingest", file, "--table", table, "--replication=3", "--rows-per-segment=60000", "--replace")
+
+    def request(self, host, port, path, body=None):
+        headers = {"Authorization": f"Bearer {(self.secrets / 'admin.token').read_text().strip()}"}
+        url, tls = f"https://{ADDRESSES[host]}:{port}{path}", ssl.create_default_context(cafile=self.secrets / "ca.pem")
+        request = urllib.request.Request(url, body and json.dumps(body).encode(), headers)
+        with urllib.request.urlopen(request, timeout=60, context=tls) as response:
+            return response.read()
+
+    def get(self, path):
+        return json.loads(self.request("c1", 9000, path))
+
+    def rows(self, broker, sql):
+        response = json.loads(self.request(broker, 8099, "/query/sql", {"sql": sql}))
+        if response["exceptions"] or response["partialResult"]:
+            raise OSError(response["exceptions"])
+        return response["resultTable"]["rows"]
+
+    def nodes(self):
+        return {node["hostId"]: node for node in self.get("/cluster/status")["nodes"]}
+
+    def await_health(self):
+        wait_for("a healthy cluster", lambda: self.get("/cluster/status")["healthy"])
+
+    @contextlib.contextmanager
+    def stopping(self, expected):
+        """Exactly these nodes are stopped or restarted in the body."""
+
+        def pids():
+            return {name: self.sh(name, "systemctl show --property=MainPID gamay") for name in MEMBERS}
+
+        before = pids()
+        yield
+        stopped = [name for name, pid in pids().items() if pid != before[name]]
+        assert stopped == expected, stopped
+
+    @contextlib.contextmanager
+    def load(self):
+        """Like a load balancer, it skips brokers that are not ready. It checks every result and never retries."""
+        done, problems, latencies = threading.Event(), [], []
+
+        def is_ready(broker):
+            with contextlib.suppress(OSError):
+                return self.request(broker, 8099, "/health/readiness")
+
+        def query(brokers):
+            while not done.wait(0.2):
+                broker, started = next(filter(is_ready, itertools.islice(brokers, 3)), None), time.monotonic()
+                try:
+                    assert broker, "no broker is ready"
+                    assert (rows := self.rows(broker, FLIGHTS)) == BY_ORIGIN, rows
+                    latencies.append(time.monotonic() - started)
+                except Exception as error:
+                    problems.append(f"{time.strftime('%X')} {broker}: {error!r}")
+
+        threads = [threading.Thread(target=query, args=[itertools.cycle(CONTROLLERS)]) for _ in range(2)]
+        for thread in threads:
+            thread.start()
+        try:
+            yield
+        finally:
+            done.set()
+            for thread in threads:
+                thread.join()
+        print(
+            f"     {len(latencies)} correct queries, {len(problems)} failed, slowest {max(latencies):.2f} s", flush=True
+        )
+        assert len(latencies) >= 20 and not problems, problems[:5]
