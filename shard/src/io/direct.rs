@@ -3,7 +3,7 @@
 use crate::io::memory::Block;
 use std::fs::File;
 use std::io;
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -69,23 +69,39 @@ impl DataFile {
 
     /// Reads `offset .. offset + len`, which lies inside the file. `offset` is a multiple of [`SECTOR`] for direct files.
     pub fn read(&self, offset: u64, len: usize) -> io::Result<Block> {
-        let mut block = Block::to_fill(len)?;
-        let buffer = block.as_mut_sectors();
-        let mut at = 0;
+        self.read_into(offset, Block::to_fill(len)?)
+    }
+
+    pub(crate) fn read_into(&self, offset: u64, mut block: Block) -> io::Result<Block> {
+        let (len, mut at) = (block.as_slice().len(), 0);
         while at < len {
-            let end = if self.direct { buffer.len() } else { len };
-            match self.file.read_at(&mut buffer[at..end], offset + at as u64) {
-                Ok(0) => {
-                    return Err(io::Error::new(
-                        io::ErrorKind::UnexpectedEof,
-                        format!("the file ends {} bytes early; it was cut after it was opened", len - at),
-                    ));
-                }
-                Ok(n) => at += n,
-                Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-                Err(e) => return Err(e),
-            }
+            let buffer = &mut block.as_mut_sectors()[at..at + self.request_len(len - at)];
+            at += self.progress(len - at, self.file.read_at(buffer, offset + at as u64))?;
         }
         Ok(block)
+    }
+
+    pub(crate) fn descriptor(&self) -> RawFd {
+        self.file.as_raw_fd()
+    }
+
+    /// A 4Kn device refuses a direct read of part of a sector, even at the end of a file.
+    pub(crate) fn request_len(&self, wanted: usize) -> usize {
+        if self.direct { wanted.next_multiple_of(SECTOR as usize) } else { wanted }
+    }
+
+    /// How many of `wanted` bytes are done after a read. A short direct read continues at a sector boundary.
+    pub(crate) fn progress(&self, wanted: usize, read: io::Result<usize>) -> io::Result<usize> {
+        let unit = if self.direct { SECTOR as usize } else { 1 };
+        match read {
+            Ok(n) if n >= wanted => Ok(wanted),
+            Ok(n) if n >= unit => Ok(n / unit * unit),
+            Ok(n) => Err(io::Error::new(
+                io::ErrorKind::UnexpectedEof,
+                format!("the file ends at least {} bytes early; it was cut after it was opened", wanted - n),
+            )),
+            Err(e) if matches!(e.kind(), io::ErrorKind::Interrupted | io::ErrorKind::WouldBlock) => Ok(0),
+            Err(e) => Err(e),
+        }
     }
 }

@@ -6,9 +6,27 @@
 
 use crate::io::Advice;
 use crate::io::fault::Watched;
+use segfmt::{RegionKind, Segment};
 use std::fs::File;
 use std::io;
 use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+/// A region with advice of its own splits the mapping, and a process has only `vm.max_map_count` mappings.
+const ADVISED_REGIONS_MAX: usize = 8192;
+const ADVISED_REGION_BYTES_MIN: u64 = 64 << 10;
+static ADVISED_REGIONS: AtomicUsize = AtomicUsize::new(0);
+
+/// Advice for mapped segments beyond that of [`crate::Residency::Mapped`].
+#[derive(Debug, Clone, Copy, Default)]
+#[non_exhaustive]
+pub struct MapAdvice {
+    pub dictionaries: Option<Advice>,
+    pub indexes: Option<Advice>,
+    /// Starts reading the file as soon as it is mapped.
+    pub will_need: bool,
+    pub huge_pages: bool,
+}
 
 /// A read-only shared mapping of a whole file.
 #[derive(Debug)]
@@ -17,23 +35,68 @@ pub struct FileMap {
     watched: Watched,
     map: memmap2::Mmap,
     file: File,
+    advised_regions: usize,
+}
+
+impl Drop for FileMap {
+    fn drop(&mut self) {
+        ADVISED_REGIONS.fetch_sub(self.advised_regions, Relaxed);
+    }
 }
 
 impl FileMap {
     pub fn open(path: &Path, advice: Advice) -> io::Result<FileMap> {
+        let map = FileMap::open_with(path, MapAdvice { will_need: true, ..MapAdvice::default() })?;
+        map.advise(advice, 0, map.map.len())?;
+        Ok(map)
+    }
+
+    pub(crate) fn open_with(path: &Path, advice: MapAdvice) -> io::Result<FileMap> {
         let file = File::open(path)?;
         // SAFETY: the file is immutable by contract (see the module's text); bytes are checked by checksum before use.
         let map = unsafe { memmap2::Mmap::map(&file)? };
-        map.advise(match advice {
+        let map = FileMap { watched: Watched::new(&map)?, map, file, advised_regions: 0 };
+        if advice.huge_pages {
+            map.advise(Advice::HugePages, 0, map.map.len())?;
+        }
+        if advice.will_need {
+            map.map.advise(memmap2::Advice::WillNeed)?;
+        }
+        Ok(map)
+    }
+
+    /// Sets how queries will access each part of `segment`, which is the mapped file.
+    pub(crate) fn advise_regions(&mut self, segment: &Segment, default: Advice, advice: MapAdvice) -> io::Result<()> {
+        self.advise(default, 0, self.map.len())?;
+        for region in segment.columns().iter().flat_map(|column| column.regions()) {
+            let own = match region.kind {
+                RegionKind::Pages | RegionKind::NullBitmap => None,
+                RegionKind::Dictionary | RegionKind::ValueHashes => advice.dictionaries,
+                _ => advice.indexes,
+            };
+            if let Some(own) = own.filter(|own| *own != default && region.len >= ADVISED_REGION_BYTES_MIN)
+                && ADVISED_REGIONS
+                    .fetch_update(Relaxed, Relaxed, |n| (n < ADVISED_REGIONS_MAX).then_some(n + 1))
+                    .is_ok()
+            {
+                self.advised_regions += 1;
+                self.advise(own, region.offset as usize, region.len as usize)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn advise(&self, advice: Advice, offset: usize, len: usize) -> io::Result<()> {
+        let advice = match advice {
             Advice::Normal => memmap2::Advice::Normal,
             Advice::Random => memmap2::Advice::Random,
             Advice::Sequential => memmap2::Advice::Sequential,
             Advice::HugePages => memmap2::Advice::HugePage,
-        })
+        };
         // Advice is a hint: a file system without huge pages serves small ones.
-        .or_else(|e| if e.raw_os_error() == Some(libc::EINVAL) { Ok(()) } else { Err(e) })?;
-        map.advise(memmap2::Advice::WillNeed)?;
-        Ok(FileMap { watched: Watched::new(&map)?, map, file })
+        self.map
+            .advise_range(advice, offset, len)
+            .or_else(|e| if e.raw_os_error() == Some(libc::EINVAL) { Ok(()) } else { Err(e) })
     }
 
     pub fn as_slice(&self) -> &[u8] {

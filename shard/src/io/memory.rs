@@ -3,11 +3,13 @@
 //! Where the pages of a read lie side by side in memory, a disk takes one order for all of them. With small pages it takes one for
 //! each 4 KiB: direct reads of a virtual disk were seen to be four times as slow.
 
+use crate::io::NumaNode;
 use crate::memory::SEGMENT_BYTES;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ptr::NonNull;
 use std::sync::atomic::Ordering;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, Once, PoisonError};
 
 /// A huge page.
 const HUGE: usize = 2 << 20;
@@ -15,6 +17,20 @@ const HUGE: usize = 2 << 20;
 const UNIT: usize = HUGE / u128::BITS as usize;
 /// Bytes of huge pages without a part in use that wait to be filled again.
 const SPARE_BYTES: usize = 8 << 20;
+
+/// Which physical memory backs a block.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Placement {
+    pub node: Option<NumaNode>,
+    pub small_pages: bool,
+}
+
+impl Placement {
+    /// For pages that the calling shard will scan.
+    pub fn local() -> Placement {
+        Placement { node: NumaNode::current(), small_pages: false }
+    }
+}
 
 /// Owned memory from `mmap`.
 #[derive(Debug)]
@@ -47,6 +63,26 @@ impl Mapping {
         SEGMENT_BYTES.fetch_add((len - HUGE) as u64, Ordering::Relaxed);
         Ok(Mapping { base, len })
     }
+
+    /// Maps `len` bytes that start on a huge page, and returns that start too.
+    fn aligned(len: usize, placement: Placement) -> io::Result<(Mapping, NonNull<u8>)> {
+        static WARNING: Once = Once::new();
+        let mapping = Mapping::new(len + HUGE)?;
+        let base = mapping.base.addr().get();
+        // SAFETY: the mapping has a huge page to spare.
+        let start = unsafe { mapping.base.add(base.next_multiple_of(HUGE) - base) };
+        let advice = if placement.small_pages { libc::MADV_NOHUGEPAGE } else { libc::MADV_HUGEPAGE };
+        // SAFETY: the range lies inside the mapping just made. Advice may be refused: pages are then small.
+        unsafe { libc::madvise(start.as_ptr().cast(), len, advice) };
+        if let Some(node) = placement.node
+            && let Err(error) = node.bind(start.as_ptr(), len)
+        {
+            WARNING.call_once(
+                || tracing::warn!(%error, "cannot bind memory to NUMA node {}; scans may cross nodes", node.id),
+            );
+        }
+        Ok((mapping, start))
+    }
 }
 
 impl Drop for Mapping {
@@ -67,7 +103,30 @@ struct Shared {
     used: u128,
 }
 
-static SHARED: Mutex<Vec<Shared>> = Mutex::new(Vec::new());
+/// The shared huge pages of one placement. A large buffer pool has tens of thousands, too many to search for each read.
+#[derive(Default)]
+struct Arena {
+    /// By address.
+    pages: BTreeMap<usize, Shared>,
+    /// The longest run of free units in each page, and its address.
+    by_room: BTreeSet<(u32, usize)>,
+}
+
+static SHARED: Mutex<BTreeMap<Placement, Arena>> = Mutex::new(BTreeMap::new());
+
+impl Arena {
+    fn update<T>(&mut self, address: usize, change: impl FnOnce(&mut Shared) -> T) -> Option<T> {
+        let page = self.pages.get_mut(&address)?;
+        self.by_room.remove(&(page.room(), address));
+        let outcome = change(page);
+        self.by_room.insert((page.room(), address));
+        Some(outcome)
+    }
+
+    fn spare_bytes(&self) -> usize {
+        self.by_room.range((u128::BITS, 0)..).count() * HUGE
+    }
+}
 
 /// The first of so many free units side by side.
 fn find(used: u128, units: u32) -> Option<u32> {
@@ -87,31 +146,23 @@ fn bits(first: u32, units: u32) -> u128 {
 }
 
 impl Shared {
-    fn lock() -> MutexGuard<'static, Vec<Shared>> {
+    fn lock() -> MutexGuard<'static, BTreeMap<Placement, Arena>> {
         // Nothing panics between two steps of a change.
         SHARED.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn new() -> io::Result<Shared> {
-        let memory = Mapping::new(2 * HUGE)?;
-        let base = memory.base.as_ptr();
-        let start = base.addr().next_multiple_of(HUGE) - base.addr();
-        // SAFETY: the range lies inside the mapping just made. Advice may be refused: pages are then small.
-        unsafe { libc::madvise(base.add(start).cast(), HUGE, libc::MADV_HUGEPAGE) };
-        Ok(Shared { memory, start, used: 0 })
-    }
-
-    fn take(&mut self, units: u32) -> Option<Part> {
+    fn take(&mut self, units: u32, placement: Placement) -> Option<Part> {
         let first = find(self.used, units)?;
         self.used |= bits(first, units);
         // SAFETY: all units lie inside the huge page, which the mapping holds as a whole.
         let at = unsafe { self.memory.base.add(self.start + first as usize * UNIT) };
-        Some(Part { at, units })
+        Some(Part { at, units, placement })
     }
 
-    fn holds(&self, part: &Part) -> bool {
-        let start = self.memory.base.addr().get() + self.start;
-        (start..start + HUGE).contains(&part.at.addr().get())
+    /// The longest run of free units.
+    fn room(&self) -> u32 {
+        std::iter::successors(Some(!self.used), |free| Some(free & (free >> 1))).take_while(|free| *free != 0).count()
+            as u32
     }
 }
 
@@ -120,29 +171,34 @@ impl Shared {
 struct Part {
     at: NonNull<u8>,
     units: u32,
+    placement: Placement,
 }
 
 impl Part {
-    fn new(len: usize) -> io::Result<Part> {
+    fn new(len: usize, placement: Placement) -> io::Result<Part> {
         let units = (mapped_len(len) / UNIT) as u32;
         let mut shared = Shared::lock();
-        if let Some(part) = shared.iter_mut().find_map(|page| page.take(units)) {
-            return Ok(part);
-        }
-        let mut page = Shared::new()?;
-        let part = page.take(units).ok_or_else(|| io::Error::other(format!("{len} bytes of a huge page")))?;
-        shared.push(page);
-        Ok(part)
+        let arena = shared.entry(placement).or_default();
+        let address = match arena.by_room.range((units, 0)..).next() {
+            Some((_, address)) => *address,
+            None => {
+                let (memory, at) = Mapping::aligned(HUGE, placement)?;
+                let address = at.addr().get();
+                arena.pages.insert(address, Shared { start: address - memory.base.addr().get(), memory, used: 0 });
+                address
+            }
+        };
+        let part = arena.update(address, |page| page.take(units, placement)).flatten();
+        part.ok_or_else(|| io::Error::other(format!("{len} bytes of a huge page")))
     }
 
     fn give_back(&self) {
         let mut shared = Shared::lock();
-        let Some(at) = shared.iter().position(|page| page.holds(self)) else { return };
-        let page = &mut shared[at];
-        let first = (self.at.addr().get() - page.memory.base.addr().get() - page.start) / UNIT;
-        page.used &= !bits(first as u32, self.units);
-        let free = page.used == 0 && shared.iter().filter(|page| page.used == 0).count() * HUGE > SPARE_BYTES;
-        let gone = free.then(|| shared.swap_remove(at));
+        let Some(arena) = shared.get_mut(&self.placement) else { return };
+        let (address, first) = (self.at.addr().get() / HUGE * HUGE, self.at.addr().get() % HUGE / UNIT);
+        arena.update(address, |page| page.used &= !bits(first as u32, self.units));
+        let free = arena.spare_bytes() > SPARE_BYTES && arena.by_room.remove(&(u128::BITS, address));
+        let gone = free.then(|| arena.pages.remove(&address));
         // It is unmapped after the lock is let go.
         drop(shared);
         drop(gone);
@@ -179,28 +235,30 @@ unsafe impl Sync for Block {}
 impl Block {
     /// `len` zero bytes.
     pub fn zeroed(len: usize) -> io::Result<Block> {
-        if len < HUGE {
-            let mut block = Block::to_fill(len)?;
+        let mut block = Block::to_fill(len)?;
+        if let Memory::Shared(_) = block.memory {
             block.as_mut_sectors().fill(0);
-            return Ok(block);
         }
-        let wanted = len.next_multiple_of(4096);
-        let mapping = Mapping::new(wanted + HUGE)?;
-        let start = mapping.base.addr().get().next_multiple_of(HUGE) - mapping.base.addr().get();
-        // SAFETY: the range lies inside the mapping made above.
-        let at = unsafe { mapping.base.add(start) };
-        // SAFETY: as above. Advice may be refused: pages are then small.
-        unsafe { libc::madvise(at.as_ptr().cast(), wanted, libc::MADV_HUGEPAGE) };
-        Ok(Block { memory: Memory::Own { _mapping: mapping }, at, len })
+        Ok(block)
     }
 
     /// `len` bytes that are to be overwritten: what they are until then is of no use.
     pub fn to_fill(len: usize) -> io::Result<Block> {
-        if len >= HUGE {
-            return Block::zeroed(len);
+        Block::placed(len, Placement::default())
+    }
+
+    pub(crate) fn placed(len: usize, placement: Placement) -> io::Result<Block> {
+        if len > HUGE {
+            let (mapping, at) = Mapping::aligned(len.next_multiple_of(4096), placement)?;
+            return Ok(Block { memory: Memory::Own { _mapping: mapping }, at, len });
         }
-        let part = Part::new(len)?;
+        let part = Part::new(len, placement)?;
         Ok(Block { at: part.at, memory: Memory::Shared(part), len })
+    }
+
+    /// For the kernel to fill the block while no slice of it exists.
+    pub(crate) fn as_ptr(&self) -> *mut u8 {
+        self.at.as_ptr()
     }
 
     pub fn copy_of(bytes: &[u8]) -> io::Result<Block> {
@@ -278,7 +336,7 @@ mod tests {
             }));
         }
         drop(blocks);
-        let free = || Shared::lock().iter().filter(|page| page.used == 0).count();
+        let free = || Shared::lock()[&Placement::default()].pages.values().filter(|page| page.used == 0).count();
         assert!(free() * HUGE <= SPARE_BYTES, "{} huge pages are kept", free());
     }
 }

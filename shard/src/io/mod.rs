@@ -10,15 +10,19 @@ pub mod direct;
 mod fault;
 pub mod map;
 pub mod memory;
+pub(crate) mod numa;
 pub mod page;
 pub mod pool;
 pub mod reads;
+pub(crate) mod ring;
 pub(crate) mod room;
 pub mod spill;
 
+pub use numa::NumaNode;
 pub use page::PageBytes;
 pub use pool::{PagePool, PageRequest, Part};
 pub use reads::{ReadDone, ReadQueue, ReadRequest};
+pub use ring::ReadLimits;
 pub use spill::SpillSpace;
 
 /// How the bytes of a segment are held.

@@ -14,7 +14,7 @@ use crate::error::Error;
 use crate::io::direct::{DataFile, SECTOR};
 use crate::io::memory::{Block, mapped_len};
 use crate::io::room::{Room, RoomTaken};
-use crate::io::{PageBytes, ReadRequest};
+use crate::io::{PageBytes, ReadLimits, ReadRequest};
 use crate::rt::task::{Slice, Waker};
 use segfmt::checksum::verify_crc;
 use std::cmp::Reverse;
@@ -24,8 +24,10 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Longer pages are verified by the thread that has read them: a shard would take too long for one step.
+/// Longer pages are verified by a helper thread: a shard would take too long for one step.
 const VERIFIED_AT_ONCE: usize = 512 << 10;
+/// The most that a shard verifies when a read completes.
+const VERIFIED_ON_SHARD: usize = 64 << 10;
 
 /// What a page is of its column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,6 +65,11 @@ impl fmt::Display for PageRequest {
 impl PageRequest {
     fn key(&self) -> Key {
         (self.file.id(), self.offset, self.len)
+    }
+
+    fn is_verified_on_arrival(&self) -> bool {
+        // Binding takes several regions in one step.
+        self.len > VERIFIED_AT_ONCE || matches!(self.part, Part::Region(_))
     }
 
     fn verify(&self, page: &PageBytes) -> Result<(), Error> {
@@ -239,6 +246,7 @@ fn sectors(run: &[PageRequest]) -> Range<u64> {
 pub struct PagePool {
     state: Mutex<State>,
     room: Arc<Room>,
+    pub(crate) reads: ReadLimits,
     /// Also the clock: the age of an extent is how much has come since it was last used.
     bytes_read: AtomicU64,
 }
@@ -258,8 +266,8 @@ pub(crate) enum Arrival {
 }
 
 impl PagePool {
-    pub(crate) fn new(room: Arc<Room>) -> Arc<PagePool> {
-        Arc::new(PagePool { state: Mutex::default(), room, bytes_read: AtomicU64::new(0) })
+    pub(crate) fn new(room: Arc<Room>, reads: ReadLimits) -> Arc<PagePool> {
+        Arc::new(PagePool { state: Mutex::default(), room, reads, bytes_read: AtomicU64::new(0) })
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -378,7 +386,14 @@ impl PagePool {
         let Range { start, end } = reading.range;
         let request = ReadRequest { file: first.file.clone(), offset: start, len: (end - start) as usize };
         let pool = self.clone();
-        slice.reads().read(request, Box::new(move |outcome| pool.arrived(&reading, outcome)));
+        let verified: usize =
+            reading.run.iter().filter(|page| page.is_verified_on_arrival()).map(|page| page.len).sum();
+        let done = Box::new(move |outcome| pool.arrived(&reading, outcome));
+        if verified > VERIFIED_ON_SHARD {
+            slice.reads().read_with_slow_callback(request, done);
+        } else {
+            slice.reads().read(request, done);
+        }
     }
 
     fn arrived(&self, reading: &Reading, outcome: std::io::Result<Block>) {
@@ -447,8 +462,7 @@ fn arrived(block: &Arc<Block>, start: u64, request: &PageRequest) -> Result<Slot
         return Err(request.failed(end));
     }
     let page = PageBytes::in_block(block, from..from + request.len);
-    // Binding takes several regions in one step.
-    let verified = request.len > VERIFIED_AT_ONCE || matches!(request.part, Part::Region(_));
+    let verified = request.is_verified_on_arrival();
     if verified {
         request.verify(&page)?;
     }
@@ -510,7 +524,7 @@ mod tests {
         let (inbox, _receiver) = inbox();
         let reads = Later::default();
         let slice = Slice { shard: 0, until: Instant::now(), task: 0, inbox: &inbox, reads: &reads };
-        test(&PagePool::new(Room::new(None, limit as u64)), &requests, &reads, &slice);
+        test(&PagePool::new(Room::new(None, limit as u64), ReadLimits::default()), &requests, &reads, &slice);
     }
 
     fn is_here(pool: &Arc<PagePool>, page: &PageRequest, slice: &Slice<'_>) -> bool {

@@ -1,7 +1,8 @@
 //! Who reads: a queue that a shard hands requests to and that calls back when the bytes are there.
 
 use crate::io::direct::DataFile;
-use crate::io::memory::Block;
+use crate::io::memory::{Block, Placement};
+use crate::io::ring::{ReadLimits, read_blocking};
 use crate::rt::yield_to_edge;
 use std::sync::Arc;
 
@@ -24,23 +25,33 @@ pub trait ReadQueue {
     fn read(&self, request: ReadRequest, done: ReadDone);
     /// Has a thread do `work` that may wait.
     fn run(&self, work: Blocking);
+
+    /// Like `read`, for a `done` that takes too long to run on a shard.
+    fn read_with_slow_callback(&self, request: ReadRequest, done: ReadDone) {
+        self.read(request, done);
+    }
+
+    /// `None` unless it reads through io_uring.
+    fn ring_limits(&self) -> Option<ReadLimits> {
+        None
+    }
 }
 
-/// A few threads that read with `pread`: all reads of shards that are plain threads, the long ones of the others.
+/// A few threads that read with `pread`: all reads of shards that are plain threads. For the others they only verify long pages.
 #[derive(Clone, Debug)]
 pub(crate) struct PreadPool {
     queue: flume::Sender<Order>,
 }
 
 enum Order {
-    Read(ReadRequest, ReadDone),
+    Read(ReadRequest, Placement, ReadDone),
     Run(Blocking),
 }
 
 impl Order {
     fn carry_out(self) {
         match self {
-            Order::Read(request, done) => done(request.file.read(request.offset, request.len)),
+            Order::Read(request, placement, done) => done(read_blocking(request, placement, None)),
             Order::Run(work) => work(),
         }
     }
@@ -70,7 +81,9 @@ impl PreadPool {
 
 impl ReadQueue for PreadPool {
     fn read(&self, request: ReadRequest, done: ReadDone) {
-        if let Err(flume::SendError(Order::Read(_, done))) = self.queue.send(Order::Read(request, done)) {
+        if let Err(flume::SendError(Order::Read(.., done))) =
+            self.queue.send(Order::Read(request, Placement::local(), done))
+        {
             done(Err(std::io::Error::other("the read pool has stopped")));
         }
     }

@@ -1,4 +1,4 @@
-//! glommio executors: the same loop as plain threads, with reads by io_uring.
+//! glommio executors: the same loop as plain threads, with reads by io_uring. Each shard has a [`Ring`] for them.
 //!
 //! Traps that shape this file:
 //!
@@ -7,23 +7,23 @@
 //!   that those woke (a busy machine takes the core away for that long), it takes "preempted" for "nothing to run" and
 //!   sleeps. So the timer is set to [`NEVER`], and nothing else here ends up in the ring that it shares with wakers of
 //!   other threads: a shard that waits for reads does not wait for a waker, it reads a socket of its own, the [`Bell`].
-//! * Without that timer nobody looks at the reactor while scans run, so the loop takes a [`turn`] of it while reads are on
-//!   their way.
+//! * Without that timer nobody looks at the reactor while scans run, so the loop takes a [`turn`] of it while its tasks
+//!   are pending.
 //! * `shared_channel` panics outside glommio, so the inbox is a flume channel.
 
 use crate::io::reads::{Blocking, PreadPool};
-use crate::io::{ReadDone, ReadQueue, ReadRequest};
+use crate::io::ring::{ReadLimits, Ring};
+use crate::io::{self, ReadDone, ReadQueue, ReadRequest};
 use crate::rt::bell::Bell;
 use crate::rt::schedule::Scheduler;
 use crate::rt::threads::{accept, sleep};
 use crate::rt::{Seat, panic_text};
 use futures_lite::AsyncReadExt;
-use glommio::io::DmaFile;
 use glommio::net::UnixStream;
 use glommio::{LocalExecutorBuilder, Placement};
 use std::cell::{Cell, RefCell};
-use std::collections::HashMap;
-use std::os::fd::{FromRawFd, IntoRawFd};
+use std::io::Read;
+use std::os::fd::{AsFd, FromRawFd, IntoRawFd};
 use std::os::unix::net::UnixStream as StdUnixStream;
 use std::panic::AssertUnwindSafe;
 use std::rc::Rc;
@@ -37,13 +37,15 @@ const NEVER: Duration = Duration::from_secs(1 << 31);
 /// turn does not become a sleep.
 const TURN: Duration = Duration::from_micros(5);
 const SPIN: Duration = Duration::from_micros(20);
-/// What a shard that rests sleeps at once while reads are on their way: nothing else wakes it.
+/// What a shard that rests sleeps at once while glommio has pending tasks: nothing else wakes it.
 const NAP: Duration = Duration::from_micros(200);
+/// The least that glommio accepts. Segment reads do not use its buffers.
+const IO_MEMORY: usize = 64 << 10;
 
 pub(crate) fn spawn(
     seat: Seat,
     bell: (Arc<Bell>, StdUnixStream),
-    io_memory: usize,
+    limits: ReadLimits,
     readers: PreadPool,
 ) -> Result<std::thread::JoinHandle<()>, String> {
     let placement = seat.cpu.map_or(Placement::Unbound, Placement::Fixed);
@@ -51,9 +53,12 @@ pub(crate) fn spawn(
     let shard = seat.shard;
     let death = seat.death.clone();
     let (bell, heard) = bell;
+    let polled = heard.try_clone().map_err(|e| format!("no socket to wake a shard: {e}"))?;
+    polled.set_nonblocking(true).map_err(|e| format!("no socket to wake a shard: {e}"))?;
+    let ring = Ring::new(limits).map_err(|e| format!("io_uring cannot be set up: {e}"))?;
     let builder = LocalExecutorBuilder::new(placement)
         .name(&name)
-        .io_memory(io_memory)
+        .io_memory(IO_MEMORY)
         .ring_depth(128)
         .spin_before_park(SPIN)
         .preempt_timer(NEVER);
@@ -65,7 +70,8 @@ pub(crate) fn spawn(
                 Ok(executor) => executor.run(async move {
                     // SAFETY: the descriptor is open and `into_raw_fd` gave up its ownership: this is its only owner.
                     let heard = unsafe { UnixStream::from_raw_fd(heard.into_raw_fd()) };
-                    run(seat, bell, heard, readers).await;
+                    let reads = RingReads { ring: RefCell::new(ring), readers, in_flight: Rc::default() };
+                    run(seat, bell, heard, polled, reads).await;
                 }),
                 Err(e) => {
                     let _ = seat.ready.send(Err(format!("glommio does not start: {e}")));
@@ -78,13 +84,16 @@ pub(crate) fn spawn(
         .map_err(|e| format!("no thread for a shard: {e}"))
 }
 
-async fn run(seat: Seat, bell: Arc<Bell>, mut heard: UnixStream, readers: PreadPool) {
-    let reads = RingReads { readers, in_flight: Rc::default(), files: Rc::default() };
+/// `heard` and `polled` are the same socket, for waiting in the reactor and beside the ring.
+async fn run(seat: Seat, bell: Arc<Bell>, mut heard: UnixStream, mut polled: StdUnixStream, reads: RingReads) {
     let mut rung = [0; 64];
     // The starter may have given up waiting; then the stop message is on its way.
     let _ = seat.ready.send(Ok(seat.settle()));
     let mut scheduler = Scheduler::new(seat.shard, seat.metrics.clone(), seat.pace.clone());
     loop {
+        if !reads.ring.borrow().is_idle() {
+            reads.ring.borrow_mut().poll();
+        }
         while let Ok(message) = seat.receiver.try_recv() {
             if !accept(&mut scheduler, &seat, message) {
                 return;
@@ -92,6 +101,18 @@ async fn run(seat: Seat, bell: Arc<Bell>, mut heard: UnixStream, readers: PreadP
         }
         if scheduler.run_one(&seat.inbox, &reads) {
             if reads.in_flight.get() > 0 {
+                turn().await;
+            }
+        } else if !reads.ring.borrow().is_idle() {
+            let has_tasks = reads.in_flight.get() > 0;
+            let timeout = if has_tasks { Some(NAP) } else { scheduler.rest() };
+            bell.announce_sleep();
+            if seat.receiver.is_empty() && reads.ring.borrow_mut().wait(Some(polled.as_fd()), timeout) {
+                // Only empties the socket.
+                let _ = polled.read(&mut rung);
+            }
+            bell.awake();
+            if has_tasks {
                 turn().await;
             }
         } else if reads.in_flight.get() == 0 {
@@ -119,26 +140,25 @@ async fn turn() {
     glommio::timer::sleep(TURN).await;
 }
 
-/// Short reads go through this executor's ring. Open files are kept by path.
 struct RingReads {
+    ring: RefCell<Ring>,
     readers: PreadPool,
+    /// Pending glommio tasks.
     in_flight: Rc<Cell<usize>>,
-    files: Rc<RefCell<HashMap<u64, Rc<DmaFile>>>>,
 }
 
 impl ReadQueue for RingReads {
     fn read(&self, request: ReadRequest, done: ReadDone) {
-        if request.len > COPIED {
-            return self.readers.read(request, done);
-        }
-        let (in_flight, files) = (self.in_flight.clone(), self.files.clone());
-        in_flight.set(in_flight.get() + 1);
-        glommio::spawn_local(async move {
-            let outcome = read(&files, &request).await;
-            in_flight.set(in_flight.get() - 1);
-            done(outcome);
-        })
-        .detach();
+        self.ring.borrow_mut().push(request, io::memory::Placement::local(), done);
+    }
+
+    fn read_with_slow_callback(&self, request: ReadRequest, done: ReadDone) {
+        let readers = self.readers.clone();
+        self.read(request, Box::new(move |outcome| readers.run(Box::new(move || done(outcome)))));
+    }
+
+    fn ring_limits(&self) -> Option<ReadLimits> {
+        Some(self.ring.borrow().limits())
     }
 
     fn run(&self, work: Blocking) {
@@ -150,43 +170,4 @@ impl ReadQueue for RingReads {
         })
         .detach();
     }
-}
-
-/// The most that is copied out of the ring's buffers and verified on the shard: more would keep it from its other work, so that a
-/// thread reads it where it is to be.
-const COPIED: usize = 64 << 10;
-
-async fn read(
-    files: &RefCell<HashMap<u64, Rc<DmaFile>>>,
-    request: &ReadRequest,
-) -> std::io::Result<crate::io::memory::Block> {
-    if !request.file.direct() {
-        // No O_DIRECT on this file system (tmpfs): a buffered read does not wait for a device.
-        return request.file.read(request.offset, request.len);
-    }
-    let known = files.borrow().get(&request.file.id()).cloned();
-    let file = match known {
-        Some(file) => file,
-        None => {
-            let file = Rc::new(DmaFile::open(request.file.path()).await.map_err(into_io)?);
-            let mut files = files.borrow_mut();
-            if files.len() >= 1024 {
-                files.clear();
-            }
-            files.insert(request.file.id(), file.clone());
-            file
-        }
-    };
-    let result = file.read_at(request.offset, request.len).await.map_err(into_io)?;
-    if result.len() < request.len {
-        return Err(std::io::Error::new(
-            std::io::ErrorKind::UnexpectedEof,
-            format!("{} bytes are there, {} expected", result.len(), request.len),
-        ));
-    }
-    crate::io::memory::Block::copy_of(&result[..request.len])
-}
-
-fn into_io(e: glommio::GlommioError<()>) -> std::io::Error {
-    std::io::Error::other(e.to_string())
 }

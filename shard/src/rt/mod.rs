@@ -17,14 +17,17 @@ pub mod metrics;
 pub(crate) mod offload;
 mod pace;
 mod probe;
+mod read_rate;
 mod schedule;
 pub mod task;
 mod threads;
+mod tuning;
 
 use crate::error::{Error, Result};
-use crate::io::PagePool;
+use crate::io::numa::Balancer;
 use crate::io::reads::PreadPool;
 use crate::io::room::Room;
+use crate::io::{NumaNode, PagePool};
 use crate::source::SegmentHandle;
 use affinity::Berth;
 use bell::Bell;
@@ -39,6 +42,7 @@ use std::time::{Duration, Instant};
 use task::{Class, Work};
 
 pub use affinity::{run_on, usable_cpus, yield_to_edge};
+pub use tuning::Tuning;
 
 /// Which executor runs the shards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -141,6 +145,9 @@ impl fmt::Debug for Inbox {
 pub(crate) struct Seat {
     pub shard: usize,
     pub cpu: Option<usize>,
+    /// Where it may run if it is not pinned; empty for anywhere.
+    pub cpus: Vec<usize>,
+    pub node: Option<NumaNode>,
     pub nice: Option<i32>,
     pub inbox: Inbox,
     pub receiver: flume::Receiver<Message>,
@@ -157,6 +164,12 @@ impl Seat {
     /// Affinity and priority of the calling thread.
     fn settle(&self) -> Vec<String> {
         let mut complaints = Vec::new();
+        NumaNode::set_current(self.node);
+        if !self.cpus.is_empty()
+            && let Err(e) = run_on(&self.cpus)
+        {
+            complaints.push(format!("shard {} cannot be limited to CPUs {:?}: {e}", self.shard, self.cpus));
+        }
         match self.cpu.map(|cpu| (cpu, run_on(&[cpu]))) {
             Some((_, Ok(()))) => {}
             Some((cpu, Err(e))) => complaints.push(format!("shard {} cannot be pinned to CPU {cpu}: {e}", self.shard)),
@@ -209,6 +222,8 @@ pub(crate) struct Inner {
     running: Running,
     pub registry: Arc<Registry>,
     pub pool: Arc<PagePool>,
+    pub tuning: Tuning,
+    pub numa: Arc<Balancer>,
     pub caller_time: Duration,
     pub callers: Arc<Callers>,
     pub host_name: Arc<str>,
@@ -232,6 +247,14 @@ impl fmt::Debug for Shards {
 impl Shards {
     /// Probes the machine, starts the shards and waits until each of them runs.
     pub fn start(options: ShardOptions, registry: Arc<Registry>) -> Result<Shards> {
+        Shards::start_tuned(options, Tuning::default(), registry)
+    }
+
+    /// [`Shards::start`] with the settings of a hardware profile.
+    pub fn start_tuned(options: ShardOptions, tuning: Tuning, registry: Arc<Registry>) -> Result<Shards> {
+        if !(1..=1024).contains(&tuning.reads.queue_depth) || !(4096..=1 << 30).contains(&tuning.reads.request_bytes) {
+            return Err(Error::Start("the queue depth must be 1 to 1024, and the read size 4 KiB to 1 GiB".to_owned()));
+        }
         let count = options.shards.max(1);
         let (wanted, forced_by) = match std::env::var("GAMAY_EXECUTOR").as_deref() {
             Ok("threads") => (Executor::Threads, " (GAMAY_EXECUTOR)"),
@@ -248,20 +271,20 @@ impl Shards {
         let running = match wanted {
             Executor::Threads => start_threads(
                 &options,
+                &tuning,
                 &pace,
                 count,
                 format!("executor: threads{forced_by}, {count} shards; cold reads go through a pread pool"),
             )?,
             Executor::Glommio | Executor::Auto => {
-                match probe::glommio(count)
-                    .and_then(|io_memory| start_glommio(&options, &pace, count, io_memory, forced_by))
-                {
+                match probe::glommio(count).and_then(|()| start_glommio(&options, &tuning, &pace, count, forced_by)) {
                     Ok(running) => running,
                     Err(why) if wanted == Executor::Glommio => {
                         return Err(Error::Start(format!("glommio was asked for, but {why}")));
                     }
                     Err(why) => start_threads(
                         &options,
+                        &tuning,
                         &pace,
                         count,
                         format!(
@@ -278,7 +301,9 @@ impl Shards {
                 dictionary_bytes: options.resident_bytes.map_or(DICTIONARY_BYTES, |resident| resident / 8),
                 running,
                 registry,
-                pool: PagePool::new(Room::new(options.resident_bytes, options.pool_bytes)),
+                pool: PagePool::new(Room::new(options.resident_bytes, options.pool_bytes), tuning.reads),
+                numa: Balancer::new(&tuning.shard_nodes),
+                tuning,
                 caller_time: options.caller_time,
                 callers,
                 cpus: (0..count).map(|shard| cpu_of(&options, shard)).collect(),
@@ -360,6 +385,15 @@ impl Shards {
         self.inner.next.fetch_add(1, Ordering::Relaxed) % self.count()
     }
 
+    /// The next shard whose NUMA node holds one of `segments`, if there is one.
+    pub(crate) fn next_shard_near<'a>(&self, segments: impl Iterator<Item = &'a SegmentHandle> + Clone) -> usize {
+        let nodes = &self.inner.tuning.shard_nodes;
+        let is_near = |shard: &usize| {
+            segments.clone().any(|segment| segment.numa_node().is_none_or(|node| Some(&node) == nodes.get(*shard)))
+        };
+        nodes.iter().map(|_| self.next_shard()).find(is_near).unwrap_or_else(|| self.next_shard())
+    }
+
     /// The shard that has the CPU of the calling thread. It gets none of a query that the thread works on: it would wait for the
     /// thread while another CPU sleeps.
     pub(crate) fn shard_here(&self) -> Option<usize> {
@@ -402,7 +436,7 @@ fn cpu_of(options: &ShardOptions, shard: usize) -> Option<usize> {
 }
 
 /// `bells`: one a shard for an executor that sleeps in its reactor, none for one that sleeps in the channel.
-fn ends(options: &ShardOptions, pace: &Arc<Pace>, count: usize, bells: &[Arc<Bell>]) -> Ends {
+fn ends(options: &ShardOptions, tuning: &Tuning, pace: &Arc<Pace>, count: usize, bells: &[Arc<Bell>]) -> Ends {
     let (ready, readies) = flume::unbounded();
     let nice = niceness(options);
     let death = options.on_shard_death.clone().unwrap_or_else(|| Arc::new(default_death));
@@ -417,6 +451,8 @@ fn ends(options: &ShardOptions, pace: &Arc<Pace>, count: usize, bells: &[Arc<Bel
         seats.push(Seat {
             shard,
             cpu,
+            cpus: tuning.cpus.clone(),
+            node: tuning.shard_nodes.get(shard).copied(),
             nice,
             inbox,
             receiver,
@@ -444,13 +480,19 @@ fn await_ready(readies: &flume::Receiver<Ready>, count: usize) -> Result<Vec<Str
 }
 
 /// Threads for reads that take long, as many as a fast disk wants at once.
-fn readers(options: &ShardOptions, shards: usize) -> Result<PreadPool, String> {
-    PreadPool::start((shards * 4).clamp(8, 32), niceness(options))
+fn readers(options: &ShardOptions, tuning: &Tuning, shards: usize) -> Result<PreadPool, String> {
+    PreadPool::start((shards * 4).clamp(8, 32).min(shards * tuning.reads.queue_depth), niceness(options))
 }
 
-fn start_threads(options: &ShardOptions, pace: &Arc<Pace>, count: usize, line: String) -> Result<Running> {
-    let Ends { seats, inboxes, metrics, readies } = ends(options, pace, count, &[]);
-    let reads = readers(options, count).map_err(Error::Start)?;
+fn start_threads(
+    options: &ShardOptions,
+    tuning: &Tuning,
+    pace: &Arc<Pace>,
+    count: usize,
+    line: String,
+) -> Result<Running> {
+    let Ends { seats, inboxes, metrics, readies } = ends(options, tuning, pace, count, &[]);
+    let reads = readers(options, tuning, count).map_err(Error::Start)?;
     let mut running = Running { inboxes, metrics, joins: Vec::new(), report: vec![line], executor: Executor::Threads };
     for seat in seats {
         running.joins.push(
@@ -464,9 +506,9 @@ fn start_threads(options: &ShardOptions, pace: &Arc<Pace>, count: usize, line: S
 
 fn start_glommio(
     options: &ShardOptions,
+    tuning: &Tuning,
     pace: &Arc<Pace>,
     count: usize,
-    io_memory: usize,
     forced_by: &str,
 ) -> Result<Running, String> {
     let (bells, heard): (Vec<_>, Vec<_>) = (0..count)
@@ -475,13 +517,16 @@ fn start_glommio(
         .map_err(|e| format!("no socket to wake a shard: {e}"))?
         .into_iter()
         .unzip();
-    let Ends { seats, inboxes, metrics, readies } = ends(options, pace, count, &bells);
-    let readers = readers(options, count)?;
-    let line =
-        format!("executor: glommio{forced_by}, {count} shards, {} KiB of registered buffers each", io_memory / 1024);
+    let Ends { seats, inboxes, metrics, readies } = ends(options, tuning, pace, count, &bells);
+    let readers = readers(options, tuning, count)?;
+    let line = format!(
+        "executor: glommio{forced_by}, {count} shards, each with up to {} io_uring reads of {} KiB in flight",
+        tuning.reads.queue_depth,
+        tuning.reads.request_bytes / 1024
+    );
     let mut running = Running { inboxes, metrics, joins: Vec::new(), report: vec![line], executor: Executor::Glommio };
     for (seat, bell) in seats.into_iter().zip(bells.into_iter().zip(heard)) {
-        running.joins.push(glommio::spawn(seat, bell, io_memory, readers.clone())?);
+        running.joins.push(glommio::spawn(seat, bell, tuning.reads, readers.clone())?);
     }
     let complaints = await_ready(&readies, count)?;
     running.report.extend(complaints);

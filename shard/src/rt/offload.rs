@@ -2,7 +2,9 @@
 //!
 //! A proxy stays on the shard to pass on wake-ups. The thread inherits the shard's CPUs and priority.
 
+use crate::io::memory::Placement;
 use crate::io::reads::{Blocking, ReadDone, ReadQueue, ReadRequest};
+use crate::io::ring::{ReadLimits, read_blocking};
 use crate::rt::task::{Progress, SLICE_MAX, Slice, Work};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Instant;
@@ -25,10 +27,11 @@ impl Work for Offloaded {
     fn run(&mut self, slice: &Slice<'_>) -> Progress {
         if let Some((mut work, woken)) = self.unstarted.take() {
             let (shard, task, inbox, proxy) = (slice.shard, slice.task, slice.inbox.clone(), slice.waker());
+            let reads = BlockingReads(Placement::local(), slice.reads.ring_limits());
             let run = move || {
                 while !woken.is_disconnected() {
                     let until = Instant::now() + SLICE_MAX;
-                    match work.run(&Slice { shard, until, task, inbox: &inbox, reads: &BlockingReads }) {
+                    match work.run(&Slice { shard, until, task, inbox: &inbox, reads: &reads }) {
                         Progress::Again => {}
                         Progress::Waiting if woken.recv().is_ok() => {}
                         Progress::Waiting | Progress::Done => return,
@@ -56,11 +59,11 @@ impl Work for Offloaded {
     }
 }
 
-struct BlockingReads;
+struct BlockingReads(Placement, Option<ReadLimits>);
 
 impl ReadQueue for BlockingReads {
     fn read(&self, request: ReadRequest, done: ReadDone) {
-        done(request.file.read(request.offset, request.len));
+        done(read_blocking(request, self.0, self.1));
     }
 
     fn run(&self, work: Blocking) {

@@ -4,12 +4,15 @@ use super::stored::{Store, StoredColumn};
 use super::{ColumnHandle, ColumnKind, RowSource, StarTreeSource, Validity};
 use crate::error::{Error, Result};
 use crate::io::direct::DataFile;
-use crate::io::map::FileMap;
+use crate::io::map::{FileMap, MapAdvice};
+use crate::io::memory::Placement;
+use crate::io::numa::Assignment;
 use crate::io::pool::PagePool;
+use crate::io::ring::read_blocking;
 use crate::io::room::RoomTaken;
-use crate::io::{Advice, Residency};
+use crate::io::{Advice, NumaNode, ReadRequest, Residency};
 use crate::memory;
-use crate::rt::Shards;
+use crate::rt::{Executor, Shards};
 use segfmt::checksum::verify_crc;
 use segfmt::{Page, Segment};
 use shard_plan::Type;
@@ -41,6 +44,7 @@ enum Held {
     Nothing,
     Resident {
         _room: RoomTaken,
+        numa: Option<Assignment>,
     },
     Streamed(Arc<DataFile>, Arc<PagePool>),
     /// The valid rows of another handle.
@@ -73,10 +77,10 @@ impl SegmentHandle {
         let inner = &shards.inner;
         let (store, held) = match residency {
             Residency::Streamed => stream(&file, &inner.pool),
-            Residency::Mapped(advice) => (map(path, advice, &segment, &name)?, Held::Nothing),
+            Residency::Mapped(advice) => (map(path, advice, inner.tuning.advice, &segment, &name)?, Held::Nothing),
             Residency::Resident | Residency::Auto => {
                 match inner.pool.make_room(file.len(), matches!(residency, Residency::Resident)) {
-                    Some(room) => (load(&file, &segment, &name)?, Held::Resident { _room: room }),
+                    Some(room) => load(&file, &segment, &name, room, shards)?,
                     None => stream(&file, &inner.pool),
                 }
             }
@@ -124,6 +128,15 @@ impl SegmentHandle {
 
     pub(crate) fn first_row(&self) -> u32 {
         self.first_row.unwrap_or(0)
+    }
+
+    /// The node whose memory holds a resident segment.
+    pub(crate) fn numa_node(&self) -> Option<NumaNode> {
+        match &self.held {
+            Held::View(whole, _) => whole.numa_node(),
+            Held::Resident { numa, .. } => numa.as_ref().map(|numa| numa.node),
+            _ => None,
+        }
     }
 
     pub(crate) fn is_consuming(&self) -> bool {
@@ -206,24 +219,30 @@ fn stream(file: &Arc<DataFile>, pool: &Arc<PagePool>) -> (Store, Held) {
     (Store::Disk(file.clone(), pool.clone()), Held::Streamed(file.clone(), pool.clone()))
 }
 
-fn load(file: &DataFile, segment: &Segment, name: &Arc<str>) -> Result<Store> {
-    let block = file.read(0, file.len() as usize).map_err(|e| Error::Io {
+fn load(
+    file: &Arc<DataFile>,
+    segment: &Segment,
+    name: &Arc<str>,
+    room: RoomTaken,
+    shards: &Shards,
+) -> Result<(Store, Held)> {
+    let (tuning, numa) = (&shards.inner.tuning, shards.inner.numa.assign(file.len()));
+    let placement = Placement { node: numa.as_ref().map(|numa| numa.node), small_pages: tuning.small_pages };
+    let request = ReadRequest { file: file.clone(), offset: 0, len: file.len() as usize };
+    let ring = (shards.executor() == Executor::Glommio).then_some(tuning.reads);
+    let block = read_blocking(request, placement, ring).map_err(|e| Error::Io {
         file: name.clone(),
         what: "cannot read".into(),
         offset: 0,
         source: Arc::new(e),
     })?;
     verify(block.as_slice(), segment, name)?;
-    Ok(Store::Memory(Arc::new(block)))
+    Ok((Store::Memory(Arc::new(block)), Held::Resident { _room: room, numa }))
 }
 
-fn map(path: &Path, advice: Advice, segment: &Segment, name: &Arc<str>) -> Result<Store> {
-    let map = FileMap::open(path, advice).map_err(|e| Error::Io {
-        file: name.clone(),
-        what: "cannot map".into(),
-        offset: 0,
-        source: Arc::new(e),
-    })?;
+fn map(path: &Path, advice: Advice, regions: MapAdvice, segment: &Segment, name: &Arc<str>) -> Result<Store> {
+    let failed = |e| Error::Io { file: name.clone(), what: "cannot map".into(), offset: 0, source: Arc::new(e) };
+    let mut map = FileMap::open_with(path, regions).map_err(failed)?;
     if (map.as_slice().len() as u64) < segment.file_len() {
         return Err(Error::Io {
             file: name.clone(),
@@ -237,6 +256,8 @@ fn map(path: &Path, advice: Advice, segment: &Segment, name: &Arc<str>) -> Resul
     }
     // Verifying touches every page, which is what populates the mapping: on this bulk thread, not on a shard.
     verify(map.as_slice(), segment, name)?;
+    // Only now, because random advice would make the verification read page by page.
+    map.advise_regions(segment, advice, regions).map_err(failed)?;
     Ok(Store::Map(Arc::new(map)))
 }
 

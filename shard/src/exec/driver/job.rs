@@ -498,7 +498,8 @@ impl Shards {
         };
         let begins_here = !offloaded && !inner.caller_time.is_zero() && job.never_waits();
         let here = if begins_here { self.shard_here() } else { None };
-        let first = here.unwrap_or_else(|| self.next_shard());
+        let segments = left.iter().map(|number| &*job.request.snapshot.segments[*number as usize]);
+        let first = here.unwrap_or_else(|| self.next_shard_near(segments));
         let mut worker = Box::new(Worker::new(job.clone(), 0, shards)?);
         let mut enlisted = false;
         if begins_here {

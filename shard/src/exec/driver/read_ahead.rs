@@ -3,14 +3,10 @@
 
 use crate::exec::column::bound_column::BoundColumn;
 use crate::exec::driver::bind::OutputColumns;
+use crate::io::ReadLimits;
 use crate::rt::task::Slice;
 use crate::source::StoredColumn;
 use std::sync::{Arc, Mutex};
-
-/// The longest read: from here on a disk is no faster, and its pages have to wait for each other.
-const READ_BYTES: u64 = 1 << 20;
-/// Bytes that are on their way, or wait to be scanned, at the most.
-const AHEAD_BYTES: u64 = 16 << 20;
 
 /// A column of the plan that the scan of a segment reads.
 #[derive(Debug)]
@@ -49,12 +45,12 @@ impl ReadAhead {
         let of_output = output.iter().map(|column| (*column, false));
         let of_filter = filter.iter().filter(|column| !output.contains(column)).map(|column| (*column, true));
         let mut readers = Vec::new();
-        let mut limit = 0;
+        let (mut limit, mut reads) = (0, ReadLimits::default());
         for (column, of_filter) in of_output.chain(of_filter) {
             if let Some(stored) = columns[column].stored()
                 && let Some(pool) = stored.pool()
             {
-                limit = pool.limit();
+                (limit, reads) = (pool.limit(), pool.reads);
                 readers.push(Reader { stored: stored.clone(), of_filter });
             }
         }
@@ -65,8 +61,9 @@ impl ReadAhead {
         Some(ReadAhead {
             next: Mutex::new(vec![0; readers.len()]),
             // Two workers scan a segment each; every column has one read that is being scanned, and others that wait.
-            read_bytes: (limit / 8 / readers.len() as u64).min(READ_BYTES),
-            ahead_bytes: (limit / 4).min(AHEAD_BYTES),
+            read_bytes: (limit / 8 / readers.len() as u64).min(reads.request_bytes as u64),
+            // Half of the queue is left to the next segment and to other queries.
+            ahead_bytes: (limit / 4).min((reads.request_bytes * reads.queue_depth.div_ceil(2)) as u64),
             block_bytes: (bytes / blocks.len() as u64).max(1),
             early: *early,
             since,

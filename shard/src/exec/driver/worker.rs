@@ -19,6 +19,7 @@ use crate::exec::query::errand::Leaving;
 use crate::exec::query::output::BoundOutput;
 use crate::exec::query::request::LeafStats;
 use crate::exec::star_tree::tree_scan::{TreeScan, TreeStep};
+use crate::io::NumaNode;
 use crate::lock;
 use crate::memory;
 use crate::memory::step::StepLimit;
@@ -99,6 +100,8 @@ pub(crate) struct Worker {
     binding: Option<(usize, Box<Binder>)>,
     /// All segments are bound before a block is taken.
     bind_first: bool,
+    /// Segments on the shard's NUMA node may have blocks left. An ordered LIMIT keeps its own order.
+    local_first: bool,
     /// Segments that are known to be finished, or to come too late.
     done: Vec<bool>,
     pub(super) sink: Sink,
@@ -139,6 +142,7 @@ impl Worker {
             current: if job.best_first.is_some() { 0 } else { segments * number / workers.max(1) },
             binding: None,
             bind_first: false,
+            local_first: job.best_first.is_none(),
             done: vec![false; segments],
             sink,
             selection: Selection::default(),
@@ -515,6 +519,17 @@ impl Worker {
 
     /// Takes a block, or a segment to bind. `binding` is set when another worker binds one.
     fn take(&mut self, binding: &mut bool, may_bind: bool) -> Result<Taken> {
+        if let Some(node) = NumaNode::current().filter(|_| self.local_first) {
+            match self.take_on(Some(node), binding, may_bind)? {
+                Taken::Nothing => self.local_first = *binding || !may_bind,
+                taken => return Ok(taken),
+            }
+        }
+        self.take_on(None, binding, may_bind)
+    }
+
+    /// With a `node`, skips the segments in the memory of other nodes.
+    fn take_on(&mut self, node: Option<NumaNode>, binding: &mut bool, may_bind: bool) -> Result<Taken> {
         let segments = self.job.segments.all();
         let n = segments.len();
         for step in 0..n {
@@ -523,6 +538,10 @@ impl Worker {
                 continue;
             }
             let shared = &segments[at];
+            let home = || self.job.request.snapshot.segments[shared.number].numa_node();
+            if node.is_some_and(|node| home().is_some_and(|home| home != node)) {
+                continue;
+            }
             let mut slot = lock(&shared.slot);
             match &*slot {
                 Slot::New if self.is_late(shared.number)? => self.done[at] = true,
