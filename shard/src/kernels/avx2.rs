@@ -1,8 +1,8 @@
 //! Steps of a packed group in 256-bit registers, and the rows of groups that pass a test of each value.
 
+use super::any_row;
 use super::avx512::{groups, steps};
 use super::prefetch;
-use super::range::any_row;
 use super::{GROUP_WORDS, avx512::Group};
 use std::arch::x86_64::*;
 

@@ -1,5 +1,6 @@
 //! Steps of a packed group in 512-bit registers: a word of the layout is one register, and a comparison is a row mask.
 
+pub(super) use super::steps;
 use std::arch::x86_64::*;
 
 /// A group of `W`-bit values: `W` words.
@@ -9,17 +10,6 @@ pub(super) type Group<const W: usize> = [[u8; 64]; W];
 pub(super) fn groups<const W: usize>(bytes: &[u8]) -> &[Group<W>] {
     bytes.as_chunks::<64>().0.as_chunks::<W>().0
 }
-
-/// Runs a statement with a constant for each number given: shifts by constants are known when the code is made.
-macro_rules! steps {
-    ($S:ident in 8 => $body:expr) => { steps!(@ $S, $body, 0 1 2 3 4 5 6 7) };
-    ($S:ident in 16 => $body:expr) => { steps!(@ $S, $body, 0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15) };
-    ($S:ident in 32 => $body:expr) => {
-        steps!(@ $S, $body, 0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30 31)
-    };
-    (@ $S:ident, $body:expr, $($n:literal)*) => { $({ const $S: usize = $n; $body; })* };
-}
-pub(super) use steps;
 
 #[inline]
 #[target_feature(enable = "avx512f,avx512bw")]

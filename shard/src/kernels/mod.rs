@@ -13,6 +13,7 @@ pub mod changes;
 pub mod floats;
 pub mod gather;
 pub mod lookup;
+mod portable;
 pub mod prefetch;
 pub mod range;
 pub mod repeats;
@@ -53,7 +54,7 @@ fn choose() -> Choice {
         None if asked.is_empty() => (best, "the best that this CPU has".to_owned()),
         None => (best, format!("GAMAY_SIMD={asked:?} is not avx512, avx2 or portable")),
     };
-    let cost = if simd == Simd::Portable { "; scans are 2 to 8 times slower than with AVX2" } else { "" };
+    let cost = if simd == Simd::Portable { "; SSE2 or NEON, 2 to 8 times slower than AVX2" } else { "" };
     Choice { simd, why: format!("{} ({why}){cost}", simd.option()) }
 }
 
@@ -64,6 +65,7 @@ static BEST: LazyLock<Simd> = LazyLock::new(|| {
     #[cfg(target_arch = "x86_64")]
     {
         let avx2 = is_x86_feature_detected!("avx2")
+            && is_x86_feature_detected!("fma")
             && is_x86_feature_detected!("bmi1")
             && is_x86_feature_detected!("bmi2")
             && is_x86_feature_detected!("popcnt");
@@ -167,6 +169,23 @@ macro_rules! by_width {
     (@call $f:ident, $w:literal, $rows:literal, ($($arg:expr),*)) => { $f::<$w, $rows>($($arg),*) };
 }
 pub(crate) use by_width;
+
+/// Runs a statement with a constant for each number given: shifts by constants are known when the code is made.
+macro_rules! steps {
+    ($S:ident in 8 => $body:expr) => { steps!(@ $S, $body, 0 1 2 3 4 5 6 7) };
+    ($S:ident in 16 => $body:expr) => { steps!(@ $S, $body, 0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15) };
+    ($S:ident in 32 => $body:expr) => {
+        steps!(@ $S, $body, 0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30 31)
+    };
+    (@ $S:ident, $body:expr, $($n:literal)*) => { $({ const $S: usize = $n; $body; })* };
+}
+pub(crate) use steps;
+
+/// Whether any row is wanted. (A comparison with zeros becomes a call.)
+#[inline(always)]
+fn any_row(words: &[u64; GROUP_WORDS]) -> bool {
+    words.iter().fold(0, |any, word| any | word) != 0
+}
 
 /// The bytes of one group of a packed vector must be there in full: kernels read whole words.
 #[inline]

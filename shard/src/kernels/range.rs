@@ -1,9 +1,9 @@
 //! Which values of a group lie in `lo..=hi`, as a bit mask, compared in the narrowest lane.
 
 use super::unpack::unpack;
-use super::{GROUP, GROUP_WORDS, Simd, check_group};
+use super::{GROUP, GROUP_WORDS, Simd, any_row, check_group, portable};
 #[cfg(target_arch = "x86_64")]
-use super::{avx2, by_width, set};
+use super::{avx2, by_width, portable::avx2::range_avx2, set};
 use segfmt::Form;
 
 /// Bits of the rows whose value is in `lo..=hi`, of 1 to 32 bits; bounds past them are cut.
@@ -35,14 +35,17 @@ pub fn keep(simd: Simd, form: Form, groups: &[u8], (lo, hi): (u32, u32), negated
                     let ids = (2u16 << span).wrapping_sub(1) << lo;
                     set::keep_nibbles(form, groups, ids ^ flip as u16, mask);
                 }
-                (false, 5..=8) => by_width!(8, form, keep_avx2_8(groups, lo as u8, span as u8, flip, mask)),
-                (false, 9..=16) => by_width!(16, form, keep_avx2_16(groups, lo as u16, span as u16, flip, mask)),
+                (false, 5..=8 | 16 | 32) => {
+                    by_width!(@ form, range_avx2(groups, lo, span, flip, mask); 5 6 7 8 16 32)
+                }
+                (false, 9..16) => by_width!(16, form, keep_avx2_16(groups, lo as u16, span as u16, flip, mask)),
                 (false, _) => by_width!(32, form, keep_avx2_32(groups, lo, span, flip, mask)),
             }
         }
         return;
     }
-    keep_portable(simd, form, groups, mask, |v| (v.wrapping_sub(lo) <= span) != negated);
+    let _ = simd;
+    portable::keep(form, groups, portable::Test::Range { lo, span }, flip, mask);
 }
 
 /// Keeps the rows whose value passes.
@@ -57,23 +60,6 @@ pub(super) fn keep_portable(simd: Simd, form: Form, groups: &[u8], mask: &mut [u
             }
         }
     }
-}
-
-/// Whether any row is wanted. (A comparison with zeros becomes a call.)
-#[inline(always)]
-pub(super) fn any_row(words: &[u64; GROUP_WORDS]) -> bool {
-    words.iter().fold(0, |any, word| any | word) != 0
-}
-
-#[cfg(target_arch = "x86_64")]
-#[target_feature(enable = "avx2")]
-fn keep_avx2_8<const W: usize>(groups: &[u8], lo: u8, span: u8, flip: u64, mask: &mut [u64]) {
-    use std::arch::x86_64::*;
-    let (lo, span) = (_mm256_set1_epi8(lo as i8), _mm256_set1_epi8(span as i8));
-    avx2::keep8::<W>(groups, flip, mask, |v| {
-        let above = _mm256_sub_epi8(v, lo);
-        _mm256_cmpeq_epi8(_mm256_min_epu8(above, span), above)
-    });
 }
 
 #[cfg(target_arch = "x86_64")]

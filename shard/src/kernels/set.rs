@@ -5,7 +5,7 @@
 
 #[cfg(target_arch = "x86_64")]
 use super::{GROUP, avx2, by_width, prefetch, unpack::unpack};
-use super::{GROUP_WORDS, Simd, check_group};
+use super::{GROUP_WORDS, Simd, check_group, portable};
 use segfmt::Form;
 
 /// So many ids are compared one by one.
@@ -38,7 +38,6 @@ impl IdSet {
     }
 
     /// The members up to `max`, which are all that a page packed by fewer bits may hold. `None` where there is none, too.
-    #[cfg(target_arch = "x86_64")]
     fn few_within(&self, max: u32) -> Option<[u32; FEW]> {
         let few = self.few?;
         let least = few.into_iter().find(|id| *id <= max)?;
@@ -164,7 +163,10 @@ pub fn keep(simd: Simd, form: Form, groups: &[u8], ids: &IdSet, mask: &mut [u64]
         }
         return;
     }
-    super::range::keep_portable(simd, form, groups, mask, |id| ids.contains(id));
+    match ids.few_within(u32::MAX >> (32 - u32::from(form.width()))) {
+        Some(few) => portable::keep(form, groups, portable::Test::AnyOf(few), 0, mask),
+        None => super::range::keep_portable(simd, form, groups, mask, |id| ids.contains(id)),
+    }
 }
 
 #[cfg(target_arch = "x86_64")]
@@ -181,7 +183,7 @@ fn keep8<const W: usize>(groups: &[u8], table: &[u8; 32], mask: &mut [u64]) {
     let (low, high) = (_mm512_broadcast_i32x4(low), _mm512_broadcast_i32x4(high));
     let bits = _mm512_set1_epi64(0x8040_2010_0804_0201_u64 as i64);
     for (group, words) in avx512::groups::<W>(groups).iter().zip(mask.as_chunks_mut::<GROUP_WORDS>().0) {
-        if super::range::any_row(words) {
+        if super::any_row(words) {
             steps!(S in 8 => {
                 let v = avx512::step8::<W, S>(group);
                 let index = _mm512_and_si512(_mm512_srli_epi16::<3>(v), _mm512_set1_epi8(15));
@@ -205,7 +207,7 @@ fn keep_gathered(form: Form, groups: &[u8], ids: &IdSet, mask: &mut [u64]) {
     let mut values = [0u32; GROUP];
     let words = mask.as_chunks_mut::<GROUP_WORDS>().0;
     for (group, words) in groups.chunks_exact(usize::from(form.width()) * 64).zip(words) {
-        if !super::range::any_row(words) {
+        if !super::any_row(words) {
             continue;
         }
         unpack(Simd::Avx512, form, group, &mut values);
@@ -312,7 +314,7 @@ fn keep_gathered_avx2(form: Form, groups: &[u8], ids: &IdSet, mask: &mut [u64]) 
     let mut values = [0u32; GROUP];
     let words = mask.as_chunks_mut::<GROUP_WORDS>().0;
     for (group, words) in groups.chunks_exact(usize::from(form.width()) * 64).zip(words) {
-        if !super::range::any_row(words) {
+        if !super::any_row(words) {
             continue;
         }
         prefetch::behind(form.width().into(), group);

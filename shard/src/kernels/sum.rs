@@ -1,9 +1,8 @@
 //! Sum of the values of a group under a row mask, in the lanes they are packed in.
 
+use super::{GROUP_WORDS, Simd, check_group, portable};
 #[cfg(target_arch = "x86_64")]
-use super::by_width;
-use super::unpack::unpack;
-use super::{GROUP, GROUP_WORDS, Simd, check_group};
+use super::{by_width, portable::avx2::sum_avx2};
 use segfmt::Form;
 
 /// Sum of the values whose bit is set. They have 1 to 32 bits: the sum fits 41.
@@ -26,14 +25,14 @@ pub fn masked_sum(simd: Simd, form: Form, group: &[u8], mask: &[u64; GROUP_WORDS
         return unsafe {
             match form.width() {
                 1..=8 => by_width!(8, form, sum8(group, mask)),
-                9..=16 => by_width!(16, form, sum16(group, mask)),
+                9..=16 => by_width!(16, form, sum_avx2(group, mask)),
+                32 => sum_avx2::<32>(group, mask),
                 _ => by_width!(32, form, sum32(group, mask)),
             }
         };
     }
-    let mut values = [0; GROUP];
-    unpack(simd, form, group, &mut values);
-    values.iter().enumerate().map(|(i, v)| u64::from(*v) * (mask[i / 64] >> (i % 64) & 1)).sum()
+    let _ = simd;
+    portable::masked_sum(form, group, mask)
 }
 
 #[cfg(target_arch = "x86_64")]
@@ -206,7 +205,7 @@ pub(super) mod avx2 {
 }
 
 #[cfg(target_arch = "x86_64")]
-use super::avx2::{step8, step16, step32};
+use super::avx2::{step8, step32};
 
 #[cfg(target_arch = "x86_64")]
 #[target_feature(enable = "avx2")]
@@ -225,23 +224,6 @@ fn sum8<const W: usize>(group: &[u8], mask: &[u64; GROUP_WORDS]) -> u64 {
         sum = _mm256_add_epi64(sum, _mm256_sad_epu8(v, _mm256_setzero_si256()))
     });
     avx2::total(sum)
-}
-
-#[cfg(target_arch = "x86_64")]
-#[target_feature(enable = "avx2")]
-fn sum16<const W: usize>(group: &[u8], mask: &[u64; GROUP_WORDS]) -> u64 {
-    use std::arch::x86_64::*;
-    let bits = _mm256_setr_epi16(1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 2048, 4096, 8192, 16384, i16::MIN);
-    let mut sum = _mm256_setzero_si256();
-    steps!(S in 32 => {
-        let here = _mm256_set1_epi16((mask[S / 4] >> (S % 4 * 16)) as i16);
-        let chosen = _mm256_cmpeq_epi16(_mm256_and_si256(here, bits), bits);
-        let v = _mm256_and_si256(step16::<W>(group, S / 2, S % 2), chosen);
-        // At most 64 additions of 16 bits: no 32-bit lane overflows.
-        sum = _mm256_add_epi32(sum, _mm256_and_si256(v, _mm256_set1_epi32(0xffff)));
-        sum = _mm256_add_epi32(sum, _mm256_srli_epi32::<16>(v))
-    });
-    avx2::total(avx2::widen(sum))
 }
 
 #[cfg(target_arch = "x86_64")]
@@ -271,6 +253,7 @@ fn sum32<const W: usize, const R: bool>(group: &[u8], mask: &[u64; GROUP_WORDS])
 
 #[cfg(test)]
 mod tests {
+    use super::super::GROUP;
     use super::super::tests_support::{packed, values};
     use super::*;
     use proptest::prelude::*;

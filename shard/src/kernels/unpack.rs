@@ -2,61 +2,18 @@
 //!
 //! Intrinsics, since the compiler makes registers of several sizes of the plain loop, and single values at its end.
 
-use super::{GROUP, Simd, by_width, check_group};
+use super::{GROUP, Simd, check_group, portable};
 #[cfg(target_arch = "x86_64")]
-use avx2::{half8, half16, half32};
+use super::{by_width, portable::avx2::unpack_avx2};
+#[cfg(target_arch = "x86_64")]
+use avx2::{half8, half32};
 #[cfg(target_arch = "x86_64")]
 use avx512::{whole8, whole16, whole32};
-use segfmt::{Form, Packed};
-
-macro_rules! body {
-    ($name:ident, $T:ty, $LANES:literal $(, $R:ident)?) => {
-        #[inline(always)]
-        fn $name<const W: usize $(, const $R: bool)?>(group: &[u8], out: &mut [u32; GROUP]) {
-            const BITS: usize = <$T>::BITS as usize;
-            let mask = <$T>::MAX >> (BITS - W);
-            for (step, out) in out.chunks_exact_mut($LANES).enumerate() {
-                let (k, shift) = (step * W / BITS, step * W % BITS);
-                let word = |k: usize| bytemuck::pod_read_unaligned::<[$T; $LANES]>(&group[k * 64..k * 64 + 64]);
-                let a = word(k);
-                if shift + W > BITS {
-                    let b = word(k + 1);
-                    for i in 0..$LANES {
-                        out[i] = (((a[i] >> shift) | (b[i] << (BITS - shift))) & mask) as u32;
-                    }
-                } else {
-                    for i in 0..$LANES {
-                        out[i] = ((a[i] >> shift) & mask) as u32;
-                    }
-                }
-            }
-        }
-    };
-}
-
-body!(lanes8, u8, 64);
-body!(lanes16, u16, 32);
-body!(lanes32, u32, 16, R);
-
-#[inline(always)]
-fn any(form: Form, group: &[u8], out: &mut [u32; GROUP]) {
-    if form.is_in_rows() {
-        // A group was measured: there is nothing to refuse.
-        if let Ok(packed) = Packed::new(form, GROUP, group) {
-            out.iter_mut().enumerate().for_each(|(i, out)| *out = packed.get_in_rows(i) as u32);
-        }
-        return;
-    }
-    match form.width() {
-        1..=8 => by_width!(8, form, lanes8(group, out)),
-        9..=16 => by_width!(16, form, lanes16(group, out)),
-        _ => by_width!(32, form, lanes32(group, out)),
-    }
-}
+use segfmt::Form;
 
 #[cfg(target_arch = "x86_64")]
 mod avx2 {
-    use super::super::avx2::{step8, step16, step32};
+    use super::super::avx2::{step8, step32};
     use super::super::avx512::steps;
     use super::GROUP;
     use std::arch::x86_64::*;
@@ -78,15 +35,6 @@ mod avx2 {
                 store(out, S * 32 + half * 16, _mm256_cvtepu8_epi32(bytes));
                 store(out, S * 32 + half * 16 + 8, _mm256_cvtepu8_epi32(_mm_unpackhi_epi64(bytes, bytes)));
             }
-        });
-    }
-
-    #[target_feature(enable = "avx2")]
-    pub(super) fn half16<const W: usize>(group: &[u8], out: &mut [u32; GROUP]) {
-        steps!(S in 32 => {
-            let words = step16::<W>(group, S / 2, S % 2);
-            store(out, S * 16, _mm256_cvtepu16_epi32(_mm256_castsi256_si128(words)));
-            store(out, S * 16 + 8, _mm256_cvtepu16_epi32(_mm256_extracti128_si256::<1>(words)))
         });
     }
 
@@ -163,14 +111,15 @@ pub fn unpack(simd: Simd, form: Form, group: &[u8], out: &mut [u32; GROUP]) {
         unsafe {
             match form.width() {
                 1..=8 => by_width!(8, form, half8(group, out)),
-                9..=16 => by_width!(16, form, half16(group, out)),
+                9..=16 => by_width!(16, form, unpack_avx2(group, out)),
+                32 => unpack_avx2::<32>(group, out),
                 _ => by_width!(32, form, half32(group, out)),
             }
         }
         return;
     }
     let _ = simd;
-    any(form, group, out);
+    portable::unpack(form, group, out);
 }
 
 #[cfg(test)]
