@@ -30,6 +30,7 @@ pub(crate) struct Limits {
     pub connection_window: u32,
     idle_millis: u32,
     threads: usize,
+    background: bool,
 }
 
 impl Limits {
@@ -39,7 +40,7 @@ impl Limits {
             Plane::Control => ("control", 1024, 256 << 10, 32 << 20, 5_000, 1),
             Plane::Bulk => ("bulk", 64, 1 << 20, 96 << 20, 10_000, 2),
         };
-        Limits { name, calls, call_window, connection_window, idle_millis, threads }
+        Limits { name, calls, call_window, connection_window, idle_millis, threads, background: plane == Plane::Bulk }
     }
 
     fn transport(&self, calls: u32, window: u32, keep_alive: Option<Duration>) -> Arc<TransportConfig> {
@@ -60,6 +61,17 @@ impl Limits {
 
     pub(crate) fn caller_transport(&self) -> Arc<TransportConfig> {
         self.transport(0, self.connection_window, Some(KEEP_ALIVE))
+    }
+}
+
+/// Transfers yield to queries, but only mildly: embedded streams and forwarded requests share their plane.
+fn lower_priority() {
+    const NICE: i32 = 5;
+    // On Linux this affects only the calling thread.
+    if rustix::process::getpriority_process(None).is_ok_and(|nice| nice < NICE)
+        && let Err(error) = rustix::process::setpriority_process(None, NICE)
+    {
+        tracing::warn!(%error, "segment transfers keep normal priority and may delay queries");
     }
 }
 
@@ -111,9 +123,11 @@ impl PlaneEndpoint {
         let (runtime, threads) = match shared {
             Some(runtime) => (runtime, Threads(None)),
             None => {
+                let on_start: fn() = if limits.background { lower_priority } else { || () };
                 let runtime = tokio::runtime::Builder::new_multi_thread()
                     .worker_threads(limits.threads)
                     .thread_name(format!("quic-{}", limits.name))
+                    .on_thread_start(on_start)
                     .enable_all()
                     .build()
                     .map_err(failed)?;
