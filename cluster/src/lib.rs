@@ -14,6 +14,7 @@
 #![forbid(unsafe_code)]
 
 pub mod cli;
+mod hardware;
 pub mod node;
 pub mod options;
 mod reexports;

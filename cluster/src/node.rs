@@ -9,9 +9,10 @@ use crate::broker::request::QueryRequest;
 use crate::broker::{Broker, BrokerOptions, functions};
 use crate::data_dir::{self, DataDir};
 use crate::doors::{flight, postgres::Postgres};
+use crate::hardware::Hardware;
 use crate::metrics::Metrics;
 use crate::net::{listener, serve};
-use crate::options::{DoorPort, ExecutorChoice, ExtraOptions, NodeOptions, ResidencyChoice};
+use crate::options::{DoorPort, ExtraOptions, NodeOptions};
 use crate::roles::removal::await_removal;
 use crate::roles::{ControlPlane, DataPlane, Member, quic, security};
 use crate::runtimes::Runtimes;
@@ -20,9 +21,8 @@ use crate::server::shard_metrics::ShardCollector;
 use crate::system::NodeFacts;
 use cluster_sql::{SpillDisk, SqlError};
 use cluster_types::{NodeRole, Roles};
-use hwprofiles::{NodeLimits, Profile};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use shard::{Advice, Executor, Residency, ShardOptions, Shards, SpillSpace};
+use shard::{ShardOptions, Shards, SpillSpace};
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::PathBuf;
@@ -106,12 +106,13 @@ impl Node {
         }
         let started = Instant::now();
         listener::check_specific(options.listen)?;
-        let limits = machine(&options)?;
+        let hardware = Hardware::of_node(&options).map_err(Error::Profile)?;
+        let limits = &hardware.limits;
         allow_descriptors();
-        shard::memory::MemoryPool::global().set_limit(memory(&options, &limits));
+        shard::memory::MemoryPool::global().set_limit(limits.memory_bytes);
         let data_dir = DataDir::open(&options.data_dir)?;
         let registry = Arc::new(functions());
-        let shards = Shards::start(shard_options(&options, &limits), registry.clone())?;
+        let shards = Shards::start_tuned(shard_options(&options, &hardware), hardware.tuning(), registry.clone())?;
         shards.report().iter().for_each(|line| tracing::info!("{line}"));
         let edge_cpus: Vec<usize> = limits.edge_cpus.iter().map(|cpu| cpu as usize).collect();
         let runtimes =
@@ -147,7 +148,9 @@ impl Node {
         let broker_address = address(&broker_socket)?.unwrap_or(closed);
         let (postgres_address, flight_address) = (address(&postgres_socket)?, address(&flight_socket)?);
         let server_address = address(&server_socket)?;
-        member.register(&extra.cluster, controller_address.port(), broker_address.port()).map_err(cluster_error)?;
+        let mut described = extra.cluster.clone();
+        described.sku.get_or_insert_with(|| hardware.sku.clone());
+        member.register(&described, controller_address.port(), broker_address.port()).map_err(cluster_error)?;
         let (catalog, credentials) = (member.catalog.clone(), member.credentials.as_ref());
         let security = security::start(&extra.cluster, options.listen, catalog, credentials, data_dir.root())
             .map_err(cluster_error)?;
@@ -155,14 +158,15 @@ impl Node {
 
         let mut metrics = Metrics::new();
         metrics.collect(ShardCollector(shards.clone()));
-        let memory_bytes = memory(&options, &limits);
+        let memory_bytes = limits.memory_bytes;
         let query_memory_bytes = options.query_memory_bytes.unwrap_or(memory_bytes / 4);
         let spill_bytes = options.spill_bytes.unwrap_or(memory_bytes.saturating_mul(2));
         let spill = SpillSpace::new(data_dir.work(), spill_bytes / 2);
         let leaf_limits =
             LeafLimits { queries_max: options.queries_max, query_memory_bytes, memory_bytes, spill: spill.clone() };
-        let residency = residency(&options, &limits);
+        let residency = hardware.residency(options.residency);
         let data = DataPlane::start(&member, &data_dir, &shards, residency, leaf_limits, &mut metrics, runtimes.edge());
+        data.set_default_throttles(&hardware.profile);
         let control = ControlPlane::start(&member, &data_dir, &data);
         control.register_metrics(&member, &mut metrics);
         let metrics = Arc::new(metrics);
@@ -177,7 +181,7 @@ impl Node {
             started_ms: now_ms(),
             machine: limits.summary(),
             executor: shards.report().join("\n"),
-            memory_bytes: memory(&options, &limits),
+            memory_bytes: limits.memory_bytes,
             notes: limits
                 .lines()
                 .iter()
@@ -189,13 +193,13 @@ impl Node {
             BrokerOptions {
                 id: name(NodeRole::Broker),
                 address: broker_address,
-                cursor_bytes_max: usize::try_from(memory(&options, &limits) / 16).unwrap_or(usize::MAX),
+                cursor_bytes_max: usize::try_from(limits.memory_bytes / 16).unwrap_or(usize::MAX),
                 timeout: options.query_timeout,
                 queries_max: options.queries_max,
                 query_memory_bytes,
                 spill,
                 sort_spill: SpillDisk::new(&data_dir.work().join("queries"), spill_bytes / 2)?,
-                memory_bytes: memory(&options, &limits),
+                memory_bytes: limits.memory_bytes,
                 loopback_codec: options.loopback_codec,
             },
             facts,
@@ -236,7 +240,7 @@ impl Node {
             listeners.push((role, runtimes.edge().spawn(serving)));
         }
         if let Some(socket) = postgres_socket {
-            let waiting_max = usize::try_from(memory(&options, &limits) / 32).unwrap_or(usize::MAX);
+            let waiting_max = usize::try_from(limits.memory_bytes / 32).unwrap_or(usize::MAX);
             let serving = Postgres::with_security(broker.clone(), waiting_max, security.clone())
                 .spilling_to(data_dir.work())
                 .serve(socket, stopping.clone());
@@ -416,27 +420,8 @@ fn io_error(action: &'static str) -> impl FnOnce(io::Error) -> Error {
     move |source| Error::Io { action, source }
 }
 
-/// What the machine allows, with a line for each thing that costs something.
-fn machine(options: &NodeOptions) -> Result<NodeLimits, Error> {
-    let profile = match &options.profile {
-        None => None,
-        Some(path) => {
-            let text = std::fs::read_to_string(path).map_err(|source| Error::File {
-                action: "read",
-                path: path.clone(),
-                source,
-            })?;
-            Some(Profile::parse(&path.display().to_string(), &text).map_err(Error::Profile)?)
-        }
-    };
-    let limits = hwprofiles::detect(profile).map_err(Error::Profile)?;
-    tracing::info!("{}", limits.summary());
-    limits.lines().iter().for_each(|line| tracing::warn!("{line}"));
-    Ok(limits)
-}
-
 /// Each streamed segment keeps its file open, and a process has 1,024 descriptors on most systems until it asks for more.
-fn allow_descriptors() {
+pub(crate) fn allow_descriptors() {
     let limit = getrlimit(Resource::Nofile);
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
         tracing::warn!(%error, descriptors = limit.current, "no more descriptors: a node with more streamed segments does not open all");
@@ -450,47 +435,12 @@ fn http_limits(memory_bytes: u64) -> serve::Limits {
     serve::Limits { connections: connections as usize, ..serve::Limits::default() }
 }
 
-fn memory(options: &NodeOptions, limits: &NodeLimits) -> u64 {
-    options.memory_bytes.unwrap_or(limits.memory_bytes)
-}
-
-/// Half of the memory holds segments, a twelfth streamed pages, which also get what segments leave; a sixteenth the rows of cursors.
-/// Queries have the rest (E-17: all together stay below 90 %).
-fn shard_options(options: &NodeOptions, limits: &NodeLimits) -> ShardOptions {
-    let memory = memory(options, limits);
-    let executor = match (options.executor, limits.executor) {
-        (ExecutorChoice::Glommio, _) | (ExecutorChoice::Auto, hwprofiles::Executor::Glommio) => Executor::Glommio,
-        (ExecutorChoice::Threads, _) | (ExecutorChoice::Auto, hwprofiles::Executor::Threads) => Executor::Threads,
-        (ExecutorChoice::Auto, hwprofiles::Executor::Auto) => Executor::Auto,
-    };
-    let shards = options.shards.unwrap_or(limits.shards);
-    let pin = (limits.pinned && options.shards.is_none()).then(|| limits.cpus.iter().map(|cpu| cpu as usize).collect());
-    let defaults = ShardOptions::default();
+fn shard_options(options: &NodeOptions, hardware: &Hardware) -> ShardOptions {
+    let defaults = hardware.shard_options();
     ShardOptions {
-        shards: shards as usize,
-        executor,
-        pin,
-        pool_bytes: memory / 12,
-        resident_bytes: Some(memory / 2),
         host_name: options.listen.to_string(),
         caller_time: options.caller_time.unwrap_or(defaults.caller_time),
         ..defaults
-    }
-}
-
-fn residency(options: &NodeOptions, limits: &NodeLimits) -> Residency {
-    let advice = match limits.madvise {
-        hwprofiles::Madvise::Normal => Advice::Normal,
-        hwprofiles::Madvise::Random => Advice::Random,
-        hwprofiles::Madvise::Sequential => Advice::Sequential,
-        hwprofiles::Madvise::WillNeed => Advice::Normal,
-    };
-    match (options.residency, limits.residency) {
-        (Some(ResidencyChoice::Resident), _) => Residency::Resident,
-        (Some(ResidencyChoice::Mapped), _) | (None, hwprofiles::Residency::Mapped) => Residency::Mapped(advice),
-        (Some(ResidencyChoice::Streamed), _) | (None, hwprofiles::Residency::Streamed) => Residency::Streamed,
-        // Resident as long as there is room.
-        (None, hwprofiles::Residency::Resident) => Residency::Auto,
     }
 }
 

@@ -12,20 +12,25 @@
 
 mod cgroup;
 mod cpuset;
+pub mod doctor;
 mod error;
 mod facts;
 mod limits;
+mod machine;
 mod options;
 mod profile;
+mod sku;
 mod topology;
 
 pub use cgroup::CgroupLimits;
 pub use cpuset::CpuSet;
 pub use error::{Error, Result};
 pub use facts::{Facts, HugePages, ProcessFacts, Simd};
-pub use limits::{HugePageUse, NodeLimits};
+pub use limits::{HugePageUse, NodeLimits, show_bytes};
+pub use machine::Machine;
 pub use options::{OPTIONS, OptionDoc};
 pub use profile::{Count, Executor, Madvise, Matching, Pin, Profile, Residency, When};
+pub use sku::{Criterion, Numa, SkuProfile};
 pub use topology::{Caches, NumaNode, Topology};
 
 /// Looks at the machine and the process, takes the profile that fits best (or the one given), and says what the node may use.

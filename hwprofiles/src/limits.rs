@@ -42,9 +42,6 @@ pub enum HugePageUse {
 /// Locked memory that glommio needs for each shard's rings; less than this and it does not start.
 pub const MEMLOCK_PER_SHARD: u64 = 512 * 1024;
 
-/// Locked memory with which each shard's read buffers are registered too.
-const MEMLOCK_COMFORT: u64 = 24 * 1024 * 1024;
-
 /// What is planned with where the machine does not say how much memory it has.
 const MEMORY_UNKNOWN: u64 = 1 << 30;
 
@@ -54,6 +51,11 @@ const SHARED_CPUS_MAX: usize = 4;
 impl NodeLimits {
     /// What a profile makes of a machine.
     pub fn new(facts: &Facts, profile: &Profile) -> Result<NodeLimits> {
+        NodeLimits::with_memory(facts, profile, None)
+    }
+
+    /// `memory_bytes` replaces the profile's share of the memory.
+    pub fn with_memory(facts: &Facts, profile: &Profile, memory_bytes: Option<u64>) -> Result<NodeLimits> {
         let mut lines = Vec::new();
         let usable = facts.usable_cpus();
         let allowed = match &profile.cpus {
@@ -83,7 +85,7 @@ impl NodeLimits {
             Pin::Auto => facts.cgroup.exclusive_cpus,
         };
         // Unpinned shards may run anywhere in the set; a pinned one has its own CPU.
-        let cpus: CpuSet = if pinned { cpus.iter().take(shards as usize).collect() } else { cpus };
+        let cpus: CpuSet = if pinned { spread(facts, &cpus, shards) } else { cpus };
         let shard_nodes = match pinned {
             true => cpus.iter().map(|cpu| facts.topology.node_of(cpu)).collect(),
             false => vec![None; shards as usize],
@@ -99,7 +101,7 @@ impl NodeLimits {
                 facts.topology.nodes.len()
             ));
         }
-        let memory_bytes = memory(facts, profile, &mut lines);
+        let memory_bytes = memory(facts, profile, memory_bytes, &mut lines);
         memlock(facts, shards, &mut lines);
         let huge_pages = huge_pages(facts, profile, &mut lines);
         if cfg!(target_arch = "x86_64") && !facts.process.simd.avx2 {
@@ -159,6 +161,15 @@ fn split(allowed: &CpuSet, edge: u32) -> (CpuSet, CpuSet) {
     (allowed.iter().take(shards).collect(), allowed.iter().skip(shards).collect())
 }
 
+/// Takes CPUs from each NUMA node in turn, so that the shards use the memory of all.
+fn spread(facts: &Facts, cpus: &CpuSet, count: u32) -> CpuSet {
+    let mut taken = std::collections::BTreeMap::new();
+    let rank = |cpu| (*taken.entry(facts.topology.node_of(cpu)).and_modify(|n| *n += 1).or_insert(0), cpu);
+    let mut ranked: Vec<(u32, u32)> = cpus.iter().map(rank).collect();
+    ranked.sort_unstable();
+    ranked.into_iter().take(count as usize).map(|(_, cpu)| cpu).collect()
+}
+
 fn shard_count(facts: &Facts, profile: &Profile, cpus: &CpuSet, lines: &mut Vec<String>) -> u32 {
     let mut shards = cpus.len() as u32;
     if let Some(quota) = facts.cgroup.cpu_quota {
@@ -187,21 +198,26 @@ fn shard_count(facts: &Facts, profile: &Profile, cpus: &CpuSet, lines: &mut Vec<
     shards.max(1)
 }
 
-fn memory(facts: &Facts, profile: &Profile, lines: &mut Vec<String>) -> u64 {
-    let mut usable = facts.usable_memory_bytes();
+fn memory(facts: &Facts, profile: &Profile, given: Option<u64>, lines: &mut Vec<String>) -> u64 {
+    let usable = facts.usable_memory_bytes();
+    let base = if usable == 0 { MEMORY_UNKNOWN } else { usable };
+    let planned = given.unwrap_or((u128::from(base) * u128::from(profile.limit_percent) / 100) as u64);
     if usable == 0 {
-        usable = MEMORY_UNKNOWN;
         lines.push(format!(
-            "memory: the machine does not say how much there is; {} are planned with",
+            "memory: the machine does not say how much there is; the node's limit is {} (--memory-mib)",
+            show_bytes(planned)
+        ));
+    } else if planned > usable {
+        lines.push(format!(
+            "memory: the node's limit of {} exceeds the {} available, so the kernel may kill it; lower --memory-mib",
+            show_bytes(planned),
             show_bytes(usable)
         ));
-    }
-    let planned = (u128::from(usable) * u128::from(profile.limit_percent) / 100) as u64;
-    if let Some(limit) = facts.cgroup.memory_bytes
+    } else if let Some(limit) = facts.cgroup.memory_bytes
         && (facts.memory_bytes == 0 || limit < facts.memory_bytes)
     {
         lines.push(format!(
-            "memory: the control group allows {} of the machine's {}; the node plans with {}, what does not fit is read from disk",
+            "memory: the control group allows {} of the machine's {}; the node's limit is {}, segments beyond half of it are read from disk, and queries that do not fit spill or fail",
             show_bytes(limit),
             show_bytes(facts.memory_bytes),
             show_bytes(planned),
@@ -220,11 +236,6 @@ fn memlock(facts: &Facts, shards: u32, lines: &mut Vec<String>) {
             show_bytes(needed),
             if shards == 1 { "" } else { "s" },
         ));
-    } else if limit < MEMLOCK_COMFORT * u64::from(shards) {
-        lines.push(format!(
-            "memlock: {} may be locked; read buffers are not registered with the kernel, which costs a few percent of cold reads",
-            show_bytes(limit)
-        ));
     }
 }
 
@@ -242,7 +253,7 @@ fn huge_pages(facts: &Facts, profile: &Profile, lines: &mut Vec<String>) -> Huge
 }
 
 /// `64 KiB`, `1.5 GiB`.
-fn show_bytes(bytes: u64) -> String {
+pub fn show_bytes(bytes: u64) -> String {
     const UNITS: &[&str] = &["bytes", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
     let unit = if bytes == 0 { 0 } else { (63 - bytes.leading_zeros() as usize) / 10 };
     let value = bytes as f64 / (1u64 << (unit * 10)) as f64;

@@ -82,7 +82,7 @@ pub enum Executor {
     Threads,
 }
 
-const BUILT_IN: &[(&str, &str)] = &[
+pub(crate) const BUILT_IN: &[(&str, &str)] = &[
     ("generic", include_str!("../profiles/generic.toml")),
     ("small-container", include_str!("../profiles/small-container.toml")),
     ("aws-i4i-4xlarge", include_str!("../profiles/aws-i4i-4xlarge.toml")),
@@ -94,7 +94,7 @@ impl Profile {
         Profile::built_in().swap_remove(0)
     }
 
-    /// All profiles that come with Gamay; the first is [`Profile::generic`].
+    /// The profiles that a node chooses from by itself ([`crate::SkuProfile::built_in`] has all); the first is [`Profile::generic`].
     pub fn built_in() -> Vec<Profile> {
         BUILT_IN
             .iter()
@@ -104,12 +104,10 @@ impl Profile {
 
     /// Reads a profile. `name` is what errors call it until it has said its own.
     pub fn parse(name: &str, text: &str) -> Result<Profile> {
-        let table: toml::Table = text
-            .parse()
-            .map_err(|e: toml::de::Error| Error::Toml { profile: name.to_owned(), reason: e.to_string() })?;
-        let mut values = BTreeMap::new();
-        flatten("", table, &mut values);
-        let read = Reader::new(name, values)?;
+        Profile::from_reader(&Reader::parse(name, text)?)
+    }
+
+    pub(crate) fn from_reader(read: &Reader<'_>) -> Result<Profile> {
         Ok(Profile {
             name: read.required_text("name")?,
             description: read.text("description").unwrap_or_default(),
@@ -203,12 +201,46 @@ fn flatten(prefix: &str, table: toml::Table, values: &mut BTreeMap<String, Value
     }
 }
 
-struct Reader<'a> {
+pub(crate) struct Reader<'a> {
     profile: &'a str,
-    values: BTreeMap<String, Value>,
+    pub values: BTreeMap<String, Value>,
 }
 
 impl<'a> Reader<'a> {
+    pub fn parse(name: &'a str, text: &str) -> Result<Reader<'a>> {
+        let table: toml::Table = text
+            .parse()
+            .map_err(|e: toml::de::Error| Error::Toml { profile: name.to_owned(), reason: e.to_string() })?;
+        let mut values = BTreeMap::new();
+        flatten("", table, &mut values);
+        let read = Reader::new(name, values)?;
+        read.check_combinations()?;
+        Ok(read)
+    }
+
+    fn check_combinations(&self) -> Result<()> {
+        let refuse = |key: &str, expected| {
+            Err(Error::Value {
+                profile: self.profile.to_owned(),
+                key: key.to_owned(),
+                found: self.values[key].to_string(),
+                expected,
+            })
+        };
+        for bound in ["match.cpus", "match.memory_bytes", "match.ssd_bytes"] {
+            let (min, max) = (format!("{bound}_min"), format!("{bound}_max"));
+            if let Some(limit) = self.number(&max)
+                && self.number(&min) > Some(limit)
+            {
+                return refuse(&min, format!("at most `{max}`, which is {limit}"));
+            }
+        }
+        if self.word("memory.numa") == "bind" && self.word("shards.pin") != "always" {
+            return refuse("memory.numa", r#""auto" or "never" unless `shards.pin` is "always""#.to_owned());
+        }
+        Ok(())
+    }
+
     /// Checks every key and value against [`OPTIONS`].
     fn new(profile: &'a str, values: BTreeMap<String, Value>) -> Result<Reader<'a>> {
         for (key, value) in &values {
@@ -260,12 +292,12 @@ impl<'a> Reader<'a> {
         self.values.get(key).and_then(Value::as_integer).and_then(|n| u64::try_from(n).ok())
     }
 
-    fn number_or_default(&self, key: &str) -> u64 {
+    pub fn number_or_default(&self, key: &str) -> u64 {
         let default = || OPTIONS.iter().find(|o| o.key == key).and_then(|o| o.default.parse().ok());
         self.number(key).or_else(default).expect("a test reads the default of every number")
     }
 
-    fn word(&self, key: &str) -> &str {
+    pub fn word(&self, key: &str) -> &str {
         let default = || OPTIONS.iter().find(|o| o.key == key).map(|o| o.default.trim_matches('"'));
         self.values.get(key).and_then(Value::as_str).or_else(default).unwrap_or_default()
     }

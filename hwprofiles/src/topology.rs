@@ -36,10 +36,21 @@ impl Topology {
     pub fn detect() -> Topology {
         let from_sys = Topology::from_sys(Path::new("/"));
         #[cfg(feature = "hwloc")]
-        if let Some(topology) = hwloc::read(from_sys.threads_per_core) {
+        if let Some(topology) =
+            hwlocality::Topology::new().ok().map(|found| hwloc::read(&found, from_sys.threads_per_core))
+        {
             return topology;
         }
         from_sys
+    }
+
+    /// An imaginary machine in libhwloc's notation, such as `package:2 numa:1 core:8 pu:2`.
+    #[cfg(feature = "hwloc")]
+    pub fn synthetic(description: &str) -> Option<Topology> {
+        use hwlocality::object::types::ObjectType::{Core, PU};
+        let topology = hwlocality::Topology::builder().from_synthetic(description).ok()?.build().ok()?;
+        let [threads, cores] = [PU, Core].map(|kind| topology.objects_with_type(kind).count() as u32);
+        Some(hwloc::read(&topology, threads.checked_div(cores).unwrap_or(1)))
     }
 
     /// From the files below `root`, which is `/` but for tests.
@@ -130,9 +141,7 @@ mod hwloc {
 
     use super::{Caches, NumaNode, Topology};
 
-    /// `None` where libhwloc cannot make a picture of the machine; the files below `/sys` are read then.
-    pub(super) fn read(threads_per_core: u32) -> Option<Topology> {
-        let topology = hwlocality::Topology::new().ok()?;
+    pub(super) fn read(topology: &hwlocality::Topology, threads_per_core: u32) -> Topology {
         let mut nodes: Vec<NumaNode> = topology
             .objects_with_type(ObjectType::NUMANode)
             .filter_map(|node| {
@@ -158,6 +167,6 @@ mod hwloc {
             l2_bytes: cache(ObjectType::L2Cache).unwrap_or(0),
             l3_bytes: cache(ObjectType::L3Cache).unwrap_or(0),
         };
-        Some(Topology { nodes, caches, threads_per_core })
+        Topology { nodes, caches, threads_per_core }
     }
 }

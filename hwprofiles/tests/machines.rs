@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use hwprofiles::{CpuSet, Facts, HugePageUse, NodeLimits, OPTIONS, ProcessFacts, Profile, Residency, Simd};
+use hwprofiles::{CpuSet, Facts, HugePageUse, NodeLimits, OPTIONS, ProcessFacts, Profile, Residency, Simd, SkuProfile};
 
 const GIB: u64 = 1 << 30;
 
@@ -216,7 +216,7 @@ fn each_missing_thing_is_one_line_with_its_cost() {
     assert_eq!(limits.huge_pages, HugePageUse::None);
     assert_eq!(limits.memlock_bytes, Some(65_536));
     machine.process.memlock_bytes = Some(8 << 20);
-    assert!(line(&machine.limits(), "memlock").contains("not registered"));
+    assert!(!machine.limits().lines().iter().any(|line| line.starts_with("memlock")));
     assert!(limits.lines().iter().all(|l| !l.contains('\n')));
 }
 
@@ -311,4 +311,106 @@ fn this_machine() {
         let ids = |t: &hwprofiles::Topology| t.nodes.iter().map(|n| n.id).collect::<Vec<_>>();
         assert_eq!(ids(&facts.topology), ids(&from_sys));
     }
+}
+
+fn server(memory_gib: u64, ssd_gb: &[u64], vendor: &str, product: &str) -> hwprofiles::Machine {
+    let machine = Machine::new(32);
+    machine
+        .file("proc/meminfo", &format!("MemTotal: {} kB\n", memory_gib << 20))
+        .file("sys/class/dmi/id/sys_vendor", vendor)
+        .file("sys/class/dmi/id/product_name", product);
+    let disk = |name: &str, model: &str, gb: u64| {
+        machine
+            .file(&format!("sys/block/{name}/device/model"), model)
+            .file(&format!("sys/block/{name}/size"), &(gb * 1_000_000_000 / 512).to_string())
+    };
+    disk("nvme9n1", "Amazon Elastic Block Store   \n", 9000);
+    disk("sda", "HDD", 9000).file("sys/block/sda/queue/rotational", "1\n");
+    for (n, gb) in ssd_gb.iter().enumerate() {
+        disk(&format!("nvme{n}n1"), "SSD", *gb);
+    }
+    hwprofiles::Machine::read(machine.root.path(), machine.facts())
+}
+
+#[test]
+fn each_sku_is_recognised_but_takes_over_a_host_only_by_name() {
+    for (name, machine) in [
+        ("generic", server(125, &[], "Amazon EC2", "r6i.4xlarge")),
+        ("server-64gb-ssd", server(62, &[960], "", "")),
+        ("server-128gb-ssd", server(125, &[1920, 1920], "", "")),
+        ("server-128gb-6p4t-ssd", server(125, &[480, 3200, 3200], "", "")),
+        ("server-128gb-12t-ssd", server(125, &[6400, 6400], "", "")),
+        ("aws-i4i-4xlarge", server(123, &[3750], "Amazon EC2", "i4i.4xlarge")),
+        ("aws-i4i", server(61, &[1875], "Amazon EC2", "i4i.2xlarge")),
+        ("aws-i3en", server(93, &[7500], "Amazon EC2", "i3en.3xlarge")),
+        ("aws-i7ie", server(93, &[7500], "Amazon EC2", "i7ie.3xlarge")),
+        ("aws-i8g", server(123, &[3750], "Amazon EC2", "i8g.4xlarge")),
+        ("aws-im4gn", server(61, &[7500], "Amazon EC2", "im4gn.4xlarge")),
+        ("azure-lsv3", server(125, &[1920], "Microsoft Corporation", "Virtual Machine")),
+        ("gcp-local-ssd", server(125, &[402], "Google", "Google Compute Engine")),
+    ] {
+        let best = SkuProfile::best_for(&machine);
+        assert_eq!(best.base.name, name);
+        assert_eq!(SkuProfile::load(Path::new(name)).unwrap(), best);
+        assert_eq!(SkuProfile::parse(name, &best.to_toml()).unwrap().settings(), best.settings());
+        assert_eq!(SkuProfile::default_for(&machine).base, Profile::matching(&machine.facts, &Profile::built_in()));
+    }
+}
+
+#[cfg(feature = "hwloc")]
+#[test]
+fn fewer_shards_than_cpus_are_spread_over_the_sockets() {
+    let topology = hwprofiles::Topology::synthetic("package:4 numa:1 core:4 pu:2").unwrap();
+    let facts = Facts { topology, ..Machine::new(32).facts() };
+    for (setting, expected) in
+        [("count = 10", [3, 3, 2, 2]), ("edge_cpus = 2", [8, 8, 8, 6]), ("cpus = '4-11'", [4, 4, 0, 0])]
+    {
+        let profile = Profile::parse("p", &format!("name = 'p'\n[shards]\npin = 'always'\n{setting}")).unwrap();
+        let limits = NodeLimits::new(&facts, &profile).unwrap();
+        assert_eq!([0, 1, 2, 3].map(|node| limits.shard_nodes.iter().filter(|n| **n == Some(node)).count()), expected);
+        assert!(limits.cpus.iter().zip(&limits.shard_nodes).all(|(cpu, node)| *node == Some(cpu / 8)));
+    }
+}
+
+#[test]
+fn messages_state_the_memory_limit_in_effect() {
+    let machine = Machine::new(2);
+    machine.cgroup_v2("/").file("sys/fs/cgroup/memory.max", "2147483648\n");
+    assert!(line(&machine.limits(), "memory").contains("limit is 1.6 GiB"));
+    let with = |bytes| NodeLimits::with_memory(&machine.facts(), &Profile::generic(), Some(bytes)).unwrap();
+    assert!(with(GIB).summary().ends_with("1 GiB of memory") && line(&with(GIB), "memory").contains("limit is 1 GiB"));
+    assert!(line(&with(3 * GIB), "memory").contains("may kill"));
+}
+
+#[test]
+fn the_doctor_finds_each_bad_setting() {
+    use hwprofiles::doctor::{Status, examine};
+    let machine = Machine::new(2);
+    let check = |name: &str| {
+        let checks = examine(machine.root.path(), None, 2, Some(Path::new("/my data/x")));
+        checks.into_iter().find(|check| check.name == name).unwrap()
+    };
+    assert_eq!(check("vm.swappiness").status, Status::Unknown);
+    for (name, file, good, bad, fix) in [
+        ("vm.swappiness", "proc/sys/vm/swappiness", "10\n", "60\n", "vm.swappiness=1"),
+        ("vm.max_map_count", "proc/sys/vm/max_map_count", "262144", "65530", "=1048576"),
+        ("nvme0n1 scheduler", "sys/block/nvme0n1/queue/scheduler", "[none] bfq", "none [bfq]", "echo none"),
+        (
+            "CPU governor",
+            "sys/devices/system/cpu/cpufreq/policy0/scaling_governor",
+            "performance",
+            "powersave",
+            "policy*",
+        ),
+        ("open files", "proc/self/limits", "Max open files 1024 524288", "Max open files 1024 4096", "NOFILE"),
+        ("locked memory", "proc/self/limits", "Max locked memory unlimited", "Max locked memory 65536", "MEMLOCK"),
+        ("mount options", "proc/self/mounts", "a / xfs rw,noatime", "a / xfs rw", "noatime"),
+    ] {
+        for (text, status) in [(good, Status::Ok), (bad, Status::Warn)] {
+            machine.file(file, text);
+            assert!(check(name).status == status && check(name).fix.contains(fix), "{:?}", check(name));
+        }
+    }
+    machine.file("proc/self/mounts", "a / xfs rw\nb /my\\040data tmpfs ro\n");
+    assert_eq!([check("file system").status, check("mount options").status], [Status::Fail; 2]);
 }

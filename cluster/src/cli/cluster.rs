@@ -127,9 +127,9 @@ fn print_status(status: &Value) -> Result<()> {
         let state = if node["claimId"].is_null() { state } else { format!("{state}, {}", text(&node["claimId"])) };
         let is_server = items(&node["roles"]).any(|role| role == "server");
         let replicas = is_server.then(|| format!("{} of {}", node["onlineReplicas"], node["assignedReplicas"]));
-        json!([node["zone"], node["instance"], node["roles"], state, node["raft"], replicas, node["id"]])
+        json!([node["zone"], node["instance"], node["roles"], state, node["raft"], replicas, node["sku"], node["id"]])
     });
-    print_table(&["zone", "instance", "roles", "state", "raft", "replicas online", "node id"], nodes)?;
+    print_table(&["zone", "instance", "roles", "state", "raft", "replicas online", "sku", "node id"], nodes)?;
     super::jobs::print_jobs(&status["jobs"])?;
     let zones = status["zones"].as_object().into_iter().flatten().map(|(zone, loss)| {
         let quorum = if loss["keepsQuorum"] == true { "kept" } else { "lost" };

@@ -9,6 +9,7 @@ mod backup_stream;
 pub mod client;
 mod cluster;
 mod connection;
+mod doctor;
 pub mod health;
 pub mod ingest;
 mod jobs;
@@ -19,6 +20,7 @@ mod local_member;
 pub mod look;
 pub mod pinot_admin;
 mod playground;
+mod profile;
 pub mod prompt;
 pub mod quickstart;
 pub mod reading;
@@ -73,6 +75,8 @@ enum Command {
     Playground(playground::PlaygroundArgs),
     Rebalance(rebalance::RebalanceArgs),
     Reload(reload::ReloadArgs),
+    Profile(profile::ProfileArgs),
+    Doctor(doctor::DoctorArgs),
     Simulate(simulate::SimulateArgs),
     Health(health::HealthArgs),
     #[command(flatten)]
@@ -130,6 +134,8 @@ pub fn main() -> ExitCode {
         Command::Playground(args) => playground::run(args),
         Command::Rebalance(args) => rebalance::run(args),
         Command::Reload(args) => reload::run(args),
+        Command::Profile(args) => profile::run(args),
+        Command::Doctor(args) => doctor::run(args),
         Command::Simulate(args) => simulate::run(args),
         Command::Health(args) => health::run(args),
         Command::Jobs(command) => jobs::run(command),

@@ -57,7 +57,7 @@ pub struct NodeArgs {
     /// How segments are accessed (default: from the hardware profile)
     #[arg(long, value_enum)]
     residency: Option<ResidencyChoice>,
-    /// Process memory limit in MiB (default: the cgroup's limit or the machine's memory)
+    /// Process memory limit in MiB (default: the profile's share, usually 80%, of the cgroup's or machine's memory)
     #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u64).range(64..))]
     memory_mib: Option<u64>,
     /// Memory limit per query in MiB (default: a quarter of the process limit)
@@ -79,7 +79,7 @@ pub struct NodeArgs {
     /// Microseconds for which a network thread runs a query before handing it to the shards; 0 always hands it over
     #[arg(long, value_name = "MICROS", value_parser = clap::value_parser!(u64).range(..=10_000))]
     caller_micros: Option<u64>,
-    /// Hardware profile in TOML (default: the best-matching built-in profile)
+    /// Hardware profile: a TOML file or a name from `gamay profile list` (default: see `gamay profile show`)
     #[arg(long, value_name = "FILE")]
     profile: Option<PathBuf>,
     /// Host names that HTTP clients may use besides localhost and the listen address, such as a proxy's

@@ -37,7 +37,9 @@ pub(super) fn expand(arguments: &mut Vec<OsString>) -> Result<Table> {
 pub(super) fn save(data_dir: &Path, mut flags: Table, ports: &[(&str, u16)]) -> Result<()> {
     flags.retain(|name, _| !NEVER_SAVED.contains(&name));
     flags.extend(ports.iter().map(|(name, port)| (format!("{name}-port"), Value::Integer((*port).into()))));
-    if let Some(Value::String(path)) = flags.get_mut("profile") {
+    if let Some(Value::String(path)) = flags.get_mut("profile")
+        && Path::new(path.as_str()).is_file()
+    {
         *path = std::path::absolute(&*path)?.display().to_string();
     }
     let header = "# Defaults for the next `gamay start` in this directory. Delete a line to reset that flag.";

@@ -46,6 +46,16 @@ pub(crate) struct DataPlane {
 }
 
 impl DataPlane {
+    pub fn set_default_throttles(&self, profile: &hwprofiles::SkuProfile) {
+        if let Some((replicas, _)) = &self.server {
+            replicas.throttles().set_defaults(
+                profile.download_bytes_per_second,
+                profile.downloads,
+                profile.index_builds,
+            );
+        }
+    }
+
     /// Returns once the segments on this disk are open.
     pub fn start(
         member: &Member,

@@ -171,8 +171,10 @@ impl Member {
         ensure!(!self.control.block_on(removal::is_removed(&self.link, &self.catalog)), removal::REMOVED);
         let known = state.topology().node(spec.id);
         if known.is_none_or(|node| node.spec != spec) {
+            // A newly detected SKU must not stop a start on a full disk.
+            let only_sku = known.is_some_and(|node| NodeSpec { sku: spec.sku.clone(), ..node.spec.clone() } == spec);
             let command = Command::new(self.catalog.operation(), Body::Topology(TopologyChange::RegisterNode(spec)));
-            if known.is_some() && !self.identity.seeds.is_empty() {
+            if only_sku || (known.is_some() && !self.identity.seeds.is_empty()) {
                 self.control.spawn(propose_until_done(self.catalog.clone(), command));
             } else {
                 self.catalog.propose(command).context("register this node")?;

@@ -21,7 +21,7 @@ pub(crate) struct ClusterOptions {
     /// Nodes with the same host id never hold two replicas of a segment (default: the listen address)
     #[arg(long, value_name = "NAME", value_parser = parse_label)]
     pub host_id: Option<String>,
-    /// Hardware type, shown in the cluster status
+    /// Hardware type, by which tenants can select nodes (default: the name of the given or best-matching profile)
     #[arg(long, value_name = "NAME", value_parser = parse_label)]
     pub sku: Option<String>,
     /// A server's share of the segments, relative to others (default: 100)

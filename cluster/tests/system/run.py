@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the system tests against the built binary: real clients, hostile environments, the quickstart itself.
+"""Runs the system tests against the built binary: real clients, hostile environments, hardware, the quickstart itself.
 
   run.py --gamay target/release/gamay --sample-data perf/data/nycflights13 [--only TEXT]
 
@@ -26,6 +26,7 @@ import environments
 import file_formats
 import file_loads
 import full_disk
+import hardware
 import maintenance
 import memory_limit
 import minion_tasks
@@ -66,7 +67,7 @@ for module in (quickstart, documents, prompt, clients, superset, console, consol
                drivers, file_formats, file_loads, remote_files, consuming_segments, upserts,
                realtime_operations, realtime_cluster, upgrades,
                maintenance, memory_limit, minion_tasks, monitoring, rebalance, row_deletes,
-               security, security_protocols, environments, full_disk, cluster_manual, cluster_faults, quic_protocol, packages,
+               security, security_protocols, environments, hardware, full_disk, cluster_manual, cluster_faults, quic_protocol, packages,
                stream_scenarios, stream_formats, stream_embedded):
     for name, test in list(vars(module).items()):
         if not name.startswith("test_") or args.only not in f"{module.__name__}.{name}":

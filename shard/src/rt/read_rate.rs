@@ -3,6 +3,7 @@
 use super::Shards;
 use super::task::{Class, Progress, Slice, Work};
 use crate::io::direct::DataFile;
+use crate::io::memory::Block;
 use crate::io::{ReadDone, ReadRequest};
 use std::io;
 use std::sync::Arc;
@@ -36,13 +37,14 @@ struct Reader {
     until: Instant,
     issued: usize,
     done: usize,
-    results: (flume::Sender<io::Result<()>>, flume::Receiver<io::Result<()>>),
+    results: (flume::Sender<io::Result<Block>>, flume::Receiver<io::Result<Block>>),
     reply: flume::Sender<io::Result<usize>>,
 }
 
 impl Work for Reader {
     fn run(&mut self, slice: &Slice<'_>) -> Progress {
-        let outcome = self.results.1.try_iter().try_for_each(|result| result.map(|()| self.done += 1));
+        // One result per slice, so that the next read reuses its memory.
+        let outcome = self.results.1.try_recv().map_or(Ok(()), |result| result.map(|_| self.done += 1));
         let has_time = self.issued == 0 || Instant::now() < self.until;
         if outcome.is_err() || (!has_time && self.done == self.issued) {
             let _ = self.reply.send(outcome.map(|()| self.done));
@@ -51,13 +53,13 @@ impl Work for Reader {
         while has_time && self.issued - self.done < self.depth {
             let (results, waker) = (self.results.0.clone(), slice.waker());
             let done: ReadDone = Box::new(move |block| {
-                let _ = results.send(block.map(drop));
+                let _ = results.send(block);
                 waker.wake();
             });
             slice.reads().read(self.requests[self.issued % self.requests.len()].clone(), done);
             self.issued += 1;
         }
-        Progress::Waiting
+        if self.results.1.is_empty() { Progress::Waiting } else { Progress::Again }
     }
 
     fn name(&self) -> &'static str {

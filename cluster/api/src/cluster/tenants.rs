@@ -24,6 +24,8 @@ struct Tenant {
     offline_instances: u16,
     #[serde(default)]
     realtime_instances: u16,
+    /// Adds only instances of this hardware type.
+    sku: Option<String>,
 }
 
 fn parse_role(text: &str) -> Result<NodeRole, ApiError> {
@@ -60,7 +62,7 @@ pub(super) async fn update(cluster: Cluster, request: Request) -> Result<Json<Va
              realtimeInstances and their sum",
         ));
     }
-    cluster.blocking(move |context| context.grow_tenant(role, total, &tags)).await?;
+    cluster.blocking(move |context| context.grow_tenant(role, total, &tags, tenant.sku.as_deref())).await?;
     Ok(Json(json!({"status": format!("Updated {role} tenant {name}")})))
 }
 

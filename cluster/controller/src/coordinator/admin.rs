@@ -41,11 +41,12 @@ impl Coordinator {
 
     /// Grows a tenant to `total` nodes, taken from those without a tenant and spread over the zones. `tags` says how
     /// many of them get each tag.
-    pub fn grow_tenant(&self, role: NodeRole, total: usize, tags: &[(String, usize)]) -> Result<()> {
+    pub fn grow_tenant(&self, role: NodeRole, total: usize, tags: &[(String, usize)], sku: Option<&str>) -> Result<()> {
         let state = self.state();
         let (mut members, mut free): (Vec<&Node>, Vec<&Node>) =
             state.topology().nodes_with(role).partition(|node| tags.iter().any(|(tag, _)| node.tags.contains(tag)));
         free.retain(|node| node.up && node.tags.iter().filter_map(|tag| parse_tag(tag)).all(|(_, of)| of != role));
+        free.retain(|node| sku.is_none() || node.sku.as_deref() == sku);
         if total < members.len() || tags.iter().any(|(tag, count)| tagged(state.topology(), role, tag).len() > *count) {
             return Err(Error::Invalid("to shrink a tenant, use PUT /instances/{instanceName}/updateTags".to_owned()));
         }
@@ -53,8 +54,9 @@ impl Coordinator {
             let in_zone = |at: &usize| members.iter().filter(|member| member.zone == free[*at].zone).count();
             let Some(best) = (0..free.len()).min_by_key(in_zone) else {
                 let found = members.len();
+                let of_sku = sku.map(|sku| format!(" with SKU {sku}")).unwrap_or_default();
                 return Err(Error::Invalid(format!(
-                    "only {found} of {total} {role}s are available; add or untag some"
+                    "only {found} of {total} {role}s are available; add or untag some{of_sku}"
                 )));
             };
             members.push(free.remove(best));

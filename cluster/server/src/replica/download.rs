@@ -59,7 +59,7 @@ impl Downloader {
         file.sync_all().await?;
         let (target, replica) = (self.objects.local().path(&replica.key).map_err(io::Error::other)?, replica.clone());
         let _permit = self.throttles.build(lane).await;
-        tokio::task::spawn_blocking(move || install(partial, target, &replica)).await?
+        tokio::task::spawn_blocking(move || lane.run(|| install(partial, target, &replica))).await?
     }
 
     /// As `df` counts it. Keeps `last` after a small change, because every new report makes brokers rebuild their routes.

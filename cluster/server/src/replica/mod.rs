@@ -222,7 +222,7 @@ impl Replicas {
         let _permit = self.throttles().download(lane).await;
         let open = |verify| {
             let (this, replica) = (self.clone(), replica.clone());
-            tokio::task::spawn_blocking(move || this.open_local(&replica, verify))
+            tokio::task::spawn_blocking(move || lane.run(|| this.open_local(&replica, verify)))
         };
         let local = match open(suspect).await? {
             Ok(handle) => return Ok(handle),

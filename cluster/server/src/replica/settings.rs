@@ -22,7 +22,11 @@ impl Default for Settings {
 
 impl Settings {
     pub fn of<'a>(configs: impl Iterator<Item = (&'a str, &'a str)>) -> Settings {
-        let mut settings = Settings::default();
+        Settings::default().overridden_by(configs)
+    }
+
+    pub(super) fn overridden_by<'a>(self, configs: impl Iterator<Item = (&'a str, &'a str)>) -> Settings {
+        let mut settings = self;
         for (key, value) in configs {
             // Only an earlier version can have stored an invalid value, and it is reported as an unused setting.
             let _ = settings.set(key, value);

@@ -5,7 +5,7 @@ use super::backoff::Backoff;
 use cluster_base::gauges::Gauges;
 use cluster_catalog::State;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout};
 /// How soon a waiter notices a changed limit.
 const RECHECK: Duration = Duration::from_millis(50);
 const BUILD_NICE: i32 = 19;
+const BACKGROUND_NICE: i32 = 10;
 const BACKOFF_TICK: Duration = Duration::from_secs(1);
 /// Absorbs timer granularity, which would otherwise cap high rates.
 const BURST_SECONDS: f64 = 0.02;
@@ -23,6 +24,21 @@ pub(super) enum Lane {
     New,
     /// Moves, repairs and rewrites.
     Background,
+}
+
+impl Lane {
+    /// Runs blocking work. That of moves gets a thread of its own, because a lowered priority cannot be raised again.
+    pub(super) fn run<T: Send>(self, work: impl FnOnce() -> T + Send) -> T {
+        if self == Lane::New {
+            return work();
+        }
+        let lowered = || {
+            // The shards report it if priorities cannot be changed.
+            let _ = shard::yield_to_edge(BACKGROUND_NICE);
+            work()
+        };
+        std::thread::scope(|scope| scope.spawn(lowered).join()).unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    }
 }
 
 /// A fair semaphore whose limit can change.
@@ -69,6 +85,7 @@ impl Limiter {
 
 pub struct Throttles {
     catalog: watch::Receiver<Arc<State>>,
+    defaults: OnceLock<Settings>,
     backoff: Mutex<Backoff>,
     downloads: [Limiter; 2],
     /// Each lane's token bucket: bytes of credit, and when they were counted.
@@ -80,7 +97,19 @@ impl Throttles {
     pub(super) fn new(catalog: watch::Receiver<Arc<State>>) -> Throttles {
         let (downloads, builds) = Default::default();
         let buckets = std::array::from_fn(|_| (0.0, Instant::now()).into());
-        Throttles { catalog, backoff: Mutex::new(Backoff::new()), downloads, buckets, builds }
+        Throttles {
+            catalog,
+            defaults: OnceLock::new(),
+            backoff: Mutex::new(Backoff::new()),
+            downloads,
+            buckets,
+            builds,
+        }
+    }
+
+    /// The hardware profile's limits, which cluster configs override.
+    pub fn set_defaults(&self, bytes_per_second: u64, downloads: usize, builds: usize) {
+        self.defaults.get_or_init(|| Settings { bytes_per_second, downloads, builds, ..Settings::default() });
     }
 
     /// Never waits: a sample that meets another is dropped.
@@ -154,7 +183,7 @@ impl Throttles {
     }
 
     fn limits(&self, lane: Lane) -> Settings {
-        let full = Settings::of(self.catalog.borrow().configs());
+        let full = self.defaults.get().copied().unwrap_or_default().overridden_by(self.catalog.borrow().configs());
         let share = if lane == Lane::New { 1.0 } else { self.backoff().share };
         let scaled = |limit: f64| (limit * share).ceil();
         Settings {
