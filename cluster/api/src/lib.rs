@@ -56,5 +56,5 @@ pub mod unused_settings;
 pub mod uploads;
 
 pub use app::{App, AppState};
-pub use cluster::ClusterContext;
+pub use cluster::{ClusterContext, await_archive};
 pub use error::ApiError;

@@ -16,8 +16,10 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 
-/// Edition of what is in the folder. A program reads all editions up to its own, and writes its own when it starts.
-const EDITION: u32 = 2;
+/// The newest edition of the folder that this program reads. From 3 on, the edition is the cluster's feature level.
+const EDITION: u32 = 3;
+/// What a start raises the edition to. Only finalizing an upgrade goes further, so a rollback works until then.
+const EDITION_AT_START: u32 = 2;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -61,7 +63,7 @@ impl DataDir {
             return Err(Error::Io { action: "cannot take over", path, source });
         }
         let lock = lock(&root)?;
-        take_over(&root)?;
+        take_over(&root, EDITION_AT_START)?;
         for part in ["catalog", "deepstore", "pushes", "segments", "work"] {
             let path = root.join(part);
             fs::create_dir_all(&path).map_err(io_error("create", &path))?;
@@ -84,6 +86,11 @@ impl DataDir {
             }
         }
         Ok(())
+    }
+
+    /// Locks out the versions that do not support the cluster's feature level.
+    pub fn record_feature_level(root: &Path, level: u32) -> Result<(), Error> {
+        take_over(root, level)
     }
 
     pub fn root(&self) -> &Path {
@@ -113,16 +120,19 @@ impl DataDir {
 
 /// Refuses what a newer program has written, and marks the folder as this one's. A folder without a mark is of edition 1, from
 /// before there were marks, or new.
-fn take_over(root: &Path) -> Result<(), Error> {
+fn take_over(root: &Path, mut at_least: u32) -> Result<(), Error> {
     let path = root.join("version");
-    let own = format!("{EDITION} {}\n", env!("CARGO_PKG_VERSION"));
+    let own = |edition: u32| format!("{edition} {}\n", env!("CARGO_PKG_VERSION"));
     match fs::read_to_string(&path) {
-        Ok(text) if text == own => return Ok(()),
         Ok(text) => {
             let (edition, writer) = text.trim().split_once(' ').unwrap_or((text.trim(), "of an unknown version"));
             let edition = edition.parse().map_err(|_| Error::Version(path.clone()))?;
             if edition > EDITION {
                 return Err(Error::Newer { path: root.to_owned(), edition, writer: writer.to_owned() });
+            }
+            at_least = at_least.max(edition);
+            if text == own(at_least) {
+                return Ok(());
             }
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -131,7 +141,7 @@ fn take_over(root: &Path) -> Result<(), Error> {
     let new = root.join("version.new");
     let write = || {
         let mut file = File::create(&new)?;
-        file.write_all(own.as_bytes())?;
+        file.write_all(own(at_least).as_bytes())?;
         file.sync_all()?;
         fs::rename(&new, &path)
     };

@@ -20,6 +20,7 @@ mod client;
 pub mod command;
 pub mod deleted_rows;
 pub mod deletion;
+pub mod epoch;
 mod error;
 pub mod jobs;
 pub mod log;

@@ -23,6 +23,7 @@ pub enum Event {
     Input(Input),
     Received(Received),
     Submit(Option<Command>, SyncSender<Result<Applied>>),
+    Run(Box<dyn FnOnce(&mut Core) + Send>),
     Stop,
 }
 
@@ -166,6 +167,7 @@ impl Driver {
                 self.submitters.insert(token, done);
                 inputs.push(Input::Submit { id: token, command });
             }
+            Event::Run(call) => call(&mut self.core),
             Event::Stop => {
                 let status = self.core.status();
                 let hands_over = status.leader == Some(self.node) && status.voters.len() > 1;

@@ -14,4 +14,4 @@ mod store;
 
 pub use protocol::{Mode, Status};
 pub use replicated::ReplicatedCatalog;
-pub use store::create_with_state;
+pub use store::{Salvaged, create_with_state, replay, salvage};

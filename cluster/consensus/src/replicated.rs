@@ -118,6 +118,27 @@ impl ReplicatedCatalog {
         }
     }
 
+    /// The committed commands after the state's `index`, as logged. `None` if some are no longer in memory.
+    pub async fn commands_after(&self, index: u64) -> Option<Vec<Vec<u8>>> {
+        let (reply, commands) = tokio::sync::oneshot::channel();
+        self.on_core(move |core| drop(reply.send(core.commands_after(index))));
+        commands.await.ok()?
+    }
+
+    /// Follows a controller that this node's copy may not list.
+    pub fn fetch_from(&self, controller: NodeId) {
+        self.on_core(move |core| core.fetch_from(controller));
+    }
+
+    /// Takes no further part in the group, and reports `reason`. The last state stays readable.
+    pub fn halt(&self, reason: &'static str) {
+        self.on_core(move |core| core.halt(reason.to_owned()));
+    }
+
+    fn on_core(&self, call: impl FnOnce(&mut Core) + Send + 'static) {
+        self.driver.inbox.send(Event::Run(Box::new(call))).ok();
+    }
+
     fn submit(&self, command: Option<Command>) -> Result<Applied> {
         let (done, result) = mpsc::sync_channel(1);
         let event = Event::Submit(command, done);

@@ -4,13 +4,14 @@ use crate::{Error, Result};
 use cluster_base::rpc::RpcError;
 use cluster_catalog::records::PutRecord;
 use cluster_catalog::{Body, CatalogClient, Command, State};
-use cluster_transport::{Admission, Authority, JoinRequest, JoinToken};
+use cluster_transport::{Admission, JoinRequest, JoinToken, Signer, TrustPolicy};
 use cluster_types::{ClusterId, NodeAddress, NodeId, NodeRole, Plane, Roles};
 use serde::{Deserialize, Serialize};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-const TOKENS: &str = "auth.joinTokens";
+/// The namespace of the tokens' records.
+pub const TOKENS: &str = "auth.joinTokens";
 const TTL_SECONDS_MAX: u64 = 7 * 24 * 3600;
 
 /// A token's record, stored under the digest of its secret.
@@ -42,12 +43,13 @@ pub struct Membership {
     pub controllers: Vec<(NodeId, NodeAddress)>,
     /// The CA and its key in PEM, for controllers only.
     pub authority: Option<String>,
+    pub trust: Option<TrustPolicy>,
 }
 
 /// Calls block.
 pub struct JoinService {
     pub catalog: Arc<dyn CatalogClient>,
-    pub authority: Authority,
+    pub signer: Signer,
 }
 
 impl JoinService {
@@ -74,7 +76,7 @@ impl JoinService {
             self.put(key, None, None)?;
         }
         let addresses = controllers(&state).into_iter().map(|(id, address)| (id, address.socket(Plane::Control)));
-        let token = JoinToken::generate(&self.authority, addresses.collect());
+        let token = JoinToken::generate(&self.signer.current(), addresses.collect());
         let grant = Grant { roles, zone, expires_ms, node: new_node_id(), used_by: None };
         self.put(&token.secret().digest(), Some(&grant), Some(0))?;
         Ok((Some(token.to_string()), expires_ms))
@@ -100,15 +102,23 @@ impl JoinService {
         {
             return Err(refuse(&format!("is for --roles {} --zone {}", grant.roles, grant.zone)));
         }
-        let certificate = self.authority.sign(&request.public_key, grant.node, grant.roles, &applicant.hosts);
+        let (authority, trust) = (self.signer.current(), crate::certificates::trust_policy(&state));
+        let certificate = authority.sign(&request.public_key, grant.node, grant.roles, &applicant.hosts);
         let certificate = certificate.map_err(|error| RpcError::Refused(error.to_string()))?;
         grant.used_by = user;
         // The loser of a race retries, and is then refused above.
         self.put(&key, Some(&grant), Some(record.version)).map_err(failed)?;
         let Grant { node, roles, zone, .. } = grant;
-        let authority = roles.contains(NodeRole::Controller).then(|| self.authority.to_pem());
-        let payload =
-            Membership { cluster: state.cluster(), node, roles, zone, controllers: controllers(&state), authority };
+        let authority = roles.contains(NodeRole::Controller).then(|| authority.to_pem());
+        let payload = Membership {
+            cluster: state.cluster(),
+            node,
+            roles,
+            zone,
+            controllers: controllers(&state),
+            authority,
+            trust,
+        };
         Ok(Admission { certificate, payload })
     }
 

@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 
 pub mod assign;
+pub mod certificates;
 pub mod coordinator;
 pub mod distribution;
 pub mod error;
@@ -27,6 +28,7 @@ pub mod push_source;
 pub mod quota;
 pub mod realtime;
 pub mod rebalance;
+pub mod recovery;
 pub mod reload;
 pub mod reload_job;
 pub mod replace;

@@ -11,6 +11,9 @@ impl Controller {
     /// Deletes the files of tombstones whose window has passed and then the tombstones. Returns how many tombstones went.
     pub fn purge(&self) -> Result<usize> {
         self.uploads().expire();
+        if self.state().is_frozen() {
+            return Ok(0);
+        }
         // Files go by log time alone: once that has passed a window, the catalog refuses to undelete. If the log cannot be
         // written, what was already due is still deleted, which may free the disk.
         let advanced = self.advance_log_time();
@@ -23,6 +26,7 @@ impl Controller {
 
     /// Deletes the files of dropped tables of this name, and of its deleted segments, without waiting for their recovery window.
     pub fn purge_table(&self, name: &str, dry_run: bool) -> Result<Vec<Arc<Tombstone>>> {
+        self.check_not_frozen()?;
         let mut found = self.recoverable();
         found
             .retain(|tombstone| matches!(tombstone.table_name.strip_prefix(name), Some("" | "_OFFLINE" | "_REALTIME")));

@@ -68,6 +68,9 @@ impl Controller {
             return Err(Error::Catalog(held.into()));
         }
         let names = expired(table, now_ms)?;
+        if !names.is_empty() {
+            self.check_not_frozen()?;
+        }
         let window_ms = self.window(table, None)?;
         let run = names.len() as u64;
         let mut dropped = 0;

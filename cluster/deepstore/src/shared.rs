@@ -8,6 +8,7 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path as Key;
 use object_store::prefix::PrefixStore;
 use object_store::{ClientConfigKey, GetOptions, ObjectStore, ObjectStoreExt, RetryConfig};
+use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
@@ -63,6 +64,23 @@ impl SharedStore {
             Some(stored) if stored == sent => Ok(()),
             stored => Err(io::Error::other(format!("{sent} bytes were sent and {} stored", stored.unwrap_or(0)))),
         }
+    }
+
+    /// Writes an object atomically.
+    pub async fn put(&self, key: &str, contents: Vec<u8>) -> io::Result<()> {
+        let mut target = BufWriter::new(self.0.clone(), key.into()).with_max_concurrency(2);
+        target.put(contents.into()).await?;
+        target.shutdown().await
+    }
+
+    pub async fn get(&self, key: &str) -> io::Result<Vec<u8>> {
+        let length = self.0.head(&key.into()).await?.size;
+        self.clone().read(key, 0..length).map_ok(Vec::from).try_concat().await
+    }
+
+    /// All keys below a folder.
+    pub async fn list(&self, folder: &str) -> io::Result<BTreeSet<String>> {
+        Ok(self.0.list(Some(&folder.into())).map_ok(|object| object.location.to_string()).try_collect().await?)
     }
 
     /// `None` if there is no such object.

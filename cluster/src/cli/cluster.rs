@@ -18,12 +18,16 @@ enum ClusterCommand {
     Status(CommonArgs),
     /// Remove a node for good; other servers take over its replicas at once
     Remove(RemoveArgs),
+    /// Show the feature level and the version of each node
+    Versions(CommonArgs),
     /// End an upgrade: turn on the new features; older versions cannot run afterwards
-    Finalize(FinalizeArgs),
+    Finalize(ChangeArgs),
     Token(super::join_token::JoinTokenArgs),
+    #[command(flatten)]
+    Certificates(super::certificates::Command),
 }
 
-/// Inspect the replicated catalog
+/// Inspect and recover the replicated catalog
 #[derive(Debug, clap::Args)]
 pub(super) struct CatalogArgs {
     #[command(subcommand)]
@@ -34,16 +38,19 @@ pub(super) struct CatalogArgs {
 enum CatalogCommand {
     /// Show a controller's copy of the catalog, without credentials
     Show(CommonArgs),
+    Recover(super::recover::RecoverArgs),
+    /// Let deletion and jobs run again after a recovery
+    Resume(ChangeArgs),
 }
 
 #[derive(Debug, clap::Args)]
-struct CommonArgs {
+pub(super) struct CommonArgs {
     /// Address of a controller; GAMAY_CONTROLLER sets the default
     #[arg(long, default_value_t = client::controller_address())]
-    controller: String,
+    pub controller: String,
     /// Print JSON
     #[arg(long)]
-    json: bool,
+    pub json: bool,
 }
 
 #[derive(Debug, clap::Args)]
@@ -61,8 +68,8 @@ struct RemoveArgs {
 }
 
 #[derive(Debug, clap::Args)]
-struct FinalizeArgs {
-    /// Check that every node is upgraded and change nothing
+struct ChangeArgs {
+    /// Run the checks and change nothing
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -73,18 +80,23 @@ pub(super) fn run(args: ClusterArgs) -> Result<()> {
     match args.command {
         ClusterCommand::Status(args) => args.show("/cluster/status", print_status),
         ClusterCommand::Remove(args) => remove(args),
-        ClusterCommand::Finalize(args) => finalize(args),
+        ClusterCommand::Finalize(args) => change("/cluster/finalize", args),
+        ClusterCommand::Versions(args) => args.show("/cluster/versions", print_versions),
+        ClusterCommand::Certificates(command) => super::certificates::run(command),
         ClusterCommand::Token(args) => super::join_token::run(args),
     }
 }
 
 pub(super) fn run_catalog(args: CatalogArgs) -> Result<()> {
-    let CatalogCommand::Show(args) = args.command;
-    args.show("/cluster/catalog", print_catalog)
+    match args.command {
+        CatalogCommand::Show(args) => args.show("/cluster/catalog", print_catalog),
+        CatalogCommand::Recover(args) => super::recover::run(args),
+        CatalogCommand::Resume(args) => change("/cluster/catalog/resume", args),
+    }
 }
 
 impl CommonArgs {
-    fn show(&self, path: &str, print: fn(&Value) -> Result<()>) -> Result<()> {
+    pub fn show(&self, path: &str, print: fn(&Value) -> Result<()>) -> Result<()> {
         let answer = Client::controller(&self.controller)?.get(path)?.success()?;
         if !self.json {
             return print(&answer);
@@ -102,11 +114,18 @@ fn remove(args: RemoveArgs) -> Result<()> {
     Ok(())
 }
 
-fn finalize(args: FinalizeArgs) -> Result<()> {
-    let path = format!("/cluster/finalize?dryRun={}", args.dry_run);
+fn change(path: &str, args: ChangeArgs) -> Result<()> {
+    let path = format!("{path}?dryRun={}", args.dry_run);
     let answer = Client::controller(&args.common.controller)?.post(&path, &Value::Null)?.success()?;
     println!("{}", if args.common.json { format!("{answer:#}") } else { text(&answer["status"]) });
     Ok(())
+}
+
+fn print_versions(versions: &Value) -> Result<()> {
+    let advice = if versions["canFinalize"] == true { "; `gamay cluster finalize` raises it" } else { "" };
+    println!("feature level {}{advice}", versions["featureLevel"]);
+    let columns = [("instance", "/instance"), ("version", "/version"), ("supports level", "/supportedLevel")];
+    print_fields(&versions["nodes"], &columns)
 }
 
 fn print_status(status: &Value) -> Result<()> {
@@ -121,6 +140,9 @@ fn print_status(status: &Value) -> Result<()> {
     }
     if let Some(error) = status["catalogError"].as_str() {
         println!("error    {error}");
+    }
+    if status["frozen"] == true {
+        println!("frozen   deletion and jobs wait after a recovery; check the data, then run `gamay catalog resume`");
     }
     let nodes = items(&status["nodes"]).map(|node| {
         let state = format!("{}{}", text(&node["state"]), if node["enabled"] == true { "" } else { ", disabled" });
@@ -157,6 +179,8 @@ fn print_catalog(catalog: &Value) -> Result<()> {
     for (label, pointer) in [
         ("cluster", "/clusterId"),
         ("log index", "/appliedIndex"),
+        ("epoch", "/recoveryEpoch"),
+        ("archive", "/archive"),
         ("digest", "/digest"),
         ("leader", "/raft/leader"),
         ("voters", "/raft/voters"),

@@ -3,7 +3,7 @@
 use super::{DataPlane, Member};
 use axum::{Extension, Router};
 use cluster_api::one_node::Controller;
-use cluster_api::{AppState, forward, router};
+use cluster_api::{AppState, await_archive, forward, router};
 use cluster_base::data_dir::DataDir;
 use cluster_base::gauges::{OnScrape, ProcessUsage};
 use cluster_broker::Broker;
@@ -80,6 +80,8 @@ impl ControlPlane {
         let routes = routes.layer(Extension(streams));
         match &member.join {
             Some(join) => {
+                let archived = axum::middleware::from_fn_with_state(self.coordinator.clone(), await_archive);
+                let routes = routes.layer(archived);
                 forward::to_owner(routes.layer(Extension(join.clone())), self.controller.clone(), member.link.clone())
             }
             None => routes,

@@ -13,12 +13,13 @@ use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 
 const FILE: &str = "identity";
-pub(super) const TLS_DIR: &str = "tls";
+pub(super) const DEFAULT_ZONE: &str = "default";
+pub(crate) const TLS_DIR: &str = "tls";
 const JOIN_PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Identity {
+pub(crate) struct Identity {
     pub node: NodeId,
     pub cluster: ClusterId,
     pub roles: Roles,
@@ -31,15 +32,23 @@ pub(super) struct Identity {
 }
 
 impl Identity {
-    pub fn establish(dir: &DataDir, options: &ClusterOptions, hosts: &[String], runtime: &Handle) -> Result<Identity> {
-        let path = dir.root().join(FILE);
-        let saved: Option<Identity> = match std::fs::read(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+    pub fn load(root: &Path) -> Result<Option<Identity>> {
+        let path = root.join(FILE);
+        match std::fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             read => read
                 .and_then(|json| Ok(serde_json::from_slice(&json)?))
-                .with_context(|| format!("read {}", path.display()))?,
-        };
-        let identity = match (saved, &options.join) {
+                .with_context(|| format!("read {}", path.display())),
+        }
+    }
+
+    /// A controller that a recovery creates. Its first start may set the zone.
+    pub fn recovered(node: NodeId, cluster: ClusterId, roles: Roles) -> Identity {
+        Identity { node, cluster, roles, zone: Some(DEFAULT_ZONE.to_owned()), joined_with: None, seeds: Vec::new() }
+    }
+
+    pub fn establish(dir: &DataDir, options: &ClusterOptions, hosts: &[String], runtime: &Handle) -> Result<Identity> {
+        let identity = match (Identity::load(dir.root())?, &options.join) {
             (Some(saved), None) => saved,
             (Some(saved), Some(token)) if saved.joined_with == Some(token.secret().digest()) => saved,
             (None, Some(token)) if !has_catalog(dir)? => runtime.block_on(join(dir, token, options, hosts))?,
@@ -130,11 +139,11 @@ async fn join(dir: &DataDir, token: &JoinToken, options: &ClusterOptions, hosts:
             joined => break joined?,
         }
     };
-    let Membership { cluster, node, roles, zone, controllers, authority } = membership;
+    let Membership { cluster, node, roles, zone, controllers, authority, trust } = membership;
     if let Some(pem) = authority {
         Authority::from_pem(&pem)?.save(&tls)?;
     }
-    credentials.save(&tls)?;
+    credentials.with_policy(trust.unwrap_or_else(|| credentials.policy()))?.save(&tls)?;
     // Saved last: until then the same command joins again.
     let identity = Identity {
         node,

@@ -1,6 +1,6 @@
 //! A node's membership: its link to the other nodes, its copy of the catalog and its entry in it.
 
-use super::identity::{Identity, TLS_DIR, has_catalog};
+use super::identity::{DEFAULT_ZONE, Identity, TLS_DIR, has_catalog};
 use super::options::ClusterOptions;
 use super::removal;
 use anyhow::{Context, Result, bail, ensure};
@@ -11,16 +11,16 @@ use cluster_catalog::records::PutRecord;
 use cluster_catalog::topology::{NodeSpec, TopologyChange};
 use cluster_catalog::{Body, CatalogClient, Command, State};
 use cluster_consensus::{Mode, ReplicatedCatalog};
+use cluster_controller::certificates::trust_policy;
 use cluster_controller::join::{JoinService, controllers};
+use cluster_controller::recovery::peers;
 use cluster_deepstore::{SHARED_STORE_RECORD, SharedStore, shared_store_url};
-use cluster_transport::{Authority, Credentials, NodeKey, QuicLink, renewal};
+use cluster_transport::{Authority, Credentials, NodeKey, QuicLink, Signer, renewal};
 use cluster_types::{NodeAddress, NodeRole, Roles};
 use std::net::{IpAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::{Builder, Handle, Runtime};
-
-const DEFAULT_ZONE: &str = "default";
 
 enum Network {
     /// A single node opens no cluster ports.
@@ -68,6 +68,7 @@ impl Member {
             // A migrated catalog keeps its own cluster id.
             identity.cluster = catalog.snapshot().cluster();
             if *options == ClusterOptions::default() && ip.is_loopback() {
+                control.spawn(follow_history(catalog.watch(), dir.root().to_owned()));
                 let network = Network::InProcess(network);
                 return Ok(Member {
                     identity,
@@ -103,16 +104,21 @@ impl Member {
         let link: Arc<dyn Link> = quic.clone();
         quic.set_addresses(identity.seeds.clone());
         removal::serve(&link);
-        let authority = Authority::load(&tls)?;
+        let signer = Signer::load(&tls)?;
         let catalog = open_catalog(dir, &identity, link.clone())?;
-        let join = authority.map(|authority| serve_joins(&quic, JoinService { catalog: catalog.clone(), authority }));
-        control.spawn(follow_addresses(quic.clone(), catalog.watch(), identity.clone(), dir.root().to_owned()));
-        let states = catalog.watch();
+        let join = signer.clone().map(|signer| serve_joins(&quic, JoinService { catalog: catalog.clone(), signer }));
+        let (announced, root) = (peers::serve(&link, &catalog), dir.root().to_owned());
+        control.spawn(follow_history(catalog.watch(), root.clone()));
+        control.spawn(follow_addresses(quic.clone(), catalog.watch(), announced, identity.clone(), root));
         // A node that has just joined knows only its seeds.
-        let seeds = identity.seeds.clone();
-        let signers =
-            move || controllers(&states.borrow()).into_iter().chain(seeds.clone()).map(|(id, _)| id).collect();
-        control.spawn(renewal::run(link.clone(), credentials.clone(), tls, hosts, signers));
+        let (states, seeds, own) = (catalog.watch(), identity.seeds.clone(), signer.as_ref().map(|_| identity.node));
+        let renewal =
+            renewal::Renewal { link: quic.clone(), credentials: credentials.clone(), signer, dir: tls, hosts };
+        control.spawn(renewal.run(move || {
+            let state = states.borrow().clone();
+            let others = controllers(&state).into_iter().chain(seeds.clone()).map(|(id, _)| id);
+            (own.into_iter().chain(others).collect(), trust_policy(&state))
+        }));
         Ok(Member {
             identity,
             address: quic.address(),
@@ -259,7 +265,7 @@ fn found_authority(tls: &std::path::Path, identity: &Identity, hosts: &[String])
 }
 
 fn serve_joins(quic: &QuicLink, service: JoinService) -> Arc<JoinService> {
-    renewal::serve(quic, service.authority.clone());
+    renewal::serve(quic, service.signer.clone());
     let service = Arc::new(service);
     let admitting = service.clone();
     quic.serve_join(move |request| {
@@ -276,18 +282,24 @@ fn serve_joins(quic: &QuicLink, service: JoinService) -> Arc<JoinService> {
 async fn follow_addresses(
     quic: Arc<QuicLink>,
     mut states: tokio::sync::watch::Receiver<Arc<State>>,
+    mut announced: tokio::sync::watch::Receiver<peers::Announcement>,
     mut identity: Identity,
     root: std::path::PathBuf,
 ) {
     loop {
         let state = states.borrow_and_update().clone();
         let topology = state.topology();
+        // An announcement overrides the catalog only until that has reached the announced epoch.
+        let (epoch, mut recovered) = announced.borrow_and_update().clone();
+        recovered.retain(|_| state.recovery_epoch() < epoch);
         // A catalog that is still catching up lists too few controllers, so only a removal drops a seed.
         let mut seeds: std::collections::BTreeMap<_, _> =
-            identity.seeds.iter().copied().chain(controllers(&state)).collect();
+            identity.seeds.iter().copied().chain(controllers(&state)).chain(recovered.clone()).collect();
         seeds.retain(|id, _| *id != identity.node && !topology.is_removed(*id));
         let seeds: Vec<_> = seeds.into_iter().collect();
-        quic.set_addresses(seeds.iter().copied().chain(topology.nodes().map(|node| (node.id, node.address))));
+        quic.set_addresses(
+            seeds.iter().copied().chain(topology.nodes().map(|node| (node.id, node.address))).chain(recovered),
+        );
         quic.set_removed(topology.removed());
         if seeds != identity.seeds {
             identity.seeds = seeds;
@@ -295,6 +307,31 @@ async fn follow_addresses(
                 tracing::warn!("cannot save the addresses of the controllers: {error:#}");
             }
         }
+        tokio::select! {
+            Ok(()) = states.changed() => {}
+            Ok(()) = announced.changed() => {}
+            else => return,
+        }
+    }
+}
+
+/// Marks the data directory when the feature level rises, and ends the process if a recovery undoes what it has applied.
+async fn follow_history(mut states: tokio::sync::watch::Receiver<Arc<State>>, root: std::path::PathBuf) {
+    let (mut previous, mut level) = (states.borrow().clone(), 0);
+    loop {
+        let state = states.borrow_and_update().clone();
+        if state.rolls_back(&previous) {
+            // Consumers and caches rely on versions that only grow.
+            tracing::error!("the cluster was recovered from an older catalog than this node's; start the node again");
+            std::process::exit(1);
+        }
+        if state.feature_level() > level {
+            level = state.feature_level();
+            if let Err(error) = tokio::task::block_in_place(|| DataDir::record_feature_level(&root, level)) {
+                tracing::warn!(%error, "cannot record the feature level in the data directory");
+            }
+        }
+        previous = state;
         if states.changed().await.is_err() {
             return;
         }

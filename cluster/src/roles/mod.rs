@@ -2,7 +2,7 @@
 
 mod control_plane;
 mod data_plane;
-mod identity;
+pub(crate) mod identity;
 mod member;
 mod minion;
 mod options;

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 /// The CA certificate, which clients need in order to trust the cluster.
 pub const CA_FILE: &str = "ca.pem";
-const AUTHORITY_FILE: &str = "ca-key.pem";
+pub(crate) const AUTHORITY_FILE: &str = "ca-key.pem";
 const DAY: u64 = 86_400;
 /// Apple's TLS clients refuse more than 825 days.
 pub(crate) const NODE_VALIDITY_SECONDS: u64 = 730 * DAY;
@@ -112,7 +112,8 @@ impl Authority {
         Ok(Authority {
             cluster: identity_name(&der)?,
             key: Arc::new(KeyPair::from_pem(key).map_err(invalid)?),
-            certificate: certificate.to_owned(),
+            // Certificates are compared as text, and a backup may have other line ends.
+            certificate: certificate.trim().replace('\r', "") + "\n",
             fingerprint: fingerprint(&der),
         })
     }
@@ -127,6 +128,11 @@ impl Authority {
 
     pub fn cluster(&self) -> &str {
         &self.cluster
+    }
+
+    /// In PEM.
+    pub fn certificate(&self) -> &str {
+        &self.certificate
     }
 
     pub fn fingerprint(&self) -> &str {
@@ -214,4 +220,9 @@ pub(crate) fn read(dir: &Path, name: &str) -> Result<Option<String>, Error> {
 
 pub(crate) fn write(dir: &Path, name: &str, contents: &str) -> Result<(), Error> {
     secret_file::write(dir, name, contents).map_err(|source| Error::File { path: dir.join(name), source })
+}
+
+pub(crate) fn rename(dir: &Path, from: &str, to: &str) -> Result<(), Error> {
+    let renamed = std::fs::rename(dir.join(from), dir.join(to)).and_then(|()| cluster_base::data_dir::sync_dir(dir));
+    renamed.map_err(|source| Error::File { path: dir.join(to), source })
 }

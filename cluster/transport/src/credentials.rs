@@ -1,7 +1,9 @@
 //! A node's private key and its current certificate.
 
-use crate::authority::{CA_FILE, Certificate, Identity, NODE_VALIDITY_SECONDS, PublicKey, parse, read, write};
+use crate::authority::{CA_FILE, Certificate, Identity, NODE_VALIDITY_SECONDS, PublicKey, parse, read, rename, write};
 use crate::error::{Error, invalid};
+use crate::trust::TrustPolicy;
+use cluster_base::rpc::{from_json, to_json};
 use rcgen::{KeyPair, PublicKeyData};
 use ring::hmac;
 use rustls::client::ResolvesClientCert;
@@ -13,7 +15,11 @@ use std::path::Path;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 const KEY_FILE: &str = "node-key.pem";
+/// Holds a new key until its certificate is saved.
+const NEW_KEY_FILE: &str = "node-key-next.pem";
+/// The node's certificate, then that of its CA. Versions before feature level 3 wrote only the first.
 const CERTIFICATE_FILE: &str = "node.pem";
+const POLICY_FILE: &str = "trust.json";
 
 /// A node's private key. It never leaves the node.
 #[derive(Clone)]
@@ -51,59 +57,84 @@ impl NodeKey {
 /// Clones share the certificate, so that a renewal reaches every listener without a restart.
 #[derive(Clone)]
 pub struct Credentials {
-    key: NodeKey,
     current: Arc<RwLock<Current>>,
 }
 
+#[derive(Clone)]
 struct Current {
+    key: NodeKey,
+    policy: TrustPolicy,
     certificate: Certificate,
     identity: Identity,
     signer: Arc<CertifiedKey>,
 }
 
 impl Current {
-    fn new(key: &NodeKey, certificate: Certificate) -> Result<Current, Error> {
+    fn new(key: NodeKey, certificate: Certificate) -> Result<Current, Error> {
         // The chain includes the CA because a joining node knows only its fingerprint.
         let chain = vec![parse(&certificate.node)?, parse(&certificate.ca)?];
         let identity = Identity::of(&chain[0])?;
-        let key = PrivatePkcs8KeyDer::from(key.0.serialize_der()).into();
-        let signer = CertifiedKey::from_der(chain, key, &crypto_provider()).map_err(invalid)?;
-        Ok(Current { certificate, identity, signer: Arc::new(signer) })
+        let der = PrivatePkcs8KeyDer::from(key.0.serialize_der()).into();
+        let signer = CertifiedKey::from_der(chain, der, &crypto_provider()).map_err(invalid)?;
+        let policy = TrustPolicy { current: certificate.ca.clone(), ..TrustPolicy::default() };
+        Ok(Current { key, policy, certificate, identity, signer: Arc::new(signer) })
     }
 }
 
 impl Credentials {
     pub fn new(key: NodeKey, certificate: Certificate) -> Result<Credentials, Error> {
-        let current = Arc::new(RwLock::new(Current::new(&key, certificate)?));
-        Ok(Credentials { key, current })
+        Ok(Credentials { current: Arc::new(RwLock::new(Current::new(key, certificate)?)) })
+    }
+
+    /// An independent copy that trusts the CAs of `policy`.
+    pub fn with_policy(&self, policy: TrustPolicy) -> Result<Credentials, Error> {
+        policy.fingerprints()?;
+        Ok(Credentials { current: Arc::new(RwLock::new(Current { policy, ..self.current().clone() })) })
     }
 
     /// `None` if the node has no certificate yet.
     pub fn load(dir: &Path) -> Result<Option<Credentials>, Error> {
-        let Some(node) = read(dir, CERTIFICATE_FILE)? else { return Ok(None) };
+        let Some(mut node) = read(dir, CERTIFICATE_FILE)? else { return Ok(None) };
         let required =
             |name: &str| read(dir, name)?.ok_or_else(|| invalid(format!("{} is missing", dir.join(name).display())));
-        let key = NodeKey::from_pem(&required(KEY_FILE)?)?;
-        Credentials::new(key, Certificate { node, ca: required(CA_FILE)? }).map(Some)
+        let second = node.match_indices("-----BEGIN").nth(1).map(|(start, _)| start);
+        let ca = second.map_or_else(|| required(CA_FILE), |start| Ok(node.split_off(start)))?;
+        let certificate = Certificate { node, ca };
+        let with_key = |name: &str| Credentials::new(NodeKey::from_pem(&required(name)?)?, certificate.clone());
+        // Completes a save that was interrupted after the certificate.
+        if with_key(NEW_KEY_FILE).is_ok() {
+            rename(dir, NEW_KEY_FILE, KEY_FILE)?;
+        }
+        let credentials = with_key(KEY_FILE)?;
+        let Some(policy) = read(dir, POLICY_FILE)? else { return Ok(Some(credentials)) };
+        let policy = from_json(policy.as_bytes()).map_err(|_| invalid(format!("{POLICY_FILE} is damaged")))?;
+        credentials.with_policy(policy).map(Some)
     }
 
     pub fn save(&self, dir: &Path) -> Result<(), Error> {
-        let certificate = self.current().certificate.clone();
-        write(dir, KEY_FILE, &self.key.0.serialize_pem())?;
-        write(dir, CA_FILE, &certificate.ca)?;
-        // Last, because `load` takes it as the sign that all three exist.
-        write(dir, CERTIFICATE_FILE, &certificate.node)
+        let Current { key, policy, certificate, .. } = self.current().clone();
+        write(dir, NEW_KEY_FILE, &key.0.serialize_pem())?;
+        write(dir, CA_FILE, &policy.bundle())?;
+        if policy.version > 0 {
+            write(dir, POLICY_FILE, &String::from_utf8_lossy(&to_json(&policy)))?;
+        }
+        write(dir, CERTIFICATE_FILE, &(certificate.node + &certificate.ca))?;
+        rename(dir, NEW_KEY_FILE, KEY_FILE)
     }
 
     pub fn identity(&self) -> Identity {
         self.current().identity.clone()
     }
 
-    pub fn key(&self) -> &NodeKey {
-        &self.key
+    pub fn key(&self) -> NodeKey {
+        self.current().key.clone()
     }
 
-    /// Whether two thirds of the validity have passed, or the certificate does not name all of `hosts`.
+    pub fn policy(&self) -> TrustPolicy {
+        self.current().policy.clone()
+    }
+
+    /// Whether two thirds of the validity have passed, a rotation is due, or the certificate does not name all of `hosts`.
     pub fn needs_renewal(&self, hosts: &[String]) -> bool {
         let current = self.current();
         let Ok(certificate) = webpki::EndEntityCert::try_from(&current.signer.cert[0]) else { return true };
@@ -111,13 +142,16 @@ impl Credentials {
             ServerName::try_from(host.as_str())
                 .is_ok_and(|name| certificate.verify_is_valid_for_subject_name(&name).is_ok())
         };
-        UnixTime::now().as_secs() > current.identity.issued + NODE_VALIDITY_SECONDS * 2 / 3 || !hosts.iter().all(named)
+        UnixTime::now().as_secs() > current.identity.issued + NODE_VALIDITY_SECONDS * 2 / 3
+            || current.identity.issued < current.policy.renew_before
+            || current.certificate.ca != current.policy.current
+            || !hosts.iter().all(named)
     }
 
-    /// Presents `certificate` on new connections.
-    pub fn replace(&self, certificate: Certificate) -> Result<(), Error> {
-        *self.current.write().unwrap_or_else(PoisonError::into_inner) = Current::new(&self.key, certificate)?;
-        Ok(())
+    /// Makes all clones present the certificate of `new` on new connections.
+    pub(crate) fn replace(&self, new: &Credentials) {
+        let new = new.current().clone();
+        *self.current.write().unwrap_or_else(PoisonError::into_inner) = new;
     }
 
     /// TLS for client protocols: no client certificate, and ALPN is left to the caller.
@@ -129,8 +163,8 @@ impl Credentials {
             .with_cert_resolver(Arc::new(self.clone()))
     }
 
-    pub(crate) fn ca(&self) -> CertificateDer<'static> {
-        self.current().signer.cert[1].clone()
+    pub(crate) fn chain(&self) -> Vec<CertificateDer<'static>> {
+        self.current().signer.cert.clone()
     }
 
     fn current(&self) -> RwLockReadGuard<'_, Current> {

@@ -1,6 +1,5 @@
 //! The socket, threads and limits of one plane.
 
-use crate::authority::fingerprint;
 use crate::credentials::Credentials;
 use crate::error::Error;
 use crate::tls;
@@ -105,14 +104,7 @@ impl PlaneEndpoint {
     ) -> Result<PlaneEndpoint, Error> {
         let limits = Limits::of(plane);
         let failed = |source| Error::Bind { plane: limits.name, address, source };
-        let admits_joiners = plane == Plane::Control && credentials.identity().roles.contains(NodeRole::Controller);
-        let mut server = tls::server(credentials, admits_joiners)?;
-        server
-            .transport_config(limits.transport(INITIAL_CALLS, INITIAL_WINDOW, None))
-            .max_incoming(1024)
-            .incoming_buffer_size_total(4 << 20);
-        let mut client = tls::client(&fingerprint(&credentials.ca()), Some(credentials))?;
-        client.transport_config(limits.caller_transport());
+        let (server, client) = quic_configs(plane, credentials)?;
 
         let socket = UdpSocket::bind(address).map_err(failed)?;
         let port = socket.local_addr().map_err(failed)?.port();
@@ -144,6 +136,22 @@ impl PlaneEndpoint {
         let socket = Arc::downgrade(&socket);
         Ok(PlaneEndpoint { endpoint, port, runtime: runtime.clone(), socket, _threads: threads })
     }
+}
+
+pub(crate) fn quic_configs(
+    plane: Plane,
+    credentials: &Credentials,
+) -> Result<(quinn::ServerConfig, quinn::ClientConfig), Error> {
+    let limits = Limits::of(plane);
+    let admits_joiners = plane == Plane::Control && credentials.identity().roles.contains(NodeRole::Controller);
+    let mut server = tls::server(credentials, admits_joiners)?;
+    server
+        .transport_config(limits.transport(INITIAL_CALLS, INITIAL_WINDOW, None))
+        .max_incoming(1024)
+        .incoming_buffer_size_total(4 << 20);
+    let mut client = tls::client(credentials.policy().fingerprints()?, Some(credentials))?;
+    client.transport_config(limits.caller_transport());
+    Ok((server, client))
 }
 
 /// Both keys survive a restart, so the new process recognises packets meant for the old one and answers with a stateless

@@ -15,6 +15,8 @@ pub enum Error {
     Certificate(String),
     #[error("the join token is incomplete or damaged; copy the whole output of `gamay cluster token`")]
     Token,
+    #[error("no controller provided a certificate or key")]
+    Renewal(#[source] cluster_base::rpc::RpcError),
     /// Trying again will not help.
     #[error("cannot join the cluster: {0}")]
     JoinRefused(String),

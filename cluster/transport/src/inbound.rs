@@ -3,13 +3,14 @@
 use crate::authority::Identity;
 use crate::endpoint::Limits;
 use crate::join::{JOIN_BYTES_MAX, JOIN_METHOD, JOIN_TIMEOUT};
+use crate::tls::ClientVerifier;
 use crate::wire::{self, CLOSED, DATA, END, ERROR, REFUSED};
 use bytes::Bytes;
 use cluster_base::rpc::{Frames, Handler, Method, Request, RpcError, to_json, with_deadline};
 use cluster_types::{NodeId, Plane};
 use futures_util::{FutureExt, StreamExt};
 use quinn::{Connection, Endpoint, Incoming, RecvStream, SendStream};
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{CertificateDer, UnixTime};
 use std::collections::{BTreeSet, HashMap};
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -36,6 +37,7 @@ pub(crate) struct Inbound {
     plane: Plane,
     handlers: Arc<RwLock<Handlers>>,
     removed: watch::Receiver<BTreeSet<NodeId>>,
+    verifier: watch::Receiver<ClientVerifier>,
     receiving: Semaphore,
     joiners: Semaphore,
 }
@@ -45,9 +47,10 @@ impl Inbound {
         plane: Plane,
         handlers: Arc<RwLock<Handlers>>,
         removed: watch::Receiver<BTreeSet<NodeId>>,
+        verifier: watch::Receiver<ClientVerifier>,
     ) -> Arc<Inbound> {
         let (receiving, joiners) = (Semaphore::new(RECEIVING_BYTES_MAX), Semaphore::new(JOINERS_MAX));
-        Arc::new(Inbound { plane, handlers, removed, receiving, joiners })
+        Arc::new(Inbound { plane, handlers, removed, verifier, receiving, joiners })
     }
 
     /// Runs until the endpoint is closed, which also ends every task started here.
@@ -77,21 +80,33 @@ impl Inbound {
         };
         drop(permit);
         let chain = connection.peer_identity().and_then(|chain| chain.downcast::<Vec<CertificateDer>>().ok());
-        match chain.and_then(|chain| chain.first().map(Identity::of)) {
-            Some(Ok(identity)) => self.serve_member(connection, Arc::new(identity)).await,
-            Some(Err(error)) => connection.close(REFUSED, error.to_string().as_bytes()),
+        match chain.and_then(|chain| chain.first().cloned()).map(|leaf| (Identity::of(&leaf), leaf)) {
+            Some((Ok(identity), leaf)) => self.serve_member(connection, Arc::new(identity), leaf).await,
+            Some((Err(error), _)) => connection.close(REFUSED, error.to_string().as_bytes()),
             None => {
                 let _ = timeout(JOIN_TIMEOUT, self.serve_joiner(&connection)).await;
             }
         }
     }
 
-    async fn serve_member(self: Arc<Self>, connection: Connection, caller: Arc<Identity>) {
+    async fn serve_member(
+        self: Arc<Self>,
+        connection: Connection,
+        caller: Arc<Identity>,
+        leaf: CertificateDer<'static>,
+    ) {
         let limits = Limits::of(self.plane);
         connection.set_max_concurrent_bi_streams(limits.calls.into());
         connection.set_receive_window(limits.connection_window.into());
+        let (mut verifier, connected) = (self.verifier.clone(), UnixTime::now());
         let calls = async {
             while let Ok((send, receive)) = connection.accept_bi().await {
+                // A retired CA ends the trust in an open connection. Mere expiry does not.
+                if verifier.has_changed().unwrap_or(false)
+                    && verifier.borrow_and_update().verify_client_cert(&leaf, &[], connected).is_err()
+                {
+                    return connection.close(REFUSED, b"the CA of the caller's certificate was retired");
+                }
                 let (this, caller) = (self.clone(), caller.clone());
                 tokio::spawn(async move { respond(send, this.start_call(&caller, receive)).await });
             }

@@ -43,7 +43,7 @@ pub async fn join<Q: Serialize, R: DeserializeOwned>(
     payload: &Q,
 ) -> Result<(Credentials, R), Error> {
     let request = to_json(&JoinRequest { secret: token.secret().clone(), public_key: key.public_key(), payload });
-    let mut config = tls::client(&token.ca_fingerprint, None)?;
+    let mut config = tls::client(vec![token.ca_fingerprint.clone()], None)?;
     config.transport_config(Limits::of(Plane::Control).caller_transport());
     let mut failures = Vec::new();
     let mut all_foreign = true;

@@ -11,10 +11,12 @@ mod join;
 mod link;
 mod outbound;
 pub mod renewal;
+mod signer;
 #[cfg(test)]
 mod tests;
 mod tls;
 mod token;
+mod trust;
 mod wire;
 
 pub use authority::{Authority, CA_FILE, Certificate, Identity, PublicKey};
@@ -23,4 +25,6 @@ pub use error::Error;
 pub use inbound::removal_message;
 pub use join::{Admission, JoinRequest, join};
 pub use link::QuicLink;
+pub use signer::Signer;
 pub use token::{JoinSecret, JoinToken};
+pub use trust::TrustPolicy;

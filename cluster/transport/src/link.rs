@@ -1,11 +1,12 @@
 //! `Link` over QUIC.
 
 use crate::credentials::Credentials;
-use crate::endpoint::PlaneEndpoint;
+use crate::endpoint::{PlaneEndpoint, quic_configs};
 use crate::error::Error;
 use crate::inbound::{Handlers, Inbound, removal_message};
 use crate::join::{Admission, JoinRequest};
 use crate::outbound::Outbound;
+use crate::tls::{ClientVerifier, client_verifier};
 use crate::wire;
 use bytes::Bytes;
 use cluster_base::rpc::{Frames, Handler, Link, LocalNetwork, Method, RpcError, from_json, to_json, with_deadline};
@@ -27,6 +28,7 @@ pub struct QuicLink {
     planes: BTreeMap<Plane, Arc<Outbound>>,
     handlers: Arc<RwLock<Handlers>>,
     removed: watch::Sender<BTreeSet<NodeId>>,
+    verifier: watch::Sender<ClientVerifier>,
     in_process: LocalNetwork,
     to_self: Arc<dyn Link>,
 }
@@ -44,15 +46,16 @@ impl QuicLink {
         let address = NodeAddress { ip: listen.ip, query: query.port, control: control.port, bulk: bulk.port };
         let handlers = Arc::new(RwLock::new(Handlers::default()));
         let removed = watch::Sender::new(BTreeSet::new());
+        let verifier = watch::Sender::new(client_verifier(credentials, false)?);
         let planes = [(Plane::Query, query), (Plane::Control, control), (Plane::Bulk, bulk)].map(|(plane, bound)| {
-            let inbound = Inbound::new(plane, handlers.clone(), removed.subscribe());
+            let inbound = Inbound::new(plane, handlers.clone(), removed.subscribe(), verifier.subscribe());
             bound.runtime.spawn(inbound.accept(bound.endpoint.clone()));
             (plane, Arc::new(Outbound::new(bound)))
         });
         let identity = credentials.identity();
         let in_process = LocalNetwork::default();
         let to_self = in_process.attach(identity.node, identity.roles);
-        Ok(Arc::new(QuicLink { address, planes: planes.into(), handlers, removed, in_process, to_self }))
+        Ok(Arc::new(QuicLink { address, planes: planes.into(), handlers, removed, verifier, in_process, to_self }))
     }
 
     /// The bound ports.
@@ -83,6 +86,15 @@ impl QuicLink {
         for node in nodes.difference(&before) {
             self.planes.values().for_each(|outbound| outbound.disconnect(*node));
         }
+    }
+
+    /// Changes what this node presents and trusts, without failing a call in progress.
+    pub(crate) fn use_credentials(&self, credentials: &Credentials) -> Result<(), Error> {
+        self.verifier.send_replace(client_verifier(credentials, false)?);
+        for (plane, outbound) in &self.planes {
+            outbound.reconfigure(quic_configs(*plane, credentials)?);
+        }
+        Ok(())
     }
 
     /// Admits new nodes, on a controller. `admit` runs on the control thread and must not block. It returns

@@ -44,6 +44,16 @@ impl Outbound {
         pool.addresses = addresses;
     }
 
+    /// Later calls open new connections. The old ones close when their last call ends.
+    pub(crate) fn reconfigure(&self, (server, client): (quinn::ServerConfig, quinn::ClientConfig)) {
+        let mut pool = self.pool();
+        if let Some(plane) = &mut pool.plane {
+            plane.endpoint.set_server_config(Some(server));
+            plane.endpoint.set_default_client_config(client);
+        }
+        pool.connections.clear();
+    }
+
     /// Fails the calls to `node` that are in progress.
     pub(crate) fn disconnect(&self, node: NodeId) {
         let attempt = self.pool().connections.remove(&node);

@@ -1,6 +1,6 @@
 //! TLS 1.3 settings of connections between nodes.
 
-use crate::authority::fingerprint;
+use crate::authority::{fingerprint, parse};
 use crate::credentials::{Credentials, crypto_provider};
 use crate::error::{Error, invalid};
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
@@ -16,17 +16,22 @@ use std::sync::Arc;
 /// Names the version of the frame format.
 const ALPN: &[u8] = b"gamay-node/1";
 
+pub(crate) type ClientVerifier = Arc<dyn rustls::server::danger::ClientCertVerifier>;
+
 /// With `admits_joiners`, a client may present no certificate. A foreign one is always refused.
-pub(crate) fn server(credentials: &Credentials, admits_joiners: bool) -> Result<quinn::ServerConfig, Error> {
-    let provider = crypto_provider();
+pub(crate) fn client_verifier(credentials: &Credentials, admits_joiners: bool) -> Result<ClientVerifier, Error> {
     let mut roots = RootCertStore::empty();
-    roots.add(credentials.ca()).map_err(invalid)?;
-    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone());
+    credentials.policy().authorities().try_for_each(|pem| roots.add(parse(pem)?).map_err(invalid))?;
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), crypto_provider());
     let verifier = if admits_joiners { verifier.allow_unauthenticated() } else { verifier };
-    let mut config = rustls::ServerConfig::builder_with_provider(provider)
+    verifier.build().map_err(invalid)
+}
+
+pub(crate) fn server(credentials: &Credentials, admits_joiners: bool) -> Result<quinn::ServerConfig, Error> {
+    let mut config = rustls::ServerConfig::builder_with_provider(crypto_provider())
         .with_protocol_versions(&[&TLS13])
         .map_err(invalid)?
-        .with_client_cert_verifier(verifier.build().map_err(invalid)?)
+        .with_client_cert_verifier(client_verifier(credentials, admits_joiners)?)
         .with_cert_resolver(Arc::new(credentials.clone()));
     config.alpn_protocols = vec![ALPN.to_vec()];
     // A resumed session would skip the expiry check.
@@ -34,10 +39,12 @@ pub(crate) fn server(credentials: &Credentials, admits_joiners: bool) -> Result<
     Ok(quinn::ServerConfig::with_crypto(Arc::new(QuicServerConfig::try_from(config).map_err(invalid)?)))
 }
 
-pub(crate) fn client(ca_fingerprint: &str, credentials: Option<&Credentials>) -> Result<quinn::ClientConfig, Error> {
+pub(crate) fn client(
+    ca_fingerprints: Vec<String>,
+    credentials: Option<&Credentials>,
+) -> Result<quinn::ClientConfig, Error> {
     let provider = crypto_provider();
-    let verifier =
-        PinnedCa { fingerprint: ca_fingerprint.to_owned(), algorithms: provider.signature_verification_algorithms };
+    let verifier = PinnedCa { fingerprints: ca_fingerprints, algorithms: provider.signature_verification_algorithms };
     let builder = rustls::ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])
         .map_err(invalid)?
@@ -55,7 +62,7 @@ pub(crate) fn client(ca_fingerprint: &str, credentials: Option<&Credentials>) ->
 /// Standard verification, with the trust anchor picked from the server's chain by its fingerprint.
 #[derive(Debug)]
 struct PinnedCa {
-    fingerprint: String,
+    fingerprints: Vec<String>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -68,7 +75,10 @@ impl ServerCertVerifier for PinnedCa {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let ca = chain.iter().find(|ca| fingerprint(ca) == self.fingerprint).ok_or(CertificateError::UnknownIssuer)?;
+        let ca = chain
+            .iter()
+            .find(|ca| self.fingerprints.contains(&fingerprint(ca)))
+            .ok_or(CertificateError::UnknownIssuer)?;
         let mut roots = RootCertStore::empty();
         roots.add(ca.clone())?;
         let certificate = ParsedCertificate::try_from(certificate)?;

@@ -128,6 +128,7 @@ fn read_access(path: &str) -> Access {
         "/tables/forceCommitStatus/{jobId}" => Access::ReadAll,
         "/jobs" | "/jobs/{jobId}" | "/migrations/{jobId}" => Access::ReadAll,
         "/maintenance/claims" | "/maintenance/claims/{claimId}" => Access::ReadAll,
+        "/cluster/versions" | "/cluster/certificates" => Access::ReadAll,
         "/schemas/info" => Access::Listing("/schemasInfo"),
         "/metrics" | "/databases" | "/leader/tables" | "/segments/segmentReloadStatus/{jobId}" => Access::ReadAll,
         "/cluster/status" | "/cluster/configs" | "/cluster/unusedSettings" | "/deleted/tables" => Access::ReadAll,

@@ -16,7 +16,10 @@ const SEGMENTS_MAX: usize = 20_000;
 #[utoipa::path(get, path = "/cluster/catalog", tag = "Cluster",
     responses((status = 200, description = "`{\"appliedIndex\", \"digest\", \"nodes\", \"tables\"}`")))]
 pub(super) async fn show(cluster: Cluster) -> Result<Json<Value>, ApiError> {
-    cluster.blocking(|context| Ok(Json(describe(&context.state(), json!(context.catalog().status()))))).await
+    let mut shown =
+        cluster.blocking(|context| Ok(describe(&context.state(), json!(context.catalog().status())))).await?;
+    shown["archive"] = json!(cluster.context.archiver().flush(0).await);
+    Ok(Json(shown))
 }
 
 fn describe(state: &State, raft: Value) -> Value {
@@ -27,6 +30,7 @@ fn describe(state: &State, raft: Value) -> Value {
         "digest": format!("{:032x}", state.digest()),
         "logTimeMs": state.log_time_ms(),
         "featureLevel": state.feature_level(),
+        "recoveryEpoch": state.recovery_epoch(),
         "raft": raft,
         "nodes": topology.nodes().collect::<Vec<_>>(),
         "leadPartitions": (0..LEAD_PARTITIONS).map(|partition| topology.lead(partition)).collect::<Vec<_>>(),

@@ -15,7 +15,16 @@ use utoipa::IntoParams;
 #[into_params(parameter_in = Query)]
 pub(super) struct Parameters {
     /// Run the checks and change nothing
-    dry_run: Option<bool>,
+    pub dry_run: Option<bool>,
+}
+
+/// The feature level, and the version of each node
+#[utoipa::path(get, path = "/cluster/versions", tag = "Cluster",
+    responses((status = 200, description = "`{\"featureLevel\", \"canFinalize\", \"nodes\"}`")))]
+pub(super) async fn versions(cluster: Cluster) -> Json<Value> {
+    let (nodes, level) = (cluster.context.versions().await, cluster.context.state().feature_level());
+    let can_finalize = level < LEVEL_MAX && nodes.iter().all(|node| node.is_upgraded());
+    Json(json!({"featureLevel": level, "canFinalize": can_finalize, "nodes": nodes}))
 }
 
 /// Raise the feature level to the newest; older versions cannot run afterwards
@@ -23,7 +32,8 @@ pub(super) struct Parameters {
     responses((status = 200, description = "`{\"status\", \"previousLevel\", \"featureLevel\", \"dryRun\"}`"),
     (status = 409, description = "a node is down or not upgraded")))]
 pub(super) async fn finalize(cluster: Cluster, Query(parameters): Query<Parameters>) -> Result<Json<Value>, ApiError> {
-    let behind = cluster.context.unconfirmed_instances().await.join(", ");
+    let behind = cluster.context.versions().await.into_iter().filter(|node| !node.is_upgraded());
+    let behind = behind.map(|node| node.instance).collect::<Vec<_>>().join(", ");
     if !behind.is_empty() {
         let message = format!("down or not upgraded: {behind}; start, upgrade or remove them, then finalize again");
         return Err(ApiError::new(StatusCode::CONFLICT, message));

@@ -1,6 +1,7 @@
 //! Routes for operating a cluster: status, nodes, tenants, placement and periodic tasks.
 
 mod catalog;
+mod certificates;
 mod context;
 pub(crate) mod directory;
 mod finalize;
@@ -11,10 +12,12 @@ mod nodes;
 mod periodic_tasks;
 mod placement;
 mod rebalance;
+mod recovery;
 pub(crate) mod replica_states;
 mod tenants;
 
 pub use context::ClusterContext;
+pub use recovery::await_archive;
 
 use crate::AppState;
 use utoipa_axum::router::OpenApiRouter;
@@ -40,6 +43,10 @@ pub(crate) fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(migrations::report))
         .routes(routes!(catalog::show))
         .routes(routes!(finalize::finalize))
+        .routes(routes!(finalize::versions))
+        .routes(routes!(certificates::show))
+        .routes(routes!(certificates::rotate))
+        .routes(routes!(recovery::resume))
         .routes(routes!(tenants::create, tenants::update))
         .routes(routes!(tenants::delete))
         .merge(rebalance::routes())

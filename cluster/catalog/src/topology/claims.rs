@@ -112,6 +112,16 @@ impl Claims {
 }
 
 impl Topology {
+    /// Removes the nodes that a recovery gives up, and voids the claims that no job holds.
+    pub(crate) fn recover(&mut self, lost: &BTreeSet<NodeId>) {
+        for node in lost {
+            self.nodes.remove(node);
+            self.removed.insert(*node);
+            self.claims.release(*node);
+        }
+        self.claims.release_where(|claim| claim.job.is_none());
+    }
+
     pub fn claims(&self) -> impl Iterator<Item = &Claim> {
         self.claims.by_id.values().map(|claim| &**claim)
     }

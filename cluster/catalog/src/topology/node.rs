@@ -91,6 +91,11 @@ impl NodeSpec {
         role.instance_name(self.address.ip, self.port(role))
     }
 
+    /// The instance name of its first role.
+    pub fn name(&self) -> String {
+        self.instance_name(self.roles.iter().next().unwrap_or(NodeRole::Server))
+    }
+
     pub(super) fn first_tags(&self) -> BTreeSet<String> {
         if !self.initial_tags.is_empty() {
             return self.initial_tags.clone();

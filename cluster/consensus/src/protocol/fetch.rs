@@ -40,6 +40,13 @@ impl Core {
         self.fetcher.despite_leader_until = self.ticks + TICKS_PER_SECOND;
     }
 
+    pub(crate) fn fetch_from(&mut self, controller: NodeId) {
+        if self.fetcher.source != Some(controller) {
+            self.fetcher = Fetcher { source: Some(controller), ..Fetcher::default() };
+        }
+        self.fetch_despite_leader();
+    }
+
     pub(super) fn fetch(&mut self) {
         let fetcher = &self.fetcher;
         let replicated = self.direct_leader().is_some() && self.ticks >= fetcher.despite_leader_until;

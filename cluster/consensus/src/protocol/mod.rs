@@ -149,6 +149,15 @@ impl Core {
         &self.published
     }
 
+    pub(crate) fn commands_after(&self, index: u64) -> Option<Vec<Vec<u8>>> {
+        let count = self.applied.state.applied_index().saturating_sub(index);
+        self.raft.store().last_commands(self.applied.index, count as usize)
+    }
+
+    pub(crate) fn halt(&mut self, reason: String) {
+        self.fail_on(Err(Error::Refused { reason }));
+    }
+
     pub fn status(&self) -> Status {
         let leader = self.leader();
         let removed = self.fetcher.removed.then(|| Rejection::NodeRemoved { node: self.config.node }.to_string());

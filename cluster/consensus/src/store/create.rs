@@ -15,6 +15,10 @@ use super::{Snapshot, files, first_batch};
 
 const NEW_META: &str = "new-slots";
 const FORMAT_1_PREFIXES: [&str; 2] = ["log-", "snapshot-"];
+/// A recovery epoch starts beyond any log and term of the one before. Its nodes therefore ignore older leaders, and
+/// every other node must replace its own log by a snapshot.
+const EPOCH_ENTRIES: u64 = 1_000_000_000_000;
+const EPOCH_TERMS: u64 = 100_000_000;
 
 /// Returns notes for the operator. With `bootstrap`, a new directory has this node as its only voter.
 pub fn ensure_format(disk: &Arc<dyn Disk>, cluster: ClusterId, node: NodeId, bootstrap: bool) -> Result<Vec<String>> {
@@ -51,7 +55,9 @@ pub fn ensure_format(disk: &Arc<dyn Disk>, cluster: ClusterId, node: NodeId, boo
 
 /// Fills an empty directory with `state`, and makes `node` its only voter.
 pub fn create_with_state(disk: &dyn Disk, node: NodeId, state: Arc<State>) -> Result<()> {
-    let mut snapshot = Snapshot { index: state.applied_index() + 1, term: 1, members: Default::default(), state };
+    let epoch = state.recovery_epoch();
+    let (index, term) = (epoch * EPOCH_ENTRIES + state.applied_index() + 1, epoch * EPOCH_TERMS + 1);
+    let mut snapshot = Snapshot { index, term, members: Default::default(), state };
     snapshot.members.voters = vec![node.0];
     create(disk, node, &snapshot)
 }

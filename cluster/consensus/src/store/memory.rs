@@ -1,12 +1,16 @@
 //! The entries since the last compaction, from which raft-rs reads.
 
-use raft::eraftpb::{self, Entry, SnapshotMetadata};
+use raft::eraftpb::{self, Entry, EntryType, SnapshotMetadata};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 
 use super::Snapshot;
 
 /// Counted for each entry on top of its data.
 const ENTRY_OVERHEAD_BYTES: u64 = 32;
+
+pub fn holds_command(entry: &Entry) -> bool {
+    entry.entry_type == EntryType::EntryNormal as i32 && !entry.data.is_empty()
+}
 
 pub struct MemoryLog {
     /// What raft-rs starts from; not kept current afterwards.
@@ -34,6 +38,13 @@ impl MemoryLog {
     /// `index` must be in the log, or be its base.
     pub fn entries_after(&self, index: u64) -> &[Entry] {
         &self.entries[(index - self.base_index) as usize..]
+    }
+
+    /// The last `count` commands up to entry `index`, or `None` if some have been compacted.
+    pub fn last_commands(&self, index: u64, count: usize) -> Option<Vec<Vec<u8>>> {
+        let commands = self.entries.iter().rev().filter(|entry| entry.index <= index && holds_command(entry));
+        let found: Vec<_> = commands.take(count).collect();
+        (found.len() == count).then(|| found.iter().rev().map(|entry| entry.data.clone()).collect())
     }
 
     pub fn append(&mut self, entries: Vec<Entry>) {

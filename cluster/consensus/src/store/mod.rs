@@ -15,6 +15,7 @@ mod log_file;
 mod memory;
 mod meta;
 mod recover;
+mod salvage;
 mod snapshot;
 
 use std::sync::Arc;
@@ -29,6 +30,7 @@ pub use log_file::Batch;
 use log_file::LogFile;
 pub use memory::MemoryLog;
 use meta::MetaFile;
+pub use salvage::{Salvaged, replay, salvage};
 pub use snapshot::Snapshot;
 
 const DOWNLOAD: &str = "new-raft-download";

@@ -13,21 +13,42 @@ use super::Coordinator;
 use crate::Result;
 
 static LEVEL: Method = Method { name: "node.featureLevel", plane: Plane::Control, callers: Roles::CONTROLLER };
+static VERSION: Method = Method { name: "node.version", plane: Plane::Control, callers: Roles::CONTROLLER };
 const TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Debug, serde::Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct NodeVersion {
+    pub instance: String,
+    /// Nodes report it from level 3 on.
+    version: Option<String>,
+    /// `None` if the node does not answer.
+    supported_level: Option<u32>,
+}
+
+impl NodeVersion {
+    /// A node that is down may return with an old binary.
+    pub fn is_upgraded(&self) -> bool {
+        self.supported_level >= Some(LEVEL_MAX)
+    }
+}
 
 impl Coordinator {
     pub(super) fn serve_feature_level(&self) {
         self.link.serve_json(&LEVEL, |_, (): ()| async { Ok(LEVEL_MAX) });
+        self.link.serve_json(&VERSION, |_, (): ()| async { Ok(env!("CARGO_PKG_VERSION")) });
     }
 
-    /// Instances that are older than this one or do not answer. A node that is down may return with an old binary.
-    pub async fn unconfirmed_instances(&self) -> Vec<String> {
-        let state = self.state();
-        let nodes: Vec<_> = state.topology().nodes().collect();
-        let calls: Vec<_> = nodes.iter().map(|node| self.link.call_json(node.id, &LEVEL, &(), TIMEOUT)).collect();
-        let levels = join_all(calls).await.into_iter().map(|level| level.unwrap_or(0u32));
-        let behind = nodes.iter().zip(levels).filter(|(_, level)| *level < LEVEL_MAX);
-        behind.filter_map(|(node, _)| node.roles.iter().next().map(|role| node.instance_name(role))).collect()
+    pub async fn versions(&self) -> Vec<NodeVersion> {
+        let nodes: Vec<_> = self.state().topology().nodes().map(|node| (node.id, node.name())).collect();
+        let ask = |(id, instance)| async move {
+            let (version, level) = tokio::join!(
+                self.link.call_json(id, &VERSION, &(), TIMEOUT),
+                self.link.call_json(id, &LEVEL, &(), TIMEOUT)
+            );
+            NodeVersion { instance, version: version.ok(), supported_level: level.ok() }
+        };
+        join_all(nodes.into_iter().map(ask)).await
     }
 
     /// Blocks.

@@ -31,6 +31,16 @@ impl Coordinator {
                     *refresh = Some(runtime.spawn_blocking(move || health.send_replace(this.health_gauges())));
                 }
                 out = health.borrow().clone();
+                out.set("catalog_frozen", "1 from a recovery until it is resumed", &[], state.is_frozen().into());
+                if let Some(lag) = this.archiver.lag() {
+                    out.set("catalog_archive_lag", "Commands that the deep store lacks", &[], lag as f64);
+                    out.set(
+                        "catalog_archived_index",
+                        "Commands in the deep store",
+                        &[],
+                        state.applied_index().saturating_sub(lag) as f64,
+                    );
+                }
                 add_nodes(&state, &mut out);
                 add_jobs(&state, &mut out);
                 super::fleet::add_gauges(&state, &mut out);

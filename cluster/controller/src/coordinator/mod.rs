@@ -19,13 +19,16 @@ use cluster_consensus::ReplicatedCatalog;
 use cluster_routing::observed::Observed;
 use tokio::sync::watch;
 
+pub use feature_level::NodeVersion;
 pub use periodic::{PeriodicTask, TaskRun};
 pub use status::{ClusterStatus, ZoneLoss};
 
 use crate::Controller;
+use crate::recovery::Archiver;
 
 /// Every node has one. Only controllers [`run`](Coordinator::run) it.
 pub struct Coordinator {
+    archiver: Archiver,
     controller: Arc<dyn Deref<Target = Controller> + Send + Sync>,
     catalog: Arc<ReplicatedCatalog>,
     fleet: fleet::Fleet,
@@ -44,6 +47,7 @@ impl Coordinator {
         observed: watch::Receiver<Arc<Observed>>,
     ) -> Arc<Coordinator> {
         let coordinator = Arc::new(Coordinator {
+            archiver: Archiver::serve(catalog.clone(), link.clone()),
             controller,
             catalog,
             link,
@@ -65,6 +69,14 @@ impl Coordinator {
 
     pub fn state(&self) -> Arc<State> {
         self.catalog.snapshot()
+    }
+
+    pub fn archiver(&self) -> &Archiver {
+        &self.archiver
+    }
+
+    pub fn link(&self) -> &Arc<dyn Link> {
+        &self.link
     }
 
     pub fn observed(&self) -> Arc<Observed> {

@@ -21,6 +21,9 @@ pub struct ClusterStatus {
     term: u64,
     applied_index: u64,
     catalog_error: Option<String>,
+    feature_level: u32,
+    /// Deletion and jobs wait for `gamay catalog resume`.
+    frozen: bool,
     /// The unfinished ones that have no parent.
     jobs: Vec<serde_json::Value>,
     nodes: Vec<NodeStatus>,
@@ -92,6 +95,8 @@ impl Coordinator {
             term: raft.term,
             applied_index: state.applied_index(),
             catalog_error: raft.error,
+            feature_level: state.feature_level(),
+            frozen: state.is_frozen(),
             jobs: state
                 .jobs()
                 .unfinished()

@@ -41,6 +41,8 @@ impl Coordinator {
                 tokio::select! {
                     () = self.run_jobs(term) => {}
                     () = self.probe_nodes(&answers) => {}
+                    () = self.archiver.run() => {}
+                    () = crate::recovery::peers::announce(&self.link, &self.catalog) => {}
                     () = self.lead(term, &answers) => {}
                 }
             }

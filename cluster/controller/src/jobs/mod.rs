@@ -74,6 +74,10 @@ impl Engine {
             changes.progress(job, job.done, job.total, message);
             return changes;
         };
+        if context.state.is_frozen() {
+            changes.progress(job, job.done, job.total, crate::recovery::FROZEN);
+            return changes;
+        }
         let active = matches!(job.status, JobStatus::Running | JobStatus::Cancelling) || runner.steps_while_paused();
         if active && let Err(error) = runner.step(context, job, &mut changes) {
             changes = Transaction::on(job);

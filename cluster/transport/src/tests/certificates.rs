@@ -1,7 +1,7 @@
 //! Joining, storing and renewing.
 
 use super::*;
-use crate::{Admission, Error, JoinRequest, JoinToken, join, renewal};
+use crate::{Admission, Error, JoinRequest, JoinToken, Signer, TrustPolicy, join, renewal};
 use std::os::unix::fs::PermissionsExt;
 use std::sync::Mutex;
 
@@ -54,11 +54,18 @@ async fn renewal_keeps_the_identity_and_saves_private_files() {
     let (authority, broker, controller) = pair();
     let dir = tempfile::tempdir().unwrap();
     authority.save(dir.path()).unwrap();
-    renewal::serve(&*controller, Authority::load(dir.path()).unwrap().unwrap());
+    renewal::serve(&*controller, Signer::load(dir.path()).unwrap().unwrap());
     let credentials = issue(&authority, BROKER, Roles::BROKER);
     let hosts = vec!["127.0.0.1".to_owned(), "broker.example".to_owned()];
     assert!(!credentials.needs_renewal(&hosts[..1]) && credentials.needs_renewal(&hosts));
-    tokio::spawn(renewal::run(broker, credentials.clone(), dir.path().into(), hosts.clone(), || vec![CONTROLLER]));
+    let task = renewal::Renewal {
+        link: broker,
+        credentials: credentials.clone(),
+        signer: None,
+        dir: dir.path().into(),
+        hosts: hosts.clone(),
+    };
+    tokio::spawn(task.run(|| (vec![CONTROLLER], None)));
     eventually(|| !credentials.needs_renewal(&hosts)).await;
 
     let saved = Credentials::load(dir.path()).unwrap().unwrap();
@@ -70,4 +77,35 @@ async fn renewal_keeps_the_identity_and_saves_private_files() {
     let modes =
         std::fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().metadata().unwrap().permissions().mode());
     assert_eq!(modes.map(|mode| mode & 0o777).collect::<Vec<_>>(), [0o600; 4]);
+}
+
+#[tokio::test]
+async fn a_retired_ca_is_refused_on_open_connections_too() {
+    let (old, broker, controller) = pair();
+    let new = Authority::generate("test").unwrap();
+    let policy = |previous| TrustPolicy { current: new.certificate().to_owned(), previous, ..TrustPolicy::default() };
+    let credentials = issue(&new, CONTROLLER, Roles::CONTROLLER);
+    assert!(call(&*broker, &QUERY, "before").await.is_ok());
+    controller.use_credentials(&credentials.with_policy(policy(Some(old.certificate().to_owned()))).unwrap()).unwrap();
+    assert!(call(&*broker, &QUERY, "during").await.is_ok());
+    controller.use_credentials(&credentials).unwrap();
+    assert!(call(&*broker, &QUERY, "after").await.unwrap_err().to_string().contains("retired"));
+    broker.use_credentials(&issue(&old, BROKER, Roles::BROKER).with_policy(policy(None)).unwrap()).unwrap();
+    assert!(call(&*broker, &QUERY, "new connection").await.is_err());
+    broker.use_credentials(&issue(&new, BROKER, Roles::BROKER)).unwrap();
+    assert!(call(&*broker, &QUERY, "renewed").await.is_ok());
+}
+
+#[test]
+fn an_interrupted_key_change_leaves_a_matching_pair() {
+    let authority = Authority::generate("test").unwrap();
+    let [(old, dir), (new, source)] = [(); 2].map(|()| {
+        let (credentials, dir) = (issue(&authority, BROKER, Roles::BROKER), tempfile::tempdir().unwrap());
+        credentials.save(dir.path()).unwrap();
+        (credentials.key().public_key(), dir)
+    });
+    for (from, to, expected) in [("node-key.pem", "node-key-next.pem", old), ("node.pem", "node.pem", new)] {
+        std::fs::copy(source.path().join(from), dir.path().join(to)).unwrap();
+        assert_eq!(Credentials::load(dir.path()).unwrap().unwrap().key().public_key(), expected);
+    }
 }

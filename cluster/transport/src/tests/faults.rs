@@ -11,7 +11,7 @@ use std::process::{Child, Command, Stdio};
 
 async fn connect(authority: &Authority, to: &QuicLink, plane: Plane, credentials: Option<&Credentials>) -> Connection {
     let mut endpoint = quinn::Endpoint::client(FREE_PORTS.socket(plane)).unwrap();
-    endpoint.set_default_client_config(tls::client(authority.fingerprint(), credentials).unwrap());
+    endpoint.set_default_client_config(tls::client(vec![authority.fingerprint().to_owned()], credentials).unwrap());
     outbound::connect(endpoint, to.local(), to.address().socket(plane), PATIENCE).await.unwrap()
 }
 

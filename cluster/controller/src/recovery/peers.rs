@@ -1,0 +1,100 @@
+//! Every node offers its copy of the catalog to a recovery, and is told afterwards where the new controllers are.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_base::rpc::{Link, Method, RpcError, to_json};
+use cluster_catalog::snapshot::Decoder;
+use cluster_catalog::{CatalogClient, State};
+use cluster_consensus::ReplicatedCatalog;
+use cluster_types::{NodeAddress, NodeId, Plane, Roles};
+use futures_util::future::join_all;
+use futures_util::stream::{self, StreamExt, TryStreamExt};
+use serde::{Deserialize, Serialize};
+use tokio::sync::{mpsc, watch};
+
+use crate::join::controllers;
+
+static POSITION: Method = Method { name: "recovery.position", plane: Plane::Control, callers: Roles::CONTROLLER };
+static COPY: Method = Method { name: "recovery.copy", plane: Plane::Bulk, callers: Roles::CONTROLLER };
+static ANNOUNCE: Method = Method { name: "recovery.announce", plane: Plane::Control, callers: Roles::CONTROLLER };
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+const COPY_TIMEOUT: Duration = Duration::from_secs(1800);
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A recovery epoch and its controllers.
+pub type Announcement = (u64, Vec<(NodeId, NodeAddress)>);
+
+/// How far a node's copy reaches.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct Position {
+    pub epoch: u64,
+    pub index: u64,
+    pub has_leader: bool,
+    /// It has lost no entries, so it can vote.
+    pub intact: bool,
+}
+
+/// Returns the controllers that a later epoch announces, for the address book.
+pub fn serve(link: &Arc<dyn Link>, catalog: &Arc<ReplicatedCatalog>) -> watch::Receiver<Announcement> {
+    let own = catalog.clone();
+    link.serve_json(&POSITION, move |_, (): ()| {
+        let (state, status) = (own.snapshot(), own.status());
+        let (has_leader, intact) = (status.leader.is_some(), !status.recovering);
+        async move { Ok(Position { epoch: state.recovery_epoch(), index: state.applied_index(), has_leader, intact }) }
+    });
+    let own = catalog.clone();
+    link.serve(
+        &COPY,
+        Arc::new(move |_| {
+            let (state, (chunks, mut queued)) = (own.snapshot(), mpsc::channel::<Vec<u8>>(2));
+            // An empty chunk marks the end.
+            tokio::task::spawn_blocking(move || {
+                state.encode().chain([Vec::new()]).try_for_each(|chunk| chunks.blocking_send(chunk))
+            });
+            stream::poll_fn(move |context| queued.poll_recv(context)).map(|chunk| Ok(chunk.into())).boxed()
+        }),
+    );
+    let (own, (announce, announced)) = (catalog.clone(), watch::channel(Announcement::default()));
+    link.serve_json(&ANNOUNCE, move |leader, (epoch, controllers): Announcement| {
+        let follows = own.snapshot().recovery_epoch() >= epoch;
+        if !follows {
+            announce.send_replace((epoch, controllers));
+            own.fetch_from(leader);
+        }
+        async move { Ok(follows) }
+    });
+    announced
+}
+
+pub async fn position(link: &Arc<dyn Link>, node: NodeId) -> Result<Position, RpcError> {
+    link.call_json(node, &POSITION, &(), CALL_TIMEOUT).await
+}
+
+pub async fn copy(link: &Arc<dyn Link>, node: NodeId) -> Result<State, RpcError> {
+    let (mut chunks, mut decoder) = (link.call(node, &COPY, to_json(&()), Some(COPY_TIMEOUT)), Decoder::default());
+    while let Some(chunk) = chunks.try_next().await? {
+        if chunk.is_empty() {
+            return decoder.finish().map_err(RpcError::Failed);
+        }
+        decoder.add(&chunk).map_err(RpcError::Failed)?;
+    }
+    Err(RpcError::Failed("the copy is cut short".to_owned()))
+}
+
+/// On the leader of a recovered cluster: calls each node until it follows this epoch. Runs until it is dropped.
+pub(crate) async fn announce(link: &Arc<dyn Link>, catalog: &ReplicatedCatalog) {
+    let mut following = BTreeSet::from([link.local()]);
+    while catalog.snapshot().recovery_epoch() > 0 {
+        let state = catalog.snapshot();
+        let message = (state.recovery_epoch(), controllers(&state));
+        let nodes: Vec<_> = state.topology().nodes().map(|node| node.id).filter(|id| !following.contains(id)).collect();
+        let calls: Vec<_> = nodes.iter().map(|id| link.call_json(*id, &ANNOUNCE, &message, CALL_TIMEOUT)).collect();
+        let answers: Vec<Result<bool, _>> = join_all(calls).await;
+        following.extend(nodes.into_iter().zip(answers).filter(|(_, follows)| *follows == Ok(true)).map(|(id, _)| id));
+        tokio::time::sleep(ANNOUNCE_INTERVAL).await;
+    }
+    std::future::pending().await
+}
