@@ -107,10 +107,15 @@ impl IntoResponse for ApiError {
 
 /// The answer where no route fits.
 pub async fn no_route(method: axum::http::Method, uri: axum::http::Uri) -> ApiError {
-    ApiError::not_found(format!("there is no {method} {}; /help lists what there is", uri.path()))
+    let unknown = || format!("there is no {method} {}; /help lists what there is", uri.path());
+    ApiError::not_found(crate::unsupported::reason(&method, uri.path()).unwrap_or_else(unknown))
 }
 
 /// The answer where the path is known and the method is not.
 pub async fn no_method(method: axum::http::Method, uri: axum::http::Uri) -> ApiError {
-    ApiError::new(StatusCode::METHOD_NOT_ALLOWED, format!("{method} is not for {}; /help lists what is", uri.path()))
+    let unknown = || format!("{method} is not for {}; /help lists what is", uri.path());
+    ApiError::new(
+        StatusCode::METHOD_NOT_ALLOWED,
+        crate::unsupported::reason(&method, uri.path()).unwrap_or_else(unknown),
+    )
 }

@@ -6,12 +6,14 @@
 #![forbid(unsafe_code)]
 #![allow(unused_qualifications, reason = "what utoipa's macro writes for parameters is qualified")]
 
+mod aliases;
 pub mod allowed_hosts;
 pub mod app;
 pub mod auth;
 pub mod brokers;
 mod cluster;
 pub mod cluster_configs;
+mod config_checks;
 pub mod console;
 pub mod cursors;
 mod database;
@@ -25,14 +27,18 @@ pub mod instances;
 mod join_tokens;
 pub mod leader;
 mod list_filters;
+pub mod logs;
 mod memory;
+mod node_info;
 pub mod one_node;
 pub mod openapi;
 pub mod other_sites;
 pub mod parameters;
 pub mod query;
+mod query_tools;
 mod realtime;
 pub mod receive;
+mod recommender;
 pub mod reload;
 mod request_check;
 pub mod retention;
@@ -44,6 +50,7 @@ pub mod schemas;
 mod segment_admin;
 pub mod segment_metadata;
 pub mod segments;
+pub mod source_cluster;
 pub mod staging;
 pub mod table_configs;
 mod table_list;
@@ -52,6 +59,7 @@ pub mod table_views;
 pub mod tables;
 mod tasks;
 mod undelete;
+mod unsupported;
 pub mod unused_settings;
 pub mod uploads;
 

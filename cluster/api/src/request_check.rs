@@ -28,6 +28,7 @@ const NOT_DESTRUCTIVE: &[(&str, &str)] = &[
     ("POST", "/tables/validate"),
     ("POST", "/schemas/validate"),
     ("POST", "/tableConfigs/validate"),
+    ("POST", "/tableConfigs/tune"),
     ("PUT", "/tables/{tableName}/state"),
     ("POST", "/tables/{tableName}/pauseConsumption"),
     ("POST", "/tables/{tableName}/forceCommit"),
@@ -50,7 +51,7 @@ const HARMLESS: &[(&str, &[&str])] = &[
     // Validation always runs.
     ("validationTypesToSkip", &["/tables/{tableName}", "/tableConfigs", "/tableConfigs/{tableName}"]),
     // Broker lists always follow the tags.
-    ("updateBrokerResource", &["/instances/{instanceName}/updateTags"]),
+    ("updateBrokerResource", &["/instances/{instanceName}", "/instances/{instanceName}/updateTags"]),
     // Replaced segments are never listed.
     ("excludeReplacedSegments", &["/segments/{tableName}/choose"]),
 ];

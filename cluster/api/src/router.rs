@@ -6,6 +6,7 @@ use super::{
     reload, retention, routing, running, schemas, segment_metadata, segments, table_configs, table_metadata,
     table_views, tables, uploads,
 };
+use crate::{aliases, config_checks, logs, node_info, query_tools, recommender};
 use crate::{list_filters, request_check, table_list, undelete};
 use axum::extract::DefaultBodyLimit;
 use axum::routing::get;
@@ -37,6 +38,12 @@ pub fn broker(app: AppState) -> Router {
         .routes(routes!(routing::time_boundary_in_database))
         .routes(routes!(routing::server_stats))
         .routes(routes!(routing::query_quota))
+        .routes(routes!(aliases::routing_table))
+        .routes(routes!(node_info::tags))
+        .routes(routes!(node_info::query_usage))
+        .routes(routes!(node_info::thread_usage))
+        .routes(routes!(query_tools::fingerprint))
+        .routes(routes!(query_tools::compare))
         .merge(both());
     finish(routes, app)
 }
@@ -122,6 +129,14 @@ pub fn controller(app: AppState) -> Router {
         .routes(routes!(leader::tables))
         .routes(routes!(leader::table_in_database))
         .routes(routes!(health::admin))
+        .routes(routes!(aliases::aggregate_metadata))
+        .routes(routes!(aliases::tune))
+        .routes(routes!(config_checks::field_spec))
+        .routes(routes!(config_checks::invalid))
+        .routes(routes!(query_tools::validate))
+        .routes(routes!(query_tools::table_names))
+        .routes(routes!(recommender::recommend))
+        .merge(logs::cluster_routes())
         .routes(routes!(query::proxy_post, query::proxy_get))
         .routes(routes!(running::list_by_broker))
         .routes(routes!(running::cancel_at_broker))
@@ -144,6 +159,8 @@ fn both() -> OpenApiRouter<AppState> {
         .routes(routes!(health::start_time))
         .routes(routes!(health::uptime))
         .routes(routes!(health::metrics))
+        .routes(routes!(node_info::app_configs))
+        .merge(logs::node_routes())
 }
 
 fn finish(routes: OpenApiRouter<AppState>, app: AppState) -> Router {

@@ -162,6 +162,10 @@ impl Broker {
         &self.registry
     }
 
+    pub fn facts(&self) -> &NodeFacts {
+        &self.node.facts
+    }
+
     pub fn cursors(&self) -> &Cursors {
         &self.cursors
     }

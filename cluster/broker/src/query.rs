@@ -51,6 +51,7 @@ struct QueryCancel {
     above: Arc<AtomicBool>,
     /// Wakes the broker, which lets go of what runs.
     told: tokio::sync::Notify,
+    budget: std::sync::OnceLock<std::sync::Weak<shard::memory::Budget>>,
 }
 
 impl Cancel for QueryCancel {
@@ -58,6 +59,10 @@ impl Cancel for QueryCancel {
         self.shards.cancel();
         self.above.store(true, Ordering::Relaxed);
         self.told.notify_one();
+    }
+
+    fn memory_bytes(&self) -> u64 {
+        self.budget.get().and_then(|budget| budget.upgrade()).map_or(0, |budget| budget.used())
     }
 }
 
@@ -146,6 +151,7 @@ impl Broker {
 
         let analyze = planned.explain == Some(Explain::Analyze);
         let budget = self.budget(deadline, &cancel);
+        cancel.budget.get_or_init(|| Arc::downgrade(&budget.shared()));
         let leaves = Arc::new(QueryLeaves {
             shards: self.server.shards().clone(),
             view: view.clone(),

@@ -11,6 +11,9 @@ use std::collections::HashMap;
 use std::sync::Mutex;
 use std::time::Instant;
 
+/// The namespace of the records, by node id, of the brokers that enforce no quotas.
+pub const EXEMPT_BROKERS: &str = "broker.quotaExempt";
+
 /// The quota of the whole cluster, if the config has a valid one.
 pub fn queries_per_second(config: &TableConfig) -> Option<f64> {
     let rate: f64 = config.quota.as_ref()?.max_queries_per_second.as_ref()?.trim().parse().ok()?;
@@ -47,7 +50,9 @@ impl Quotas {
             if !tables.contains_key(&table.incarnation) {
                 tables.retain(|known, _| view.state().table(*known).is_some());
             }
-            if !tables.entry(table.incarnation).or_default().try_acquire(share, self.started.elapsed()) {
+            if !tables.entry(table.incarnation).or_default().try_acquire(share, self.started.elapsed())
+                && !is_exempt(view)
+            {
                 let message = format!(
                     "table {} exceeded its quota of {share} queries per second on this broker; retry later or raise \
                      quota.maxQueriesPerSecond",
@@ -58,4 +63,8 @@ impl Quotas {
         }
         Ok(())
     }
+}
+
+fn is_exempt(view: &View) -> bool {
+    view.cluster().is_some_and(|of| view.state().record(EXEMPT_BROKERS, &of.cluster.link.local().to_string()).is_some())
 }

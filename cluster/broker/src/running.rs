@@ -12,6 +12,11 @@ const LISTS: usize = 16;
 /// How a query is stopped from outside.
 pub trait Cancel: Send + Sync {
     fn cancel(&self);
+
+    /// The memory that stopping it would free.
+    fn memory_bytes(&self) -> u64 {
+        0
+    }
 }
 
 /// All running queries of a broker.
@@ -90,6 +95,11 @@ impl RunningQueries {
         });
         listed.sort_by_key(|query| query.id);
         listed
+    }
+
+    /// `None` once the query has ended.
+    pub fn memory_bytes(&self, id: u64) -> Option<u64> {
+        self.list_of(id).get(&id).map(|entry| entry.cancel.memory_bytes())
     }
 
     pub fn len(&self) -> usize {

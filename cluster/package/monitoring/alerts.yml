@@ -67,6 +67,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Retention waits for approval after a clock jump. See `gamay status`."
+      - alert: GamayArchiveFailing
+        expr: max by (job) (gamay_catalog_archive_failing) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Catalog changes do not reach the deep store. See `gamay catalog show`."
+      - alert: GamayFrozen
+        expr: max by (job) (gamay_catalog_frozen) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Deletion and jobs wait after a recovery. Check the data, then run `gamay catalog resume`."
       - alert: GamayIngestionStalled
         expr: max by (job, table) (gamay_realtime_partition_stalled) > 0
         for: 5m

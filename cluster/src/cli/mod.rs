@@ -12,6 +12,7 @@ mod cluster;
 mod connection;
 mod doctor;
 pub mod health;
+mod import_pinot;
 pub mod ingest;
 mod jobs;
 mod join_token;
@@ -66,6 +67,7 @@ enum Command {
     Quickstart(quickstart::QuickstartArgs),
     Sql(sql::SqlArgs),
     Ingest(ingest::IngestArgs),
+    ImportPinot(import_pinot::ImportArgs),
     Segment(segment::SegmentArgs),
     Stream(stream::StreamArgs),
     Table(table::TableArgs),
@@ -126,6 +128,7 @@ pub fn main() -> ExitCode {
         Command::Quickstart(args) => quickstart::run(args),
         Command::Sql(args) => sql::run(args),
         Command::Ingest(args) => ingest::run(args),
+        Command::ImportPinot(args) => import_pinot::run(args),
         Command::Segment(args) => segment::run(args),
         Command::Stream(args) => stream::run(args),
         Command::Table(args) => table::run(args),
@@ -176,11 +179,16 @@ fn start_log(default: &str) {
     use tracing_subscriber::EnvFilter;
     use tracing_subscriber::prelude::*;
     let filter = EnvFilter::try_from_env("GAMAY_LOG").unwrap_or_else(|_| EnvFilter::new(default));
-    tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(std::io::stderr)
-        .with_ansi(std::io::stderr().is_terminal())
-        .finish()
+    let directives = filter.to_string();
+    let (filter, handle) = tracing_subscriber::reload::Layer::new(filter);
+    cluster_api::logs::control(&directives, move |directives| {
+        // Fails only if the subscriber is gone.
+        let _ = handle.reload(EnvFilter::new(directives));
+    });
+    tracing_subscriber::registry()
+        .with(filter)
+        .with(tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(std::io::stderr().is_terminal()))
+        .with(tracing_subscriber::fmt::layer().with_writer(|| cluster_api::logs::Recent).with_ansi(false))
         .with(crate::roles::vitals::LogCounter)
         .init();
 }

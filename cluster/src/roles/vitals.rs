@@ -11,6 +11,7 @@ use tracing_subscriber::layer::{Context, Layer};
 pub(super) fn serve(member: &Member, server: Option<&Arc<LeafServer>>) {
     let (catalog, server) = (member.catalog.watch(), server.map(Arc::downgrade));
     let started_ms = chrono::DateTime::<chrono::Utc>::from(std::time::SystemTime::now()).timestamp_millis();
+    cluster_api::logs::serve(&member.link);
     member.link.serve_json(&VITALS, move |_, detailed: bool| {
         let measured = if detailed { vitals::measure() } else { Vitals::default() };
         let leaf_requests_in_flight = server.as_ref().and_then(Weak::upgrade).map_or(0, |server| server.in_flight());

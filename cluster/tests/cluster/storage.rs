@@ -97,6 +97,7 @@ fn a_shared_directory_gets_old_and_new_segments_and_a_drop_deletes_every_copy() 
     std::fs::create_dir(&shared).unwrap();
     cluster.manage(&restart);
     cluster.load("t", 200..500);
+    let shared = shared.join(cluster.ok("GET", "/cluster/info", &Value::Null)["clusterId"].as_str().unwrap());
     wait_for("all segments in the deep store", || files(&shared).len() == 5);
     assert_has(&cluster, 500);
 

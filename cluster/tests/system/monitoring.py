@@ -30,6 +30,8 @@ ALERTS = {
     "RebalanceStuck": ("rebalance_stuck", "0", "1"),
     "JobNeedsAttention": ('jobs{status="halted"}', "0", "1"),
     "RetentionHeld": ("retention_held_tables", "0", "1"),
+    "ArchiveFailing": ("catalog_archive_failing", "0", "1"),
+    "Frozen": ("catalog_frozen", "0", "1"),
     "IngestionStalled": ("realtime_partition_stalled", "0", "1"),
     "IngestionDelayed": ("realtime_ingestion_delay_seconds", "200", "400"),
 }

@@ -88,7 +88,7 @@ def lose_leader(cluster):
 
 def lose_deep_store(cluster, store):
     """A file in place of the cluster's folder fails every read and write."""
-    [folder] = store.iterdir()
+    [folder] = (path for path in store.iterdir() if path.name != "catalog")
     hidden = folder.rename(store / "hidden")
     folder.touch()
     await_commits(cluster, 6)

@@ -19,6 +19,7 @@ import console
 import console_cluster
 import console_operations
 import consuming_segments
+import disaster_recovery
 import documents
 import doors
 import drivers
@@ -32,6 +33,7 @@ import memory_limit
 import minion_tasks
 import monitoring
 import packages
+import pinot_endpoints
 import prompt
 import quic_protocol
 import quickstart
@@ -65,7 +67,7 @@ args.debian = args.debian and os.path.abspath(args.debian)
 passed, failed, skipped = 0, 0, 0
 for module in (quickstart, documents, prompt, clients, superset, console, console_cluster, console_operations, doors, random_sql, random_requests, storage,
                drivers, file_formats, file_loads, remote_files, consuming_segments, upserts,
-               realtime_operations, realtime_cluster, upgrades,
+               realtime_operations, realtime_cluster, upgrades, disaster_recovery, pinot_endpoints,
                maintenance, memory_limit, minion_tasks, monitoring, rebalance, row_deletes,
                security, security_protocols, environments, hardware, full_disk, cluster_manual, cluster_faults, quic_protocol, packages,
                stream_scenarios, stream_formats, stream_embedded):

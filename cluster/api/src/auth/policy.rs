@@ -43,6 +43,9 @@ impl Route<'_> {
     pub(super) fn access(self) -> Access {
         match (self.method, self.path) {
             ("GET" | "POST", "/query/sql" | "/query" | "/sql") | ("POST", "/query/sql/validateSyntax") => Access::Sql,
+            ("POST", "/validateMultiStageQuery" | "/query/tableNames" | "/query/compare") => Access::Sql,
+            ("POST", "/query/sql/queryFingerprint") => Access::Sql,
+            ("POST", "/tableConfigs/tune") => Access::Table(Read),
             ("GET", path) => read_access(path),
             ("POST" | "DELETE", "/auth/session") => Access::Public,
             ("DELETE", "/responseStore/{requestId}") => Access::Cursor,
@@ -51,6 +54,7 @@ impl Route<'_> {
             ("POST", "/schemas" | "/tables" | "/tableConfigs" | "/tables/{tableName}/rows") => Access::Table(Create),
             ("PUT", "/schemas/{schemaName}" | "/tables/{tableName}" | "/tableConfigs/{tableName}")
             | ("POST", "/tables/{tableName}/pauseConsumption" | "/tables/{tableName}/resumeConsumption")
+            | ("POST", "/tables/{tableName}/pauseTopicConsumption" | "/tables/{tableName}/resumeTopicConsumption")
             | ("POST", "/tables/{tableName}/forceCommit")
             | ("POST" | "DELETE", "/tables/{tableName}/timeBoundary")
             | ("PUT", "/tables/{tableName}/state" | "/tables/{tableName}/checkpoint")
@@ -102,6 +106,8 @@ impl Route<'_> {
             _ if self.path == "/tables/{tableName}/rows" => false,
             // Executors poll these. The migration's history shows what they did.
             _ if self.path.starts_with("/migrations/{jobId}/tasks") => self.path.ends_with("/result"),
+            // Log levels are needed most when there is no quorum, and brokers cannot write records.
+            _ if self.path == "/loggers/{loggerName}" => false,
             // Cancelling a query must work without a quorum.
             _ => !["/query/", "/clientQuery/", "/ingestFromFile/schema"].iter().any(|path| self.path.starts_with(path)),
         }
@@ -118,6 +124,8 @@ fn read_access(path: &str) -> Access {
         "/tenants" | "/tenants/{tenantName}" => Access::AnyUser,
         "/brokers/tenants" | "/brokers/tenants/{tenantName}" => Access::AnyUser,
         "/v2/brokers/tenants" | "/v2/brokers/tenants/{tenantName}" => Access::AnyUser,
+        "/tenants/{tenantName}/metadata" | "/tenants/{tenantName}/instancePartitions" => Access::AnyUser,
+        "/schemas/fieldSpec" | "/instance/tags" => Access::AnyUser,
         "/debug/routingTable/sql" => Access::Sql,
         "/responseStore" | "/responseStore/{requestId}" | "/responseStore/{requestId}/results" => Access::Cursor,
         "/schemas" | "/tableConfigs" | "/tables/livebrokers" => Access::Listing(""),
@@ -146,6 +154,7 @@ fn document_at(path: &str) -> Option<Document> {
         "/schemas" | "/schemas/validate" | "/schemas/{schemaName}" => Some(Document::Schema),
         "/tables" | "/tables/validate" | "/tables/{tableName}" => Some(Document::Table),
         "/tableConfigs" | "/tableConfigs/validate" | "/tableConfigs/{tableName}" => Some(Document::SchemaAndTable),
+        "/tableConfigs/tune" => Some(Document::SchemaAndTable),
         "/cluster/configs" => Some(Document::ClusterConfig),
         _ => None,
     }

@@ -10,9 +10,9 @@ use std::sync::Arc;
 pub type ClusterContext = cluster_controller::Coordinator;
 
 /// Extracts the context for routes that have no answer without one.
-pub(super) struct Cluster {
-    pub(super) app: AppState,
-    pub(super) context: Arc<ClusterContext>,
+pub(crate) struct Cluster {
+    pub(crate) app: AppState,
+    pub(crate) context: Arc<ClusterContext>,
 }
 
 impl FromRequestParts<AppState> for Cluster {
@@ -26,7 +26,7 @@ impl FromRequestParts<AppState> for Cluster {
 
 impl Cluster {
     /// For calls that propose, or that visit every segment.
-    pub(super) async fn blocking<T: Send + 'static>(
+    pub(crate) async fn blocking<T: Send + 'static>(
         &self,
         call: impl FnOnce(&ClusterContext) -> cluster_controller::Result<T> + Send + 'static,
     ) -> Result<T, ApiError> {

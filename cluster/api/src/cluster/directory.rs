@@ -71,6 +71,15 @@ impl Directory {
             .ok_or_else(|| ApiError::not_found(format!("instance `{name}` does not exist; see `gamay cluster status`")))
     }
 
+    /// The node of an instance that must have `role`.
+    pub(crate) fn node_with(&self, name: &str, role: NodeRole) -> Result<NodeId, ApiError> {
+        let node = self.instance(name)?.node;
+        node.roles
+            .contains(role)
+            .then_some(node.id)
+            .ok_or_else(|| ApiError::bad_request(format!("`{name}` is not a {role}")))
+    }
+
     pub(crate) fn tenants(&self, role: NodeRole) -> BTreeSet<&str> {
         self.instances().filter(|instance| instance.role == role).flat_map(Instance::tenants).collect()
     }

@@ -2,9 +2,11 @@
 
 mod catalog;
 mod certificates;
-mod context;
+pub(crate) mod context;
+mod debug;
 pub(crate) mod directory;
 mod finalize;
+mod instance_admin;
 mod jobs;
 mod maintenance;
 mod migrations;
@@ -50,6 +52,8 @@ pub(crate) fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(tenants::create, tenants::update))
         .routes(routes!(tenants::delete))
         .merge(rebalance::routes())
+        .merge(debug::routes())
+        .merge(instance_admin::routes())
         .routes(routes!(placement::zone_loss))
         .routes(routes!(placement::explain))
         .routes(routes!(periodic_tasks::names))

@@ -18,7 +18,7 @@ pub(super) async fn status(cluster: Cluster) -> Result<Json<ClusterStatus>, ApiE
     cluster.blocking(|context| Ok(Json(context.status()))).await
 }
 
-#[derive(Deserialize, IntoParams)]
+#[derive(Default, Deserialize, IntoParams)]
 #[serde(rename_all = "camelCase")]
 #[into_params(parameter_in = Query)]
 pub(super) struct RemoveParameters {
@@ -57,7 +57,15 @@ pub(super) async fn remove(
 #[into_params(parameter_in = Query)]
 pub(super) struct StateParameter {
     /// enable or disable
-    state: String,
+    pub state: String,
+}
+
+pub(super) fn parse_state(state: &str) -> Result<bool, ApiError> {
+    match state.to_ascii_lowercase().as_str() {
+        "enable" => Ok(true),
+        "disable" => Ok(false),
+        _ => Err(ApiError::bad_request(format!("state must be enable or disable, not `{state}`"))),
+    }
 }
 
 /// Enable or disable an instance's node
@@ -69,11 +77,7 @@ pub(super) async fn set_state(
     Query(StateParameter { state }): Query<StateParameter>,
 ) -> Result<Json<Value>, ApiError> {
     let id = Directory::of(&cluster.app).instance(&name)?.node.id;
-    let enabled = match state.to_ascii_lowercase().as_str() {
-        "enable" => true,
-        "disable" => false,
-        _ => return Err(ApiError::bad_request(format!("state must be enable or disable, not `{state}`"))),
-    };
+    let enabled = parse_state(&state)?;
     cluster.blocking(move |context| context.set_enabled(id, enabled)).await?;
     Ok(Json(json!({"status": format!("{} {name}", if enabled { "Enabled" } else { "Disabled" })})))
 }
@@ -82,7 +86,7 @@ pub(super) async fn set_state(
 #[into_params(parameter_in = Query)]
 pub(super) struct TagsParameter {
     /// Comma-separated, such as `gold_OFFLINE,gold_REALTIME`; empty for none
-    tags: String,
+    pub tags: String,
 }
 
 /// Replace the tags of an instance

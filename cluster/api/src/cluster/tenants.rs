@@ -28,7 +28,7 @@ struct Tenant {
     sku: Option<String>,
 }
 
-fn parse_role(text: &str) -> Result<NodeRole, ApiError> {
+pub(super) fn parse_role(text: &str) -> Result<NodeRole, ApiError> {
     let role = text.parse().ok().filter(|role| matches!(role, NodeRole::Broker | NodeRole::Server));
     role.ok_or_else(|| ApiError::bad_request(format!("a tenant's role must be BROKER or SERVER, not `{text}`")))
 }

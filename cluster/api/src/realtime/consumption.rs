@@ -53,6 +53,29 @@ pub(super) async fn resume(
     Ok(pause_status(RealtimeTable(app.controller.table_named(&name, None)?)).await)
 }
 
+/// Pause the table's one topic
+#[utoipa::path(post, path = "/tables/{tableName}/pauseTopicConsumption", tag = "Table", params(("tableName" = String, Path),
+    ("topicIndices" = String, Query, description = "0")),
+    responses((status = 200, description = "the pause status"), (status = 404, description = "no such table")))]
+pub(super) async fn pause_topics(app: State<AppState>, table: RealtimeTable, query: Parameters) -> Response {
+    check_topics(&query)?;
+    pause(app, table, query).await
+}
+
+/// Resume the table's one topic
+#[utoipa::path(post, path = "/tables/{tableName}/resumeTopicConsumption", tag = "Table", params(("tableName" = String, Path),
+    ("topicIndices" = String, Query, description = "0")),
+    responses((status = 200, description = "the pause status"), (status = 404, description = "no such table")))]
+pub(super) async fn resume_topics(app: State<AppState>, table: RealtimeTable, query: Parameters) -> Response {
+    check_topics(&query)?;
+    resume(app, table, query).await
+}
+
+fn check_topics(query: &Parameters) -> Result<(), ApiError> {
+    let only_topic = query.one("topicIndices")?.map(str::trim) == Some("0");
+    only_topic.then_some(()).ok_or_else(|| ApiError::bad_request("a table has one topic, so topicIndices must be 0"))
+}
+
 /// Whether a table is paused; a pause is complete when `consumingSegments` is empty
 #[utoipa::path(get, path = "/tables/{tableName}/pauseStatus", tag = "Table", params(("tableName" = String, Path)),
     responses((status = 200, description = "`{pauseFlag, consumingSegments, reasonCode, comment, timestamp}`"),

@@ -1,6 +1,7 @@
 //! Routes for operating real-time and hybrid tables.
 
 mod consumption;
+mod copy;
 mod hybrid;
 pub(crate) mod segments;
 
@@ -19,6 +20,10 @@ pub(crate) fn routes() -> OpenApiRouter<AppState> {
     OpenApiRouter::new()
         .routes(routes!(consumption::pause))
         .routes(routes!(consumption::resume))
+        .routes(routes!(consumption::pause_topics))
+        .routes(routes!(consumption::resume_topics))
+        .routes(routes!(copy::watermarks))
+        .routes(routes!(copy::copy))
         .routes(routes!(consumption::pause_status))
         .routes(routes!(consumption::force_commit))
         .routes(routes!(consumption::force_commit_status))
@@ -29,7 +34,7 @@ pub(crate) fn routes() -> OpenApiRouter<AppState> {
 }
 
 /// The real-time table that the path names.
-struct RealtimeTable(Arc<Table>);
+pub(crate) struct RealtimeTable(pub Arc<Table>);
 
 impl FromRequestParts<AppState> for RealtimeTable {
     type Rejection = ApiError;

@@ -32,15 +32,8 @@ impl Coordinator {
                 }
                 out = health.borrow().clone();
                 out.set("catalog_frozen", "1 from a recovery until it is resumed", &[], state.is_frozen().into());
-                if let Some(lag) = this.archiver.lag() {
-                    out.set("catalog_archive_lag", "Commands that the deep store lacks", &[], lag as f64);
-                    out.set(
-                        "catalog_archived_index",
-                        "Commands in the deep store",
-                        &[],
-                        state.applied_index().saturating_sub(lag) as f64,
-                    );
-                }
+                let failing = this.archiver.is_failing().into();
+                out.set("catalog_archive_failing", "1 while changes cannot be archived", &[], failing);
                 add_nodes(&state, &mut out);
                 add_jobs(&state, &mut out);
                 super::fleet::add_gauges(&state, &mut out);

@@ -64,10 +64,8 @@ impl Archiver {
         Some(status.unwrap_or_else(|error| failed(format!("the leader did not confirm: {error}"))))
     }
 
-    /// On the leader: how many commands the archive lacks.
-    pub(crate) fn lag(&self) -> Option<u64> {
-        let state = self.catalog.snapshot();
-        shared_store_url(&state).map(|_| state.applied_index().saturating_sub(self.status.borrow().archived_index))
+    pub(crate) fn is_failing(&self) -> bool {
+        self.status.borrow().error.is_some()
     }
 
     /// Runs for one term as leader, until it is dropped.
@@ -79,7 +77,7 @@ impl Archiver {
             if let Some(url) = state.ok().and_then(|state| shared_store_url(&state).map(str::to_owned))
                 && let Err(error) = self.archive_to(&url).await
             {
-                if self.status.borrow().error.is_none() {
+                if !self.is_failing() {
                     tracing::warn!(%error, "cannot archive the catalog to the deep store; will retry");
                 }
                 self.status.send_modify(|status| status.error = Some(error.to_string()));

@@ -81,6 +81,11 @@ impl TableReaders {
             found.retain(|setting| setting.key.strip_prefix(INDEXES).is_none_or(|rest| rest.contains('.')));
             found.extend(self.unbuilt_indexes(config, &minimal, schema));
         }
+        if document["isMaterializedView"] == true
+            && let Some(setting) = found.iter_mut().find(|setting| setting.key == "isMaterializedView")
+        {
+            setting.message.push_str(": materialized views are not supported, so nothing fills the table");
+        }
         for (path, hint) in config.unrecognized_properties() {
             let Some(hint) = hint else { continue };
             let prefix = format!("{}.", path[1..].replace('/', "."));

@@ -4,6 +4,7 @@ mod balancer;
 mod evacuate;
 mod groups;
 mod layout;
+mod manual;
 mod pool;
 
 use std::collections::BTreeSet;
@@ -32,6 +33,8 @@ pub enum Goal {
     /// Move only the segments that are not on the servers of their tier.
     Relocate,
     Evacuate(Evacuation),
+    /// Give each slot these servers. Needs feature level 3.
+    Manual(Vec<(SlotId, Vec<NodeId>)>),
 }
 
 #[derive(Debug, Clone, Default)]
@@ -57,6 +60,7 @@ pub fn plan(state: &State, table: &Table, request: &Request) -> Result<Vec<Move>
     let planner = Planner { layout: Layout::new(state, table, &policy, request.now_ms), request };
     let mut moves = match &request.goal {
         Goal::Balance => planner.untiered()?.into_iter().chain(planner.tiered()?).collect(),
+        Goal::Manual(slots) => manual::plan(&planner.layout, slots, &request.excluded)?,
         Goal::Relocate => planner.tiered()?,
         Goal::Evacuate(evacuation) => evacuation.plan(&planner.layout, &request.excluded)?,
     };

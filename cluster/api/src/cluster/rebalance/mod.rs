@@ -1,5 +1,6 @@
 //! Pinot's routes for rebalancing tables and tenants.
 
+mod instance_partitions;
 mod table;
 mod tenant;
 
@@ -23,6 +24,7 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(tenant::jobs))
         .routes(routes!(tenant::cancel))
         .routes(routes!(export))
+        .merge(instance_partitions::routes())
 }
 
 /// The nodes and the placement of all segments, for `gamay simulate`
