@@ -223,6 +223,10 @@ $(BENCH)/ready: perf/requirements.txt
 	$(BENCH)/bin/python -m pip install --quiet --disable-pip-version-check -r $<
 	touch $@
 
+.PHONY: bench-indexes
+bench-indexes: build $(BENCH)/ready
+	$(BENCH)/bin/python perf/index_speedup.py --gamay $(GAMAY) $(ARGS)
+
 .PHONY: bench-rebalance
 bench-rebalance: build
 	$(GAMAY) simulate rebalance --servers 150 --add-servers 30 --segments 400000

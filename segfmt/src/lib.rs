@@ -33,6 +33,7 @@ pub mod partition;
 pub mod partitioner;
 pub mod reader;
 pub mod segment_info;
+pub mod side_index;
 pub mod stats;
 pub mod value;
 pub mod verify;

@@ -11,6 +11,7 @@
 mod consuming;
 pub mod error;
 pub mod exec;
+mod index_build;
 pub mod io;
 pub mod kernels;
 pub mod memory;

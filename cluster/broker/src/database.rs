@@ -71,6 +71,10 @@ impl TableCatalog for DatabaseCatalog {
         self.view.table_names().into_iter().filter(|name| contains(&self.database, name)).collect()
     }
 
+    fn side_indexes(&self, table: &str) -> Vec<segfmt::side_index::SideIndexSpec> {
+        self.view.side_indexes(table)
+    }
+
     fn column_facts(&self, table: &str, column: &str) -> Option<ColumnFacts> {
         self.view.column_facts(table, column)
     }

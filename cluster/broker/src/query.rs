@@ -117,7 +117,8 @@ impl Broker {
             *client_id = planned.options.get("clientQueryId").map(str::to_owned);
         }
         if planned.explain == Some(Explain::Plan) {
-            return Ok(complete(&planned, explain(&planned)?, Vec::new(), false));
+            let plan = cluster_sql::explain::explain_with_indexes(&planned, &*view, self.planner.registry())?;
+            return Ok(complete(&planned, plan, Vec::new(), false));
         }
         self.quotas.admit(&view, &planned.plan)?;
         let client_id = client_id.as_deref();

@@ -6,7 +6,8 @@ use cluster_catalog::{State, Table};
 use cluster_sql::{ColumnFacts, SqlError, TableCatalog, TableInfo};
 use cluster_types::{Schema, TableIncarnation, TableName, TableType};
 use segfmt::RowSet;
-use std::collections::HashMap;
+use segfmt::side_index::SideIndexSpec;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -216,6 +217,15 @@ impl TableCatalog for View {
             ));
         }
         Ok(Some(info.clone()))
+    }
+
+    /// Where both halves of a hybrid table have an index, the options of the offline half apply.
+    fn side_indexes(&self, table: &str) -> Vec<SideIndexSpec> {
+        let configs = self.halves(table).filter_map(|half| half.table().config().ok().zip(self.schema_of(table)));
+        let mut indexes: Vec<_> = configs.flat_map(|(config, schema)| config.side_indexes(schema)).collect();
+        let mut seen = HashSet::new();
+        indexes.retain(|index| seen.insert((index.column.clone(), index.kind.name())));
+        indexes
     }
 
     /// From what the footers say: a value may be in several segments, so that the largest count of one is what is sure.

@@ -86,6 +86,9 @@ impl Controller {
         if let Some(column) = &config.segments_config.time_column_name {
             schema.require("segmentsConfig.timeColumnName", column)?;
         }
+        if config.has_inverted_raw_column(schema) {
+            self.state().require_level(3, "an inverted index on a RAW column").map_err(cluster_catalog::Error::from)?;
+        }
         retention_ms(&config)?;
         self.check_realtime(&config, schema)?;
         crate::assign::check_config(&self.state(), &name.to_string(), &config)?;

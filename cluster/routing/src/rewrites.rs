@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 pub static INSPECT: Method = Method { name: "segment.inspect", plane: Plane::Bulk, callers: Roles::CONTROLLER };
 /// Takes a [`SegmentRequest`] and returns what a rewrite would change, as a list of lines.
 pub static DIFFERENCES: Method = Method { name: "segment.differences", plane: Plane::Bulk, callers: Roles::CONTROLLER };
+/// Takes a [`SegmentRequest`] and returns whether the replica's side indexes match the table config yet.
+pub static SIDE_INDEXES: Method =
+    Method { name: "segment.sideIndexes", plane: Plane::Bulk, callers: Roles::CONTROLLER };
 /// Takes a [`SegmentRequest`] and the new generation, and streams the new file.
 pub static REWRITE: Method = Method { name: "segment.rewrite", plane: Plane::Bulk, callers: Roles::CONTROLLER };
 /// Takes a [`SegmentRequest`], checks every byte of the server's copy and downloads it again if it is damaged.

@@ -12,6 +12,7 @@ pub mod realtime;
 pub mod replica;
 mod rewrite;
 pub mod shard_metrics;
+mod side_files;
 
 use arc_swap::ArcSwap;
 use cluster_catalog::state::Subject;
@@ -20,6 +21,7 @@ use cluster_deepstore::{DeepStore, Expected};
 use cluster_leaf::{ServedTable, ServedTables, Unavailable};
 use cluster_types::{Generation, SegmentOrdinal, TableIncarnation};
 use shard::{Residency, SegmentHandle, SegmentKey, Shards};
+use side_files::remove_segment;
 use std::collections::HashMap;
 use std::fs;
 use std::io;
@@ -79,7 +81,7 @@ impl Server {
     pub fn forget(&self, table: TableIncarnation, ordinal: SegmentOrdinal, generation: Generation) {
         self.lock().remove(&(table, ordinal, generation));
         let file = self.local_file(table, ordinal, generation);
-        if let Err(error) = remove_if_there(&file) {
+        if let Err(error) = remove_segment(&file) {
             tracing::warn!(%error, file = %file.display(), "remove the local file of a failed push");
         }
     }
@@ -217,12 +219,12 @@ impl Server {
     pub fn drop_files(&self, tombstone: &Tombstone) -> io::Result<()> {
         match &tombstone.subject {
             Subject::Segment { slot: Some((ordinal, generation)), .. } => {
-                remove_if_there(&self.local_file(tombstone.table, *ordinal, *generation))
+                remove_segment(&self.local_file(tombstone.table, *ordinal, *generation))
             }
             Subject::Segment { slot: None, .. } => Ok(()),
             Subject::Table(table) => {
                 for segment in table.segments() {
-                    remove_if_there(&self.local_file(table.incarnation, segment.ordinal, segment.generation))?;
+                    remove_segment(&self.local_file(table.incarnation, segment.ordinal, segment.generation))?;
                 }
                 let partitions = realtime::table_dir(&self.segments, table.incarnation);
                 if partitions.exists() {

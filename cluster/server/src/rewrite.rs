@@ -8,7 +8,7 @@ use cluster_deepstore::Expected;
 use cluster_ingest::rewrite::{SegmentBuilder, StoredSegment};
 use cluster_ingest::{Cancel, Transforms};
 use cluster_leaf::SegmentSource;
-use cluster_routing::rewrites::{DIFFERENCES, INSPECT, Inspection, RESET, REWRITE, SegmentRequest};
+use cluster_routing::rewrites::{DIFFERENCES, INSPECT, Inspection, RESET, REWRITE, SIDE_INDEXES, SegmentRequest};
 use cluster_types::{Generation, Schema, TableConfig, error_chain};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use segfmt::{Column, Identity, RegionKind};
@@ -28,6 +28,7 @@ type Result<T> = std::result::Result<T, RpcError>;
 pub(crate) fn serve(services: &Arc<Services>) {
     serve_blocking(services, &INSPECT, |replica| Ok(replica.inspect()));
     serve_blocking(services, &DIFFERENCES, Replica::differences);
+    serve_blocking(services, &SIDE_INDEXES, Replica::has_side_indexes);
     serve_blocking(services, &RESET, Replica::reset);
     let shared = services.clone();
     let rewrite = move |request| stream::once(rewrite(shared.clone(), request)).try_flatten().boxed();
@@ -102,7 +103,22 @@ impl Replica {
 
     fn inspect(&self) -> Inspection {
         let columns = self.handle.segment().into_iter().flat_map(|footer| footer.columns());
-        Inspection { columns: columns.map(|column| (column.name().to_owned(), index_names(column))).collect() }
+        let columns = columns.map(|column| (column.name().to_owned(), index_names(column))).collect();
+        let mut found = Inspection { columns };
+        for index in self.handle.side_indexes() {
+            found.columns.entry(index.column().to_owned()).or_default().push(format!("{}_index", index.kind()));
+        }
+        found
+    }
+
+    fn has_side_indexes(&self) -> Result<bool> {
+        let row = self.state.schema(&self.table.schema).expect("a table's schema cannot be dropped");
+        let wanted = self.table.config().map_err(permanent)?.side_indexes(row.schema().map_err(permanent)?);
+        let id = (self.table.incarnation, self.segment.ordinal, self.segment.generation);
+        self.services.replicas.has_side_indexes(id, &wanted).map_err(|error| match error.kind() {
+            std::io::ErrorKind::OutOfMemory => transient(error),
+            _ => permanent(error),
+        })
     }
 
     fn differences(&self) -> Result<Vec<String>> {

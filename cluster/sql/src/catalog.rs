@@ -18,6 +18,10 @@ pub trait TableCatalog: Send + Sync {
     fn database(&self) -> Option<&str> {
         None
     }
+    /// The side indexes in the config of the table that [`TableInfo::name`] names.
+    fn side_indexes(&self, _table: &str) -> Vec<segfmt::side_index::SideIndexSpec> {
+        Vec::new()
+    }
     /// What is known of the values of a stored column, for the choice between plans; `None` where nothing is.
     fn column_facts(&self, _table: &str, _column: &str) -> Option<ColumnFacts> {
         None

@@ -266,6 +266,8 @@ impl Planner {
                 .sql_statement_to_plan(ast::Statement::Query(query))
                 .map_err(|e| from_datafusion(e, ErrorCode::QueryPlanning))?;
             depth::check_logical(&logical)?;
+            let logical = crate::analyzer::index_options::apply(logical, &tables, catalog)
+                .map_err(|e| from_datafusion(e, ErrorCode::QueryPlanning))?;
             let logical = ResolveGroupingFunction::new()
                 .analyze(logical, &ConfigOptions::default())
                 .map_err(|e| from_datafusion(e, ErrorCode::QueryValidation))?;

@@ -87,6 +87,7 @@ impl DataPlane {
             metrics.collect(service.metrics());
             metrics.register("segment_download_bytes", "Bytes of segments downloaded", replicas.downloaded_bytes());
             storage.spawn(replicas.clone().run());
+            storage.spawn(replicas.clone().maintain_side_indexes());
             let measured = Arc::downgrade(&replicas);
             metrics.collect(OnScrape(move || measured.upgrade().map(|replicas| replicas.gauges()).unwrap_or_default()));
             service.report_latency_to(replicas.throttles().clone());

@@ -28,6 +28,7 @@ import file_formats
 import file_loads
 import full_disk
 import hardware
+import indexes
 import maintenance
 import memory_limit
 import minion_tasks
@@ -44,6 +45,7 @@ import realtime_operations
 import rebalance
 import remote_files
 import row_deletes
+import search_functions
 import security
 import security_protocols
 import storage
@@ -66,6 +68,7 @@ args.debian = args.debian and os.path.abspath(args.debian)
 
 passed, failed, skipped = 0, 0, 0
 for module in (quickstart, documents, prompt, clients, superset, console, console_cluster, console_operations, doors, random_sql, random_requests, storage,
+               indexes, search_functions,
                drivers, file_formats, file_loads, remote_files, consuming_segments, upserts,
                realtime_operations, realtime_cluster, upgrades, disaster_recovery, pinot_endpoints,
                maintenance, memory_limit, minion_tasks, monitoring, rebalance, row_deletes,

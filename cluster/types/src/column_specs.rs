@@ -41,7 +41,7 @@ const INDEXES: &[&str] = &[
 ];
 
 /// Those of them that segments do not hold yet.
-const INDEXES_NOT_BUILT: &[&str] = &["fst", "ifst", "json", "text", "h3", "vector", "timestamp", "open_struct"];
+const INDEXES_NOT_BUILT: &[&str] = &["fst", "ifst", "open_struct"];
 
 impl TableConfig {
     /// Checks the config against its schema.
@@ -54,6 +54,14 @@ impl TableConfig {
         Derive::new(self, schema).map(|derive| derive.columns)
     }
 
+    /// Whether a RAW column has an inverted index, which nodes below feature level 3 refuse.
+    pub fn has_inverted_raw_column(&self, schema: &Schema) -> bool {
+        Derive::new(self, schema).is_ok_and(|derive| {
+            let mut columns = derive.columns.iter().zip(&derive.said);
+            columns.any(|(column, said)| column.inverted && matches!(said, Some((_, EncodingHint::Raw { .. }))))
+        })
+    }
+
     /// What the config asks for that is kept and not acted on, one line each.
     pub fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
@@ -63,17 +71,6 @@ impl TableConfig {
                     "fieldConfigList: the {index} index of column `{}` is kept in the config and not built; queries scan instead",
                     field.name
                 ));
-            }
-        }
-        for key in ["jsonIndexColumns", "jsonIndexConfigs", "multiColumnTextIndexConfig"] {
-            let asked = match self.table_index_config.other.get(key) {
-                None | Some(Json::Null) => false,
-                Some(Json::Array(list)) => !list.is_empty(),
-                Some(Json::Object(map)) => !map.is_empty(),
-                Some(_) => true,
-            };
-            if asked {
-                notes.push(format!("tableIndexConfig.{key} is kept in the config and not built; queries scan instead"));
             }
         }
         for key in ["upsertConfig", "dedupConfig", "task"] {
@@ -89,7 +86,7 @@ impl TableConfig {
 
 impl FieldConfig {
     /// Indexes of the old and the new form, in lower case; a new-form entry that says `disabled` or `enabled: false` is none.
-    fn asked_indexes(&self) -> impl Iterator<Item = String> + '_ {
+    pub(crate) fn asked_indexes(&self) -> impl Iterator<Item = String> + '_ {
         let old = self.index_types.iter().chain(&self.index_type).map(|name| name.to_ascii_lowercase());
         let new =
             self.indexes.iter().filter(|(_, options)| is_enabled(options)).map(|(name, _)| name.to_ascii_lowercase());
@@ -97,7 +94,7 @@ impl FieldConfig {
     }
 }
 
-fn is_enabled(options: &Json) -> bool {
+pub(crate) fn is_enabled(options: &Json) -> bool {
     let says = |key: &str, word: bool| {
         options.get(key).is_some_and(|v| {
             v.as_bool() == Some(word)
@@ -392,6 +389,15 @@ impl<'a> Derive<'a> {
         }
     }
 
+    /// RAW alone describes the forward index and does not rule out a dictionary.
+    fn allows_dictionary(&self, column: &String) -> bool {
+        let indexing = &self.config.table_index_config;
+        match self.config.field_config(column).and_then(|field| field.indexes.get("dictionary")) {
+            Some(options) => is_enabled(options),
+            None => !indexing.no_dictionary_columns.contains(column) && !indexing.no_dictionary_config.contains_key(column),
+        }
+    }
+
     /// An inverted index lists rows by dictionary id.
     fn contradictions(&mut self) {
         for i in 0..self.columns.len() {
@@ -399,6 +405,10 @@ impl<'a> Derive<'a> {
                 continue;
             }
             match self.columns[i].encoding {
+                // Pinot keeps a dictionary beside the raw values. Storing dictionary ids gives the same results.
+                EncodingHint::Raw { .. } if self.allows_dictionary(&self.columns[i].name) => {
+                    self.columns[i].encoding = EncodingHint::Dictionary;
+                }
                 EncodingHint::Raw { .. } => {
                     let place = self.said[i].as_ref().map(|(key, _)| key.clone()).unwrap_or_default();
                     let name = self.columns[i].name.clone();

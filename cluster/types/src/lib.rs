@@ -27,6 +27,7 @@ pub mod response;
 pub mod schema;
 pub mod schema_json;
 pub mod segment_value;
+mod side_indexes;
 pub mod star_tree;
 pub mod stream_config;
 pub mod suggest;

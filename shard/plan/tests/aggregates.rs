@@ -359,6 +359,8 @@ fn hyper_log_log_is_clearsprings() {
 fn every_run(sse: bool) -> Vec<(Run, Vec<Type>)> {
     let registry = registry();
     let mut names: Vec<&str> = registry.aggregate_names().collect();
+    // Random bytes are not geometries.
+    names.retain(|name| *name != "stunion");
     names.sort_unstable();
     let mut runs = Vec::new();
     for name in names {

@@ -25,7 +25,7 @@ mod query;
 mod star_tree;
 mod top_n;
 
-pub(crate) use column::{read, read_block};
+pub(crate) use column::{batches, read, read_block};
 pub use column::read::read_rows;
 pub use column::selection;
 pub use driver::explain;

@@ -23,6 +23,8 @@ pub enum Purpose {
     Results,
     /// Request bodies: up to an eighth.
     Requests,
+    /// Builds of side indexes: up to a quarter.
+    IndexBuilds,
 }
 
 impl fmt::Display for Purpose {
@@ -32,6 +34,7 @@ impl fmt::Display for Purpose {
             Purpose::Load => "loads",
             Purpose::Results => "unsent results",
             Purpose::Requests => "request bodies",
+            Purpose::IndexBuilds => "index builds",
         })
     }
 }
@@ -55,13 +58,13 @@ pub struct OutOfMemory {
 pub struct MemoryPool {
     limit: AtomicU64,
     measure: fn() -> u64,
-    reserved: [AtomicU64; 4],
+    reserved: [AtomicU64; 5],
 }
 
 impl MemoryPool {
     /// A pool whose usage `measure` reports. A node uses [`MemoryPool::global`].
     pub const fn new(limit: u64, measure: fn() -> u64) -> MemoryPool {
-        MemoryPool { limit: AtomicU64::new(limit), measure, reserved: [const { AtomicU64::new(0) }; 4] }
+        MemoryPool { limit: AtomicU64::new(limit), measure, reserved: [const { AtomicU64::new(0) }; 5] }
     }
 
     /// The pool of this process, which is unlimited until a node starts.
@@ -86,7 +89,7 @@ impl MemoryPool {
     pub fn share(&self, purpose: Purpose) -> u64 {
         match purpose {
             Purpose::Consuming => self.limit() / 2,
-            Purpose::Load | Purpose::Results => self.limit() / 4,
+            Purpose::Load | Purpose::Results | Purpose::IndexBuilds => self.limit() / 4,
             Purpose::Requests => self.limit() / 8,
         }
     }

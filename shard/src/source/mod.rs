@@ -8,6 +8,7 @@ pub mod batch;
 pub mod block;
 pub(crate) mod encode;
 pub mod segment;
+mod side_index;
 pub mod star_tree;
 pub mod stored;
 mod validity;
@@ -15,6 +16,7 @@ mod validity;
 pub use batch::BatchSource;
 pub use block::BlockColumn;
 pub use segment::{SegmentHandle, SegmentKey, SegmentSource};
+pub use side_index::{SideIndex, SideIndexes};
 pub use star_tree::StarTreeSource;
 pub use stored::StoredColumn;
 pub use validity::Validity;
@@ -51,6 +53,11 @@ pub trait RowSource: Send + Sync + Debug {
     /// Its rows, aggregated beforehand. A source with rows that a query must not see has none (E-8).
     fn star_trees(&self) -> &[Arc<StarTreeSource>] {
         &[]
+    }
+
+    /// `None` for a source that cannot have any.
+    fn side_indexes(&self) -> Option<&SideIndexes> {
+        None
     }
 
     /// All of it is in memory: no column is read from a disk or faulted in.

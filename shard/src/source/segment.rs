@@ -1,7 +1,7 @@
 //! An open segment file as a source of rows.
 
 use super::stored::{Store, StoredColumn};
-use super::{ColumnHandle, ColumnKind, RowSource, StarTreeSource, Validity};
+use super::{ColumnHandle, ColumnKind, RowSource, SideIndexes, StarTreeSource, Validity};
 use crate::error::{Error, Result};
 use crate::io::direct::DataFile;
 use crate::io::map::{FileMap, MapAdvice};
@@ -307,12 +307,14 @@ pub struct SegmentSource {
     /// Where the segment starts in the file.
     origin: u64,
     star_trees: Vec<Arc<StarTreeSource>>,
+    side_indexes: SideIndexes,
 }
 
 impl SegmentSource {
     /// A segment that starts at `origin` of the file.
     pub(super) fn new(segment: Segment, store: Store, file: Arc<str>, origin: u64) -> SegmentSource {
-        SegmentSource { segment, columns: OnceLock::new(), store, file, origin, star_trees: Vec::new() }
+        let side_indexes = SideIndexes::default();
+        SegmentSource { segment, columns: OnceLock::new(), store, file, origin, star_trees: Vec::new(), side_indexes }
     }
 
     /// Column `index`, in the order of the file.
@@ -357,6 +359,10 @@ impl RowSource for SegmentSource {
 
     fn star_trees(&self) -> &[Arc<StarTreeSource>] {
         &self.star_trees
+    }
+
+    fn side_indexes(&self) -> Option<&SideIndexes> {
+        Some(&self.side_indexes)
     }
 
     fn in_memory(&self) -> bool {

@@ -10,6 +10,7 @@ mod model;
 mod numbers;
 mod plans;
 mod robustness;
+mod side_indexes;
 mod spill;
 mod streamed;
 mod table;

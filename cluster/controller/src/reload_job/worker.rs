@@ -9,7 +9,7 @@ use cluster_catalog::deletion::Deletion;
 use cluster_catalog::jobs::Transaction;
 use cluster_catalog::{Body, Segment, Table};
 use cluster_ingest::Cancel;
-use cluster_routing::rewrites::{DIFFERENCES, INSPECT, Inspection, REWRITE};
+use cluster_routing::rewrites::{DIFFERENCES, INSPECT, Inspection, REWRITE, SIDE_INDEXES};
 use cluster_types::{SegmentOrdinal, error_chain};
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -64,7 +64,9 @@ impl Worker {
                 table.segments().filter(|s| is_selected(s.ordinal) && seen.insert(s.ordinal)).collect();
             self.progress().total = seen.len() as u64;
             controller.in_parallel(&pending, |segment| {
-                self.record(&segment.name, self.retrying(|| self.reload(controller, segment.ordinal)));
+                let reloaded = self.retrying(|| self.reload(controller, segment.ordinal));
+                let indexed = || self.retrying(|| self.await_side_indexes(controller, segment.ordinal));
+                self.record(&segment.name, reloaded.and_then(|is_rewritten| indexed().map(|()| is_rewritten)));
             });
         }
         Ok(())
@@ -149,6 +151,24 @@ impl Worker {
             self.rewrite(controller, &table, segment)?;
         }
         Ok(is_outdated)
+    }
+
+    /// Servers build these by themselves. The job only reports when every loaded replica has them.
+    fn await_side_indexes(&self, controller: &Controller, ordinal: SegmentOrdinal) -> Result<()> {
+        loop {
+            let (table, cluster) = (self.table(controller)?, controller.replacing_cluster()?);
+            let Some(segment) = table.segment_by_ordinal(ordinal) else { return Ok(()) };
+            let request = cluster.request(&table, segment);
+            let replicas = cluster.loaded_replicas(&table, segment).into_iter();
+            let mut answers = replicas.map(|node| cluster.query::<bool>(node, &SIDE_INDEXES, &request));
+            match answers.find(|answer| !matches!(answer, Ok(true))) {
+                None => return Ok(()),
+                Some(Ok(_)) => self.progress().waiting = Some("building side indexes".to_owned()),
+                Some(Err(RpcError::Refused(reason))) => return Err(Error::Refused(reason)),
+                Some(Err(error)) => return Err(Error::Busy(format!("segment `{}`: {error}", segment.name))),
+            }
+            thread::sleep(POLL);
+        }
     }
 
     fn rewrite(&self, controller: &Controller, table: &Table, segment: &Arc<Segment>) -> Result<()> {

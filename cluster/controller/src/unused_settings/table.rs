@@ -31,6 +31,7 @@ impl Default for TableReaders {
                     .then(|| cluster_types::StreamConfig::of(config))
             })
             .with(TableConfig::star_trees)
+            .with(TableConfig::side_indexes)
             .with(TableConfig::upsert)
             .with(TableConfig::dedup)
             .with(|config, _| {
@@ -86,6 +87,14 @@ impl TableReaders {
         {
             setting.message.push_str(": materialized views are not supported, so nothing fills the table");
         }
+        let problems = config.side_index_problems(schema);
+        found.retain(|setting| problems.iter().all(|(key, _)| *key != setting.key));
+        for (key, reason) in problems {
+            found.push(UnusedSetting {
+                message: format!("has no effect: {reason}"),
+                ..UnusedSetting::new(DOCUMENT, key)
+            });
+        }
         for (path, hint) in config.unrecognized_properties() {
             let Some(hint) = hint else { continue };
             let prefix = format!("{}.", path[1..].replace('/', "."));
@@ -118,6 +127,8 @@ impl TableReaders {
         }
         // The segment writer builds these without a request.
         columns.retain(|index, _| !matches!(index.as_str(), "forward" | "dictionary" | "null"));
+        // These depend on their options, and `side_index_problems` reports them.
+        columns.retain(|index, _| !segfmt::side_index::IndexKind::NAMES.contains(&index.as_str()));
         let requests = Value::Object(columns.keys().map(|index| (index.clone(), json!(false))).collect());
         let mut found = find(DOCUMENT, &requests, |requests| {
             let fields = columns.iter().filter(|(index, _)| requests[index] == true).map(|(index, names)| {

@@ -4,6 +4,7 @@ mod backoff;
 mod download;
 pub mod plan;
 mod settings;
+mod side_indexes;
 mod throttle;
 
 pub use settings::Settings;
@@ -50,6 +51,7 @@ pub struct Replicas {
     table_epochs: Mutex<HashMap<TableIncarnation, u64>>,
     started: Instant,
     wake: Notify,
+    side_indexes: side_indexes::SideIndexTasks,
     draining: AtomicBool,
     partitions: Mutex<HashMap<(TableIncarnation, u32), Freshness>>,
     reloads: Mutex<Vec<oneshot::Sender<()>>>,
@@ -79,6 +81,7 @@ impl Replicas {
             table_epochs: Mutex::default(),
             started: Instant::now(),
             wake: Notify::new(),
+            side_indexes: side_indexes::SideIndexTasks::new(),
             draining: AtomicBool::new(false),
             partitions: Mutex::default(),
             reloads: Mutex::default(),
@@ -176,6 +179,7 @@ impl Replicas {
             out.set("server_disk_used_ratio", "How full the disk of the segments is", &[], share);
         }
         self.throttles().measure(&mut out);
+        self.side_indexes.measure(&mut out);
         out
     }
 
@@ -270,6 +274,7 @@ impl Replicas {
                 None => handles.remove(&id),
             }
         };
+        self.side_indexes.wake.notify_one();
         let mut table_epochs = lock(&self.table_epochs);
         table_epochs.insert(id.0, self.epoch.fetch_add(1, Ordering::Release) + 1);
     }

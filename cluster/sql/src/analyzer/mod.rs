@@ -15,6 +15,7 @@ pub(crate) mod analyze;
 pub(crate) mod correlate;
 pub(crate) mod elements;
 mod frames;
+pub(crate) mod index_options;
 pub(crate) mod lower;
 pub(crate) mod provider;
 pub(crate) mod session;

@@ -1,13 +1,16 @@
 //! EXPLAIN: what was pushed into leaves, what runs above them; EXPLAIN ANALYZE: what it took.
 
+use crate::catalog::TableCatalog;
 use crate::error::{Result, SqlError};
 use crate::execution::execute::QueryResult;
+use crate::execution::explain_indexes::index_lines;
 use crate::plan::{Body, First, Plan, Planned, Profile, ResultColumn};
 use crate::stats::LeafStats;
 use datafusion::arrow::array::{ArrayRef, Int32Array, RecordBatch, StringArray};
 use datafusion::arrow::datatypes::Schema;
 use shard_plan::eval::expr_text;
-use shard_plan::{Expr, LeafPlan, Output, ReducePlan, SortKey, Type};
+use shard_plan::search::Constants;
+use shard_plan::{Expr, LeafPlan, Output, ReducePlan, Registry, SortKey, Type};
 use std::sync::Arc;
 
 /// A line of a plan's tree.
@@ -19,6 +22,10 @@ pub struct Line {
 
 /// The plan as a tree of lines.
 pub fn lines(plan: &Plan) -> Vec<Line> {
+    lines_with(plan, &leaf_lines)
+}
+
+fn lines_with(plan: &Plan, leaf_lines: &dyn Fn(usize, &LeafPlan) -> Vec<Line>) -> Vec<Line> {
     match &plan.body {
         Body::Leaf { leaf, reduce } => {
             let mut lines = reduce_lines(0, reduce, leaf);
@@ -159,6 +166,18 @@ pub(crate) fn leaf_lines(depth: usize, leaf: &LeafPlan) -> Vec<Line> {
 /// The answer to EXPLAIN: Pinot's three columns in `sse`, its two in `mse`.
 pub fn explain(planned: &Planned) -> Result<QueryResult> {
     table(planned, lines(&planned.plan), LeafStats::default())
+}
+
+/// Like [`explain`], with the side indexes that each filter can use.
+pub fn explain_with_indexes(planned: &Planned, catalog: &dyn TableCatalog, registry: &Registry) -> Result<QueryResult> {
+    let with_indexes = |depth: usize, leaf: &LeafPlan| {
+        let mut lines = leaf_lines(depth, leaf);
+        let (depth, params) = (lines.last().map_or(depth, |filter| filter.depth + 1), &planned.params);
+        let indexes = index_lines(leaf, &catalog.side_indexes(&leaf.table), Constants { registry, params });
+        lines.extend(indexes.into_iter().map(|text| Line { depth, text }));
+        lines
+    };
+    table(planned, lines_with(&planned.plan, &with_indexes), LeafStats::default())
 }
 
 /// The answer to EXPLAIN ANALYZE, from the answer to the query itself.

@@ -15,6 +15,7 @@
 
 pub mod execute;
 pub mod explain;
+mod explain_indexes;
 mod join;
 pub(crate) mod leaf_table;
 mod leaves;

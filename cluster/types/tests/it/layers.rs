@@ -23,7 +23,7 @@ const SHARD: Layers = &[
     &["exec::top_n"],
     &["exec::star_tree"],
     &["exec::driver"],
-    &["consuming", "exec::read", "exec::read_block"],
+    &["consuming", "exec::read", "exec::read_block", "exec::batches", "index_build"],
 ];
 
 const SQL: Layers = &[
@@ -42,6 +42,7 @@ const SQL: Layers = &[
 const CRATES: &[&str] = &[
     "segfmt",
     "shard-plan",
+    "shard-index",
     "hwprofiles",
     "shard",
     "types",

@@ -63,9 +63,11 @@ fn configs_in_use_fit_their_schemas_and_come_back() {
 
 #[test]
 fn what_is_not_built_is_said() {
-    let config = TableConfig::from_json(include_str!("data/hits.table.json")).unwrap();
+    let mut config = TableConfig::from_json(include_str!("data/hits.table.json")).unwrap();
+    config.field_config_list[0].index_types.push("FST".to_owned());
     let notes = config.notes();
-    assert!(notes.iter().any(|n| n.contains("timestamp index of column `event_time`")), "{notes:?}");
+    assert!(notes.iter().any(|n| n.contains("fst index of column")), "{notes:?}");
+    assert!(!notes.iter().any(|n| n.contains("timestamp index")), "{notes:?}");
     assert!(!notes.iter().any(|n| n.contains("tarTree")), "{notes:?}");
     let plain = TableConfig::new(&TableName::parse("hits").unwrap(), TableType::Offline);
     assert_eq!(plain.notes(), Vec::<String>::new());

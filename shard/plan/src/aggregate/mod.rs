@@ -23,6 +23,7 @@ mod moments;
 pub mod percentile;
 pub mod rows;
 pub mod shape;
+mod spatial_union;
 pub mod sum;
 mod tally;
 pub mod totals;
@@ -45,6 +46,7 @@ pub fn register_all(registry: &mut Registry) {
         add(registry, sum);
     }
     add(registry, avg::Avg);
+    add(registry, spatial_union::SpatialUnion);
     for extreme in minmax::EXTREMES {
         add(registry, extreme);
     }

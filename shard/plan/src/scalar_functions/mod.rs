@@ -9,11 +9,15 @@ mod date_parts;
 mod dates;
 pub mod define;
 mod encodings;
+mod geo_grids;
+mod geospatial;
 mod json;
 mod math;
 mod regexps;
+mod search;
 mod shapes;
 mod strings;
+mod vectors;
 
 pub use define::{common_type, promote};
 
@@ -27,6 +31,10 @@ pub fn register_all(registry: &mut Registry) {
     conditionals::register(registry);
     encodings::register(registry);
     arrays::register(registry);
+    geospatial::register(registry);
+    geo_grids::register(registry);
+    search::register(registry);
+    vectors::register(registry);
     dates::register(registry);
     date_parts::register(registry);
     date_formats::register(registry);

@@ -16,6 +16,7 @@
 //! | `converted` | Casts of columns that are stored in an older type |
 //! | `loads` | Unpacking of ids and numbers into plain vectors |
 //! | `computed` | Vectorized integer arithmetic |
+//! | `batches` | Blocking reads of a whole column |
 //! | `room` | Scratch buffers for column comparisons |
 //! | `entry_values` | Lazy evaluation of a function once per dictionary entry |
 //! | `answers` | Cache of predicate and function results per dictionary |
@@ -24,6 +25,7 @@
 //! | `steps` | Fixed-width bucketing of integers |
 
 pub(crate) mod answers;
+pub(crate) mod batches;
 pub(crate) mod bound_column;
 mod chunks;
 pub(crate) mod computed;

@@ -16,9 +16,11 @@ use crate::exec::filter::conditions::{self, Condition};
 use crate::exec::filter::dict_eval::DictEval;
 use crate::exec::filter::filter::Node;
 use crate::exec::filter::indexes::{self, Improved};
+use crate::exec::filter::lookups::{Found, SegmentLookups};
 use crate::exec::filter::predicate::Builder;
 use crate::exec::filter::second::Second;
 use crate::exec::filter::spans::SpansTerm;
+use crate::exec::filter::time;
 use crate::exec::filter::valid_rows::ValidRows;
 use crate::exec::group_by::group_segment::GroupSegment;
 use crate::exec::group_by::keys::{KeyPlan, SegmentKeyPlanner, TableKeys};
@@ -86,6 +88,7 @@ pub(crate) enum Step {
 
 enum Phase {
     Columns,
+    Lookups,
     Filter,
     Evaluate,
     Keys,
@@ -105,6 +108,8 @@ pub(crate) struct Binder {
     valid_rows: Option<Node>,
     conditions: Vec<Option<Condition>>,
     evals: Vec<DictEval>,
+    lookups: Option<SegmentLookups>,
+    found: Vec<Found>,
     table: Option<Arc<TableKeys>>,
     key_planner: SegmentKeyPlanner,
     keys: Option<Arc<[KeyPlan]>>,
@@ -173,6 +178,8 @@ impl Binder {
             valid_rows: ValidRows::of(&request.snapshot.segments[index]),
             conditions: Vec::new(),
             evals: Vec::new(),
+            lookups: job.lookups.as_ref().and_then(|lookups| SegmentLookups::new(lookups, index, &job.budget)),
+            found: Vec::new(),
             key_planner: SegmentKeyPlanner::new(job.output()),
             combined: job.output().combined().is_some(),
             keys: table.as_ref().map(|table| table.keys.clone()),
@@ -208,11 +215,19 @@ impl Binder {
                     if !self.open_columns(slice)? {
                         return Ok(Step::Waiting);
                     }
+                    self.phase = Phase::Lookups;
+                }
+                Phase::Lookups => {
+                    if let Some(lookups) = &mut self.lookups {
+                        let Some(found) = lookups.poll(slice)? else { return Ok(Step::Waiting) };
+                        self.found = found;
+                    }
                     self.phase = Phase::Filter;
                 }
                 Phase::Filter => {
                     let (columns, params) = (&self.columns, &request.params);
-                    let mut builder = Builder { columns, registry, params, evals: Vec::new() };
+                    let (found, skip_indexes) = (&self.found, &request.plan.options.skip_indexes);
+                    let mut builder = Builder { columns, registry, params, evals: Vec::new(), found, skip_indexes };
                     let filter = request.plan.filter.as_ref();
                     self.filter = match &self.chosen {
                         Some(chosen) => Some(Node::Term(Box::new(SpansTerm::chosen(chosen.rows(self.index))))),
@@ -245,7 +260,8 @@ impl Binder {
                         let settled = settle(node, &mut evals);
                         if let Node::Const(false) = settled {
                             return Ok(self.pruned(request, || {
-                                "no value of its dictionaries or bounds passes the filter".to_owned()
+                                let indexes = if self.found.is_empty() { "" } else { "indexes, " };
+                                format!("no value of its {indexes}dictionaries or bounds passes the filter")
                             }));
                         }
                         self.filter = (!matches!(settled, Node::Const(true))).then_some(settled);
@@ -362,7 +378,8 @@ impl Binder {
                 let verdict = |term: &Node| term.verdict(*block, source.rows_per_block(), columns);
                 terms.iter().all(|term| verdict(term) != Verdict::None)
             };
-            match indexes::any(&terms, columns) {
+            let has_time_index = terms.iter().any(|term| time::index_for(term, &**source, columns).is_some());
+            match has_time_index || indexes::any(&terms, columns) {
                 true => (0..source.blocks()).filter(passes).map(|block| u64::from(source.block_rows(block))).sum(),
                 false => 0,
             }
@@ -379,7 +396,7 @@ impl Binder {
                     self.filter = Some(Node::And(terms));
                     return Ok(false);
                 }
-                Improved::Done => {}
+                Improved::Done => time::use_index(term, &*self.source, &self.columns, skip, left)?,
                 Improved::Both => {
                     let fulfilled = second.map(|second| second.terms).unwrap_or_default();
                     fulfilled.into_iter().for_each(|term| terms[term] = Node::Const(true));

@@ -5,6 +5,7 @@ use crate::exec::driver::helping::Helping;
 use crate::exec::driver::part_merge::PartMerge;
 use crate::exec::driver::slots::{SegmentSlot, Slot, Slots};
 use crate::exec::driver::worker::{Partial, Worker};
+use crate::exec::filter::lookups::Lookups;
 use crate::exec::group_by::id_groups::IdGroups;
 use crate::exec::group_by::keys::{self, TableKeyPlanner, TableKeys};
 use crate::exec::query::bounds;
@@ -47,6 +48,7 @@ pub(crate) struct Job {
     /// When the query began, by the clock of the pool of streamed pages.
     pub since: u64,
     pub prepared: Arc<Prepared>,
+    pub lookups: Option<Arc<Lookups>>,
     pub pass: Pass,
     /// See [`Shards::run_partial`].
     pub partial: bool,
@@ -225,7 +227,10 @@ impl Job {
             None => outcome,
         };
         // Errors may come of what a broken source gave, too.
-        let outcome = self.intact().and(outcome);
+        let mut outcome = self.intact().and(outcome);
+        if let (Ok(answer), Some(lookups)) = (&mut outcome, &self.lookups) {
+            answer.stats.num_entries_scanned_in_filter += lookups.entries_scanned();
+        }
         self.budget.hand_over();
         self.running.end();
         self.helping.end();
@@ -464,6 +469,7 @@ impl Shards {
         let stats = stats_of(&request, &left, &pass);
         let job = Arc::new(Job {
             budget: request.budget_part(),
+            lookups: if pass.chosen().is_none() { Lookups::of(&request, &inner.registry, offloaded) } else { None },
             request,
             registry: inner.registry.clone(),
             dictionaries: self.dictionaries(),

@@ -75,11 +75,11 @@ pub(crate) fn improve(
 }
 
 fn is_skipped(skip: &[(String, String)], column: &BoundColumn, kind: &str) -> bool {
-    skip.iter().any(|(c, k)| *c == column.reference.name && k.eq_ignore_ascii_case(kind))
+    shard_plan::search::is_skipped(skip, &column.reference.name, kind)
 }
 
 /// Null rows hold the default value, and with it an id.
-fn no_nulls(column: usize, bound: &BoundColumn) -> Node {
+pub(super) fn no_nulls(column: usize, bound: &BoundColumn) -> Node {
     if bound.nullable { Node::Null { column, negated: true } } else { Node::Const(true) }
 }
 

@@ -10,6 +10,9 @@
 //! | `bytes` | Predicates on raw strings and bytes |
 //! | `compared` | Column-to-column comparisons |
 //! | `indexes` | Choice between an index lookup and a scan |
+//! | `lookups` | Lookups in JSON, text, H3 and vector indexes |
+//! | `nearest` | Nearest neighbours without an index |
+//! | `time` | `dateTrunc` comparisons and the timestamp index |
 //! | `spans` | Row ranges from the sorted index |
 //! | `valid_rows` | The validity bitmap of an upsert segment |
 //! | `second` | Binary search on the second sort column |
@@ -22,9 +25,12 @@ pub(crate) mod dict_eval;
 #[allow(clippy::module_inception)]
 pub(crate) mod filter;
 pub(crate) mod indexes;
+pub(crate) mod lookups;
 pub(crate) mod masks;
+mod nearest;
 pub(crate) mod predicate;
 pub(crate) mod second;
 pub(crate) mod spans;
 mod term;
+pub(crate) mod time;
 pub(crate) mod valid_rows;

@@ -13,6 +13,7 @@ use crate::exec::filter::bytes::{BytesTerm, Matches};
 use crate::exec::filter::compared::Compared;
 use crate::exec::filter::dict_eval::DictEval;
 use crate::exec::filter::filter::Node;
+use crate::exec::filter::lookups::Found;
 use crate::kernels::set::IdSet;
 use crate::source::ColumnKind;
 use segfmt::ScalarRef;
@@ -29,6 +30,8 @@ pub(crate) struct Builder<'a> {
     pub registry: &'a Registry,
     pub params: &'a [Scalar],
     pub evals: Vec<DictEval>,
+    pub found: &'a [Found],
+    pub skip_indexes: &'a [(String, String)],
 }
 
 /// A comparison of a column with a value, which cannot fail.
@@ -88,12 +91,18 @@ impl Builder<'_> {
     }
 
     fn leaf(&mut self, original: &Expr, want: bool) -> Result<Node> {
+        if let Some(node) = self.looked_up(original, want)? {
+            return Ok(node);
+        }
         let constant = |column: &BoundColumn| matches!(column.kind, ColumnKind::Constant(_));
         let expr = match self.columns.iter().any(constant) {
             true => Cow::Owned(substitute(original, self.columns)),
             false => Cow::Borrowed(original),
         };
         if let Some(node) = self.native(&expr, want)? {
+            return Ok(node);
+        }
+        if let Some(node) = self.time_ranges(&expr, want)? {
             return Ok(node);
         }
         let expr = expr.into_owned();
@@ -281,7 +290,7 @@ impl Builder<'_> {
         dict.len() <= EAGER_ENTRIES || u64::from(dict.len()) <= rows
     }
 
-    fn by_row(&self, expr: &Expr, want: bool, names: &[String]) -> Result<Node> {
+    pub(super) fn by_row(&self, expr: &Expr, want: bool, names: &[String]) -> Result<Node> {
         let wanted = if want { expr.clone() } else { Expr::Not(Box::new(expr.clone())) };
         Ok(Node::expr(BoundExpr::bind_named(&wanted, self.registry, self.params, names)?, self.compared(expr, want)))
     }

@@ -18,12 +18,12 @@ fn piece(budget: &Budget) -> usize {
 
 /// Something that another thread does; the work that started it is woken at its end.
 #[derive(Debug)]
-struct Errand<T> {
+pub(crate) struct Errand<T> {
     outcome: flume::Receiver<shard_plan::Result<T>>,
 }
 
 impl<T: Send + 'static> Errand<T> {
-    fn start(
+    pub fn start(
         slice: &Slice<'_>,
         budget: &Arc<Budget>,
         work: impl FnOnce(&Budget) -> shard_plan::Result<T> + Send + 'static,
@@ -41,7 +41,7 @@ impl<T: Send + 'static> Errand<T> {
     }
 
     /// `None` while it is on its way.
-    fn outcome(&self) -> Result<Option<T>> {
+    pub fn outcome(&self) -> Result<Option<T>> {
         match self.outcome.try_recv() {
             Ok(outcome) => Ok(Some(outcome?)),
             Err(flume::TryRecvError::Empty) => Ok(None),

@@ -54,6 +54,7 @@ impl Rewriter<'_> {
             *expr = balanced(op, operands);
             return Ok(());
         }
+        super::index_syntax::relation_as_condition(expr);
         match expr {
             Expr::Nested(inner) => {
                 self.enter()?;
@@ -149,6 +150,10 @@ impl Rewriter<'_> {
         let span = expr.span();
         let similar = matches!(expr, Expr::SimilarTo { .. });
         write_out(expr, None)?;
+        if let Some(truncated) = super::index_syntax::truncated_column(&self.scopes, expr, aliases) {
+            *expr = truncated;
+            return Ok(());
+        }
         match expr {
             Expr::Identifier(ident) => {
                 if ident.quote_style.is_none()

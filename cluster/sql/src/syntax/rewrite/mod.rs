@@ -7,6 +7,7 @@ mod calls;
 mod dates;
 mod expr;
 mod from;
+mod index_syntax;
 mod quantified;
 mod query;
 mod set_all;
