@@ -12,6 +12,7 @@
 # make pgo          release binaries with profile-guided optimisation, for the three targets below
 # make deb          target/debian/gamay_VERSION.deb: binary, systemd unit, manual pages, completions
 # make bench        compare with other engines and the hardware limits; writes target/bench/report.html
+# make bench-reload  query p99 during a reload and a merge
 # make bench-rebalance  simulated planning and catalog sizes, then query p99 during a real rebalance
 # make bench-stream only Kafka ingestion, beside ClickHouse's Kafka engine
 # make figures      measure kernels, footer parsing and latency during slow queries
@@ -226,6 +227,10 @@ $(BENCH)/ready: perf/requirements.txt
 .PHONY: bench-indexes
 bench-indexes: build $(BENCH)/ready
 	$(BENCH)/bin/python perf/index_speedup.py --gamay $(GAMAY) $(ARGS)
+
+.PHONY: bench-reload
+bench-reload: build
+	python3 perf/reload_latency.py --gamay $(GAMAY) $(ARGS)
 
 .PHONY: bench-rebalance
 bench-rebalance: build

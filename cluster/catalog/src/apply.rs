@@ -428,7 +428,7 @@ impl State {
     }
 
     /// Forgets an unfinished push: its files may go, its numbers are not given out again.
-    fn abandon(&mut self, incarnation: TableIncarnation, push: cluster_types::OperationId, window_ms: u64) {
+    pub(crate) fn abandon(&mut self, incarnation: TableIncarnation, push: cluster_types::OperationId, window_ms: u64) {
         let (table_name, staged) =
             self.change_unseen(incarnation, |table| (table.name.clone(), table.staged.remove(&push)));
         for segment in staged.iter().flat_map(|s| s.segments.iter()) {

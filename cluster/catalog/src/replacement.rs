@@ -72,8 +72,20 @@ impl State {
             let last = PushSegments { table, push, part: 0, last: true, mode, segments: Vec::new(), window_ms };
             self.publish(&last, &outputs)?;
         }
+        self.abandon_outdated_rewrites(body);
         let version = self.require_table(body.target)?.version;
         Ok(Outcome::Pushed { version, segments: outputs.len() as u64, replaced })
+    }
+
+    /// Other rewrites of the inputs can no longer succeed, and servers would keep those of a dead node loaded.
+    fn abandon_outdated_rewrites(&mut self, body: &ReplaceSegments) {
+        let is_input = |ordinal| body.inputs.iter().any(|(input, _)| Some(*input) == ordinal);
+        let source = self.tables[&body.source].clone();
+        for (id, push) in source.staged().filter(|(_, push)| push.is_rewrite() && push.is_stored()) {
+            if push.segments().any(|segment| is_input(segment.ordinal)) {
+                self.abandon(body.source, *id, 0);
+            }
+        }
     }
 
     fn require_inputs(&self, body: &ReplaceSegments) -> Result<Vec<Arc<Segment>>, Rejection> {

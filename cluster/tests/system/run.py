@@ -43,11 +43,13 @@ import random_sql
 import realtime_cluster
 import realtime_operations
 import rebalance
+import reloads
 import remote_files
 import row_deletes
 import search_functions
 import security
 import security_protocols
+import segment_replacement
 import storage
 import stream_embedded
 import stream_formats
@@ -71,6 +73,7 @@ for module in (quickstart, documents, prompt, clients, superset, console, consol
                indexes, search_functions,
                drivers, file_formats, file_loads, remote_files, consuming_segments, upserts,
                realtime_operations, realtime_cluster, upgrades, disaster_recovery, pinot_endpoints,
+               reloads, segment_replacement,
                maintenance, memory_limit, minion_tasks, monitoring, rebalance, row_deletes,
                security, security_protocols, environments, hardware, full_disk, cluster_manual, cluster_faults, quic_protocol, packages,
                stream_scenarios, stream_formats, stream_embedded):

@@ -10,5 +10,6 @@ mod log_life;
 mod model;
 mod push;
 mod realtime;
+mod replacement;
 mod support;
 mod topology;
