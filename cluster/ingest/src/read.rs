@@ -44,7 +44,9 @@ impl IngestJob {
         let fields = self.schema.columns().iter().chain(&transforms.fields);
         let settings = self.settings();
         let (has_nulls, checks_times) = (settings.keeps_nulls, settings.checks_row_times);
-        let target = |field| Target::new(field, self.options.read.list_delimiter, !has_nulls);
+        let target = |field| {
+            Target::new(field, self.options.read.list_delimiter, !has_nulls).in_table(&self.schema, &self.table_config)
+        };
         let mut targets: Vec<Target> = fields.clone().map(target).collect();
         let times = fields.map(|field| TimeConversion::of(field, &self.schema, &parsing.options));
         let times = times.collect::<Result<Vec<_>>>()?;

@@ -6,6 +6,10 @@ use cluster_types::{ComplexTypeConfig, Schema, TableConfig};
 /// types, so a later value that contradicts them is an error instead of a note.
 pub const INFERRED_SCHEMA: &str = "inferredSchema";
 
+pub(crate) fn has_inferred_schema(config: &TableConfig) -> bool {
+    config.metadata.get("customConfigs").is_some_and(|custom| custom[INFERRED_SCHEMA] == "true")
+}
+
 /// How rows become segments.
 #[derive(Debug)]
 #[non_exhaustive]
@@ -29,10 +33,7 @@ impl<'a> BuildSettings<'a> {
             |complex: &ComplexTypeConfig| ComplexTypeConfig { other: Default::default(), ..complex.clone() };
         BuildSettings {
             keeps_nulls: schema.column_based_null_handling() || indexing.null_handling_enabled != Some(false),
-            has_inferred_schema: config
-                .metadata
-                .get("customConfigs")
-                .is_some_and(|custom| custom[INFERRED_SCHEMA] == "true"),
+            has_inferred_schema: has_inferred_schema(config),
             checks_row_times: ingestion.and_then(|i| i.row_time_value_check) == Some(true),
             checks_segment_times: ingestion.and_then(|i| i.segment_time_value_check) == Some(true),
             continues_on_error: config.continue_on_error(),

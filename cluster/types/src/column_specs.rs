@@ -158,7 +158,8 @@ impl<'a> Derive<'a> {
             self.problems.push(Error::invalid(
                 format!("schema `{}`", self.schema.name()),
                 format!(
-                    "column `{name}` has type {data_type}, which segments cannot hold; take it out or store it as JSON"
+                    "column `{name}` has type {data_type}, which segments cannot hold; take it out or store it as JSON \
+                     (a MAP needs a single-value type in childFieldSpecs.value)"
                 ),
             ));
         }

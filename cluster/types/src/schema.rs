@@ -2,7 +2,7 @@
 //!
 //! A [`Schema`] cannot be made from a document with an empty or doubled name, an unknown type, a default null value
 //! that is none of its type, or a date-time format that cannot be read. Columns of a type that Pinot has and Gamay does
-//! not store (MAP, STRUCT, LIST, OPEN_STRUCT, UUID) are kept in the document and listed by [`Schema::unsupported`]: a
+//! not store (STRUCT, LIST, OPEN_STRUCT, nested MAP) are kept in the document and listed by [`Schema::unsupported`]: a
 //! table on such a schema is refused, never made without the column.
 
 use std::collections::{BTreeSet, HashMap};
@@ -16,7 +16,7 @@ use crate::default_null;
 use crate::schema_json::{FieldJson, GranularityJson, SchemaJson, TimeFieldJson};
 use crate::suggest::did_you_mean;
 use crate::table_name::abbreviate;
-use crate::{Error, Result};
+use crate::{Error, LogicalType, Result};
 
 /// The largest schema document, in bytes (R-5 bounds a table config likewise).
 pub const SCHEMA_BYTES_MAX: usize = 512 * 1024;
@@ -73,6 +73,7 @@ struct Checked {
     columns: Vec<FieldSpec>,
     /// Position of each column.
     positions: HashMap<String, usize>,
+    logical_types: HashMap<String, LogicalType>,
     unsupported: Vec<(String, String)>,
 }
 
@@ -106,7 +107,9 @@ impl Schema {
         let Check { columns, unsupported, problems, .. } = check;
         Error::collect(problems)?;
         let positions = columns.iter().enumerate().map(|(i, column)| (column.name.clone(), i)).collect();
-        Ok(Schema(Arc::new(Checked { json, columns, positions, unsupported })))
+        let fields = json.dimension_field_specs.iter().chain(&json.complex_field_specs);
+        let logical_types = fields.filter_map(|field| Some((field.name.clone(), LogicalType::of(field)?))).collect();
+        Ok(Schema(Arc::new(Checked { json, columns, positions, logical_types, unsupported })))
     }
 
     /// The document, in Pinot's order of keys.
@@ -129,6 +132,11 @@ impl Schema {
 
     pub fn column(&self, name: &str) -> Option<&FieldSpec> {
         self.position(name).map(|i| &self.0.columns[i])
+    }
+
+    /// The declared type of a MAP or UUID column, whose [`FieldSpec`] has the stored type.
+    pub fn logical_type(&self, column: &str) -> Option<LogicalType> {
+        self.0.logical_types.get(column).copied()
     }
 
     /// Where a column stands in [`Schema::columns`].
@@ -190,6 +198,9 @@ impl Schema {
                 ),
                 Some(new) if new.multi_value != old.multi_value => {
                     format!("column `{}` cannot change between single and multi-value", old.name)
+                }
+                Some(_) if newer.logical_type(&old.name) != self.logical_type(&old.name) => {
+                    format!("column `{}` cannot change to or from UUID or a MAP type; add a new column", old.name)
                 }
                 Some(_) => continue,
             };
@@ -254,7 +265,7 @@ impl Check<'_> {
     fn fields(&mut self, list: &str, fields: &[FieldJson], kind: Kind) {
         for (i, field) in fields.iter().enumerate() {
             let key = format!("{list}[{i}]");
-            if !self.column_name(&key, &field.name) {
+            if !self.column_name(&key, &field.name) || (kind == Kind::Dimension && self.logical_column(&key, field)) {
                 continue;
             }
             let Some(data_type) = self.data_type(&key, &field.name, &field.data_type) else { continue };
@@ -292,8 +303,17 @@ impl Check<'_> {
         }
     }
 
+    /// Adds the field if it is a MAP or UUID. A truncated value would be invalid, so `maxLength` does not apply.
+    fn logical_column(&mut self, key: &str, field: &FieldJson) -> bool {
+        let Some(logical) = LogicalType::of(field) else { return false };
+        let field = FieldJson { max_length: None, ..field.clone() };
+        self.column(key, &field, logical.stored(), !field.single_value_field, Role::Dimension);
+        true
+    }
+
     fn column(&mut self, key: &str, field: &FieldJson, data_type: DataType, multi_value: bool, role: Role) {
         let default_null = match &field.default_null_value {
+            None if let Some(logical) = LogicalType::of(field) => logical.default_null(),
             None => default_null::standard(data_type, role == Role::Metric),
             Some(value) => match default_null::parse(data_type, value) {
                 Ok(value) => value,
@@ -379,7 +399,7 @@ impl Check<'_> {
     fn complex(&mut self, fields: &[FieldJson]) {
         for (i, field) in fields.iter().enumerate() {
             let key = format!("complexFieldSpecs[{i}]");
-            if self.column_name(&key, &field.name) {
+            if self.column_name(&key, &field.name) && !self.logical_column(&key, field) {
                 self.unsupported.push((field.name.clone(), field.data_type.clone()));
             }
         }

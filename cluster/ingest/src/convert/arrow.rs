@@ -63,8 +63,15 @@ fn values(array: &ArrayRef, target: &Target, misfits: &mut Misfits) -> (Data, Op
     }
     let array = &plain(array);
     let nulls = null_bits(array);
+    let earlier = misfits.len();
+    let is_raw_uuid = target.logical == Some(cluster_types::LogicalType::Uuid)
+        && array.as_binary_opt::<i32>().is_some_and(|values| values.iter().flatten().all(|value| value.len() == 16));
     let data = direct(array, target, nulls.as_ref(), misfits)
-        .unwrap_or_else(|| through_text(array, target, nulls.as_ref(), misfits));
+        .filter(|_| !(is_raw_uuid || (target.coerces && array.data_type().is_numeric() && misfits.len() > earlier)))
+        .unwrap_or_else(|| {
+            misfits.truncate(earlier);
+            through_text(array, target, nulls.as_ref(), misfits)
+        });
     (data, nulls)
 }
 
@@ -352,7 +359,10 @@ fn through_text(array: &ArrayRef, target: &Target, nulls: Option<&Bitmap>, misfi
                 arrow_json::write(array, row, &mut bytes).map(|()| CellKind::Json)
             }
         };
-        let pushed = shown.and_then(|kind| scalar::push(kind, &bytes, target.data_type, &mut data, &mut scratch));
+        let pushed = shown.and_then(|kind| {
+            scalar::push(kind, &bytes, target.data_type, &mut data, &mut scratch)
+                .or_else(|reason| target.coerce(kind, &bytes, &mut data, reason))
+        });
         if let Err(reason) = pushed {
             misfits.push(Misfit { row, reason });
             data.push_value(&target.default_null);

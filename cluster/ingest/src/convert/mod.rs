@@ -9,7 +9,9 @@
 
 mod arrow;
 pub(crate) mod arrow_json;
+mod coerce;
 pub(crate) mod length;
+pub(crate) mod logical;
 pub(crate) mod scalar;
 pub(crate) mod suspect;
 mod text;
@@ -17,14 +19,15 @@ mod text;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use cluster_types::{FieldSpec, MaxLengthExceedStrategy};
+use cluster_types::{Dialect, FieldSpec, LogicalType, MaxLengthExceedStrategy, Schema, TableConfig};
 use segfmt::{DataType, Value};
 
-use crate::batch::{BadRow, Batch, OnBadRow, RawColumn};
-use crate::column::{Chunk, Column, Loc, append, gather};
+use crate::batch::{BadRow, Batch, CellKind, OnBadRow, RawColumn};
+use crate::column::{Chunk, Column, Data, Loc, append, gather};
 use crate::error::{Error, Place, Result};
 use crate::intern::Interner;
 use crate::parallel;
+use crate::table_settings::has_inferred_schema;
 
 /// What one column is to become.
 #[derive(Debug, Clone)]
@@ -40,6 +43,9 @@ pub(crate) struct Target {
     pub(crate) max_length_exceed: MaxLengthExceedStrategy,
     /// Refuses values that the type could hold.
     pub(crate) check: Option<suspect::Check>,
+    pub(crate) logical: Option<LogicalType>,
+    /// Numbers that do not fit exactly are truncated or rounded.
+    pub(crate) coerces: bool,
 }
 
 impl Target {
@@ -47,7 +53,7 @@ impl Target {
     pub(crate) fn is_strings(&self) -> bool {
         let bytes =
             matches!(self.data_type, DataType::String | DataType::Json | DataType::Bytes | DataType::BigDecimal);
-        bytes && !self.multi_value
+        bytes && !self.multi_value && self.logical.is_none()
     }
 
     pub(crate) fn new(field: &FieldSpec, list_delimiter: u8, empty_list_is_null: bool) -> Self {
@@ -61,7 +67,21 @@ impl Target {
             max_length: field.max_length,
             max_length_exceed: field.max_length_exceed_strategy,
             check: None,
+            logical: None,
+            coerces: false,
         }
+    }
+
+    pub(crate) fn in_table(self, schema: &Schema, config: &TableConfig) -> Self {
+        // Nobody chose the types of an inferred schema, so a value that contradicts them stays an error.
+        let coerces = config.dialect() == Some(Dialect::Pinot) && !has_inferred_schema(config);
+        Self { logical: schema.logical_type(&self.name), coerces, ..self }
+    }
+
+    /// Appends a value that the strict rules refused for `reason`, if the table's dialect accepts it.
+    #[cold]
+    fn coerce(&self, kind: CellKind, bytes: &[u8], data: &mut Data, reason: String) -> Result<(), String> {
+        if self.coerces { coerce::push(kind, bytes, self.data_type, data).ok_or(reason) } else { Err(reason) }
     }
 }
 
@@ -113,6 +133,7 @@ pub(crate) fn convert(
         };
         misfits.extend(target.check.iter().flat_map(|check| check.find(raw, usize::MAX)));
         length::apply(&mut column, target, &mut misfits);
+        logical::apply(&mut column, target, &mut misfits);
         column = take_misfits(column, target, continue_on_error, &mut misfits);
         if let Some(interner) = interner {
             column.data = interner.column(column.data);

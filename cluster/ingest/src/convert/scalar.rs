@@ -127,9 +127,9 @@ pub(super) fn millis(kind: CellKind, bytes: &[u8]) -> Result<i64, String> {
 pub(super) fn decimal(kind: CellKind, bytes: &[u8]) -> Result<Vec<u8>, String> {
     scalar_only(kind, bytes, DataType::BigDecimal)?;
     let b = number::trim(bytes);
-    match number::look(b) {
-        number::Look::Special | number::Look::Other => return Err(not_a(bytes, DataType::BigDecimal, "")),
-        _ => {}
+    // Only the syntax is a DOUBLE's: the exponent may be far beyond its range.
+    if number::special(b).is_some() || number::double(b).is_none() {
+        return Err(not_a(bytes, DataType::BigDecimal, ""));
     }
     let text = std::str::from_utf8(b).map_err(|_| not_a(bytes, DataType::BigDecimal, ""))?;
     segfmt::decimal::parse(text).map_err(|e| format!("{}: {e}", not_a(bytes, DataType::BigDecimal, "")))

@@ -32,7 +32,7 @@ pub(super) fn convert(text: &TextColumn, target: &Target, misfits: &mut Misfits)
             }
             data => scalar::push(kind, bytes, target.data_type, data, &mut scratch),
         };
-        if let Err(reason) = pushed {
+        if let Err(reason) = pushed.or_else(|reason| target.coerce(kind, bytes, &mut data, reason)) {
             misfits.push(Misfit { row, reason });
             data.push_value(&target.default_null);
         }
@@ -53,8 +53,10 @@ fn lists(text: &TextColumn, target: &Target, misfits: &mut Misfits) -> Column {
         let is_array = !text.from_json && bytes.starts_with(b"[") && crate::json::check_document(bytes).is_ok();
         let kind = if is_array { CellKind::List } else { kind };
         let before = data.len();
-        let mut push =
-            |kind: CellKind, bytes: &[u8]| scalar::push(kind, bytes, target.data_type, &mut data, &mut scratch);
+        let mut push = |kind: CellKind, bytes: &[u8]| {
+            scalar::push(kind, bytes, target.data_type, &mut data, &mut scratch)
+                .or_else(|reason| target.coerce(kind, bytes, &mut data, reason))
+        };
         let mut is_null = kind == CellKind::Null;
         let done = match kind {
             CellKind::Null => Ok(()),

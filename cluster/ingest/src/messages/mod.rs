@@ -69,7 +69,7 @@ impl MessageReader {
             return Err("the schema has no column that segments can hold".to_owned());
         }
         let settings = BuildSettings::of(config, schema);
-        let target = |field| Target::new(field, csv.list_delimiter, !settings.keeps_nulls);
+        let target = |field| Target::new(field, csv.list_delimiter, !settings.keeps_nulls).in_table(schema, config);
         let targets: Vec<Target> = schema.columns().iter().map(target).collect();
         let plans = Plans::new(schema, config, planner)?;
         let wanted = Wanted::new(targets.iter().map(|t| &t.name).chain(&plans.fields).cloned().collect(), true);
@@ -80,7 +80,7 @@ impl MessageReader {
         let is_plain = !times.iter().flatten().any(TimeConversion::has_input_format)
             && !config.reshapes_rows(schema)
             && checked_time.is_none()
-            && !targets.iter().any(|t| is_metadata(&t.name));
+            && !targets.iter().any(|t| is_metadata(&t.name) || t.logical.is_some());
         let field = |t: &Target| Field::new(&t.name, Type { data: t.data_type, multi: t.multi_value }.arrow(), true);
         Ok(MessageReader {
             schema: Arc::new(arrow_schema::Schema::new(targets.iter().map(field).collect::<Vec<_>>())),

@@ -133,6 +133,7 @@ impl<'a> Running<'a> {
             let values = self.evaluate(function, &chunk, &mut arrays, &mut misfits);
             let mut made = arrow::column(&values, target);
             length::apply(&mut made, target, &mut misfits);
+            crate::convert::logical::apply(&mut made, target, &mut misfits);
             made = take_misfits(made, target, continue_on_error, &mut misfits);
             for misfit in misfits {
                 bad.entry(misfit.row).or_insert((Some(*column), misfit.reason));

@@ -117,11 +117,11 @@ fn the_legacy_time_column() {
 fn types_that_cannot_be_stored_are_kept_and_listed() {
     let schema = schema(json!({
         "schemaName": "t",
-        "dimensionFieldSpecs": [{"name": "a", "dataType": "INT"}, {"name": "u", "dataType": "UUID"}],
+        "dimensionFieldSpecs": [{"name": "a", "dataType": "INT"}, {"name": "u", "dataType": "STRUCT"}],
         "complexFieldSpecs": [{"name": "m", "dataType": "MAP", "childFieldSpecs": {"key": {"name": "key"}}}]
     }))
     .unwrap();
-    assert_eq!(schema.unsupported(), [("u".into(), "UUID".into()), ("m".into(), "MAP".into())]);
+    assert_eq!(schema.unsupported(), [("u".into(), "STRUCT".into()), ("m".into(), "MAP".into())]);
     assert!(schema.to_json().contains("childFieldSpecs"));
 }
 

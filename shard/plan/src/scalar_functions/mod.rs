@@ -12,6 +12,7 @@ mod encodings;
 mod geo_grids;
 mod geospatial;
 mod json;
+mod logical_types;
 mod math;
 mod regexps;
 mod search;
@@ -27,6 +28,7 @@ use crate::function::Registry;
 pub fn register_all(registry: &mut Registry) {
     arithmetic::register(registry);
     math::register(registry);
+    logical_types::register(registry);
     bits::register(registry);
     conditionals::register(registry);
     encodings::register(registry);
