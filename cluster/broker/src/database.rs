@@ -67,6 +67,14 @@ impl TableCatalog for DatabaseCatalog {
         }
     }
 
+    fn schema(&self, table: &str) -> Option<&cluster_types::Schema> {
+        self.view.schema(table)
+    }
+
+    fn is_dimension_table(&self, table: &str) -> bool {
+        self.view.is_dimension_table(table)
+    }
+
     fn table_names(&self) -> Vec<String> {
         self.view.table_names().into_iter().filter(|name| contains(&self.database, name)).collect()
     }

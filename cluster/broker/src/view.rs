@@ -255,6 +255,14 @@ impl TableCatalog for View {
         Some(facts)
     }
 
+    fn schema(&self, table: &str) -> Option<&Schema> {
+        self.schema_of(table)
+    }
+
+    fn is_dimension_table(&self, table: &str) -> bool {
+        self.halves(table).any(|served| served.table().config().is_ok_and(|config| config.is_dim_table == Some(true)))
+    }
+
     fn table_names(&self) -> Vec<String> {
         self.infos().chain(system::all().map(|table| table.info())).map(|info| info.name.clone()).collect()
     }

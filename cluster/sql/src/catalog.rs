@@ -12,6 +12,14 @@ pub trait TableCatalog: Send + Sync {
     /// The table with this name: raw, with a type suffix, with a database before a dot; in any case.
     /// `None` when there is none.
     fn table(&self, name: &str) -> Result<Option<Arc<TableInfo>>>;
+    /// The schema of a table, by its [`TableInfo::name`]. System tables have none.
+    fn schema(&self, _table: &str) -> Option<&Schema> {
+        None
+    }
+    /// Whether the table's config has `isDimTable`.
+    fn is_dimension_table(&self, _table: &str) -> bool {
+        false
+    }
     /// Raw names of all tables, for "did you mean".
     fn table_names(&self) -> Vec<String>;
     /// The database that the request selects. It must follow from the query option `database`, which keys cached plans.
@@ -149,7 +157,7 @@ impl From<&FieldSpec> for ColumnInfo {
     }
 }
 
-fn scalar_of(value: &Value) -> Scalar {
+pub(crate) fn scalar_of(value: &Value) -> Scalar {
     match value {
         Value::Int(v) => Scalar::Int(*v),
         Value::Long(v) => Scalar::Long(*v),

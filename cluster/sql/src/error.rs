@@ -4,6 +4,13 @@ pub use cluster_statement::error::{Position, Result, SqlError};
 use cluster_types::ErrorCode;
 use datafusion::error::DataFusionError;
 
+mod readable;
+
+/// An expression of a plan, for a message.
+pub(crate) fn shown(expr: &datafusion::logical_expr::Expr) -> String {
+    readable::without_internals(&expr.to_string())
+}
+
 /// Carries one of our errors through DataFusion.
 pub(crate) fn external(error: impl Into<SqlError>) -> DataFusionError {
     DataFusionError::External(Box::new(error.into()))
@@ -101,5 +108,5 @@ fn first_paragraph(text: &str) -> String {
             .iter()
             .find_map(|prefix| text.strip_prefix(prefix))
             .unwrap_or(text);
-    text.trim().to_owned()
+    readable::without_internals(text.trim())
 }

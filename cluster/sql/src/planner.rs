@@ -17,7 +17,7 @@ use crate::syntax::rewrite::{OutputName, Rewriter};
 use crate::typing::type_of;
 use cluster_statement::params::CLOCK;
 use cluster_statement::{PlanCache, QueryOptions, Shape, Statement, params, shape, split};
-use cluster_types::ErrorCode;
+use cluster_types::{Dialect, ErrorCode};
 use datafusion::common::config::ConfigOptions;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::optimizer::AnalyzerRule;
@@ -246,7 +246,11 @@ impl Planner {
         if let Some(query) = command {
             statement = split(query.into(), QueryOptions::default())?;
         }
-        let session = Session::new(&self.registry, profile, options, self.options.null_handling)?;
+        let mut session = Session::new(&self.registry, profile, options, self.options.null_handling)?;
+        if is_command {
+            session.dialect = Dialect::Gamay;
+        }
+        let standard_nulls = |table: &TableInfo| session.standard_nulls(table);
         let (explain, mut query) = parse(&mut statement, self.options.max_depth)?;
         // A command or an EXPLAIN has other literals than its query: none is a parameter.
         let places = if is_command || explain.is_some() {
@@ -255,6 +259,7 @@ impl Planner {
             shape::places(&statement.sql, &statement.tokens)
         };
         let mut rewriter = Rewriter::new(&self.registry, catalog, profile, now_ms, &places);
+        (rewriter.dialect, rewriter.standard_nulls) = (session.dialect, &standard_nulls);
         rewriter.clock_is_param = !is_command && explain.is_none();
         rewriter.now_is_time = options.boolean(NOW_IS_TIMESTAMP) == Some(true);
         let names = rewriter.run(&mut query)?;
@@ -417,6 +422,7 @@ fn context(options: &QueryOptions, profile: Profile) -> Vec<u8> {
         "numGroupsLimit",
         NOW_IS_TIMESTAMP,
         "database",
+        Dialect::OPTION,
     ];
     for (n, name) in names.iter().enumerate() {
         if let Some(value) = options.get(name) {

@@ -41,6 +41,8 @@ enum Class {
     Long,
     Double,
     Text,
+    /// See [`has_sub_millisecond`].
+    PreciseTime,
 }
 
 /// Stands in a key where a literal is a parameter; no UTF-8 text and no [`Class`] has it.
@@ -202,6 +204,7 @@ impl Value<'_> {
             Value::Int(_) => Class::Int,
             Value::Long(_) => Class::Long,
             Value::Double(_) => Class::Double,
+            Value::Text(text) if has_sub_millisecond(text) => Class::PreciseTime,
             Value::Text(_) => Class::Text,
         }
     }
@@ -231,6 +234,22 @@ pub fn unquoted(text: &str) -> Cow<'_, str> {
     if text.contains('\'') { Cow::Owned(text.replace("''", "'")) } else { Cow::Borrowed(text) }
 }
 
+/// Whether the string, read as a time, lies between two milliseconds. Comparisons with it need a plan of their own.
+pub fn has_sub_millisecond(text: &str) -> bool {
+    text.len() > 16
+        && text.split_once(['.', ',']).is_some_and(|(whole, fraction)| {
+            whole.contains(':') && fraction.bytes().take_while(u8::is_ascii_digit).skip(3).any(|digit| digit != b'0')
+        })
+}
+
+/// The value of a numeric literal whose type is DOUBLE. One with too many digits or out of range is a BIG_DECIMAL.
+pub fn double_literal(text: &str) -> Option<f64> {
+    let mantissa = text.split(['e', 'E']).next()?;
+    let digits = mantissa.bytes().filter(u8::is_ascii_digit).skip_while(|b| *b == b'0').count();
+    let is_double = mantissa.len() < text.len() || (text.contains('.') && digits <= 15);
+    text.parse::<f64>().ok().filter(|value| is_double && value.is_finite() && (*value != 0.0 || digits == 0))
+}
+
 /// A token that is a literal whose value we can hold exactly as the planner does.
 fn value<'s>(sql: &'s str, token: &Token) -> Option<Value<'s>> {
     match token.kind {
@@ -240,10 +259,7 @@ fn value<'s>(sql: &'s str, token: &Token) -> Option<Value<'s>> {
             if let Ok(v) = text.parse::<i64>() {
                 return Some(i32::try_from(v).map_or(Value::Long(v), Value::Int));
             }
-            let digits = text.bytes().filter(u8::is_ascii_digit).skip_while(|b| *b == b'0').count();
-            let exact = text.contains(['e', 'E']) || (text.contains('.') && digits <= 15);
-            let value = if exact { text.parse::<f64>().ok() } else { None };
-            value.map(|v| Value::Double(segfmt::value::normalize_f64(v)))
+            double_literal(text).map(|v| Value::Double(segfmt::value::normalize_f64(v)))
         }
         _ => None,
     }
@@ -297,7 +313,7 @@ fn list_values<'s>(
         widest = match widest {
             None => Some(class),
             // Texts and numbers do not mix.
-            Some(known) if (known == Class::Text) != (class == Class::Text) => return None,
+            Some(known) if (known >= Class::Text) != (class >= Class::Text) => return None,
             Some(known) => Some(known.max(class)),
         };
         values.push(if negative { value.negated()? } else { value });

@@ -1,5 +1,6 @@
 //! The one pass over a logical plan that writes types, profile and null mode into it (E-2).
 
+use crate::analyzer::asof;
 use crate::analyzer::lower::{Lowering, each_set};
 use crate::analyzer::session::Session;
 use crate::analyzer::subqueries::Subqueries;
@@ -30,6 +31,7 @@ pub fn analyze(session: &Session, plan: LogicalPlan) -> Result<LogicalPlan> {
 
 /// Inputs first, then subqueries, which see the types that the columns around them have by then.
 fn analyze_plan(session: &Session, plan: LogicalPlan) -> DfResult<LogicalPlan> {
+    let plan = asof::push_down_filter(plan)?;
     let plan = plan.map_children(|input| analyze_plan(session, input).map(Transformed::yes))?.data;
     let schema = merge_schema(&plan.inputs());
     let typed = plan.map_subqueries(|subquery| {
@@ -63,12 +65,13 @@ fn analyze_node(session: &Session, plan: LogicalPlan) -> DfResult<LogicalPlan> {
     checkpoint();
     match &plan {
         // LIMIT's numbers are DataFusion's own; scans and the like have no expressions of ours.
-        LogicalPlan::Limit(_) | LogicalPlan::TableScan(_) | LogicalPlan::EmptyRelation(_) => {
+        LogicalPlan::Limit(_) | LogicalPlan::TableScan(_) | LogicalPlan::EmptyRelation(_) | LogicalPlan::Unnest(_) => {
             return plan.recompute_schema();
         }
         LogicalPlan::Values(_) => return values(session, plan),
         _ => {}
     }
+    let plan = typed_set_inputs(session, plan).map_err(external)?;
     let schema = merge_schema(&plan.inputs());
     let lowering = Lowering { session, schema: &schema };
     let joins = matches!(plan, LogicalPlan::Filter(_));
@@ -86,6 +89,7 @@ fn analyze_node(session: &Session, plan: LogicalPlan) -> DfResult<LogicalPlan> {
         })?
         .data;
     let plan = match plan {
+        LogicalPlan::Join(ref join) if let Some(conditions) = asof::conditions(join) => asof::plan(join, conditions)?,
         LogicalPlan::Join(join) => subqueries.beside(join_keys(join, &lowering)?)?,
         LogicalPlan::Union(union) => union_types(session, union)?,
         LogicalPlan::Aggregate(aggregate) => {
@@ -104,7 +108,7 @@ fn analyze_node(session: &Session, plan: LogicalPlan) -> DfResult<LogicalPlan> {
             {
                 return Err(external(SqlError::validation(format!(
                     "WHERE needs a condition, not a {ty}: {}",
-                    filter.predicate
+                    crate::error::shown(&filter.predicate)
                 ))));
             }
             Ok(LogicalPlan::Filter(filter))
@@ -238,6 +242,23 @@ fn values(session: &Session, plan: LogicalPlan) -> DfResult<LogicalPlan> {
         })
         .collect::<DfResult<Vec<_>>>()?;
     Ok(LogicalPlan::Values(Values { schema: values.schema, values: rows }))
+}
+
+/// INTERSECT and EXCEPT are joins on all columns. A column of untyped NULLs takes the type of its counterpart.
+fn typed_set_inputs(session: &Session, mut plan: LogicalPlan) -> Result<LogicalPlan> {
+    if let LogicalPlan::Join(join) = &mut plan
+        && !join.on.is_empty()
+    {
+        let types =
+            |input: &LogicalPlan| input.schema().fields().iter().map(|f| type_of(f)).collect::<Result<Vec<_>>>();
+        let (left, right) = (types(&join.left)?, types(&join.right)?);
+        for (input, own, other) in [(&mut join.left, &left, &right), (&mut join.right, &right, &left)] {
+            let types: Vec<_> =
+                own.iter().zip(other).map(|(own, other)| own.or(*other).unwrap_or(Type::STRING)).collect();
+            *input = Arc::new(cast_columns(session, input.clone(), &types)?);
+        }
+    }
+    Ok(plan)
 }
 
 /// Keys of an equality join in one type.

@@ -5,10 +5,12 @@
 
 use crate::analyzer::session::Session;
 use crate::checkpoint::checkpoint;
-use crate::error::{Result, SqlError, external};
+use crate::error::{Result, SqlError, external, shown};
 use crate::functions::calls::{Arithmetic, BoundCall, Named, NamedCall, argument_types, cast_target, narrow, operand};
 use crate::functions::coerce::{Asks, Mark, Side, Typed, comparison, follower, unify};
+use crate::plan::Profile;
 use crate::typing::{literal_of, scalar_of, type_of};
+use cluster_types::Dialect;
 use datafusion::common::metadata::FieldMetadata;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, Result as DfResult};
@@ -21,6 +23,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 mod aggregates;
+mod comparisons;
 
 /// Metadata key of a literal that is a parameter: `+3`, `-3`.
 pub const PARAM_KEY: &str = "gamay.param";
@@ -173,7 +176,7 @@ impl Lowering<'_> {
             None => self.cast(value, Type::BOOLEAN),
             Some(Type::BOOLEAN) => Ok(value.expr),
             Some(other) => {
-                Err(SqlError::validation(format!("{place} needs a condition, not a {other}: {}", value.expr)))
+                Err(SqlError::validation(format!("{place} needs a condition, not a {other}: {}", shown(&value.expr))))
             }
         }
     }
@@ -201,13 +204,16 @@ impl Lowering<'_> {
 
     /// Both sides in the type that they are compared as.
     pub fn pair(&self, mut left: Typed, mut right: Typed, asks: Asks) -> Result<(Expr, Expr)> {
+        if let Some(ty) = self.pinot_comparison(&left, &right) {
+            return Ok((self.cast(left, ty)?, self.cast(right, ty)?));
+        }
         let chosen = comparison(&left, &right, asks)?;
         if let Some(value) = chosen.literal {
             let is_left = follower(&left, &right).is_some_and(|(side, _)| side == Side::Left);
             let side = if is_left { &mut left } else { &mut right };
             (side.literal, side.ty, side.param) = (Some(value.clone()), Some(value.ty()), None);
         }
-        Ok((self.cast(left, chosen.ty)?, self.cast(right, chosen.ty)?))
+        Ok((self.comparable(left, chosen.ty)?, self.comparable(right, chosen.ty)?))
     }
 
     fn compare(&self, op: CompareOp, left: Typed, right: Typed) -> Result<Expr> {
@@ -217,10 +223,17 @@ impl Lowering<'_> {
                 this.element_compare(template, op, element, &right)
             });
         }
-        if multi(&right) && !multi(&left) {
+        if (multi(&right) && !multi(&left)) || self.is_between_milliseconds(&right, &left) {
             return self.compare(flipped(op), right, left);
         }
+        let is_between = self.is_between_milliseconds(&left, &right);
         let (left, right) = self.pair(left, right, asks(op))?;
+        if is_between {
+            let compare =
+                |op: &CompareOp| datafusion::logical_expr::binary_expr(left.clone(), operator(*op), right.clone());
+            let join = if op == CompareOp::Eq { Expr::and } else { Expr::or };
+            return Ok(comparisons::with_earlier_millisecond(op).iter().map(compare).reduce(join).unwrap_or_default());
+        }
         Ok(Expr::BinaryExpr(BinaryExpr::new(Box::new(left), operator(op), Box::new(right))))
     }
 
@@ -248,7 +261,14 @@ impl Lowering<'_> {
         }
         let left = Ir::Element { ty: element };
         let left = if element == chosen.ty { left } else { self.session.cast(left, chosen.ty, false) };
-        Ok(Ir::Compare { op, left: Box::new(left), right: Box::new(template.operand(&right, chosen.ty)?) })
+        let bound = template.operand(&right, chosen.ty)?;
+        let compare =
+            |op: &CompareOp| Ir::Compare { op: *op, left: Box::new(left.clone()), right: Box::new(bound.clone()) };
+        if !self.is_between_milliseconds(&Typed { expr: Expr::default(), ..stand_in }, &right) {
+            return Ok(compare(&op));
+        }
+        let parts = comparisons::with_earlier_millisecond(op).iter().map(compare).collect();
+        Ok(if op == CompareOp::Eq { Ir::And(parts) } else { Ir::Or(parts) })
     }
 
     fn between(&self, value: Typed, low: Typed, high: Typed, negated: bool) -> Result<Expr> {
@@ -282,6 +302,10 @@ impl Lowering<'_> {
         let mut by_type = true;
         let mut elements = Vec::with_capacity(list.len());
         for mut element in list {
+            if self.is_between_milliseconds(&stand_in, &element) {
+                by_type = false;
+                continue;
+            }
             let chosen = comparison(&stand_in, &element, Asks::WhetherEqual)?;
             if let Some(replaced) = chosen.literal {
                 by_type = false;
@@ -293,7 +317,10 @@ impl Lowering<'_> {
                 (element.ty, element.literal, element.param) = (Some(replaced.ty()), Some(replaced), None);
             }
             common = unify(common, Some(chosen.ty)).ok_or_else(|| {
-                SqlError::validation(format!("the IN list mixes types that cannot be compared: {}", element.expr))
+                SqlError::validation(format!(
+                    "the IN list mixes types that cannot be compared: {}",
+                    shown(&element.expr)
+                ))
             })?;
             elements.push(element);
         }
@@ -327,8 +354,8 @@ impl Lowering<'_> {
                 Ok(Ir::In { expr: Box::new(left), list: Box::new(list), negated })
             });
         }
-        let value = self.cast(value, common)?;
-        let list = elements.into_iter().map(|e| self.cast(e, common)).collect::<Result<Vec<_>>>()?;
+        let value = self.comparable(value, common)?;
+        let list = elements.into_iter().map(|e| self.comparable(e, common)).collect::<Result<Vec<_>>>()?;
         Ok(Expr::InList(InList { expr: Box::new(value), list, negated }))
     }
 
@@ -346,14 +373,18 @@ impl Lowering<'_> {
         self.typed(self.cast(Typed { literal, param: None, ..value }, chosen.ty)?)
     }
 
-    fn like(&self, like: Like) -> Result<Expr> {
+    fn like(&self, mut like: Like) -> Result<Expr> {
+        if self.session.dialect == Dialect::Pinot {
+            like.case_insensitive = true;
+            like.escape_char.get_or_insert('\\');
+        }
         let value = self.typed(*like.expr)?;
         let pattern = self.typed(*like.pattern)?;
         for side in [&value, &pattern] {
             if let Some(ty) = side.ty
                 && !matches!(ty.data, segfmt::DataType::String | segfmt::DataType::Json)
             {
-                return Err(SqlError::validation(format!("LIKE compares texts, not a {ty}: {}", side.expr)));
+                return Err(SqlError::validation(format!("LIKE compares texts, not a {ty}: {}", shown(&side.expr))));
             }
         }
         let Some(pattern) = &pattern.literal else {
@@ -427,6 +458,11 @@ impl Lowering<'_> {
                     <[Typed; 2]>::try_from(args).map_err(|_| SqlError::planning("a comparison has two sides"))?;
                 self.compare(*op, left, right)
             }
+            Named::Distinct { negated } => {
+                let [left, right] = args.as_slice() else { return Err(wrong()) };
+                let op = if *negated { Operator::IsNotDistinctFrom } else { Operator::IsDistinctFrom };
+                self.binary(left.expr.clone(), op, right.expr.clone())
+            }
             Named::Cast { lenient } => {
                 let to = cast_target(args.get(1).and_then(|a| a.literal.as_ref()))?;
                 let value = args.swap_remove(0);
@@ -434,7 +470,8 @@ impl Lowering<'_> {
                     return Ok(value.expr);
                 }
                 if let (Some(literal), false) = (&value.literal, *lenient) {
-                    return Ok(Expr::Literal(literal_of(&self.session.literal(literal, to)?)?, None))
+                    let metadata = comparisons::cast_metadata(literal, to);
+                    return Ok(Expr::Literal(literal_of(&self.session.literal(literal, to)?)?, metadata))
                         .map(|e| self.keep_json(e, to));
                 }
                 let mut template = Template::new(self.session);
@@ -498,6 +535,10 @@ impl Lowering<'_> {
     }
 
     fn arithmetic(&self, op: Arithmetic, mut args: Vec<Typed>) -> Result<Expr> {
+        // Pinot's single-stage engine has no 32-bit arithmetic, and queries rely on that: `seconds * 1000`.
+        let widens = (self.session.dialect, self.session.profile) == (Dialect::Pinot, Profile::Sse)
+            && matches!(op, Arithmetic::Plus | Arithmetic::Minus | Arithmetic::Times);
+        let operand = |op, ty| if widens && ty == Type::INT { Type::LONG } else { operand(op, ty) };
         for arg in &mut args {
             if let Some(ty) = arg.ty
                 && operand(op, ty) != ty
@@ -548,7 +589,13 @@ impl Lowering<'_> {
             branches.push((self.boolean(*when, "WHEN")?, then));
         }
         let otherwise = case.else_expr.map(|e| self.typed(*e)).transpose()?;
-        let ty = self.common_type(branches.iter().map(|(_, then)| then).chain(&otherwise))?;
+        let mut values = branches.iter().map(|(_, then)| then).chain(&otherwise);
+        let ty = match self.common_type(values.clone()) {
+            Err(_) if self.session.dialect == Dialect::Pinot && values.any(|value| value.ty == Some(Type::STRING)) => {
+                Type::STRING
+            }
+            common => common?,
+        };
         let when_then_expr = branches
             .into_iter()
             .map(|(when, then)| Ok((Box::new(when), Box::new(self.cast(then, ty)?))))
@@ -591,7 +638,7 @@ impl Lowering<'_> {
             let lowering = Lowering { session: self.session, schema: plan.schema() };
             let column = lowering.typed(Expr::Column(plan.schema().columns().swap_remove(0)))?;
             // Under a name of its own: what a correlated subquery compares is put beside it.
-            let cast = vec![lowering.cast(column, chosen.ty)?.alias("gamay_cast")];
+            let cast = vec![lowering.comparable(column, chosen.ty)?.alias("gamay_cast")];
             let cast = Projection::try_new(cast, plan.clone());
             let cast = cast.map_err(|e| crate::error::from_datafusion(e, cluster_types::ErrorCode::QueryPlanning))?;
             subquery.subquery.subquery = Arc::new(LogicalPlan::Projection(cast));
@@ -600,7 +647,7 @@ impl Lowering<'_> {
         if let Some(replaced) = chosen.literal {
             (value.ty, value.literal) = (Some(replaced.ty()), Some(replaced));
         }
-        subquery.expr = Box::new(self.cast(value, chosen.ty)?);
+        subquery.expr = Box::new(self.comparable(value, chosen.ty)?);
         Ok(Expr::InSubquery(subquery))
     }
 }

@@ -9,9 +9,11 @@
 //! | `subqueries` | Null-aware rewriting of IN and EXISTS |
 //! | `correlate` | Decorrelation of scalar subqueries with non-equality predicates |
 //! | `elements` | Unnesting of multi-value group keys |
+//! | `asof`, `unnest` | Plans of ASOF JOIN and UNNEST |
 //! | `frames` | Normalization of window frames |
 
 pub(crate) mod analyze;
+mod asof;
 pub(crate) mod correlate;
 pub(crate) mod elements;
 mod frames;
@@ -20,3 +22,4 @@ pub(crate) mod lower;
 pub(crate) mod provider;
 pub(crate) mod session;
 mod subqueries;
+mod unnest;

@@ -1,10 +1,12 @@
 //! What DataFusion's SQL planner asks us: tables, functions, what operators mean.
 
+use crate::analyzer::unnest::UnnestPlanner;
 use crate::catalog::TableInfo;
 use crate::checkpoint::checkpoint;
 use crate::error::{Position, SqlError, external};
 use crate::functions::aggregates::NamedAggregate;
 use crate::functions::calls::{Arithmetic, Named, NamedCall};
+use crate::functions::internal::{Internal, ORDERED_ARRAY_AGG};
 use crate::functions::window_values::reserving;
 use crate::plan::Profile;
 use crate::syntax::places;
@@ -15,7 +17,7 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::common::{DFSchema, Result as DfResult};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::planner::{
-    ContextProvider, ExprPlanner, PlannerResult, RawAggregateExpr, RawBinaryExpr, RawWindowExpr,
+    ContextProvider, ExprPlanner, PlannerResult, RawAggregateExpr, RawBinaryExpr, RawWindowExpr, RelationPlanner,
 };
 use datafusion::logical_expr::{
     AggregateUDF, Expr, HigherOrderUDF, ScalarUDF, TableSource, WindowFunctionDefinition, WindowUDF,
@@ -32,6 +34,7 @@ pub struct Provider {
     tables: Vec<Arc<TableInfo>>,
     options: ConfigOptions,
     planners: Vec<Arc<dyn ExprPlanner>>,
+    relation_planners: Vec<Arc<dyn RelationPlanner>>,
 }
 
 impl Provider {
@@ -41,6 +44,7 @@ impl Provider {
             profile,
             tables: tables.to_vec(),
             options: ConfigOptions::default(),
+            relation_planners: vec![Arc::new(UnnestPlanner)],
             planners: vec![Arc::new(Operators { registry: registry.clone(), profile })],
         }
     }
@@ -62,13 +66,17 @@ impl ContextProvider for Provider {
         &self.planners
     }
 
+    fn get_relation_planners(&self) -> &[Arc<dyn RelationPlanner>] {
+        &self.relation_planners
+    }
+
     fn get_function_meta(&self, name: &str) -> Option<Arc<ScalarUDF>> {
         let (name, place) = places::split(name);
         // Where both exist the aggregate is meant; the rewrite has told window functions apart.
         if self.registry.aggregate(name).is_some() || self.get_window_meta(name).is_some() {
             return None;
         }
-        NamedCall::find(name, &self.registry, self.profile, place)
+        NamedCall::find(name, &self.registry, self.profile, place).or_else(|| Internal::find(name))
     }
 
     fn get_higher_order_meta(&self, _name: &str) -> Option<Arc<HigherOrderUDF>> {
@@ -77,6 +85,9 @@ impl ContextProvider for Provider {
 
     fn get_aggregate_meta(&self, name: &str) -> Option<Arc<AggregateUDF>> {
         let (name, place) = places::split(name);
+        if name == ORDERED_ARRAY_AGG {
+            return Some(datafusion::functions_aggregate::array_agg::array_agg_udaf());
+        }
         if name == "grouping" {
             return Some(datafusion::functions_aggregate::grouping::grouping_udaf());
         }
@@ -195,7 +206,9 @@ impl ExprPlanner for Operators {
     }
 
     fn plan_aggregate(&self, mut expr: RawAggregateExpr) -> DfResult<PlannerResult<RawAggregateExpr>> {
-        let Some(aggregate) = self.registry.aggregate(expr.func.name()) else {
+        let Some(aggregate) =
+            self.registry.aggregate(expr.func.name()).filter(|_| expr.func.name() != ORDERED_ARRAY_AGG)
+        else {
             return Ok(PlannerResult::Original(expr));
         };
         let place = place_of(&expr.func);

@@ -2,9 +2,10 @@
 
 use crate::analyzer::provider::RawTable;
 use crate::catalog::TableInfo;
-use crate::error::Result;
+use crate::error::{Result, SqlError};
 use crate::plan::Profile;
 use cluster_statement::QueryOptions;
+use cluster_types::Dialect;
 use datafusion::common::Result as DfResult;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::LogicalPlan;
@@ -18,6 +19,7 @@ use std::sync::Arc;
 pub struct Session {
     pub registry: Arc<Registry>,
     pub profile: Profile,
+    pub dialect: Dialect,
     /// `enableNullHandling`, when the query says it.
     null_handling: Option<bool>,
     /// Where neither query nor table says it.
@@ -33,11 +35,15 @@ impl Session {
         options: &QueryOptions,
         null_default: bool,
     ) -> Result<Session> {
+        let dialect = options.get(Dialect::OPTION).map(str::parse::<Dialect>).transpose();
+        let dialect =
+            dialect.map_err(|error| SqlError::validation(format!("query option {error}")))?.unwrap_or_default();
         Ok(Session {
+            dialect,
             registry: registry.clone(),
             profile,
             null_handling: options.boolean("enableNullHandling"),
-            null_default,
+            null_default: null_default && dialect != Dialect::Pinot,
             zone: options.get("timeZone").map(Zone::parse).transpose()?.filter(|zone| *zone != Zone::Utc),
         })
     }
@@ -49,6 +55,9 @@ impl Session {
 
     /// Whether an aggregate over the plan's rows may be NULL. Where nulls are off for every table it never is.
     pub fn aggregates_may_be_null(&self, plan: &LogicalPlan) -> DfResult<bool> {
+        if self.dialect == Dialect::Pinot && self.profile == Profile::Mse && self.null_handling.is_none() {
+            return Ok(true);
+        }
         let (mut tables, mut standard) = (false, false);
         plan.apply_with_subqueries(|node| {
             if let LogicalPlan::TableScan(scan) = node

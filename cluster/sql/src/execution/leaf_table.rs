@@ -5,7 +5,7 @@ use crate::execution::leaves::LeafContext;
 use crate::plan::LeafQuery;
 use crate::typing::conform;
 use async_trait::async_trait;
-use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
+use datafusion::arrow::array::{RecordBatch, RecordBatchOptions, new_null_array};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::Result as DfResult;
@@ -180,7 +180,14 @@ impl ExecutionPlan for LeafExec {
         let (schema, types) = (self.schema(), self.query.clone());
         let parts = leaves.rows(self.narrowed()).map(move |part| {
             let (batch, mut memory) = part.map_err(external)?;
-            let columns = batch.columns().iter().zip(&types.types).map(|(column, ty)| conform(column, *ty));
+            let columns = batch.columns().iter().zip(&types.types).zip(full.fields()).map(|((column, ty), field)| {
+                // A leaf returns an untyped NULL as a STRING.
+                if field.data_type().is_null() {
+                    Ok(new_null_array(field.data_type(), column.len()))
+                } else {
+                    conform(column, *ty)
+                }
+            });
             let columns = columns.collect::<Result<Vec<_>, _>>().map_err(external)?;
             let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
             let batch = RecordBatch::try_new_with_options(full.clone(), columns, &options)?;

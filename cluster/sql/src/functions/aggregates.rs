@@ -114,6 +114,16 @@ impl NamedAggregate {
         Ok((NamedAggregate::udaf(aggregate, params, profile, place), values))
     }
 
+    /// Gives untyped NULLs a type that the aggregate accepts.
+    pub fn argument_types(&self, args: &[Option<Type>]) -> Vec<Type> {
+        let with = |ty: Type| args.iter().map(|arg| arg.unwrap_or(ty)).collect::<Vec<_>>();
+        let usual = argument_types(args.iter().copied(), Type::STRING);
+        if !args.contains(&None) || self.resolve(&usual).is_ok() {
+            return usual;
+        }
+        [Type::INT, Type::BOOLEAN].into_iter().map(with).find(|types| self.resolve(types).is_ok()).unwrap_or(usual)
+    }
+
     /// The result for arguments of these types, and the types they are cast to.
     pub fn resolve(&self, args: &[Type]) -> Result<(Vec<Type>, Type)> {
         let args = if self.counts_rows { &[] } else { args };
@@ -154,7 +164,7 @@ impl AggregateUDFImpl for NamedAggregate {
 
     fn return_field(&self, args: &[FieldRef]) -> DfResult<FieldRef> {
         let types = args.iter().map(|f| type_of(f)).collect::<Result<Vec<_>>>().map_err(external)?;
-        let (_, result) = self.resolve(&argument_types(types.into_iter(), Type::STRING)).map_err(external)?;
+        let (_, result) = self.resolve(&self.argument_types(&types)).map_err(external)?;
         Ok(Arc::new(field(self.name(), result)))
     }
 

@@ -29,6 +29,8 @@ pub const TRY_CAST: &str = "gamay_try_cast";
 pub const DECIMAL: &str = "gamay_decimal";
 pub const PARAM: &str = "gamay_param";
 pub const DAY: &str = "gamay_day";
+pub const DISTINCT: &str = "gamay_distinct";
+pub const NOT_DISTINCT: &str = "gamay_not_distinct";
 
 /// What a call by name stands for.
 #[derive(Debug, Clone)]
@@ -36,6 +38,10 @@ pub enum Named {
     Function(Arc<dyn ScalarFn>),
     Arithmetic(Arithmetic),
     Compare(shard_plan::CompareOp),
+    /// IS [NOT] DISTINCT FROM, whose operands DataFusion would check by its own rules.
+    Distinct {
+        negated: bool,
+    },
     /// `gamay_cast(x, 'LONG')`.
     Cast {
         lenient: bool,
@@ -102,6 +108,7 @@ impl NamedCall {
             TRY_CAST => Named::Cast { lenient: true },
             DECIMAL => Named::Decimal,
             DAY => Named::Day,
+            DISTINCT | NOT_DISTINCT => Named::Distinct { negated: name == NOT_DISTINCT },
             PARAM => Named::Param,
             _ => Named::Function(registry.scalar(name)?.clone()),
         };
@@ -110,7 +117,7 @@ impl NamedCall {
 
     fn result(&self, args: &[Option<Type>], constants: &[Option<Scalar>]) -> Result<Type> {
         match &self.named {
-            Named::Compare(_) => Ok(Type::BOOLEAN),
+            Named::Compare(_) | Named::Distinct { .. } => Ok(Type::BOOLEAN),
             Named::Decimal => Ok(Type::BIG_DECIMAL),
             Named::Day => Ok(Type::TIMESTAMP),
             Named::Param => Ok(args.get(2).copied().flatten().unwrap_or(Type::STRING)),
@@ -143,8 +150,8 @@ pub fn operand(op: Arithmetic, ty: Type) -> Type {
 /// The type that a cast's second argument names.
 pub fn cast_target(constant: Option<&Scalar>) -> Result<Type> {
     match constant {
-        Some(Scalar::String(name)) => segfmt::DataType::from_pinot_name(name)
-            .map(Type::single)
+        Some(Scalar::String(name)) => segfmt::DataType::from_pinot_name(name.trim_end_matches("_ARRAY"))
+            .map(|data| Type { data, multi: name.ends_with("_ARRAY") })
             .ok_or_else(|| SqlError::validation(format!("{name} is not a type"))),
         _ => Err(SqlError::planning("a cast without a type")),
     }

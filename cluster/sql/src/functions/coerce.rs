@@ -121,6 +121,11 @@ pub fn comparison(left: &Typed, right: &Typed, asks: Asks) -> Result<Comparison>
         Some((Side::Left, value)) => return with_literal(r, value, asks),
         None => {}
     }
+    by_type(l, r)
+}
+
+fn by_type(l: Type, r: Type) -> Result<Comparison> {
+    let plain = |ty| Ok(Comparison { ty, literal: None });
     if l.is_numeric() && r.is_numeric() {
         return plain(wider(l, r));
     }
@@ -130,7 +135,8 @@ pub fn comparison(left: &Typed, right: &Typed, asks: Asks) -> Result<Comparison>
         (DataType::Timestamp, DataType::Long | DataType::Int)
         | (DataType::Long | DataType::Int, DataType::Timestamp) => plain(Type::LONG),
         (DataType::Timestamp, DataType::String) | (DataType::String, DataType::Timestamp) => plain(Type::TIMESTAMP),
-        (DataType::Boolean, DataType::Int) | (DataType::Int, DataType::Boolean) => plain(Type::INT),
+        (DataType::Boolean, _) if r.is_numeric() => plain(r),
+        (_, DataType::Boolean) if l.is_numeric() => plain(l),
         _ => Err(incomparable(l, r)),
     }
 }
@@ -162,10 +168,12 @@ fn with_literal(ty: Type, value: &Scalar, asks: Asks) -> Result<Comparison> {
         (DataType::Float, Scalar::Double(v)) if (*v as f32).is_finite() || !v.is_finite() => {
             replaced(Scalar::Float(segfmt::value::normalize_f32(*v as f32)))
         }
-        (DataType::Float, Scalar::BigDecimal(_)) => replaced(cast_scalar(value, Type::DOUBLE)?),
         (DataType::Float, Scalar::Int(_) | Scalar::Long(_) | Scalar::Double(_)) => plain(Type::DOUBLE),
         (DataType::Double, Scalar::Int(_) | Scalar::Long(_) | Scalar::Float(_)) => plain(Type::DOUBLE),
-        (DataType::Double, Scalar::BigDecimal(_)) => replaced(cast_scalar(value, Type::DOUBLE)?),
+        (DataType::Float | DataType::Double, Scalar::BigDecimal(bytes)) => {
+            let beyond = if **bytes < *segfmt::decimal::ZERO { f64::NEG_INFINITY } else { f64::INFINITY };
+            replaced(cast_scalar(value, Type::DOUBLE).unwrap_or(Scalar::Double(beyond)))
+        }
         (DataType::BigDecimal, Scalar::Int(_) | Scalar::Long(_) | Scalar::Double(_) | Scalar::Float(_)) => {
             plain(Type::BIG_DECIMAL)
         }
@@ -191,7 +199,7 @@ fn with_literal(ty: Type, value: &Scalar, asks: Asks) -> Result<Comparison> {
         ) => replaced(cast_scalar(value, Type::STRING)?),
         // A computed text beside a literal of another type.
         (DataType::String, Scalar::Timestamp(_)) => plain(Type::TIMESTAMP),
-        _ => Err(incomparable(ty, of)),
+        _ => by_type(ty, of),
     }
 }
 

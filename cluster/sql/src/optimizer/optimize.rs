@@ -1,6 +1,7 @@
 //! DataFusion's optimizer, kept from what would change an answer.
 
 use crate::checkpoint::checkpoint;
+use crate::functions::calls::Expand;
 use crate::optimizer::lists::lists_as_calls;
 use datafusion::common::Result as DfResult;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -121,7 +122,9 @@ impl OptimizerRule for Filters {
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> DfResult<Transformed<LogicalPlan>> {
         let LogicalPlan::Filter(filter) = &plan else { return self.0.rewrite(plan, config) };
         match filter.input.as_ref() {
-            LogicalPlan::Aggregate(aggregate) if has_row_without_input(aggregate) => Ok(Transformed::no(plan)),
+            LogicalPlan::Aggregate(aggregate) if has_row_without_input(aggregate) || has_multi_value_key(aggregate) => {
+                Ok(Transformed::no(plan))
+            }
             // DataFusion's rule would make one filter of the two as well, and move that down at once.
             LogicalPlan::Filter(below) => {
                 let both = below.predicate.clone().and(filter.predicate.clone());
@@ -161,4 +164,10 @@ fn pushdown_growth(filter: &Filter) -> DfResult<usize> {
 
 fn has_row_without_input(aggregate: &Aggregate) -> bool {
     aggregate.group_expr.is_empty() || matches!(aggregate.group_expr[..], [Expr::GroupingSet(_)])
+}
+
+/// The elements of such a key do not exist below the aggregation.
+fn has_multi_value_key(aggregate: &Aggregate) -> bool {
+    let expands = |expr: &Expr| Ok(matches!(expr, Expr::ScalarFunction(call) if call.func.inner().is::<Expand>()));
+    aggregate.group_expr.iter().any(|key| matches!(key.exists(expands), Ok(true)))
 }

@@ -3,6 +3,7 @@
 use crate::checkpoint::checkpoint;
 use crate::depth::MAX_SYNTAX_DEPTH;
 use crate::error::{Result, SqlError};
+use crate::syntax::{extensions, repetition};
 use cluster_statement::lexer;
 use cluster_statement::nesting::{check_tokens, limit_depth};
 use cluster_statement::options::{Statement, deepest};
@@ -10,7 +11,7 @@ use datafusion::sql::sqlparser::ast::{self, Expr};
 use datafusion::sql::sqlparser::dialect::{Dialect, Precedence};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError, ParserOptions};
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 use std::cell::Cell;
 
 pub use crate::plan::Explain;
@@ -32,12 +33,12 @@ impl PinotDialect {
 }
 
 impl Dialect for PinotDialect {
-    fn parse_prefix(&self, _parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
+    fn parse_prefix(&self, parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
         checkpoint();
         match self.left.get().checked_sub(1) {
             Some(left) => {
                 self.left.set(left);
-                None
+                extensions::parse_lower_bound(parser, self.prec_value(Precedence::Between))
             }
             // The one error that ends every other reading too.
             None => Some(Err(ParserError::RecursionLimitExceeded)),
@@ -65,6 +66,10 @@ impl Dialect for PinotDialect {
     }
 
     fn supports_group_by_with_modifier(&self) -> bool {
+        true
+    }
+
+    fn supports_unicode_string_literal(&self) -> bool {
         true
     }
 
@@ -151,11 +156,11 @@ pub fn parse(statement: &mut Statement, max_depth: usize) -> Result<(Option<Expl
     let tokens = statement.tokens.len() + sql.bytes().filter(u8::is_ascii_whitespace).count();
     shard_plan::limits::reserve(tokens * size_of::<TokenWithSpan>())?;
     let dialect = PinotDialect::new(sql);
+    let tokens = Tokenizer::new(&dialect, sql).tokenize_with_location().map_err(|error| failed(error.into()))?;
     let mut parser = Parser::new(&dialect)
         .with_recursion_limit(max_depth * 8)
         .with_options(ParserOptions::new().with_trailing_commas(false))
-        .try_with_sql(sql)
-        .map_err(failed)?;
+        .with_tokens_with_locations(extensions::encode(tokens));
     check_tokens(&parser, max_depth)?;
     let first = parser.peek_token();
     if let Some(way) = instead_of(&first.token.to_string()) {
@@ -176,6 +181,7 @@ pub fn parse(statement: &mut Statement, max_depth: usize) -> Result<(Option<Expl
             .at(rest.span.start.line, rest.span.start.column));
     }
     limit_depth(&mut query, MAX_SYNTAX_DEPTH)?;
+    repetition::check(&query)?;
     Ok((explain, query))
 }
 

@@ -3,6 +3,8 @@
 //! | Module | Contents |
 //! |---|---|
 //! | `dialect` | The Pinot dialect, the parser entry point and nesting limits |
+//! | `extensions` | Syntax that the parser lacks |
+//! | `repetition` | The limit on copies of nested operands |
 //! | `commands` | SHOW and DESCRIBE as queries on system tables |
 //! | `names` | Default names of output columns |
 //! | `scope` | Scopes for name resolution |
@@ -11,7 +13,9 @@
 
 pub(crate) mod commands;
 pub mod dialect;
+mod extensions;
 pub mod names;
 pub(crate) mod places;
+mod repetition;
 pub(crate) mod rewrite;
 mod scope;

@@ -1,7 +1,7 @@
 //! Names in sight of an expression: relations of FROM with their columns, aliases of SELECT, outer queries.
 
 use crate::error::{Result, SqlError};
-use cluster_types::{ErrorCode, did_you_mean};
+use cluster_types::{ErrorCode, LogicalType, did_you_mean};
 use datafusion::sql::sqlparser::ast::{Expr, Ident, WindowSpec};
 
 /// One relation of a FROM clause.
@@ -23,12 +23,27 @@ pub struct Column {
     pub merged: bool,
     /// What its name alone means, when that is not the column: both sides of a FULL JOIN's USING.
     pub value: Option<Expr>,
+    pub logical: Option<Logical>,
+}
+
+/// The declared type of a MAP or UUID column.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Logical {
+    pub ty: LogicalType,
+    pub standard_nulls: bool,
+}
+
+/// A dimension table that `lookUp` calls read, and their values for its primary key.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Lookup {
+    pub table: String,
+    pub keys: Vec<(String, Expr)>,
 }
 
 impl Column {
     pub fn new(name: impl Into<String>) -> Column {
         let name = name.into();
-        Column { hidden: name.starts_with('$'), name, merged: false, value: None }
+        Column { hidden: name.starts_with('$'), name, merged: false, value: None, logical: None }
     }
 
     pub fn qualified(&self, relation: &Relation) -> Expr {
@@ -47,6 +62,8 @@ pub struct Scope {
     pub aliases: Vec<(String, String)>,
     /// The WINDOW clause: names in small letters, windows as they were written.
     pub windows: Vec<(String, WindowSpec)>,
+    /// `None` where a call cannot add a join, as in ON.
+    pub lookups: Option<Vec<Lookup>>,
 }
 
 /// Whether output aliases are in sight, and which wins.
@@ -79,6 +96,12 @@ impl Relation {
 }
 
 impl Scope {
+    /// A scope with one unqualified column.
+    pub fn of_column(name: &str) -> Scope {
+        let relation = Relation { name: String::new(), also: Vec::new(), columns: vec![Column::new(name)] };
+        Scope { relations: vec![relation], ..Scope::default() }
+    }
+
     /// The alias as the planner knows it.
     pub fn alias(&self, name: &str) -> Option<&str> {
         let exact = self.aliases.iter().find(|(written, _)| written == name);

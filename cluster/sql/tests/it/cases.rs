@@ -15,6 +15,7 @@ const THEMES: &[&str] = &[
     "filters",
     "floats",
     "joins",
+    "migration",
     "multivalue",
     "setops_cte",
     "strings_json",

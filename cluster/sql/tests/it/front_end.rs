@@ -566,7 +566,8 @@ fn an_order_within_an_aggregate_is_kept_or_refused() {
     let sql = |call: &str| format!("SELECT {call} FROM flights WHERE distance > 0");
     assert_eq!(answer(&world, &sql("LISTAGG(carrier, '-' ORDER BY carrier)")), [[text("AA-DL-UA")]]);
     assert_eq!(answer(&world, &sql("SUM(flights ORDER BY delay DESC)")), [[long(7)]]);
-    for call in ["LISTAGG(carrier, '-' ORDER BY carrier DESC)", "ARRAY_AGG(flights ORDER BY delay)"] {
+    assert_eq!(answer(&world, &sql("LISTAGG(carrier, '-' ORDER BY carrier DESC)")), [[text("UA-DL-AA")]]);
+    for call in ["LISTAGG(carrier, '-' ORDER BY carrier DESC) OVER ()", "ARRAY_AGG(flights ORDER BY delay) OVER ()"] {
         assert!(refused(&world, &sql(call)).message.contains("ascending order"), "{call}");
     }
 }

@@ -3,7 +3,7 @@
 use super::Lowering;
 use crate::error::{Result, SqlError};
 use crate::functions::aggregates::{BoundAggregate, NamedAggregate};
-use crate::functions::calls::argument_types;
+use crate::functions::exclusion;
 use datafusion::logical_expr::expr::{AggregateFunction, WindowFunction};
 use datafusion::logical_expr::{AggregateUDF, Expr, WindowFunctionDefinition};
 use shard_plan::Type;
@@ -24,7 +24,8 @@ impl Lowering<'_> {
 
     fn bound_aggregate(&self, named: &NamedAggregate, args: Vec<Expr>) -> Result<(Arc<AggregateUDF>, Vec<Expr>)> {
         let args = args.into_iter().map(|a| self.typed(a)).collect::<Result<Vec<_>>>()?;
-        let bound = BoundAggregate::udaf(named, &argument_types(args.iter().map(|arg| arg.ty), Type::STRING))?;
+        let types: Vec<_> = args.iter().map(|arg| arg.ty).collect();
+        let bound = BoundAggregate::udaf(named, &named.argument_types(&types))?;
         if named.counts_rows {
             return Ok((bound, args.into_iter().map(|a| a.expr).collect()));
         }
@@ -46,6 +47,13 @@ impl Lowering<'_> {
         if let Some(filter) = function.params.filter.take() {
             function.params.filter = Some(Box::new(self.boolean(*filter, "FILTER")?));
         }
+        // DataFusion would take the bytes of a default value for those of a BIG_DECIMAL.
+        if let ("lag" | "lead", [value, _, default]) = (function.fun.name(), function.params.args.as_mut_slice())
+            && self.typed(value.clone())?.ty == Some(Type::BIG_DECIMAL)
+        {
+            *default = self.cast(self.typed(default.clone())?, Type::BIG_DECIMAL)?;
+        }
+        exclusion::apply(&mut function)?;
         Ok(Expr::WindowFunction(Box::new(function)))
     }
 }

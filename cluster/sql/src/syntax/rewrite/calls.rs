@@ -4,12 +4,13 @@ use super::Rewriter;
 use super::expr::{call, case, cast, extract, number, take, text, type_name};
 use crate::checkpoint::copy;
 use crate::error::{Result, SqlError};
+use crate::syntax::extensions::take_exclusion;
 use crate::syntax::scope::Aliases;
 use cluster_statement::params::CLOCK;
-use cluster_types::did_you_mean;
+use cluster_types::{Dialect, did_you_mean};
 use datafusion::sql::sqlparser::ast::{
     DataType, DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
-    FunctionArguments, Ident, OrderByExpr, Spanned, UnaryOperator, Value, WindowSpec, WindowType,
+    FunctionArguments, Ident, ObjectName, OrderByExpr, Spanned, UnaryOperator, Value, WindowSpec, WindowType,
 };
 use datafusion::sql::sqlparser::tokenizer::Span;
 use shard_plan::datetime::parse_period;
@@ -121,6 +122,11 @@ impl Rewriter<'_> {
                 *expr = cast(value, &DataType::Date, false, span)?;
                 return self.expr(expr, aliases);
             }
+            "lookup" => {
+                *expr = self.lookup(expressions(function)?)?;
+                return Ok(());
+            }
+            "gapfill" | "fill" | "timeserieson" => return Err(SqlError::validation(super::gapfill::USAGE)),
             "datepart" => {
                 let mut args = expressions(function)?;
                 let [Expr::Value(part), moment] = args.as_mut_slice() else {
@@ -174,11 +180,16 @@ impl Rewriter<'_> {
         // The rows that an aggregate reads are those of FROM.
         let of_rows = self.registry.aggregate(&name).is_some() && aliases == Aliases::BeforeColumns;
         let aliases = if of_rows { Aliases::AfterColumns } else { aliases };
+        if let Some(ordered) = self.ordered_aggregate(&name, function, aliases)? {
+            *expr = ordered;
+            return Ok(());
+        }
         if self.registry.aggregate(&name).is_some() {
             in_order(&name, function).map_err(|e| e.at(place.line, place.column))?;
         }
         let name = distinct_form(name, function)?;
         within_group(&name, function)?;
+        let name = self.dialect_variant(name);
         if let Some(filter) = &mut function.filter {
             self.expr(filter, aliases)?;
         }
@@ -195,6 +206,13 @@ impl Rewriter<'_> {
         }
         function.name = super::name_of(Ident { value: name, quote_style: Some('"'), span: function.name.span() });
         self.arguments(function, aliases)
+    }
+
+    /// A function whose result differs in Pinot has a variant with the prefix `pinot`.
+    fn dialect_variant(&self, name: String) -> String {
+        let variant = (self.dialect == Dialect::Pinot).then(|| format!("pinot{name}"));
+        let exists = |name: &String| self.registry.scalar(name).is_some() || self.registry.aggregate(name).is_some();
+        variant.filter(exists).unwrap_or(name)
     }
 
     fn arguments(&mut self, function: &mut Function, aliases: Aliases) -> Result<()> {
@@ -241,8 +259,13 @@ impl Rewriter<'_> {
 
     /// `(w ORDER BY x)` with all that w says.
     pub(crate) fn whole_window(&self, mut spec: WindowSpec) -> Result<WindowSpec> {
-        let Some(name) = spec.window_name.take() else { return Ok(spec) };
+        // Only the EXCLUDE clause stays in the place of the name.
+        let exclusion = take_exclusion(&mut spec.window_name);
+        let Some(name) = std::mem::replace(&mut spec.window_name, exclusion) else { return Ok(spec) };
         let base = self.named_window(&name)?;
+        if spec.window_frame.is_none() {
+            spec.window_name = base.window_name;
+        }
         if !spec.partition_by.is_empty() || !(base.order_by.is_empty() || spec.order_by.is_empty()) {
             return Err(SqlError::validation(format!("({} ...) says again what the window {name} says", name.value)));
         }
@@ -257,6 +280,8 @@ impl Rewriter<'_> {
         for expr in &mut spec.partition_by {
             self.expr(expr, Aliases::None)?;
         }
+        // For the analyzer. The parentheses keep DataFusion from dropping the constant.
+        spec.partition_by.extend(spec.window_name.take().map(|clause| Expr::Nested(Box::new(text(&clause.value)))));
         for key in &mut spec.order_by {
             self.expr(&mut key.expr, Aliases::None)?;
         }
@@ -283,8 +308,8 @@ impl Rewriter<'_> {
             }
             return Ok(("count".to_owned(), None));
         }
-        if name == "grouping" {
-            return Ok((name.to_owned(), None));
+        if name == "grouping" || name == "groupingid" {
+            return Ok(("grouping".to_owned(), None));
         }
         if let Some(aggregate) = self.registry.aggregate(name) {
             return Ok((aggregate.name().to_owned(), None));
@@ -330,13 +355,21 @@ fn arguments(function: &Function) -> Option<&[FunctionArg]> {
     }
 }
 
-fn expressions(function: &Function) -> Result<Vec<Expr>> {
-    arguments(function)
-        .unwrap_or_default()
-        .iter()
+/// The expression as a call of the function with this canonical name.
+pub(super) fn called<'e>(expr: &'e Expr, name: &str) -> Option<&'e Function> {
+    let Expr::Function(function) = expr else { return None };
+    (canonical_name(&super::query::last_part(&function.name)) == name).then_some(function)
+}
+
+pub(super) fn expressions(function: &Function) -> Result<Vec<Expr>> {
+    plain_arguments(&function.name, arguments(function).unwrap_or_default())
+}
+
+pub(super) fn plain_arguments(function: &ObjectName, args: &[FunctionArg]) -> Result<Vec<Expr>> {
+    args.iter()
         .map(|arg| match arg {
             FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Ok(expr.clone()),
-            other => Err(SqlError::validation(format!("{}({other}) is not supported", function.name))),
+            other => Err(SqlError::validation(format!("{function}({other}) is not supported"))),
         })
         .collect()
 }
@@ -355,7 +388,9 @@ fn in_order(name: &str, function: &mut Function) -> Result<()> {
         _ => None,
     };
     if matches!(name, "arrayagg" | "listagg") && list.clauses.iter().any(|clause| ordered(clause) == Some(false)) {
-        let message = format!("{name} has its values in ascending order; another ORDER BY within it is not supported");
+        let message = format!(
+            "{name} over a window has its values in ascending order; another ORDER BY within it is not supported"
+        );
         return Err(SqlError::validation(message));
     }
     list.clauses.retain(|clause| !matches!(clause, FunctionArgumentClause::OrderBy(_)));

@@ -5,14 +5,19 @@ use super::{CAST, DAY, DECIMAL, MAX_EXPRESSION_DEPTH, PARAM, Rewriter, TRY_CAST,
 use crate::checkpoint::copy;
 use crate::depth::MAX_LEAF_DEPTH;
 use crate::error::{Result, SqlError};
+use crate::functions::calls::{DISTINCT, NOT_DISTINCT};
+use crate::syntax::extensions::SYMMETRIC;
 use crate::syntax::scope::{Aliases, resolve};
 use cluster_statement::chain::{balanced, flatten};
 use cluster_statement::nesting::too_deep;
+use cluster_statement::shape::double_literal;
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, BinaryOperator, CaseWhen, CastKind, CeilFloorKind, DataType, DateTimeField, ExactNumberInfo, Expr,
     Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, Interval, Spanned,
     Subscript, TrimWhereField, UnaryOperator, Value, ValueWithSpan, helpers::attached_token::AttachedToken,
 };
+use datafusion::sql::sqlparser::tokenizer::Span;
+use shard_plan::Scalar;
 
 /// Literals that are nested deeper in a computed bound stay in the plan.
 const COMPUTED_DEPTH: usize = 8;
@@ -137,7 +142,8 @@ impl Rewriter<'_> {
         }
         self.enter()?;
         let span = expr.span();
-        self.node(expr, aliases).map_err(|e| e.at(span.start.line, span.start.column))?;
+        let rewritten = self.node(expr, aliases).and_then(|()| self.compare_as_uuids(expr));
+        rewritten.map_err(|e| e.at(span.start.line, span.start.column))?;
         self.leave();
         Ok(())
     }
@@ -147,6 +153,10 @@ impl Rewriter<'_> {
     }
 
     fn node(&mut self, expr: &mut Expr, aliases: Aliases) -> Result<()> {
+        if let Some(membership) = self.in_subquery(expr, aliases)? {
+            *expr = membership;
+            return Ok(());
+        }
         let span = expr.span();
         let similar = matches!(expr, Expr::SimilarTo { .. });
         write_out(expr, None)?;
@@ -223,6 +233,8 @@ impl Rewriter<'_> {
                 // The planner knows no sign of a BIG_DECIMAL; a literal keeps its sign.
                 if *op == UnaryOperator::Minus && !matches!(inner.as_ref(), Expr::Value(_) | Expr::Interval(_)) {
                     *expr = call("negate", vec![take(inner)], span);
+                } else if *op == UnaryOperator::Plus && !matches!(inner.as_ref(), Expr::Value(_)) {
+                    *expr = take(inner);
                 }
                 Ok(())
             }
@@ -234,7 +246,13 @@ impl Rewriter<'_> {
             | Expr::IsNotFalse(e)
             | Expr::IsUnknown(e)
             | Expr::IsNotUnknown(e) => self.expr(e, aliases),
-            Expr::IsDistinctFrom(a, b) | Expr::IsNotDistinctFrom(a, b) => self.each([a.as_mut(), b.as_mut()], aliases),
+            Expr::IsDistinctFrom(a, b) | Expr::IsNotDistinctFrom(a, b) => {
+                let mut args = vec![take(a), take(b)];
+                self.each(&mut args, aliases)?;
+                *expr =
+                    call(if matches!(expr, Expr::IsDistinctFrom(..)) { DISTINCT } else { NOT_DISTINCT }, args, span);
+                Ok(())
+            }
             Expr::InList { expr: value, list, negated } => {
                 if let Expr::Tuple(parts) = value.as_ref() {
                     let rows = tuple_in(parts, list, *negated)?;
@@ -262,6 +280,16 @@ impl Rewriter<'_> {
                 }
                 Ok(())
             }
+            Expr::Between { expr: value, low, high, negated }
+                if let Expr::Prefixed { prefix, value: low } = &**low
+                    && prefix.value == SYMMETRIC =>
+            {
+                let between =
+                    |(low, high)| Expr::Between { expr: copy(value), negated: false, low: copy(low), high: copy(high) };
+                *expr =
+                    negate(*negated, balanced(BinaryOperator::Or, [(low, &*high), (&*high, low)].map(between).into()));
+                self.expr(expr, aliases)
+            }
             Expr::Between { expr, low, high, .. } => self.each([expr.as_mut(), low.as_mut(), high.as_mut()], aliases),
             Expr::Like { expr, pattern, any, .. } | Expr::ILike { expr, pattern, any, .. } => {
                 if *any {
@@ -282,12 +310,17 @@ impl Rewriter<'_> {
                 Ok(())
             }
             Expr::Cast { kind, expr: value, data_type, format, array } => {
-                if format.is_some() || *array {
-                    return Err(SqlError::validation("CAST with FORMAT or ARRAY is not supported"));
+                if format.is_some() {
+                    return Err(SqlError::validation("CAST with FORMAT is not supported"));
                 }
                 let lenient = matches!(kind, CastKind::TryCast | CastKind::SafeCast);
                 self.expr(value, aliases)?;
-                *expr = cast(take(value), data_type, lenient, span)?;
+                *expr = if *array {
+                    let to = text(&format!("{}_ARRAY", type_name(data_type)?));
+                    call(if lenient { TRY_CAST } else { CAST }, vec![take(value), to], span)
+                } else {
+                    cast(take(value), data_type, lenient, span)?
+                };
                 Ok(())
             }
             Expr::Extract { field, expr: value, .. } => {
@@ -368,6 +401,16 @@ impl Rewriter<'_> {
                 Ok(())
             }
             Expr::CompoundFieldAccess { root, access_chain } => {
+                // In `t.a[1]` the parser takes the column for a field of `t`.
+                if let Expr::Identifier(table) = root.as_ref() {
+                    let names = access_chain.iter().map_while(|access| match access {
+                        AccessExpr::Dot(Expr::Identifier(name)) => Some(name),
+                        _ => None,
+                    });
+                    let parts: Vec<Ident> = [table].into_iter().chain(names).cloned().collect();
+                    access_chain.drain(..parts.len() - 1);
+                    **root = Expr::CompoundIdentifier(parts);
+                }
                 let calls = access_chain.len();
                 self.with_nested_calls(calls, |rewriter| rewriter.expr(root, aliases))?;
                 let mut value = take(root);
@@ -376,7 +419,7 @@ impl Rewriter<'_> {
                         return Err(SqlError::validation(format!("{access} is not supported; write column['key']")));
                     };
                     self.with_nested_calls(calls, |rewriter| rewriter.expr(index, aliases))?;
-                    value = call("item", vec![value, take(index)], span);
+                    value = self.subscript(value, take(index), span);
                 }
                 *expr = value;
                 Ok(())
@@ -402,7 +445,10 @@ impl Rewriter<'_> {
             CeilFloorKind::DateTimeField(unit) if name == "floor" => {
                 Ok(call("datetrunc", vec![text(&unit.to_string()), take(value)], span))
             }
-            other => Err(SqlError::validation(format!("{name} with {other:?} is not supported"))),
+            CeilFloorKind::DateTimeField(unit) => {
+                Err(SqlError::validation(format!("{name} TO {unit} is not supported")))
+            }
+            CeilFloorKind::Scale(_) => Err(SqlError::validation(format!("{name} with a scale is not supported"))),
         }
     }
 }
@@ -433,7 +479,7 @@ fn similar_as_regexp(pattern: &mut Expr) -> Result<()> {
     Ok(())
 }
 
-fn is_comparison(op: &BinaryOperator) -> bool {
+pub(super) fn is_comparison(op: &BinaryOperator) -> bool {
     matches!(
         op,
         BinaryOperator::Eq
@@ -476,12 +522,12 @@ fn is_computed(expr: &Expr, depth: usize) -> bool {
 fn literal(value: &ValueWithSpan) -> Result<Option<Expr>> {
     match &value.value {
         Value::Number(digits, _) => {
-            let significant = digits.bytes().filter(u8::is_ascii_digit).skip_while(|b| *b == b'0').count();
-            let exponent = digits.contains(['e', 'E']);
-            let exact = digits.parse::<i64>().is_ok() || exponent || (digits.contains('.') && significant <= 15);
+            let exact = digits.parse::<i64>().is_ok() || double_literal(digits).is_some();
             Ok((!exact).then(|| call(DECIMAL, vec![text(digits)], value.span)))
         }
         Value::SingleQuotedString(_) | Value::Boolean(_) | Value::Null => Ok(None),
+        Value::UnicodeStringLiteral(string) | Value::NationalStringLiteral(string) => Ok(Some(text(string))),
+        Value::HexStringLiteral(digits) => Ok(Some(call(CAST, vec![text(digits), text("BYTES")], value.span))),
         Value::Placeholder(name) => {
             Err(SqlError::validation(format!("{name} is a placeholder; send the value itself")))
         }
@@ -491,6 +537,33 @@ fn literal(value: &ValueWithSpan) -> Result<Option<Expr>> {
 
 pub(crate) fn text(value: &str) -> Expr {
     Expr::value(Value::SingleQuotedString(value.to_owned()))
+}
+
+pub(super) fn string_literal(expr: &Expr) -> Option<&str> {
+    match expr {
+        Expr::Value(ValueWithSpan { value: Value::SingleQuotedString(text), .. }) => Some(text),
+        _ => None,
+    }
+}
+
+/// Makes a literal that is marked as a parameter a constant again.
+pub(super) fn unmark(expr: &mut Expr) {
+    if let Expr::Function(mark) = expr
+        && super::query::last_part(&mark.name) == PARAM
+        && let Some(literal) = super::calls::expressions(mark).ok().and_then(|mut args| args.pop())
+    {
+        *expr = literal;
+    }
+}
+
+/// `COALESCE(value, default)`.
+pub(super) fn or_default(value: Expr, default: &Scalar) -> Expr {
+    let written = match default {
+        Scalar::Timestamp(millis) => millis.to_string(),
+        other => shard_plan::cast::scalar_to_text(other),
+    };
+    let default = call(CAST, vec![text(&written), text(default.ty().data.pinot_name())], Span::empty());
+    call("coalesce", vec![value, default], Span::empty())
 }
 
 pub(crate) fn number(value: u32) -> Expr {
@@ -634,6 +707,7 @@ pub(crate) fn cast(
             let name = if lenient { "trycasttodecimal" } else { "casttodecimal" };
             Ok(call(name, vec![exact, number(precision), number(scale)], span))
         }
+        DataType::Uuid => Ok(call(if lenient { "trycasttouuid" } else { "casttouuid" }, vec![value], span)),
         DataType::Date => {
             let moment = call(name, vec![value, text("TIMESTAMP")], span);
             Ok(call(DAY, vec![moment], span))

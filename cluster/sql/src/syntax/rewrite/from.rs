@@ -7,6 +7,7 @@ use super::{Rewriter, name_of};
 use crate::error::{Result, SqlError};
 use crate::syntax::scope::{Aliases, Column, Relation, Scope, quoted};
 use cluster_statement::chain::balanced;
+use cluster_types::Dialect;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Expr, Ident, Join, JoinConstraint, JoinOperator, ObjectName, Spanned, TableAlias,
     TableAliasColumnDef, TableFactor, TableWithJoins, Value,
@@ -58,6 +59,12 @@ impl Rewriter<'_> {
                 *constraint = JoinConstraint::On(on);
             }
         }
+        if let JoinOperator::AsOf { match_condition, .. } = &mut join.join_operator {
+            self.scopes.push(scope.clone());
+            self.expr(match_condition, Aliases::None)?;
+            self.scopes.pop();
+        }
+        super::joins::normalize(join)?;
         if !keeps_right {
             scope.relations.truncate(before);
         }
@@ -65,6 +72,9 @@ impl Rewriter<'_> {
     }
 
     fn factor(&mut self, factor: &mut TableFactor, scope: &mut Scope) -> Result<()> {
+        if let Some(relation) = self.unnest(factor, scope)? {
+            return add(scope, relation);
+        }
         self.enter()?;
         match factor {
             TableFactor::Table {
@@ -84,7 +94,7 @@ impl Rewriter<'_> {
                 }
                 if args.is_some() {
                     return Err(SqlError::validation(format!(
-                        "{name} is called like a function; there are no table functions"
+                        "{name} is called like a function; UNNEST is the only table function"
                     )));
                 }
                 let place = name.span();
@@ -94,17 +104,19 @@ impl Rewriter<'_> {
                     .flatten();
                 self.stack_relation(cte.as_ref().map_or(0, |cte| cte.height))?;
                 self.grow(cte.as_ref().map_or(0, |cte| cte.size))?;
+                let mut sorts_by_name = false;
                 let (known, columns, also) = match cte {
                     Some(cte) => (cte.internal, cte.columns, vec![written]),
                     None => {
                         let table = self.table(name)?;
-                        let columns = table.columns.iter().map(|c| Column::new(c.name.clone())).collect();
+                        let columns = self.table_columns(&table);
+                        sorts_by_name = self.dialect == Dialect::Pinot && self.catalog.schema(&table.name).is_some();
                         let raw = table.name.rsplit('.').next().unwrap_or(&table.name).to_owned();
                         (table.name.clone(), columns, vec![written, raw])
                     }
                 };
                 *name = name_of(Ident { value: known.clone(), quote_style: Some('"'), span: place });
-                let relation = match alias {
+                let mut relation = match alias {
                     Some(alias) => {
                         let columns = rename(alias, columns)?;
                         let also = self.name_alias(alias);
@@ -112,6 +124,9 @@ impl Rewriter<'_> {
                     }
                     None => Relation { name: known, also, columns },
                 };
+                if sorts_by_name {
+                    relation.columns.sort_by(|a, b| a.name.cmp(&b.name));
+                }
                 add(scope, relation)?;
             }
             TableFactor::Derived { lateral, subquery, alias, .. } => {
@@ -149,6 +164,7 @@ impl Rewriter<'_> {
                     ));
                 }
                 self.table_with_joins(table_with_joins, scope)?;
+                **table_with_joins = super::joins::chain(super::unnest::attach(vec![(**table_with_joins).clone()])?)?;
             }
             other => return Err(SqlError::validation(format!("{other} in FROM is not supported"))),
         }
@@ -157,7 +173,7 @@ impl Rewriter<'_> {
     }
 
     /// Gives an alias the name that the planner knows it by; returns what the user calls it, if that is another.
-    fn name_alias(&self, alias: &mut TableAlias) -> Vec<String> {
+    pub(super) fn name_alias(&self, alias: &mut TableAlias) -> Vec<String> {
         let written = alias.name.value.clone();
         let mut name = written.clone();
         while self.columns.contains(&name) {
@@ -175,7 +191,7 @@ impl Rewriter<'_> {
     ) -> Result<Vec<Column>> {
         let columns = outputs
             .into_iter()
-            .map(|o| Column { name: o.internal, hidden: false, merged: false, value: None })
+            .map(|o| Column { name: o.internal, hidden: false, merged: false, value: None, logical: o.logical })
             .collect();
         match alias {
             Some(alias) => rename(alias, columns),
@@ -184,7 +200,7 @@ impl Rewriter<'_> {
     }
 }
 
-fn rename(alias: &mut TableAlias, mut columns: Vec<Column>) -> Result<Vec<Column>> {
+pub(super) fn rename(alias: &mut TableAlias, mut columns: Vec<Column>) -> Result<Vec<Column>> {
     if alias.name.value == ROWS && alias.columns.len() != columns.len() {
         return Err(SqlError::validation(format!(
             "a subquery of {} columns is compared with {} values",

@@ -7,13 +7,21 @@ mod calls;
 mod dates;
 mod expr;
 mod from;
+mod gapfill;
+mod in_subquery;
 mod index_syntax;
+mod joins;
+mod logical_types;
+mod lookup;
+mod ordered_aggregates;
 mod quantified;
 mod query;
+pub(super) mod rows;
 mod set_all;
 mod sets;
 mod syntax;
 mod ties;
+mod unnest;
 
 pub use query::OutputName;
 
@@ -25,6 +33,7 @@ use crate::functions::calls::{CAST, DAY, DECIMAL, PARAM, TRY_CAST};
 use crate::plan::Profile;
 use crate::syntax::scope::{Column, Scope};
 use cluster_statement::nesting::{limit_depth, too_deep};
+use cluster_types::Dialect;
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName, ObjectNamePart, Query, Spanned, visit_relations};
 use shard_plan::Registry;
 use std::collections::{HashMap, HashSet};
@@ -69,6 +78,9 @@ pub struct Rewriter<'a> {
     pub(crate) registry: &'a Registry,
     catalog: &'a dyn TableCatalog,
     pub(crate) profile: Profile,
+    pub dialect: Dialect,
+    /// Whether NULL is NULL in a table, and not the default value.
+    pub standard_nulls: &'a dyn Fn(&TableInfo) -> bool,
     /// Milliseconds since 1970 that `now()` stands for.
     pub(crate) now_ms: i64,
     /// `now()` is a TIMESTAMP, as it is to PostgreSQL, and no LONG.
@@ -115,6 +127,8 @@ impl<'a> Rewriter<'a> {
             registry,
             catalog,
             profile,
+            dialect: Dialect::default(),
+            standard_nulls: &|_| true,
             now_ms,
             now_is_time: false,
             literals,
@@ -188,6 +202,11 @@ impl<'a> Rewriter<'a> {
 fn written_name(name: &ObjectName) -> String {
     let parts: Vec<&str> = name.0.iter().filter_map(ObjectNamePart::as_ident).map(|i| i.value.as_str()).collect();
     parts.join(".")
+}
+
+/// An identifier for SQL that this pass writes.
+fn quote(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
 }
 
 pub(crate) fn name_of(ident: Ident) -> ObjectName {

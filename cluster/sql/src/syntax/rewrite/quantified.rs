@@ -41,7 +41,7 @@ pub fn write_out(expr: &mut Expr, condition: Option<bool>) -> Result<()> {
             let Expr::Tuple(values) = take(row) else { return Ok(()) };
             *expr = row_in(&values, subquery, *negated, condition)?;
         }
-        _ => {}
+        _ => super::rows::expand_comparison(expr)?,
     }
     Ok(())
 }

@@ -1,12 +1,12 @@
 //! Queries, FROM clauses and output columns.
 
 use super::set_all::{derived, parsed};
-use super::{Cte, MAX_SET_DEPTH, MAX_SUBQUERY_DEPTH, Rewriter};
+use super::{Cte, MAX_SET_DEPTH, MAX_SUBQUERY_DEPTH, Rewriter, gapfill};
 use crate::checkpoint::{checkpoint, copy, too_large};
 use crate::error::{Result, SqlError};
 use crate::plan::Profile;
 use crate::syntax::names::output_name;
-use crate::syntax::scope::{Aliases, Column, Relation, Scope, quoted};
+use crate::syntax::scope::{Aliases, Column, Logical, Relation, Scope, quoted};
 use datafusion::sql::sqlparser::ast::{
     Expr, GroupByExpr, Ident, LimitClause, NamedWindowDefinition, NamedWindowExpr, ObjectName, ObjectNamePart, OrderBy,
     OrderByKind, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, SetOperator, SetQuantifier,
@@ -21,6 +21,7 @@ pub struct OutputName {
     pub visible: String,
     /// As the planner knows it; unique.
     pub internal: String,
+    pub logical: Option<Logical>,
 }
 
 impl Rewriter<'_> {
@@ -72,9 +73,12 @@ impl Rewriter<'_> {
         }
         super::ties::as_rank(query)?;
         super::ties::distinct_on(query)?;
+        query.order_by = query.order_by.take().or_else(|| gapfill::implied_order(query));
         let order_by = query.order_by.as_mut();
         let outputs = match query.body.as_mut() {
-            SetExpr::Select(select) => self.select(select, order_by, outermost)?,
+            SetExpr::Select(select) if gapfill::position(select).is_none() => {
+                self.select(select, order_by, outermost)?
+            }
             body => {
                 let outputs = self.set_expr(body, 0)?;
                 if let Some(order_by) = order_by {
@@ -108,13 +112,21 @@ impl Rewriter<'_> {
             return Err(SqlError::parsing(format!("syntax error: more than {MAX_SET_DEPTH} set operations in a row")));
         }
         match body {
+            SetExpr::Select(select) if gapfill::position(select).is_some() => {
+                let (filled, outputs) = self.gapfill(select.clone())?;
+                *body = filled;
+                Ok(outputs)
+            }
             SetExpr::Select(select) => self.select(select, None, false),
             SetExpr::Query(query) => self.query(query),
             SetExpr::SetOperation { op, set_quantifier, left, right } => {
-                let outputs = self.set_expr(left, depth + 1)?;
+                let mut outputs = self.set_expr(left, depth + 1)?;
                 let left_height = std::mem::take(&mut self.height);
                 let others = self.set_expr(right, 0)?;
                 self.stack_relation(left_height)?;
+                for (output, other) in outputs.iter_mut().zip(&others) {
+                    output.logical.take_if(|own| other.logical.is_none_or(|other| other.ty != own.ty));
+                }
                 if outputs.len() != others.len() {
                     return Err(SqlError::validation(format!(
                         "a set operation joins {} columns with {}",
@@ -149,7 +161,11 @@ impl Rewriter<'_> {
                     }
                 }
                 Ok((1..=width)
-                    .map(|n| OutputName { visible: format!("column{n}"), internal: format!("column{n}") })
+                    .map(|n| OutputName {
+                        visible: format!("column{n}"),
+                        internal: format!("column{n}"),
+                        logical: None,
+                    })
                     .collect())
             }
             other => Err(SqlError::validation(format!("only queries can be run, not: {other}"))),
@@ -157,7 +173,7 @@ impl Rewriter<'_> {
     }
 
     /// `outermost`: nothing but the client sees the names of its columns.
-    fn select(
+    pub(super) fn select(
         &mut self,
         select: &mut Select,
         order_by: Option<&mut OrderBy>,
@@ -168,6 +184,8 @@ impl Rewriter<'_> {
         for from in &mut select.from {
             self.table_with_joins(from, &mut scope)?;
         }
+        select.from = super::unnest::attach(std::mem::take(&mut select.from))?;
+        scope.lookups = Some(Vec::new());
         self.scopes.push(scope);
         // Written out where they are used: the planner forgets the PARTITION BY of `(w ORDER BY x)`.
         for NamedWindowDefinition(name, window) in std::mem::take(&mut select.named_window) {
@@ -186,6 +204,7 @@ impl Rewriter<'_> {
         }
         let read = if outermost { order_by.as_deref().map(read_by).unwrap_or_default() } else { Vec::new() };
         let outputs = self.projection(&mut select.projection, &read)?;
+        self.implicit_group(select);
         Self::reserve_aliases(select);
         match &mut select.group_by {
             GroupByExpr::All(_) => {}
@@ -193,6 +212,7 @@ impl Rewriter<'_> {
                 super::sets::with_modifiers(exprs, std::mem::take(modifiers))?;
                 for expr in exprs {
                     self.text_as_alias(expr);
+                    super::sets::expand_nested(expr)?;
                     match self.aliased(expr, &select.projection) {
                         // Pinot's first engine groups by an alias even where a column has its name.
                         Some(aliased) if self.profile == Profile::Sse => *expr = copy(aliased),
@@ -241,7 +261,8 @@ impl Rewriter<'_> {
                 by_output(order_by, &select.projection);
             }
         }
-        self.scopes.pop();
+        let lookups = self.scopes.pop().and_then(|scope| scope.lookups);
+        self.join_lookups(&mut select.from, lookups.unwrap_or_default())?;
         Ok(outputs)
     }
 
@@ -268,6 +289,7 @@ impl Rewriter<'_> {
         let mut outputs: Vec<OutputName> = Vec::new();
         let mut rewritten = Vec::with_capacity(items.len());
         let written = items.len();
+        let numbered = self.dialect == cluster_types::Dialect::Pinot && self.profile == Profile::Mse;
         for item in std::mem::take(items) {
             if written.max(outputs.len()) > super::MAX_COLUMNS {
                 return Err(too_large(format_args!("{} columns", super::MAX_COLUMNS)));
@@ -301,7 +323,8 @@ impl Rewriter<'_> {
                 }
                 SelectItem::UnnamedExpr(mut expr) => {
                     let is_column = matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_));
-                    let mut visible = output_name(&expr);
+                    let mut visible =
+                        if numbered && !is_column { format!("EXPR${}", outputs.len()) } else { output_name(&expr) };
                     self.expr(&mut expr, Aliases::None)?;
                     // A plain column is called what the schema calls it.
                     match &expr {
@@ -327,6 +350,11 @@ impl Rewriter<'_> {
                 SelectItem::ExprWithAliases { expr, .. } => {
                     return Err(SqlError::validation(format!("{expr} has several aliases; write one")));
                 }
+            }
+        }
+        for (output, item) in outputs.iter_mut().zip(&rewritten) {
+            if let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = item {
+                output.logical = self.logical_type(expr);
             }
         }
         *items = rewritten;
@@ -373,7 +401,7 @@ impl Rewriter<'_> {
         Some(each.map(|key| copy(super::ties::selected(key, &select.projection).unwrap_or(key))).collect())
     }
 
-    fn has_aggregate(&self, node: &impl Visit) -> bool {
+    pub(super) fn has_aggregate(&self, node: &impl Visit) -> bool {
         let found = visit_expressions(node, |expr| match self.is_aggregate(expr) {
             true => ControlFlow::Break(()),
             false => ControlFlow::Continue(()),
@@ -520,5 +548,5 @@ fn push(expr: Expr, visible: String, is_column: bool, items: &mut Vec<SelectItem
     } else {
         SelectItem::ExprWithAlias { expr, alias: Ident::with_quote('"', internal.clone()) }
     });
-    outputs.push(OutputName { visible, internal });
+    outputs.push(OutputName { visible, internal, logical: None });
 }

@@ -1,0 +1,82 @@
+//! `UNNEST(array, ...) [WITH ORDINALITY] AS u(column, ...)` in FROM.
+
+use super::calls::plain_arguments;
+use super::from::rename;
+use super::{Rewriter, joins};
+use crate::error::{Result, SqlError};
+use crate::syntax::names::output_name;
+use crate::syntax::scope::{Aliases, Column, Relation, Scope};
+use datafusion::sql::sqlparser::ast::{Ident, TableAliasColumnDef, TableFactor, TableFunctionArgs, TableWithJoins};
+
+impl Rewriter<'_> {
+    /// Resolves an UNNEST, which the parser reads as a table function. `None` for any other relation.
+    pub(super) fn unnest(&mut self, factor: &mut TableFactor, scope: &Scope) -> Result<Option<Relation>> {
+        let (TableFactor::Table {
+            name,
+            alias,
+            args: Some(TableFunctionArgs { args, .. }),
+            with_ordinality,
+            sample: None,
+            ..
+        }
+        | TableFactor::Function { name, alias, args, with_ordinality, .. }) = factor
+        else {
+            return Ok(None);
+        };
+        if !name.to_string().eq_ignore_ascii_case("unnest") {
+            return Ok(None);
+        }
+        let (mut arrays, with_ordinality) = (plain_arguments(name, args)?, *with_ordinality);
+        let mut columns = match (&*alias, arrays.as_slice()) {
+            (_, []) => return Err(SqlError::validation("UNNEST takes at least one array")),
+            (Some(alias), [_]) => vec![Column::new(&alias.name.value)],
+            _ => arrays.iter().map(output_name).map(Column::new).collect(),
+        };
+        columns.extend(with_ordinality.then(|| Column::new("ordinality")));
+        self.stack_relation(0)?;
+        self.scopes.push(scope.clone());
+        arrays.iter_mut().try_for_each(|array| self.expr(array, Aliases::None))?;
+        self.scopes.pop();
+
+        let mut alias = alias.take().unwrap_or_else(|| joins::alias(&format!("unnest{}", scope.relations.len() + 1)));
+        let columns = rename(&mut alias, columns)?;
+        self.columns.extend(columns.iter().map(|column| column.name.clone()));
+        let also = self.name_alias(&mut alias);
+        let define = |column: &Column| TableAliasColumnDef { name: Ident::new(&column.name), data_type: None };
+        alias.columns = columns.iter().map(define).collect();
+        let relation = Relation { name: alias.name.value.clone(), also, columns };
+        *factor = TableFactor::UNNEST {
+            alias: Some(alias),
+            array_exprs: arrays,
+            with_offset: false,
+            with_offset_alias: None,
+            with_ordinality,
+        };
+        Ok(Some(relation))
+    }
+}
+
+/// Makes each UNNEST the last join of a nested join that holds everything to its left.
+pub(super) fn attach(list: Vec<TableWithJoins>) -> Result<Vec<TableWithJoins>> {
+    let is_unnest = |factor: &TableFactor| matches!(factor, TableFactor::UNNEST { .. });
+    let mut done = Vec::with_capacity(list.len());
+    for mut from in list {
+        let mut pending = std::mem::take(&mut from.joins);
+        if is_unnest(&from.relation) {
+            pending.insert(0, joins::cross_join(from.relation));
+            from = joins::chain(std::mem::take(&mut done))?;
+        }
+        for join in pending {
+            if is_unnest(&join.relation) {
+                done.push(from);
+                let mut left = joins::chain(std::mem::take(&mut done))?;
+                left.joins.push(join);
+                from = TableWithJoins { relation: joins::nested(left), joins: Vec::new() };
+            } else {
+                from.joins.push(join);
+            }
+        }
+        done.push(from);
+    }
+    Ok(done)
+}
