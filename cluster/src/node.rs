@@ -208,6 +208,8 @@ impl Node {
             metrics.clone(),
             runtimes.above().clone(),
         );
+        let broker = broker.with_dialect(extra.dialect);
+        control.controller.set_node_dialect(extra.dialect);
         let catalog = Arc::downgrade(&member.catalog);
         let broker =
             Arc::new(broker.with_health_check(move || Some(format!("catalog: {}", catalog.upgrade()?.problem()?))));

@@ -111,5 +111,6 @@ pub struct ExtraOptions {
     /// Names that HTTP clients may use besides `localhost`, loopback addresses and the listen address.
     pub allowed_hosts: Vec<HostName>,
     pub(crate) quic_port: Option<u16>,
+    pub(crate) dialect: cluster_types::Dialect,
     pub(crate) cluster: crate::roles::ClusterOptions,
 }

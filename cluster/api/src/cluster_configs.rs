@@ -4,6 +4,7 @@ use super::extract::Path;
 use super::{ApiError, AppState, receive};
 use axum::Json;
 use axum::extract::{Request, State};
+use cluster_types::Dialect;
 use serde_json::{Map, Value, json};
 
 /// Cluster configs
@@ -29,6 +30,9 @@ pub async fn set(State(app): State<AppState>, request: Request) -> Result<Json<V
                 )));
             }
         };
+        if key == Dialect::CLUSTER_CONFIG {
+            text.parse::<Dialect>().map_err(|error| ApiError::bad_request(error.to_string()))?;
+        }
         cluster_controller::settings::Settings::check(&key, &text)?;
         cluster_server::replica::Settings::check(&key, &text).map_err(ApiError::bad_request)?;
         texts.push((key, text));

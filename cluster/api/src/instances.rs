@@ -110,5 +110,6 @@ pub async fn databases(State(app): State<AppState>) -> Json<BTreeSet<String>> {
 /// The cluster's name
 #[utoipa::path(get, path = "/cluster/info", tag = "Cluster", responses((status = 200, description = "`{\"clusterName\"}`")))]
 pub async fn cluster_info(State(app): State<AppState>) -> Json<Value> {
-    Json(json!({"clusterName": "gamay", "clusterId": app.controller.state().cluster().to_string()}))
+    let (id, dialect) = (app.controller.state().cluster().to_string(), app.controller.dialect().name());
+    Json(json!({"clusterName": "gamay", "clusterId": id, "dialect": dialect}))
 }

@@ -9,7 +9,7 @@ use cluster_controller::Error;
 use cluster_controller::ingest::allows_local_files;
 use cluster_controller::unused_settings::{TableReaders, UnusedSetting, find, of_schema};
 use cluster_sql::TableInfo;
-use cluster_types::{Schema, TableConfig};
+use cluster_types::{Dialect, Schema, TableConfig};
 use serde_json::{Value, json};
 
 fn table_readers() -> TableReaders {
@@ -25,13 +25,15 @@ fn read_cluster_configs(configs: &[(&str, &str)]) -> String {
     let sources = (allows_local_files(configs()), cluster_controller::push_source::allowed_prefixes(configs()));
     let controller =
         (cluster_controller::settings::Settings::of(configs()), cluster_minion::config::Settings::of(configs()));
-    format!("{:?}", (controller, sources, cluster_server::replica::Settings::of(configs())))
+    let dialect = Dialect::of_cluster(configs());
+    format!("{:?}", (controller, dialect, sources, cluster_server::replica::Settings::of(configs())))
 }
 
 /// The unused keys of a table config and of its schema.
 pub fn of_documents(config: &TableConfig, schema: &Schema) -> Vec<UnusedSetting> {
     let mut of_schema = of_schema(schema);
-    of_schema.retain(|setting| setting.key != "primaryKeyColumns" || !config.has_primary_key_index());
+    let uses_key = config.has_primary_key_index() || config.is_dim_table == Some(true);
+    of_schema.retain(|setting| setting.key != "primaryKeyColumns" || !uses_key);
     [table_readers().unused(config, schema), of_schema].concat()
 }
 

@@ -81,6 +81,7 @@ const PLANNING_MAX: usize = 64;
 pub struct Broker {
     options: BrokerOptions,
     planner: Arc<Planner>,
+    dialect: cluster_types::Dialect,
     /// Threads that plan at once.
     planning: Arc<Semaphore>,
     /// Many clients that begin at once send statements that one plan will do for.
@@ -124,6 +125,7 @@ impl Broker {
         Broker {
             options,
             planner,
+            dialect: Default::default(),
             planning,
             turns,
             registry,
@@ -146,6 +148,11 @@ impl Broker {
 
     pub fn node_problem(&self) -> Option<String> {
         self.health_check.as_ref().and_then(|check| check())
+    }
+
+    /// The dialect of queries when neither they nor the cluster config name one.
+    pub fn with_dialect(self, dialect: cluster_types::Dialect) -> Broker {
+        Broker { dialect, ..self }
     }
 
     pub fn running(&self) -> &Arc<RunningQueries> {

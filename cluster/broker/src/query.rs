@@ -18,7 +18,7 @@ use cluster_sql::{
     Begun, ExecuteContext, Explain, Planned, PlannerOptions, Profile, QueryResult, ResultColumn, SqlError, SqlRequest,
     TableCatalog, Unplanned, execute,
 };
-use cluster_types::{BrokerResponse, ErrorCode, QueryException};
+use cluster_types::{BrokerResponse, Dialect, ErrorCode, QueryException};
 use shard::CancelToken;
 use shard::memory::MemoryPool;
 use std::collections::BTreeMap;
@@ -225,6 +225,10 @@ impl Broker {
         database::check_option(header, &options)?;
         if let Some(database) = header {
             options.set("database", database);
+        }
+        let dialect = Dialect::of_cluster(view.state().configs()).unwrap_or(self.dialect);
+        if dialect != Dialect::default() && options.get(Dialect::OPTION).is_none() {
+            options.set(Dialect::OPTION, dialect.name());
         }
         let request = SqlRequest { sql: query.sql.clone(), options, profile: door };
         // Checked again because the statement can set the option too. Cached plans name their tables in full.

@@ -32,11 +32,11 @@ impl cluster_ingest::TransformPlanner for SqlTransformPlanner {
     fn plan_stored(&self, schema: &Schema, config: &TableConfig) -> Result<Transforms, String> {
         let mut functions = config.transform_functions(schema);
         // The others read source fields, which segments do not keep.
-        functions.retain(|function| plan_over(schema, &[], &[*function], None).is_ok());
+        functions.retain(|function| plan_over(schema, config, &[], &[*function], None).is_ok());
         if functions.is_empty() {
             return Ok(Transforms::default());
         }
-        plan_over(schema, &[], &functions, None).map_err(|error| format!("{error:#}"))
+        plan_over(schema, config, &[], &functions, None).map_err(|error| format!("{error:#}"))
     }
 
     fn plan_typed(
@@ -63,13 +63,14 @@ fn plan_typed(schema: &Schema, config: &TableConfig, types: &dyn Fn(&str) -> Vec
     names.retain(|name| !schema.columns().iter().any(|column| reads(name, &column.name)));
     let choices: Vec<_> = names.iter().map(|name| types(name)).filter(|types| !types.is_empty()).collect();
     let mut fields: Vec<FieldSpec> = choices.iter().map(|types| types[0].clone()).collect();
-    if let Ok(planned) = plan_over(schema, &fields, &functions, filter) {
+    if let Ok(planned) = plan_over(schema, config, &fields, &functions, filter) {
         return Ok(planned);
     }
     for (index, text) in texts().enumerate() {
         let so_far = &functions[..functions.len().min(index + 1)];
-        let plan =
-            |fields: &[FieldSpec]| plan_over(schema, fields, so_far, filter.filter(|_| index == functions.len()));
+        let plan = |fields: &[FieldSpec]| {
+            plan_over(schema, config, fields, so_far, filter.filter(|_| index == functions.len()))
+        };
         let Err(error) = plan(&fields) else { continue };
         let names = identifiers([text].into_iter());
         let own: Vec<usize> = (0..fields.len()).filter(|i| names.contains(&fields[*i].name)).collect();
@@ -88,7 +89,7 @@ fn plan_typed(schema: &Schema, config: &TableConfig, types: &dyn Fn(&str) -> Vec
             return Err(error);
         }
     }
-    plan_over(schema, &fields, &functions, filter)
+    plan_over(schema, config, &fields, &functions, filter)
 }
 
 /// Plans what `config` says. The files are looked at where a function reads fields that the schema does not have.
@@ -105,7 +106,7 @@ pub fn plan(
     if functions.is_empty() && filter.is_none() {
         return Ok(Transforms::default());
     }
-    if let Ok(planned) = plan_over(schema, &[], &functions, filter) {
+    if let Ok(planned) = plan_over(schema, config, &[], &functions, filter) {
         return Ok(planned);
     }
     let names = identifiers(functions.iter().map(|(_, text)| *text).chain(filter));
@@ -118,7 +119,7 @@ pub fn plan(
         let found = infer_schema(ROW, sources, &infer, on_progress, cancel)?.schema;
         for absent_type in ["STRING", "LONG"] {
             let (fields, absent) = fields(schema, &found, &names, absent_type)?;
-            match plan_over(schema, &fields, &functions, filter) {
+            match plan_over(schema, config, &fields, &functions, filter) {
                 Ok(mut planned) => {
                     planned.absent = absent;
                     let used = planned.fields.iter().map(|field| field.name.clone()).collect::<Vec<_>>();
@@ -224,6 +225,7 @@ const KEYWORDS: &[&str] = &[
 
 fn plan_over(
     schema: &Schema,
+    config: &TableConfig,
     fields: &[FieldSpec],
     functions: &[(&str, &str)],
     filter: Option<&str>,
@@ -240,8 +242,9 @@ fn plan_over(
         Arc::new(crate::functions()),
         PlannerOptions { cache_entries: 1, ..PlannerOptions::default() },
     );
-    let one =
-        |what: &str, text: &str| plan_one(&planner, &row, text).with_context(|| format!("ingestionConfig: {what}"));
+    let one = |what: &str, text: &str| {
+        plan_one(&planner, &row, config, text).with_context(|| format!("ingestionConfig: {what}"))
+    };
     let mut planned = HashMap::new();
     for (name, text) in functions {
         planned.insert(*name, one(&format!("the transformFunction of `{name}`"), text)?);
@@ -280,11 +283,12 @@ fn order(
     Ok(())
 }
 
-fn plan_one(planner: &Planner, row: &Row, text: &str) -> Result<RowFunction> {
+fn plan_one(planner: &Planner, row: &Row, config: &TableConfig, text: &str) -> Result<RowFunction> {
     // The line end closes a comment that the text may end with.
     let sql = format!("SELECT {text}\nFROM {ROW}");
     let mut options = QueryOptions::default();
     options.set("enableNullHandling", "true");
+    options.set(cluster_types::Dialect::OPTION, config.dialect().unwrap_or_default().name());
     let planned = planner.plan(&SqlRequest { sql: sql.into(), options, profile: Profile::Sse }, row);
     // Its place would be that in the statement around the text.
     let planned = planned.map_err(|e| anyhow!("`{text}`: {}", e.message))?;

@@ -9,6 +9,7 @@
 pub mod assign;
 pub mod certificates;
 pub mod coordinator;
+mod dialect;
 pub mod distribution;
 pub mod error;
 pub mod export;
@@ -66,6 +67,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 pub struct Controller {
     catalog: Arc<dyn CatalogClient>,
     deep_store: DeepStore,
+    node_dialect: std::sync::OnceLock<cluster_types::Dialect>,
     server: Servers,
     transforms: Arc<dyn TransformPlanner>,
     work: PathBuf,
@@ -88,6 +90,7 @@ impl Controller {
         Controller {
             catalog,
             deep_store,
+            node_dialect: Default::default(),
             server,
             transforms,
             work,

@@ -19,6 +19,9 @@ impl Controller {
     /// `force`: by any. Queries cast the stored values to a changed type, and fail on those that do not fit.
     pub fn put_schema(&self, schema: &Schema, may_replace: bool, force: bool) -> Result<()> {
         let existing = self.state().schema(schema.name()).cloned();
+        if self.state().tables().any(|table| table.schema == schema.name()) {
+            self.check_logical_types(schema)?;
+        }
         if let Some(existing) = &existing {
             if !may_replace {
                 return Err(Error::Exists {

@@ -68,6 +68,7 @@ impl Controller {
     /// Checks a table config against `schema`, or against the schema in the catalog that it names.
     pub fn check_table(&self, config: TableConfig, schema: Option<&Schema>) -> Result<CheckedTable> {
         let name = config.name()?;
+        let config = self.with_dialect(config)?;
         let schema_name = match schema {
             Some(schema) => schema.name().to_owned(),
             None => config.schema_name()?,
@@ -80,6 +81,7 @@ impl Controller {
                 &stored
             }
         };
+        self.check_logical_types(schema)?;
         config.validate(schema)?;
         cluster_ingest::check_star_trees(&config.star_trees(schema)?, schema)
             .map_err(|e| Error::Invalid(e.to_string()))?;

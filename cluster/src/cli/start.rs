@@ -73,6 +73,9 @@ pub struct NodeArgs {
     /// Default query timeout in milliseconds
     #[arg(long, default_value_t = 10_000, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..))]
     query_timeout_ms: u64,
+    /// Default dialect of queries and new tables: gamay or pinot; the cluster config gamay.dialect overrides it
+    #[arg(long, default_value = "gamay", value_name = "NAME")]
+    dialect: cluster_types::Dialect,
     /// Maximum number of concurrent queries; further queries wait
     #[arg(long, default_value_t = 64, value_name = "N")]
     queries_max: usize,
@@ -96,7 +99,12 @@ impl NodeArgs {
     }
 
     fn start_member(self, data_dir: PathBuf, cluster: ClusterOptions) -> Result<Node> {
-        let extra = ExtraOptions { allowed_hosts: self.allowed_host.clone(), quic_port: self.quic_port, cluster };
+        let extra = ExtraOptions {
+            allowed_hosts: self.allowed_host.clone(),
+            quic_port: self.quic_port,
+            dialect: self.dialect,
+            cluster,
+        };
         Node::start_with(self.options(data_dir), extra).context("the node does not start")
     }
 

@@ -23,8 +23,7 @@ fn node(spill_mib: &str) -> Node {
     node
 }
 
-const QUERY: &str =
-    "SELECT name, sum(amount), distinctcount(amount), avg(amount) FROM t GROUP BY name ORDER BY name DESC LIMIT 2 \
+const QUERY: &str = "SELECT name, sum(amount), distinctcount(amount), avg(amount) FROM t GROUP BY name ORDER BY name DESC LIMIT 2 \
      OPTION(timeoutMs=50000)";
 
 #[test]

@@ -50,6 +50,8 @@ import search_functions
 import security
 import security_protocols
 import segment_replacement
+import sql_dialect
+import sql_features
 import storage
 import stream_embedded
 import stream_formats
@@ -69,7 +71,7 @@ args.gamay, args.sample_data = os.path.abspath(args.gamay), os.path.abspath(args
 args.debian = args.debian and os.path.abspath(args.debian)
 
 passed, failed, skipped = 0, 0, 0
-for module in (quickstart, documents, prompt, clients, superset, console, console_cluster, console_operations, doors, random_sql, random_requests, storage,
+for module in (quickstart, documents, prompt, clients, superset, console, console_cluster, console_operations, doors, random_sql, sql_dialect, sql_features, random_requests, storage,
                indexes, search_functions,
                drivers, file_formats, file_loads, remote_files, consuming_segments, upserts,
                realtime_operations, realtime_cluster, upgrades, disaster_recovery, pinot_endpoints,

@@ -34,6 +34,7 @@ impl Default for TableReaders {
             .with(TableConfig::side_indexes)
             .with(TableConfig::upsert)
             .with(TableConfig::dedup)
+            .with(|config, _| (config.dialect(), config.is_dim_table))
             .with(|config, _| {
                 // An invalid value has no effect, so its error must not pass for one.
                 let policy = cluster_placement::Policy::of(config);
@@ -159,6 +160,7 @@ pub fn of_schema(schema: &Schema) -> Vec<UnusedSetting> {
                     s.name(),
                     s.columns(),
                     s.unsupported(),
+                    s.columns().iter().map(|column| s.logical_type(&column.name)).collect::<Vec<_>>(),
                     s.column_based_null_handling(),
                     cluster_ingest::input_time_formats(&s)
                 )
@@ -167,7 +169,7 @@ pub fn of_schema(schema: &Schema) -> Vec<UnusedSetting> {
         }
     });
     for setting in unused.iter_mut().filter(|setting| setting.key == "primaryKeyColumns") {
-        setting.message.push_str(" except in a REALTIME table with upsertConfig or dedupConfig");
+        setting.message.push_str(" except in a dimension table or a REALTIME table with upsertConfig or dedupConfig");
     }
     unused
 }

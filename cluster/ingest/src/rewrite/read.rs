@@ -75,7 +75,7 @@ impl StoredSegment {
             expr: BoundExpr::bind_named(&expr, &registry, &function.params, &function.inputs)
                 .map_err(Error::rewrite(&self.footer().info().name, name))?,
             inputs: inputs.collect::<Result<_>>()?,
-            target: Target::new(field, b';', false),
+            target: Target::new(field, b';', false).in_table(schema, config),
             continue_on_error: config.continue_on_error(),
         });
         Ok(scan)
@@ -138,6 +138,7 @@ impl Derivation<'_> {
         let mut column = transform::arrow::column(&self.evaluate(&inputs, 0, nulls.len())?, &self.target);
         let mut misfits = Misfits::new();
         length::apply(&mut column, &self.target, &mut misfits);
+        crate::convert::logical::apply(&mut column, &self.target, &mut misfits);
         let column = take_misfits(column, &self.target, self.continue_on_error, &mut misfits);
         if let Some(misfit) = misfits.pop() {
             return Err(misfit.reason.into());

@@ -5,7 +5,7 @@ use crate::cli::client::{Client, encode};
 use anyhow::{Context, Result, bail};
 use cluster_ingest::table_settings::INFERRED_SCHEMA;
 use cluster_ingest::{Cancel, InferOptions, Inference, OnProgress, Source, infer_schema_with};
-use cluster_types::{DateTimeFormat, Role, Schema, TableConfig, TableName, TableType};
+use cluster_types::{DateTimeFormat, Dialect, Role, Schema, TableConfig, TableName, TableType};
 use serde_json::{Map, Value, json};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -64,6 +64,7 @@ impl TablePlan {
             if mark && let Value::Object(custom) = config.metadata.entry("customConfigs").or_insert(json!({})) {
                 custom.entry(INFERRED_SCHEMA).or_insert(json!("true"));
             }
+            inherit_dialect(controller, &mut config, &Value::Null)?;
             check_name(&config, &raw_name)?;
             config.validate(&schema)?;
             return Ok(TablePlan {
@@ -85,7 +86,10 @@ impl TablePlan {
                  if its stream type is http. Files need an OFFLINE half (--table-config), which upsert tables cannot have"
             );
         }
-        let config = given_config.map_or_else(|| TableConfig::from_json(&documents["offline"].to_string()), Ok)?;
+        let mut config = given_config.map_or_else(|| TableConfig::from_json(&documents["offline"].to_string()), Ok)?;
+        if changed {
+            inherit_dialect(controller, &mut config, &documents["offline"])?;
+        }
         if let Some(replicas) = args.replication
             && replicas != config.replication()?
         {
@@ -208,6 +212,18 @@ fn default_config(name: &TableName, schema: &Schema, args: &IngestArgs) -> Table
     config.segments_config.replication = Some(args.replication.unwrap_or(1).to_string());
     config.segments_config.time_column_name = args.time_column.clone().filter(|column| schema.column(column).is_some());
     config
+}
+
+/// Segments are built here, so the config needs the dialect that the controller is going to store with it.
+fn inherit_dialect(controller: &Client, config: &mut TableConfig, stored: &Value) -> Result<()> {
+    if let Some(dialect) =
+        stored["metadata"]["customConfigs"][Dialect::OPTION].as_str().and_then(|name| name.parse().ok())
+    {
+        config.inherit_dialect(dialect);
+    } else if controller.get("/cluster/info")?.success()?["dialect"] == Dialect::Pinot.name() {
+        config.inherit_dialect(Dialect::Pinot);
+    }
+    Ok(())
 }
 
 fn check_name(config: &TableConfig, raw_name: &str) -> Result<()> {
