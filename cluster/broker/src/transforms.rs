@@ -7,7 +7,7 @@ use cluster_sql::{
 };
 use cluster_types::{FieldJson, FieldSpec, Schema, SchemaJson, TableConfig};
 use shard_plan::leaf::Output;
-use shard_plan::{Scalar, Type};
+use shard_plan::{Expr, Scalar, Type};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -45,8 +45,38 @@ impl cluster_ingest::TransformPlanner for SqlTransformPlanner {
         config: &TableConfig,
         types: &dyn Fn(&str) -> Vec<FieldSpec>,
     ) -> Result<Transforms, String> {
-        plan_typed(schema, config, types).map_err(|error| format!("{error:#}"))
+        let planned = plan_typed(schema, config, types).map_err(|error| format!("{error:#}"))?;
+        // String functions accept numbers, but reading `1.50` as a number first would lose its last digit.
+        let mut fields = planned.fields.clone();
+        for field in fields.iter_mut().filter(|field| is_only_cast_to_string(&planned, &field.name)) {
+            if let Some(string) = types(&field.name).into_iter().find(is_string) {
+                *field = string;
+            }
+        }
+        if fields.iter().map(is_string).eq(planned.fields.iter().map(is_string)) {
+            return Ok(planned);
+        }
+        plan_over(schema, &fields, &config.transform_functions(schema), config.filter_function())
+            .map_err(|error| format!("{error:#}"))
     }
+}
+
+fn is_string(field: &FieldSpec) -> bool {
+    ColumnInfo::from(field).ty == Type::STRING
+}
+
+fn is_only_cast_to_string(planned: &Transforms, field: &str) -> bool {
+    fn holds(expr: &Expr, inputs: &[String], field: &str) -> bool {
+        match expr {
+            Expr::Cast { expr, to: Type::STRING, .. } if matches!(**expr, Expr::Column { ty, .. } if ty.is_numeric()) => {
+                true
+            }
+            Expr::Column { index, .. } => inputs[*index as usize] != field,
+            other => other.children().into_iter().all(|child| holds(child, inputs, field)),
+        }
+    }
+    let mut functions = planned.columns.iter().map(|(_, function)| function).chain(&planned.filter);
+    functions.all(|function| holds(&function.expr, &function.inputs, field))
 }
 
 /// The most combinations of field types that are tried for one expression.
@@ -292,7 +322,7 @@ fn plan_one(planner: &Planner, row: &Row, config: &TableConfig, text: &str) -> R
     let planned = planner.plan(&SqlRequest { sql: sql.into(), options, profile: Profile::Sse }, row);
     // Its place would be that in the statement around the text.
     let planned = planned.map_err(|e| anyhow!("`{text}`: {}", e.message))?;
-    let not_one = || format!("`{text}` is not one expression over the fields of a row");
+    let not_one = || format!("`{text}` is not one expression over the fields of a row, or it is random");
     let Body::Leaf { leaf, .. } = &planned.plan.body else { bail!(not_one()) };
     let Output::Rows { exprs, order, .. } = &leaf.output else { bail!(not_one()) };
     let whole = order.is_empty() && planned.plan.first.is_empty();

@@ -33,10 +33,15 @@ STRINGS = [
     "'$" + "..*" * 12 + "'",
     "'\\w{150}' || label",
     "'" + "(a?)" * 3000 + "'",
+    "'(a|a,|x)*\\1(?=.*y)'",
+    "'$..[?(@..* anyof $..*)]..*'",
+    "'http://h' || repeat('/a', 100000) || '?' || repeat('a&', 1000000)",
+    "repeat(chr(65018), 3000000)",
     "'" + "$0" * 5000 + "'",
     "'" + "y" * 200_000 + "'",
 ]
 ARRAYS = ["split(repeat('a,', 200000), ',')", "split(repeat(label, 3000), '-')", "ARRAY[" + "id, " * 1000 + "id]"]
+ARRAYS += ["generatelongarray(id, id + 900000, 1)"]
 LITERAL = re.compile(r"ARRAY\[[^\]]*\]|'(?:[^']|'')*'|(?<![\w.])-?\d+(?:\.\d+)?|\b[a-z_]+\b(?=[,)])")
 # Functions that only the planner writes have no example.
 INTERNAL = {
@@ -68,6 +73,8 @@ EXPRESSIONS += [
     f"TRY_CAST({x} AS {to})" for x in ("1", "'a'") for to in "STRING BYTES JSON BIG_DECIMAL TIMESTAMP".split()
 ]
 EXPRESSIONS += [
+    "todatetimemv(ARRAY[1], 'yyyy')",
+    "datetimeconvertwindowhop(1, 'TIMESTAMP', 'TIMESTAMP', 'MILLISECONDS', '900:SECONDS')",
     "'a' BETWEEN 'b' AND 'c'",
     "'a' IN ('b', 'c')",
     "'a' = ANY(ARRAY['b'])",
@@ -100,6 +107,8 @@ def extreme(example, rng):
         text, chosen = match[0], match.start() == forced or rng.random() < 0.4
         if text[0].islower() and text not in ("true", "false"):
             return rng.choice(rng.choice([NUMBERS, STRINGS]) if chosen else ["id", "label"])
+        if not chosen and text[0] == "A":
+            return re.sub(r"\b[xt]\b", "id", text)
         if not chosen or text[0].islower():
             return text
         return rng.choice({"A": ARRAYS, "'": STRINGS}.get(text[0], NUMBERS))

@@ -70,7 +70,7 @@ pub struct StarTreeAggregate {
     pub function: String,
     /// `None`: rows.
     pub column: Option<String>,
-    /// Size of a HyperLogLog.
+    /// Size of a sketch: `log2m`, `p`, `lgK` or `nominalEntries`, whichever the function has.
     pub log2m: Option<i64>,
 }
 
@@ -142,7 +142,16 @@ fn listed(key: String, tree: &StarTreeIndexConfig, schema: &Schema, problems: &m
     }
     for (n, aggregation) in tree.aggregation_configs.iter().enumerate() {
         let place = format!("{key}.aggregationConfigs[{n}]");
-        let log2m = match aggregation.function_parameters.get("log2m") {
+        let function = aggregation.aggregation_function.replace('_', "").to_ascii_lowercase();
+        let sizes = [
+            ("theta", "nominalEntries"),
+            ("tuple", "nominalEntries"),
+            ("cpc", "lgK"),
+            ("ull", "p"),
+            ("rawhllplus", "p"),
+        ];
+        let size = sizes.iter().find(|(sketch, _)| function.contains(sketch)).map_or("log2m", |(_, key)| key);
+        let log2m = match aggregation.function_parameters.get(size) {
             Some(Value::String(text)) => text.trim().parse().ok(),
             other => other.and_then(Value::as_i64),
         };

@@ -104,6 +104,10 @@ pub trait Aggregate: Send + Sync + Debug {
     fn arguments(&self) -> std::ops::RangeInclusive<usize> {
         1..=1
     }
+    /// Whether argument `at` of a call becomes one of `params`. `literals` has the value of each literal argument.
+    fn is_parameter(&self, at: usize, _literals: &[Option<Scalar>]) -> bool {
+        at >= *self.arguments().end()
+    }
     fn state_kind(&self, _params: &[Scalar]) -> Result<StateKind> {
         Ok(StateKind { family: self.name(), parameters: Vec::new() })
     }
@@ -228,6 +232,11 @@ impl Registry {
             let before = self.scalars.insert((*name).to_owned(), function.clone());
             assert!(before.is_none(), "two scalar functions are named {name}");
         }
+    }
+
+    /// Gives a function a name, which another may have had.
+    pub(crate) fn set_scalar(&mut self, name: String, function: Arc<dyn ScalarFn>) {
+        self.scalars.insert(name, function);
     }
 
     pub fn add_aggregate(&mut self, function: Arc<dyn Aggregate>) {

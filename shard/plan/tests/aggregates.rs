@@ -371,7 +371,10 @@ fn every_run(sse: bool) -> Vec<(Run, Vec<Type>)> {
                 let args = [Type::single(data), Type::LONG][..*count].to_vec();
                 if let Ok(run) = Run::new(name, &args, params(name), sse) {
                     // A BYTES argument of a sketch holds sketches, which random bytes are not.
-                    if !(name.contains("hll") && data == DataType::Bytes) {
+                    let reads_sketches = ["hll", "ull", "sketch", "percentile"].iter().any(|part| name.contains(part));
+                    // The bytes of these depend on the order of rows.
+                    let is_ordered = name.starts_with("frequent") || name.contains("rawkll");
+                    if !(is_ordered || reads_sketches && data == DataType::Bytes) {
                         runs.push((run, args));
                     }
                 }
@@ -396,7 +399,7 @@ fn same(name: &str, args: &[ArrayRef], a: &ArrayRef, b: &ArrayRef) {
         doubles.fold(1.0f64, |size, v| size.max(v.abs()))
     };
     let tolerance = match name {
-        "skewness" | "kurtosis" => 1e-8,
+        "skewness" | "kurtosis" | "fourthmoment" => 1e-8,
         _ if name.starts_with("covar") => 1e-12 * args.iter().map(size).product::<f64>(),
         _ => 1e-12,
     };

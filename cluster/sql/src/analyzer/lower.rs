@@ -53,7 +53,7 @@ impl<'a> Template<'a> {
             return Ok(Ir::Literal(self.session.literal(literal, ty)?));
         }
         let Some(own) = value.ty else { return Ok(Ir::Literal(Scalar::Null(ty))) };
-        let index = match self.args.iter().position(|a| *a == value.expr) {
+        let index = match self.args.iter().position(|a| *a == value.expr && !a.is_volatile()) {
             Some(index) => index,
             None => {
                 self.args.push(value.expr.clone());

@@ -97,20 +97,21 @@ impl NamedAggregate {
                 return Ok((NamedAggregate::rows(aggregate, profile), args));
             }
         }
-        let mut values = args;
-        let most = *aggregate.arguments().end();
-        let constants = if values.len() > most { values.split_off(most) } else { Vec::new() };
-        let params = constants
-            .iter()
-            .map(|constant| match constant {
-                Expr::Literal(value, _) => scalar_of(value).map(crate::functions::calls::narrow),
-                _ => None,
-            })
-            .collect::<Option<Vec<Scalar>>>()
-            .ok_or_else(|| {
-                SqlError::validation(format!("{name} takes {most} values of the row; what follows must be literals"))
-                    .at_place(place)
-            })?;
+        let literal = |arg: &Expr| match arg {
+            Expr::Literal(value, _) => scalar_of(value).map(crate::functions::calls::narrow),
+            _ => None,
+        };
+        let literals: Vec<Option<Scalar>> = args.iter().map(literal).collect();
+        let (mut values, mut params) = (Vec::new(), Vec::new());
+        for (at, arg) in args.into_iter().enumerate() {
+            if !aggregate.is_parameter(at, &literals) {
+                values.push(arg);
+                continue;
+            }
+            params.push(literals[at].clone().ok_or_else(|| {
+                SqlError::validation(format!("argument {} of {name} must be a literal", at + 1)).at_place(place)
+            })?);
+        }
         Ok((NamedAggregate::udaf(aggregate, params, profile, place), values))
     }
 

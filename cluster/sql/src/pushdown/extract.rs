@@ -51,6 +51,8 @@ impl Extractor<'_> {
         match plan {
             LogicalPlan::TableScan(scan) => self.scan(scan),
             LogicalPlan::SubqueryAlias(alias) => self.leaf(&alias.input),
+            // A leaf inlines its outputs wherever they are used, which would draw a random value more than once.
+            LogicalPlan::Projection(projection) if projection.expr.iter().any(Expr::is_volatile) => None,
             LogicalPlan::Projection(projection) => {
                 let mut leaf = self.leaf(&projection.input)?;
                 leaf.outputs = self.all(&projection.expr, &projection.input, &leaf)?;

@@ -32,6 +32,9 @@ const MAX_LOG2M: u32 = 20;
 const REGISTERS_PER_WORD: usize = 6;
 const REGISTER_BITS: usize = 5;
 
+/// How a serialized HyperLogLog++ starts. Then come p, sp, 0 for the dense form, a varint length and the same words.
+pub(super) const PLUS_VERSION: [u8; 4] = (-2i32).to_be_bytes();
+
 const MURMUR_M: u32 = 0x5bd1_e995;
 
 fn murmur_finish(mut h: u32) -> u32 {
@@ -41,7 +44,7 @@ fn murmur_finish(mut h: u32) -> u32 {
 }
 
 /// clearspring's `MurmurHash.hashLong`.
-fn murmur_long(value: i64) -> u32 {
+pub(super) fn murmur_long(value: i64) -> u32 {
     let mut k = (value as u32).wrapping_mul(MURMUR_M);
     k ^= k >> 24;
     let mut h = k.wrapping_mul(MURMUR_M);
@@ -53,7 +56,7 @@ fn murmur_long(value: i64) -> u32 {
 }
 
 /// clearspring's `MurmurHash.hash(byte[])`: MurmurHash2 with seed -1 whose tail bytes are signed.
-fn murmur_bytes(bytes: &[u8]) -> u32 {
+pub(super) fn murmur_bytes(bytes: &[u8]) -> u32 {
     let mut h = u32::MAX ^ bytes.len() as u32;
     let mut words = bytes.chunks_exact(4);
     for word in &mut words {
@@ -77,22 +80,22 @@ fn murmur_bytes(bytes: &[u8]) -> u32 {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HyperLogLog {
     log2m: u32,
-    registers: Box<[u8]>,
+    pub(super) registers: Box<[u8]>,
 }
 
 impl HyperLogLog {
-    fn new(log2m: u32) -> HyperLogLog {
+    pub(super) fn new(log2m: u32) -> HyperLogLog {
         HyperLogLog { log2m, registers: vec![0; 1 << log2m].into() }
     }
 
     #[inline]
-    fn offer(&mut self, hash: u32) {
+    pub(super) fn offer(&mut self, hash: u32) {
         let register = &mut self.registers[(hash >> (32 - self.log2m)) as usize];
         let rest = (hash << self.log2m) | ((1 << (self.log2m - 1)) + 1);
         *register = (*register).max(rest.leading_zeros() as u8 + 1);
     }
 
-    fn merge(&mut self, other: &HyperLogLog) -> Result<()> {
+    pub(super) fn merge(&mut self, other: &HyperLogLog) -> Result<()> {
         if self.log2m != other.log2m {
             return Err(Error::evaluation(format!(
                 "HyperLogLog sketches of log2m {} and {} do not merge",
@@ -137,12 +140,19 @@ impl HyperLogLog {
         out
     }
 
-    /// Reads the serial form.
+    /// Reads the serial form, or that of a dense HyperLogLog++.
     pub fn from_bytes(bytes: &[u8]) -> Result<HyperLogLog> {
         let bad = |what: &str| Error::evaluation(format!("bytes are not a HyperLogLog: {what}"));
-        let (head, words) = bytes.split_first_chunk::<8>().ok_or_else(|| bad("shorter than its head"))?;
-        let log2m = u32::from_be_bytes([head[0], head[1], head[2], head[3]]);
-        let size = u32::from_be_bytes([head[4], head[5], head[6], head[7]]) as usize;
+        let (head, mut words) = bytes.split_first_chunk::<8>().ok_or_else(|| bad("shorter than its head"))?;
+        let mut log2m = u32::from_be_bytes([head[0], head[1], head[2], head[3]]);
+        let mut size = u32::from_be_bytes([head[4], head[5], head[6], head[7]]) as usize;
+        if head.starts_with(&PLUS_VERSION) {
+            if head[6] != 0 {
+                return Err(bad("the sparse form of HyperLogLog++ is not supported; build it with sp = 0"));
+            }
+            (log2m, words) = (head[4].into(), &bytes[7..]);
+            size = prost::decode_length_delimiter(&mut words).map_err(|_| bad("its length is damaged"))?;
+        }
         if !(1..=MAX_LOG2M).contains(&log2m) {
             return Err(bad(&format!("log2m {log2m} is not from 1 to {MAX_LOG2M}")));
         }

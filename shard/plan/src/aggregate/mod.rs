@@ -6,25 +6,33 @@
 //! aliases.
 //!
 //! Answers do not depend on how rows are cut into batches and shards or on their order: integers, decimals and sets are
-//! exact, sums of doubles carry their rounding error, values that tie are chosen by value, lists are sorted.
+//! exact, sums of doubles carry their rounding error, values that tie are chosen by value, lists are sorted. KLL and
+//! frequent-items sketches are the exception.
 
 pub mod avg;
 pub mod boolean;
+mod boxed;
 pub mod collect;
 pub mod count;
 pub mod covariance;
 pub mod distinct;
 pub mod distinct_sum;
+mod expr_extreme;
+mod funnel;
+mod histogram;
 pub mod hll;
 pub mod minmax;
 pub mod minmaxrange;
 pub mod mode;
 mod moments;
 pub mod percentile;
+mod reader;
 pub mod rows;
 pub mod shape;
+pub(crate) mod sketch;
 mod spatial_union;
 pub mod sum;
+mod sum_array;
 mod tally;
 pub mod totals;
 mod values;
@@ -32,7 +40,9 @@ pub mod variance;
 pub mod with_time;
 
 use crate::function::{Aggregate, Registry};
+use boxed::Boxed;
 use rows::Elements;
+use segfmt::DataType;
 use std::sync::Arc;
 
 /// Registers every aggregate of this crate.
@@ -70,15 +80,23 @@ pub fn register_all(registry: &mut Registry) {
     add(registry, hll::DistinctHll::Plus);
     add(registry, hll::DistinctHll::Raw);
     use percentile::Percentile;
-    for percentile in [
-        Percentile::Exact,
-        Percentile::Est,
-        Percentile::TDigest,
-        Percentile::Median,
-        Percentile::Continuous,
-        Percentile::Discrete,
-    ] {
+    for percentile in [Percentile::Exact, Percentile::Median, Percentile::Continuous, Percentile::Discrete] {
         add(registry, percentile);
+    }
+    for exact in [Percentile::Est, Percentile::TDigest] {
+        add(registry, sketch::digest::Digest { exact, raw: false });
+        add(registry, sketch::digest::Digest { exact, raw: true });
+    }
+    add(registry, shape::FourthMoment);
+    add(registry, Boxed::new("histogram", histogram::plan));
+    sketch::aggregates().into_iter().for_each(|sketch| add(registry, sketch));
+    // These do not take an array apart.
+    let array_sums = [
+        Boxed::new("sumarraylong", |call| sum_array::plan(call, DataType::Long)),
+        Boxed::new("sumarraydouble", |call| sum_array::plan(call, DataType::Double)),
+    ];
+    for aggregate in array_sums.into_iter().chain(expr_extreme::aggregates()).chain(funnel::aggregates()) {
+        registry.add_aggregate(Arc::new(aggregate));
     }
     add(registry, mode::Mode);
     add(registry, with_time::WithTime::First);

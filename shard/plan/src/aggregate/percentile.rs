@@ -63,6 +63,11 @@ impl Percentile {
             }
             (Percentile::Exact | Percentile::Est, [percent]) => percent,
             (Percentile::TDigest, [percent]) => percent,
+            // percentileSmartTDigest's settings say how far Pinot may approximate.
+            (Percentile::TDigest, [percent, Scalar::String(settings)]) => {
+                crate::settings::Settings::parse(name, settings, &["threshold", "compression"])?;
+                percent
+            }
             (Percentile::TDigest, [percent, compression]) => {
                 number_param(name, compression)?;
                 percent

@@ -216,6 +216,10 @@ impl<A: Aggregate> Aggregate for Elements<A> {
         self.0.arguments()
     }
 
+    fn is_parameter(&self, at: usize, literals: &[Option<Scalar>]) -> bool {
+        self.0.is_parameter(at, literals)
+    }
+
     fn resolve(&self, args: &[Type], params: &[Scalar]) -> Result<AggregateSignature> {
         let counts = self.0.arguments();
         if !counts.contains(&args.len()) {

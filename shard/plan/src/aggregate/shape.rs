@@ -108,3 +108,25 @@ impl Aggregate for Shape {
         })))
     }
 }
+
+/// The sum of the fourth powers of the distances from the mean.
+#[derive(Debug)]
+pub(super) struct FourthMoment;
+
+impl Aggregate for FourthMoment {
+    fn name(&self) -> &'static str {
+        "fourthmoment"
+    }
+
+    fn resolve(&self, args: &[Type], params: &[Scalar]) -> Result<AggregateSignature> {
+        number_type(self.name(), args[0])?;
+        if !params.is_empty() {
+            return Err(crate::Error::Signature("fourthmoment takes one argument".into()));
+        }
+        Shape::Kurtosis.resolve(args, params)
+    }
+
+    fn accumulator(&self, _args: &[Type], _params: &[Scalar], _result: Type) -> Result<Box<dyn Accumulator>> {
+        Ok(Box::new(Folds::<1, 4, Fourth>::new(|_, moments| Some(moments.m4))))
+    }
+}

@@ -12,7 +12,7 @@ const CHUNK_BYTES: usize = 2 << 20;
 /// A kernel may allocate this multiple of its arguments. One that can need more reserves it itself.
 const GROWTH: usize = 3;
 
-pub(super) fn call(kernel: &dyn Kernel, args: &[Datum], rows: usize) -> Result<ArrayRef> {
+pub(crate) fn call(kernel: &dyn Kernel, args: &[Datum], rows: usize) -> Result<ArrayRef> {
     let bytes = argument_bytes(args, rows);
     if bytes <= CHUNK_BYTES || rows <= 1 {
         return call_once(kernel, args, rows, bytes);

@@ -4,7 +4,7 @@
 //! folds what is constant. Evaluation works on whole Arrow columns and follows SQL's three-valued logic.
 
 mod bind;
-mod call;
+pub(crate) mod call;
 pub mod compare;
 pub mod in_set;
 pub mod like;

@@ -21,7 +21,11 @@ pub(super) fn register(r: &mut Registry) {
     r.add_scalar(Arc::new(Function::typed("plus", sum_type, |s| binary(s, Op::Add)).aliases(&["add"])));
     r.add_scalar(Arc::new(Function::typed("minus", difference_type, |s| binary(s, Op::Subtract)).aliases(&["sub"])));
     r.add_scalar(Arc::new(Function::typed("times", product_type, |s| binary(s, Op::Multiply)).aliases(&["mult"])));
-    r.add_scalar(Arc::new(Function::typed("divide", quotient_type, divide).aliases(&["div"])));
+    let or_default = Function::per_row("divide", "DOUBLE, DOUBLE, DOUBLE", Type::DOUBLE, |r| {
+        Ok(crate::row::double(if r.double(1) == 0.0 { r.double(2) } else { r.double(0) / r.double(1) }))
+    });
+    let quotient = Function::typed("divide", quotient_type, divide).overload(|s| s.args.len() == 3, or_default);
+    r.add_scalar(Arc::new(quotient.aliases(&["div"])));
     r.add_scalar(Arc::new(Function::typed("intdiv", product_type, |s| binary(s, Op::Whole))));
     r.add_scalar(Arc::new(Function::typed("intdivorzero", product_type, |s| binary(s, Op::WholeOrZero))));
     r.add_scalar(Arc::new(Function::typed("mod", product_type, |s| binary(s, Op::Remainder)).aliases(&["modulo"])));

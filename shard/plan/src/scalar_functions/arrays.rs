@@ -25,7 +25,7 @@ const ELEMENT_BYTES: usize = 96;
 
 pub(super) fn register(r: &mut Registry) {
     let mut add = |f: Function| r.add_scalar(Arc::new(f));
-    add(Function::typed("array", made_of, array).sees_nulls());
+    add(Function::typed("array", made_of, array).aliases(&["arrayvalueconstructor"]).sees_nulls());
     add(Function::new("arraylength", "ARRAY", Type::INT, |_| {
         kernel(|args, rows| {
             let v = Lists::of(&args[0])?;
@@ -85,7 +85,7 @@ pub(super) fn register(r: &mut Registry) {
     add(Function::new("arraytostring", "ARRAY, STRING[, STRING]", Type::STRING, to_text));
     add(Function::new("split", "STRING, STRING[, INT]", Type::multi(DataType::String), split)
         .aliases(&["stringtoarray"]));
-    add(Function::new("splitpart", "STRING, STRING, INT", Type::STRING, |_| split_part()));
+    add(Function::new("splitpart", "STRING, STRING, INT[, INT]", Type::STRING, |_| split_part()));
     add(Function::typed("arraytomv", same, |_| kernel(|args, rows| into_array(args[0].clone(), rows))));
 }
 
@@ -170,7 +170,7 @@ fn array(site: &Site) -> Result<Arc<dyn Kernel>> {
     })
 }
 
-fn lists_of(datum: &Datum, rows: usize) -> Result<ListArray> {
+pub(super) fn lists_of(datum: &Datum, rows: usize) -> Result<ListArray> {
     let array = into_array(datum.clone(), rows)?;
     match array.as_list_opt::<i32>() {
         Some(lists) => Ok(lists.clone()),
@@ -184,7 +184,11 @@ fn range_of(lists: &ListArray, row: usize) -> Range<usize> {
 }
 
 /// A list column of some elements of another: `pick` gives the positions for a row.
-fn pick(ty: Type, lists: &ListArray, pick: impl Fn(usize, Range<usize>) -> Result<Vec<usize>>) -> Result<ArrayRef> {
+pub(super) fn pick(
+    ty: Type,
+    lists: &ListArray,
+    pick: impl Fn(usize, Range<usize>) -> Result<Vec<usize>>,
+) -> Result<ArrayRef> {
     let mut at: Vec<u32> = Vec::with_capacity(lists.values().len());
     let mut lengths = Vec::with_capacity(lists.len());
     for row in 0..lists.len() {
@@ -213,7 +217,7 @@ fn scalars(lists: &ListArray, ty: Type, range: Range<usize>) -> Result<Vec<Scala
     range.map(|i| scalar_at(lists.values().as_ref(), ty.element(), i)).collect()
 }
 
-fn order(a: &Scalar, b: &Scalar) -> Ordering {
+pub(super) fn order(a: &Scalar, b: &Scalar) -> Ordering {
     compare_scalars(a, b).unwrap_or_else(|| a.is_null().cmp(&b.is_null()))
 }
 
@@ -408,30 +412,21 @@ fn to_text(site: &Site) -> Result<Arc<dyn Kernel>> {
 /// The parts between separators; separators that stand together count as one, as in Pinot. With a limit, the last part
 /// holds the rest.
 fn parts<'a>(text: &'a str, separator: &str, limit: Option<usize>) -> Result<Vec<&'a str>> {
-    if separator.is_empty() {
-        return text.split_whitespace().map(|part| limits::reserve(size_of::<&str>()).map(|()| part)).collect();
-    }
     let mut out = Vec::new();
-    let mut rest = text;
-    loop {
-        while let Some(after) = rest.strip_prefix(separator) {
-            rest = after;
+    let mut rest = Some(text).filter(|text| !text.is_empty());
+    while let Some(text) = rest {
+        let by_space = separator.is_empty();
+        let text = if by_space { text.trim_start() } else { text.trim_start_matches(separator) };
+        if by_space && text.is_empty() {
+            break;
         }
-        if rest.is_empty() {
-            return Ok(out);
-        }
-        match rest.find(separator).filter(|_| limit.is_none_or(|n| n == 0 || out.len() + 1 < n)) {
-            Some(at) => {
-                limits::reserve(size_of::<&str>())?;
-                out.push(&rest[..at]);
-                rest = &rest[at..];
-            }
-            None => {
-                out.push(rest);
-                return Ok(out);
-            }
-        }
+        let end = if by_space { text.find(char::is_whitespace) } else { text.find(separator) };
+        let end = end.filter(|_| limit.is_none_or(|n| n == 0 || out.len() + 1 < n));
+        limits::reserve(size_of::<&str>())?;
+        out.push(&text[..end.unwrap_or(text.len())]);
+        rest = end.map(|end| &text[end..]);
     }
+    Ok(out)
 }
 
 fn split(site: &Site) -> Result<Arc<dyn Kernel>> {
@@ -457,13 +452,15 @@ fn split(site: &Site) -> Result<Arc<dyn Kernel>> {
     })
 }
 
-/// splitPart(text, separator, place): counted from 0, negative from the end; the word null outside, as Pinot.
+/// splitPart(text, separator[, limit], place): counted from 0, negative from the end; the word null outside, as Pinot.
 fn split_part() -> Result<Arc<dyn Kernel>> {
     kernel(|args, rows| {
-        let (s, by, place) = (Strings::of(&args[0])?, Strings::of(&args[1])?, Ints::of(&args[2])?);
+        let (s, by, place) = (Strings::of(&args[0])?, Strings::of(&args[1])?, Ints::of(&args[args.len() - 1])?);
+        let limit = if args.len() > 3 { Some(Ints::of(&args[2])?) } else { None };
         build_texts(rows, |row| {
             let (Some(s), Some(by), Some(place)) = (s.get(row), by.get(row), place.get(row)) else { return Ok(None) };
-            let parts = parts(s, by, None)?;
+            let Some(limit) = limit.as_ref().map_or(Some(0), |limit| limit.get(row)) else { return Ok(None) };
+            let parts = parts(s, by, usize::try_from(limit).ok())?;
             let place = if place < 0 { i64::from(place) + parts.len() as i64 } else { i64::from(place) };
             Ok(Some(usize::try_from(place).ok().and_then(|at| parts.get(at)).copied().unwrap_or("null").into()))
         })

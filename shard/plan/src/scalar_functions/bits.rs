@@ -2,7 +2,7 @@
 //! width, as in Java.
 
 use super::define::{Function, Site, kernel};
-use super::shapes::longs2;
+use super::shapes::{longs, longs2};
 use crate::error::Result;
 use crate::eval::value::{Ints, Longs};
 use crate::function::{Kernel, Registry, Signature};
@@ -53,8 +53,12 @@ pub(super) fn register(r: &mut Registry) {
             })
         },
     ));
-    add(Function::new("bitmask", "LONG, LONG", Type::LONG, |_| longs2(|a, b| Ok(a & b))));
-    add(Function::new("bitextract", "LONG, LONG", Type::LONG, |_| longs2(|a, b| Ok(a.wrapping_shr(b as u32) & 1))));
+    add(Function::new("bitmask", "LONG[, LONG]", Type::LONG, |s| match s.args.len() {
+        1 => longs(|bit| Ok(1i64.wrapping_shl(bit as u32))),
+        _ => longs2(|a, b| Ok(a & b)),
+    }));
+    add(Function::new("bitextract", "LONG, LONG", Type::LONG, |_| longs2(|a, b| Ok(a.wrapping_shr(b as u32) & 1)))
+        .aliases(&["extractbit"]));
 }
 
 fn one(site: &Site) -> Result<Signature> {

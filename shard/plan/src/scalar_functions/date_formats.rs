@@ -16,7 +16,7 @@ pub(super) fn register(r: &mut Registry) {
     macro_rules! epochs {
         ($unit:expr, $to:literal, $rounded:literal, $bucket:literal, $from:literal, $from_bucket:literal) => {
             add(Function::new($to, "INSTANT", Type::LONG, |_| {
-                kernel(|args, rows| Ok(Arc::new(millis_to_longs(&args[0], rows, |ms| $unit.from_millis(ms))?)))
+                kernel(|args, rows| Ok(Arc::new(millis_to_longs(&args[0], rows, |ms| ms / $unit.millis())?)))
             })
             .monotone());
             add(Function::new($rounded, "INSTANT, LONG", Type::LONG, |_| {
@@ -24,7 +24,7 @@ pub(super) fn register(r: &mut Registry) {
             })
             .monotone());
             add(Function::new($bucket, "INSTANT, LONG", Type::LONG, |_| {
-                buckets(|ms, n| Some($unit.from_millis(ms).div_euclid(n)))
+                buckets(|ms, n| Some(ms / $unit.millis() / n))
             })
             .monotone());
             add(Function::new($from, "LONG", Type::LONG, |_| longs(|v| whole(v, $unit.millis()))).monotone());
@@ -132,7 +132,7 @@ fn whole(v: i64, step: i64) -> Result<i64> {
     v.checked_mul(step).ok_or_else(too_far)
 }
 
-fn unreadable(text: &str, pattern: &str) -> Error {
+pub(super) fn unreadable(text: &str, pattern: &str) -> Error {
     Error::evaluation(format!("'{}' does not match the date pattern {pattern}", crate::cast::shown(text)))
 }
 
@@ -212,7 +212,7 @@ fn from_text(site: &Site) -> Result<Arc<dyn Kernel>> {
     })
 }
 
-fn convert_type(site: &Site) -> Result<Signature> {
+pub(super) fn convert_type(site: &Site) -> Result<Signature> {
     // A yyyyMMdd column is often a number, so the value may be of any type and is read as text.
     let input = match site.args.len() {
         4 | 5 => TimeFormat::parse(site.literal(1, "a time format")?)?,

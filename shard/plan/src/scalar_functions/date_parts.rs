@@ -1,14 +1,15 @@
 //! Parts of a point in time: year, week, hour and so on, in UTC or in the zone that the second argument names. Weeks are
 //! ISO weeks, days of the week are Monday 1 to Sunday 7.
 
-use super::define::{Function, Site, coerce, stepped};
+use super::define::{Function, Site, coerce, kernel, stepped};
 use super::shapes::millis_to_ints;
 use crate::datetime::calendar::{
     DAY, HOUR, MINUTE, SECOND, civil_from_days, day_of, day_of_week, day_of_year, iso_week,
 };
 use crate::datetime::{OffsetCache, Zone};
 use crate::error::{Error, Result};
-use crate::function::{Kernel, Registry, Signature};
+use crate::function::{Datum, Kernel, Registry, Signature};
+use crate::scalar::Scalar;
 use crate::types::Type;
 use std::sync::Arc;
 
@@ -27,8 +28,11 @@ pub(super) fn register(r: &mut Registry) {
     add(part("minute", |s| of(s, Part::Minute)));
     add(part("second", |s| of(s, Part::Second)));
     add(part("millisecond", |s| of(s, Part::Millisecond)));
-    add(part("timezonehour", |s| of(s, Part::ZoneHour)));
-    add(part("timezoneminute", |s| of(s, Part::ZoneMinute)));
+    let offset = |name, time_first, zone_first| {
+        part(name, time_first).overload(is_zone_first, Function::new(name, "STRING[, LONG]", Type::INT, zone_first))
+    };
+    add(offset("timezonehour", |s| of(s, Part::ZoneHour), |s| zone_first(s, Part::ZoneHour)));
+    add(offset("timezoneminute", |s| of(s, Part::ZoneMinute), |s| zone_first(s, Part::ZoneMinute)));
     add(Function::typed(
         "extract",
         |s| Ok(Signature { args: coerce(s, "STRING, INSTANT[, STRING]")?, result: Type::INT }),
@@ -110,6 +114,23 @@ fn zone(site: &Site, at: usize) -> Result<Zone> {
     } else {
         Ok(Zone::Utc)
     }
+}
+
+/// Pinot's order of arguments: `timezoneHour(zone[, millis])`.
+fn is_zone_first(site: &Site) -> bool {
+    let is_time = site.text(0).is_some_and(|text| crate::datetime::parse_timestamp(text).is_some());
+    match site.args {
+        [Type::STRING, Type::STRING] => site.is_null(1) && !is_time,
+        [Type::STRING, _] => true,
+        [Type::STRING] => !is_time,
+        _ => false,
+    }
+}
+
+fn zone_first(site: &Site, part: Part) -> Result<Arc<dyn Kernel>> {
+    let inner = bind(part, zone(site, 0)?, 0)?;
+    let epoch = [Datum::Scalar(Scalar::Long(0))];
+    kernel(move |args, rows| inner.call(if args.len() > 1 { &args[1..] } else { &epoch }, rows))
 }
 
 fn of(site: &Site, part: Part) -> Result<Arc<dyn Kernel>> {

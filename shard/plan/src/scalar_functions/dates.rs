@@ -18,7 +18,11 @@ pub(super) fn register(r: &mut Registry) {
     // Its time is the second argument, so "monotone in the first" does not describe it.
     add(Function::typed("datetrunc", trunc_type, trunc));
     add(Function::typed("timestampadd", |s| keep(s, "STRING, LONG, INSTANT", 2), add_units).aliases(&["dateadd"]));
-    add(Function::new("timestampdiff", "STRING, INSTANT, INSTANT", Type::LONG, difference).aliases(&["datediff"]));
+    add(Function::new("timestampdiff", "STRING, INSTANT, INSTANT", Type::LONG, difference).aliases(&[
+        "datediff",
+        "datediffmvreverse",
+        "timestampdiffmvreverse",
+    ]));
     add(Function::typed("datebin", |s| keep(s, "STRING, INSTANT, INSTANT", 1), bin));
     // The planner puts the time of the query in their place: nothing here reads a clock.
     add(Function::new("now", "", Type::LONG, |s| Err(unplanned(s))).volatile());
@@ -131,9 +135,18 @@ fn difference(site: &Site) -> Result<Arc<dyn Kernel>> {
     })
 }
 
+/// Pinot's `1d2h30m` as `P1DT2H30M`.
+fn iso_period(text: &str) -> String {
+    match text.split_once(['d', 'D']) {
+        _ if !text.starts_with(|c: char| c.is_ascii_digit()) => text.to_owned(),
+        Some((days, time)) => format!("P{days}DT{time}"),
+        None => format!("PT{text}"),
+    }
+}
+
 /// dateBin(period, time, origin): start of the period-long bin, counted from the origin.
 fn bin(site: &Site) -> Result<Arc<dyn Kernel>> {
-    let period = parse_period(site.literal(0, "a period")?)?;
+    let period = parse_period(&iso_period(site.literal(0, "a period")?))?;
     if period <= 0 {
         return Err(Error::Signature("datebin takes a positive period".to_owned()));
     }

@@ -7,7 +7,9 @@
 //! The text of what it takes is both the check and the error message: `substr takes (STRING, INT[, INT]), got (INT)`.
 
 use crate::error::{Error, Result};
+use crate::eval::value::into_array;
 use crate::function::{Datum, FunctionFlags, Kernel, ScalarFn, Signature};
+use crate::row::{self, Row};
 use crate::scalar::Scalar;
 use crate::types::Type;
 use arrow_array::ArrayRef;
@@ -92,6 +94,15 @@ fn type_list(types: &[Type]) -> String {
 type Bind = fn(&Site) -> Result<Arc<dyn Kernel>>;
 type Resolve = fn(&Site) -> Result<Signature>;
 
+type Applies = fn(&Site) -> bool;
+pub(super) type RowFn = fn(&Row) -> Result<Scalar>;
+type RowClosure = Box<dyn Fn(&Row) -> Result<Scalar> + Send + Sync>;
+
+enum Body {
+    Columns(Bind),
+    Rows(RowFn),
+}
+
 enum Takes {
     Text(&'static str, Type),
     Custom(Resolve),
@@ -102,25 +113,48 @@ pub struct Function {
     name: &'static str,
     aliases: &'static [&'static str],
     takes: Takes,
-    bind: Bind,
+    body: Body,
     flags: FunctionFlags,
+    overload: Option<(Applies, Box<Function>)>,
 }
 
 impl Function {
     /// `takes` lists kinds of arguments: a type's name, `NUMBER`, `INSTANT`, `ANY`, `ARRAY`; `[, X]` is optional, `X...`
-    /// is one or more.
+    /// is one or more, `X|Y` is the first that fits.
     pub fn new(name: &'static str, takes: &'static str, result: Type, bind: Bind) -> Function {
-        Function::with(name, Takes::Text(takes, result), bind)
+        Function::with(name, Takes::Text(takes, result), Body::Columns(bind))
     }
 
     /// A function whose result depends on its arguments' types.
     pub fn typed(name: &'static str, resolve: Resolve, bind: Bind) -> Function {
-        Function::with(name, Takes::Custom(resolve), bind)
+        Function::with(name, Takes::Custom(resolve), Body::Columns(bind))
     }
 
-    fn with(name: &'static str, takes: Takes, bind: Bind) -> Function {
+    /// A function that is computed one row at a time.
+    pub(super) fn per_row(name: &'static str, takes: &'static str, result: Type, f: RowFn) -> Function {
+        Function::with(name, Takes::Text(takes, result), Body::Rows(f))
+    }
+
+    pub(super) fn typed_per_row(name: &'static str, resolve: Resolve, f: RowFn) -> Function {
+        Function::with(name, Takes::Custom(resolve), Body::Rows(f))
+    }
+
+    /// Hands some calls to another function. `applies` must answer the same before and after coercion.
+    pub(super) fn overload(mut self, applies: Applies, other: Function) -> Function {
+        self.overload = Some((applies, Box::new(other)));
+        self
+    }
+
+    fn form(&self, site: &Site) -> &Function {
+        match &self.overload {
+            Some((applies, other)) if applies(site) => other,
+            _ => self,
+        }
+    }
+
+    fn with(name: &'static str, takes: Takes, body: Body) -> Function {
         let flags = FunctionFlags { deterministic: true, strict: true, monotone: false };
-        Function { name, aliases: &[], takes, bind, flags }
+        Function { name, aliases: &[], takes, body, flags, overload: None }
     }
 
     pub fn aliases(mut self, aliases: &'static [&'static str]) -> Function {
@@ -163,13 +197,17 @@ impl ScalarFn for Function {
     }
     fn resolve(&self, args: &[Type], constants: &[Option<Scalar>]) -> Result<Signature> {
         let site = Site { name: self.name, args, constants };
-        match self.takes {
+        match self.form(&site).takes {
             Takes::Text(takes, result) => Ok(Signature { args: coerce(&site, takes)?, result }),
             Takes::Custom(resolve) => resolve(&site),
         }
     }
     fn bind(&self, args: &[Type], constants: &[Option<Scalar>]) -> Result<Arc<dyn Kernel>> {
-        (self.bind)(&Site { name: self.name, args, constants })
+        let site = Site { name: self.name, args, constants };
+        match self.form(&site).body {
+            Body::Columns(bind) => bind(&site),
+            Body::Rows(f) => row_kernel(&site, self.resolve(args, constants)?.result, self.flags.strict, Box::new(f)),
+        }
     }
 }
 
@@ -197,6 +235,19 @@ impl<F: Fn(&[Datum], usize) -> Result<ArrayRef> + Send + Sync> Kernel for Closur
 /// A kernel from a closure over whole columns.
 pub fn kernel(f: impl Fn(&[Datum], usize) -> Result<ArrayRef> + Send + Sync + 'static) -> Result<Arc<dyn Kernel>> {
     stepped(None, f)
+}
+
+/// A kernel from a function of one row. If `strict`, a row with a NULL argument gives NULL without a call.
+pub(super) fn row_kernel(site: &Site, result: Type, strict: bool, f: RowClosure) -> Result<Arc<dyn Kernel>> {
+    let types = site.args.to_vec();
+    kernel(move |args, rows| {
+        let columns = args.iter().map(|arg| into_array(arg.clone(), 1)).collect::<Result<Vec<_>>>()?;
+        let has_nulls = strict && columns.iter().any(|column| column.null_count() > 0);
+        row::column(result, rows, &mut |index| {
+            let row = Row { columns: &columns, types: &types, index };
+            if has_nulls && !(0..row.width()).all(|i| row.has(i)) { Ok(row::NULL) } else { f(&row) }
+        })
+    })
 }
 
 /// As [`kernel`], with what [`Kernel::step`] says.
@@ -239,7 +290,8 @@ pub fn coerce(site: &Site, takes: &str) -> Result<Vec<Type>> {
     (0..n)
         .map(|i| {
             let kind = kinds[i.min(kinds.len() - 1)];
-            fit(kind, site.args[i], site.constants.get(i).and_then(Option::as_ref)).ok_or_else(|| site.mismatch(takes))
+            let constant = site.constants.get(i).and_then(Option::as_ref);
+            kind.split('|').find_map(|kind| fit(kind, site.args[i], constant)).ok_or_else(|| site.mismatch(takes))
         })
         .collect()
 }
@@ -260,13 +312,16 @@ fn fit(kind: &str, ty: Type, constant: Option<&Scalar>) -> Option<Type> {
         "INSTANT" if instant(ty) => Some(if ty.data == Timestamp { ty } else { Type::single(Long) }),
         "INSTANT" if null || literal_text => Some(Type::TIMESTAMP),
         "JSON" if null || ty == Type::STRING || ty == Type::JSON => Some(Type::STRING),
-        "STRING_ARRAY" => (ty == Type::multi(String)).then_some(ty),
+        _ if kind.ends_with("_ARRAY") => {
+            let element = fit(kind.trim_end_matches("_ARRAY"), ty.element(), constant)?;
+            (ty.multi || null).then_some(Type::multi(element.data))
+        }
         _ => {
             let want = Type::single(DataType::from_pinot_name(kind)?);
             let fits = null
                 || ty == want
                 || match want.data {
-                    String => ty == Type::single(Json),
+                    String => ty == Type::single(Json) || ty.is_numeric(),
                     DataType::Int => ty.is_integer(),
                     Long => instant(ty),
                     DataType::Double | DataType::BigDecimal => ty.is_numeric(),

@@ -35,19 +35,28 @@ pub(super) fn register(r: &mut Registry) {
     add(Function::new("frombase64", "STRING", Type::BYTES, |_| {
         to_bytes(|s| from_base64(s).ok_or_else(|| Error::evaluation(format!("'{}' is not Base64", shown(s)))))
     })
+    .overload(
+        |s| s.args == [Type::BYTES],
+        Function::per_row("frombase64", "BYTES", Type::BYTES, |r| {
+            let decoded =
+                BASE64_STANDARD.decode(r.bytes(0)).map_err(|_| Error::evaluation("the bytes are not Base64"))?;
+            Ok(crate::row::bytes(&decoded))
+        }),
+    )
     .aliases(&["base64decode"]));
     add(Function::new("md5", "BYTES", Type::STRING, |_| from_bytes(|b| Ok(hex_text(&Md5::digest(b))))));
     add(Function::new("sha224", "BYTES", Type::STRING, |_| from_bytes(|b| Ok(hex_text(&Sha224::digest(b))))));
     add(Function::new("sha256", "BYTES", Type::STRING, |_| from_bytes(|b| Ok(hex_text(&Sha256::digest(b))))));
     add(Function::new("sha512", "BYTES", Type::STRING, |_| from_bytes(|b| Ok(hex_text(&Sha512::digest(b))))));
-    add(Function::new("encodeurl", "STRING", Type::STRING, |_| texts(|s| encode_url(s).into())).aliases(&["urlencode"]));
+    add(Function::new("encodeurl", "STRING", Type::STRING, |_| texts(|s| encode_url(s).into()))
+        .aliases(&["urlencode", "urlencodeformcomponent"]));
     add(Function::new("decodeurl", "STRING", Type::STRING, |_| {
         kernel(|args, rows| {
             let v = Strings::of(&args[0])?;
             build_texts(rows, |i| v.get(i).map(|s| decode_url(s).map(Cow::Owned)).transpose())
         })
     })
-    .aliases(&["urldecode"]));
+    .aliases(&["urldecode", "urldecodeformcomponent"]));
 }
 
 fn to_bytes(f: fn(&str) -> Result<Vec<u8>>) -> Result<Arc<dyn Kernel>> {

@@ -1,7 +1,8 @@
-//! Functions of JSON texts. Paths are `$`, `.key`, `['key']`, `[0]`, `.*`, `[*]`, `..key`. A path that leads nowhere, or
+//! Functions of JSON texts. A path that leads nowhere, or
 //! to null, gives the default, or NULL without one.
 
-use super::define::{Function, Site, coerce, kernel};
+use super::define::{Function, Site, coerce, kernel, row_kernel};
+use super::json_path::Path;
 use super::shapes::build_texts;
 use crate::cast::{cast_array, shown};
 use crate::error::{Error, Result};
@@ -9,12 +10,14 @@ use crate::eval::value::{Strings, into_array, list_of, nulls};
 use crate::function::{Datum, Kernel, Registry, Signature};
 use crate::limits;
 use crate::scalar::Scalar;
+use crate::settings::Settings;
 use crate::types::Type;
 use arrow_array::{Array, ArrayRef, BooleanArray, StringArray};
 use arrow_buffer::{NullBuffer, OffsetBuffer};
 use segfmt::DataType;
 use serde_json::Value;
 use std::borrow::Cow;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 const SMALL_DOCUMENT_BYTES: usize = 16 << 10;
@@ -22,12 +25,16 @@ const SMALL_DOCUMENT_BYTES: usize = 16 << 10;
 pub(super) fn register(r: &mut Registry) {
     let mut add = |f: Function| r.add_scalar(Arc::new(f));
     add(Function::typed("jsonextractscalar", extract_type, extract)
-        .aliases(&["jsonextractscalarfast", "jsonextractscalarfirstmatch"])
+        .aliases(&["jsonextractscalarfast", "jsonextractscalarfirstmatch", "jsonextractscalarfory"])
         .sees_nulls());
     add(Function::new("jsonpathstring", "JSON, STRING[, STRING]", Type::STRING, |s| typed(s, Type::STRING))
+        .aliases(&["jsonpathstringfast", "jsonpathstringfirstmatch", "jsonpathstringfory"])
         .sees_nulls());
-    add(Function::new("jsonpathlong", "JSON, STRING[, LONG]", Type::LONG, |s| typed(s, Type::LONG)).sees_nulls());
+    add(Function::new("jsonpathlong", "JSON, STRING[, LONG]", Type::LONG, |s| typed(s, Type::LONG))
+        .aliases(&["jsonpathlongfast", "jsonpathlongfirstmatch", "jsonpathlongfory"])
+        .sees_nulls());
     add(Function::new("jsonpathdouble", "JSON, STRING[, DOUBLE]", Type::DOUBLE, |s| typed(s, Type::DOUBLE))
+        .aliases(&["jsonpathdoublefast", "jsonpathdoublefirstmatch", "jsonpathdoublefory"])
         .sees_nulls());
     add(Function::new("jsonpath", "JSON, STRING", Type::STRING, |s| typed(s, Type::STRING))
         .aliases(&["jsonextractobject"]));
@@ -38,7 +45,7 @@ pub(super) fn register(r: &mut Registry) {
         many(s, Type::multi(DataType::String), true)
     }));
     add(Function::new("jsonpathexists", "JSON, STRING", Type::BOOLEAN, exists));
-    add(Function::new("jsonextractkey", "JSON, STRING", Type::multi(DataType::String), keys));
+    add(Function::new("jsonextractkey", "JSON, STRING[, STRING]", Type::multi(DataType::String), keys));
     add(Function::typed(
         "jsonformat",
         |s| Ok(Signature { args: coerce(s, "TEXT")?, result: Type::STRING }),
@@ -53,114 +60,7 @@ pub(super) fn register(r: &mut Registry) {
     }));
 }
 
-#[derive(Debug, Clone, PartialEq)]
-enum Step {
-    Key(String),
-    Index(i64),
-    All,
-    /// The key at any depth.
-    Deep(String),
-    /// Everything at any depth.
-    DeepAll,
-}
-
-/// A compiled path.
-#[derive(Debug, Clone)]
-struct Path {
-    steps: Vec<Step>,
-}
-
-impl Path {
-    fn parse(text: &str) -> Result<Path> {
-        let bad = || {
-            Error::Signature(format!("'{}' is no JSON path: use $, .key, ['key'], [0], .*, [*], ..key", shown(text)))
-        };
-        let mut rest = text.trim().strip_prefix('$').ok_or_else(bad)?;
-        let mut steps = Vec::new();
-        while !rest.is_empty() {
-            if let Some(after) = rest.strip_prefix("['").or_else(|| rest.strip_prefix("[\"")) {
-                let quote = &rest[1..2];
-                let end = after.find(&format!("{quote}]")).ok_or_else(bad)?;
-                steps.push(Step::Key(after[..end].to_owned()));
-                rest = &after[end + 2..];
-            } else if let Some(after) = rest.strip_prefix('[') {
-                let end = after.find(']').ok_or_else(bad)?;
-                steps.push(match after[..end].trim() {
-                    "*" => Step::All,
-                    index => Step::Index(index.parse().map_err(|_| bad())?),
-                });
-                rest = &after[end + 1..];
-            } else if let Some(after) = rest.strip_prefix('.') {
-                let (deep, after) = match after.strip_prefix('.') {
-                    Some(after) => (true, after),
-                    None => (false, after),
-                };
-                let end = after.find(['.', '[']).unwrap_or(after.len());
-                let key = &after[..end];
-                steps.push(match (key, deep) {
-                    ("", false) if after.starts_with('[') => {
-                        rest = after;
-                        continue;
-                    }
-                    ("", _) => return Err(bad()),
-                    ("*" | "**", true) => Step::DeepAll,
-                    ("*", false) => Step::All,
-                    (key, true) => Step::Deep(key.to_owned()),
-                    (key, false) => Step::Key(key.to_owned()),
-                });
-                rest = &after[end..];
-            } else {
-                return Err(bad());
-            }
-        }
-        Ok(Path { steps })
-    }
-
-    fn find<'v>(&self, root: &'v Value) -> Result<Vec<&'v Value>> {
-        let mut found = vec![root];
-        for step in &self.steps {
-            let mut next = Vec::new();
-            for value in found {
-                let before = next.len();
-                match (step, value) {
-                    (Step::Key(key), Value::Object(map)) => next.extend(map.get(key)),
-                    (Step::Index(at), Value::Array(items)) => {
-                        let at = if *at < 0 { *at + items.len() as i64 } else { *at };
-                        next.extend(usize::try_from(at).ok().and_then(|at| items.get(at)));
-                    }
-                    (Step::All, Value::Array(items)) => next.extend(items),
-                    (Step::All, Value::Object(map)) => next.extend(map.values()),
-                    (Step::Deep(key), value) => below(value, &mut |v| {
-                        if let Value::Object(map) = v {
-                            next.extend(map.get(key));
-                        }
-                    }),
-                    (Step::DeepAll, value) => below(value, &mut |v| match v {
-                        Value::Array(items) => next.extend(items),
-                        Value::Object(map) => next.extend(map.values()),
-                        _ => {}
-                    }),
-                    _ => {}
-                }
-                limits::reserve((next.len() - before + 1) * size_of::<&Value>())?;
-            }
-            found = next;
-        }
-        Ok(found)
-    }
-}
-
-/// Visits a value and all below it. serde_json limits nesting to 128 levels.
-fn below<'v>(value: &'v Value, visit: &mut dyn FnMut(&'v Value)) {
-    visit(value);
-    match value {
-        Value::Array(items) => items.iter().for_each(|v| below(v, visit)),
-        Value::Object(map) => map.values().for_each(|v| below(v, visit)),
-        _ => {}
-    }
-}
-
-fn parse(text: &str) -> Result<Value> {
+pub(super) fn parse(text: &str) -> Result<Value> {
     // Every value follows one of these characters, and a container has room for four.
     if text.len() > SMALL_DOCUMENT_BYTES {
         let slots = |byte| match byte {
@@ -173,16 +73,25 @@ fn parse(text: &str) -> Result<Value> {
     serde_json::from_str(text).map_err(|e| Error::evaluation(format!("'{}' is not JSON: {e}", shown(text))))
 }
 
+/// Invalid JSON is read as null.
+pub(super) fn parse_or_null(text: &str) -> Result<Value> {
+    parse(text).or_else(|e| if e.is_limit() { Err(e) } else { Ok(Value::Null) })
+}
+
+/// The string that is cast to `ty`. An integer type drops the fraction.
+fn text_for(value: &Value, ty: Type) -> String {
+    match value.as_f64() {
+        Some(number) if value.is_f64() && ty.is_integer() => format!("{:.0}", number.trunc()),
+        _ => text_of(value),
+    }
+}
+
 /// A scalar as its text, an object or array as JSON.
-fn text_of(value: &Value) -> String {
+pub(super) fn text_of(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
         other => other.to_string(),
     }
-}
-
-fn reserved(text: String) -> Result<String> {
-    limits::reserve(text.len() + size_of::<String>()).map(|()| text)
 }
 
 fn path_of(site: &Site) -> Result<Path> {
@@ -226,7 +135,16 @@ fn typed(site: &Site, ty: Type) -> Result<Arc<dyn Kernel>> {
     single(site, ty, 2)
 }
 
-/// The first value on the path; argument `default`, if there is one, where there is none.
+/// [`typed`] with a default for calls that have none.
+pub(super) fn or_else(site: &Site, default: Scalar) -> Result<Arc<dyn Kernel>> {
+    if site.args.len() > 2 || site.any_null() {
+        return typed(site, default.ty());
+    }
+    let inner = scalar(path_of(site)?, default.ty(), Some(2))?;
+    kernel(move |args, rows| inner.call(&[args, &[Datum::Scalar(default.clone())]].concat(), rows))
+}
+
+/// The value of the path; argument `default`, if there is one, where there is none.
 fn single(site: &Site, ty: Type, default: usize) -> Result<Arc<dyn Kernel>> {
     let default = (site.args.len() > default).then_some(default);
     if site.is_null(1) || (site.is_null(0) && default.is_none()) {
@@ -236,6 +154,9 @@ fn single(site: &Site, ty: Type, default: usize) -> Result<Arc<dyn Kernel>> {
 }
 
 fn scalar(path: Path, ty: Type, default: Option<usize>) -> Result<Arc<dyn Kernel>> {
+    // jsonPathLong and jsonPathDouble also use their default for a value that is not a number.
+    let lenient = default == Some(2) && ty.is_numeric();
+    let takes_first = !path.is_definite() && !lenient && !matches!(ty, Type::STRING | Type::JSON);
     kernel(move |args, rows| {
         let v = Strings::of(&args[0])?;
         let default = match default {
@@ -259,7 +180,15 @@ fn scalar(path: Path, ty: Type, default: Option<usize>) -> Result<Arc<dyn Kernel
                 (Err(e), _) => return Err(e),
             };
             let default = default.as_ref().and_then(|d| d.get(i));
-            let found = path.find(&root)?.into_iter().find(|v| !v.is_null()).map(|v| Cow::Owned(text_of(v)));
+            let found = path.read(&root)?;
+            let found = match found.as_deref() {
+                Some(Value::Array(matches)) if takes_first => matches.iter().find(|v| !v.is_null()),
+                other => other.filter(|v| !v.is_null()),
+            };
+            let is_number =
+                |text: &str| if ty.is_integer() { text.parse::<i64>().is_ok() } else { text.parse::<f64>().is_ok() };
+            let found =
+                found.map(|v| text_for(v, ty)).filter(|text| !lenient || is_number(text.trim())).map(Cow::Owned);
             Ok(found.or(default.map(Cow::Borrowed)))
         })?;
         if ty == Type::STRING { Ok(texts) } else { cast_array(&texts, Type::STRING, ty, false) }
@@ -274,23 +203,29 @@ fn many(site: &Site, ty: Type, empty: bool) -> Result<Arc<dyn Kernel>> {
     let path = path_of(site)?;
     kernel(move |args, rows| {
         let v = Strings::of(&args[0])?;
+        let default = args.get(3).map(Strings::of).transpose()?;
         lists(rows, ty, |i| {
             let Some(text) = v.get(i) else { return Ok(None) };
-            let root = parse(text)?;
-            let found = path.find(&root)?;
-            let items: Vec<String> = match found.as_slice() {
-                [Value::Array(items)] => items.iter().map(text_of).collect(),
-                [] | [Value::Null] if !empty => return Ok(None),
-                [Value::Null] => Vec::new(),
-                many => many.iter().map(|v| reserved(text_of(v))).collect::<Result<_>>()?,
+            let root = if empty { parse_or_null(text)? } else { parse(text)? };
+            let found = path.read(&root)?.unwrap_or_default();
+            let items = match &*found {
+                Value::Array(items) => items.as_slice(),
+                Value::Null if empty => &[],
+                Value::Null => return Ok(None),
+                single => std::slice::from_ref(single),
             };
-            Ok(Some(items))
+            let default = default.as_ref().and_then(|default| default.get(i));
+            let element = |item: &Value| {
+                let text = if item.is_null() { default.map(str::to_owned) } else { Some(text_for(item, ty.element())) };
+                limits::reserve(text.as_ref().map_or(0, String::len) + size_of::<String>()).map(|()| text)
+            };
+            items.iter().map(element).collect::<Result<_>>().map(Some)
         })
     })
 }
 
-fn lists(rows: usize, ty: Type, f: impl Fn(usize) -> Result<Option<Vec<String>>>) -> Result<ArrayRef> {
-    let mut texts: Vec<String> = Vec::new();
+fn lists(rows: usize, ty: Type, f: impl Fn(usize) -> Result<Option<Vec<Option<String>>>>) -> Result<ArrayRef> {
+    let mut texts: Vec<Option<String>> = Vec::new();
     let mut lengths = Vec::with_capacity(rows);
     let mut valid = Vec::with_capacity(rows);
     for i in 0..rows {
@@ -300,7 +235,7 @@ fn lists(rows: usize, ty: Type, f: impl Fn(usize) -> Result<Option<Vec<String>>>
         lengths.push(items.len());
         texts.extend(items);
     }
-    limits::reserve_column(texts.iter().map(String::len).sum())?;
+    limits::reserve_column(texts.iter().flatten().map(String::len).sum())?;
     let texts: ArrayRef = Arc::new(StringArray::from(texts));
     let values = cast_array(&texts, Type::STRING, ty.element(), false)?;
     let nulls = Some(NullBuffer::from(valid)).filter(|n| n.null_count() > 0);
@@ -319,53 +254,70 @@ fn exists(site: &Site) -> Result<Arc<dyn Kernel>> {
     })
 }
 
-/// jsonExtractKey(json, '$.*' or '$..*'): the paths of all members, as `$['a']['b']`.
+/// Pinot's jsonPathExists: false for null and for invalid JSON, true for any path that can match several values.
+pub(super) fn has_value(site: &Site) -> Result<Arc<dyn Kernel>> {
+    if site.any_null() {
+        return exists(site);
+    }
+    let path = path_of(site)?;
+    row_kernel(
+        site,
+        Type::BOOLEAN,
+        true,
+        Box::new(move |row| {
+            let root = parse_or_null(row.text(0))?;
+            Ok(Scalar::Boolean(!root.is_null() && path.read(&root)?.is_some_and(|value| !value.is_null())))
+        }),
+    )
+}
+
+/// jsonExtractKey(json, path[, settings]): the paths of all matches in document order, as `$['a']['b']` or `a.b`.
 fn keys(site: &Site) -> Result<Arc<dyn Kernel>> {
     let ty = Type::multi(DataType::String);
     if site.any_null() {
         return kernel(move |_, rows| Ok(nulls(ty, rows)));
     }
-    let mut path = path_of(site)?;
-    let deep = match path.steps.pop() {
-        Some(Step::All) => false,
-        Some(Step::DeepAll) => true,
-        _ => return Err(Error::Signature("jsonextractkey takes a path that ends in .* or ..*".to_owned())),
-    };
-    let mut base = String::from("$");
-    for step in &path.steps {
-        match step {
-            Step::Key(key) => base += &format!("['{key}']"),
-            Step::Index(at) => base += &format!("[{at}]"),
-            _ => return Err(Error::Signature("jsonextractkey takes one wildcard, at the end of its path".to_owned())),
-        }
-    }
+    let path = if matches!(site.text(1), Some("" | "$..")) { Path::parse("$..*")? } else { path_of(site)? };
+    let settings = if site.args.len() > 2 { site.literal(2, "its settings")? } else { "" };
+    let settings = Settings::parse(site.name, settings, &["maxDepth", "dotNotation"])?;
+    let depth = usize::try_from(settings.integer("maxDepth", -1, i64::MIN..=i64::MAX)?).unwrap_or(usize::MAX);
+    let dotted = settings.flag("dotNotation")?;
     kernel(move |args, rows| {
         let v = Strings::of(&args[0])?;
         lists(rows, ty, |i| {
             let Some(text) = v.get(i) else { return Ok(None) };
             let root = parse(text)?;
-            let mut out = Vec::new();
-            path.find(&root)?.into_iter().try_for_each(|value| members(value, &base, deep, &mut out))?;
-            Ok(Some(out))
+            let found = path.find(&root)?;
+            limits::reserve(found.len() * 3 * size_of::<&Value>())?;
+            let mut keys =
+                Keys { wanted: found.into_iter().map(std::ptr::from_ref).collect(), dotted, paths: Vec::new() };
+            keys.visit(&root, if dotted { "" } else { "$" }, depth)?;
+            Ok(Some(keys.paths))
         })
     })
 }
 
-fn members(value: &Value, at: &str, deep: bool, out: &mut Vec<String>) -> Result<()> {
-    let count = value.as_array().map(Vec::len).or(value.as_object().map(|map| map.len())).unwrap_or(0);
-    limits::reserve(count * 2 * (at.len() + 2 * size_of::<String>()))?;
-    let children: Vec<(String, &Value)> = match value {
-        Value::Object(map) => map.iter().map(|(key, v)| (format!("{at}['{key}']"), v)).collect(),
-        Value::Array(items) => items.iter().enumerate().map(|(i, v)| (format!("{at}[{i}]"), v)).collect(),
-        _ => Vec::new(),
-    };
-    for (path, child) in children {
-        out.push(path.clone());
-        if deep {
-            members(child, &path, deep, out)?;
+struct Keys {
+    wanted: HashSet<*const Value>,
+    dotted: bool,
+    paths: Vec<Option<String>>,
+}
+
+impl Keys {
+    fn visit(&mut self, value: &Value, at: &str, depth: usize) -> Result<()> {
+        limits::reserve(2 * (at.len() + size_of::<String>()))?;
+        if self.wanted.contains(&std::ptr::from_ref(value)) {
+            self.paths.push(Some(at.strip_prefix('.').unwrap_or(at).to_owned()));
         }
+        let Some(depth) = depth.checked_sub(1) else { return Ok(()) };
+        for (key, child) in value.as_object().into_iter().flatten() {
+            self.visit(child, &if self.dotted { format!("{at}.{key}") } else { format!("{at}['{key}']") }, depth)?;
+        }
+        for (i, child) in value.as_array().into_iter().flatten().enumerate() {
+            self.visit(child, &if self.dotted { format!("{at}.{i}") } else { format!("{at}[{i}]") }, depth)?;
+        }
+        Ok(())
     }
-    Ok(())
 }
 
 #[cfg(test)]
@@ -392,7 +344,7 @@ mod tests {
         ] {
             assert_eq!(find(path), want, "{path}");
         }
-        for bad in ["a", "$.", "$[", "$['a", "$[x]", "$a", ""] {
+        for bad in ["$.", "$[", "$['a", "$[x]", "$a", ""] {
             assert!(Path::parse(bad).is_err(), "{bad}");
         }
     }

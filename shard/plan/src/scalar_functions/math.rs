@@ -270,7 +270,7 @@ fn round_to(site: &Site, mode: RoundingMode) -> Result<Arc<dyn Kernel>> {
 }
 
 /// Pinot's `round(value, multiple)` puts integers and times into buckets; of other numbers it is SQL's ROUND(x[, scale]).
-fn round_type(site: &Site) -> Result<Signature> {
+pub(super) fn round_type(site: &Site) -> Result<Signature> {
     match *site.args {
         [value, by] if value.is_integer() && by.is_integer() => {
             Ok(Signature { args: vec![Type::LONG, Type::LONG], result: Type::LONG })
@@ -283,7 +283,7 @@ fn round_type(site: &Site) -> Result<Signature> {
     }
 }
 
-fn round(site: &Site) -> Result<Arc<dyn Kernel>> {
+pub(super) fn round(site: &Site) -> Result<Arc<dyn Kernel>> {
     if site.args.len() == 1 && site.args[0].is_integer() {
         return kernel(|args, rows| into_array(args[0].clone(), rows));
     }

@@ -1,7 +1,10 @@
 //! The scalar functions of Pinot's dialect, one file per family. A new one is one entry in one file's `register`.
 
 mod arithmetic;
+mod array_filter;
+mod array_values;
 mod arrays;
+mod binary_forms;
 mod bits;
 mod conditionals;
 mod date_formats;
@@ -11,14 +14,27 @@ pub mod define;
 mod encodings;
 mod geo_grids;
 mod geospatial;
+mod hashes;
+mod ip_addresses;
 mod json;
+mod json_conversions;
+mod json_path;
+mod lifted;
 mod logical_types;
 mod math;
+mod pinot_dialect;
+mod random;
+mod regex_engine;
 mod regexps;
 mod search;
 mod shapes;
+mod sketches;
+mod string_analysis;
 mod strings;
+mod urls;
+mod uuids;
 mod vectors;
+mod window_hop;
 
 pub use define::{common_type, promote};
 
@@ -41,6 +57,20 @@ pub fn register_all(registry: &mut Registry) {
     date_parts::register(registry);
     date_formats::register(registry);
     json::register(registry);
+    array_filter::register(registry);
+    array_values::register(registry);
+    binary_forms::register(registry);
+    hashes::register(registry);
+    ip_addresses::register(registry);
+    json_conversions::register(registry);
+    pinot_dialect::register(registry);
+    random::register(registry);
+    sketches::register(registry);
+    string_analysis::register(registry);
+    urls::register(registry);
+    uuids::register(registry);
+    window_hop::register(registry);
+    lifted::register(registry);
     strings::register(registry);
     regexps::register(registry);
 }

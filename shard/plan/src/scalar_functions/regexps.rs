@@ -1,7 +1,8 @@
-//! Regular expressions, in time linear in the text. A literal pattern is compiled once per query; a pattern from a column
+//! Regular expressions. A literal pattern is compiled once per query; a pattern from a column
 //! once per distinct text of a vector.
 
 use super::define::{Function, Site, kernel};
+use super::regex_engine::{Groups, Regex};
 use super::shapes::{build_texts, sized};
 use crate::error::{Error, Result};
 use crate::eval::value::{Ints, Strings};
@@ -9,16 +10,10 @@ use crate::function::{Datum, Kernel, Registry};
 use crate::limits;
 use crate::types::Type;
 use arrow_array::{BooleanArray, Int32Array};
-use regex::{Captures, Regex, RegexBuilder};
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::Arc;
-
-/// What finding one match counts as, in bytes of work.
-const MATCH_WORK: usize = 256;
-const FEW_GROUPS: usize = 16;
-const REPEATED_STATES: usize = 100_000;
 
 pub(super) fn register(r: &mut Registry) {
     let mut add = |f: Function| r.add_scalar(Arc::new(f));
@@ -31,29 +26,6 @@ pub(super) fn register(r: &mut Registry) {
     add(Function::new("regexpcount", "STRING, STRING", Type::INT, count));
     add(Function::new("regexpreplace", "STRING, STRING, STRING[, INT[, INT[, STRING]]]", Type::STRING, replace)
         .aliases(&["regexpreplacevar"]));
-}
-
-fn compile(pattern: &str, flags: &str) -> Result<Regex> {
-    limits::reserve_regex(pattern)?;
-    let mut builder = RegexBuilder::new(pattern);
-    for flag in flags.chars() {
-        match flag {
-            'i' => builder.case_insensitive(true),
-            'c' => builder.case_insensitive(false),
-            'm' => builder.multi_line(true),
-            's' => builder.dot_matches_new_line(true),
-            _ => return Err(Error::Signature(format!("regular expression flag '{flag}': use i, c, m or s"))),
-        };
-    }
-    let regex = builder.build().map_err(|e| {
-        let text = e.to_string();
-        let reason = text.lines().last().unwrap_or_default().trim_start_matches("error: ");
-        Error::Signature(format!("regular expression '{}': {reason}", crate::cast::shown(pattern)))
-    })?;
-    // Matching keeps the position of every group for every state. Counted repetition multiplies the states.
-    let states = if pattern.contains('{') { REPEATED_STATES } else { pattern.len() * 2 };
-    limits::reserve(regex.captures_len().saturating_sub(FEW_GROUPS) * states * 32)?;
-    Ok(regex)
 }
 
 /// The pattern argument of one call site.
@@ -69,9 +41,9 @@ impl Patterns {
             _ => "",
         };
         match site.text(1) {
-            Some(pattern) => compile(pattern, flags).map(Patterns::Fixed),
+            Some(pattern) => Regex::new(pattern, flags).map(Patterns::Fixed),
             None => {
-                compile("", flags)?;
+                Regex::new("", flags)?;
                 Ok(Patterns::PerRow { flags: flags.to_owned() })
             }
         }
@@ -98,20 +70,20 @@ struct RowPatterns<'a> {
 
 impl RowPatterns<'_> {
     /// Calls `f` with the pattern of a row; `None` where it is NULL.
-    fn with<T>(&self, row: usize, subject: &str, f: impl FnOnce(&Regex) -> T) -> Result<Option<T>> {
+    fn with<T>(&self, row: usize, subject: &str, f: impl FnOnce(&Regex) -> Result<T>) -> Result<Option<T>> {
         if let Some(regex) = self.fixed {
-            limits::tick_pairs(subject.len(), regex.as_str().len() * regex.captures_len())?;
-            return Ok(Some(f(regex)));
+            regex.tick(subject)?;
+            return f(regex).map(Some);
         }
         let Some(text) = self.texts.as_ref().and_then(|t| t.get(row)) else { return Ok(None) };
         limits::tick_pairs(subject.len(), text.len())?;
         let mut seen = self.seen.borrow_mut();
         if !seen.contains_key(text) {
-            let regex = compile(text, self.flags)
+            let regex = Regex::new(text, self.flags)
                 .map_err(|e| if e.is_limit() { e } else { Error::evaluation(e.to_string()) })?;
             seen.insert(text.to_owned(), regex);
         }
-        Ok(seen.get(text).map(f))
+        seen.get(text).map(f).transpose()
     }
 }
 
@@ -149,8 +121,9 @@ fn extract(site: &Site) -> Result<Arc<dyn Kernel>> {
                 None => 0,
             };
             let found = p.with(i, text, |regex| {
-                let captures = regex.captures(text)?;
-                captures.get(usize::try_from(group).ok()?).map(|m| Cow::Borrowed(m.as_str()))
+                let groups = regex.find(text, 0, group != 0)?.unwrap_or_default();
+                let range = usize::try_from(group).ok().and_then(|group| groups.get(group)?.clone());
+                Ok(range.map(|range| Cow::Borrowed(&text[range])))
             })?;
             let Some(found) = found else { return Ok(None) };
             Ok(match (found, &default) {
@@ -172,7 +145,8 @@ fn substr(site: &Site) -> Result<Arc<dyn Kernel>> {
         let (s, p) = (Strings::of(&args[0])?, patterns.rows(&args[1])?);
         build_texts(rows, |i| {
             let Some(text) = s.get(i) else { return Ok(None) };
-            Ok(p.with(i, text, |regex| regex.find(text).map(|m| Cow::Borrowed(m.as_str())))?.flatten())
+            let groups = p.with(i, text, |regex| regex.find(text, 0, false))?.flatten();
+            Ok(groups.and_then(|groups| Some(Cow::Borrowed(&text[groups[0].clone()?]))))
         })
     })
 }
@@ -187,9 +161,13 @@ fn count(site: &Site) -> Result<Arc<dyn Kernel>> {
         let one = |i| {
             s.get(i).map_or(Ok(None), |s| {
                 p.with(i, s, |regex| {
-                    regex.find_iter(s).try_fold(0, |count, _| limits::tick(MATCH_WORK).map(|()| count + 1))
-                })?
-                .transpose()
+                    let mut count = 0;
+                    regex.for_each_match(s, false, &mut |_| {
+                        count += 1;
+                        Ok(())
+                    })?;
+                    Ok(count)
+                })
             })
         };
         Ok(Arc::new((0..rows).map(one).collect::<Result<Int32Array>>()?))
@@ -215,7 +193,7 @@ fn replace(site: &Site) -> Result<Arc<dyn Kernel>> {
             let (Some(start), Some(occurrence)) = (start, occurrence) else { return Ok(None) };
             let skip = usize::try_from(start).unwrap_or(0);
             let at = text.char_indices().nth(skip).map_or(text.len(), |(at, _)| at);
-            p.with(i, text, |regex| replaced(regex, text, at, by, occurrence))?.transpose()
+            p.with(i, text, |regex| replaced(regex, text, at, by, occurrence))
         })
     })
 }
@@ -224,21 +202,20 @@ fn replaced<'a>(regex: &Regex, text: &'a str, from: usize, by: &str, occurrence:
     let mut out = String::new();
     let mut done = from;
     let mut any = false;
-    for (k, captures) in regex.captures_iter(&text[from..]).enumerate() {
-        limits::tick(MATCH_WORK + by.len())?;
-        if occurrence >= 0 && k as i64 != i64::from(occurrence) {
-            continue;
-        }
+    let mut index = -1;
+    regex.for_each_match(&text[from..], by.contains('$'), &mut |captures| {
+        limits::tick(by.len())?;
+        index += 1;
+        let Some(whole) = captures[0].as_ref().filter(|_| occurrence < 0 || index == occurrence) else { return Ok(()) };
         sized(out.as_str().into())?;
-        let Some(whole) = captures.get(0) else { continue };
         if !any {
             out.push_str(&text[..from]);
             any = true;
         }
-        out.push_str(&text[done..from + whole.start()]);
-        expand(&captures, by, &mut out)?;
-        done = from + whole.end();
-    }
+        out.push_str(&text[done..done.max(from + whole.start)]);
+        done = from + whole.end;
+        expand(regex, &text[from..], captures, by, &mut out)
+    })?;
     if !any {
         return Ok(text.into());
     }
@@ -246,7 +223,7 @@ fn replaced<'a>(regex: &Regex, text: &'a str, from: usize, by: &str, occurrence:
     Ok(out.into())
 }
 
-fn expand(captures: &Captures, by: &str, out: &mut String) -> Result<()> {
+fn expand(regex: &Regex, text: &str, captures: &Groups, by: &str, out: &mut String) -> Result<()> {
     let mut chars = by.chars().peekable();
     while let Some(c) = chars.next() {
         match c {
@@ -262,9 +239,12 @@ fn expand(captures: &Captures, by: &str, out: &mut String) -> Result<()> {
                     group = Some(longer);
                     chars.next();
                 }
+                if group.is_none() && chars.next_if_eq(&'{').is_some() {
+                    group = regex.group_named(&chars.by_ref().take_while(|c| *c != '}').collect::<String>());
+                }
                 match group {
                     Some(group) if group < captures.len() => {
-                        let group = captures.get(group).map_or("", |m| m.as_str());
+                        let group = captures[group].clone().and_then(|range| text.get(range)).unwrap_or("");
                         limits::reserve(group.len())?;
                         out.push_str(group);
                     }

@@ -19,6 +19,11 @@ pub fn params(name: &str) -> Vec<Scalar> {
         "percentilecont" | "percentiledisc" => vec![Scalar::Double(0.375)],
         _ if name.starts_with("percentile") => vec![Scalar::Double(37.5)],
         "listagg" | "stringagg" => vec![Scalar::String("|".into())],
+        "histogram" => vec![Scalar::Int(-20), Scalar::Int(40), Scalar::Int(3)],
+        "idset" => vec![Scalar::String("expectedInsertions=20;sizeThresholdInBytes=40".into())],
+        "distinctcountsmarthll" => vec![Scalar::String("threshold=5;log2m=4".into())],
+        _ if name.starts_with("distinctcountsmart") => vec![Scalar::String("threshold=5;p=4".into())],
+        _ if name.ends_with("ull") || name.contains("rawhllplus") => vec![Scalar::Int(4)],
         _ => vec![],
     }
 }

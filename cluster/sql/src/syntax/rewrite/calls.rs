@@ -163,6 +163,11 @@ impl Rewriter<'_> {
             }
             _ => {}
         }
+        let replacement = super::pinot_calls::rewrite(&name, function, span);
+        if let Some(replacement) = replacement.map_err(|e| e.at(place.line, place.column))? {
+            *expr = replacement;
+            return self.expr(expr, aliases);
+        }
         if UNIT_FIRST.contains(&name.as_str())
             && let FunctionArguments::List(list) = &mut function.args
             && let Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(first))) = list.args.first_mut()

@@ -14,6 +14,7 @@ mod joins;
 mod logical_types;
 mod lookup;
 mod ordered_aggregates;
+mod pinot_calls;
 mod quantified;
 mod query;
 pub(super) mod rows;

@@ -1,0 +1,167 @@
+//! Tuple sketches: theta sketches with an INT for each key.
+//!
+//! State: the compact sketch.
+
+use super::{SIZE_SETTINGS, base64, invalid, lg_entries, lg_nominal_entries, rounded};
+use crate::aggregate::boxed::{Boxed, Call, Plan, State};
+use crate::error::Result;
+use crate::function::StateKind;
+use crate::limits;
+use crate::row::{NULL, Row, bytes};
+use crate::scalar::Scalar;
+use crate::settings::Settings;
+use crate::types::Type;
+use datasketches::codec::{SketchBytes, SketchSlice};
+use datasketches::common::ResizeFactor;
+use datasketches::error::{Error as SketchError, ErrorKind};
+use datasketches::tuple::{
+    CompactTupleSketch, SummaryCombinePolicy, SummaryPolicy, SummaryUpdatePolicy, TupleSummaryValue, TupleUnion,
+    TupleUnionBuilder,
+};
+
+const NAME: &str = "distinctcounttuplesketch";
+pub(crate) const DEFAULT_LG_K: u8 = 14;
+
+pub(crate) type Sketch = CompactTupleSketch<Summary>;
+type Finish = fn(&Sketch) -> Result<Scalar>;
+
+/// How the values of one key are combined, numbered as in Java.
+#[derive(Clone, Copy)]
+pub(crate) enum Mode {
+    Sum = 0,
+    Min = 1,
+    Max = 2,
+}
+
+/// Java's IntegerSummary, which stores its mode after its value.
+#[derive(Clone)]
+pub(crate) struct Summary {
+    value: i32,
+    mode: u8,
+}
+
+impl TupleSummaryValue for Summary {
+    fn serialize_size(&self) -> usize {
+        5
+    }
+
+    fn serialize_value(&self, bytes: &mut SketchBytes) {
+        bytes.write_i32_le(self.value);
+        bytes.write_u8(self.mode);
+    }
+
+    fn deserialize_value(cursor: &mut SketchSlice<'_>) -> Result<Summary, SketchError> {
+        let truncated = |_| SketchError::new(ErrorKind::InvalidData, "a summary is truncated");
+        Ok(Summary { value: i32::deserialize_value(cursor)?, mode: cursor.read_u8().map_err(truncated)? })
+    }
+}
+
+impl SummaryPolicy for Mode {
+    type Summary = Summary;
+
+    fn create(&self) -> Summary {
+        Summary { value: [0, i32::MAX, i32::MIN][*self as usize], mode: *self as u8 }
+    }
+}
+
+impl SummaryUpdatePolicy<i32> for Mode {
+    fn update(&self, summary: &mut Summary, value: i32) {
+        summary.mode = *self as u8;
+        summary.value = match self {
+            Mode::Sum => summary.value.wrapping_add(value),
+            Mode::Min => summary.value.min(value),
+            Mode::Max => summary.value.max(value),
+        };
+    }
+}
+
+impl SummaryCombinePolicy for Mode {
+    fn combine(&self, summary: &mut Summary, other: &Summary) {
+        self.update(summary, other.value);
+    }
+}
+
+pub(crate) fn union(mode: Mode, lg_k: u8) -> Result<TupleUnion<Mode>> {
+    TupleUnionBuilder::new(mode).lg_k(lg_k).resize_factor(ResizeFactor::X2).build().map_err(invalid)
+}
+
+pub(crate) fn read(bytes: &[u8]) -> Result<Sketch> {
+    if bytes.is_empty() {
+        return Ok(union(Mode::Sum, DEFAULT_LG_K)?.to_sketch(true));
+    }
+    limits::reserve(bytes.len() * 6)?;
+    Sketch::deserialize(bytes).map_err(invalid)
+}
+
+pub(super) fn aggregates() -> Vec<Boxed> {
+    let kind = |params: &[Scalar]| Ok(StateKind { family: NAME, parameters: vec![lg_k(params)?.into()] });
+    let aggregate = |name, plan| Boxed { kind: Some(kind), ..Boxed::new(name, plan) };
+    vec![
+        aggregate(NAME, |call| plan(call, Type::LONG, |sketch| Ok(rounded(sketch.estimate())))),
+        aggregate("distinctcountrawintegersumtuplesketch", |call| {
+            plan(call, Type::STRING, |sketch| base64(&sketch.serialize()))
+        }),
+        aggregate("sumvaluesintegersumtuplesketch", |call| {
+            plan(call, Type::LONG, |sketch| Ok(rounded(total(sketch) / sketch.theta())))
+        }),
+        aggregate("avgvalueintegersumtuplesketch", |call| {
+            plan(call, Type::LONG, |sketch| match sketch.num_retained() {
+                0 => Ok(NULL),
+                keys => Ok(rounded(total(sketch) / keys as f64)),
+            })
+        }),
+    ]
+}
+
+fn total(sketch: &Sketch) -> f64 {
+    sketch.iter().map(|entry| f64::from(entry.summary().value)).sum()
+}
+
+fn lg_k(params: &[Scalar]) -> Result<u8> {
+    match params.first() {
+        None => Ok(DEFAULT_LG_K),
+        Some(Scalar::String(text)) => {
+            lg_nominal_entries(NAME, &Settings::parse(NAME, text, SIZE_SETTINGS)?, DEFAULT_LG_K)
+        }
+        Some(entries) => lg_entries(NAME, entries),
+    }
+}
+
+fn plan(call: &Call, result: Type, finish: Finish) -> Result<Plan> {
+    if call.args != [Type::BYTES] || call.params.len() > 1 {
+        return Err(call.usage("BYTES of a tuple sketch[, nominal entries or 'settings']"));
+    }
+    let lg_k = lg_k(call.params)?;
+    Ok(Plan::new(
+        vec![Type::BYTES],
+        result,
+        Box::new(move || Ok(Box::new(Tuples { union: union(Mode::Sum, lg_k)?, finish }))),
+    ))
+}
+
+struct Tuples {
+    union: TupleUnion<Mode>,
+    finish: Finish,
+}
+
+impl State for Tuples {
+    fn add(&mut self, row: &Row) -> Result<()> {
+        self.union.update(&read(row.bytes(0))?).map_err(invalid)
+    }
+
+    fn merge(&mut self, state: &Row) -> Result<()> {
+        self.add(state)
+    }
+
+    fn save(&mut self, _column: usize) -> Result<Scalar> {
+        Ok(bytes(&self.union.to_sketch(true).serialize()))
+    }
+
+    fn finish(&mut self) -> Result<Scalar> {
+        (self.finish)(&self.union.to_sketch(true))
+    }
+
+    fn size(&self) -> usize {
+        self.union.estimated_size()
+    }
+}

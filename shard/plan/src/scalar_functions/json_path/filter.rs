@@ -1,0 +1,121 @@
+//! The conditions of `[?(...)]`. A missing value compares as null.
+
+use super::super::regex_engine::Regex;
+use super::{Path, size};
+use crate::error::Result;
+use crate::limits;
+use serde_json::Value;
+use std::borrow::Cow;
+use std::cmp::Ordering;
+
+#[derive(Debug)]
+pub(super) enum Filter {
+    Any(Vec<Filter>),
+    All(Vec<Filter>),
+    Not(Box<Filter>),
+    Exists(Operand),
+    Matches(Operand, Box<Regex>),
+    Compare(Operand, Operator, Operand),
+}
+
+#[derive(Debug)]
+pub(super) enum Operand {
+    Literal(Value),
+    Current(Path),
+    Root(Path),
+}
+
+type Operator = fn(&Value, &Value) -> bool;
+
+/// An operator comes before its prefixes.
+pub(super) const OPERATORS: [(&str, Operator); 16] = [
+    ("===", identical),
+    ("!==", |a, b| !identical(a, b)),
+    ("==", equal),
+    ("!=", |a, b| !equal(a, b)),
+    ("<=", |a, b| order(a, b).is_some_and(Ordering::is_le)),
+    (">=", |a, b| order(a, b).is_some_and(Ordering::is_ge)),
+    ("<", |a, b| order(a, b).is_some_and(Ordering::is_lt)),
+    (">", |a, b| order(a, b).is_some_and(Ordering::is_gt)),
+    ("in", |a, b| contains(b, a)),
+    ("nin", |a, b| !contains(b, a)),
+    ("subsetof", |a, b| a.as_array().is_some_and(|items| items.iter().all(|item| contains(b, item)))),
+    ("anyof", |a, b| a.as_array().is_some_and(|items| items.iter().any(|item| contains(b, item)))),
+    ("noneof", |a, b| a.as_array().is_some_and(|items| !items.iter().any(|item| contains(b, item)))),
+    ("contains", |a, b| contains(a, b) || a.as_str().zip(b.as_str()).is_some_and(|(a, b)| a.contains(b))),
+    ("size", |a, b| length(a).is_some_and(|length| b.as_u64() == Some(length as u64))),
+    ("empty", |a, b| length(a).is_some_and(|length| b.as_bool() == Some(length == 0))),
+];
+
+impl Filter {
+    pub fn accepts(&self, current: &Value, root: &Value) -> Result<bool> {
+        match self {
+            Filter::Any(filters) | Filter::All(filters) => {
+                let deciding = matches!(self, Filter::Any(_));
+                for filter in filters {
+                    if filter.accepts(current, root)? == deciding {
+                        return Ok(deciding);
+                    }
+                }
+                Ok(!deciding)
+            }
+            Filter::Not(filter) => Ok(!filter.accepts(current, root)?),
+            Filter::Exists(operand) => {
+                let many = matches!(operand, Operand::Current(path) | Operand::Root(path) if !path.is_definite());
+                Ok(operand.read(current, root)?.is_some_and(|value| !many || length(&value) != Some(0)))
+            }
+            Filter::Matches(operand, regex) => match operand.read(current, root)?.as_deref() {
+                Some(Value::String(text)) => regex.tick(text).and_then(|()| regex.is_match(text)),
+                Some(value @ (Value::Number(_) | Value::Bool(_))) => regex.is_match(&value.to_string()),
+                _ => Ok(false),
+            },
+            Filter::Compare(left, operator, right) => {
+                let left = left.read(current, root)?.unwrap_or_default();
+                let right = right.read(current, root)?.unwrap_or_default();
+                limits::tick(size(&left))?;
+                limits::tick_pairs(size(&right), left.as_array().map_or(1, Vec::len))?;
+                Ok(operator(&left, &right))
+            }
+        }
+    }
+}
+
+impl Operand {
+    fn read<'v>(&'v self, current: &'v Value, root: &'v Value) -> Result<Option<Cow<'v, Value>>> {
+        match self {
+            Operand::Literal(value) => Ok(Some(Cow::Borrowed(value))),
+            Operand::Current(path) => path.read_from(current, root),
+            Operand::Root(path) => path.read(root),
+        }
+    }
+}
+
+fn order(a: &Value, b: &Value) -> Option<Ordering> {
+    match (a, b) {
+        (Value::String(a), Value::String(b)) => Some(a.cmp(b)),
+        _ if a.is_i64() && b.is_i64() => Some(a.as_i64().cmp(&b.as_i64())),
+        _ => a.as_f64()?.partial_cmp(&b.as_f64()?),
+    }
+}
+
+fn identical(a: &Value, b: &Value) -> bool {
+    order(a, b).map_or_else(|| a == b, Ordering::is_eq)
+}
+
+/// A string equals the number that it spells.
+fn equal(a: &Value, b: &Value) -> bool {
+    match (a, b) {
+        (Value::String(text), number @ Value::Number(_)) | (number @ Value::Number(_), Value::String(text)) => {
+            text.parse().is_ok_and(|parsed| identical(&Value::Number(parsed), number))
+        }
+        _ => identical(a, b),
+    }
+}
+
+fn contains(array: &Value, value: &Value) -> bool {
+    array.as_array().is_some_and(|items| items.iter().any(|item| equal(item, value)))
+}
+
+fn length(value: &Value) -> Option<usize> {
+    value.as_array().map(Vec::len).or(value.as_str().map(|text| text.chars().count()))
+}
