@@ -47,6 +47,14 @@ impl MemoryLog {
         (found.len() == count).then(|| found.iter().rev().map(|entry| entry.data.clone()).collect())
     }
 
+    /// Whether `entries` leave no gap, and the log then reaches its commit index.
+    pub fn can_append(&self, entries: &[Entry], commit: u64) -> bool {
+        let first = entries.first().map_or(self.last() + 1, |entry| entry.index);
+        (self.base_index + 1..=self.last() + 1).contains(&first)
+            && entries.iter().zip(first..).all(|(entry, index)| entry.index == index)
+            && commit.max(self.initial.hard_state.commit) < first + entries.len() as u64
+    }
+
     pub fn append(&mut self, entries: Vec<Entry>) {
         let Some(first) = entries.first() else { return };
         assert!(self.base_index < first.index && first.index <= self.last() + 1, "the log has no gaps");

@@ -55,6 +55,9 @@ fn replay(
             return Err(Error::corrupt(&name, 0, "the entries before this file are missing"));
         }
         for batch in scan.batches {
+            if !log.can_append(&batch.entries, batch.commit) {
+                return Err(Error::corrupt(&name, end, "its entries are out of sequence"));
+            }
             log.append(batch.entries);
             log.initial.hard_state.commit = log.initial.hard_state.commit.max(batch.commit);
         }
