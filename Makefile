@@ -8,6 +8,7 @@
 # make test-memory  every function at extreme arguments under a memory limit: [DURATION=600] [ARGS="--seed N"]
 # make test-fleet   rebalances and migrations under load
 # make test-ansible every playbook on six systemd hosts, as root: [OLD_GAMAY=binary] [ARGS="up site"]
+# make fuzz         fuzz each parser: [DURATION=600] [SEED=N] [ARGS=csv]
 # make test-crate   the tests of one crate: CRATE=cluster-catalog [TESTS=--lib] [ARGS=name]
 # make pgo          release binaries with profile-guided optimisation, for the three targets below
 # make deb          target/debian/gamay_VERSION.deb: binary, systemd unit, manual pages, completions
@@ -145,6 +146,11 @@ $(TARGET)/seaweedfs/bin/weed:
 .PHONY: test-memory
 test-memory: build
 	python3 cluster/tests/system/memory_stress.py --gamay $(GAMAY) --seconds $(or $(DURATION),600) $(ARGS)
+
+.PHONY: fuzz
+fuzz:
+	@GAMAY_FUZZ_SECONDS=$(or $(DURATION),600) GAMAY_FUZZ_SEED=$(or $(SEED),$$(date +%s)) RUST_TEST_NOCAPTURE=1 \
+	    sh .ci/test-crate cluster-fuzz --lib $(ARGS)
 
 test-crate:
 	@sh .ci/test-crate "$(CRATE)" "$(TESTS)" $(ARGS)

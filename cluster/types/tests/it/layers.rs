@@ -69,6 +69,7 @@ const CRATES: &[&str] = &[
     "doors",
     "cluster",
     "sim",
+    "fuzz",
     "perf",
 ];
 const ROLES: &[&str] = &["controller", "server", "broker"];

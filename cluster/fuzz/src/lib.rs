@@ -1,0 +1,14 @@
+//! Seeded mutation fuzzing of Gamay's own parsers. Each test is one target; `make fuzz` runs them for longer.
+
+#![cfg(test)]
+
+#[allow(dead_code, reason = "the fault injection is for other tests")]
+#[path = "../../catalog/tests/it/faulty_disk.rs"]
+mod faulty_disk;
+mod files;
+mod mutate;
+mod raft_log;
+mod runner;
+mod sql;
+mod star_tree;
+mod wire;
