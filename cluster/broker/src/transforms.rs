@@ -144,7 +144,7 @@ pub fn plan(
     // Pinot makes a number of a text where a function takes one, and a field that no file has is null there.
     for quoted_numbers in [false, true] {
         let read = ReadOptions { quoted_numbers, ..read.clone() };
-        let complex_types = config.complex_types().cloned();
+        let complex_types = cluster_ingest::table_settings::BuildSettings::of(config, schema).complex_types;
         let infer = InferOptions { read, skip_bad_rows: true, complex_types, ..InferOptions::default() };
         let found = infer_schema(ROW, sources, &infer, on_progress, cancel)?.schema;
         for absent_type in ["STRING", "LONG"] {

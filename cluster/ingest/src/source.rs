@@ -112,6 +112,9 @@ impl Source {
             None if stem.to_ascii_lowercase().ends_with(".txt") => Format::CSV,
             None => format_of(stem, name)?,
         };
+        // pandas names a file `x.parquet.gzip` after the codec of its pages.
+        let is_plain = format.is_seekable() && matches!(sniff(&path), Ok(Some(Compression::None)));
+        let named = if is_plain { Compression::None } else { named };
         let compression = match format {
             format if format.is_seekable() && named != Compression::None => {
                 let shown = if format == Format::Orc { "ORC" } else { "Parquet" };

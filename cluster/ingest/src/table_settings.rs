@@ -10,6 +10,9 @@ pub(crate) fn has_inferred_schema(config: &TableConfig) -> bool {
     config.metadata.get("customConfigs").is_some_and(|custom| custom[INFERRED_SCHEMA] == "true")
 }
 
+/// The key under which [`BuildSettings::complex_types`] carries [`TableConfig::parsed_json_fields`].
+pub(crate) const PARSED_FIELDS: &str = "parsedJsonFields";
+
 /// How rows become segments.
 #[derive(Debug)]
 #[non_exhaustive]
@@ -29,8 +32,11 @@ pub struct BuildSettings<'a> {
 impl<'a> BuildSettings<'a> {
     pub fn of(config: &'a TableConfig, schema: &'a Schema) -> BuildSettings<'a> {
         let (ingestion, indexing) = (config.ingestion_config.as_ref(), &config.table_index_config);
-        let known_keys =
-            |complex: &ComplexTypeConfig| ComplexTypeConfig { other: Default::default(), ..complex.clone() };
+        let known_keys = |complex: &ComplexTypeConfig| {
+            let parsed =
+                config.parsed_json_fields().map(|fields| (PARSED_FIELDS.to_owned(), fields.into_iter().collect()));
+            ComplexTypeConfig { other: parsed.into_iter().collect(), ..complex.clone() }
+        };
         BuildSettings {
             keeps_nulls: schema.column_based_null_handling() || indexing.null_handling_enabled != Some(false),
             has_inferred_schema: has_inferred_schema(config),

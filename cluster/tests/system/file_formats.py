@@ -23,6 +23,10 @@ READ = [
     ("item;n;m;;\nbolt;2;10\nnut;3;20;\n", STOCK),
     ('item,n,m\nbolt,2,10\n\ufeff"Item","N","M"\nnut,3,20\n', STOCK),
     ("item,n,m\nbolt,2,10\nnut,3,20\nTotal,5,\n,,\n", STOCK),
+    ("item,n,m\nbolt,2,10\nnut,3,20\nTotal,5,30\n,,\nSource: stock list,,\n", STOCK),
+    ("item,n,m\nbolt,2,10\nnut,3,20\nwasher,,\n", [*STOCK, ["washer", None, None]]),
+    ("id,a\n1, $2.50 \n2, $-   \n", [[1, 2.5], [2, 0.0]]),
+    ("item,n,n\nbolt,2,10\nnut,3,20\n", STOCK, "--skip-lines", "1", "--header", "item,n,m"),
     ("item,n,m\n bolt ,2,10\n,,\nnut,3,20\n,,\n", STOCK, "--trim", "--skip-empty-rows"),
     ("bolt;2;10\nnut;3;20\n", STOCK, "--header", "item,n,m"),
     ("firm,n\nBP,2\nEni,3\nTotal,4\n", [["BP", 2], ["Eni", 3], ["Total", 4]]),
@@ -129,6 +133,38 @@ def check_notes_on_values_that_stay_as_written(t):
     t.load("name,day,share\n Ann ,45376,5%\n", says=["--trim", "date serials", "a unit"])
     t.expect([[" Ann ", 45376, "5%"]])
     t.new_table().load('{"day": "25.03.2024"}', name="input.json", says=["not ISO 8601"])
+
+
+def check_notes_on_rows_that_may_be_totals(t):
+    t.load("item,n\nbolt,2\nnut,3\n,5\n", says=["line 4 may hold totals"])
+    t.new_table().load("area,n\nEast,2\nEast,3\nEast Total,5\nWest,1\n", says=["line 4 looks like a subtotal"])
+    t.expect([[4]], "count(*)")
+    assert "total" not in t.new_table().load("film,n\nAlien,2\nTotal Recall,3\nUp,1\n,4\n")
+
+
+def check_parquet_named_after_its_codec(t):
+    import pyarrow.parquet
+
+    out = io.BytesIO()
+    pyarrow.parquet.write_table(pyarrow.table({"n": [7]}), out, compression="gzip")
+    t.load(out.getvalue(), name="input.parquet.gzip")
+    t.expect([[7]])
+
+
+def check_json_in_a_string_is_unnested(t):
+    parse = {"fieldToFunctionMap": {"line": "jsonStringToListOrMap(cart)"}}
+    ingestion = {
+        "enrichmentConfigs": [{"enricherType": "generateColumn", "preComplexTypeTransform": True, "properties": parse}],
+        "complexTypeConfig": {"fieldsToUnnest": ["line"], "delimiter": "_"},
+        "transformConfigs": [{"columnName": "item", "transformFunction": "upper(line_sku)"}],
+    }
+    config = t.file(json.dumps({"tableName": t.table, "tableType": "OFFLINE", "ingestionConfig": ingestion}), "config")
+    fields = [{"name": "item", "dataType": "STRING"}]
+    schema = t.file(json.dumps({"schemaName": t.table, "dimensionFieldSpecs": fields}), "schema")
+    row = json.dumps({"cart": '[{"sku": "a"}, {"sku": "b"}]'})
+    assert "enrich" not in t.load(row, "--schema", schema, "--table-config", config, name="input.json")
+    t.expect([["A"], ["B"]])
+    t.load('{"cart": "[{"}', name="input.json", ok=False, says=["'cart' is not JSON"])
 
 
 def replace_once(data, old, new):

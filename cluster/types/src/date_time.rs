@@ -79,8 +79,9 @@ impl DateTimeFormat {
             return Ok(DateTimeFormat::Timestamp);
         }
         if kind("EPOCH") {
+            let bare = (text.trim() == first).then_some(TimeUnit::Milliseconds);
             let mut parts = text.split('|').skip(1);
-            let Some(unit) = parts.next().and_then(TimeUnit::parse) else { return bad("its unit is not known") };
+            let Some(unit) = parts.next().map_or(bare, TimeUnit::parse) else { return bad("its unit is not known") };
             let size = match parts.next() {
                 None => 1,
                 Some(size) => match size.parse() {
@@ -167,6 +168,7 @@ mod tests {
         check("1:MILLISECONDS:TIMESTAMP", DateTimeFormat::Timestamp);
         check("1:DAYS:EPOCH", DateTimeFormat::Epoch { size: 1, unit: TimeUnit::Days });
         check("EPOCH|SECONDS|5", DateTimeFormat::Epoch { size: 5, unit: TimeUnit::Seconds });
+        check("EPOCH", DateTimeFormat::Epoch { size: 1, unit: TimeUnit::Milliseconds });
         check("EPOCH|SECONDS", DateTimeFormat::Epoch { size: 1, unit: TimeUnit::Seconds });
         let date = |pattern: &str, zone: Option<&str>| DateTimeFormat::SimpleDate {
             pattern: Some(pattern.to_owned()),
@@ -180,7 +182,7 @@ mod tests {
 
     #[test]
     fn refusals_name_key_and_value() {
-        for bad in ["", "EPOCH", "EPOCH|YEARS|1", "0:DAYS:EPOCH", "1:DAYS", "1:FORTNIGHTS:EPOCH", "EPOCH|DAYS|0"] {
+        for bad in ["", "EPOCH:DAYS", "EPOCH|YEARS|1", "0:DAYS:EPOCH", "1:DAYS", "1:FORTNIGHTS:EPOCH", "EPOCH|DAYS|0"] {
             let error = DateTimeFormat::parse("dateTimeFieldSpecs[0].format", bad).unwrap_err().to_string();
             assert!(error.starts_with("dateTimeFieldSpecs[0].format: `"), "{error}");
         }

@@ -166,6 +166,9 @@ impl TableConfig {
             );
         }
         for key in ["enrichmentConfigs", "schemaConformingTransformerConfig", "schemaConformingTransformerV2Config"] {
+            if key == "enrichmentConfigs" && self.parsed_json_fields().is_some() {
+                continue;
+            }
             if ingestion.other.get(key).is_some_and(|v| !v.is_null() && v.as_array().is_none_or(|v| !v.is_empty())) {
                 notes.push(format!("ingestionConfig.{key} is kept in the config and not acted on"));
             }

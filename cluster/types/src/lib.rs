@@ -13,6 +13,7 @@ mod column_specs;
 pub mod date_time;
 pub mod default_null;
 mod dialect;
+mod enrichment;
 mod error;
 mod error_chain;
 pub mod error_code;

@@ -27,13 +27,18 @@ pub(crate) struct Shape {
     delimiter: String,
     to_json: ToJson,
     rename: Vec<(String, String)>,
+    /// Generated fields, each with the root field whose JSON it is parsed from.
+    parsed: Vec<(String, String)>,
 }
 
 impl Shape {
     pub(crate) fn new(config: &ComplexTypeConfig) -> Self {
         let mut unnest = config.fields_to_unnest.clone();
         unnest.sort();
+        let parsed = config.other.get(crate::table_settings::PARSED_FIELDS).and_then(|fields| fields.as_object());
+        let parsed = parsed.into_iter().flatten().filter_map(|(to, from)| Some((to.clone(), from.as_str()?.to_owned())));
         Self {
+            parsed: parsed.collect(),
             unnest,
             delimiter: config.delimiter.clone().unwrap_or_else(|| ".".to_owned()),
             to_json: config.collection_not_unnested_to_json.unwrap_or_default(),
@@ -50,7 +55,7 @@ impl Shape {
                 names.extend(name.strip_prefix(new.as_str()).map(|rest| format!("{old}{rest}")));
             }
         }
-        let mut roots = Vec::new();
+        let mut roots: Vec<String> = self.parsed.iter().map(|(_, from)| from.clone()).collect();
         for name in &names {
             let cuts = name.match_indices(self.delimiter.as_str()).filter(|_| !self.delimiter.is_empty());
             roots.extend(cuts.map(|(at, _)| name[..at].to_owned()).filter(|root| !root.is_empty()));
@@ -147,6 +152,29 @@ impl Shape {
     }
 }
 
+/// The JSON value that a cell holds, as a string or as a nested value.
+fn parse_json(column: &RawColumn, row: usize) -> Result<Option<(CellKind, Vec<u8>)>, String> {
+    let parse = |bytes: &[u8]| -> Result<_, String> {
+        if !bytes.is_empty() {
+            json::check_document(bytes)?;
+        }
+        let mut values = json::members(&[b"[", bytes, b"]"].concat())?;
+        Ok(values.pop().map(|(_, value)| value).filter(|(kind, _)| *kind != CellKind::Null))
+    };
+    match column {
+        RawColumn::Missing => Ok(None),
+        RawColumn::Text(text) => parse(text.cell(row).1),
+        RawColumn::Arrow(array) => {
+            let mut bytes = Vec::new();
+            arrow_json::write(array, row, &mut bytes)?;
+            match parse(&bytes)? {
+                Some((CellKind::Text, text)) => parse(&text),
+                nested => Ok(nested),
+            }
+        }
+    }
+}
+
 impl ComplexReader {
     /// The records that a row becomes.
     fn records(&self, batch: &Batch, row: usize) -> Result<Vec<Record>> {
@@ -183,6 +211,13 @@ impl ComplexReader {
                 }
                 RawColumn::Arrow(array) if array.is_null(row) => {}
                 RawColumn::Arrow(_) => drop(record.insert(name.clone(), Value::Root(i))),
+            }
+        }
+        for (to, from) in &self.shape.parsed {
+            let Some(root) = self.roots.index.get(from) else { continue };
+            let parsed = parse_json(&batch.columns[*root], row);
+            if let Some((kind, bytes)) = parsed.map_err(|reason| format!("'{from}' is not JSON: {reason}"))? {
+                self.shape.put(&mut record, to.clone(), kind, bytes)?;
             }
         }
         let mut records = vec![record];

@@ -35,7 +35,9 @@ impl Header {
                 }
             }
             if let Some(first) = seen.insert(name.clone(), i + 1) {
-                return Err((name, format!("the header names this column twice (columns {first} and {})", i + 1)));
+                let remedy = "rename one, or replace the header with --skip-lines 1 --header NAME,NAME,...";
+                let columns = format!("columns {first} and {}", i + 1);
+                return Err((name, format!("the header names this column twice ({columns}); {remedy}")));
             }
             header.names.push(name);
         }

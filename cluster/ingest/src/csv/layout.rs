@@ -1,12 +1,10 @@
-//! Lines that are not data: titles above the header and totals below the rows.
+//! Titles above the header.
 
 use std::collections::HashSet;
 
 use super::sample::Row;
-use crate::DecimalMark;
-use crate::batch::TextColumn;
-use crate::locale::{is_missing, is_value, plain_number};
-use crate::number::{double, int, trim};
+use crate::locale::{is_missing, is_value};
+use crate::number::int;
 
 /// Non-empty lines above a header, at most.
 const TITLE_ROWS_MAX: usize = 50;
@@ -54,38 +52,4 @@ pub(super) fn find_title(rows: &[Row]) -> Option<Title> {
         _ => names.len() >= first.filled() + 2 && (are_names || first.filled() == 1) && first.cells.len() >= widest,
     };
     (is_certain || is_likely).then_some(Title { lines: header.lines_above, is_certain })
-}
-
-/// What a last row with a label such as "Total" is.
-pub(super) enum Total {
-    /// It holds the sum of a column, or its label stands below numbers or dates.
-    Certain,
-    Possible,
-}
-
-/// Examines the last of `rows` rows.
-pub(super) fn find_total(columns: &[&TextColumn], rows: usize) -> Option<Total> {
-    const LABELS: &[&str] =
-        &["total", "totals", "grand total", "sum", "summe", "gesamt", "totale", "totaal", "итого", "合计", "合計"];
-    let last = rows.checked_sub(1).filter(|last| *last >= 2)?;
-    let mut filled = columns.iter().filter(|column| !is_missing(column.cell(last).1));
-    let labels = filled.next()?;
-    let label = String::from_utf8_lossy(trim(labels.cell(last).1)).to_lowercase();
-    let sums: Vec<_> = filled.collect();
-    if !LABELS.contains(&label.trim_end_matches(':'))
-        || sums.is_empty()
-        || !sums.iter().all(|column| is_value(column.cell(last).1))
-        || (0..last).any(|row| labels.cell(row) == labels.cell(last))
-    {
-        return None;
-    }
-    let adds_up = |column: &TextColumn, mark| {
-        let mut plain = Vec::new();
-        let mut value = |row| plain_number(column.cell(row).1, mark, &mut plain).and_then(|_| double(&plain));
-        let sum: f64 = (0..last).filter_map(&mut value).sum();
-        value(last).is_some_and(|total| total != 0.0 && (total - sum).abs() <= total.abs() * 1e-9)
-    };
-    let is_certain = (0..last).all(|row| is_value(labels.cell(row).1))
-        || sums.iter().any(|column| adds_up(column, DecimalMark::Point) || adds_up(column, DecimalMark::Comma));
-    Some(if is_certain { Total::Certain } else { Total::Possible })
 }

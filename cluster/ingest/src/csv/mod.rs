@@ -15,5 +15,6 @@ pub(crate) mod message;
 mod reader;
 mod sample;
 mod scan;
+mod totals;
 
 pub(crate) use reader::CsvReader;

@@ -448,6 +448,9 @@ impl RowReader for CsvReader {
         if self.window.at_eof() && self.window.bytes().is_empty() {
             self.finish(&mut columns, &mut lines);
         }
+        if first_row == 0 {
+            self.note_subtotals(&columns, &lines);
+        }
         let rows = lines.len();
         if rows == 0 {
             return Ok(None);

@@ -67,7 +67,8 @@ mod tests {
 
         #[test]
         fn text_without_digits_is_no_value(cell in "[-−+(),./:€$ eEjanP]{0,12}") {
-            prop_assert!(!is_value(cell.as_bytes()));
+            let is_accounting_zero = cell.contains(['$', '€']) && cell.trim_matches([' ', '$', '€']) == "-";
+            prop_assert!(is_accounting_zero || !is_value(cell.as_bytes()));
         }
     }
 }

@@ -17,6 +17,8 @@ pub(crate) struct Style {
 pub(crate) fn plain_number(cell: &[u8], mark: DecimalMark, out: &mut Vec<u8>) -> Option<Style> {
     let mut currency = None;
     let text = strip_currency(std::str::from_utf8(cell).ok()?.trim(), &mut currency);
+    // The accounting format shows zero as a dash beside the currency symbol.
+    let text = if currency.is_some() && matches!(text, "-" | "–" | "-??") { "0" } else { text };
     let accounting = text.strip_prefix('(').and_then(|rest| rest.strip_suffix(')')).or_else(|| text.strip_suffix('-'));
     let negative = accounting.or_else(|| text.strip_prefix(['-', '−', '–']));
     let text = strip_currency(negative.unwrap_or(text), &mut currency);

@@ -44,6 +44,7 @@ impl Definition {
             && self.stream.format == other.stream.format
             && ours.transform_functions(&self.schema) == theirs.transform_functions(&self.schema)
             && ours.filter_function() == theirs.filter_function()
+            && ours.parsed_json_fields() == theirs.parsed_json_fields()
             && ours.complex_types() == theirs.complex_types()
             && self.keys.as_ref().map(|keys| &keys.upsert) == other.keys.as_ref().map(|keys| &keys.upsert)
     }

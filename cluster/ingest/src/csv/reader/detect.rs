@@ -3,9 +3,10 @@
 use super::{CsvReader, Record};
 use crate::batch::{ReadOptions, TextColumn};
 use crate::csv::delimiter::DELIMITERS;
-use crate::csv::layout::{Total, find_title, find_total};
+use crate::csv::layout::find_title;
 use crate::csv::sample::{self, Row};
 use crate::csv::scan::{Dialect, Field};
+use crate::csv::totals::{Total, find_subtotal, find_total};
 use crate::error::{Error, Place, Result};
 use crate::locale::is_value;
 use crate::number::trim;
@@ -165,15 +166,31 @@ impl CsvReader {
         let in_file_order: Vec<_> = self.targets.iter().filter_map(|target| columns[(*target)?].as_ref()).collect();
         let last = (0..lines.len()).rfind(|row| in_file_order.iter().any(|column| !column.cell(*row).1.is_empty()));
         let Some(last) = last.filter(|_| !self.wanted.parsing.options.keep_all_rows) else { return };
-        let line = lines[last];
         match find_total(&in_file_order, last + 1) {
-            Some(Total::Certain) => {
-                self.note(&format!("skipped the totals in line {line} (--keep-all-rows loads them)"));
-                lines.truncate(last);
+            Some(Total::Certain(row)) => {
+                let (line, below) = (lines[row], if row < last { " and the notes below" } else { "" });
+                self.note(&format!("skipped the totals in line {line}{below} (--keep-all-rows loads them)"));
+                lines.truncate(row);
                 columns.iter_mut().flatten().for_each(|column| column.truncate(lines.len()));
             }
-            Some(Total::Possible) => self.note(&format!("line {line} may hold totals, but is loaded as a row")),
+            Some(Total::Possible(row)) => {
+                self.note(&format!("line {} may hold totals, but is loaded as a row", lines[row]));
+            }
             None => {}
+        }
+    }
+
+    /// Looks for subtotals at the start of the first batch.
+    pub(super) fn note_subtotals(&self, columns: &[Option<TextColumn>], lines: &[u64]) {
+        const ROWS_MAX: usize = 1_000;
+        let in_file_order: Vec<_> = self.targets.iter().filter_map(|target| columns[(*target)?].as_ref()).collect();
+        if !self.wanted.parsing.options.keep_all_rows
+            && let Some(row) = find_subtotal(&in_file_order, lines.len().saturating_sub(1).min(ROWS_MAX))
+        {
+            self.note(&format!(
+                "line {} looks like a subtotal, but is loaded as a row; remove subtotals, or sums count them twice",
+                lines[row]
+            ));
         }
     }
 }
