@@ -54,12 +54,16 @@ def started(args, settings, flags=(), parent=None, **more):
         profile.write_text("name = 'test'\n" + "".join(f"{key} = {value!r}\n" for key, value in settings.items()))
         data = shutil.copytree(template(args.gamay).name + "/data", f"{parent or folder}/data")
         with Node(args.gamay, "start", ["--profile", str(profile), *flags], data_dir=data, **more) as node:
-            node.proc = Path(f"/proc/{node.process.pid}")
             yield node
 
 
 def scan(node):
-    assert node.rows("SELECT SUM(n) FROM t WHERE n > 1") == [[sum(map(number, range(ROWS)))]]
+    expected = sum(n for n in map(number, range(ROWS)) if n > 10**9)
+    assert node.rows("SELECT SUM(n) FROM t WHERE n > 1000000000") == [[expected]]
+
+
+def proc(node):
+    return Path(f"/proc/{node.process.pid}")
 
 
 def field(text, name):
@@ -75,7 +79,7 @@ def each(folder, read):
 
 def threads(node, prefix):
     """By name, the first thread with it: helpers inherit the name of the thread that starts them."""
-    names = sorted(each(node.proc / "task", lambda task: (task / "comm").read_text().strip()), reverse=True)
+    names = sorted(each(proc(node) / "task", lambda task: (task / "comm").read_text().strip()), reverse=True)
     return [thread for _, thread in sorted({name: thread for thread, name in names if name.startswith(prefix)}.items())]
 
 
@@ -85,17 +89,17 @@ def affinities(node, prefix):
 
 def mappings(node):
     """By start address, the entries of smaps."""
-    entries = re.split(r"(?m)^(?=[0-9a-f]+-[0-9a-f]+ )", (node.proc / "smaps").read_text())[1:]
+    entries = re.split(r"(?m)^(?=[0-9a-f]+-[0-9a-f]+ )", (proc(node) / "smaps").read_text())[1:]
     return {entry.split("-")[0]: entry for entry in entries}
 
 
 def with_policy(node, policy):
-    entries, lines = mappings(node), (node.proc / "numa_maps").read_text().splitlines()
+    entries, lines = mappings(node), (proc(node) / "numa_maps").read_text().splitlines()
     return [entries[line.split()[0]] for line in lines if line.split()[1].startswith(policy)]
 
 
 def rings(node):
-    return [info for _, info in each(node.proc / "fdinfo", Path.read_text) if "SqMask" in info]
+    return [info for _, info in each(proc(node) / "fdinfo", Path.read_text) if "SqMask" in info]
 
 
 def lacks_numa():
@@ -186,16 +190,17 @@ def test_cold_reads_use_io_uring_and_dropped_files_are_closed(args):
         with started(args, settings) as node:
             if not rings(node):
                 return "io_uring is not available"
+            before = (proc(node) / "io").read_text()
             scan(node)
             (ring,) = [info for info in rings(node) if int(field(info, "SqMask"), 16) == depth - 1]
             assert int(field(ring, "CqTail")) in requests, ring
-            (shard,) = threads(node, "shard-")
-            io = (node.proc / f"task/{shard}/io").read_text()
+            after = (proc(node) / "io").read_text()
             # rchar counts read and pread, but not io_uring.
-            assert int(field(io, "read_bytes")) > ROWS * 4 > int(field(io, "rchar")), io
+            from_disk, by_calls = (int(field(after, key)) - int(field(before, key)) for key in ("read_bytes", "rchar"))
+            assert from_disk > ROWS * 4 > by_calls, (before, after)
 
             def has_open_segments(node=node):
-                return any(".seg" in path for _, path in each(node.proc / "fd", os.readlink))
+                return any(".seg" in path for _, path in each(proc(node) / "fd", os.readlink))
 
             assert node.rows("SELECT COUNT(*) FROM t WHERE s = 'k0'") == [[6]] and has_open_segments()
             if depth == 16:
