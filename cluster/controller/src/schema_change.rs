@@ -8,7 +8,7 @@ use crate::{Controller, Error, Result};
 use cluster_catalog::command::PutRecord;
 use cluster_catalog::jobs::JobStatus;
 use cluster_catalog::{Body, Table};
-use cluster_types::Schema;
+use cluster_types::{FieldSpec, Role, Schema, segment_value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -36,10 +36,7 @@ impl Controller {
             record.and_then(|record| serde_json::from_str(&record.value).ok()).unwrap_or_default();
         let columns = new.columns().iter().filter_map(|field| match old.column(&field.name) {
             None => dropped.contains(&field.name).then(|| (field.name.clone(), false)),
-            Some(before) => {
-                let changes_default = before.default_null.compare(&field.default_null).is_some_and(|by| by.is_ne());
-                (before.data_type == field.data_type && changes_default).then(|| (field.name.clone(), true))
-            }
+            Some(before) => changes_default(before, field).then(|| (field.name.clone(), true)),
         });
         // A table whose config needs a dropped column cannot be rewritten, and force must be able to undo that drop.
         tables.retain(|table| !force || table.config().is_ok_and(|config| config.validate(old).is_ok()));
@@ -82,6 +79,15 @@ impl Controller {
         }
         Ok(())
     }
+}
+
+/// A type's own default, such as the smallest INT, follows the type.
+fn changes_default(old: &FieldSpec, new: &FieldSpec) -> bool {
+    let is_explicit = |field: &FieldSpec| {
+        field.default_null != segfmt::Value::default_null(field.data_type, field.role == Role::Metric)
+    };
+    (old.data_type == new.data_type || is_explicit(old) || is_explicit(new))
+        && segment_value::text(&old.default_null) != segment_value::text(&new.default_null)
 }
 
 /// Brokers prune by partition, so a value must stay in the partition that it was stored under.

@@ -63,7 +63,7 @@ class ChangingTable:
     def load(self, rows, **options):
         rows = [{"ts": JANUARY, **row} for row in rows]
         if "streamConfigs" in self.index:
-            return self.call("/tables/@/rows", rows)
+            return self.call("/tables/@/rows", "\n".join(map(json.dumps, rows)).encode())
         options = urllib.parse.quote(json.dumps({"inputFormat": "json", **options}))
         return self.call(f"/ingestFromFile?tableNameWithType=@_OFFLINE&batchConfigMapStr={options}", rows)
 

@@ -78,7 +78,7 @@ impl Chunk {
     /// A column of a chunk that is not a full block.
     pub fn array(&self, spec: &ColumnSpec) -> ArrayRef {
         let cast = |at: usize| cast_array(&self.arrays[at], type_of(&self.layout.columns[at]), type_of(spec), true);
-        // Only a column that was dropped and added again can have a type with no cast.
+        // Only several forced schema changes within one chunk can lead to a type with no cast.
         let array = self.layout.position(&spec.name).and_then(|at| cast(at).ok());
         array.unwrap_or_else(|| new_null_array(&type_of(spec).arrow(), self.range.len()))
     }

@@ -60,10 +60,7 @@ impl ConsumingSegment {
     pub fn set_columns(&mut self, columns: Vec<ColumnSpec>) -> Result<()> {
         let old = &self.current.layout;
         for spec in &columns {
-            let fits = |old: &ColumnSpec| {
-                old.multi_value == spec.multi_value
-                    && (old.data_type == spec.data_type || old.data_type.widens_to(spec.data_type))
-            };
+            let fits = |old: &ColumnSpec| shard_plan::cast::is_infallible(type_of(old), type_of(spec));
             if old.position(&spec.name).is_some_and(|at| !fits(&old.columns[at])) {
                 let message = format!("column {} cannot change its type in consuming segment {}", spec.name, old.name);
                 return Err(PlanError::Plan(message).into());

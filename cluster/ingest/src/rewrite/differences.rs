@@ -17,9 +17,17 @@ impl StoredSegment {
         if footer.rows() == 0 {
             return Ok(found);
         }
+        let functions = config.transform_functions(schema);
+        let needs_source = |name: &str| {
+            functions.iter().any(|(column, _)| *column == name)
+                && derived.columns.iter().all(|(column, _)| column != name)
+        };
         for spec in config.column_specs(schema).map_err(invalid)? {
             let changes = match footer.column(&spec.name) {
                 Some(column) => column_changes(column, &spec, config),
+                None if needs_source(&spec.name) => {
+                    vec!["add the column as NULL, because stored columns cannot compute its transform".to_owned()]
+                }
                 None => vec!["add the column".to_owned()],
             };
             found.extend(changes.iter().map(|change| format!("{}: {change}", spec.name)));
