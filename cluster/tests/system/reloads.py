@@ -26,6 +26,7 @@ def derived_columns_are_filled(node):
     table.alter(b="LONG", c="STRING", lost="STRING")
     table.derive(c="concat(s, CAST(b AS VARCHAR), '')", b="id * 10", lost="upper(source_field)")
     assert table.get("/segments/@_OFFLINE/needReload")["needReload"]
+    assert [change.split(":")[0] for change in table.changes() if "as NULL" in change] == ["lost"]
     status = table.reload()
     assert (status["successCount"], status["totalSegmentCount"], status["rewrittenCount"]) == (1, 1, 1), status
     assert status["metadata"]["jobId"] in table.get("/table/@/jobs?jobTypes=RELOAD_SEGMENT")
@@ -112,6 +113,10 @@ def old_rows_keep_their_meaning(node, stream):
     [job] = table.alter("reload=true", late="LONG")["reloadJobs"].values()
     table.cli("jobs", "wait", job["reloadJobId"])
     assert table.rows(DEFAULTS + "SELECT late FROM @ ORDER BY id") == [[5], [6]] and not table.changes()
+    table.load([{"id": 3}])
+    table.expect("SELECT count(*) FROM @", [[3]])
+    table.alter("force=true", id="STRING")
+    assert table.rows("SELECT id FROM @ ORDER BY id") == [["1"], ["2"], ["3"]]
 
 
 class Upserts(ChangingTable):
@@ -161,6 +166,12 @@ def upserts_follow_their_segments(node):
     table.evolve()
     [snapshot] = node.data.glob("segments/*/partitions/0/upsert.snapshot")
     outdated = snapshot.read_bytes()
+    stored = "SET skipUpsert=true; SELECT count(*) FROM @"
+    before = table.rows(stored)
+    with table.unchanged(table.LATEST):
+        table.cli("task", "run", "UpsertCompactionTask", table.name, "--set", "bufferTimePeriod=0d")
+    assert table.rows(stored) < before
+    table.update()
     table.configure(sortedColumn=["g"])
     table.reload()
     table.check()
