@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 const FILE: &str = "identity";
 pub(super) const DEFAULT_ZONE: &str = "default";
 pub(crate) const TLS_DIR: &str = "tls";
-const JOIN_PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const JOIN_PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

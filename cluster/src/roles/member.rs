@@ -1,6 +1,6 @@
 //! A node's membership: its link to the other nodes, its copy of the catalog and its entry in it.
 
-use super::identity::{DEFAULT_ZONE, Identity, TLS_DIR, has_catalog};
+use super::identity::{DEFAULT_ZONE, Identity, JOIN_PATIENCE, TLS_DIR, has_catalog};
 use super::options::ClusterOptions;
 use super::removal;
 use anyhow::{Context, Result, bail, ensure};
@@ -19,7 +19,7 @@ use cluster_transport::{Authority, Credentials, NodeKey, QuicLink, Signer, renew
 use cluster_types::{NodeAddress, NodeRole, Roles};
 use std::net::{IpAddr, UdpSocket};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::runtime::{Builder, Handle, Runtime};
 
 enum Network {
@@ -183,7 +183,7 @@ impl Member {
             if only_sku || (known.is_some() && !self.identity.seeds.is_empty()) {
                 self.control.spawn(propose_until_done(self.catalog.clone(), command));
             } else {
-                self.catalog.propose(command).context("register this node")?;
+                self.propose_patiently(&command).context("register this node")?;
             }
         }
         // A joining node has only now learnt whether the cluster has users.
@@ -192,6 +192,19 @@ impl Member {
         }
         self.finalize_if_alone();
         options.deep_store.as_deref().map_or(Ok(()), |url| self.set_deep_store(url))
+    }
+
+    /// A joining node first downloads the whole catalog, which can take longer than one request may wait.
+    fn propose_patiently(&self, command: &Command) -> cluster_catalog::Result<()> {
+        let started = Instant::now();
+        loop {
+            match self.catalog.propose(command.clone()) {
+                Err(cluster_catalog::Error::NoQuorum { .. }) if started.elapsed() < JOIN_PATIENCE => {
+                    tracing::info!("still waiting for the catalog");
+                }
+                result => return result.map(drop),
+            }
+        }
     }
 
     /// No older node can exist in a cluster of one.
