@@ -9,6 +9,8 @@
 # make test-fleet   rebalances and migrations under load
 # make test-ansible every playbook on six systemd hosts, as root: [OLD_GAMAY=binary] [ARGS="up site"]
 # make fuzz         fuzz each parser: [DURATION=600] [SEED=N] [ARGS=csv]
+# make test-upgrade rolling upgrade and rollback, and recovery from S3: [OLD_GAMAY=binary] [ARGS="--only NAME"]
+# make test-import  gamay import-pinot against a real Pinot
 # make test-crate   the tests of one crate: CRATE=cluster-catalog [TESTS=--lib] [ARGS=name]
 # make pgo          release binaries with profile-guided optimisation, for the three targets below
 # make deb          target/debian/gamay_VERSION.deb: binary, systemd unit, manual pages, completions
@@ -122,6 +124,15 @@ $(TARGET)/gamay-$(OLD_COMMIT):
 test-cluster: dev $(WEED)
 	@sh .ci/packages cluster
 	python3 cluster/tests/system/cluster_faults.py --gamay $(GAMAY_DEV) --weed $(WEED) $(ARGS)
+
+.PHONY: test-upgrade test-import
+test-upgrade: dev $(WEED) $(OLD_GAMAY)
+	@sh .ci/packages cluster
+	python3 cluster/tests/system/upgrade_faults.py --gamay $(GAMAY_DEV) --previous $(OLD_GAMAY) --weed $(WEED) $(ARGS)
+
+test-import: dev $(VENV)/ready
+	@sh .ci/packages test && sh .ci/packages cluster
+	$(VENV)/bin/python cluster/tests/system/pinot_import.py --gamay $(GAMAY_DEV)
 
 KILLS ?= 100
 .PHONY: test-realtime

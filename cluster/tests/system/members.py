@@ -107,7 +107,11 @@ class Members(Cluster):
         self.request(controller, "/tableConfigs", {"tableName": table, "schema": schema, "realtime": config})
 
     def append(self, controller, table, ids):
-        self.request(controller, f"/tables/{table}/rows", [{"id": n} for n in ids])
+        self.request(controller, f"/tables/{table}/rows", json_lines(ids))
+
+
+def json_lines(ids):
+    return "\n".join(json.dumps({"id": n}) for n in ids).encode()
 
 
 def fails(reason, call, *arguments, **options):

@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 
 from clusters import Playground, wait_for
-from members import fails
+from members import fails, json_lines
 from node import Node
 from stream_tables import Table, call, eventually, shared_node
 
@@ -62,7 +62,7 @@ def test_stream_diagnosis_and_copy(args):
     node = shared_node(args.gamay)
     with Table(node, {"streamType": "http"}) as table, Node(args.gamay, "start") as other:
         url = f"{node.controller}/tables/{table.name}"
-        ok("POST", url + "/rows", b'[{"id": 1}, {"id": 2}]')
+        ok("POST", url + "/rows", json_lines([1, 2]))
         table.await_ids([1, 2])
         assert ok("GET", url + "/status")["ingestionStatus"]["ingestionState"] == "HEALTHY"
         assert call("POST", url + "/pauseTopicConsumption?topicIndices=1")[0] == 400
@@ -93,7 +93,7 @@ def test_query_tools(args):
     node = shared_node(args.gamay)
     with Table(node, {"streamType": "http"}, {"a": "INT", "b": "INT"}) as table:
         select = f"SELECT id FROM {table.name}"
-        ok("POST", f"{node.controller}/tables/{table.name}/rows", json.dumps([{"id": n} for n in range(12)]).encode())
+        ok("POST", f"{node.controller}/tables/{table.name}/rows", json_lines(range(12)))
         table.await_ids(range(12))
         assert ok("POST", node.controller + "/query/tableNames", {"sql": select}) == [table.name]
         for rest, code in (("", None), (" WHERE nothing = 1", "UNKNOWN_COLUMN")):
@@ -153,7 +153,7 @@ def test_instances_and_partitions(args):
             wait_for("the job", lambda: send("/jobs/" + answer["OFFLINE"]["jobId"])["status"] == "DONE")
             assert list(send("/tables/t/externalview")["OFFLINE"].values()) == [{server: "ONLINE"}]
 
-        send("/cluster/configs", {"gamay.server.releaseDelay": "0s"})
+        send("/cluster/configs", {"gamay.server.releaseDelay": "1s"})
         groups = {"replicaGroupBased": True, "numReplicaGroups": 1, "numInstancesPerReplicaGroup": 1}
         schema = {"schemaName": "t", "dimensionFieldSpecs": [{"name": "id", "dataType": "LONG"}]}
         config = {"tableName": "t", "tableType": "OFFLINE", "quota": {"maxQueriesPerSecond": "0.1"}}
