@@ -56,7 +56,7 @@ impl cluster_ingest::TransformPlanner for SqlTransformPlanner {
         if fields.iter().map(is_string).eq(planned.fields.iter().map(is_string)) {
             return Ok(planned);
         }
-        plan_over(schema, &fields, &config.transform_functions(schema), config.filter_function())
+        plan_over(schema, config, &fields, &config.transform_functions(schema), config.filter_function())
             .map_err(|error| format!("{error:#}"))
     }
 }

@@ -16,7 +16,7 @@ impl Server {
 
     /// The segments that have a folder.
     pub(crate) fn indexed_segments(&self) -> Vec<Slot> {
-        let entries = |folder: &Path| fs::read_dir(folder.to_owned()).into_iter().flatten().flatten();
+        let entries = |folder: &Path| fs::read_dir(folder).into_iter().flatten().flatten();
         let slot = |path: PathBuf| {
             let table = TableIncarnation(path.parent()?.file_name()?.to_str()?.parse().ok()?);
             let (ordinal, generation) = path.file_name()?.to_str()?.strip_suffix(".indexes")?.split_once('-')?;
