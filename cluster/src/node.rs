@@ -106,7 +106,7 @@ impl Node {
         }
         let started = Instant::now();
         listener::check_specific(options.listen)?;
-        let hardware = Hardware::of_node(&options).map_err(Error::Profile)?;
+        let hardware = Hardware::of_node(&options).map_err(|error| profile_error(error, &options))?;
         let limits = &hardware.limits;
         allow_descriptors();
         shard::memory::MemoryPool::global().set_limit(limits.memory_bytes);
@@ -420,6 +420,16 @@ fn cluster_error(error: anyhow::Error) -> Error {
 
 fn io_error(action: &'static str) -> impl FnOnce(io::Error) -> Error {
     move |source| Error::Io { action, source }
+}
+
+/// Callers match an unreadable profile as [`Error::File`].
+fn profile_error(error: hwprofiles::Error, options: &NodeOptions) -> Error {
+    match (error, options.profile.as_ref().map(|path| (path, std::fs::File::open(path)))) {
+        (hwprofiles::Error::Toml { reason, .. }, Some((path, Err(unreadable)))) => {
+            Error::File { action: "read", path: path.clone(), source: io::Error::new(unreadable.kind(), reason) }
+        }
+        (error, _) => Error::Profile(error),
+    }
 }
 
 /// Each streamed segment keeps its file open, and a process has 1,024 descriptors on most systems until it asks for more.

@@ -72,7 +72,7 @@ impl Lookups {
         let column = plan.columns.get(predicate.column)?;
         let index = source.side_indexes()?.find(&column.name, |kind| predicate.query.fits(kind))?;
         // A star-tree is faster, and it needs the predicate as dictionary ids.
-        let has_column = |tree: &Arc<StarTreeSource>| tree.tree().dimensions().iter().any(|name| *name == column.name);
+        let has_column = |tree: &Arc<StarTreeSource>| tree.tree().dimensions().contains(&column.name);
         let has_tree = plan.options.use_star_tree
             && matches!(plan.output, Output::Groups { .. })
             && source.star_trees().iter().any(has_column);
