@@ -35,6 +35,7 @@ import minion_tasks
 import monitoring
 import packages
 import pinot_endpoints
+import pinot_functions
 import prompt
 import quic_protocol
 import quickstart
@@ -74,7 +75,7 @@ passed, failed, skipped = 0, 0, 0
 for module in (quickstart, documents, prompt, clients, superset, console, console_cluster, console_operations, doors, random_sql, sql_dialect, sql_features, random_requests, storage,
                indexes, search_functions,
                drivers, file_formats, file_loads, remote_files, consuming_segments, upserts,
-               realtime_operations, realtime_cluster, upgrades, disaster_recovery, pinot_endpoints,
+               realtime_operations, realtime_cluster, upgrades, disaster_recovery, pinot_endpoints, pinot_functions,
                reloads, segment_replacement,
                maintenance, memory_limit, minion_tasks, monitoring, rebalance, row_deletes,
                security, security_protocols, environments, hardware, full_disk, cluster_manual, cluster_faults, quic_protocol, packages,
