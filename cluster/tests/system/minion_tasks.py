@@ -167,18 +167,32 @@ def every_type(site):
         run_task(site, scenario)
 
 
+def delete_during_a_task(site):
+    """The task has read the row before the DELETE, and must not publish its copy."""
+    table = Events(site, "OFFLINE", "REALTIME")
+    table.append([*map(row, range(4000)), row(0, day=3)], commit=True)
+    task = table.start(MOVE, {"maxNumRecordsPerSegment": "100"})
+    eventually(lambda: any(site.worker.data.glob("work/task-*/*")), True)
+    site.worker.process.send_signal(signal.SIGSTOP)
+    job = table.delete("id = 7", 1)
+    site.worker.process.send_signal(signal.SIGCONT)
+    assert site.wait(task).startswith("3999 rows")
+    site.wait(job)
+    assert site.rows(f"SELECT count(*) FROM {table}_OFFLINE") == [[3999]]
+
+
 def stalled_minion(site):
     """Another minion takes over, and the first one changes nothing when it wakes up."""
     table = Events(site, "OFFLINE", "REALTIME")
-    table.append([*map(row, range(40_000)), row(0, day=3)], commit=True)
-    task = table.start(MOVE, {"maxNumRecordsPerSegment": "1000"})
-    eventually(lambda: site.get("/tasks/summary")["totalRunningTasks"], 1)
+    table.append([*map(row, range(4000)), row(0, day=3)], commit=True)
+    task = table.start(MOVE, {"maxNumRecordsPerSegment": "100"})
+    eventually(lambda: any(site.worker.data.glob("work/task-*/*")), True)
     site.worker.process.send_signal(signal.SIGSTOP)
     with site.controller.joiner("minion"):
         site.wait(task)
         site.worker.process.send_signal(signal.SIGCONT)
-        eventually(lambda: "did not complete" in site.worker.log.read_text(), True)
-    assert site.rows(f"SELECT count(*), count(DISTINCT id) FROM {table}_OFFLINE") == [[40_000, 40_000]]
+        eventually(lambda: any(site.worker.data.glob("work/task-*")), False)
+    assert site.rows(f"SELECT count(*), count(DISTINCT id) FROM {table}_OFFLINE") == [[4000, 4000]]
 
 
 def test_tasks_on_a_single_node(args):
@@ -203,7 +217,8 @@ def main(gamay, *points):
                     print(f"ok   {scenario.__name__} killed at {point}, {clustered=}", flush=True)
             run_checks(site, *row_deletes.LONG_CHECKS)
             if clustered:
-                run_checks(site, merge_levels, *row_deletes.CHECKS, row_deletes.server_down, stalled_minion)
+                run_checks(site, merge_levels, *row_deletes.CHECKS, row_deletes.server_down)
+                run_checks(site, delete_during_a_task, stalled_minion)
 
 
 if __name__ == "__main__":

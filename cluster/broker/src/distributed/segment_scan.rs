@@ -43,7 +43,7 @@ impl Broker {
         let tables: Vec<_> = view.halves(&table.name).map(|served| served.table().clone()).collect();
         let leaf = match &plan.body {
             _ if tables.is_empty() || !plan.first.is_empty() => return Err(refused()),
-            Body::Leaf { leaf, .. } if matches!(leaf.output, Output::Groups { .. }) => Some(leaf.clone()),
+            Body::Leaf { leaf, .. } if counts_all(&leaf.output) => Some(leaf.clone()),
             Body::Above { leaves, .. } if leaves.is_empty() => None,
             _ => return Err(refused()),
         };
@@ -92,4 +92,10 @@ impl Broker {
         let reason = gathered.missing.first().map_or("no server has it", |(_, reason)| reason);
         Ok(gathered.responses.pop().ok_or_else(|| unavailable(reason))?.buffer.batches)
     }
+}
+
+/// Whether the whole condition is in the leaf's filter.
+fn counts_all(output: &Output) -> bool {
+    matches!(output, Output::Groups { keys, aggregates, .. }
+        if keys.is_empty() && matches!(&aggregates[..], [count] if count.filter.is_none()))
 }

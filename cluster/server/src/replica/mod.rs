@@ -155,7 +155,9 @@ impl Replicas {
         if let Some(table) = state.table(table) {
             kept.extend(table.segments().map(|of| (of.ordinal, of.generation)).chain(table.staged_slots()));
         }
-        let open = lock(&self.reconciler).retire_now(table, |id| !kept.contains(&(id.1, id.2)));
+        let is_due = |id: ReplicaId| id.0 == table && !kept.contains(&(id.1, id.2));
+        let indexing = self.side_indexes.unfinished().into_iter().filter(|id| is_due(*id)).count();
+        let open = indexing + lock(&self.reconciler).retire_now(is_due);
         self.wake.notify_one();
         if open == 0 { Ok(()) } else { Err(io::Error::other("replaced segments are still open")) }
     }

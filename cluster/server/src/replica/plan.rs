@@ -185,10 +185,10 @@ impl Reconciler {
         }
     }
 
-    /// Ends the grace period of the table's retired replicas for which `is_due` holds. Returns how many are still open.
-    pub(super) fn retire_now(&mut self, table: TableIncarnation, is_due: impl Fn(ReplicaId) -> bool) -> usize {
+    /// Ends the grace period of the retired replicas for which `is_due` holds. Returns how many are still open.
+    pub(super) fn retire_now(&mut self, is_due: impl Fn(ReplicaId) -> bool) -> usize {
         let mut open = 0;
-        for (id, entry) in self.entries.iter_mut().filter(|(id, _)| id.0 == table && is_due(**id)) {
+        for (id, entry) in self.entries.iter_mut().filter(|(id, _)| is_due(**id)) {
             if let Phase::Loaded { unload_at } = &mut entry.phase {
                 *unload_at = Some(0);
                 self.wakeups.insert(id.0, 0);

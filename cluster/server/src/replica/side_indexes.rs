@@ -71,6 +71,11 @@ impl SideIndexTasks {
         SideIndexTasks { tasks: Mutex::default(), openers, builders, wake: Notify::new() }
     }
 
+    /// The segments whose folders may still be written to.
+    pub fn unfinished(&self) -> Vec<ReplicaId> {
+        lock(&self.tasks).iter().filter(|(_, task)| task.outcome.get().is_none()).map(|(id, _)| *id).collect()
+    }
+
     pub fn measure(&self, out: &mut Gauges) {
         let (mut pending, mut failed, mut bytes) = (0, 0, 0);
         for task in lock(&self.tasks).values() {
