@@ -142,8 +142,8 @@ test-realtime: dev $(VENV)/ready
 	$(VENV)/bin/python cluster/tests/system/realtime_faults.py --gamay $(GAMAY_DEV) --kills $(KILLS) $(ARGS)
 
 .PHONY: test-tasks
-test-tasks: dev
-	python3 cluster/tests/system/minion_tasks.py $(GAMAY_DEV) $(ARGS)
+test-tasks: dev $(VENV)/ready $(WEED)
+	$(VENV)/bin/python cluster/tests/system/minion_tasks.py $(GAMAY_DEV) $(WEED) $(ARGS)
 
 .PHONY: test-fleet
 test-fleet: dev $(VENV)/ready

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) const PREFIX: &str = "subtask/";
 const FAILURES_MAX: u32 = 3;
 const BACKOFF_MS_MIN: i64 = 500;
-const BACKOFF_MS_MAX: i64 = 30_000;
+const BACKOFF_MS_MAX: i64 = 10_000;
 
 /// The parameters of a task's job.
 #[derive(Default, Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use anyhow::{Result, anyhow};
 use cluster_catalog::State;
 use cluster_catalog::jobs::{Job, JobStatus, Transaction};
 use cluster_catalog::topology::Node;
-use cluster_types::NodeRole;
+use cluster_types::{NodeRole, error_chain};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,7 +80,7 @@ impl Minion {
             if let Ok(Err(error)) = self.runtime.spawn_blocking(move || this.claim_subtasks()).await
                 && !is_conflict(&error)
             {
-                tracing::warn!(error = format!("{error:#}"), "cannot claim a subtask");
+                tracing::warn!(error = error_chain(&*error), "cannot claim a subtask");
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -130,6 +130,7 @@ impl Minion {
     }
 
     fn run_subtask(&self, claim: &Arc<Claim>) {
+        let before = self.state();
         let run = || {
             let attempt = Attempt::start(self, claim)?;
             match claim.subtask.work {
@@ -141,9 +142,12 @@ impl Minion {
         let outcome =
             catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|_| Err(anyhow!("it crashed; see the worker's log")));
         if let Err(error) = outcome {
-            let (reason, now) = (format!("{error:#}"), now_ms());
+            let (reason, now) = (error_chain(&*error), now_ms());
             tracing::info!(job = claim.job.id, subtask = claim.key, reason, "a subtask did not complete");
-            let next = match is_conflict(&error) || claim.cancel.is_cancelled() {
+            // An input that was replaced meanwhile may be gone from its servers.
+            let is_outdated = matches!(error.downcast_ref(), Some(cluster_controller::Error::Busy(_)))
+                && lost_segments(&before, &self.state(), &claim.subtask);
+            let next = match is_outdated || is_conflict(&error) || claim.cancel.is_cancelled() {
                 true => Subtask {
                     not_before_ms: now + CONFLICT_DELAY_MS,
                     ..claim.subtask.ended(Status::Init, &reason, now)
@@ -155,4 +159,10 @@ impl Minion {
         }
         self.running().retain(|other| !Arc::ptr_eq(other, claim));
     }
+}
+
+fn lost_segments(before: &State, after: &State, subtask: &Subtask) -> bool {
+    before.table(subtask.table).zip(after.table(subtask.table)).is_some_and(|(before, after)| {
+        before.segments().any(|old| after.segment_by_ordinal(old.ordinal).is_none_or(|new| new.key != old.key))
+    })
 }

@@ -2,10 +2,13 @@
 
 import base64
 import json
+import os
 import signal
+import subprocess
 import sys
 
 import row_deletes
+from clusters import SeaweedFS, wait_for
 from stream_tables import eventually
 from task_fixture import DAY, START, Events, deployed, row, run_checks
 
@@ -167,11 +170,30 @@ def every_type(site):
         run_task(site, scenario)
 
 
+def load_from_s3(site, weed):
+    s3, table = SeaweedFS(weed), Events(site, "OFFLINE")
+    endpoint = s3.env["AWS_ENDPOINT"]
+    upload = ["curl", "-sfm", "10", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3", "-u", "test:testsecret"]
+    upload += ["-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "-H", "Content-Type: text/csv", "-X", "PUT"]
+    upload += ["--data-binary", "id|ts\n7|1\n", f"{endpoint}/gamay/in/a.csv"]
+    store = {"endpoint": endpoint, "region": "us-east-1", "accessKey": "test", "secretKey": "testsecret"}
+    settings = {f"input.fs.prop.{key}": value for key, value in store.items()}
+    try:
+        s3.start()
+        wait_for("the upload", lambda: subprocess.call(upload) == 0)
+        task = table.start(LOAD, settings | {"inputDirURI": "s3://gamay/in/", "recordReader.prop.delimiter": "|"})
+        site.wait(task)
+    finally:
+        s3.kill()
+    table.expect("id", [[7]])
+    assert "testsecret" not in str(site.get(f"/tasks/task/{task}/debug?verbosity=1"))
+
+
 def delete_during_a_task(site):
     """The task has read the row before the DELETE, and must not publish its copy."""
     table = Events(site, "OFFLINE", "REALTIME")
     table.append([*map(row, range(4000)), row(0, day=3)], commit=True)
-    task = table.start(MOVE, {"maxNumRecordsPerSegment": "100"})
+    task = table.start(MOVE, {"maxNumRecordsPerSegment": "400"})
     eventually(lambda: any(site.worker.data.glob("work/task-*/*")), True)
     site.worker.process.send_signal(signal.SIGSTOP)
     job = table.delete("id = 7", 1)
@@ -185,7 +207,7 @@ def stalled_minion(site):
     """Another minion takes over, and the first one changes nothing when it wakes up."""
     table = Events(site, "OFFLINE", "REALTIME")
     table.append([*map(row, range(4000)), row(0, day=3)], commit=True)
-    task = table.start(MOVE, {"maxNumRecordsPerSegment": "100"})
+    task = table.start(MOVE, {"maxNumRecordsPerSegment": "400"})
     eventually(lambda: any(site.worker.data.glob("work/task-*/*")), True)
     site.worker.process.send_signal(signal.SIGSTOP)
     with site.controller.joiner("minion"):
@@ -208,13 +230,14 @@ def test_a_minion_in_a_cluster(args):
         run_checks(site, row_deletes.no_file_keeps_the_value)
 
 
-def main(gamay, *points):
+def main(gamay, weed, *points):
     for clustered in (False, True):
         with deployed(gamay, clustered) as site:
             for point in points or ("task.built", "push.stored", "replace.loaded", "task.committed"):
                 for scenario in (merge, move, load, compact, purge):
                     run_task(site, scenario, point)
                     print(f"ok   {scenario.__name__} killed at {point}, {clustered=}", flush=True)
+            load_from_s3(site, os.path.abspath(weed))
             run_checks(site, *row_deletes.LONG_CHECKS)
             if clustered:
                 run_checks(site, merge_levels, *row_deletes.CHECKS, row_deletes.server_down)
@@ -222,4 +245,4 @@ def main(gamay, *points):
 
 
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    main(os.path.abspath(sys.argv[1]), *sys.argv[2:])

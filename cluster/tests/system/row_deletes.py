@@ -7,7 +7,8 @@ import signal
 import urllib.parse
 import uuid
 
-from stream_tables import eventually
+from kafka_fixture import shared_kafka
+from stream_tables import Table, eventually, ids, shared_node
 from task_fixture import Events, deployed, row, run_checks
 
 STAR_TREE = {"starTreeIndexConfigs": [{"dimensionsSplitOrder": ["name"], "functionColumnPairs": ["SUM__n"]}]}
@@ -49,7 +50,7 @@ def no_file_keeps_the_value(site):
     upsert = Events(site, "REALTIME", upsertConfig={"mode": "FULL"})
     upsert.append([row(1), row(2, secret)], commit=True)
     upsert.append([row(1, secret), row(2)])
-    places = ["deepstore/", "segments/", "streams/", "dead-letters", ".idx"]
+    places = ["deepstore/", "segments/", "streams/", "dead-letters", ".indexes/"]
     places += ["server/"] * ("server" in site.nodes) + ["/store/"] * ("--deep-store" in site.controller.flags)
     eventually(
         lambda: [place for place in places if place not in str(files_with(site, secret))],
@@ -219,3 +220,19 @@ LONG_CHECKS = (killed_controller, random_history, large_bitmaps)
 def test_deletes_on_a_single_node(args):
     with deployed(args.gamay) as site:
         run_checks(site, *CHECKS)
+
+
+def test_a_kafka_dedup_table_forgets_deleted_keys(args):
+    kafka = shared_kafka()
+    topic = kafka.create_topic(partitions=3)
+    dedup = {"schema": {"primaryKeyColumns": ["id"]}, "config": {"dedupConfig": {"dedupEnabled": True}}}
+    with Table(shared_node(args.gamay), kafka.stream_configs(topic), **dedup) as table:
+        kafka.produce(topic, ids(4))
+        kafka.produce(topic, ids(4, 8), partition=1)
+        table.await_ids(range(8))
+        assert table.query(f"DELETE FROM {table.name} WHERE id % 2 = 1")[0][0] == 4
+        assert table.query(f"SELECT sum(id) FROM {table.name}") == [[12]]
+        kafka.produce(topic, ids(2))
+        table.await_ids([0, 1, 2, 4, 6])
+        table.crash()
+        table.await_ids([0, 1, 2, 4, 6])

@@ -19,7 +19,7 @@ use cluster_broker::{Broker, RowFilter};
 use cluster_catalog::State;
 use cluster_sql::{Profile, QueryOptions, SqlError};
 use cluster_statement::delete::Delete;
-use cluster_types::{ErrorCode, NodeRole, Plane, Roles, TableIncarnation};
+use cluster_types::{ErrorCode, NodeRole, Plane, Roles, TableIncarnation, error_chain};
 use search::Search;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -151,7 +151,7 @@ impl Minion {
             let running =
                 this.upgrade().map(|this| this.runtime.clone().spawn_blocking(move || handler(&this, request)));
             let result = async { running.context("the node is stopping")?.await? };
-            async { result.await.map_err(|error: anyhow::Error| RpcError::Failed(format!("{error:#}"))) }
+            async { result.await.map_err(|error: anyhow::Error| RpcError::Failed(error_chain(&*error))) }
         });
     }
 
