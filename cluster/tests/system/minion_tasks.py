@@ -1,6 +1,7 @@
 """Minion tasks. Run as a script, it kills the worker at every step of every task type, and repeats all on a cluster."""
 
 import base64
+import contextlib
 import json
 import os
 import signal
@@ -157,11 +158,12 @@ def run_task(site, scenario, crash_point=None):
     for start in scenario(site):
         if crash_point:
             site.restart(site.worker, crash_point)
-        task = start()
-        if crash_point:
+            # A single node may die before it has answered.
+            with contextlib.suppress(OSError):
+                start()
             assert site.worker.process.wait(90) == -signal.SIGKILL
             site.restart(site.worker)
-        site.wait(task)
+        site.wait(site.get("/jobs")["jobs"][0]["jobId"] if crash_point else start())
     eventually(lambda: list(site.worker.data.glob("work/task-*")), [])
 
 
