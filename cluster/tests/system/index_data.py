@@ -17,7 +17,7 @@ METRICS = {
 COLUMNS = {
     "id": "LONG", "version": "LONG", "gone": "BOOLEAN", "doc": "STRING", "partial": "STRING", "note": "STRING",
     "tags": "STRING[]", "ts": "TIMESTAMP", "coded": "LONG", "place": "BYTES", "shape": "BYTES",
-    **{metric.lower(): "FLOAT[]" for metric in METRICS},
+    "code": "INT", **{metric.lower(): "FLOAT[]" for metric in METRICS},
 }  # fmt: skip
 SCAN = "skipIndexes=" + "&".join(f"{column}=json,text,timestamp,h3,vector" for column in COLUMNS)
 
@@ -46,7 +46,7 @@ def config(name):
             "multiColumnTextIndexConfig": {"columns": ["tags"], "properties": {"caseSensitive": "true"}},
         },
         "fieldConfigList": [
-            {"name": "id", "encodingType": "RAW", "indexes": {"dictionary": {}, "inverted": {}}},
+            {"name": "code", "encodingType": "RAW", "indexes": {"dictionary": {}, "inverted": {}}},
             {"name": "doc", "encodingType": "RAW"},
             {"name": "note", "encodingType": "RAW", "indexTypes": ["TEXT"]},
             {"name": "ts", "encodingType": "RAW", "timestampConfig": {"granularities": ["MONTH", "DAY"]}},
@@ -92,6 +92,7 @@ def row(random, key, version=0):
     (x, y), time = point(random), random.randrange(-400, 400) * DAY + random.choice([0, -1, random.randrange(DAY)])
     values = {"doc": text, "partial": text, "note": sentence(), "tags": [sentence(), *some(sentence)], "ts": time}
     values |= {"coded": time, "x": x, "y": y, "wkt": f"POINT({x} {y})" if random.random() < 0.97 else triangle(random)}
+    values["code"] = key % 500
     values |= {metric.lower(): vector(random) for metric in METRICS}
     return {"id": key, "version": version, **{name: v for name, v in values.items() if random.random() < 0.97}}
 

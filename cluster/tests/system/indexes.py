@@ -15,7 +15,7 @@ SEED = int(os.environ.get("SEED", "1"))
 INDEXES = 11
 SELECTIVE = {
     "json": """JSON_MATCH(doc, '"$.k" = 10')""",
-    "text": """TEXT_MATCH(note, '"late order"')""",
+    "text": """TEXT_MATCH(note, '"late order"') = true""",
     "timestamp": f"$ts$DAY BETWEEN {data.DAY} AND {9 * data.DAY}",
     "h3": "ST_Distance(place, ST_Point(-122, 37, 1)) < 30000",
     "vector": f"VECTOR_SIMILARITY(euclidean, ARRAY{data.vector(Random(0))}, 3)",
@@ -128,6 +128,10 @@ def check_index_options_apply_everywhere(cluster, table):
     days = query(cluster, "SELECT $ts$DAY, count(*) FROM t GROUP BY $ts$DAY ORDER BY $ts$DAY")["resultTable"]
     assert days["rows"] == rows(cluster, "SELECT dateTrunc('DAY', ts), count(*) FROM t GROUP BY 1 ORDER BY 1")
     assert days["dataSchema"]["columnNames"][0] == "$ts$DAY"
+    refused = cluster.request(
+        "broker-1", "/query/sql", {"sql": "SELECT id FROM t WHERE VECTOR_SIMILARITY(cosine, ARRAY[1], 0)"}
+    )
+    assert "from 1 to" in str(refused["exceptions"]), refused
     joined = f"SELECT a.id FROM t a JOIN (SELECT id AS k FROM t) b ON a.id = k WHERE {SELECTIVE['vector']} ORDER BY 1"
     assert [key for (key,) in rows(cluster, joined)] == ids(cluster, SELECTIVE["vector"])
 
@@ -176,7 +180,7 @@ def test_offline_table(args):
         assert most_concurrent_builds(node, 2 * INDEXES) <= 1
         await_indexes(node, 2 * INDEXES)
         check_indexes_are_used(node)
-        assert "inverted index of id" in str(rows(node, "EXPLAIN ANALYZE SELECT note FROM t WHERE id = 1777"))
+        assert "inverted index of code" in str(rows(node, "EXPLAIN ANALYZE SELECT note FROM t WHERE code = 7"))
         check_indexes_equal_scans(node, random, 40)
         check_json_against_model(node, random, table, 30)
         check_neighbours(node, random, table, 8)

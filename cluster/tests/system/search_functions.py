@@ -107,7 +107,6 @@ def test_errors_name_their_cause(args):
         "ST_Distance(ST_Point(0, 0), ST_Point(0, 0, 1))": "toSphericalGeography",
         "gridDisk(geoToH3(0, 0, 15), 9999)": "0 to 500",
         "l2Distance(ARRAY[1], ARRAY[1, 2])": "1 and 2 dimensions",
-        "VECTOR_SIMILARITY(ARRAY[1], ARRAY[1], 0)": "from 1 to",
         "VECTOR_SIMILARITY(ARRAY[1], ARRAY[1], 1)": "WHERE",
     }.items():
         errors = shared_node(args.gamay).query(f"SELECT {expression}")["exceptions"]

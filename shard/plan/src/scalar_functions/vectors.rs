@@ -42,7 +42,7 @@ pub(super) fn register(registry: &mut Registry) {
 
 fn signature(site: &Site, takes: &str, result: Type) -> Result<Signature> {
     let vector = |ty: Type| match ty.multi {
-        true if ty.element().is_numeric() => Ok(Type::multi(DataType::Float)),
+        true if ty.element().is_numeric() || ty.data == DataType::String => Ok(Type::multi(DataType::Float)),
         true => Err(site.mismatch(&takes.replace("ARRAY", "FLOAT_ARRAY"))),
         false => Ok(ty),
     };

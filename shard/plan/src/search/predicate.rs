@@ -5,7 +5,7 @@ use super::spatial::SpatialQuery;
 use super::text::TextQuery;
 use super::vector::NearestQuery;
 use super::{Constants, column_of};
-use crate::{Expr, LeafPlan, Output, Scalar};
+use crate::{CompareOp, Expr, LeafPlan, Output, Scalar};
 use segfmt::side_index::IndexKind;
 
 #[derive(Debug)]
@@ -38,6 +38,11 @@ pub struct IndexPredicate {
 
 impl IndexPredicate {
     pub fn of(predicate: &Expr, constants: Constants<'_>) -> Option<IndexPredicate> {
+        if let Expr::Compare { op: CompareOp::Eq, left, right } = predicate
+            && matches!(**right, Expr::Literal(Scalar::Boolean(true)))
+        {
+            return IndexPredicate::of(left, constants);
+        }
         let Expr::Call { function, args, .. } = predicate else {
             let (column, query) = SpatialQuery::of(predicate, constants)?;
             return Some(IndexPredicate { column, query: IndexQuery::Spatial(query) });

@@ -54,7 +54,8 @@ impl Lookups {
         let mut lookups = Vec::new();
         for_each_predicate(&request.plan, &mut |expr| {
             // Compiling a query's patterns counts against its memory and deadline.
-            let _charge = matches!(expr, Expr::Call { .. }).then(|| charge(Some(request.budget_part())));
+            let operand = if let Expr::Compare { left, .. } = expr { &**left } else { expr };
+            let _charge = matches!(operand, Expr::Call { .. }).then(|| charge(Some(request.budget_part())));
             if let Some(predicate) = IndexPredicate::of(expr, Constants { registry, params: &request.params }) {
                 lookups.push(Lookup { address: address(expr), predicate, scan: NearestScan::default() });
             }

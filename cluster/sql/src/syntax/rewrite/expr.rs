@@ -160,6 +160,7 @@ impl Rewriter<'_> {
         let span = expr.span();
         let similar = matches!(expr, Expr::SimilarTo { .. });
         write_out(expr, None)?;
+        super::index_syntax::pack_vectors(expr);
         if let Some(truncated) = super::index_syntax::truncated_column(&self.scopes, expr, aliases) {
             *expr = truncated;
             return Ok(());
