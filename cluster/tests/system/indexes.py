@@ -23,7 +23,7 @@ SELECTIVE = {
 
 
 def query(cluster, sql, options=""):
-    response = cluster.request("broker-1", "/query/sql", {"sql": sql, "queryOptions": options})
+    response = cluster.request("broker-1", "/query/sql", {"sql": sql, "queryOptions": f"timeoutMs=55000;{options}"})
     if response["exceptions"]:
         raise OSError(f"{sql[:500]}: {response['exceptions']}")
     return response
