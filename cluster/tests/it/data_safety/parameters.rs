@@ -107,13 +107,13 @@ fn force_flags_replace_an_incompatible_schema() {
     let node = Node::start();
     create(&node, "t", &[]);
     let age_type = || node.get("/schemas/t").ok()["metricFieldSpecs"][0]["dataType"].clone();
-    let mut widened = json!({"schema": schema("t"), "offline": config("t")});
-    widened["schema"]["metricFieldSpecs"][0]["dataType"] = json!("LONG");
-    assert_error(node.put("/tableConfigs/t", &widened), 400, "cannot change");
-    node.put("/tableConfigs/t?forceTableSchemaUpdate=true", &widened).ok();
+    let mut changed = json!({"schema": schema("t"), "offline": config("t")});
+    changed["schema"]["metricFieldSpecs"][0]["dataType"] = json!("FLOAT");
+    assert_error(node.put("/tableConfigs/t", &changed), 400, "cannot change");
+    node.put("/tableConfigs/t?forceTableSchemaUpdate=true", &changed).ok();
     node.file("t.json", schema("t").to_string());
     assert!(!node.gamay(&["AddSchema", "-schemaFile", "t.json", "-override", "-exec"]).status.success());
-    assert_eq!(age_type(), "LONG");
+    assert_eq!(age_type(), "FLOAT");
     cli(&node, &["AddSchema", "-schemaFile", "t.json", "-force", "-exec"]);
     assert_eq!(age_type(), "INT");
 }
