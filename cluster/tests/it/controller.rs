@@ -302,14 +302,14 @@ fn a_damaged_or_foreign_segment_is_refused() {
     }
     assert_eq!(node.count("t"), Some(0));
     let mut other = schema("t");
-    other["dimensionFieldSpecs"][0]["dataType"] = json!("STRING");
+    other["dimensionFieldSpecs"][0]["dataType"] = json!("LONG");
     let foreign = build(
         node.file("other.json", other.to_string()).to_str().unwrap(),
         node.folder().join("other").to_str().unwrap(),
     );
     let reply = push(&foreign);
     assert_eq!(reply.status, 400);
-    assert!(reply.body.contains("STRING") && reply.body.contains("INT"), "{}", reply.body);
+    assert!(reply.body.contains("LONG") && reply.body.contains("INT"), "{}", reply.body);
     push(&good).ok();
     assert_eq!(node.count("t"), Some(1000));
 }
