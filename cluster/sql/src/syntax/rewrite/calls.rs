@@ -196,6 +196,7 @@ impl Rewriter<'_> {
         within_group(&name, function)?;
         let name = self.dialect_variant(name);
         if let Some(filter) = &mut function.filter {
+            super::index_syntax::relations_as_conditions(filter);
             self.expr(filter, aliases)?;
         }
         match &mut function.over {

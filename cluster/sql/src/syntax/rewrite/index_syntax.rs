@@ -45,6 +45,21 @@ pub(super) fn relation_as_condition(expr: &mut Expr) {
     }
 }
 
+/// [`relation_as_condition`] for each predicate of an aggregate's FILTER clause.
+pub(super) fn relations_as_conditions(filter: &mut Expr) {
+    let mut open = vec![filter];
+    while let Some(expr) = open.pop() {
+        relation_as_condition(expr);
+        match expr {
+            Expr::Nested(inner) | Expr::UnaryOp { op: UnaryOperator::Not, expr: inner } => open.push(&mut **inner),
+            Expr::BinaryOp { left, op: BinaryOperator::And | BinaryOperator::Or, right } => {
+                open.extend([&mut **left, &mut **right]);
+            }
+            _ => {}
+        }
+    }
+}
+
 /// Passes a long vector as one string, because planning an expression for each element takes longer than the search.
 pub(super) fn pack_vectors(expr: &mut Expr) {
     let Expr::Function(function) = expr else { return };
