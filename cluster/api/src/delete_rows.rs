@@ -41,7 +41,8 @@ fn asks_dry_run(head: &Parts, body: &[u8]) -> Result<bool, SqlError> {
 async fn run(app: &AppState, head: &Parts, delete: &Delete, profile: Profile) -> Result<Answer, SqlError> {
     let minion = head.extensions.get::<Arc<Minion>>();
     let minion = minion.ok_or_else(|| SqlError::validation("DELETE needs a router that is part of a cluster node"))?;
-    let mut request = DeleteRequest::new(delete, profile, database(&head.headers).map(str::to_owned));
+    let mut request = DeleteRequest::new(delete, profile, database(&head.headers).map(str::to_owned))
+        .with_default_dialect(app.controller.dialect());
     let broker = auth::broker(app);
     let filter = request.plan(&broker).await?;
     let (table, written) = (filter.tables[0].raw_name(), delete.table.replace(['"', '`'], ""));

@@ -136,3 +136,11 @@ def test_decimals_beyond_the_range_of_double(args):
             ("SELECT max(n) / 1e398 FROM wide", [["100"]]),
             ("SELECT a.id FROM wide a JOIN wide b ON a.n = b.d", [[3]]),
         )
+
+
+def test_delete_keeps_the_dialect_it_was_written_in(args):
+    with Node(args.gamay, "start", ["--dialect", "pinot", "--postgres-port", "0", "--flight-port", "0"]) as node:
+        db = Database(node)
+        db.create("names", {"name": "STRING"}, [("Apple",), ("apple",), ("pear",)])
+        assert db.query("DELETE FROM names WHERE name LIKE 'app%'")[0][0] == 2
+        eventually(lambda: db.query("SET dialect = gamay; SELECT name FROM names"), [["pear"]])

@@ -68,6 +68,12 @@ impl DeleteRequest {
         }
     }
 
+    /// Fixes the dialect unless the statement names one. The node that deletes may have another default.
+    pub fn with_default_dialect(mut self, dialect: cluster_types::Dialect) -> DeleteRequest {
+        self.options.insert(0, (cluster_types::Dialect::OPTION.to_owned(), dialect.name().to_owned()));
+        self
+    }
+
     fn query(&self) -> (QueryRequest, Profile) {
         let mut options = QueryOptions::default();
         self.options.iter().for_each(|(name, value)| options.set(name, value));

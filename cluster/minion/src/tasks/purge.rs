@@ -43,7 +43,8 @@ impl Purge {
         );
         let options = QueryOptions::parse("timeoutMs=3600000")?;
         let delete = Delete::parse(&sql.into(), &options).context("`where` is not a SQL condition")??;
-        Ok(DeleteRequest::new(&delete, cluster_sql::Profile::Mse, None))
+        let dialect = table.config().ok().and_then(|config| config.dialect()).unwrap_or_default();
+        Ok(DeleteRequest::new(&delete, cluster_sql::Profile::Mse, None).with_default_dialect(dialect))
     }
 
     pub fn plan(&self, planning: &Planning<'_>) -> Result<Vec<Work>> {
