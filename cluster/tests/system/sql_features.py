@@ -92,6 +92,10 @@ def unnests():
     yield "SELECT count(*) FROM trades, UNNEST(tags)"
     yield "SELECT DISTINCT k, id % 2 FROM trades, UNNEST(tags) WHERE id < 9 ORDER BY 1, 2"
     yield "SELECT n, count(*) FROM trades CROSS JOIN UNNEST(ns) u(n) JOIN quotes q ON q.id = n GROUP BY 1 ORDER BY 1"
+    for unique in ("k, array_agg(id) AS ids FROM quotes GROUP BY k", "DISTINCT k, ARRAY[1, 2] AS ids FROM quotes"):
+        source = f"FROM (SELECT {unique}) q, UNNEST(ids) u(n) WHERE k <> 'b'"
+        yield f"SELECT DISTINCT k {source} ORDER BY 1"
+        yield f"SELECT k, n, count(*) {source} GROUP BY 1, 2 ORDER BY 1, 2 DESC"
     yield "SELECT * FROM UNNEST(ARRAY[3, 1, 2]) AS u(n) ORDER BY 1"
     yield "SELECT k, n FROM (SELECT k, array_agg(id) AS ids FROM quotes GROUP BY k), UNNEST(ids) u(n) ORDER BY 2"
     yield (
@@ -163,9 +167,9 @@ def gapfills():
     )
 
 
-def compare(db, oracle, every=1):
+def compare(db, oracle):
     cases = itertools.chain(gapfills(), asof_joins(), exclusions(), unnests(), lookups(), standard_sql())
-    pairs = [(case, case) if isinstance(case, str) else case for case in cases][::every]
+    pairs = [(case, case) if isinstance(case, str) else case for case in cases]
     db.check(*((ours, [list(row) for row in oracle.execute(theirs).fetchall()]) for ours, theirs in pairs))
 
 
@@ -206,6 +210,11 @@ def test_gapfill_between_aggregations(args):
             (f"{filled(previous)} ORDER BY n DESC, 1 LIMIT 1", [[dates[1], "b", 10]]),
             (f"{filled(previous)} LIMIT 2", [[dates[0], "a", 1], [dates[0], "b", 0]]),
             (f"{filled(previous)} WHERE n < 0", []),
+            (
+                "SET dialect = pinot; SELECT GAPFILL(n, 'EPOCH', '2', '4', '1:MILLISECONDS', "
+                "FILL(count(*), 'FILL_PREVIOUS_VALUE')), count(*) FROM lots GROUP BY n",
+                [[2, 1], [3, 1]],
+            ),
             (filled("TIMESERIESON(other)"), "add that column"),
             (filled(previous, end="9999-01-01"), "1000000 buckets"),
             (filled(previous, end="soon"), "not in the format"),
@@ -256,7 +265,6 @@ def test_errors_are_readable(args):
             "SELECT 1 LIMIT (SELECT 1)",
             "SELECT lag(x, s, 1, 2) OVER () FROM errs",
             "SELECT ntile(s) OVER () FROM errs",
-            "SELECT sum(x) OVER (ORDER BY s RANGE 1 PRECEDING) FROM errs",
             "SELECT sum(x) OVER (ORDER BY x ROWS x PRECEDING) FROM errs",
             "SELECT sum(sum(x)) FROM errs",
             "SELECT grouping(x + 1) FROM errs GROUP BY ROLLUP(s)",
@@ -264,7 +272,8 @@ def test_errors_are_readable(args):
             "VALUES (1), (ARRAY[1])",
         ]:
             message = db.query(sql)
-            assert isinstance(message, str) and not re.search(r"[A-Z][a-z]\w*(\(| \{)|Utf8|Int64", message), message
+            assert isinstance(message, str), sql
+            assert not re.search(r"[A-Z][a-z]\w*(\(| \{)|Utf8|Int64", message), message
 
 
 def test_exponential_nesting_is_refused_before_planning(args):

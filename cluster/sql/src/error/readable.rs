@@ -21,6 +21,10 @@ const REWRITES: &[(&str, &str)] = &[
     (r"\bList\(([A-Z_]+)\)", "${1}_ARRAY"),
     (r"^(?:SQL error: )?ParserError\(.(.*).\)$", "$1"),
     (r"^(?:(?:Arrow|Schema|Cast|Invalid argument) error: )+", ""),
+    (r"(?s)Unsupported (LIMIT|OFFSET) expression.*", "$1 must be a constant whole number"),
+    (r"Unsupported ast node in sqltorel", "this kind of expression is not supported here"),
+    (r"(?s).*Function '(\w+)' failed to match any signature.*", "wrong number or types of arguments for $1"),
+    (r"(?s).*Failed to coerce arguments to satisfy a call to '(\w+)'.*", "wrong types of arguments for $1"),
     // The debug form of a struct, enum or list, and all after it. Its name says what the message is about.
     (r"(?s)\[?\b([A-Z][a-z]\w*)(?:\(| \{ ).*", "$1"),
     (r"(?s)\s*No function matches the given name.*", ""),

@@ -65,7 +65,6 @@ pub fn apply(window: &mut WindowFunction) -> Result<(), SqlError> {
     let Some(exclusion) = Exclusion::ALL.into_iter().find(is_marked) else { return Ok(()) };
     params.partition_by.pop();
     let function = match (&window.fun, window.fun.name(), params.args.get(1)) {
-        _ if exclusion == Exclusion::NoOthers => return Ok(()),
         (WindowFunctionDefinition::AggregateUDF(aggregate), ..) => {
             params.args.push(params.filter.take().map_or(lit(true), |filter| filter.is_true()));
             Function::Aggregate(aggregate.clone())
@@ -73,9 +72,7 @@ pub fn apply(window: &mut WindowFunction) -> Result<(), SqlError> {
         (_, "first_value", _) => Function::Nth(0),
         (_, "last_value", _) => Function::Last,
         (_, "nth_value", Some(Expr::Literal(ScalarValue::Int32(Some(n @ 1..)), _))) => Function::Nth(*n as usize - 1),
-        (_, "nth_value", _) => return Err(SqlError::validation("NTH_VALUE with EXCLUDE takes a positive INT literal")),
-        // Ranking functions, LAG and LEAD do not use the frame.
-        _ => return Ok(()),
+        _ => return Err(SqlError::validation("NTH_VALUE with EXCLUDE takes a positive INT literal")),
     };
     let name = format!("{} {}", window.fun.name(), exclusion.sql());
     window.fun = WindowFunctionDefinition::WindowUDF(Arc::new(Excluding { name, function, exclusion }.into()));

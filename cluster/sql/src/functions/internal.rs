@@ -3,9 +3,11 @@
 use crate::error::{SqlError, external};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Int32Array, Int64Array, ListArray};
 use datafusion::arrow::buffer::OffsetBuffer;
-use datafusion::arrow::datatypes::{DataType, Field, Int64Type};
+use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Int64Type};
 use datafusion::common::Result as DfResult;
-use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
+use datafusion::logical_expr::{
+    ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+};
 use datafusion::scalar::ScalarValue;
 use shard_plan::limits;
 use std::sync::{Arc, LazyLock};
@@ -27,6 +29,8 @@ pub enum Internal {
     Buckets,
     /// `(x)`: zero, false, the empty string or the empty array, in the type of x.
     Zero,
+    /// `(x)`: x, with what the optimizer knows about it hidden.
+    Opaque,
 }
 
 impl Internal {
@@ -37,6 +41,7 @@ impl Internal {
             Internal::Bucket => "gamay_bucket",
             Internal::Buckets => "gamay_buckets",
             Internal::Zero => "gamay_zero",
+            Internal::Opaque => "gamay_opaque",
         }
     }
 
@@ -68,8 +73,16 @@ impl ScalarUDFImpl for Internal {
             Internal::Positions => DataType::new_list(DataType::Int32, true),
             Internal::Bucket => DataType::Int64,
             Internal::Buckets => DataType::new_list(DataType::Int64, true),
-            Internal::Zero => args[0].clone(),
+            Internal::Zero | Internal::Opaque => args[0].clone(),
         })
+    }
+
+    fn return_field_from_args(&self, call: ReturnFieldArgs) -> DfResult<FieldRef> {
+        if *self == Internal::Opaque {
+            return Ok(call.arg_fields[0].clone());
+        }
+        let types: Vec<DataType> = call.arg_fields.iter().map(|arg| arg.data_type().clone()).collect();
+        Ok(Arc::new(Field::new(self.sql_name(), self.return_type(&types)?, true)))
     }
 
     fn invoke_with_args(&self, call: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
@@ -79,6 +92,7 @@ impl ScalarUDFImpl for Internal {
         Ok(ColumnarValue::Array(match self {
             Internal::AsOf => return Err(external(SqlError::planning("an ASOF JOIN was not planned"))),
             Internal::Zero => return zero(args[0].data_type()).map(ColumnarValue::Scalar),
+            Internal::Opaque => args[0].clone(),
             Internal::Positions => {
                 let longest = |row: usize| {
                     let lists = args.iter().filter(|list| list.is_valid(row));

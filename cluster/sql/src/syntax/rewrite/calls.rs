@@ -4,6 +4,7 @@ use super::Rewriter;
 use super::expr::{call, case, cast, extract, number, take, text, type_name};
 use crate::checkpoint::copy;
 use crate::error::{Result, SqlError};
+use crate::functions::exclusion::Exclusion;
 use crate::syntax::extensions::take_exclusion;
 use crate::syntax::scope::Aliases;
 use cluster_statement::params::CLOCK;
@@ -210,6 +211,13 @@ impl Rewriter<'_> {
             }
             None => {}
         }
+        if let Some(WindowType::WindowSpec(spec)) = &mut function.over
+            && let Some(clause) = spec.window_name.take().filter(|clause| clause.value != Exclusion::NoOthers.sql())
+            && (name.ends_with("_value") || self.registry.aggregate(&name).is_some())
+        {
+            // Passes EXCLUDE on for functions that use the frame. DataFusion would drop a bare constant.
+            spec.partition_by.push(Expr::Nested(Box::new(text(&clause.value))));
+        }
         function.name = super::name_of(Ident { value: name, quote_style: Some('"'), span: function.name.span() });
         self.arguments(function, aliases)
     }
@@ -286,8 +294,6 @@ impl Rewriter<'_> {
         for expr in &mut spec.partition_by {
             self.expr(expr, Aliases::None)?;
         }
-        // For the analyzer. The parentheses keep DataFusion from dropping the constant.
-        spec.partition_by.extend(spec.window_name.take().map(|clause| Expr::Nested(Box::new(text(&clause.value)))));
         for key in &mut spec.order_by {
             self.expr(&mut key.expr, Aliases::None)?;
         }

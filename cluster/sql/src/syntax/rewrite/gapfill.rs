@@ -104,6 +104,13 @@ impl Gapfill {
         let ((time, args), index) = time_column(select).zip(position(select)).ok_or_else(usage)?;
         let [value, format, start, end, bucket, rest @ ..] = args.as_slice() else { return Err(usage()) };
         select.projection[index] = SelectItem::ExprWithAlias { expr: value.clone(), alias: Ident::new(&time) };
+        for item in &mut select.projection {
+            if let SelectItem::UnnamedExpr(expr) = item
+                && !matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_))
+            {
+                *item = SelectItem::ExprWithAlias { alias: Ident::new(output_name(expr)), expr: expr.clone() };
+            }
+        }
         let format = string_literal(format).ok_or_else(usage)?.to_owned();
         let (start, end, step) = (millis(start, &format)?, millis(end, &format)?, bucket_millis(bucket)?);
         if end.checked_sub(start).is_none_or(|length| length < 0 || length / step > MAX_BUCKETS) {
