@@ -2,7 +2,7 @@
 # make build        target/release/gamay (honours CARGO_TARGET_DIR)
 # make dev          target/debug/gamay: incremental, with debug assertions
 # make test         everything that CI runs: lint, lint-ansible, unit, compat and system
-# make test-tasks    kills workers at every step of minion tasks and DELETE
+# make test-tasks   kills workers at every step of minion tasks and DELETE
 # make test-realtime 100 kills of servers, controllers and Kafka during ingestion
 # make test-cluster every fault under load: processes, S3 outage, network partitions
 # make test-memory  every function at extreme arguments under a memory limit: [DURATION=600] [ARGS="--seed N"]
