@@ -275,6 +275,7 @@ proptest! {
         let keys = PrimaryKeys::new(settings.rules(), 0);
         let mut replica = Replica { keys, segments: Vec::new(), stream: Vec::new(), snapshot: Vec::new() };
         replica.open(0);
+        let mut needs_snapshot = false;
         for action in actions {
             match action {
                 Action::Consume(rows) => {
@@ -288,12 +289,12 @@ proptest! {
                 }
                 Action::Seal(overshoot) => replica.seal(overshoot),
                 Action::Commit { sorted } => replica.commit(sorted),
-                // A replaced row may be all that kept an older row's key from expiring, so the oldest go first.
-                Action::Rewrite { choice, compact: true } if expires => {
-                    (0..=choice % 8).for_each(|sequence| replica.rewrite(sequence, true));
+                Action::Rewrite { choice, compact } => {
+                    replica.rewrite(choice, compact);
+                    // Removed rows may have advanced the watermark, so a replay without them expires keys later.
+                    needs_snapshot |= compact && expires;
                 }
-                Action::Rewrite { choice, compact } => replica.rewrite(choice, compact),
-                Action::Restart { with_snapshot } => replica.restart(with_snapshot),
+                Action::Restart { with_snapshot } => replica.restart(with_snapshot || needs_snapshot),
             }
             let model = batch(&settings.model(&replica.stream));
             let mut expected: Vec<_> = (0..model.num_rows()).map(|row| describe(&model, row)).collect();
