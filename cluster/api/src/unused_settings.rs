@@ -31,10 +31,15 @@ fn read_cluster_configs(configs: &[(&str, &str)]) -> String {
 
 /// The unused keys of a table config and of its schema.
 pub fn of_documents(config: &TableConfig, schema: &Schema) -> Vec<UnusedSetting> {
-    let mut of_schema = of_schema(schema);
-    let uses_key = config.has_primary_key_index() || config.is_dim_table == Some(true);
-    of_schema.retain(|setting| setting.key != "primaryKeyColumns" || !uses_key);
-    [table_readers().unused(config, schema), of_schema].concat()
+    [table_readers().unused(config, schema), of_schema_in(schema, &[config])].concat()
+}
+
+/// The unused keys of a schema, given the configs of its tables.
+fn of_schema_in(schema: &Schema, configs: &[&TableConfig]) -> Vec<UnusedSetting> {
+    let mut unused = of_schema(schema);
+    let uses_key = configs.iter().any(|config| config.has_primary_key_index() || config.is_dim_table == Some(true));
+    unused.retain(|setting| setting.key != "primaryKeyColumns" || !uses_key);
+    unused
 }
 
 /// Adds `unusedSettings` to the response for a config whose schema is in the catalog.
@@ -59,8 +64,14 @@ pub(crate) async fn with_table(app: &AppState, name: &str, response: Value) -> R
 
 /// Adds `unusedSettings` to the response for a schema.
 pub(crate) async fn with_schema(app: &AppState, schema: Schema, mut response: Value) -> Result<Json<Value>, ApiError> {
-    response["unusedSettings"] = app.control(move |_| Ok::<_, Error>(json!(of_schema(&schema)))).await?;
-    Ok(Json(response))
+    app.control(move |controller| {
+        let state = controller.state();
+        let config = |kind: &str| state.table_by_name(&format!("{}_{kind}", schema.name()))?.config().ok();
+        let configs: Vec<&TableConfig> = ["OFFLINE", "REALTIME"].into_iter().filter_map(config).collect();
+        response["unusedSettings"] = json!(of_schema_in(&schema, &configs));
+        Ok::<_, Error>(Json(response))
+    })
+    .await
 }
 
 /// Adds `unusedSettings` to the response for a stored schema.

@@ -112,3 +112,13 @@ fn commands_warn() {
     let warnings: Vec<_> = stderr.lines().filter(|line| line.starts_with("warning")).collect();
     assert_eq!(warnings, ["warning: job spec: `pushJobSpec.pushAttempts` has no effect", warning]);
 }
+
+#[test]
+fn a_primary_key_that_a_table_uses_is_not_reported() {
+    let node = Node::start();
+    let mut schema = schema();
+    schema["primaryKeyColumns"] = json!(["id"]);
+    node.post("/schemas", &schema).ok();
+    node.post("/tables", &json!({"tableName": "t", "tableType": "OFFLINE", "isDimTable": true})).ok();
+    assert!(keys(node.put("/schemas/t", &schema)).is_empty());
+}
