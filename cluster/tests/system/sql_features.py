@@ -92,7 +92,10 @@ def unnests():
     yield "SELECT count(*) FROM trades, UNNEST(tags)"
     yield "SELECT DISTINCT k, id % 2 FROM trades, UNNEST(tags) WHERE id < 9 ORDER BY 1, 2"
     yield "SELECT n, count(*) FROM trades CROSS JOIN UNNEST(ns) u(n) JOIN quotes q ON q.id = n GROUP BY 1 ORDER BY 1"
-    for unique in ("k, array_agg(id) AS ids FROM quotes GROUP BY k", "DISTINCT k, ARRAY[1, 2] AS ids FROM quotes"):
+    for unique in (
+        "k, array_agg(id) AS ids FROM quotes GROUP BY k",
+        "k, ARRAY[1, 2] AS ids FROM (SELECT DISTINCT k FROM quotes)",
+    ):
         source = f"FROM (SELECT {unique}) q, UNNEST(ids) u(n) WHERE k <> 'b'"
         yield f"SELECT DISTINCT k {source} ORDER BY 1"
         yield f"SELECT k, n, count(*) {source} GROUP BY 1, 2 ORDER BY 1, 2 DESC"
