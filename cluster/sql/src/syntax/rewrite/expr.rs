@@ -731,7 +731,8 @@ pub(crate) fn extract(field: &str, value: Expr, span: datafusion::sql::sqlparser
         "MINUTE" | "MINUTES" => "minute",
         "SECOND" | "SECONDS" => "second",
         "MILLISECOND" | "MILLISECONDS" => "millisecond",
-        "EPOCH" => "toepochseconds",
+        // Rounds down before 1970 too, unlike toepochseconds.
+        "EPOCH" => return Ok(call("toepochsecondsrounded", vec![value, number(1)], span)),
         other => return Err(SqlError::validation(format!("EXTRACT({other} FROM ...) is not supported"))),
     };
     Ok(call(name, vec![value], span))
