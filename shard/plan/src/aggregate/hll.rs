@@ -298,6 +298,8 @@ impl Accumulator for HyperLogLogs {
             return try_each_row(groups, filter, args, |row, group| {
                 let value = bytes.get(row);
                 match arg {
+                    // The default value of a BYTES column.
+                    DataType::Bytes if value.is_empty() => {}
                     DataType::Bytes => return self.merge_bytes(group, value),
                     DataType::BigDecimal => {
                         let text =

@@ -55,8 +55,22 @@ pub(super) fn register(registry: &mut Registry) {
     add("fnv1ahash64", &["fnv1ahash64utf8"], input, Type::LONG, |r| Ok(fnv(r, Type::LONG, true)));
 }
 
+/// Pinot sign-extends a negative seed to 64 bits, which the crate's 32-bit seed cannot express.
 fn murmur3(row: &Row) -> u128 {
-    murmur3::murmur3_x64_128_of_slice(row.bytes(0), row.long(1) as u32)
+    const FACTORS: [u64; 2] = [0x87c3_7b91_1142_53d5, 0x4cf5_ad43_2745_937f];
+    let (input, mut state) = (row.bytes(0), [row.long(1) as u64; 2]);
+    for block in input.chunks(16) {
+        for (i, word) in block.chunks(8).enumerate() {
+            let word = word.iter().rfold(0u64, |word, byte| (word << 8) | u64::from(*byte));
+            state[i] ^= word.wrapping_mul(FACTORS[i]).rotate_left([31, 33][i]).wrapping_mul(FACTORS[1 - i]);
+            if block.len() == 16 {
+                let sum = state[i].rotate_left([27, 31][i]).wrapping_add(state[1 - i]);
+                state[i] = sum.wrapping_mul(5).wrapping_add([0x52dc_e729, 0x3849_5ab5][i]);
+            }
+        }
+    }
+    let [low, high] = finish_murmur3(state.map(|half| half ^ input.len() as u64));
+    (u128::from(high) << 64) | u128::from(low)
 }
 
 fn city64(row: &Row) -> u64 {
@@ -112,6 +126,10 @@ fn draft_murmur3(row: &Row) -> [u64; 2] {
         first = first.wrapping_mul(5).wrapping_add(0x7b7d_159c);
         second = second.wrapping_mul(5).wrapping_add(0x6bce_6396);
     }
+    finish_murmur3([low, high ^ input.len() as u64])
+}
+
+fn finish_murmur3(state: [u64; 2]) -> [u64; 2] {
     let cross = |[a, b]: [u64; 2]| [a.wrapping_add(b), a.wrapping_add(b).wrapping_add(b)];
-    cross(cross([low, high ^ input.len() as u64]).map(avalanche))
+    cross(cross(state).map(avalanche))
 }
