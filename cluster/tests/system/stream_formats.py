@@ -128,6 +128,7 @@ def test_transforms_filter_and_metadata(args):
         "cents": "price * 100",
         "city": "upper(jsonPathString(address, '$.city'))",
         "day": "fromDateTime(d, 'yyyy-MM-dd')",
+        "code": "lower(number)",
     }
     ingestion = {
         "transformConfigs": [{"columnName": name, "transformFunction": text} for name, text in functions.items()],
@@ -137,13 +138,14 @@ def test_transforms_filter_and_metadata(args):
         "cents": "DOUBLE",
         "city": "STRING",
         "day": "LONG",
+        "code": "STRING",
         "__key": "STRING",
         "__header$h": "STRING",
         "__metadata$offset": "LONG",
     }
     rows = [
         {"price": 2, "address": {"city": "Lyon"}, "d": "1970-01-02"},
-        {"price": 2.5},
+        {"price": 2.5, "number": 1e30},
         {"price": "3"},
         {},
         {"price": 10},
@@ -158,6 +160,7 @@ def test_transforms_filter_and_metadata(args):
             'id, cents, city, "day"',
             [[0, 200, "LYON", 86_400_000], [1, 250, None, None], [2, 300, None, None], [3, None, None, None]],
         )
+        events.await_rows("id, code", [[0, None], [1, "1e+30"], [2, None], [3, None]])
         events.await_rows('"__metadata$offset", __key, "__header$h"', [[n, "k", "v"] for n in range(4)])
     status, refused = table(ingestion={"filterConfig": {"filterFunction": "nosuch(x)"}}).create()
     assert status == 400 and "nosuch" in refused["error"], refused

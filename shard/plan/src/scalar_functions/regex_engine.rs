@@ -12,7 +12,9 @@ const MATCH_WORK: usize = 256;
 const FEW_GROUPS: usize = 16;
 const REPEATED_STATES: usize = 100_000;
 /// A search cannot be interrupted, so it starts with a small limit and the query's deadline is checked between attempts.
-const BACKTRACK_LIMITS: [usize; 3] = [1_000, 64_000, 1_000_000];
+const BACKTRACK_LIMITS: [usize; 4] = [1 << 10, 1 << 14, 1 << 17, 1 << 20];
+/// The most steps times bytes in one attempt, which keeps it under about a second.
+const MAX_ATTEMPT_WORK: usize = 1 << 28;
 const MAX_BACKTRACKING_PATTERN: usize = 4096;
 /// The backtracking engine compiles each plain part of a pattern separately, to at most this size.
 const PART_BYTES: usize = 512 << 10;
@@ -27,7 +29,7 @@ pub(super) struct Regex {
     source: String,
     linear: Option<regex::Regex>,
     /// One for each of [`BACKTRACK_LIMITS`].
-    backtracking: [OnceLock<Box<fancy_regex::Regex>>; 3],
+    backtracking: [OnceLock<Box<fancy_regex::Regex>>; BACKTRACK_LIMITS.len()],
     names: Vec<Option<String>>,
 }
 
@@ -129,10 +131,10 @@ impl Regex {
     fn backtrack(&self, text: &str, start: usize) -> Result<Option<Groups>> {
         for (attempt, steps) in BACKTRACK_LIMITS.into_iter().enumerate() {
             // Each step may scan the whole string.
-            if text.len().saturating_mul(steps.max(text.len())) > u32::MAX as usize {
+            if text.len().saturating_mul(steps.max(text.len())) > MAX_ATTEMPT_WORK {
                 break;
             }
-            limits::tick(steps + text.len())?;
+            limits::tick(steps + text.len() * text.len() / 16)?;
             if let Ok(found) = self.compiled(attempt)?.captures_from_pos(text, start) {
                 return Ok(found.map(|all| all.iter().map(|group| Some(group?.range())).collect()));
             }
