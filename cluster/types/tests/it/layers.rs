@@ -74,7 +74,7 @@ const CRATES: &[&str] = &[
 ];
 const ROLES: &[&str] = &["controller", "server", "broker"];
 /// `perf` is the benchmark harness, which embeds a whole node.
-const SQL_USERS: &[&str] = &["broker", "api", "doors", "cluster", "perf"];
+const SQL_USERS: &[&str] = &["broker", "minion", "api", "doors", "cluster", "perf"];
 
 fn workspace() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
