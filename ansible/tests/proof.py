@@ -264,7 +264,7 @@ def certificates(cluster):
 
 
 def recovery(cluster):
-    """The surviving controller misses the last load, so only the deep store knows of it."""
+    """The surviving controller misses the last load and the servers are down, so only the deep store has it."""
     cluster.play("recover", hosts="c1", fails_with="has a leader")
     cluster.sh("c1", "systemctl stop gamay")
     cluster.ingest("planes", "last_load")
@@ -277,9 +277,9 @@ def recovery(cluster):
     for name in ("a1", "b1"):
         cluster.sh(name, f"systemctl kill --signal=KILL gamay; systemctl stop gamay; find {DATA} -mindepth 1 -delete")
     cluster.sh("a1", f"systemctl start gamay || true; test ! -e {DATA}/identity")
-    cluster.sh("c1", "systemctl start gamay")
-    with cluster.stopping(CONTROLLERS):
-        cluster.play("recover", hosts="c1")
+    for name in SERVERS:
+        cluster.sh(name, "systemctl stop gamay")
+    cluster.play("recover", hosts="c1")
     cluster.await_health()
     for name in CONTROLLERS:
         assert tables(name) == committed, (tables(name), committed)

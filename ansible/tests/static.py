@@ -44,12 +44,14 @@ def validate(cases):
     Path("inventory/gamay_0.1.0-1_amd64.deb").write_text("!<arch>\n")
     Path("inventory/host_vars").mkdir()
     hosts = "".join(f"x{n} ansible_host=192.0.2.{100 + n} gamay_zone=a\n" for n in range(len(cases)))
+    hosts += "bare ansible_host=192.0.2.99\n" if cases is WRONG_HOSTS else ""
     Path("inventory/more.ini").write_text(f"[gamay:children]\nmore\n[more]\n{hosts}")
     for number, variables in enumerate(cases):
         Path(f"inventory/host_vars/x{number}.yml").write_text(variables)
     options = ["-i", "inventory/hosts.yml", "-i", "inventory/more.ini", "--connection=local", f"-egamay_cli={GAMAY}"]
     done = run("ansible-playbook", *options, "gamay.cluster.validate")
     assert bool(done.returncode) == bool(cases) and "hunter2" not in done.stdout, done.stdout
+    assert ("more.ini: gamay_zone is not set" in done.stdout) == (cases is WRONG_HOSTS), done.stdout
     for number, message in enumerate(cases.values()):
         lines = [line for line in done.stdout.splitlines() if f"/x{number}.yml:1" in line.split(" ")[0]]
         assert any(message in line for line in lines), f"{message}\n{done.stdout}"

@@ -27,8 +27,14 @@ Rule = Callable[[str, Any], Iterator[Problem]]
 
 
 def rule(allowed: str, accepts: Callable[[Any], object]) -> Rule:
-    # The value is left out of the message, because it may be a secret.
-    return lambda key, value: iter([] if accepts(value) else [Problem(key, f"must be {allowed}", value)])
+    def check(key: str, value: Any) -> Iterator[Problem]:
+        if value is None:
+            yield Problem(key, f"is not set; set it to {allowed}")
+        elif not accepts(value):
+            # The value is left out of the message, because it may be a secret.
+            yield Problem(key, f"must be {allowed}", value)
+
+    return check
 
 
 def text(allowed: str, pattern: str) -> Rule:
@@ -102,6 +108,7 @@ OPTIONS = {
     "allowed-host": list_of(text("NAME or NAME:PORT", r"([\w.-]+|\[[0-9a-fA-F:]+\])(:\d{1,5})?"), 0, 64),
     "caller-micros": number(0, 10_000),
     "controller-mode": choice("dual", "pinot-only", "helix-only"),
+    "dialect": choice("gamay", "pinot"),
     "disk-reserve-mib": number(0, MIB_MAX),
     "executor": choice("auto", "glommio", "threads"),
     "memory-mib": number(64, MIB_MAX),
