@@ -1,10 +1,15 @@
-"""Finalizing an upgrade, and opening data that was stored at feature level 2.
+"""Finalizing an upgrade, and opening data that was stored at each feature level.
 
 feature-level-2.tar.gz must never be regenerated. It holds a data directory and a backup of the upsert table `latest`.
 Keys 1 and 2 were committed with the values 10 and 20. After the backup, the embedded log received 1 -> 11 and 3 -> 30.
+
+Nor must feature-level-3.tar.gz. It holds a data directory with a prepared CA, whose keys serve only this test, and its
+deep store with the catalog's archive. The table `notes` has text and JSON indexes and the keys 1 to 8. A reload has
+filled `v`, and a paused DELETE hides the even keys.
 """
 
 import json
+import shutil
 import subprocess
 import tempfile
 from pathlib import Path
@@ -37,3 +42,30 @@ def test_data_of_feature_level_2_opens(args):
             restore = [args.gamay, "restore", f"{folder}/backup", "--controller", node.controller]
             subprocess.run(restore, check=True, capture_output=True)
             eventually(lambda: latest(node), [[1, 10], [2, 20]])
+
+
+def check_notes(node):
+    def rows(condition):
+        answer = node.query(f"SELECT k, v FROM notes WHERE {condition} ORDER BY k")
+        return answer["exceptions"] or answer["resultTable"]["rows"]
+
+    eventually(lambda: rows("k > 0"), [[1, 10], [3, 30], [5, 50], [7, 70]])
+    assert rows("TEXT_MATCH(note, 'red')") == [[1, 10], [3, 30]]
+    assert rows("""JSON_MATCH(doc, '"$.a" = 7')""") == [[7, 70]]
+    assert call("GET", node.controller + "/cluster/configs")[1]["last"] == "change"
+
+
+def test_data_and_archive_of_feature_level_3_open(args):
+    with tempfile.TemporaryDirectory() as folder:
+        subprocess.run(["tar", "xzf", Path(__file__).with_name("feature-level-3.tar.gz"), "-C", folder], check=True)
+        recover = [args.gamay, "catalog", "recover", f"--data-dir={folder}/new", f"--deep-store=file://{folder}/copy"]
+        shutil.copytree(f"{folder}/store", f"{folder}/copy")
+        subprocess.run([*recover, "--new-ca", "--roles=controller,broker,server"], check=True, capture_output=True)
+        with Node(args.gamay, "start", data_dir=f"{folder}/new") as node:
+            check_notes(node)
+        # Its deep store is file:///proc/self/cwd/store.
+        with Node(args.gamay, "start", data_dir=f"{folder}/data", wrap=["env", "-C", folder]) as node:
+            check_notes(node)
+            activate = [args.gamay, "cluster", "rotate-ca", "activate", "--controller", node.controller, "--json"]
+            eventually(lambda: call("GET", node.controller + "/cluster/certificates")[1]["converged"], True)
+            assert json.loads(subprocess.check_output(activate))["phase"] == "activated"
