@@ -91,7 +91,13 @@ async fn recover(args: &RecoverArgs) -> Result<Report> {
     let survivor = Identity::load(&args.data_dir)?;
     check_flags(args, survivor.as_ref())?;
     // Locks the directory. A dry run creates none.
-    let dir = (survivor.is_some() || !args.dry_run).then(|| DataDir::open(&args.data_dir)).transpose()?;
+    let dir = (survivor.is_some() || !args.dry_run).then(|| DataDir::open(&args.data_dir)).transpose();
+    if let Err(cluster_base::data_dir::Error::Locked { holder, .. }) = &dir {
+        bail!(
+            "this node is running ({holder}); if `gamay cluster status` shows no leader for good, stop it and try again"
+        );
+    }
+    let dir = dir?;
     let mut sources = Sources::read(args, survivor.as_ref().zip(dir.as_ref())).await?;
     let authority = authority(args, &sources.state)?;
     let roles = args.roles.unwrap_or(Roles::CONTROLLER);
@@ -147,11 +153,17 @@ async fn recover(args: &RecoverArgs) -> Result<Report> {
 fn check_flags(args: &RecoverArgs, survivor: Option<&Identity>) -> Result<()> {
     let (dir, names_ca) = (args.data_dir.display(), args.ca_key.is_some() || args.new_ca);
     match survivor {
+        Some(identity) if identity.zone.is_none() => {
+            bail!(
+                "{dir} is a single node, which has no quorum to lose; start it, or see `gamay restore` if it is damaged"
+            )
+        }
         Some(_) if names_ca || args.roles.is_some() || args.cluster_id.is_some() => {
             bail!("{dir} belongs to a node; --ca-key, --new-ca, --roles and --cluster-id are for an empty directory")
         }
         None if args.deep_store.is_none() || !names_ca => {
-            bail!("{dir} belongs to no controller; add --deep-store URL, and --ca-key FILE or --new-ca")
+            let found = if args.data_dir.exists() { "is not a node's data directory" } else { "does not exist" };
+            bail!("{dir} {found}; to create a controller there, add --deep-store URL, and --ca-key FILE or --new-ca")
         }
         _ => {}
     }
@@ -171,7 +183,8 @@ fn authority(args: &RecoverArgs, state: &State) -> Result<Authority> {
             let pem = std::fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
             Authority::from_pem(&pem).with_context(|| format!("{} is not a copy of tls/ca-key.pem", path.display()))?
         }
-        None => Authority::load(&args.data_dir.join(TLS_DIR))?.context("tls/ca-key.pem is missing")?,
+        None => Authority::load(&args.data_dir.join(TLS_DIR))?
+            .context("tls/ca-key.pem is missing; copy it from a backup or another controller")?,
     };
     ensure!(authority.cluster() == cluster, "the CA key belongs to cluster {}, not {cluster}", authority.cluster());
     Ok(authority)
