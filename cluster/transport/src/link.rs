@@ -97,6 +97,13 @@ impl QuicLink {
         Ok(())
     }
 
+    /// Moves later calls to connections with the present credentials.
+    pub(crate) async fn reconnect(&self) {
+        for outbound in self.planes.values() {
+            outbound.reconnect().await;
+        }
+    }
+
     /// Admits new nodes, on a controller. `admit` runs on the control thread and must not block. It returns
     /// [`RpcError::Refused`] for a bad token; after any other error the node tries the next controller.
     pub fn serve_join<Q, R, F>(&self, admit: impl Fn(JoinRequest<Q>) -> F + Send + Sync + 'static)

@@ -17,6 +17,9 @@ use tokio::time::timeout;
 /// Several short attempts find a restarted peer sooner than one with exponential backoff.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 const ATTEMPTS: usize = 3;
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Spreads the handshakes of a rotation.
+const RECONNECT_ROUNDS: usize = 16;
 
 type Attempt = Shared<BoxFuture<'static, Result<Connection, RpcError>>>;
 
@@ -44,14 +47,40 @@ impl Outbound {
         pool.addresses = addresses;
     }
 
-    /// Later calls open new connections. The old ones close when their last call ends.
+    /// Applies to connections that are opened from now on.
     pub(crate) fn reconfigure(&self, (server, client): (quinn::ServerConfig, quinn::ClientConfig)) {
         let mut pool = self.pool();
         if let Some(plane) = &mut pool.plane {
             plane.endpoint.set_server_config(Some(server));
             plane.endpoint.set_default_client_config(client);
         }
-        pool.connections.clear();
+    }
+
+    /// Replaces every connection. Calls use the old one until the new one is open, so heartbeats never wait for a
+    /// handshake. The old one closes when its last call ends.
+    pub(crate) async fn reconnect(&self) {
+        let nodes: Vec<NodeId> = self.pool().connections.keys().copied().collect();
+        for batch in nodes.chunks(nodes.len().div_ceil(RECONNECT_ROUNDS).max(1)) {
+            let replacing: Vec<_> = batch.iter().map(|node| self.replace(*node)).collect();
+            futures_util::future::join_all(replacing).await;
+        }
+    }
+
+    async fn replace(&self, node: NodeId) {
+        let (address, dialled) = {
+            let pool = self.pool();
+            let is_open = pool.connections.get(&node).is_some_and(is_usable);
+            (pool.addresses.get(&node).copied(), is_open.then(|| pool.dial(node, RECONNECT_TIMEOUT)))
+        };
+        let Some(Ok(attempt)) = dialled else { return };
+        // After a failure the next call connects again.
+        let _ = attempt.clone().await;
+        let mut pool = self.pool();
+        if pool.addresses.get(&node).copied() == address
+            && let Some(old) = pool.connections.get_mut(&node)
+        {
+            *old = attempt;
+        }
     }
 
     /// Fails the calls to `node` that are in progress.
@@ -84,18 +113,11 @@ impl Outbound {
     fn attempt(&self, node: NodeId) -> Result<Attempt, RpcError> {
         let mut pool = self.pool();
         if let Some(attempt) = pool.connections.get(&node)
-            && attempt.peek().is_none_or(|done| done.as_ref().is_ok_and(|open| open.close_reason().is_none()))
+            && is_usable(attempt)
         {
             return Ok(attempt.clone());
         }
-        let plane = pool.plane.as_ref().ok_or_else(stopping)?;
-        let address = pool.addresses.get(&node).copied();
-        let address = address.ok_or_else(|| RpcError::Unreachable(format!("node {node} has no known address")))?;
-        // A task, so that the connection runs on the plane's threads and outlives a caller with a short deadline.
-        let task = plane.runtime.spawn(connect(plane.endpoint.clone(), node, address, ATTEMPT_TIMEOUT));
-        let attempt = task.map(|joined| joined.unwrap_or_else(|_| Err(stopping()))).boxed().shared();
-        // Records the outcome for `peek` even if every caller has left.
-        plane.runtime.spawn(attempt.clone());
+        let attempt = pool.dial(node, ATTEMPT_TIMEOUT)?;
         pool.connections.insert(node, attempt.clone());
         Ok(attempt)
     }
@@ -103,6 +125,24 @@ impl Outbound {
     fn pool(&self) -> MutexGuard<'_, Pool> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+impl Pool {
+    fn dial(&self, node: NodeId, limit: Duration) -> Result<Attempt, RpcError> {
+        let plane = self.plane.as_ref().ok_or_else(stopping)?;
+        let address = self.addresses.get(&node).copied();
+        let address = address.ok_or_else(|| RpcError::Unreachable(format!("node {node} has no known address")))?;
+        // A task, so that the connection runs on the plane's threads and outlives a caller with a short deadline.
+        let task = plane.runtime.spawn(connect(plane.endpoint.clone(), node, address, limit));
+        let attempt = task.map(|joined| joined.unwrap_or_else(|_| Err(stopping()))).boxed().shared();
+        // Records the outcome for `peek` even if every caller has left.
+        plane.runtime.spawn(attempt.clone());
+        Ok(attempt)
+    }
+}
+
+fn is_usable(attempt: &Attempt) -> bool {
+    attempt.peek().is_none_or(|done| done.as_ref().is_ok_and(|open| open.close_reason().is_none()))
 }
 
 fn stopping() -> RpcError {

@@ -121,6 +121,10 @@ impl Renewal {
         let (saved, dir) = (new.clone(), self.dir.clone());
         spawn_blocking(move || saved.save(&dir)).await.map_err(invalid)??;
         self.link.use_credentials(&new)?;
+        let retires_ca = self.credentials.policy().previous.is_some() && new.policy().previous.is_none();
+        if retires_ca || new.chain() != self.credentials.chain() {
+            self.link.reconnect().await;
+        }
         self.credentials.replace(&new);
         Ok(())
     }

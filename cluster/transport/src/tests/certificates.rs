@@ -93,6 +93,7 @@ async fn a_retired_ca_is_refused_on_open_connections_too() {
     broker.use_credentials(&issue(&old, BROKER, Roles::BROKER).with_policy(policy(None)).unwrap()).unwrap();
     assert!(call(&*broker, &QUERY, "new connection").await.is_err());
     broker.use_credentials(&issue(&new, BROKER, Roles::BROKER)).unwrap();
+    broker.reconnect().await;
     assert!(call(&*broker, &QUERY, "renewed").await.is_ok());
 }
 
