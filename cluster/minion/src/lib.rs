@@ -10,6 +10,7 @@
 mod attempt;
 pub mod config;
 mod delete;
+mod known_keys;
 pub mod metadata;
 mod process;
 mod runner;
@@ -113,4 +114,9 @@ fn now_ms() -> i64 {
 /// Whether the catalog changed after the work was planned, so that it is worth planning again.
 fn is_conflict(error: &anyhow::Error) -> bool {
     error.downcast_ref().is_some_and(cluster_controller::assign::is_stale)
+}
+
+/// `1 row`, `2 rows`.
+fn counted(count: impl std::fmt::Display, noun: &str) -> String {
+    format!("{count} {noun}{}", if count.to_string() == "1" { "" } else { "s" })
 }

@@ -100,6 +100,7 @@ impl Minion {
             JobSpec::new(id, kind.name(), format!("{kind} on {}", table.name), &params).locking(lock(kind, table));
         state.jobs().check_locks(&spec).map_err(cluster_catalog::Error::from)?;
         let plan = || {
+            crate::known_keys::check(kind, &params.config, &request.overrides)?;
             let (metadata, subtasks_max) = (Metadata::of(request.table, kind), params.config.subtasks_max()?);
             let planning = Planning { minion: self, state, table, metadata, subtasks_max, now_ms: now_ms() };
             Task::new(kind, &params.config, table_config, &schema)?.plan(&planning)

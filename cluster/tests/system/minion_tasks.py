@@ -1,6 +1,5 @@
 """Minion tasks. Run as a script, it kills the worker at every step of every task type, and repeats all on a cluster."""
 
-import base64
 import contextlib
 import json
 import os
@@ -28,28 +27,37 @@ def merge_levels(site):
     assert unused == [f"task.taskTypeConfigsMap.{MERGE}.typo"], unused
     for part in range(3):
         table.push([row(part * 10 + n, ["a", None][n % 2], n / 5, 2**53 + 1, tags=["x", "y"]) for n in range(10)])
+    first = table.segments()[0]
     table.push([row(99, "future", 99_000)])
-    assert "would run 1 subtasks" in site.controller.gamay("task", "run", MERGE, table.name, "--dry-run")
+    assert "would run 1 subtask\n" in site.controller.gamay("task", "run", MERGE, table.name, "--dry-run")
     with site.unchanged(f"SELECT name, sum(n), max(peak) FROM {table} GROUP BY 1 ORDER BY 1"):
         assert "30 rows of 3 segments became 30 rows in 2" in site.controller.gamay("task", "run", MERGE, table.name)
         assert table.run(MERGE) == "30 rows of 2 segments became 2 rows in 1"
     table.expect("ts, tags, n", [[START, ["x", "y"], 15 * (2**53 + 1)]], "WHERE name IS NULL AND id IS NULL")
     assert table.start(MERGE) is None
+    assert "count twice" in site.call("POST", f"/deleted/segments/{table}/undelete?segments={first}").text
     table.push([row(50, tags=["x", "y"])])
     table.run(MERGE)
     assert table.run(MERGE) == "3 rows of 2 segments became 2 rows in 1"
 
 
 def sketch_rollup(site):
-    kinds = ("HLL", "HLLPlus", "ULL", "ThetaSketch", "CPCSketch")
-    table = Events(site, "OFFLINE", metrics=dict.fromkeys(kinds, "BYTES"))
-    for values in ("(1), (2)", "(2), (3)"):
-        calls = ", ".join(f"distinctCountRaw{kind}(x)" for kind in kinds)
-        texts = zip(kinds, site.rows(f"SELECT {calls} FROM (VALUES {values}) AS v(x)")[0], strict=True)
-        table.push([row(1, **{kind: text if "HLL" in kind else base64.b64decode(text).hex() for kind, text in texts})])
-    functions = {f"{kind}.aggregationType": f"distinctCount{kind}" for kind in kinds}
-    table.run(MERGE, DAILY | functions | {"day.mergeType": "rollup"})
-    table.expect("count(*), " + ", ".join(f"distinctCount{kind}({kind})" for kind in kinds), [[1, 3, 3, 3, 3, 3]])
+    builders = {
+        "distinctCountHLL": "distinctCountRawHLL(x)",
+        "distinctCountHLLPlus": "distinctCountRawHLLPlus(x)",
+        "distinctCountULL": "toULL(max(x))",
+        "distinctCountThetaSketch": "toThetaSketch(max(x))",
+        "distinctCountCPCSketch": "toCpcSketch(max(x))",
+        "distinctCountTupleSketch": "toIntegerSumTupleSketch(max(x), 1)",
+        "percentileKLL": "fromBase64(percentileRawKLL(x, 50))",
+    }
+    table = Events(site, "OFFLINE", metrics=dict.fromkeys(builders, "BYTES"))
+    sketches = site.rows(f"SELECT {', '.join(builders.values())} FROM (VALUES (1), (3), (9)) AS v(x) GROUP BY x")
+    assert len(sketches) == 3, sketches
+    table.push([row(1, **dict(zip(builders, values, strict=True))) for values in sketches])
+    table.run(MERGE, DAILY | {f"{name}.aggregationType": name for name in builders} | {"day.mergeType": "rollup"})
+    calls = [f"{name}({name}{', 50' * ('KLL' in name)})" for name in builders]
+    table.expect("count(*), " + ", ".join(calls), [[1] + [3] * len(builders)])
 
 
 def schedule_and_routes(site):
@@ -84,6 +92,9 @@ def bad_settings(site):
         (MERGE, {}, "define a level"),
         (MERGE, DAILY | {"day.bucketTimePeriod": "0d"}, "longer than 0"),
         (MERGE, DAILY | {"day.mergeType": "rollup", "peek.aggregationType": "max"}, "not a metric"),
+        (MERGE, DAILY | {"peak.aggregationtype": "max"}, "did you mean `aggregationType`"),
+        (MERGE, DAILY | {"dya.mergeType": "rollup"}, "not a merge level"),
+        (MERGE, DAILY | {"colour": "red"}, "not a setting"),
         (MOVE, {}, "REALTIME"),
         (COMPACT, {}, "upsertConfig"),
         (PURGE, {"where": "nothing = 1"}, "nothing"),

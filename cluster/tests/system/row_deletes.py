@@ -50,13 +50,17 @@ def no_file_keeps_the_value(site):
     upsert = Events(site, "REALTIME", upsertConfig={"mode": "FULL"})
     upsert.append([row(1), row(2, secret)], commit=True)
     upsert.append([row(1, secret), row(2)])
-    places = ["deepstore/", "segments/", "streams/", "dead-letters", ".indexes/"]
+    places = ["deepstore/", "segments/", "streams/", "dead-letters"]
     places += ["server/"] * ("server" in site.nodes) + ["/store/"] * ("--deep-store" in site.controller.flags)
     eventually(
         lambda: [place for place in places if place not in str(files_with(site, secret))],
         [],
         lambda: files_with(site, secret),
     )
+    # A text index encodes its terms, so its whole folder must go.
+    local = [name.removeprefix("controller/") for name in files_with(site, secret) if name.endswith(".seg")]
+    indexes = [(site.controller.folder / name).with_suffix(".indexes") for name in local]
+    eventually(lambda: any(folder.exists() for folder in indexes), True)
     assert site.rows(f"EXPLAIN DELETE FROM {offline} WHERE name = '{secret}'") == [[2, 2, True, None]]
 
     jobs = []
@@ -67,6 +71,7 @@ def no_file_keeps_the_value(site):
         for job in jobs:
             assert "erased" in site.wait(job)
     assert files_with(site, secret) == [], files_with(site, secret)
+    assert not any(folder.exists() for folder in indexes)
     letters = site.rows(f"SELECT reason, payload FROM system.dead_letters WHERE table_name LIKE '{hybrid}%'")
     assert letters == [["erased by a DELETE", ""]], letters
 
@@ -127,7 +132,6 @@ def refusals_and_dry_runs(site):
     delete = f"DELETE FROM {table} WHERE id < 20"
     for sql in (
         f"DELETE FROM {table}",
-        f"{delete} LIMIT 1",
         f"{delete}) OR (true",
         f"{delete} AND id IN (SELECT id FROM {table} WHERE id = 1)",
         f"DELETE FROM {table}_REALTIME WHERE true",
@@ -136,6 +140,7 @@ def refusals_and_dry_runs(site):
         f"SET dryRun = yes; {delete}",
     ):
         assert site.answer(sql)["exceptions"], sql
+    assert "takes no LIMIT" in str(site.rows(f"{delete} LIMIT 1"))
     assert site.get("/sql?sql=" + urllib.parse.quote(delete))["exceptions"]
     for path, more in (("?dryRun=true", {}), ("", {"dryRun": True}), ("", {"queryOptions": "dryRun=true"})):
         answer = site.call("POST", "/sql" + path, {"sql": delete, **more}).ok()

@@ -92,7 +92,7 @@ impl Tasks {
             }
             changes.ops.push(Op::Delete(job.id.clone()));
         }
-        self.commit(&changes, format!("deleted {} tasks", tasks.len()))
+        self.commit(&changes, format!("tasks deleted: {}", tasks.len()))
     }
 
     fn set_stopped(&self, kind: &str, stopped: bool, query: &DryRun) -> Reply {

@@ -5,6 +5,7 @@ use crate::tables::REPLACE_WINDOW_MS;
 use crate::{Controller, Error, Result};
 use cluster_catalog::command::ROWS_MAX;
 use cluster_catalog::deletion::Deletion;
+use cluster_catalog::replacement::REWRITE_KEY_SUFFIX;
 use cluster_catalog::state::{Subject, TombstoneReason};
 use cluster_catalog::{Body, NewSegment, Table, Tombstone};
 use cluster_types::{Generation, Schema, SegmentOrdinal};
@@ -26,6 +27,7 @@ pub enum SegmentSelection {
 struct Deleted<'a> {
     id: u64,
     reason: TombstoneReason,
+    dropped_ms: i64,
     name: &'a str,
     key: &'a str,
     bytes: u64,
@@ -38,6 +40,7 @@ impl<'a> Deleted<'a> {
         Some(Deleted {
             id: tombstone.id,
             reason: tombstone.reason,
+            dropped_ms: tombstone.dropped_ms,
             name,
             key: key.as_deref()?,
             bytes: *bytes,
@@ -62,6 +65,18 @@ impl Controller {
             if table.segment(segment.name).is_some() {
                 let advice = "; delete it first, then undelete the older one by its id";
                 return Err(Error::Exists { what: "segment", name: segment.name.to_owned(), advice });
+            }
+            if segment.reason == TombstoneReason::Replaced
+                && let Some(merged) = table.segments().find(|later| {
+                    later.name.starts_with("merged_")
+                        && later.key.ends_with(REWRITE_KEY_SUFFIX)
+                        && later.created_ms >= segment.dropped_ms
+                })
+            {
+                let (old, new) = (segment.name, &merged.name);
+                return Err(Error::Refused(format!(
+                    "`{new}` may have the rows of `{old}`, which would then count twice"
+                )));
             }
             if !names.insert(segment.name) {
                 return Err(Error::Invalid(format!("two ids are versions of segment `{}`; choose one", segment.name)));

@@ -2,6 +2,7 @@
 
 use super::search::Found;
 use crate::attempt::Claim;
+use crate::counted;
 use crate::subtask::{PREFIX, Status, Subtask, Work};
 use crate::{Minion, worker};
 use anyhow::Result;
@@ -32,7 +33,8 @@ pub(super) struct Params {
 pub(super) fn start(minion: &Minion, tables: &[Arc<Table>], found: Found, task: Option<&Claim>) -> Result<String> {
     let log_end = found.tables.iter().find_map(|table| table.cutoffs.first()).map_or(0, |cutoff| cutoff.start.offset);
     let params = Params { tables: tables.iter().map(|table| table.incarnation).collect(), log_end };
-    let (id, title) = (minion.state().new_id(KIND), format!("erase {} rows of {}", found.rows, tables[0].raw_name()));
+    let (id, title) =
+        (minion.state().new_id(KIND), format!("erase {} of {}", counted(found.rows, "row"), tables[0].raw_name()));
     let (mut changes, mut bytes, mut is_created) = (Transaction::default(), 0, false);
     changes
         .create(JobSpec { parent: task.map(|claim| claim.job.id.clone()), ..JobSpec::new(&id, KIND, title, &params) });
@@ -104,7 +106,7 @@ pub(crate) fn step(
             + usize::from(!subtasks.iter().any(|(key, of)| *key == erase && of.status == Status::Completed));
         match segments.len() {
             0 => wanted.push((erase, Subtask::new(id, Work::Erase))),
-            count => message = format!("the rows are hidden; {count} segments are left to rewrite"),
+            count => message = format!("the rows are hidden; {} left to rewrite", counted(count, "segment")),
         }
     }
     for (key, subtask) in subtasks {

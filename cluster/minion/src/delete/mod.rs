@@ -30,6 +30,7 @@ static RUN: Method =
     Method { name: "delete.run", plane: Plane::Bulk, callers: Roles::BROKER.with(NodeRole::Controller) };
 
 pub(crate) const STATEMENTS_MAX: usize = 16;
+const ONLY_WHERE: &str = "DELETE ends with its condition and takes no LIMIT, ORDER BY or RETURNING: ";
 const TIMEOUT_MS: u64 = 60_000;
 const TIMEOUT_MS_MAX: u64 = 24 * 3600 * 1000;
 /// Lets the controller's own error arrive first, which says whether rows were deleted.
@@ -88,10 +89,10 @@ impl DeleteRequest {
     pub async fn plan(&self, broker: &Broker) -> Result<RowFilter, SqlError> {
         let (query, profile) = self.query();
         // A position would be one in the count query.
-        broker
-            .plan_filter(query, profile, self.database.clone())
-            .await
-            .map_err(|error| SqlError { position: None, ..error })
+        broker.plan_filter(query, profile, self.database.clone()).await.map_err(|error| {
+            let hint = if error.message.to_lowercase().contains("expected: )") { ONLY_WHERE } else { "" };
+            SqlError::new(error.code, format!("{hint}{}", error.message))
+        })
     }
 
     pub(crate) async fn count(&self, broker: &Broker, skip_upsert: bool) -> Result<u64, SqlError> {

@@ -61,7 +61,12 @@ impl Metric {
         let sketches = values.as_string::<i32>().iter().map(|text| {
             let Some(text) = text else { return Some(Scalar::Null(Type::BYTES)) };
             let bytes = if self.function.contains("hll") { parse_hex(text) } else { BASE64_STANDARD.decode(text).ok() };
-            Some(Scalar::Bytes(bytes?.into()))
+            let mut bytes = bytes?;
+            if self.function == "distinctcountrawull" {
+                // Only the stored form starts with its precision.
+                bytes.insert(0, bytes.len().checked_ilog2()? as u8);
+            }
+            Some(Scalar::Bytes(bytes.into()))
         });
         Ok(from_scalars(Type::BYTES, &sketches.collect::<Option<Vec<_>>>().context("a sketch does not decode")?)?)
     }

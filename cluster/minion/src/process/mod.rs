@@ -12,6 +12,7 @@ pub(crate) use reduce::encode_rows;
 
 use crate::attempt::Attempt;
 use crate::config::TaskConfig;
+use crate::counted;
 use anyhow::{Context, Result, ensure};
 use arrow_array::{RecordBatch, UInt32Array, new_null_array};
 use arrow_select::take::take_record_batch;
@@ -113,8 +114,9 @@ impl Processor {
             }
             output.cut()?;
         }
-        let (segments, rows) = (output.files.len(), output.rows);
-        Ok((output.files, format!("{rows_read} rows of {} segments became {rows} rows in {segments}", inputs.len())))
+        let (segments, rows) = (output.files.len(), counted(output.rows, "row"));
+        let (read, inputs) = (counted(rows_read, "row"), counted(inputs.len(), "segment"));
+        Ok((output.files, format!("{read} of {inputs} became {rows} in {segments}")))
     }
 
     /// Drops unwanted rows, rounds times and erases dimensions.

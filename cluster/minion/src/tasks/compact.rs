@@ -3,6 +3,7 @@
 use super::{DAY_MS, INPUTS_MAX, Planning};
 use crate::attempt::Attempt;
 use crate::config::TaskConfig;
+use crate::counted;
 use crate::subtask::Work;
 use anyhow::{Context, Result, ensure};
 use cluster_catalog::Segment;
@@ -70,5 +71,5 @@ pub(super) fn run(attempt: &Attempt<'_>, segments: &[Arc<Segment>]) -> Result<()
             attempt.rewrite(segment, current, attempt.claim.fence())?;
         }
     }
-    attempt.complete(&format!("removed {removed} replaced rows"))
+    attempt.complete(&format!("removed {}", counted(removed, "replaced row")))
 }

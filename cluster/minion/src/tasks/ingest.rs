@@ -3,6 +3,7 @@
 use super::Planning;
 use crate::attempt::Attempt;
 use crate::config::{NODE_CREDENTIALS, Settings, TaskConfig};
+use crate::counted;
 use crate::metadata::Metadata;
 use crate::subtask::Work;
 use anyhow::{Context, Error, Result, ensure};
@@ -114,7 +115,7 @@ impl Ingest {
         folder.check_allowed(&attempt.state, file)?;
         let prefix = format!("{}_{id}", table.raw_name());
         let outputs = build(attempt, folder, file, &prefix)?;
-        let mut changes = attempt.claim.completed(&format!("{file} became {} segments", outputs.len()));
+        let mut changes = attempt.claim.completed(&format!("{file} became {}", counted(outputs.len(), "segment")));
         changes.ops.extend(metadata.put(&id, &file).ops);
         // They exist if the metadata was deleted to load the files again.
         let earlier: Vec<_> = table.segments().filter(|segment| segment.name.starts_with(&prefix)).cloned().collect();

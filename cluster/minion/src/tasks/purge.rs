@@ -4,6 +4,7 @@ use super::{DAY_MS, Planning};
 use crate::DeleteRequest;
 use crate::attempt::Attempt;
 use crate::config::TaskConfig;
+use crate::counted;
 use crate::metadata::Metadata;
 use crate::subtask::Work;
 use anyhow::{Context, Result};
@@ -66,7 +67,7 @@ impl Purge {
         }
         let last =
             LastPurge { time_ms: attempt.state.log_time_ms(), condition_hash: xxh3_64(self.condition.as_bytes()) };
-        let mut changes = attempt.claim.completed(&format!("purged {rows} rows"));
+        let mut changes = attempt.claim.completed(&format!("purged {}", counted(rows, "row")));
         changes.ops.extend(metadata.put(LAST_PURGE, &last).ops);
         Ok(minion.commit(changes)?)
     }

@@ -3,6 +3,7 @@
 use super::{Common, JobArgs, print_jobs, print_outcome, time};
 use crate::cli::client::encode;
 use crate::cli::cluster::{items, print_fields, print_table, text};
+use crate::cli::sql::counted;
 use anyhow::Result;
 use cluster_minion::config::TaskType;
 use serde_json::{Value, json};
@@ -78,7 +79,7 @@ fn start(RunArgs { task: TypeArgs { kind, dry_run, common }, table, settings, no
     let response = common.post(&format!("/tasks/execute?dryRun={dry_run}"), &body)?;
     if dry_run {
         return common.print(&response, |plan| {
-            println!("would run {} subtasks", items(&plan["subtasks"]).count());
+            println!("would run {}", counted(items(&plan["subtasks"]).count() as u64, "subtask"));
             items(&plan["subtasks"]).for_each(|subtask| println!("  {}", subtask["configs"]));
             Ok(())
         });
