@@ -89,6 +89,8 @@ impl CopyRequest {
         let marks = source.get(&["tables", name, "consumerWatermarks"])?;
         let marks = Vec::<Watermark>::deserialize(&marks["watermarks"]).ok().filter(|marks| !marks.is_empty());
         let marks = marks.ok_or_else(|| Error::Invalid(format!("the source reports no watermarks for `{name}`")))?;
+        // Without it, the consumer would take the topic for a recreated one.
+        let topic_id = controller.topic_id(&table.config)?;
         if !dry_run {
             controller.put_schema(&schema, true, false)?;
             controller.create_paused(&table)?;
@@ -98,7 +100,7 @@ impl CopyRequest {
             checkpoint.partitions.extend(marks.iter().map(|mark| NewPartition {
                 id: mark.partition_group_id,
                 sequence: mark.sequence_number.into(),
-                start: Position { offset: mark.offset, ..Position::default() },
+                start: Position { offset: mark.offset, topic_id: topic_id.clone(), leader_epoch: None },
             }));
             controller.restore_checkpoint(&created, checkpoint)?;
         }

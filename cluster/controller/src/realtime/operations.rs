@@ -84,6 +84,16 @@ impl Controller {
         partitions.into_iter().map(position).collect()
     }
 
+    /// The id of the topic that a new table would read. Blocks.
+    pub fn topic_id(&self, config: &cluster_types::TableConfig) -> Result<Option<String>> {
+        let config = StreamConfig::of(config)?;
+        if config.is_embedded() {
+            return Ok(None);
+        }
+        let topic = self.open_stream(TableIncarnation(0), &config)?.describe()?;
+        Ok(Some(topic.id))
+    }
+
     /// Consumed rows are committed first, unless `discard` drops them.
     pub fn reset_offsets(&self, table: &Table, positions: Vec<(u32, Position)>, discard: bool) -> Result<()> {
         self.change_stream(RealtimeChange::Reset { table: table.incarnation, positions, discard })
