@@ -98,6 +98,8 @@ def planning_is_listed_and_ends_with_its_query(node):
     def slow(number):
         return f"SELECT 1 AS n{number}, {'id, ' * 9000}id FROM t"
 
+    # A planner of an earlier statement that is still unwinding would count as one of the 12.
+    node.wait_until(lambda: not node.threads("sql-plan"), 60)
     with ThreadPoolExecutor(12) as pool:
         outcomes = pool.map(node.outcome, [f"SET clientQueryId = 'plan'; {slow(n)}" for n in range(12)])
         node.wait_until(lambda: node.threads("sql-plan") == 12, 60)
