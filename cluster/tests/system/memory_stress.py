@@ -152,7 +152,10 @@ def stress(node, seconds, seed, timeout_ms):
                 started = time.time()
                 # The alias makes it a new statement, which has to be planned.
                 small = f"SELECT count(*) AS n{probes}, max(length(label)) FROM t WHERE id >= {ROWS - 1000}"
-                assert node.rows(small) == [[1000, 26]]
+                beside = "\n".join(sql[:180] for sql in list(running.values()))
+                answer = node.query(small)
+                assert not answer["exceptions"], f"seed {seed}: {answer['exceptions']} beside\n{beside}"
+                assert answer["resultTable"]["rows"] == [[1000, 26]]
                 slowest = max(slowest, time.time() - started)
                 if started > end or node.peak_mib() > LIMIT_MIB * 1.1 or any(each.done() for each in clients):
                     break

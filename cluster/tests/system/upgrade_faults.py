@@ -38,7 +38,8 @@ def rolling_upgrade(args):
         cluster.binary = args.gamay
         *most, last = roles
         roll(most, args.gamay)
-        assert {node["supportedLevel"] for node in cluster.json("cluster", "versions")["nodes"]} == {level, level + 1}
+        nodes = cluster.json("cluster", "versions")["nodes"]
+        assert {node["supportedLevel"] for node in nodes} == {level, level + 1}, nodes
         fails(cluster.nodes[last]["instance"], cluster.gamay, "cluster", "finalize")
         roll([last], args.gamay)
         roll(roles, args.previous)
