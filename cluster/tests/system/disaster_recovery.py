@@ -111,13 +111,18 @@ def lose_all_controllers(cluster):
     fails("--ca-key FILE or --new-ca", cluster.gamay, *recover)
     fails("is running", cluster.gamay, *recover, "--new-ca")
     assert cluster.json(*recover, "--ca-key", "lost-controller-3/tls/ca-key.pem")["recoveryEpoch"] == 2
-    cluster.add("controller-4", "--zone=z1")
-    cluster.use("controller-4")
+    start_recovered(cluster, "controller-4", "--zone=z1")
     cluster.join("controller-5", "controller")
     cluster.join("controller-6", "controller")
     await_voters(cluster, 3)
     cluster.load("t", range(400, 500))
     wait_for("all rows", lambda: cluster.has("broker-1", "t", 500))
+
+
+def start_recovered(cluster, name, *flags):
+    cluster.add(name, *flags)
+    cluster.use(name)
+    wait_for("a certificate for the new address", lambda: cluster.json("catalog", "show"))
 
 
 def rotate_and_recover(cluster):
@@ -138,8 +143,7 @@ def lose_every_node(cluster):
     lost = cluster.wipe(*cluster.nodes)
     report = cluster.json("catalog", "recover", "--data-dir=controller-7", "--deep-store", cluster.store, "--new-ca")
     assert (set(report["removed"]), report["source"]) == (lost, "the deep store"), report
-    cluster.add("controller-7")
-    cluster.use("controller-7")
+    start_recovered(cluster, "controller-7")
     cluster.join("broker-2", "broker,server")
     wait_for("all rows", lambda: cluster.has("broker-2", "t", 600))
 
@@ -168,8 +172,7 @@ def damaged_archive(cluster):
     fails("--allow-data-loss", cluster.gamay, *recover)
     assert cluster.json(*recover, "--allow-data-loss")["segments"] == 2
     cluster.start("broker-1")
-    cluster.add("controller-2")
-    cluster.use("controller-2")
+    start_recovered(cluster, "controller-2")
     assert cluster.processes["broker-1"].wait(60) == 1, "a node that is ahead of the recovery restarts"
     cluster.start("broker-1")
     cluster.load("t", range(100, 130))
