@@ -95,7 +95,7 @@ test: lint lint-ansible unit compat system
 
 ANSIBLE := $(abspath $(TARGET))/ansible
 # The last commit at the previous feature level.
-OLD_COMMIT := 294e522
+OLD_COMMIT := b7036e9
 OLD_GAMAY ?= $(TARGET)/gamay-$(OLD_COMMIT)
 .PHONY: lint-ansible test-ansible
 lint-ansible: $(ANSIBLE)/ready dev

@@ -15,7 +15,7 @@ use imbl::{OrdMap, OrdSet};
 use crate::command::{NewSegment, Outcome, PushMode, SegmentPartition};
 
 /// The feature levels that this version can apply.
-pub const LEVEL_MAX: u32 = 3;
+pub const LEVEL_MAX: u32 = 4;
 
 /// All that the log has led to, up to [`State::applied_index`].
 #[derive(Debug, Clone)]
