@@ -1,7 +1,7 @@
 """Whether two engines gave the same answer.
 
 Engines spell the same value differently (a date as text, a sum as an integer or a float), so every value is first made one of:
-None, int, float, str, with dates and times as milliseconds since 1970 UTC. Rows are compared in order only where the statement
+None, int, Decimal, float, str, with dates and times as milliseconds since 1970 UTC. Rows are compared in order only where the statement
 orders them; floats within a relative tolerance, everything else exactly.
 """
 import datetime
@@ -15,7 +15,7 @@ TOLERANCE = 1e-9
 
 
 def plain(value):
-    """The value as None, int, float, str or a list of them."""
+    """The value as None, int, Decimal, float, str or a list of them."""
     if value is None or isinstance(value, int) and not isinstance(value, bool):
         return value
     if isinstance(value, bool):
@@ -23,7 +23,7 @@ def plain(value):
     if isinstance(value, float):
         return "NaN" if math.isnan(value) else value
     if isinstance(value, decimal.Decimal):
-        return int(value) if value == value.to_integral_value() else float(value)
+        return int(value) if value == value.to_integral_value() else value
     if isinstance(value, datetime.datetime):
         if value.tzinfo is not None:
             value = value.astimezone(datetime.timezone.utc).replace(tzinfo=None)
@@ -46,8 +46,10 @@ def rows(raw):
 def same_value(want, got, tolerance=TOLERANCE):
     if isinstance(want, list) and isinstance(got, list):
         return len(want) == len(got) and all(same_value(w, g, tolerance) for w, g in zip(want, got))
-    numbers = isinstance(want, (int, float)) and isinstance(got, (int, float))
-    if numbers and (isinstance(want, float) or isinstance(got, float)):
+    kinds = {type(want), type(got)}
+    # An engine that needs a wider tolerance rounds its decimals.
+    rounded = float in kinds or decimal.Decimal in kinds and tolerance > TOLERANCE
+    if rounded and kinds <= {int, float, decimal.Decimal}:
         return want == got or math.isclose(want, got, rel_tol=tolerance, abs_tol=tolerance)
     return type(want) is type(got) and want == got
 
@@ -64,8 +66,8 @@ def is_ordered(sql):
 
 def _sort_key(row):
     """Floats last and rounded: two rows that differ only within the tolerance must not change places with others."""
-    exact = [(value is None, type(value).__name__, value) for value in row if not isinstance(value, (float, list))]
-    floats = [float(f"{value:.6g}") for value in row if isinstance(value, float)]
+    exact = [(value is None, type(value).__name__, value) for value in row if not isinstance(value, (float, decimal.Decimal, list))]
+    floats = [float(f"{value:.6g}") for value in row if isinstance(value, (float, decimal.Decimal))]
     return repr(exact), floats
 
 

@@ -2,6 +2,7 @@
 
 Every engine has `name`, `ask(sql)`, which returns milliseconds and rows or raises `Failed`, and `close()`.
 """
+import decimal
 import http.client
 import json
 import os
@@ -20,6 +21,8 @@ OPTIONS = "useMultistageEngine=true"
 # Hyper gives the average of integers as a decimal of six digits, so that no more than these can be compared.
 TOLERANCES = {"hyper": 1e-5}
 LOAD_SECONDS, ASK_SECONDS = 900, 120
+# Gamay gives up before its client does, which keeps the connection usable.
+QUERY_TIMEOUT_MS = (ASK_SECONDS - 10) * 1000
 
 
 class Missing(Exception):
@@ -54,7 +57,7 @@ class Process:
                 raise Failed(f"its process ended with exit code {self.process.wait()}")
             self.buffer += part
         line, self.buffer = self.buffer.split(b"\n", 1)
-        return json.loads(line)
+        return json.loads(line, object_hook=lambda value: decimal.Decimal(value["decimal"]) if "decimal" in value else value)
 
     def ask(self, sql):
         try:
@@ -67,6 +70,7 @@ class Process:
     def result(self, line):
         if "error" in line:
             raise Failed(line["error"])
+        self.cpu_ms = line["cpu_ms"]
         return line["ms"], line["rows"]
 
     def memory(self):
@@ -105,7 +109,11 @@ def _resident(pid):
 def _pinot_rows(answer):
     if answer["exceptions"]:
         raise Failed("; ".join(str(e.get("message", e)) for e in answer["exceptions"])[:300])
-    return answers.rows(answer["resultTable"]["rows"])
+    if answer["partialResult"]:
+        raise Failed("partial result")
+    table = answer["resultTable"]
+    decimals = [kind == "BIG_DECIMAL" for kind in table["dataSchema"]["columnDataTypes"]]
+    return answers.rows([decimal.Decimal(v) if d and v is not None else v for v, d in zip(row, decimals)] for row in table["rows"])
 
 
 class InProcess(Process):
@@ -122,15 +130,20 @@ class Http:
     """The same node through one keep-alive connection."""
     name = "gamay http"
 
-    def __init__(self, broker):
+    def __init__(self, broker, options=OPTIONS):
+        self.options = options
         self.connection = http.client.HTTPConnection(urllib.parse.urlsplit(broker).netloc, timeout=ASK_SECONDS)
 
     def ask(self, sql):
-        body = json.dumps({"sql": sql, "queryOptions": OPTIONS}).encode()
+        body = json.dumps({"sql": sql, "queryOptions": self.options}).encode()
         started = time.perf_counter()
-        self.connection.request("POST", "/query/sql", body, {"Content-Type": "application/json"})
-        answer = self.connection.getresponse()
-        text = answer.read()
+        try:
+            self.connection.request("POST", "/query/sql", body, {"Content-Type": "application/json"})
+            answer = self.connection.getresponse()
+            text = answer.read()
+        except (OSError, http.client.HTTPException) as error:
+            self.connection.close()
+            raise Failed(f"no response: {error!r}") from error
         taken = time.perf_counter() - started
         if answer.status != 200:
             raise Failed(f"HTTP {answer.status}: {text[:300]!r}")

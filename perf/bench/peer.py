@@ -2,7 +2,7 @@
 """One peer in a process of its own: `peer.py NAME CONFIG`, CONFIG as JSON (tables, cache folder, threads).
 
 Speaks the protocol of `gamay-perf in-process`: first a line about itself, then for each statement that comes in a line of
-JSON: {"ms": 1.25, "rows": [...]} or {"error": "..."}. The time is that of the peer's own call, from text to its own result;
+JSON: {"ms": 1.25, "cpu_ms": 2.5, "rows": [...]} or {"error": "..."}. The time is that of the peer's own call, from text to its own result;
 making rows of JSON is not measured. A process each, so that one peer's crash, threads or allocator do not touch another's.
 """
 import importlib
@@ -15,7 +15,7 @@ import time
 
 # Run as a script, its own folder would hide modules of other packages.
 sys.path[0] = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-from bench import answers  # noqa: E402
+from bench import answers, usage  # noqa: E402
 
 
 class Peer:
@@ -64,6 +64,15 @@ class DuckDb(Peer):
 
     def run(self, sql):
         return self.connection.execute(sql).fetchall()
+
+
+class DuckDbFiles(DuckDb):
+    """For answers only: reads each table's Parquet files in place."""
+
+    def load(self):
+        self.connection = importlib.import_module("duckdb").connect(config={"threads": self.threads})
+        for name, files in self.tables.items():
+            self.connection.read_parquet(files).create_view(name)
 
 
 class Hyper(Peer):
@@ -189,11 +198,11 @@ class Polars(Peer):
         return result.rows()
 
 
-PEERS = {"duckdb": DuckDb, "hyper": Hyper, "chdb": ChDb, "datafusion": DataFusion, "polars": Polars}
+PEERS = {"duckdb": DuckDb, "duckdb-files": DuckDbFiles, "hyper": Hyper, "chdb": ChDb, "datafusion": DataFusion, "polars": Polars}
 
 
 def serve(name, config):
-    out, say = sys.stdout, lambda line: (out.write(json.dumps(line) + "\n"), out.flush())
+    out, say = sys.stdout, lambda line: (out.write(json.dumps(line, default=lambda exact: {"decimal": str(exact)}) + "\n"), out.flush())
     kind = PEERS[name]
     try:
         importlib.import_module(kind.module)
@@ -204,12 +213,14 @@ def serve(name, config):
     started = time.perf_counter()
     peer.load()
     say({"ready": name, "version": importlib.metadata.version(kind.module), "load_seconds": round(time.perf_counter() - started, 3)})
+    pids = usage.family(os.getpid())
     for line in sys.stdin:
         try:
+            cpu_ms = usage.cpu_ms(pids)
             started = time.perf_counter()
             result = peer.run(line)
             taken = time.perf_counter() - started
-            say({"ms": taken * 1000, "rows": answers.rows(peer.rows(result))})
+            say({"ms": taken * 1000, "cpu_ms": usage.cpu_ms(pids) - cpu_ms, "rows": answers.rows(peer.rows(result))})
         except BaseException as error:  # a peer's engine may raise anything; Polars' panics are no Exception
             if isinstance(error, (KeyboardInterrupt, SystemExit)):
                 raise
