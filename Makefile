@@ -15,6 +15,8 @@
 # make pgo          release binaries with profile-guided optimisation, for the three targets below
 # make deb          target/debian/gamay_VERSION.deb: binary, systemd unit, manual pages, completions
 # make bench        compare with other engines and the hardware limits; writes target/bench/report.html
+# make bench-tpch   TPC-H beside DuckDB and Hyper, gated: [ARGS="--scale 10 --shards 1,2"]
+# make bench-generated  the same for generated queries: [SEED=N] [ARGS="--queries 'group-*'"]
 # make bench-reload  query p99 during a reload and a merge
 # make bench-rebalance  simulated planning and catalog sizes, then query p99 during a real rebalance
 # make bench-stream only Kafka ingestion, beside ClickHouse's Kafka engine
@@ -182,6 +184,7 @@ compat: dev
 system: $(PROMETHEUS)/usr/bin/promtool deb-dev $(VENV)/ready $(NODE)/ready
 	@sh .ci/packages test
 	$(VENV)/bin/python perf/test_bench.py
+	$(VENV)/bin/python perf/test_analytics.py
 	$(VENV)/bin/python cluster/tests/system/run.py --gamay $(GAMAY_DEV) --sample-data perf/data/nycflights13 \
 	    --node-modules $(NODE) --debian $(TARGET)/deb-dev/debian --only "$(ONLY)"
 
@@ -261,6 +264,14 @@ BENCH_LIVE = $(BENCH)/bin/python perf/live_queries.py --gamay $(PGO)/release/gam
 .PHONY: bench-live
 bench-live: pgo $(BENCH)/ready
 	$(BENCH_LIVE) $(ARGS)
+
+BENCH_ANALYTICS = $(BENCH)/bin/python perf/analytics.py --gamay $(PGO)/release/gamay --cache $(BENCH)/data
+.PHONY: bench-tpch bench-generated
+bench-tpch: pgo $(BENCH)/ready
+	$(BENCH_ANALYTICS) tpch --seed $(or $(SEED),0) $(ARGS)
+
+bench-generated: pgo $(BENCH)/ready
+	$(BENCH_ANALYTICS) generated --seed $(or $(SEED),$$(date +%s)) $(ARGS)
 
 figures: pgo
 	$(WITH_PGO) sh perf/figures.sh

@@ -4,6 +4,7 @@
   perf/analytics.py tpch --scale 1                           all cases, gated against the targets
   perf/analytics.py tpch --queries q1,q5 --no-ingestion --draws 1 --runs 1 --data-dir DIR
                                                              a quick look; the next run reuses DIR
+  perf/analytics.py generated --seed 7                       generated queries on 10 million rows
   perf/analytics.py ssb --shards 1,2                         scaling from one shard to two
 
 A ratio is Gamay's time over the peer's, so lower is better. CPU time and peak resident memory are those of the engine's
@@ -25,7 +26,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from bench import cases, deployment, engines, scorecard, suites, tpch, workload
+from bench import cases, deployment, engines, generated, scorecard, suites, tpch, workload
 from bench.cases import DUCKDB, Result
 from bench.deployment import Deployment
 from bench.workload import Query, Table, Workload
@@ -42,14 +43,16 @@ def counts(text: str) -> list[int]:
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
-    add("suite", choices=["tpch", *suites.SUITES], help="those of bench.py have fixed literals and no targets")
+    add("suite", choices=["tpch", "generated", *suites.SUITES], help="only the first two have targets and new literals")
     add("--gamay", type=Path, default="target/release/gamay", help="the binary to measure")
     add("--cache", type=Path, default=Path.home() / ".cache/gamay/bench", help="folder for generated data")
     add("--data-dir", type=Path, help="keep Gamay's loaded tables here; later runs, of any binary, start from a copy")
-    add("--scale", type=float, default=1.0, help="the TPC-H scale factor, or as in bench.py")
+    add("--scale", type=float, default=1.0, help="1 is TPC-H scale factor 1, or 10 million generated rows")
     add("--double", action="store_true", help="TPC-H with DOUBLE instead of DECIMAL columns")
-    add("--seed", type=int, default=0, help="of the literals; 0 starts with TPC-H's validation parameters")
-    add("--queries", default="*", help="names or patterns, such as q1,q2?")
+    add("--seed", type=int, default=0, help="of queries and literals; 0 starts with TPC-H's validation parameters")
+    add("--data-seed", type=int, help="of the generated tables (default: 0)")
+    add("--per-shape", type=int, help="generated queries of each shape (default: 2)")
+    add("--queries", default="*", help="names or patterns, such as q1,q2? or group-*")
     add("--draws", type=int, default=3, help="executions with new literals")
     add("--runs", type=int, default=5, help="repeated executions; fewer if they take over 3 s")
     add("--shards", type=counts, default=[len(os.sched_getaffinity(0))], help="and peer threads; 1,2 reports scaling")
@@ -66,8 +69,12 @@ def arguments() -> argparse.Namespace:
     args = parser.parse_args()
     if min(args.scale, args.runs, args.rate, args.seconds, args.commit_seconds, *args.shards) <= 0:
         parser.error("sizes, rates, times, --runs and --shards must be positive")
-    if min(args.draws, args.servers, args.seed) < 0:
-        parser.error("--draws, --servers and --seed must not be negative")
+    if min(args.draws, args.servers, args.seed, args.data_seed or 0) < 0:
+        parser.error("--draws, --servers and seeds must not be negative")
+    if args.per_shape is not None and args.per_shape < 1:
+        parser.error("--per-shape must be positive")
+    if args.suite != "generated" and (args.data_seed, args.per_shape) != (None, None):
+        parser.error("--data-seed and --per-shape apply only to generated")
     if args.double and args.suite != "tpch":
         parser.error("--double applies only to tpch")
     if not os.access(args.gamay, os.X_OK):
@@ -79,6 +86,9 @@ def arguments() -> argparse.Namespace:
 def make_workload(args: argparse.Namespace) -> Workload:
     if args.suite == "tpch":
         suite = tpch.workload(args.scale, args.cache, double=args.double, seed=args.seed, statements=1 + args.draws)
+    elif args.suite == "generated":
+        options = {"data_seed": args.data_seed or 0, "seed": args.seed, "per_shape": args.per_shape or 2}
+        suite = generated.workload(args.scale, args.cache, statements=1 + args.draws, **options)
     else:
         fixed = suites.SUITES[args.suite]
         cache = str(args.cache)
@@ -164,6 +174,11 @@ def measure(args: argparse.Namespace, suite: Workload, loaded: Path, shards: int
 
 def groups(args: argparse.Namespace, results: list[Result]) -> list[tuple[str, list[Result], scorecard.Target | None]]:
     """The sets of queries that have a geometric mean and a target of their own."""
+    if args.suite == "generated":
+        return [
+            ("single-table queries", [result for result in results if not result.query.joins], scorecard.SINGLE_TABLE),
+            ("joins", [result for result in results if result.query.joins], scorecard.JOINS),
+        ]
     return [(args.suite, results, scorecard.JOINS if args.suite == "tpch" else None)]
 
 
@@ -171,7 +186,9 @@ def report(args: argparse.Namespace, shards: int, results: list[Result], ingeste
     """Prints the tables unless JSON is wanted, and returns the run's JSON."""
     clock, lines, missed = "cpu_ms" if args.clock == "cpu" else "ms", [], []
     for name, members, target in groups(args, results):
-        lines += [f"\n== {name}, {shards} shard(s)", *scorecard.text(members)]
+        if not members:
+            continue
+        lines += [f"\n== {name}, {shards} shard(s), seed {args.seed}", *scorecard.text(members)]
         missed += [f"{name}, {line}" for line in scorecard.missed(members, target, clock)] if target else []
     if ingested:
         lines.append(f"\ningested {ingested['rows']:,} rows at {ingested['rows_per_second']:,.0f} rows/s")

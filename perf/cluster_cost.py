@@ -2,18 +2,16 @@
 """Measures what a cluster costs beside one node: lookup latency, CPU per query, and idle CPU and memory."""
 
 import argparse
-import contextlib
-import http.client
 import json
 import os
 import statistics
 import subprocess
-import sys
 import tempfile
 import time
-from collections.abc import Iterator
-from dataclasses import dataclass
 from pathlib import Path
+
+from bench import usage
+from bench.deployment import Deployment, playground, single_node
 
 HERE = Path(__file__).resolve().parent
 # Suite, table and sort order.
@@ -21,66 +19,23 @@ SUITES = (("ssb", "lineorder_flat", "lo_orderdate"), ("hits", "hits", "user_id,e
 ROUNDS, LOOKUPS, IDLE_SECONDS = 5, 2000, 5
 
 
-@dataclass
-class Deployment:
-    controller: str
-    broker: str
-    pids: dict[str, int]
-
-    def cpu_ms(self) -> dict[str, float]:
-        """User and system time of each process, ended threads included."""
-        # The clock id that clock_getcpuclockid(3) returns on Linux.
-        return {name: time.clock_gettime((~pid << 3) | 2) * 1000 for name, pid in self.pids.items()}
-
-    def cpu_ms_since(self, before: dict[str, float]) -> dict[str, float]:
-        return {name: now - before[name] for name, now in self.cpu_ms().items()}
-
-    def run(self, queries: list[str]) -> list[float]:
-        """Returns each query's latency in milliseconds."""
-        latencies = []
-        with contextlib.closing(http.client.HTTPConnection(self.broker.removeprefix("http://"))) as connection:
-            for sql in queries:
-                started = time.perf_counter()
-                connection.request("POST", "/query", json.dumps({"sql": sql}).encode())
-                body = connection.getresponse().read()
-                latencies.append((time.perf_counter() - started) * 1000)
-                if errors := json.loads(body)["exceptions"]:
-                    sys.exit(f"{sql}: {errors}")
-        return latencies
+def cpu_ms(deployment: Deployment) -> dict[str, float]:
+    return {name: usage.cpu_ms([pid]) for name, pid in deployment.pids.items()}
 
 
-@contextlib.contextmanager
-def single_node(gamay: str, folder: str) -> Iterator[Deployment]:
-    ports = [f"--{name}-port=0" for name in ("controller", "broker", "postgres", "flight")]
-    with subprocess.Popen([gamay, "start", "--data-dir", folder, *ports], stdout=subprocess.PIPE, text=True) as node:
-        try:
-            assert node.stdout
-            controller, broker = (node.stdout.readline().split()[1] for _ in range(2))
-            yield Deployment(controller, broker, {"server": node.pid})
-        finally:
-            node.terminate()
-
-
-@contextlib.contextmanager
-def playground(gamay: str, folder: str, servers: int) -> Iterator[Deployment]:
-    command = [gamay, "playground", "--dir", folder, "--json"]
-    try:
-        nodes = json.loads(subprocess.check_output([*command, "up", f"--servers={servers}"]))["nodes"]
-        urls = {node["name"]: node["url"] for node in nodes}
-        yield Deployment(urls["controller-1"], urls["broker-1"], {node["name"]: node["pid"] for node in nodes})
-    finally:
-        subprocess.check_output([*command, "down"])
+def cpu_ms_since(deployment: Deployment, before: dict[str, float]) -> dict[str, float]:
+    return {name: now - before[name] for name, now in cpu_ms(deployment).items()}
 
 
 def measure(args: argparse.Namespace, deployment: Deployment, backup: Path) -> dict[str, float]:
     def gamay(*arguments: str) -> None:
         subprocess.check_output([args.gamay, *arguments, "--controller", deployment.controller])
 
-    before = deployment.cpu_ms()
+    before = cpu_ms(deployment)
     time.sleep(IDLE_SECONDS)
     pages = max(int(Path(f"/proc/{pid}/statm").read_text().split()[1]) for pid in deployment.pids.values())
     figures = {
-        "idle, busiest node, % of a core": max(deployment.cpu_ms_since(before).values()) / IDLE_SECONDS / 10,
+        "idle, busiest node, % of a core": max(cpu_ms_since(deployment, before).values()) / IDLE_SECONDS / 10,
         "idle, largest node, MiB": pages * os.sysconf("SC_PAGE_SIZE") / 2**20,
     }
     if backup.exists():
@@ -97,9 +52,9 @@ def measure(args: argparse.Namespace, deployment: Deployment, backup: Path) -> d
     for suite, _, _ in SUITES:
         queries = [line for line in (HERE / f"queries/{suite}.sql").read_text().splitlines() if line.startswith("/*")]
         for case, rounds in (("first", 1), ("warm-up", ROUNDS), ("repeated", ROUNDS)):
-            before = deployment.cpu_ms()
+            before = cpu_ms(deployment)
             deployment.run(queries * rounds)
-            spent = {name: ms / rounds / len(queries) for name, ms in deployment.cpu_ms_since(before).items()}
+            spent = {name: ms / rounds / len(queries) for name, ms in cpu_ms_since(deployment, before).items()}
             if case != "warm-up":
                 figures[f"{suite} {case}, CPU ms per query"] = sum(spent.values())
         servers = [ms for name, ms in spent.items() if name.startswith("server")]
@@ -116,8 +71,8 @@ def main() -> None:
     parser.add_argument("--json", action="store_true")
     args = parser.parse_args()
     with tempfile.TemporaryDirectory() as folder:
-        setups = {"one node": single_node(args.gamay, f"{folder}/single")}
-        setups.update({f"{n} server(s)": playground(args.gamay, f"{folder}/{n}", n) for n in (1, 3, 6)})
+        setups = {"one node": single_node(args.gamay, Path(folder, "single"))}
+        setups.update({f"{n} server(s)": playground(args.gamay, Path(folder, str(n)), n) for n in (1, 3, 6)})
         results = {}
         for name, setup in setups.items():
             with setup as deployment:

@@ -16,30 +16,25 @@ import argparse
 import json
 import os
 import statistics
-import subprocess
 import sys
 import tempfile
 import time
-import urllib.error
-import urllib.request
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
-from itertools import islice
 from pathlib import Path
 from typing import Any
 
 import duckdb
 import pyarrow as pa
 import pyarrow.parquet as pq
-from bench import answers, engines, figures, suites
+from bench import answers, figures, streaming, suites
+from bench.deployment import Deployment, single_node
 from data import gen_hits
 
 SUITE = suites.SUITES["hits"]
 SORT = ",".join(SUITE.tables[0].sort)
 QUERIES: dict[str, str] = dict(SUITE.statements())
 APPENDED_ROWS = 1000
-POSTS_PER_SECOND = 50
 MEAN_LIMIT, QUERY_LIMIT = 1.5, 3.0
 
 Times = dict[str, dict[str, float]]
@@ -49,65 +44,16 @@ def say(text: str) -> None:
     print(text, file=sys.stderr, flush=True)
 
 
-class Node:
-    def __init__(self, binary: Path, controller: str, broker: str) -> None:
-        self.binary, self.controller, self.broker = binary, controller, broker
-
-    def call(self, method: str, path: str, body: bytes | None = None, kind: str = "application/json") -> bytes:
-        request = urllib.request.Request(self.controller + path, body, {"Content-Type": kind}, method=method)
-        try:
-            with urllib.request.urlopen(request, timeout=120) as response:
-                return bytes(response.read())
-        except urllib.error.HTTPError as error:
-            raise SystemExit(f"{method} {path}: {error.code} {error.read().decode()}") from error
-
-    def ingest(self, file: Path, *options: str) -> None:
-        command = [str(self.binary), "ingest", str(file), "--table", "hits", "--controller", self.controller, *options]
-        done = subprocess.run(command, check=False, capture_output=True, text=True)
-        if done.returncode:
-            raise SystemExit(done.stderr)
-
-    def query(self, sql: str) -> Any:
-        with closing(engines.Http(self.broker)) as client:
-            return client.ask(sql)[1]
-
-    def await_rows(self, rows: int) -> None:
-        deadline, found = time.monotonic() + 120, None
-        while time.monotonic() < deadline:
-            try:
-                found = self.query("SELECT COUNT(*) FROM hits")[0][0]
-            except engines.Failed as error:
-                found = error
-            if found == rows:
-                return
-            time.sleep(0.05)
-        raise SystemExit(f"expected {rows} rows, got {found}")
-
-    def measure(self, seconds: float, warm_up: float) -> Times:
-        with closing(engines.Http(self.broker)) as client:
-            if warm_up:
-                in_turn(lambda sql: client.ask(sql)[0], warm_up)
-            return in_turn(lambda sql: client.ask(sql)[0], seconds)
+def query(node: Deployment, sql: str) -> Any:
+    with node.client() as client:
+        return client.ask(sql)[1]
 
 
-@contextmanager
-def start_node(binary: Path, folder: Path) -> Iterator[Node]:
-    command = [str(binary), "start", "--data-dir", str(folder), "--controller-port", "0", "--broker-port", "0"]
-    with (
-        (folder.parent.parent / "live-node.log").open("w") as log,
-        subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log, text=True) as process,
-    ):
-        try:
-            addresses = {}
-            for line in process.stdout or ():
-                role, _, address = line.strip().partition(" ")
-                addresses[role] = address.strip()
-                if {"controller", "broker"} <= addresses.keys():
-                    yield Node(binary, addresses["controller"], addresses["broker"].split()[0])
-                    return
-            raise SystemExit(f"the node did not start; see {log.name}")
-        finally:
-            process.terminate()
+def measure(node: Deployment, seconds: float, warm_up: float) -> Times:
+    with node.client() as client:
+        if warm_up:
+            in_turn(lambda sql: client.ask(sql)[0], warm_up)
+        return in_turn(lambda sql: client.ask(sql)[0], seconds)
 
 
 def in_turn(run: Callable[[str], float], seconds: float) -> Times:
@@ -127,37 +73,14 @@ def later_views(history_rows: int, count: int, rate: int) -> Any:
     return views.set_column(views.column_names.index("event_time"), "event_time", times)
 
 
-def make_realtime(node: Node, segments: list[str], commit_rows: int) -> None:
-    """Replaces the OFFLINE table by a REALTIME table that starts with these of its segments."""
-    files = [node.call("GET", f"/segments/hits_OFFLINE/{name}") for name in segments]
-    config = json.loads(node.call("GET", "/tables/hits"))["OFFLINE"]
-    node.call("DELETE", "/tables/hits?type=OFFLINE&retention=0d")
-    config.update(tableName="hits", tableType="REALTIME")
-    stream = {"streamType": "http", "realtime.segment.flush.threshold.rows": str(commit_rows)}
-    config["tableIndexConfig"]["streamConfigs"] = stream
-    node.call("POST", "/tables", json.dumps(config).encode())
-    for file in files:
-        node.call("POST", "/v2/segments?tableName=hits&tableType=REALTIME", file, "application/octet-stream")
-
-
-def produce(node: Node, lines: Path, rate: int) -> None:
-    due, per_post = time.monotonic(), max(1, rate // POSTS_PER_SECOND)
-    with lines.open("rb") as file:
-        # After a slow acknowledgement, the next request also carries the rows that have become due.
-        while rows := list(islice(file, per_post + int(min(max(time.monotonic() - due, 0) * rate, 5000)))):
-            node.call("POST", "/tables/hits/rows", b"".join(rows), "application/x-ndjson")
-            due += len(rows) / rate
-            time.sleep(max(0, due - time.monotonic()))
-
-
-def differences(node: Node, duck: Any, phase: str) -> Iterator[str]:
+def differences(node: Deployment, duck: Any, phase: str) -> Iterator[str]:
     for name, sql in QUERIES.items():
         expected = answers.rows(duck.execute(sql).fetchall())
-        if wrong := answers.difference(expected, node.query(sql), answers.is_ordered(sql), answers.TOLERANCE):
+        if wrong := answers.difference(expected, query(node, sql), answers.is_ordered(sql), answers.TOLERANCE):
             yield f"{phase}: {name} differs from DuckDB: {wrong}"
 
 
-def run_phases(args: argparse.Namespace, node: Node, folder: Path) -> tuple[dict[str, Times], list[str]]:
+def run_phases(args: argparse.Namespace, node: Deployment, folder: Path) -> tuple[dict[str, Times], list[str]]:
     history = Path(suites.parquet(SUITE.tables[0], args.scale, str(args.cache), say))
     rows, rest = pq.read_metadata(history).num_rows, args.seconds / 5
     later = later_views(rows, max(APPENDED_ROWS, int(args.rate * args.seconds)), args.rate)
@@ -173,15 +96,15 @@ def run_phases(args: argparse.Namespace, node: Node, folder: Path) -> tuple[dict
 
     phases = {"duckdb": in_turn(time_duckdb, rest * 2)}
     say("idle")
-    node.ingest(history, "--sort", SORT, "--time-column", "event_time", "--rows-per-segment", str(-(-rows // 6)))
-    segments = json.loads(node.call("GET", "/segments/hits"))[0]["OFFLINE"]
-    phases["idle"] = node.measure(rest, warm_up=rest)
+    node.ingest("hits", history, f"--sort={SORT}", "--time-column=event_time", f"--rows-per-segment={-(-rows // 6)}")
+    segments = streaming.segment_names(node, "hits")
+    phases["idle"] = measure(node, rest, warm_up=rest)
 
     say("appended")
     pq.write_table(later.slice(0, APPENDED_ROWS), folder / "appended.parquet")
-    node.ingest(folder / "appended.parquet")
-    node.await_rows(rows + APPENDED_ROWS)
-    phases["appended"] = node.measure(rest, warm_up=0)
+    node.ingest("hits", folder / "appended.parquet")
+    node.await_rows("hits", rows + APPENDED_ROWS)
+    phases["appended"] = measure(node, rest, warm_up=0)
     duck.from_arrow(later.slice(0, APPENDED_ROWS)).insert_into("hits")
     problems = list(differences(node, duck, "appended"))
     if args.offline_only:
@@ -189,24 +112,20 @@ def run_phases(args: argparse.Namespace, node: Node, folder: Path) -> tuple[dict
 
     say("ingesting")
     duck.from_arrow(later.slice(APPENDED_ROWS)).insert_into("hits")
-    for name in ("event_time", "event_date"):
-        millis = later[name].cast(pa.timestamp("ms")).cast(pa.int64())
-        later = later.set_column(later.column_names.index(name), name, millis)
-    duck.register("later", later)
     lines = folder / "later.jsonl"
-    duck.execute("COPY later TO ? (FORMAT json)", [str(lines)])
-    make_realtime(node, segments, int(args.rate * args.commit_seconds))
-    node.await_rows(rows)
-    phases["stream idle"] = node.measure(rest, warm_up=rest)
+    streaming.write_lines(later, lines)
+    streaming.make_realtime(node, "hits", segments, int(args.rate * args.commit_seconds))
+    node.await_rows("hits", rows)
+    phases["stream idle"] = measure(node, rest, warm_up=rest)
     started = time.monotonic()
-    with ThreadPoolExecutor(1) as pool:
-        producer = pool.submit(produce, node, lines, args.rate)
-        phases["ingesting"] = node.measure(args.seconds, warm_up=0)
+    with ThreadPoolExecutor(1) as pool, lines.open("rb") as file:
+        producer = pool.submit(streaming.produce, node, "hits", file, args.rate)
+        phases["ingesting"] = measure(node, args.seconds, warm_up=0)
         producer.result()
-    node.await_rows(rows + len(later))
+    node.await_rows("hits", rows + len(later))
     rate = len(later) / (time.monotonic() - started)
-    phases["stopped"] = node.measure(rest, warm_up=0)
-    commits = node.query("SELECT COUNT(*) FROM system.segments")[0][0] - len(segments)
+    phases["stopped"] = measure(node, rest, warm_up=0)
+    commits = query(node, "SELECT COUNT(*) FROM system.segments")[0][0] - len(segments)
     print(f"{rows:,} rows, then {len(later):,} at {rate:,.0f} rows/s with {commits} commits")
     if rate < 0.9 * args.rate or commits < args.seconds // args.commit_seconds - 1:
         problems.append("ingestion fell behind")
@@ -245,7 +164,7 @@ def main() -> int:
     if min(args.scale, args.rate, args.seconds, args.commit_seconds) <= 0:
         parser.error("sizes, rates and times must be positive")
     args.cache.mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory(dir=args.cache) as folder, start_node(args.gamay, Path(folder, "node")) as node:
+    with tempfile.TemporaryDirectory(dir=args.cache) as folder, single_node(args.gamay, Path(folder, "node")) as node:
         phases, problems = run_phases(args, node, Path(folder))
     problems += report(phases)
     if args.out:

@@ -12,7 +12,7 @@ import urllib.request
 from collections.abc import Callable
 from pathlib import Path
 
-from cluster_cost import Deployment, playground
+from bench.deployment import Deployment, playground
 
 LOOKUP_KEYS = 20_000
 SEGMENTS = 48
@@ -57,7 +57,7 @@ def main() -> None:
     parser.add_argument("--rows", type=int, default=2_000_000, help="of about 100 bytes each")
     parser.add_argument("--rates", type=int, nargs="+", default=[200, 20], help="download limits in MiB/s per server")
     args = parser.parse_args()
-    with tempfile.TemporaryDirectory() as folder, playground(args.gamay, f"{folder}/cluster", 2) as deployment:
+    with tempfile.TemporaryDirectory() as folder, playground(args.gamay, Path(folder, "cluster"), 2) as deployment:
         file = Path(folder, "moved.csv")
         with file.open("w") as out:
             out.write("id,v,payload\n")

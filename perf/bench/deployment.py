@@ -23,6 +23,11 @@ class Deployment:
     def client(self) -> "contextlib.closing[engines.Http]":
         return contextlib.closing(engines.Http(self.broker, f"{engines.OPTIONS};timeoutMs={engines.QUERY_TIMEOUT_MS}"))
 
+    def run(self, queries: list[str]) -> list[float]:
+        """Returns each query's latency in milliseconds."""
+        with self.client() as client:
+            return [client.ask(sql)[0] for sql in queries]
+
     def call(self, method: str, path: str, body: bytes | None = None, kind: str = "application/json") -> bytes:
         """A request to the controller."""
         request = urllib.request.Request(self.controller + path, body, {"Content-Type": kind}, method=method)

@@ -12,7 +12,7 @@ import sys
 import time
 import urllib.parse
 
-from . import answers
+from . import answers, usage
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 PEERS = ("duckdb", "hyper", "chdb", "datafusion", "polars")
@@ -75,7 +75,7 @@ class Process:
 
     def memory(self):
         """Bytes that the process and its children hold in memory."""
-        return sum(_resident(pid) for pid in _family(self.process.pid))
+        return sum(_resident(pid) for pid in usage.family(self.process.pid))
 
     def close(self):
         self.process.stdin.close()
@@ -85,17 +85,6 @@ class Process:
             self.process.kill()
             self.process.wait()
         self.process.stdout.close()
-
-
-def _family(pid):
-    yield pid
-    try:
-        with open(f"/proc/{pid}/task/{pid}/children") as file:
-            children = file.read().split()
-    except FileNotFoundError:
-        return
-    for child in children:
-        yield from _family(int(child))
 
 
 def _resident(pid):

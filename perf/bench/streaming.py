@@ -34,15 +34,14 @@ def make_realtime(node: Deployment, table: str, segments: list[str], commit_rows
 def write_lines(rows: pa.Table, file: Path) -> None:
     """JSON lines, with times in epoch milliseconds and decimals as strings, which keep every digit."""
 
-    def column(field: pa.Field) -> str:
-        if pa.types.is_temporal(field.type):
-            return f"epoch_ms({field.name}) AS {field.name}"
-        return f"{field.name}::VARCHAR AS {field.name}" if pa.types.is_decimal(field.type) else str(field.name)
+    def encode(values: pa.ChunkedArray) -> pa.ChunkedArray:
+        if pa.types.is_temporal(values.type):
+            return values.cast(pa.timestamp("ms")).cast(pa.int64())
+        return values.cast(pa.string()) if pa.types.is_decimal(values.type) else values
 
     with duckdb.connect() as connection:
-        connection.register("later", rows)
-        columns = ", ".join(map(column, rows.schema))
-        connection.execute(f"COPY (SELECT {columns} FROM later) TO ? (FORMAT json)", [str(file)])
+        connection.register("later", pa.table(list(map(encode, rows.columns)), rows.column_names))
+        connection.execute("COPY later TO ? (FORMAT json)", [str(file)])
 
 
 def produce(node: Deployment, table: str, lines: Iterator[bytes], rate: int) -> int:

@@ -12,6 +12,7 @@ import sys
 import time
 import traceback
 
+import analytical_queries
 import clients
 import cluster_faults
 import cluster_manual
@@ -73,7 +74,7 @@ args.debian = args.debian and os.path.abspath(args.debian)
 
 passed, failed, skipped = 0, 0, 0
 for module in (quickstart, documents, prompt, clients, superset, console, console_cluster, console_operations, doors, random_sql, sql_dialect, sql_features, random_requests, storage,
-               indexes, search_functions,
+               indexes, search_functions, analytical_queries,
                drivers, file_formats, file_loads, remote_files, consuming_segments, upserts,
                realtime_operations, realtime_cluster, upgrades, disaster_recovery, pinot_endpoints, pinot_functions,
                reloads, segment_replacement,
