@@ -179,6 +179,12 @@ def test_peak_memory_is_measured_from_the_last_reset():
     assert usage.peak_mib(pids) < before + 16
 
 
+def test_a_peer_that_has_ended_holds_no_memory():
+    with workload.oracle([]) as peer:
+        assert peer.memory() > 0
+    assert peer.memory() == 0
+
+
 if __name__ == "__main__":
     tests = [test for name, test in list(globals().items()) if name.startswith("test_")]
     for test in tests:

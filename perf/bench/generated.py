@@ -188,7 +188,7 @@ def decimal_arithmetic(w: Writer) -> str:
 @shape()
 def many_aggregates(w: Writer) -> str:
     column, first = w.name("int double"), w.number(1, 50)
-    forms = w.shape.choice((["sum({} + {})"], ["sum({} + {})", "max({} * {})", "avg(abs({} - {}))"]))
+    forms = w.shape.choice((["sum({} + {})"], ["sum({} + {})", "max({} * 2 - {})", "avg(abs({} - {}))"]))
     terms = (w.shape.choice(forms).format(column, first + at) for at in range(w.shape.randint(24, 60)))
     return f"SELECT {', '.join(terms)} FROM facts {w.where()}"
 

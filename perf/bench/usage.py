@@ -7,8 +7,11 @@ from pathlib import Path
 
 
 def family(pid: int) -> list[int]:
-    """The process and its descendants."""
-    children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
+    """The process and its descendants; none if it has ended."""
+    try:
+        children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
+    except FileNotFoundError:
+        return []
     return [pid, *(descendant for child in children for descendant in family(int(child)))]
 
 
