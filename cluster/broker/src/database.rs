@@ -87,6 +87,10 @@ impl TableCatalog for DatabaseCatalog {
         self.view.column_facts(table, column)
     }
 
+    fn column_summary(&self, table: &str, column: &str) -> Option<cluster_sql::ColumnSummary> {
+        self.view.column_summary(table, column)
+    }
+
     fn database(&self) -> Option<&str> {
         Some(&self.database)
     }

@@ -1,9 +1,11 @@
 //! One moment of the catalog with the segments that serve it.
 
+use crate::column_summary::summarize;
 use crate::distributed::{ClusterView, RemoteRows};
 use crate::{TableFilter, system};
 use cluster_catalog::{State, Table};
-use cluster_sql::{ColumnFacts, SqlError, TableCatalog, TableInfo};
+use cluster_leaf::metadata::ColumnStatistics;
+use cluster_sql::{ColumnFacts, ColumnSummary, SqlError, TableCatalog, TableInfo};
 use cluster_types::{Schema, TableIncarnation, TableName, TableType};
 use segfmt::RowSet;
 use segfmt::side_index::SideIndexSpec;
@@ -253,6 +255,17 @@ impl TableCatalog for View {
             facts.largest = facts.largest.max(size(column.min(RowSet::All))).max(size(column.max(RowSet::All)));
         }
         Some(facts)
+    }
+
+    fn column_summary(&self, table: &str, column: &str) -> Option<ColumnSummary> {
+        let served = self.table_named(table)?;
+        let rows = self.halves(table).map(|half| half.table().rows()).sum();
+        let is_remote = |cluster: &&Arc<ClusterView>| !self.is_offline(table) || cluster.has_peers && !served.holds_all_segments();
+        if let Some(cluster) = self.cluster().filter(is_remote) {
+            return summarize(rows, cluster.segment_statistics(served.table().incarnation, column)?.into_iter());
+        }
+        let segments = served.snapshot().segments.iter();
+        summarize(rows, segments.filter_map(|segment| Some((segment.rows(), ColumnStatistics::of(segment, column)?))))
     }
 
     fn schema(&self, table: &str) -> Option<&Schema> {

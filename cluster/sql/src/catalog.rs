@@ -34,6 +34,21 @@ pub trait TableCatalog: Send + Sync {
     fn column_facts(&self, _table: &str, _column: &str) -> Option<ColumnFacts> {
         None
     }
+    /// Estimates for join ordering. Unlike [`TableCatalog::column_facts`], they may be wrong in either direction.
+    fn column_summary(&self, table: &str, column: &str) -> Option<ColumnSummary> {
+        let facts = self.column_facts(table, column)?;
+        Some(ColumnSummary { rows: facts.rows, distinct: facts.distinct, range: None })
+    }
+}
+
+/// Estimates of a stored column.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ColumnSummary {
+    /// Of the table.
+    pub rows: u64,
+    pub distinct: u64,
+    /// Inclusive; known for integers and timestamps.
+    pub range: Option<(i64, i64)>,
 }
 
 /// A stored column at a glance. Plans outlive these numbers.

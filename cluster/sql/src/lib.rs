@@ -33,7 +33,7 @@ pub mod stats;
 mod syntax;
 pub mod typing;
 
-pub use catalog::{ColumnFacts, ColumnInfo, TableCatalog, TableInfo};
+pub use catalog::{ColumnFacts, ColumnInfo, ColumnSummary, TableCatalog, TableInfo};
 pub use cluster_statement::QueryOptions;
 pub use dialect::Explain;
 pub use error::{Position, SqlError};

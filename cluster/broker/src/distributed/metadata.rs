@@ -5,7 +5,7 @@ use super::table::{ClusterView, RoutedTable, SegmentStatistics, set_of};
 use crate::lock;
 use arrow_array::RecordBatch;
 use cluster_base::rpc::{Method, from_json, to_json};
-use cluster_leaf::metadata::SegmentDetails;
+use cluster_leaf::metadata::{ColumnStatistics, SegmentDetails};
 use cluster_leaf::protocol::{Failure, MetadataRequest, STATISTICS};
 use cluster_routing::observed::SegmentSet;
 use cluster_routing::partitions::PartitionStatus;
@@ -20,6 +20,8 @@ use std::time::{Duration, Instant};
 
 /// Statistics only make a query faster, so it does not wait long for them.
 const STATISTICS_TIMEOUT: Duration = Duration::from_secs(2);
+/// The wait for estimates. Those that come later serve the next plan.
+const ESTIMATES_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// What other nodes contribute to one scan of a system table.
 #[derive(Default)]
@@ -88,12 +90,29 @@ impl RoutedTable {
 
 impl ClusterView {
     /// Blocks; the planner has a thread of its own.
-    pub fn column_facts(&self, table: TableIncarnation, column: &str) -> Option<ColumnFacts> {
-        let routed = self.tables.get(&table)?;
+    fn wait_for_statistics(
+        &self,
+        routed: &Arc<RoutedTable>,
+        column: &str,
+        timeout: Duration,
+    ) -> Option<Arc<SegmentStatistics>> {
         let (sender, receiver) = std::sync::mpsc::channel();
         let (fetcher, column) = (routed.clone(), column.to_owned());
         self.cluster.runtime.spawn(async move { sender.send(fetcher.column_statistics(&column).await) });
-        let statistics = receiver.recv_timeout(STATISTICS_TIMEOUT).ok()?;
+        receiver.recv_timeout(timeout).ok()
+    }
+
+    /// The rows and statistics of the segments whose servers answer in time.
+    pub fn segment_statistics(&self, table: TableIncarnation, column: &str) -> Option<Vec<(u64, ColumnStatistics)>> {
+        let routed = self.tables.get(&table)?;
+        let statistics = self.wait_for_statistics(routed, column, ESTIMATES_TIMEOUT)?;
+        let segments = routed.table.segments();
+        Some(segments.filter_map(|s| Some((s.rows, (*statistics.get(&(s.ordinal, s.generation))?)?))).collect())
+    }
+
+    pub fn column_facts(&self, table: TableIncarnation, column: &str) -> Option<ColumnFacts> {
+        let routed = self.tables.get(&table)?;
+        let statistics = self.wait_for_statistics(routed, column, STATISTICS_TIMEOUT)?;
         let mut facts = ColumnFacts { rows: routed.table.rows(), distinct: 0, largest: 0.0 };
         for segment in routed.table.segments().filter(|segment| segment.rows > 0) {
             let column = (*statistics.get(&(segment.ordinal, segment.generation))?)?;
