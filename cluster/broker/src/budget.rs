@@ -4,7 +4,7 @@ use shard::SpillSpace;
 use shard::memory::{Budget, Charge, charge};
 use shard_plan::memory::{MemoryBudget, ThreadMeter};
 use shard_plan::spill::SpillFile;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
@@ -12,6 +12,8 @@ use std::time::Instant;
 pub struct QueryBudget {
     query: Arc<Budget>,
     interrupt: Option<(Instant, Arc<AtomicBool>)>,
+    /// Threads that run at once share a meter, because one frees what another allocated.
+    meter: Mutex<Weak<Budget>>,
 }
 
 struct Meter {
@@ -28,7 +30,7 @@ impl ThreadMeter for Meter {
 impl QueryBudget {
     /// Groups that do not fit go to `disk`.
     pub fn new(limit: u64, disk: &Arc<SpillSpace>) -> QueryBudget {
-        QueryBudget { query: Budget::with_disk(limit, disk), interrupt: None }
+        QueryBudget { query: Budget::with_disk(limit, disk), interrupt: None, meter: Mutex::default() }
     }
 
     /// Metered threads stop at the deadline or on the flag.
@@ -64,7 +66,9 @@ impl MemoryBudget for QueryBudget {
 
     fn meter_thread(&self) -> Option<Box<dyn ThreadMeter>> {
         let (deadline, cancelled) = self.interrupt.clone()?;
-        let budget = Budget::meter(&self.query).interrupted_by(deadline, cancelled);
+        let mut shared = self.meter.lock().unwrap_or_else(PoisonError::into_inner);
+        let budget = shared.upgrade().unwrap_or_else(|| Budget::meter(&self.query).interrupted_by(deadline, cancelled));
+        *shared = Arc::downgrade(&budget);
         Some(Box::new(Meter { _charge: charge(Some(budget.clone())), budget }))
     }
 

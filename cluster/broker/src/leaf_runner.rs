@@ -17,6 +17,8 @@ const PORTION_ROWS: Range<u64> = 16 << 10..1 << 20;
 const PORTION_PART: u64 = 32;
 /// What a text of a row is taken to need.
 const TEXT_BYTES: u64 = 32;
+/// The most keys of a runtime filter within one process.
+const FILTER_KEYS_MAX: usize = 1 << 22;
 
 /// Segments that a query should have had.
 #[derive(Debug, Clone, Copy, Default)]
@@ -136,6 +138,14 @@ impl LeafRunner for QueryLeaves {
     fn table_rows(&self, leaf: &LeafPlan) -> u64 {
         let served = self.view.table_named(&leaf.table);
         served.map_or(0, |served| served.snapshot().segments.iter().map(|segment| segment.rows()).sum())
+    }
+
+    fn cores(&self) -> usize {
+        self.shards.count()
+    }
+
+    fn filter_keys_max(&self, _leaf: &LeafPlan) -> usize {
+        FILTER_KEYS_MAX
     }
 
     fn portions(&self, leaf: &LeafPlan) -> usize {

@@ -3,7 +3,9 @@
 use crate::catalog::{TableCatalog, TableInfo};
 use crate::error::{Result, from_datafusion};
 use crate::execution::leaf_table::LeafTable;
+use crate::optimizer::cardinality::Estimator;
 use crate::optimizer::eager::Eager;
+use crate::optimizer::join_order;
 use crate::optimizer::optimize::exactly_optimized;
 use crate::plan::LeafQuery;
 use crate::pushdown::extract::Extractor;
@@ -16,16 +18,17 @@ use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, TableScanBuilder};
 use datafusion::optimizer::analyzer::AnalyzerRule;
 use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
-use shard_plan::{LeafOptions, Registry};
+use shard_plan::{LeafOptions, Registry, Scalar};
 use std::sync::Arc;
 
-/// Optimizes the plan and puts leaves into it.
+/// Optimizes the plan and puts leaves into it. `params` are the first values of its parameters.
 pub fn over_leaves(
     plan: LogicalPlan,
     registry: &Arc<Registry>,
     catalog: &dyn TableCatalog,
     nulls: &dyn Fn(&TableInfo, &str) -> bool,
     options: &LeafOptions,
+    params: &[Scalar],
     leaves: &mut Vec<Arc<LeafQuery>>,
 ) -> Result<LogicalPlan> {
     crate::depth::check_conjuncts(&plan)?;
@@ -34,6 +37,8 @@ pub fn over_leaves(
     // Our analyzer typed the expressions; this adds what only DataFusion knows: window frames and the like.
     let plan = TypeCoercion::new().analyze(plan, &ConfigOptions::default()).map_err(failed)?;
     let plan = exactly_optimized(plan, registry).map_err(failed)?;
+    let estimator = Estimator::new(catalog, params);
+    let plan = join_order::ordered(plan, &estimator).map_err(failed)?;
     let eager = Eager { registry, catalog };
     // A limit on the groups that a query asks for is none on those.
     let plan = match options.num_groups_limit {
@@ -41,7 +46,8 @@ pub fn over_leaves(
         Some(_) => plan,
     };
     let plan = plan.transform_up_with_subqueries(each_key_once).map_err(failed)?.data;
-    let plan = plan.transform_down_with_subqueries(|node| leaf_of(node, nulls, options, leaves)).map_err(failed)?.data;
+    let leaf_of = |node| leaf_of(node, nulls, options, &estimator, leaves);
+    let plan = plan.transform_down_with_subqueries(leaf_of).map_err(failed)?.data;
     let plan = plan.transform_up_with_subqueries(crate::analyzer::elements::taken_apart).map_err(failed)?.data;
     plan.transform_up_with_subqueries(whole_order).map(|t| t.data).map_err(failed)
 }
@@ -93,6 +99,7 @@ fn leaf_of(
     node: LogicalPlan,
     nulls: &dyn Fn(&TableInfo, &str) -> bool,
     options: &LeafOptions,
+    estimator: &Estimator<'_>,
     leaves: &mut Vec<Arc<LeafQuery>>,
 ) -> DfResult<Transformed<LogicalPlan>> {
     let Some(leaf) = (Extractor { params: None }).leaf(&node) else { return Ok(Transformed::no(node)) };
@@ -106,7 +113,10 @@ fn leaf_of(
     let query = Arc::new(LeafQuery { number, leaf: Arc::new(leaf), reduce: Arc::new(reduce), types });
     leaves.push(query.clone());
     let schema = node.schema().clone();
-    let table = |schema| provider_as_source(Arc::new(LeafTable::new(query.clone(), schema)));
+    let (estimate, table_rows) = (estimator.of(&node), estimator.table_rows(&query.leaf.table));
+    let table = |schema| {
+        provider_as_source(Arc::new(LeafTable::new(query.clone(), schema).estimated(estimate.clone(), table_rows)))
+    };
     let mut scan = TableScanBuilder::new(format!("leaf_{number}"), table(Arc::new(Schema::empty()))).build()?;
     // Above, the columns keep the qualifiers that they had: under the leaf's name alone two could be the same.
     (scan.source, scan.projected_schema) = (table(schema.inner().clone()), schema);

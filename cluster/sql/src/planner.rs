@@ -7,6 +7,7 @@ use crate::catalog::{TableCatalog, TableInfo};
 use crate::checkpoint::{copy, interruptible, planning_bytes, when_slow};
 use crate::depth;
 use crate::error::{Result, SqlError, from_datafusion};
+use crate::optimizer::parameters::{has_unbound, parameterized};
 use crate::plan::{Body, Explain, First, LeafQuery, Plan, Profile, ResultColumn, SqlRequest};
 use crate::pushdown::convert::Params;
 use crate::pushdown::extract::{Extractor, Leaf};
@@ -25,7 +26,7 @@ use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingF
 use datafusion::sql::planner::{NullOrdering, ParserOptions, SqlToRel};
 use datafusion::sql::sqlparser::ast;
 use shard_plan::memory::MemoryBudget;
-use shard_plan::{LeafOptions, Registry, Type};
+use shard_plan::{LeafOptions, Registry, Scalar, Type};
 use std::any::Any;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -332,9 +333,10 @@ impl Planner {
             params = Params::with_lists();
             whole = Extractor { params: Some(&mut params) }.leaf(&logical);
         }
-        let above = |logical: LogicalPlan, columns: Vec<ResultColumn>, tables: Vec<Arc<TableInfo>>| {
+        let above = |logical: LogicalPlan, columns: Vec<ResultColumn>, tables: Vec<Arc<TableInfo>>, values: &[Scalar]| {
             let mut leaves: Vec<Arc<LeafQuery>> = Vec::new();
-            let plan = crate::above::over_leaves(logical, &self.registry, catalog, &nulls, &leaf_options, &mut leaves)?;
+            let (registry, options) = (&self.registry, &leaf_options);
+            let plan = crate::above::over_leaves(logical, registry, catalog, &nulls, options, values, &mut leaves)?;
             let body = Body::Above { plan: Box::new(plan), leaves, operators: OnceLock::new() };
             Ok::<_, SqlError>(Plan {
                 columns,
@@ -365,7 +367,7 @@ impl Planner {
             let first = first.collect::<Result<_>>()?;
             let (leaf, reduce) = finished(leaf, visible)?;
             let joined = match params.lists {
-                true => Some(Arc::new(above(logical, columns.clone(), tables.clone())?)),
+                true => Some(Arc::new(above(logical, columns.clone(), tables.clone(), &[])?)),
                 false => None,
             };
             return Ok(Plan {
@@ -378,7 +380,19 @@ impl Planner {
                 joined,
             });
         }
-        above(logical, columns, tables)
+        let failed = |e| from_datafusion(e, ErrorCode::QueryPlanning);
+        let mut params = Params::default();
+        if let Some(general) = parameterized(copy(&logical), &self.registry, &mut params).map_err(failed)?
+            && !params.slots.is_empty()
+        {
+            let plan = above(general, columns.clone(), tables.clone(), &params.values())?;
+            if let Body::Above { plan: logical, .. } = &plan.body
+                && !has_unbound(logical).map_err(failed)?
+            {
+                return Ok(Plan { params: params.slots, ..plan });
+            }
+        }
+        above(logical, columns, tables, &[])
     }
 }
 

@@ -44,7 +44,9 @@ fn one_shard_on_threads_or_the_callers_thread() {
 
 #[test]
 fn four_shards_on_threads_with_small_segments() {
-    check_files(&loaded_node(&["--shards", "4", "--executor", "threads", "--caller-micros", "0"], "9000"));
+    let node = loaded_node(&["--shards", "4", "--executor", "threads", "--caller-micros", "0"], "9000");
+    // Most of the tables are too small to get several partitions otherwise.
+    files::check_files(&|sql, options| node.ask_with(sql, &format!("{options};stageParallelism=3")));
 }
 
 #[test]

@@ -99,6 +99,10 @@ impl LeafRunner for ClusterRunner {
         self.local.view.halves(&leaf.table).map(|served| served.table().rows()).sum()
     }
 
+    fn cores(&self) -> usize {
+        self.local.cores()
+    }
+
     fn portions(&self, leaf: &LeafPlan) -> usize {
         self.scans(leaf).iter().map(|scan| self.split(scan.table, leaf).len()).sum()
     }

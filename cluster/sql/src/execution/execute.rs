@@ -74,6 +74,16 @@ pub trait LeafRunner: Send + Sync {
     fn portions(&self, _leaf: &LeafPlan) -> usize {
         1
     }
+
+    /// Cores that the operators above the leaves may use.
+    fn cores(&self) -> usize {
+        1
+    }
+
+    /// The most keys that a runtime filter may send to the leaf.
+    fn filter_keys_max(&self, _leaf: &LeafPlan) -> usize {
+        1 << 16
+    }
 }
 
 /// The answer.
@@ -115,11 +125,11 @@ async fn run(planned: &Planned, runner: Arc<dyn LeafRunner>, context: &ExecuteCo
         Body::Leaf { leaf, reduce } => match (run_leaf(planned, leaf, reduce, &*runner, context).await, &plan.joined) {
             // The list of a subquery got too long, or the scan that looks values up in it.
             (Err(error), Some(joined)) if error.code == ErrorCode::ServerResourceLimitExceeded => {
-                run_above(joined.clone(), runner, context).await
+                run_above(joined.clone(), planned, runner, context).await
             }
             (result, _) => result,
         },
-        Body::Above { .. } => run_above(plan, runner, context).await,
+        Body::Above { .. } => run_above(plan, planned, runner, context).await,
     }
 }
 
@@ -181,10 +191,17 @@ async fn reduce_anywhere(
     task.await.map_err(ended)?
 }
 
-async fn run_above(plan: Arc<Plan>, runner: Arc<dyn LeafRunner>, context: &ExecuteContext) -> Result<QueryResult> {
-    let leaves = Arc::new(LeafContext::new(runner, context.clone()));
+async fn run_above(
+    plan: Arc<Plan>,
+    planned: &Planned,
+    runner: Arc<dyn LeafRunner>,
+    context: &ExecuteContext,
+) -> Result<QueryResult> {
+    let params = if plan.params.is_empty() { Arc::from([]) } else { planned.params.clone() };
+    let leaves = Arc::new(LeafContext::new(runner, context.clone()).with_params(params));
+    let parallelism = crate::execution::run_above::parallelism(&planned.options)?;
     let start = Instant::now();
-    let (work, asked) = abortable(crate::execution::run_above::run(plan.clone(), leaves.clone()));
+    let (work, asked) = abortable(crate::execution::run_above::run(plan.clone(), leaves.clone(), parallelism));
     // Dropping this future drops the guard, which ends the work.
     let _guard = AbortOnDrop(asked.clone());
     let watched = context.clone();
@@ -308,7 +325,7 @@ pub(crate) fn reduced(
     Ok((reducer.finish()?, limited))
 }
 
-fn ended(e: tokio::task::JoinError) -> SqlError {
+pub(crate) fn ended(e: tokio::task::JoinError) -> SqlError {
     SqlError::new(ErrorCode::Internal, format!("the query's task ended: {e}"))
 }
 

@@ -2,10 +2,13 @@
 
 use crate::error::{SqlError, external};
 use crate::execution::leaves::LeafContext;
+use crate::execution::scan::Scan;
+use crate::execution::shared_state::SharedState;
+use crate::optimizer::estimate::{Estimate, UNKNOWN_ROWS};
 use crate::plan::LeafQuery;
 use crate::typing::conform;
 use async_trait::async_trait;
-use datafusion::arrow::array::{RecordBatch, RecordBatchOptions, new_null_array};
+use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, new_null_array};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::Result as DfResult;
@@ -18,22 +21,39 @@ use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties};
-use futures::{StreamExt, TryStreamExt, stream};
-use shard_plan::memory::column_bytes;
-use shard_plan::{Expr as Ir, LeafPlan, Output};
+use futures::stream;
+use shard_plan::memory::Reservation;
+use shard_plan::{Expr as Ir, LeafPlan, Output, Scalar, Type};
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// One leaf of a plan.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct LeafTable {
     pub query: Arc<LeafQuery>,
     schema: SchemaRef,
+    estimate: Estimate,
+    /// The size of the table that the estimate assumes.
+    table_rows: f64,
 }
 
 impl LeafTable {
     pub fn new(query: Arc<LeafQuery>, schema: SchemaRef) -> LeafTable {
-        LeafTable { query, schema }
+        let estimate = Estimate::unknown(UNKNOWN_ROWS, schema.fields().len());
+        LeafTable { query, schema, estimate, table_rows: UNKNOWN_ROWS }
+    }
+
+    pub fn estimated(self, estimate: Estimate, table_rows: f64) -> LeafTable {
+        LeafTable { estimate, table_rows, ..self }
+    }
+
+    /// The estimate for the table as large as it is now.
+    pub fn estimate(&self, leaves: &LeafContext) -> Estimate {
+        let (estimate, leaf) = (self.estimate.clone(), &self.query.leaf);
+        match (leaves.table_rows(leaf), &leaf.output) {
+            (rows @ 1.., Output::Rows { limit: None, .. }) => estimate.scaled(rows as f64 / self.table_rows),
+            _ => estimate,
+        }
     }
 }
 
@@ -49,54 +69,76 @@ impl TableProvider for LeafTable {
 
     async fn scan(
         &self,
-        _state: &dyn Session,
+        state: &dyn Session,
         projection: Option<&Vec<usize>>,
         _filters: &[Expr],
         _limit: Option<usize>,
     ) -> DfResult<Arc<dyn ExecutionPlan>> {
-        Ok(Arc::new(LeafExec::try_new(self.query.clone(), &self.schema, projection.cloned())?))
+        // Several partitions would lose the order.
+        let partitions = if self.query.reduce.order.is_empty() { state.config().target_partitions() } else { 1 };
+        Ok(Arc::new(LeafExec::try_new(Arc::new(self.clone()), projection.cloned(), partitions)?))
     }
 }
 
-/// Runs a leaf and its reduce, and yields the rows as they come.
+/// A runtime filter: an output column must have one of these values.
+#[derive(Debug, Clone)]
+pub struct KeyFilter {
+    pub column: usize,
+    pub keys: Arc<[Scalar]>,
+    pub _memory: Arc<Reservation>,
+}
+
+/// Runs a leaf and its reduce, and yields the rows as they come, in whichever partition asks first.
 #[derive(Debug)]
 pub struct LeafExec {
-    query: Arc<LeafQuery>,
+    table: Arc<LeafTable>,
     projection: Option<Vec<usize>>,
-    full: SchemaRef,
     properties: Arc<PlanProperties>,
-    /// Conditions that were found after planning.
-    narrowed: Mutex<Vec<Ir>>,
+    filters: Mutex<Vec<KeyFilter>>,
+    running: SharedState<Arc<(Scan, Vec<KeyFilter>)>>,
 }
 
 impl LeafExec {
-    fn try_new(query: Arc<LeafQuery>, full: &SchemaRef, projection: Option<Vec<usize>>) -> DfResult<LeafExec> {
+    fn try_new(table: Arc<LeafTable>, projection: Option<Vec<usize>>, partitions: usize) -> DfResult<LeafExec> {
         let schema = match &projection {
-            Some(projection) => Arc::new(full.project(projection)?),
-            None => full.clone(),
+            Some(projection) => Arc::new(table.schema.project(projection)?),
+            None => table.schema.clone(),
         };
         let properties = PlanProperties::new(
             EquivalenceProperties::new(schema),
-            Partitioning::UnknownPartitioning(1),
+            Partitioning::UnknownPartitioning(partitions),
             EmissionType::Incremental,
             Boundedness::Bounded,
         );
-        Ok(LeafExec {
-            query,
-            projection,
-            full: full.clone(),
-            properties: Arc::new(properties),
-            narrowed: Mutex::default(),
-        })
+        let (filters, running) = Default::default();
+        Ok(LeafExec { table, projection, properties: Arc::new(properties), filters, running })
     }
 
     pub fn query(&self) -> &LeafQuery {
-        &self.query
+        &self.table.query
+    }
+
+    fn filters(&self) -> MutexGuard<'_, Vec<KeyFilter>> {
+        self.filters.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// With the runtime filters so far.
+    pub fn estimate(&self, leaves: &LeafContext) -> Estimate {
+        let whole = self.table.estimate(leaves);
+        let source = |index: usize| Some(self.projection.as_ref().map_or(index, |kept| kept[index]));
+        let mut estimate = whole.projected((0..self.schema().fields().len()).map(source));
+        for filter in self.filters().iter() {
+            let column = &mut estimate.columns[filter.column];
+            let keys = (filter.keys.len() as f64).max(1.0).min(column.distinct);
+            estimate.rows *= keys / column.distinct;
+            column.distinct = keys;
+        }
+        estimate
     }
 
     /// The table's column that is column `index` of the rows, so that a condition on it may as well be the leaf's.
     pub fn column(&self, index: usize) -> Option<Ir> {
-        let (leaf, reduce) = (&self.query.leaf, &self.query.reduce);
+        let (leaf, reduce) = (&self.query().leaf, &self.query().reduce);
         let index = self.projection.as_ref().map_or(Some(index), |kept| kept.get(index).copied())?;
         let Ir::Column { index, .. } = reduce.output.get(index)? else { return None };
         let column = match &leaf.output {
@@ -107,30 +149,48 @@ impl LeafExec {
         (whole && matches!(column, Ir::Column { ty, .. } if !ty.multi)).then(|| column.clone())
     }
 
-    /// One more condition for a leaf that has not begun.
-    pub fn narrow(&self, condition: Ir) {
-        self.narrowed.lock().unwrap_or_else(PoisonError::into_inner).push(condition);
+    /// For a leaf that has not begun, and a column that [`LeafExec::column`] knows.
+    pub fn add_filter(&self, filter: KeyFilter) {
+        self.filters().push(filter);
     }
 
-    /// The leaf with all conditions.
-    fn narrowed(&self) -> Arc<LeafQuery> {
-        let mut conditions = std::mem::take(&mut *self.narrowed.lock().unwrap_or_else(PoisonError::into_inner));
-        if conditions.is_empty() {
-            return self.query.clone();
+    /// The scan with the runtime filters, whose keys are further parameters.
+    fn start(&self, leaves: Arc<LeafContext>, partitions: usize) -> (Scan, Vec<KeyFilter>) {
+        let filters = std::mem::take(&mut *self.filters());
+        if filters.is_empty() {
+            return (Scan::new(leaves.clone(), self.table.query.clone(), leaves.params.clone(), partitions), filters);
         }
-        let LeafQuery { number, leaf, reduce, types } = self.query.as_ref();
+        let LeafQuery { number, leaf, reduce, types } = self.query();
+        let (mut params, mut conditions) = (leaves.params.to_vec(), Vec::new());
+        for (column, keys) in filters.iter().filter_map(|filter| Some((self.column(filter.column)?, &filter.keys))) {
+            let list = Box::new(Ir::Param { index: params.len() as u32, ty: Type::multi(column.ty().data) });
+            params.push(Scalar::List(column.ty().data, keys.clone()));
+            conditions.push(Ir::In { expr: Box::new(column), list, negated: false });
+        }
         match leaf.filter.clone() {
             Some(Ir::And(parts)) => conditions.extend(parts),
             filter => conditions.extend(filter),
         }
-        let leaf = LeafPlan { filter: Some(Ir::And(conditions)), ..leaf.as_ref().clone() };
-        Arc::new(LeafQuery { number: *number, leaf: Arc::new(leaf), reduce: reduce.clone(), types: types.clone() })
+        let leaf = Arc::new(LeafPlan { filter: Some(Ir::And(conditions)), ..leaf.as_ref().clone() });
+        let query = Arc::new(LeafQuery { number: *number, leaf, reduce: reduce.clone(), types: types.clone() });
+        (Scan::new(leaves, query, params.into(), partitions), filters)
     }
+}
+
+/// The leaf's columns as a batch of its table.
+fn batch_of(table: &LeafTable, columns: &[ArrayRef]) -> DfResult<RecordBatch> {
+    let options = RecordBatchOptions::new().with_row_count(columns.first().map(|column| column.len()));
+    let columns = columns.iter().zip(&table.query.types).zip(table.schema.fields()).map(|((column, ty), field)| {
+        // A leaf returns an untyped NULL as a STRING.
+        if field.data_type().is_null() { Ok(new_null_array(field.data_type(), column.len())) } else { conform(column, *ty) }
+    });
+    let columns = columns.collect::<Result<Vec<_>, _>>().map_err(external)?;
+    Ok(RecordBatch::try_new_with_options(table.schema.clone(), columns, &options)?)
 }
 
 impl DisplayAs for LeafExec {
     fn fmt_as(&self, _t: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "LeafExec: leaf_{} table={}", self.query.number, self.query.leaf.table)
+        write!(f, "LeafExec: leaf_{} table={}", self.query().number, self.query().leaf.table)
     }
 }
 
@@ -160,53 +220,32 @@ impl ExecutionPlan for LeafExec {
 
     fn reset_state(self: Arc<Self>) -> DfResult<Arc<dyn ExecutionPlan>> {
         Ok(Arc::new(LeafExec {
-            query: self.query.clone(),
+            table: self.table.clone(),
             projection: self.projection.clone(),
-            full: self.full.clone(),
             properties: self.properties.clone(),
-            narrowed: Mutex::default(),
+            filters: Mutex::default(),
+            running: SharedState::default(),
         }))
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
-        if partition != 0 {
-            return Err(external(SqlError::execution(format!(
-                "a leaf has one partition, not a partition {partition}"
-            ))));
+        let partitions = self.properties.output_partitioning().partition_count();
+        if partition >= partitions {
+            return Err(external(SqlError::execution(format!("a leaf has no partition {partition}"))));
         }
         let leaves = LeafContext::of(&context)?;
-        let (full, projection) = (self.full.clone(), self.projection.clone());
+        let running = self.running.get(partition, partitions, || Arc::new(self.start(leaves, partitions)));
         let rows = context.session_config().batch_size().max(1);
-        let (schema, types) = (self.schema(), self.query.clone());
-        let parts = leaves.rows(self.narrowed()).map(move |part| {
-            let (batch, mut memory) = part.map_err(external)?;
-            let columns = batch.columns().iter().zip(&types.types).zip(full.fields()).map(|((column, ty), field)| {
-                // A leaf returns an untyped NULL as a STRING.
-                if field.data_type().is_null() {
-                    Ok(new_null_array(field.data_type(), column.len()))
-                } else {
-                    conform(column, *ty)
-                }
-            });
-            let columns = columns.collect::<Result<Vec<_>, _>>().map_err(external)?;
-            let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
-            let batch = RecordBatch::try_new_with_options(full.clone(), columns, &options)?;
+        let state = (running, self.table.clone(), self.projection.clone());
+        let batches = stream::try_unfold(state, move |(running, table, projection)| async move {
+            let Some(columns) = running.0.next(rows).await.map_err(external)? else { return Ok::<_, DataFusionError>(None) };
+            let batch = batch_of(&table, &columns)?;
             let batch = match &projection {
                 Some(projection) => batch.project(projection)?,
                 None => batch,
             };
-            let slices = (0..batch.num_rows()).step_by(rows).map(move |start| {
-                // Whoever takes it counts it from here on.
-                let left = batch.slice(start, batch.num_rows() - start);
-                let slice = left.slice(0, rows.min(left.num_rows()));
-                memory
-                    .resize(column_bytes(left.columns()).saturating_sub(column_bytes(slice.columns())))
-                    .map_err(external)?;
-                Ok(slice)
-            });
-            Ok::<_, DataFusionError>(stream::iter(slices))
+            Ok(Some((batch, (running, table, projection))))
         });
-        let stream = parts.try_flatten().boxed();
-        Ok(Box::pin(RecordBatchStreamAdapter::new(schema, stream)))
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches)))
     }
 }

@@ -5,23 +5,22 @@ use crate::error::{Result, SqlError, external};
 use crate::execution::execute::{LeafRunner, Portion, reduced};
 use crate::plan::LeafQuery;
 use crate::stats::LeafStats;
-use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::array::{ArrayRef, RecordBatch};
 use datafusion::common::Result as DfResult;
 use datafusion::execution::TaskContext;
-use futures::{Stream, StreamExt, stream};
 use shard_plan::memory::{MemoryBudget, Reservation, column_bytes};
 use shard_plan::reduce::ReduceInput;
-use shard_plan::{LeafPlan, ReducePlan};
+use shard_plan::{Expr, LeafPlan, ReducePlan, Scalar};
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
-
-/// Portions of a leaf that are on their way at once: the next is read while one is worked on.
-const PORTIONS_AHEAD: usize = 2;
 
 /// What a [`crate::execution::leaf_table::LeafExec`] finds in its session.
 pub struct LeafContext {
     runner: Arc<dyn LeafRunner>,
     pub(crate) context: ExecuteContext,
+    /// The values of the plan's parameters.
+    pub(crate) params: Arc<[Scalar]>,
     runs: Mutex<Vec<LeafRun>>,
 }
 
@@ -37,7 +36,11 @@ pub struct LeafRun {
 
 impl LeafContext {
     pub fn new(runner: Arc<dyn LeafRunner>, context: ExecuteContext) -> LeafContext {
-        LeafContext { runner, context, runs: Mutex::default() }
+        LeafContext { runner, context, params: Arc::from([]), runs: Mutex::default() }
+    }
+
+    pub fn with_params(self, params: Arc<[Scalar]>) -> LeafContext {
+        LeafContext { params, ..self }
     }
 
     /// Of the query that a task belongs to.
@@ -53,6 +56,14 @@ impl LeafContext {
     /// Rows of the table that a leaf reads.
     pub fn table_rows(&self, leaf: &LeafPlan) -> u64 {
         self.runner.table_rows(leaf)
+    }
+
+    pub fn cores(&self) -> usize {
+        self.runner.cores()
+    }
+
+    pub fn filter_keys_max(&self, leaf: &LeafPlan) -> usize {
+        self.runner.filter_keys_max(leaf)
     }
 
     pub fn stats(&self) -> LeafStats {
@@ -74,30 +85,70 @@ impl LeafContext {
         self.runs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The rows of a leaf with the memory that they hold. Plain rows come portion by portion, so that none is a whole table;
-    /// groups, orders and limits need all rows first.
-    pub fn rows(
-        self: Arc<Self>,
-        query: Arc<LeafQuery>,
-    ) -> impl Stream<Item = Result<(RecordBatch, Reservation)>> + Send + 'static {
-        let portions = if only_reads(&query.reduce) { self.runner.portions(&query.leaf).max(1) } else { 1 };
-        stream::iter(0..portions)
-            .map(move |at| self.clone().run(query.clone(), Portion { at, of: portions }))
-            .buffered(PORTIONS_AHEAD)
+    /// Plain rows come portion by portion, so that none is a whole table; groups, orders and limits need all rows first.
+    pub fn portions(&self, query: &LeafQuery) -> usize {
+        if only_reads(&query.reduce) { self.runner.portions(&query.leaf).max(1) } else { 1 }
     }
 
-    async fn run(self: Arc<Self>, query: Arc<LeafQuery>, portion: Portion) -> Result<(RecordBatch, Reservation)> {
+    pub async fn scan(self: Arc<Self>, query: Arc<LeafQuery>, params: Arc<[Scalar]>, portion: Portion) -> Result<LeafRows> {
         self.context.check()?;
         let start = Instant::now();
-        let mut answer = self.runner.run(query.leaf.clone(), Arc::from([]), portion).await?;
-        let (batch, limited) = reduced(&query.leaf, &query.reduce, &mut answer, &[], &self.context)?;
-        answer.stats.num_groups_limit_reached |= limited;
+        let mut answer = self.runner.run(query.leaf.clone(), params.clone(), portion).await?;
+        let as_scanned = answer.batches.iter().map(|batch| selected(&query.reduce, batch)).collect::<Option<Vec<_>>>();
+        let mut batches = match as_scanned.filter(|_| only_reads(&query.reduce)) {
+            Some(batches) => batches,
+            None => {
+                let (batch, limited) = reduced(&query.leaf, &query.reduce, &mut answer, &params, &self.context)?;
+                answer.stats.num_groups_limit_reached |= limited;
+                vec![batch.columns().to_vec()]
+            }
+        };
+        batches.retain(|columns| row_count(columns) > 0);
         let nanos = u64::try_from(start.elapsed().as_nanos()).unwrap_or(u64::MAX);
-        self.runs().push(LeafRun { number: query.number, rows: batch.num_rows() as u64, nanos, stats: answer.stats });
-        let mut memory = Reservation::new(self.context.budget.clone());
-        memory.resize(column_bytes(batch.columns()))?;
-        Ok((batch, memory))
+        let rows = batches.iter().map(|columns| row_count(columns) as u64).sum();
+        self.runs().push(LeafRun { number: query.number, rows, nanos, stats: answer.stats });
+        let (bytes, mut memory) = (column_bytes(batches.iter().flatten()), Reservation::new(self.context.budget.clone()));
+        memory.resize(bytes)?;
+        Ok(LeafRows { batches: batches.into(), bytes, memory })
     }
+}
+
+/// The rows of a portion that no operator has taken yet.
+pub struct LeafRows {
+    batches: VecDeque<Vec<ArrayRef>>,
+    bytes: usize,
+    memory: Reservation,
+}
+
+impl LeafRows {
+    /// Batches of at most `rows` rows in all, and none at the end. Whoever takes them counts their memory from here on.
+    pub fn take(&mut self, rows: usize) -> Result<Vec<Vec<ArrayRef>>> {
+        let (mut taken, mut room) = (Vec::new(), rows);
+        while let Some(next) = self.batches.pop_front_if(|next| row_count(next) <= room) {
+            room -= row_count(&next);
+            taken.push(next);
+        }
+        if let Some(long) = self.batches.front_mut().filter(|_| taken.is_empty()) {
+            taken.push(long.iter().map(|column| column.slice(0, rows)).collect());
+            long.iter_mut().for_each(|column| *column = column.slice(rows, column.len() - rows));
+        }
+        self.bytes = self.bytes.saturating_sub(column_bytes(taken.iter().flatten()));
+        self.memory.resize(if self.batches.is_empty() { 0 } else { self.bytes })?;
+        Ok(taken)
+    }
+}
+
+fn row_count(columns: &[ArrayRef]) -> usize {
+    columns.first().map_or(0, |column| column.len())
+}
+
+/// The output of a reduce that only selects columns.
+fn selected(reduce: &ReducePlan, batch: &RecordBatch) -> Option<Vec<ArrayRef>> {
+    let column = |expr: &Expr| match expr {
+        Expr::Column { index, .. } => batch.columns().get(*index as usize).cloned(),
+        _ => None,
+    };
+    reduce.output.iter().take(reduce.visible).map(column).collect()
 }
 
 /// Whether each row of the table becomes a row of the answer by itself.

@@ -6,8 +6,11 @@
 //! | `leaves` | Leaf calls and their statistics for one query |
 //! | `leaf_table` | A leaf plan as a DataFusion table and scan operator |
 //! | `run_above` | Physical planning and execution |
-//! | `join` | Adaptive choice of join algorithm and build side |
-//! | `narrow` | Runtime filters: build-side keys pushed into the probe-side scan |
+//! | `join` | Adaptive choice of join algorithm and build side, and runtime filters |
+//! | `window` | Ranking functions and top-N per partition |
+//! | `scan` | The rows of one leaf, dealt out to partitions |
+//! | `shared_state` | State that the partitions of an operator share |
+//! | `workers` | Threads for the partitions of one query |
 //! | `orders` | Suppression of unsound sort-order equivalences |
 //! | `pool` | DataFusion's memory pool, backed by the query's budget |
 //! | `operators` | Row counts and times per operator |
@@ -19,8 +22,11 @@ mod explain_indexes;
 mod join;
 pub(crate) mod leaf_table;
 mod leaves;
-mod narrow;
 pub mod operators;
 mod orders;
 mod pool;
 mod run_above;
+mod scan;
+mod shared_state;
+mod window;
+mod workers;

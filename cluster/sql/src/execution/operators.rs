@@ -77,7 +77,10 @@ pub fn ran(planned: &Planned, result: &QueryResult) -> Option<Operator> {
             top.fill_in(&planned.params);
             Some(top)
         }
-        Body::Above { .. } => result.operators.clone(),
+        Body::Above { .. } => result.operators.clone().map(|mut top| {
+            top.fill_in(&planned.params);
+            top
+        }),
     }
 }
 
@@ -99,8 +102,8 @@ pub(crate) fn with_subqueries(plan: &Plan, params: &[Scalar], own: &LeafStats, b
 /// What DataFusion measured, and the leaves below it.
 pub(crate) fn above(plan: &Arc<dyn ExecutionPlan>, leaves: &LeafContext) -> Operator {
     let below = plan.children();
-    // It only gives way to others.
-    if let ("CooperativeExec", [child]) = (plan.name(), below.as_slice()) {
+    // They only pass batches on.
+    if let ("CooperativeExec" | "CoalescePartitionsExec", [child]) = (plan.name(), below.as_slice()) {
         return above(child, leaves);
     }
     if let Some(leaf) = plan.downcast_ref::<LeafExec>() {

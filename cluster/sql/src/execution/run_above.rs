@@ -4,21 +4,29 @@ use crate::checkpoint::interruptible;
 use crate::error::{Result, SqlError, external, from_datafusion};
 use crate::execution::execute::{answer_schema, shaped};
 use crate::execution::join::ChooseJoins;
+use crate::execution::leaf_table::LeafTable;
 use crate::execution::leaves::LeafContext;
 use crate::execution::operators::{self, Operator};
 use crate::execution::orders::HideEqualities;
 use crate::execution::pool::BudgetPool;
+use crate::execution::window::{PushTopN, StreamRanks};
+use crate::execution::workers;
 use crate::functions::batch_memory::{self, BATCH_ROWS, batch_rows};
 use crate::functions::watch::WatchPlan;
 use crate::plan::{Body, Plan};
+use crate::spill::SpillDisk;
+use cluster_statement::QueryOptions;
 use cluster_types::ErrorCode;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::Result as DfResult;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::datasource::source_as_provider;
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::{SessionState, SessionStateBuilder, TaskContext};
+use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::physical_plan::execution_plan::reset_plan_states;
-use datafusion::physical_plan::{ExecutionPlan, execute_stream};
+use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, execute_stream};
 use datafusion::prelude::SessionConfig;
 use futures::StreamExt;
 use shard_plan::memory::{Reservation, column_bytes};
@@ -27,10 +35,20 @@ use std::sync::Arc;
 /// The most that a sort keeps for the merge of what it wrote to disk.
 const MERGE_BYTES: usize = 10 << 20;
 
+/// The query option that sets the number of partitions.
+const PARALLELISM: &str = "stageParallelism";
+const PARALLELISM_MAX: u64 = 256;
+/// Without it, a partition is worth its thread for so many rows out of the leaves, and needs so much of the query's memory.
+const PARTITION_ROWS: f64 = 65_536.0;
+const PARTITION_BYTES: usize = 64 << 20;
+/// Lets an array replace the hash table of a join whose integer keys fill this share of their range.
+const DENSE_KEYS: f64 = 0.02;
+
 /// What can be run again after a reset. Others, such as a scalar subquery, share what they found with their copies.
 const REPEATABLE: &[&str] = &[
     "AggregateExec",
     "BoundedWindowAggExec",
+    "CoalescePartitionsExec",
     "CooperativeExec",
     "CrossJoinExec",
     "EmptyExec",
@@ -40,33 +58,77 @@ const REPEATABLE: &[&str] = &[
     "JoinExec",
     "LeafExec",
     "LocalLimitExec",
+    "PartitionTopNExec",
     "PlaceholderRowExec",
     "ProjectionExec",
+    "RankExec",
+    "RepartitionExec",
     "SortExec",
     "SortExec(TopK)",
+    "SortPreservingMergeExec",
     "UnionExec",
     "WindowAggExec",
 ];
 
+type Answer = (Vec<RecordBatch>, Option<Operator>);
+
+/// The partitions that a query asks for.
+pub fn parallelism(options: &QueryOptions) -> Result<Option<usize>> {
+    match options.number(PARALLELISM)? {
+        None => Ok(None),
+        Some(count @ 1..=PARALLELISM_MAX) => Ok(Some(count as usize)),
+        Some(_) => Err(SqlError::validation(format!("query option {PARALLELISM} must be from 1 to {PARALLELISM_MAX}"))),
+    }
+}
+
 /// Runs the plan to the end: the answer, and what DataFusion measured if that is wanted.
-pub async fn run(plan: Arc<Plan>, leaves: Arc<LeafContext>) -> Result<(Vec<RecordBatch>, Option<Operator>)> {
-    if let Body::Above { plan, .. } = &plan.body {
-        batch_memory::start(plan, leaves.budget().limit())
-            .map_err(|e| from_datafusion(e, ErrorCode::QueryExecution))?;
+pub async fn run(plan: Arc<Plan>, leaves: Arc<LeafContext>, parallelism: Option<usize>) -> Result<Answer> {
+    let Body::Above { plan: logical, .. } = &plan.body else {
+        return Err(SqlError::planning("a leaf has no operators above it"));
+    };
+    let failed = |e| from_datafusion(e, ErrorCode::QueryExecution);
+    batch_memory::start(logical, leaves.budget().limit()).map_err(failed)?;
+    let usual = usual_partitions(logical, &leaves).map_err(failed)?;
+    let partitions = if batch_memory::allows_threads() { parallelism.unwrap_or(usual) } else { 1 };
+    if partitions > 1 {
+        // In memory only. One partition needs less, and can spill.
+        let work = run_once(plan.clone(), leaves.clone(), partitions, partitions == usual);
+        match workers::run(partitions, leaves.cores().max(partitions), work).await {
+            Ok(Some(answer)) => return Ok(answer),
+            Err(error) if error.code != ErrorCode::ServerResourceLimitExceeded => return Err(error),
+            Ok(None) | Err(_) => leaves.forget_runs(),
+        }
     }
     loop {
         let rows = batch_rows();
-        match run_once(plan.clone(), leaves.clone()).await {
+        match run_once(plan.clone(), leaves.clone(), 1, usual == 1).await {
             Err(_) if batch_rows() < rows => leaves.forget_runs(),
             outcome => return outcome,
         }
     }
 }
 
-async fn run_once(plan: Arc<Plan>, leaves: Arc<LeafContext>) -> Result<(Vec<RecordBatch>, Option<Operator>)> {
+fn usual_partitions(plan: &LogicalPlan, leaves: &LeafContext) -> DfResult<usize> {
+    let (most, mut rows) = (leaves.cores().min(leaves.budget().limit() / PARTITION_BYTES), 0.0);
+    if most > 1 {
+        plan.apply_with_subqueries(|node| {
+            if let LogicalPlan::TableScan(scan) = node
+                && let Some(leaf) = source_as_provider(&scan.source)?.downcast_ref::<LeafTable>()
+            {
+                rows += leaf.estimate(leaves).rows;
+            }
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+    }
+    Ok(((rows / PARTITION_ROWS) as usize).min(most).max(1))
+}
+
+/// `is_usual`: the operators are worth keeping for the next run.
+async fn run_once(plan: Arc<Plan>, leaves: Arc<LeafContext>, partitions: usize, is_usual: bool) -> Result<Answer> {
     let failed = |e| from_datafusion(e, ErrorCode::QueryExecution);
-    let (config, runtime) = (config(&leaves), runtime(&leaves)?);
-    let physical = operators(&plan, &config, &runtime).await.map_err(failed)?;
+    let disk = if partitions == 1 { leaves.context.disk.clone() } else { SpillDisk::none()? };
+    let (config, runtime) = (config(&leaves).with_target_partitions(partitions), runtime_with(&leaves, &disk)?);
+    let physical = operators(&plan, &config, &runtime, is_usual).await.map_err(failed)?;
     let task = Arc::new(TaskContext::default().with_session_config(config).with_runtime(runtime));
     let mut stream = execute_stream(physical.clone(), task).map_err(failed)?;
     let mut batches = Vec::new();
@@ -85,13 +147,18 @@ async fn run_once(plan: Arc<Plan>, leaves: Arc<LeafContext>) -> Result<(Vec<Reco
 }
 
 /// The plan's operators, for one run.
-async fn operators(plan: &Plan, config: &SessionConfig, runtime: &Arc<RuntimeEnv>) -> DfResult<Arc<dyn ExecutionPlan>> {
+async fn operators(
+    plan: &Plan,
+    config: &SessionConfig,
+    runtime: &Arc<RuntimeEnv>,
+    is_usual: bool,
+) -> DfResult<Arc<dyn ExecutionPlan>> {
     let Body::Above { plan: logical, operators: known, .. } = &plan.body else {
         return Err(external(SqlError::planning("a leaf has no operators above it")));
     };
     // Some operators fix their batch size when they are planned.
-    let is_default = batch_rows() == BATCH_ROWS;
-    if let Some(known) = known.get().filter(|_| is_default) {
+    let is_default = is_usual && batch_rows() == BATCH_ROWS;
+    if let Some(known) = known.get().filter(|known| is_default && fits(known, config.target_partitions())) {
         return reset_plan_states(known.clone());
     }
     let state = session(config.clone(), runtime.clone());
@@ -99,10 +166,19 @@ async fn operators(plan: &Plan, config: &SessionConfig, runtime: &Arc<RuntimeEnv
     let made =
         std::future::poll_fn(|context| interruptible(None, 0, || planning.as_mut().poll(context)).map_err(external)?)
             .await?;
-    if !is_default || !is_repeatable(&made) {
+    if !is_default || known.get().is_some() || !is_repeatable(&made) {
         return Ok(made);
     }
     reset_plan_states(known.get_or_init(|| made).clone())
+}
+
+/// A table may have grown or shrunk since the operators were made. Those of several partitions must not run with a disk.
+fn fits(plan: &Arc<dyn ExecutionPlan>, partitions: usize) -> bool {
+    fn widest_scan(plan: &Arc<dyn ExecutionPlan>) -> usize {
+        let below = plan.children().into_iter().map(widest_scan).max();
+        below.unwrap_or_else(|| plan.output_partitioning().partition_count())
+    }
+    widest_scan(plan) == partitions
 }
 
 fn is_repeatable(plan: &Arc<dyn ExecutionPlan>) -> bool {
@@ -114,10 +190,13 @@ fn config(leaves: &Arc<LeafContext>) -> SessionConfig {
         .with_batch_size(batch_rows())
         .with_target_partitions(1)
         .with_repartition_joins(false)
+        // Leaves and joins have all partitions from the start, and an input that has one keeps its order.
+        .with_round_robin_repartition(false)
         .with_sort_spill_reservation_bytes((leaves.budget().limit() / 16).min(MERGE_BYTES))
         .with_extension(leaves.clone());
     // The planners of plans and of expressions disagree on whether `x IS TRUE` may be NULL.
     config.options_mut().execution.skip_physical_aggregate_schema_check = true;
+    config.options_mut().execution.perfect_hash_join_min_key_density = DENSE_KEYS;
     let optimizer = &mut config.options_mut().optimizer;
     // It fails on a DISTINCT with a LIMIT and no order, and drops groups whose MIN or MAX is NULL.
     optimizer.enable_topk_aggregation = false;
@@ -131,11 +210,11 @@ fn config(leaves: &Arc<LeafContext>) -> SessionConfig {
     config
 }
 
-fn runtime(leaves: &LeafContext) -> Result<Arc<RuntimeEnv>> {
+fn runtime_with(leaves: &LeafContext, disk: &SpillDisk) -> Result<Arc<RuntimeEnv>> {
     let pool = Arc::new(BudgetPool::new(leaves.budget().clone()));
     let runtime = RuntimeEnvBuilder::new().with_memory_pool(pool).build();
     let mut runtime = runtime.map_err(|e| from_datafusion(e, ErrorCode::QueryExecution))?;
-    runtime.disk_manager = leaves.context.disk.0.clone();
+    runtime.disk_manager = disk.0.clone();
     Ok(Arc::new(runtime))
 }
 
@@ -144,6 +223,8 @@ fn session(config: SessionConfig, runtime: Arc<RuntimeEnv>) -> SessionState {
     let after_selection = rules.iter().position(|rule| rule.name() == "join_selection").map_or(0, |at| at + 1);
     rules.insert(after_selection, Arc::new(ChooseJoins));
     rules.insert(after_selection, Arc::new(HideEqualities));
+    rules.insert(after_selection, Arc::new(PushTopN));
+    rules.push(Arc::new(StreamRanks));
     rules.push(Arc::new(WatchPlan));
     SessionStateBuilder::new()
         .with_config(config)

@@ -26,7 +26,7 @@ const BATCH_BYTES_MAX: usize = 256 << 20;
 const WINDOW_STEP: usize = 256 << 10;
 
 #[derive(Clone, Copy)]
-struct Sizing {
+pub struct Sizing {
     rows: usize,
     bytes: usize,
     /// What window operators add to each row in constant arguments and results.
@@ -74,6 +74,21 @@ pub fn start(plan: &LogicalPlan, memory_limit: usize) -> DfResult<()> {
     SCALAR_WIDTH.set(0);
     WINDOW.set(None);
     Ok(())
+}
+
+pub fn sizing() -> Sizing {
+    SIZING.get()
+}
+
+/// For a thread that helps with the plan of another.
+pub fn adopt(sizing: Sizing) {
+    SIZING.set(sizing);
+}
+
+/// Whether the plan may run on several threads. Wide rows are tracked by each thread for itself.
+pub fn allows_threads() -> bool {
+    let sizing = SIZING.get();
+    sizing.rows == BATCH_ROWS && sizing.window_subqueries == 0
 }
 
 /// If this has fallen after a run failed, the run is to be repeated.

@@ -29,30 +29,56 @@ use datafusion::physical_plan::{
 use futures::StreamExt;
 use futures::future::{AbortHandle, Abortable};
 use shard_plan::limits;
+use shard_plan::memory::ThreadMeter;
 use std::cell::RefCell;
 use std::fmt;
 use std::future::Future;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 thread_local! {
     /// The query that this thread runs.
     static QUERY: RefCell<Option<Query>> = const { RefCell::new(None) };
+    static METER: RefCell<Option<Box<dyn ThreadMeter>>> = const { RefCell::new(None) };
 }
 
 /// Makes every few checks also look at memory.
 const CHECK_WORK: usize = 16 << 10;
 
+#[derive(Clone)]
 struct Query {
     context: ExecuteContext,
     /// Aborted when nobody waits for the answer any more.
     asked: AbortHandle,
+    /// Raised when the query no longer needs its helper threads.
+    dismissed: Option<Arc<AtomicBool>>,
+}
+
+/// Makes another thread part of this thread's query.
+pub struct Helper(Option<Query>);
+
+impl Helper {
+    pub fn of_this_thread(dismissed: Arc<AtomicBool>) -> Helper {
+        Helper(QUERY.with_borrow(Clone::clone).map(|query| Query { dismissed: Some(dismissed), ..query }))
+    }
+
+    pub fn enter(&self) {
+        METER.set(self.0.as_ref().and_then(|query| query.context.budget.meter_thread()));
+        QUERY.set(self.0.clone());
+    }
+
+    pub fn leave() {
+        QUERY.set(None);
+        METER.set(None);
+    }
 }
 
 /// An error when the query of this thread has to end.
 pub fn check() -> Result<()> {
     QUERY.with_borrow(|query| match query {
         Some(query) if query.asked.is_aborted() => Err(abandoned()),
+        Some(Query { dismissed: Some(flag), .. }) if flag.load(Ordering::Relaxed) => Err(abandoned()),
         Some(query) => query.context.check().and_then(|()| Ok(limits::tick(CHECK_WORK)?)),
         None => Ok(()),
     })
@@ -71,7 +97,7 @@ pub fn run<T>(
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
     let runtime = runtime.map_err(|e| SqlError::new(ErrorCode::Internal, format!("start a query's runtime: {e}")))?;
     let _meter = context.budget.meter_thread();
-    QUERY.set(Some(Query { context, asked }));
+    QUERY.set(Some(Query { context, asked, dismissed: None }));
     let _turn = Turn;
     runtime.block_on(work).unwrap_or_else(|_| Err(abandoned()))
 }

@@ -4,7 +4,7 @@
 //! instead of all rows of f, and adds the sums up by name. After W. P. Yan and P.-Å. Larson, "Eager Aggregation and Lazy
 //! Aggregation", VLDB 1995. `GROUP BY ROLLUP(a, b)` adds the rows up by a and b in the leaf, and its other sets are made of these groups.
 
-mod exact;
+pub(super) mod exact;
 
 use crate::analyzer::lower::each_set;
 use crate::analyzer::provider::RawTable;
@@ -413,7 +413,7 @@ fn as_type(expr: Ir, to: Type) -> Ir {
 }
 
 /// The stored column that a plan's column is.
-fn origin(plan: &LogicalPlan, index: usize) -> Option<(String, String)> {
+pub(super) fn origin(plan: &LogicalPlan, index: usize) -> Option<(String, String)> {
     match plan {
         LogicalPlan::TableScan(scan) => {
             let table = scan.source.downcast_ref::<RawTable>()?;

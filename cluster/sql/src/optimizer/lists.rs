@@ -6,7 +6,7 @@
 //! condition keeps two of them.
 
 use crate::functions::calls::BoundCall;
-use crate::pushdown::convert::{Converter, map_columns};
+use crate::pushdown::convert::{Converter, Params, map_columns};
 use crate::typing::type_of;
 use datafusion::arrow::datatypes::FieldRef;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -106,6 +106,16 @@ fn has_open_list(expr: &Expr) -> bool {
 
 /// The expression as one call over its columns; `None` when only DataFusion can evaluate it.
 fn called(expr: &Expr, schema: &DFSchema, registry: &Arc<Registry>) -> DfResult<Option<Expr>> {
+    called_with(expr, schema, registry, None)
+}
+
+/// With `params`, the literals that may be parameters become such.
+pub fn called_with(
+    expr: &Expr,
+    schema: &DFSchema,
+    registry: &Arc<Registry>,
+    params: Option<&mut Params>,
+) -> DfResult<Option<Expr>> {
     if expr.is_volatile() {
         return Ok(None);
     }
@@ -115,7 +125,7 @@ fn called(expr: &Expr, schema: &DFSchema, registry: &Arc<Registry>) -> DfResult<
         Ir::Column { index, ty }
     };
     let outputs: Vec<Ir> = (0..).zip(schema.fields()).map(typed).collect();
-    let Some(ir) = (Converter { schema, outputs: &outputs, params: None }).convert(expr) else { return Ok(None) };
+    let Some(ir) = (Converter { schema, outputs: &outputs, params }).convert(expr) else { return Ok(None) };
     let mut args: Vec<Expr> = Vec::new();
     let template = map_columns(&ir, &mut |index, ty| {
         let (qualifier, field) = schema.qualified_field(index as usize);

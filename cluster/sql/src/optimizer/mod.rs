@@ -5,7 +5,15 @@
 //! | `optimize` | DataFusion's rules, restricted to those that preserve results |
 //! | `lists` | Protection of IN lists from simplifications that ignore NULL |
 //! | `eager` | Eager aggregation below joins and grouping sets |
+//! | `parameters` | Literals of scan filters as parameters of a cached plan |
+//! | `estimate`, `selectivity`, `cardinality` | Row counts from column statistics |
+//! | `join_order` | The order of inner joins |
 
+pub(crate) mod cardinality;
 pub(crate) mod eager;
+pub(crate) mod estimate;
+pub(crate) mod join_order;
 mod lists;
 pub(crate) mod optimize;
+pub(crate) mod parameters;
+mod selectivity;

@@ -13,6 +13,7 @@ use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};
 use datafusion::scalar::ScalarValue;
 use shard_plan::{Expr as Ir, Scalar, Type};
+use std::collections::HashMap;
 
 /// What a leaf is given when it runs.
 #[derive(Debug, Default)]
@@ -25,11 +26,19 @@ pub struct Params {
     pub lists: bool,
     /// Their plans, and what stands for each: the rewriter copies expressions, and what it copies has one value.
     known: Vec<(LogicalPlan, Ir)>,
+    /// The literals that became parameters, by the index of these.
+    literals: HashMap<u32, Scalar>,
 }
 
 impl Params {
     pub fn with_lists() -> Params {
         Params { lists: true, ..Params::default() }
+    }
+
+    /// The values that the statement has, for estimates.
+    pub fn values(&self) -> Vec<Scalar> {
+        let value = |(index, slot): (u32, &ParamSlot)| self.literals.get(&index).cloned().unwrap_or(Scalar::Null(slot.ty));
+        (0..).zip(&self.slots).map(value).collect()
     }
 }
 
@@ -54,6 +63,7 @@ impl Converter<'_> {
                 if let Some(mark) = metadata.as_ref().and_then(|m| m.inner().get(PARAM_KEY)) {
                     let ty = scalar.ty();
                     if let Some(index) = self.slot(mark, ty, false) {
+                        self.params.as_deref_mut()?.literals.insert(index, scalar);
                         return Some(Ir::Param { index, ty });
                     }
                 }
@@ -211,6 +221,8 @@ impl Converter<'_> {
             && let Some(mark) = metadata.inner().get(PARAM_KEY)
             && let Some(index) = self.slot(mark, ty, true)
         {
+            let values = list.iter().filter_map(|e| scalar_of(e.as_literal()?)).collect();
+            self.params.as_deref_mut()?.literals.insert(index, Scalar::List(ty.data, values));
             let list = Box::new(Ir::Param { index, ty: Type::multi(ty.data) });
             return Some(Ir::In { expr: value, list, negated });
         }

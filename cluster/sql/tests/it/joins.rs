@@ -184,7 +184,7 @@ fn few_keys_of_one_side_narrow_the_scan_of_the_other() {
             Some(keys) => assert!(plan.contains(&format!("narrowed to {keys} keys")), "{sql}\n{plan}"),
             None => assert!(!plan.contains("narrowed"), "{sql}\n{plan}"),
         }
-        let otherwise = sql.replace("a.k = b.k", "a.k + 0 = b.k + 0");
+        let otherwise = sql.replace("a.k = b.k", "a.k + 0 = b.k + 0").replace("a.k = c.k", "a.k + 0 = c.k + 0");
         let wanted = join(&world, &otherwise, 1 << 30, SpillDisk::none().unwrap()).unwrap();
         assert!(!wanted.operators.as_ref().unwrap().to_string().contains("narrowed"), "{otherwise}");
         assert_eq!(sorted(&found), sorted(&wanted), "{sql}");

@@ -40,6 +40,7 @@ fn widens(from: Type, to: Type) -> bool {
         Type::STRING => !from.multi,
         Type::DOUBLE => from.is_integer() || from == Type::FLOAT,
         Type::LONG => from.is_integer() || from == Type::TIMESTAMP,
+        Type::BIG_DECIMAL => from.is_integer(),
         _ => false,
     };
     from == to || fits

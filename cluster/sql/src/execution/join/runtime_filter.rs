@@ -1,0 +1,253 @@
+//! Runtime filters: the keys of a join's first side become `key IN (...)` in the scans of the other side.
+//!
+//! Zone maps, indexes and packed comparisons then drop the rows without a partner before they are decoded. A filter follows its
+//! column through the operators below the join, and into the columns that other joins equate with it.
+
+use crate::error::external;
+use crate::execution::join::ChosenJoin;
+use crate::execution::join::input::Input;
+use crate::execution::leaf_table::{KeyFilter, LeafExec};
+use crate::execution::leaves::LeafContext;
+use datafusion::arrow::array::{Array, ArrayRef, AsArray};
+use datafusion::arrow::datatypes::{Int32Type, Int64Type, TimestampMillisecondType};
+use datafusion::common::{JoinType, NullEquality, Result as DfResult};
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::aggregates::AggregateExec;
+use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
+use datafusion::physical_plan::coop::CooperativeExec;
+use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::joins::HashJoinExec;
+use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::repartition::RepartitionExec;
+use datafusion::physical_plan::union::UnionExec;
+use shard_plan::eval::value::scalar_at;
+use shard_plan::group::GroupTable;
+use shard_plan::memory::{Reservation, column_bytes};
+use shard_plan::{Scalar, Type};
+use std::collections::HashSet;
+use std::sync::Arc;
+
+/// So few keys cost nothing to look up.
+const FEW_KEYS: usize = 4096;
+/// More keys must be at most this share of the column's values, and of the table's rows.
+const VALUES_SHARE_MAX: f64 = 0.6;
+const ROWS_SHARE_MAX: f64 = 0.15;
+/// Limits for keys that are not integers, which each segment compares with its dictionary.
+const OTHER_KEYS_MAX: usize = 65_536;
+const OTHER_BYTES_MAX: usize = 4 << 20;
+/// Integers are made distinct in a bitmap if their range is at most this many times their number.
+const BITMAP_SPAN_FACTOR: u64 = 256;
+/// Operators that one filter is followed through.
+const VISITS_MAX: usize = 1024;
+
+/// Adds the filters to the other side, which has not started. Returns the most keys in one of them.
+pub fn push_down(join: &HashJoinExec, from_left: bool, first: &Input, leaves: &LeafContext) -> DfResult<Option<usize>> {
+    if join.null_equality() != NullEquality::NullEqualsNothing || !drops_unmatched(*join.join_type(), !from_left) {
+        return Ok(None);
+    }
+    let mut most = None;
+    for (left, right) in join.on() {
+        let (key, probe_key, probe) = if from_left { (left, right, join.right()) } else { (right, left, join.left()) };
+        let scans = index_of(probe_key).map(|column| scans_of(probe, column)).unwrap_or_default();
+        let scans: Vec<_> =
+            scans.into_iter().map(|(leaf, at, ty)| (leaf, at, ty, useful_keys(leaf, at, leaves))).collect();
+        let Some(&(_, _, ty, keys_max)) = scans.iter().max_by_key(|scan| scan.3) else { continue };
+        let Some((keys, memory)) = distinct_keys(key, first, ty, keys_max, leaves)? else { continue };
+        for (leaf, column, ..) in scans.into_iter().filter(|scan| scan.2 == ty && keys.len() <= scan.3) {
+            leaf.add_filter(KeyFilter { column, keys: keys.clone(), _memory: memory.clone() });
+            most = most.max(Some(keys.len()));
+        }
+    }
+    Ok(most)
+}
+
+/// Whether the rows of one side that have no partner leave no trace in the result.
+fn drops_unmatched(join: JoinType, of_left: bool) -> bool {
+    match join {
+        JoinType::Inner | JoinType::LeftSemi | JoinType::RightSemi => true,
+        JoinType::Left | JoinType::LeftAnti | JoinType::LeftMark => !of_left,
+        JoinType::Right | JoinType::RightAnti | JoinType::RightMark => of_left,
+        JoinType::Full => false,
+    }
+}
+
+/// The most keys with which a filter saves more than it costs.
+fn useful_keys(leaf: &LeafExec, column: usize, leaves: &LeafContext) -> usize {
+    let (plan, distinct) = (&leaf.query().leaf, leaf.estimate(leaves).column(Some(column)).distinct);
+    let many = (distinct * VALUES_SHARE_MAX).min(leaves.table_rows(plan) as f64 * ROWS_SHARE_MAX) as usize;
+    // The estimate of a column's values may be low, so a list that seems to hold them all is still tried if it is very short.
+    let few = FEW_KEYS.min((distinct as usize).saturating_sub(1)).max(16);
+    many.min(leaves.filter_keys_max(plan)).max(few)
+}
+
+fn index_of(expr: &Arc<dyn PhysicalExpr>) -> Option<usize> {
+    expr.downcast_ref::<Column>().map(Column::index)
+}
+
+/// The scans, with a column and its type, in which rows can be dropped for the value that `column` of the plan would have.
+fn scans_of(plan: &Arc<dyn ExecutionPlan>, column: usize) -> Vec<(&LeafExec, usize, Type)> {
+    let (mut scans, mut pending, mut seen) = (Vec::new(), vec![(plan, column)], HashSet::new());
+    while let Some((plan, column)) = pending.pop().filter(|_| seen.len() < VISITS_MAX) {
+        if !seen.insert((Arc::as_ptr(plan).cast::<()>(), column)) {
+            continue;
+        }
+        match plan.downcast_ref::<LeafExec>() {
+            Some(leaf) => scans.extend(leaf.column(column).map(|stored| (leaf, column, stored.ty()))),
+            None => pending.extend(sources(plan, column).unwrap_or_default()),
+        }
+    }
+    scans
+}
+
+/// The input columns that an operator's column comes from or must equal.
+fn sources(plan: &Arc<dyn ExecutionPlan>, column: usize) -> Option<Vec<(&Arc<dyn ExecutionPlan>, usize)>> {
+    let unprojected = |kept: Option<&[usize]>| kept.map_or(Some(column), |kept| kept.get(column).copied());
+    if let Some(join) = plan.downcast_ref::<ChosenJoin>().map(ChosenJoin::joined) {
+        return join_sources(join, unprojected(join.projection.as_deref())?);
+    }
+    let below = if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
+        index_of(&projection.expr().get(column)?.expr)?
+    } else if let Some(filter) = plan.downcast_ref::<FilterExec>() {
+        filter.fetch().is_none().then(|| unprojected(filter.projection().as_deref()))??
+    } else if let Some(aggregate) = plan.downcast_ref::<AggregateExec>() {
+        let keys = aggregate.group_expr();
+        let is_plain = !keys.has_grouping_set() && aggregate.limit_options().is_none();
+        index_of(&keys.expr().get(column).filter(|_| is_plain)?.0)?
+    } else if let Some(gather) = plan.downcast_ref::<CoalescePartitionsExec>() {
+        gather.fetch().is_none().then_some(column)?
+    } else {
+        (plan.is::<CooperativeExec>() || plan.is::<RepartitionExec>() || plan.is::<UnionExec>()).then_some(column)?
+    };
+    Some(plan.children().into_iter().map(|child| (child, below)).collect())
+}
+
+fn join_sources(join: &HashJoinExec, column: usize) -> Option<Vec<(&Arc<dyn ExecutionPlan>, usize)>> {
+    use JoinType as J;
+    let [left_width, right_width] = [join.left(), join.right()].map(|side| side.schema().fields().len());
+    let (is_left, column) = match join.join_type() {
+        J::Inner | J::Left | J::LeftSemi | J::LeftAnti | J::LeftMark if column < left_width => (true, column),
+        J::Inner | J::Right if column >= left_width => (false, column - left_width),
+        J::RightSemi | J::RightAnti | J::RightMark if column < right_width => (false, column),
+        _ => return None,
+    };
+    let (own, other) = if is_left { (join.left(), join.right()) } else { (join.right(), join.left()) };
+    let equal = join.on().iter().filter_map(|(left, right)| {
+        let (own_key, other_key) = if is_left { (left, right) } else { (right, left) };
+        Some((other, index_of(other_key).filter(|_| index_of(own_key) == Some(column))?))
+    });
+    Some([(own, column)].into_iter().chain(equal).collect())
+}
+
+type Keys = (Arc<[Scalar]>, Arc<Reservation>);
+
+/// The values of a key without NULL; `None` if there are too many, or no memory for them.
+fn distinct_keys(
+    key: &Arc<dyn PhysicalExpr>,
+    input: &Input,
+    ty: Type,
+    keys_max: usize,
+    leaves: &LeafContext,
+) -> DfResult<Option<Keys>> {
+    let mut memory = Reservation::new(leaves.budget().clone());
+    if key.data_type(&input.schema)? != ty.arrow() || memory.resize(input.rows() * size_of::<i64>()).is_err() {
+        return Ok(None);
+    }
+    let arrays = input.batches().map(|batch| key.evaluate(batch)?.into_array(batch.num_rows()));
+    let scalar: fn(i64) -> Scalar = match ty {
+        Type::INT => |value| Scalar::Int(value as i32),
+        Type::LONG => Scalar::Long,
+        Type::TIMESTAMP => Scalar::Timestamp,
+        _ => return distinct_values(arrays, ty, keys_max.min(OTHER_KEYS_MAX), memory),
+    };
+    let mut values = Vec::with_capacity(input.rows());
+    for array in arrays {
+        append_integers(&array?, ty, &mut values);
+    }
+    if !sort_distinct(&mut values, keys_max) || memory.resize(values.len() * size_of::<Scalar>()).is_err() {
+        return Ok(None);
+    }
+    Ok(Some((values.into_iter().map(scalar).collect(), Arc::new(memory))))
+}
+
+fn append_integers(array: &ArrayRef, ty: Type, values: &mut Vec<i64>) {
+    match ty {
+        Type::INT => values.extend(array.as_primitive::<Int32Type>().iter().flatten().map(i64::from)),
+        Type::LONG => values.extend(array.as_primitive::<Int64Type>().iter().flatten()),
+        _ => values.extend(array.as_primitive::<TimestampMillisecondType>().iter().flatten()),
+    }
+}
+
+/// False if there are more than `limit` distinct values.
+fn sort_distinct(values: &mut Vec<i64>, limit: usize) -> bool {
+    let (Some(&min), Some(&max)) = (values.iter().min(), values.iter().max()) else { return true };
+    let span = max.abs_diff(min);
+    if span / BITMAP_SPAN_FACTOR > values.len() as u64 {
+        values.sort_unstable();
+        values.dedup();
+        return values.len() <= limit;
+    }
+    let mut words = vec![0_u64; span as usize / 64 + 1];
+    for offset in values.drain(..).map(|value| value.abs_diff(min)) {
+        words[offset as usize / 64] |= 1 << (offset % 64);
+    }
+    if words.iter().map(|word| word.count_ones() as usize).sum::<usize>() > limit {
+        return false;
+    }
+    for (at, mut word) in words.into_iter().enumerate() {
+        while word != 0 {
+            values.push(min + (at as i64 * 64 + i64::from(word.trailing_zeros())));
+            word &= word - 1;
+        }
+    }
+    true
+}
+
+fn distinct_values(
+    arrays: impl Iterator<Item = DfResult<ArrayRef>>,
+    ty: Type,
+    keys_max: usize,
+    mut memory: Reservation,
+) -> DfResult<Option<Keys>> {
+    let (mut table, mut groups) = (GroupTable::new(&[ty.arrow()]).map_err(external)?, Vec::new());
+    for array in arrays {
+        let array = array?;
+        if column_bytes([&array]) > OTHER_BYTES_MAX {
+            return Ok(None);
+        }
+        groups.clear();
+        table.assign(std::slice::from_ref(&array), array.len(), &mut groups).map_err(external)?;
+        if table.len() > keys_max || table.size() > 2 * OTHER_BYTES_MAX {
+            return Ok(None);
+        }
+    }
+    if memory.resize(table.size() + table.len() * size_of::<Scalar>()).is_err() {
+        return Ok(None);
+    }
+    let values = table.keys().map_err(external)?.swap_remove(0);
+    let keys = (0..values.len()).filter(|row| values.is_valid(*row)).map(|row| scalar_at(values.as_ref(), ty, row));
+    Ok(Some((keys.collect::<Result<_, _>>().map_err(external)?, Arc::new(memory))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+    use std::collections::BTreeSet;
+
+    proptest! {
+        #[test]
+        fn distinct_integers_are_those_of_a_set(
+            base in prop_oneof![Just(i64::MIN), Just(-40), Just(i64::MAX - 5000)],
+            offsets in prop::collection::vec(0..=5000_i64, 0..200),
+            outlier in prop::option::of(any::<i64>()),
+            limit in 0..250_usize,
+        ) {
+            let mut values: Vec<i64> = offsets.iter().map(|offset| base + offset).chain(outlier).collect();
+            let expected: Vec<i64> = BTreeSet::from_iter(values.clone()).into_iter().collect();
+            prop_assert_eq!(sort_distinct(&mut values, limit), expected.len() <= limit);
+            prop_assert!(expected.len() > limit || values == expected);
+        }
+    }
+}

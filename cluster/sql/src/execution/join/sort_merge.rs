@@ -1,0 +1,80 @@
+//! The join of two inputs that do not fit in memory: both are sorted, on disk where they must be, and merged.
+
+use crate::error::{SqlError, external};
+use crate::execution::join::input::{Input, StreamExec};
+use crate::execution::pool::BudgetPool;
+use datafusion::arrow::array::{RecordBatch, UInt32Array};
+use datafusion::arrow::compute::{SortOptions, take_record_batch};
+use datafusion::common::Result as DfResult;
+use datafusion::execution::TaskContext;
+use datafusion::execution::runtime_env::RuntimeEnv;
+use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_expr::{LexOrdering, PhysicalExpr, PhysicalSortExpr};
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::joins::{HashJoinExec, SortMergeJoinExec};
+use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::sorts::sort::SortExec;
+use futures::{StreamExt, TryStreamExt, stream};
+use shard_plan::memory::MemoryBudget;
+use std::sync::Arc;
+
+/// Batches that a sort has room for, so that it can merge what it wrote to disk.
+const SORTED_BATCHES: usize = 32;
+
+/// A plan of one partition. Each sort spills at `sort_bytes`, so that the other one and the merge have their memory.
+pub fn plan(
+    hash: &HashJoinExec,
+    [left, right]: [Input; 2],
+    budget: &Arc<dyn MemoryBudget>,
+    sort_bytes: usize,
+    context: &TaskContext,
+) -> DfResult<Arc<dyn ExecutionPlan>> {
+    let on = hash.on().to_vec();
+    let (left_keys, right_keys) = on.iter().cloned().unzip();
+    let left = sorted(left, left_keys, budget, sort_bytes, context)?;
+    let right = sorted(right, right_keys, budget, sort_bytes, context)?;
+    let options = vec![SortOptions::default(); on.len()];
+    let (filter, kind) = (hash.filter().cloned(), *hash.join_type());
+    let join = Arc::new(SortMergeJoinExec::try_new(left, right, on, filter, kind, options, hash.null_equality())?);
+    let Some(columns) = &hash.projection else { return Ok(join) };
+    let schema = join.schema();
+    let columns = columns.iter().map(|&index| {
+        let name = schema.field(index).name();
+        (Arc::new(Column::new(name, index)) as Arc<dyn PhysicalExpr>, name.clone())
+    });
+    Ok(Arc::new(ProjectionExec::try_new(columns.collect::<Vec<_>>(), join)?))
+}
+
+fn sorted(
+    input: Input,
+    keys: Vec<Arc<dyn PhysicalExpr>>,
+    budget: &Arc<dyn MemoryBudget>,
+    sort_bytes: usize,
+    context: &TaskContext,
+) -> DfResult<Arc<dyn ExecutionPlan>> {
+    let order = LexOrdering::new(keys.into_iter().map(PhysicalSortExpr::new_default));
+    let order = order.ok_or_else(|| external(SqlError::planning("a join without keys was to be sorted")))?;
+    let row_bytes = (input.bytes() / input.rows().max(1)).max(1);
+    let rows = (sort_bytes / SORTED_BATCHES / row_bytes).clamp(1, context.session_config().batch_size());
+    let runtime = context.runtime_env();
+    let runtime = RuntimeEnv {
+        memory_pool: Arc::new(BudgetPool::part(budget.clone(), sort_bytes)),
+        disk_manager: runtime.disk_manager.clone(),
+        cache_manager: runtime.cache_manager.clone(),
+        object_store_registry: runtime.object_store_registry.clone(),
+    };
+    let config = context.session_config().clone().with_batch_size(rows);
+    let context = Arc::new(TaskContext::default().with_session_config(config).with_runtime(Arc::new(runtime)));
+    let schema = input.schema.clone();
+    let copies = stream::iter(input.replay(1)).flatten().map_ok(move |batch| stream::iter(copies(batch, rows)));
+    let sort = SortExec::new(order, StreamExec::over(schema.clone(), vec![copies.try_flatten().boxed()]));
+    Ok(StreamExec::over(schema, vec![sort.execute(0, context)?.boxed()]))
+}
+
+/// Copies, because a sort counts the whole buffer for each slice of it.
+fn copies(batch: RecordBatch, rows: usize) -> impl Iterator<Item = DfResult<RecordBatch>> {
+    (0..batch.num_rows()).step_by(rows).map(move |start| {
+        let end = batch.num_rows().min(start + rows);
+        Ok(take_record_batch(&batch, &UInt32Array::from_iter_values(start as u32..end as u32))?)
+    })
+}
