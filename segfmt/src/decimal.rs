@@ -5,6 +5,10 @@
 //! "BIG_DECIMAL": a sign byte, a decimal exponent, then pairs of digits, all of it inverted for
 //! negative numbers.
 
+mod scaled;
+
+pub use scaled::{Scaled, ScaledInts, power_of_ten};
+
 use bigdecimal::BigDecimal;
 use num_bigint::{BigInt, Sign};
 
@@ -137,7 +141,7 @@ fn parts(bytes: &[u8]) -> Result<Parts> {
 /// # Errors
 /// [`Error::Corrupt`] says what is wrong.
 pub fn check(bytes: &[u8]) -> Result<()> {
-    parts(bytes).map(|_| ())
+    if Scaled::read(bytes).is_some() { Ok(()) } else { parts(bytes).map(|_| ()) }
 }
 
 /// The number that canonical bytes stand for.
@@ -161,6 +165,9 @@ pub fn decode(bytes: &[u8]) -> Result<BigDecimal> {
 /// [`Error::Decimal`] when it is no number or past the limits.
 pub fn parse(text: &str) -> Result<Vec<u8>> {
     let text = text.trim();
+    if let Some(number) = Scaled::parse(text) {
+        return Ok(number.to_bytes());
+    }
     if text.len() > MAX_DIGITS + 64 {
         return Err(Error::Decimal { detail: format!("more than {MAX_DIGITS} digits") });
     }

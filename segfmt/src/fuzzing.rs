@@ -99,7 +99,10 @@ fn decode_page(
             let mut values = vec![0; n];
             p.decode(0..n, &mut values);
             for v in values {
-                out.push(Value::from_int(data_type, v)?);
+                out.push(match page.decimals() {
+                    Some((_, scale)) => Value::BigDecimal(crate::decimal::Scaled::new(v, scale.into()).to_bytes()),
+                    None => Value::from_int(data_type, v)?,
+                });
             }
         }
         PageValues::Floats(p) => {

@@ -76,3 +76,5 @@ pub const HASHES_ABOVE: u32 = 4_096;
 pub const MAX_BLOCK_VALUES: u32 = 1 << 26;
 /// Edition of encodings and index kinds that this build writes; SPEC.md lists them.
 pub const EDITION: u32 = 4;
+/// Edition of a segment that stores decimals as scaled integers; see [`SegmentWriter::scale_decimals`].
+pub const SCALED_DECIMALS_EDITION: u32 = 5;

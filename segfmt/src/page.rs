@@ -17,6 +17,8 @@ pub struct Page<'a> {
     rows: u32,
     lists: Option<ListPage<'a>>,
     values: PageValues<'a>,
+    /// Of BIG_DECIMAL values that are stored as integers.
+    scale: Option<u8>,
 }
 
 /// Values of a page, by storage class. For multi-value columns these are the values of all lists
@@ -25,7 +27,7 @@ pub struct Page<'a> {
 pub enum PageValues<'a> {
     /// Dictionary ids.
     Ids(IdPage<'a>),
-    /// INT, LONG, TIMESTAMP, BOOLEAN.
+    /// INT, LONG, TIMESTAMP, BOOLEAN; from edition 5 also BIG_DECIMAL, see [`Page::decimals`].
     Ints(IntPage<'a>),
     /// FLOAT, DOUBLE.
     Floats(FloatPage<'a>),
@@ -79,7 +81,10 @@ impl<'a> Page<'a> {
         if lists.is_some() != multi_value || (!multi_value && values != rows) {
             return Err(Error::corrupt("the page's lists do not fit the column"));
         }
-        let values = if dictionary {
+        let is_scaled = data_type == DataType::BigDecimal && !dictionary && header.encoding != Encoding::VarChunks;
+        let values = if is_scaled {
+            PageValues::Ints(IntPage::parse(&header, sections)?)
+        } else if dictionary {
             PageValues::Ids(IdPage::parse(&header, sections)?)
         } else {
             match data_type.physical() {
@@ -90,7 +95,7 @@ impl<'a> Page<'a> {
                 Physical::Var => PageValues::Var(VarPage::parse(&header, sections)?),
             }
         };
-        Ok(Self { encoding: header.encoding, rows, lists, values })
+        Ok(Self { encoding: header.encoding, rows, lists, values, scale: is_scaled.then_some(header.param) })
     }
 
     /// Encoding of the values.
@@ -121,6 +126,11 @@ impl<'a> Page<'a> {
     /// The integers of a raw INT, LONG, TIMESTAMP or BOOLEAN column.
     pub const fn ints(&self) -> Option<&IntPage<'a>> {
         if let PageValues::Ints(p) = &self.values { Some(p) } else { None }
+    }
+
+    /// The values of a raw BIG_DECIMAL column, each times `10^scale`, and that scale, if the page stores integers.
+    pub const fn decimals(&self) -> Option<(&IntPage<'a>, u8)> {
+        if let (PageValues::Ints(p), Some(scale)) = (&self.values, self.scale) { Some((p, scale)) } else { None }
     }
 
     /// The numbers of a raw FLOAT or DOUBLE column.

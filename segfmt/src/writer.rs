@@ -6,6 +6,7 @@
 
 mod bounds;
 mod choose;
+mod decimals;
 mod distinct;
 mod extend;
 mod input;
@@ -20,6 +21,7 @@ pub use input::{BloomSpec, ColumnInput, ColumnSpec, EncodingHint, Values};
 use crate::BLOCK_ROWS;
 use crate::buffer::PAGE_ALIGN;
 use crate::checksum;
+use crate::decimal::ScaledInts;
 use crate::dictionary::{self, DictValues};
 use crate::encoding::chunks::Codec;
 use crate::encoding::{self, chunks, floats, ids, ints, lists};
@@ -90,6 +92,9 @@ pub struct SegmentWriter<W: Write> {
     blob: Vec<u8>,
     /// Integers of the column at hand; kept so that its memory is asked for once.
     wide: Vec<i64>,
+    scales_decimals: bool,
+    /// The oldest edition that can read the columns so far.
+    edition: u32,
 }
 
 impl<W: Write> SegmentWriter<W> {
@@ -122,7 +127,15 @@ impl<W: Write> SegmentWriter<W> {
             sums: Vec::new(),
             blob: Vec::new(),
             wide: Vec::new(),
+            scales_decimals: false,
+            edition: crate::EDITION,
         })
+    }
+
+    /// Allows raw BIG_DECIMAL columns to be stored as scaled integers. A segment with such a column has
+    /// [`crate::SCALED_DECIMALS_EDITION`], which older readers cannot read.
+    pub fn scale_decimals(&mut self, allowed: bool) {
+        self.scales_decimals = allowed;
     }
 
     /// Writes one column. Columns may come in any order, each once.
@@ -159,7 +172,13 @@ impl<W: Write> SegmentWriter<W> {
         }
         let mut wide = std::mem::take(&mut self.wide);
         let p = input::prepare(spec, input, self.info.rows as usize, &mut wide)?;
-        let choice = choose::choose(spec, &p, self.block_rows as usize)?;
+        let (choice, scaled) = match self.scales_decimals.then(|| decimals::choose(spec, &p)).flatten() {
+            Some(chosen) => chosen,
+            None => (choose::choose(spec, &p, self.block_rows as usize)?, None),
+        };
+        if scaled.is_some() {
+            self.edition = crate::SCALED_DECIMALS_EDITION;
+        }
         let sorted = p.lists.is_none() && is_sorted(&p, &choice);
         let null_rows = p.nulls.map_or(0, |n| n.count_ones() as u64);
 
@@ -179,7 +198,7 @@ impl<W: Write> SegmentWriter<W> {
         }
         self.sink.start_column(&spec.name, spec.data_type, flags);
         let directory_from = self.directory.len();
-        let zone = self.write_pages(&p, &choice)?;
+        let zone = self.write_pages(&p, &choice, scaled)?;
         self.write_side_regions(spec, &p, &choice, sorted)?;
         let digest = self.sink.finish_column(&self.directory[directory_from..]);
         self.digests.push((spec.name.clone(), digest));
@@ -259,7 +278,7 @@ impl<W: Write> SegmentWriter<W> {
     }
 
     /// Writes all pages; returns the zone of the whole column.
-    fn write_pages(&mut self, p: &Prepared<'_>, choice: &Choice<'_>) -> Result<Zone> {
+    fn write_pages(&mut self, p: &Prepared<'_>, choice: &Choice<'_>, scaled: Option<ScaledInts>) -> Result<Zone> {
         self.sink.start_region(RegionKind::Pages)?;
         let rows = self.info.rows as usize;
         let block_rows = self.block_rows as usize;
@@ -276,10 +295,14 @@ impl<W: Write> SegmentWriter<W> {
             }
             let (mut header, main, extra) = match choice {
                 Choice::Dictionary { ids, .. } => ids::encode(&ids[range.clone()], n as u32),
-                Choice::Raw { codec } => match &p.normal {
-                    Normal::Ints(v) => ints::encode(&v[range.clone()], n as u32),
-                    Normal::Floats { values, single } => floats::encode(&values[range.clone()], *single, n as u32),
-                    Normal::Var { .. } => {
+                Choice::Raw { codec } => match (&p.normal, &scaled) {
+                    (_, Some(scaled)) => {
+                        let (header, main, extra) = ints::encode(&scaled.values[range.clone()], n as u32);
+                        (encoding::PageHeader { param: scaled.scale, ..header }, main, extra)
+                    }
+                    (Normal::Ints(v), _) => ints::encode(&v[range.clone()], n as u32),
+                    (Normal::Floats { values, single }, _) => floats::encode(&values[range.clone()], *single, n as u32),
+                    (Normal::Var { .. }, _) => {
                         let start = range.start;
                         chunks::encode(*codec, range.len(), |i| p.bytes(start + i), n as u32)?
                     }
@@ -392,7 +415,7 @@ impl<W: Write> SegmentWriter<W> {
             header: Header {
                 rows,
                 block_rows: self.block_rows,
-                edition: crate::EDITION,
+                edition: self.edition,
                 name: self.info.name,
                 table: self.info.table,
                 sort_columns: self.info.sort_columns,

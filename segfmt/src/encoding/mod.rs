@@ -101,7 +101,7 @@ pub(crate) struct PageHeader {
     pub encoding: Encoding,
     /// Bits of packed values; element bytes of `FloatRaw`.
     pub width: u8,
-    /// Codec of `VarChunks`, decimal exponent of `FloatDecimal`, else 0.
+    /// Codec of `VarChunks`, decimal exponent of `FloatDecimal`, scale of BIG_DECIMAL integers, else 0.
     pub param: u8,
     /// How the lists of a multi-value page are stored (`lists`), 0 for single-value.
     pub lists: u8,
