@@ -18,7 +18,7 @@
 //! Multi-value types convert element by element; a single value never becomes an array nor back.
 
 use crate::datetime::{format_timestamp, parse_timestamp};
-use crate::decimal_ops;
+use crate::decimal_ops::{self, columns, scaled};
 use crate::error::{Error, Result};
 use crate::eval::value::{list_of, nulls, repeat, scalar_at};
 use crate::scalar::Scalar;
@@ -29,10 +29,12 @@ use arrow_array::types::{
     ArrowPrimitiveType, Float32Type, Float64Type, Int32Type, Int64Type, TimestampMillisecondType,
 };
 use arrow_array::{
-    Array, ArrayRef, BinaryArray, BooleanArray, Int64Array, LargeBinaryArray, ListArray, PrimitiveArray, StringArray,
+    Array, ArrayAccessor, ArrayRef, BinaryArray, BooleanArray, Int64Array, LargeBinaryArray, ListArray, PrimitiveArray,
+    StringArray,
 };
 use arrow_buffer::OffsetBuffer;
 use segfmt::DataType;
+use segfmt::decimal::Scaled;
 use segfmt::value::{normalize_f32, normalize_f64};
 use std::fmt::Write;
 use std::sync::Arc;
@@ -125,8 +127,14 @@ pub fn cast_array(array: &ArrayRef, from: Type, to: Type, lenient: bool) -> Resu
         }
         DataType::Long => cast.cast_longs::<Int64Type>(array, |v| v),
         DataType::Timestamp => cast.cast_longs::<TimestampMillisecondType>(array, |v| v),
-        DataType::Float => cast.cast_floats::<Float32Type>(array, f64::from, float_text, decimal_ops::from_f32),
-        DataType::Double => cast.cast_floats::<Float64Type>(array, |v| v, double_text, decimal_ops::from_f64),
+        DataType::Float if to == Type::BIG_DECIMAL => {
+            cast.decimals(array.as_primitive::<Float32Type>(), scaled::from_f32, decimal_ops::from_f32)
+        }
+        DataType::Double if to == Type::BIG_DECIMAL => {
+            cast.decimals(array.as_primitive::<Float64Type>(), scaled::from_f64, decimal_ops::from_f64)
+        }
+        DataType::Float => cast.cast_floats::<Float32Type>(array, f64::from, float_text),
+        DataType::Double => cast.cast_floats::<Float64Type>(array, |v| v, double_text),
         DataType::Boolean => cast.cast_booleans(array.as_boolean()),
         DataType::BigDecimal => cast.cast_decimals(array.as_binary::<i64>()),
         DataType::String | DataType::Json => cast.cast_texts(array, to),
@@ -184,6 +192,20 @@ impl Cast {
             .collect()
     }
 
+    /// As [`Cast::each`], to BIG_DECIMAL. `exact` converts the values that `fast` gives up on.
+    fn decimals<A: ArrayAccessor>(
+        &self,
+        values: A,
+        fast: impl Fn(A::Item) -> Option<Scaled>,
+        exact: impl Fn(A::Item) -> Result<Vec<u8>>,
+    ) -> Result<ArrayRef> {
+        let value = |row| values.is_valid(row).then(|| values.value(row));
+        columns::build(values.len(), |row| fast(value(row)?), |row| match value(row).map(&exact) {
+            Some(Err(e)) if self.lenient && !e.is_limit() => Ok(None),
+            converted => converted.transpose(),
+        })
+    }
+
     fn cast_longs<T: ArrowPrimitiveType>(&self, array: &ArrayRef, wide: impl Fn(T::Native) -> i64) -> Result<ArrayRef> {
         let v = array.as_primitive::<T>();
         Ok(match self.to {
@@ -199,9 +221,7 @@ impl Cast {
             DataType::String | DataType::Json => {
                 Arc::new(v.iter().map(|x| x.map(|x| wide(x).to_string())).collect::<StringArray>())
             }
-            DataType::BigDecimal => {
-                Arc::new(self.each::<_, _, LargeBinaryArray>(v.iter(), |x| decimal_ops::from_i64(wide(x)))?)
-            }
+            DataType::BigDecimal => columns::from_scaled(v.values().iter().map(|x| wide(*x)), 0, v.nulls().cloned())?,
             DataType::Bytes => return self.impossible("a number"),
         })
     }
@@ -211,7 +231,6 @@ impl Cast {
         array: &ArrayRef,
         wide: impl Fn(T::Native) -> f64,
         text: impl Fn(T::Native) -> String,
-        decimal: impl Fn(T::Native) -> Result<Vec<u8>>,
     ) -> Result<ArrayRef> {
         let v = array.as_primitive::<T>();
         let long = |x: T::Native| float_to_i64(wide(x)).ok_or_else(|| out_of_range(text(x), self.to));
@@ -234,8 +253,7 @@ impl Cast {
                 let json = |x| if wide(x).is_finite() { text(x) } else { format!("\"{}\"", text(x)) };
                 Arc::new(v.iter().map(|x| x.map(json)).collect::<StringArray>())
             }
-            DataType::BigDecimal => Arc::new(self.each::<_, _, LargeBinaryArray>(v.iter(), decimal)?),
-            DataType::Bytes => return self.impossible("a number"),
+            DataType::BigDecimal | DataType::Bytes => return self.impossible("a number"),
         })
     }
 
@@ -317,7 +335,7 @@ impl Cast {
                     parse_timestamp(x).ok_or_else(|| not(x))
                 })?)
             }
-            DataType::BigDecimal => Arc::new(self.each::<_, _, LargeBinaryArray>(v.iter(), decimal_ops::parse)?),
+            DataType::BigDecimal => self.decimals(v, Scaled::parse, decimal_ops::parse)?,
             DataType::Bytes => {
                 Arc::new(self.each::<_, _, BinaryArray>(v.iter(), |x| parse_hex(x).ok_or_else(|| not(x)))?)
             }

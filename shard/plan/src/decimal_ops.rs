@@ -1,11 +1,14 @@
 //! BIG_DECIMAL arithmetic and conversions on segfmt's canonical bytes (E-10).
 
+pub mod columns;
+pub(crate) mod scaled;
+
 use crate::error::{Error, Result};
 use crate::limits;
 use bigdecimal::num_bigint::BigInt;
 use bigdecimal::rounding::RoundingMode;
 use bigdecimal::{BigDecimal, Zero};
-use segfmt::decimal;
+use segfmt::decimal::{self, Scaled};
 use std::num::NonZeroU64;
 
 /// Significant digits of a quotient, as Java's `MathContext.DECIMAL128`.
@@ -82,6 +85,18 @@ pub fn remainder(a: &[u8], b: &[u8]) -> Result<Vec<u8>> {
     encode(&BigDecimal::new(x.as_bigint_and_exponent().0 % y.as_bigint_and_exponent().0, scale))
 }
 
+/// The remainder that is never negative.
+pub(crate) fn modulus(a: &[u8], b: &[u8]) -> Result<Vec<u8>> {
+    let rest = remainder(a, b)?;
+    if rest.as_slice() >= decimal::ZERO {
+        Ok(rest)
+    } else if b < decimal::ZERO {
+        subtract(&rest, b)
+    } else {
+        add(&rest, b)
+    }
+}
+
 /// The quotient without its fraction.
 pub fn divide_whole(a: &[u8], b: &[u8]) -> Result<Vec<u8>> {
     let (a, b) = (decode(a)?, decode(b)?);
@@ -116,7 +131,7 @@ pub fn to_precision(a: &[u8], precision: i64, scale: i64) -> Result<Vec<u8>> {
 }
 
 pub fn from_i64(v: i64) -> Result<Vec<u8>> {
-    encode(&BigDecimal::from(v))
+    Ok(Scaled::new(v, 0).to_bytes())
 }
 
 /// The decimal that a float is written as, in the fewest digits that read back as it.
@@ -143,12 +158,18 @@ pub fn parse(text: &str) -> Result<Vec<u8>> {
 
 /// The nearest DOUBLE; past the largest one, infinity.
 pub fn to_f64(a: &[u8]) -> Result<f64> {
+    if let Some(double) = Scaled::read(a).and_then(scaled::to_f64) {
+        return Ok(double);
+    }
     let (unscaled, scale) = decode(a)?.into_bigint_and_exponent();
     format!("{unscaled}e{}", -scale).parse().map_err(|_| Error::evaluation("a BIG_DECIMAL does not convert to DOUBLE"))
 }
 
 /// The integer part, `None` when a LONG cannot hold it.
 pub fn to_i64(a: &[u8]) -> Result<Option<i64>> {
+    if let Some(long) = Scaled::read(a).and_then(scaled::to_i64) {
+        return Ok(Some(long));
+    }
     let number = decode(a)?;
     let (_, scale) = number.as_bigint_and_exponent();
     // Past 20 digits before the point no LONG fits: do not build the digits of a huge exponent.

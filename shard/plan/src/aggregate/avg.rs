@@ -10,7 +10,6 @@ use crate::scalar::Scalar;
 use crate::types::Type;
 use arrow_array::{Array, ArrayRef, BooleanArray, Float64Array, Int64Array};
 use arrow_schema::DataType as ArrowType;
-use bigdecimal::{BigDecimal, ToPrimitive};
 use segfmt::DataType;
 use segfmt::value::normalize_f64;
 use std::any::Any;
@@ -195,7 +194,7 @@ impl Accumulator for AvgDouble {
 /// Averages of BIG_DECIMAL.
 #[derive(Debug, Default)]
 pub struct AvgDecimal {
-    totals: DecimalTotals,
+    pub(super) totals: DecimalTotals,
 }
 
 impl Accumulator for AvgDecimal {
@@ -212,14 +211,22 @@ impl Accumulator for AvgDecimal {
         self.totals.merge(state, groups, |row| counts.value(row))
     }
 
+    fn take_over(&mut self, other: &mut dyn Accumulator, from: usize, to: &[u32]) -> Result<bool> {
+        let Some(other) = other.as_any_mut().downcast_mut::<Self>() else { return Ok(false) };
+        self.totals.take_over(&other.totals, from, to);
+        Ok(true)
+    }
+
     fn state(&mut self) -> Result<Vec<ArrayRef>> {
-        Ok(vec![self.totals.encoded(BigDecimal::clone)?, count_column(&self.totals.counts)])
+        Ok(vec![self.totals.sums(false, None)?, count_column(&self.totals.counts())])
+    }
+
+    fn state_of(&mut self, groups: &[u32]) -> Result<Option<Vec<ArrayRef>>> {
+        Ok(Some(AvgDecimal { totals: self.totals.of(groups) }.state()?))
     }
 
     fn finish(&mut self) -> Result<ArrayRef> {
-        let totals = self.totals.sums.iter().zip(&self.totals.counts);
-        let averages = totals.map(|(sum, n)| (*n != 0).then(|| (sum / BigDecimal::from(*n)).to_f64()).flatten());
-        Ok(Arc::new(averages.collect::<Float64Array>()))
+        Ok(self.totals.means())
     }
 
     fn size(&self) -> usize {

@@ -83,9 +83,8 @@ pub(crate) fn extreme(ty: Type, max: bool) -> Box<dyn Accumulator> {
         DataType::Double => Box::new(MinMax::<Float64Type>::new(max)),
         DataType::Timestamp => Box::new(MinMax::<TimestampMillisecondType>::new(max)),
         DataType::Boolean => Box::new(super::boolean::Bool::new(max)),
-        DataType::String | DataType::Json | DataType::Bytes | DataType::BigDecimal => {
-            Box::new(MinMaxBytes::new(max, ty.arrow()))
-        }
+        DataType::BigDecimal => Box::new(super::decimals::DecimalExtreme::new(max)),
+        DataType::String | DataType::Json | DataType::Bytes => Box::new(MinMaxBytes::new(max, ty.arrow())),
     }
 }
 

@@ -15,6 +15,7 @@ mod boxed;
 pub mod collect;
 pub mod count;
 pub mod covariance;
+pub mod decimals;
 pub mod distinct;
 pub mod distinct_sum;
 mod expr_extreme;

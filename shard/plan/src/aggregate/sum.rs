@@ -9,7 +9,7 @@ use crate::error::{Error, Result};
 use crate::function::{Accumulator, Aggregate, AggregateSignature, StateKind};
 use crate::scalar::Scalar;
 use crate::types::Type;
-use arrow_array::{Array, ArrayRef, BooleanArray, Float64Array, Int64Array};
+use arrow_array::{ArrayRef, BooleanArray, Float64Array, Int64Array};
 use arrow_schema::DataType as ArrowType;
 use bigdecimal::{BigDecimal, RoundingMode};
 use segfmt::DataType;
@@ -276,7 +276,7 @@ impl Rounding {
 /// Sums of BIG_DECIMAL.
 #[derive(Debug)]
 pub struct SumDecimal {
-    totals: DecimalTotals,
+    pub(super) totals: DecimalTotals,
     zero: bool,
     rounding: Rounding,
 }
@@ -294,19 +294,25 @@ impl Accumulator for SumDecimal {
         self.totals.merge(state, groups, |_| 1)
     }
 
+    fn take_over(&mut self, other: &mut dyn Accumulator, from: usize, to: &[u32]) -> Result<bool> {
+        let Some(other) = other.as_any_mut().downcast_mut::<Self>() else { return Ok(false) };
+        self.totals.take_over(&other.totals, from, to);
+        Ok(true)
+    }
+
     fn state(&mut self) -> Result<Vec<ArrayRef>> {
-        Ok(vec![self.totals.encoded(BigDecimal::clone)?])
+        Ok(vec![self.totals.sums(false, None)?])
+    }
+
+    fn state_of(&mut self, groups: &[u32]) -> Result<Option<Vec<ArrayRef>>> {
+        Ok(Some(vec![self.totals.of(groups).sums(false, None)?]))
     }
 
     fn finish(&mut self) -> Result<ArrayRef> {
-        let sums = self.totals.encoded(|sum| self.rounding.apply(sum))?;
-        if !self.zero || sums.null_count() == 0 {
-            return Ok(sums);
+        match self.rounding {
+            Rounding { precision: None, scale: None } => self.totals.sums(self.zero, None),
+            rounding => self.totals.sums(self.zero, Some(&|sum| rounding.apply(sum))),
         }
-        let sums = super::rows::column::<arrow_array::LargeBinaryArray>(std::slice::from_ref(&sums), 0)?;
-        Ok(Arc::new(arrow_array::LargeBinaryArray::from_iter_values(
-            sums.iter().map(|sum| sum.unwrap_or(segfmt::decimal::ZERO)),
-        )))
     }
 
     fn size(&self) -> usize {

@@ -3,14 +3,14 @@
 //! Integers add up in 128 bits. Doubles carry the rounding error of every addition beside the sum (two-sum), so that the
 //! order of rows, the number of shards and their timing do not change what is printed (E-10). Decimals are exact.
 
+pub use super::decimals::DecimalTotals;
 use super::rows::{column, each_row, try_each_row};
 use crate::error::{Error, Result};
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Float64Type, Int32Type, Int64Type};
-use arrow_array::{Array, ArrayRef, BooleanArray, Decimal128Array, Float64Array, LargeBinaryArray};
+use arrow_array::{Array, ArrayRef, BooleanArray, Decimal128Array, Float64Array};
 use arrow_buffer::NullBuffer;
 use arrow_schema::DataType as ArrowType;
-use bigdecimal::BigDecimal;
 use segfmt::value::normalize_f64;
 use std::sync::Arc;
 
@@ -209,61 +209,5 @@ impl DoubleTotals {
 
     pub(crate) fn size(&self) -> usize {
         self.sums.capacity() * 16 + self.counts.capacity() * 8
-    }
-}
-
-/// Decimal totals.
-#[derive(Debug, Default)]
-pub struct DecimalTotals {
-    pub(crate) sums: Vec<BigDecimal>,
-    pub(crate) counts: Vec<i64>,
-}
-
-pub(crate) fn decode_decimal(bytes: &[u8]) -> Result<BigDecimal> {
-    segfmt::decimal::decode(bytes).map_err(|e| Error::evaluation(e.to_string()))
-}
-
-pub(crate) fn encode_decimal(value: &BigDecimal) -> Result<Vec<u8>> {
-    segfmt::decimal::encode(value).map_err(|e| Error::evaluation(format!("a sum does not fit BIG_DECIMAL: {e}")))
-}
-
-impl DecimalTotals {
-    pub(crate) fn resize(&mut self, groups: usize) {
-        self.sums.resize_with(groups, BigDecimal::default);
-        self.counts.resize(groups, 0);
-    }
-
-    pub(crate) fn update(&mut self, args: &[ArrayRef], groups: &[u32], filter: Option<&BooleanArray>) -> Result<()> {
-        let values = column::<LargeBinaryArray>(args, 0)?;
-        try_each_row(groups, filter, args, |row, group| {
-            self.sums[group] += decode_decimal(values.value(row))?;
-            self.counts[group] += 1;
-            Ok(())
-        })
-    }
-
-    pub(crate) fn merge(&mut self, sums: &[ArrayRef], groups: &[u32], counts: impl Fn(usize) -> i64) -> Result<()> {
-        let values = column::<LargeBinaryArray>(sums, 0)?;
-        try_each_row(groups, None, &sums[..1], |row, group| {
-            self.sums[group] += decode_decimal(values.value(row))?;
-            self.counts[group] = self.counts[group].checked_add(counts(row)).ok_or_else(overflow)?;
-            Ok(())
-        })
-    }
-
-    /// Canonical bytes of `change` of each sum; NULL without values.
-    pub(crate) fn encoded(&self, change: impl Fn(&BigDecimal) -> BigDecimal) -> Result<ArrayRef> {
-        let values = self
-            .sums
-            .iter()
-            .zip(&self.counts)
-            .map(|(sum, count)| if *count == 0 { Ok(None) } else { encode_decimal(&change(sum)).map(Some) })
-            .collect::<Result<Vec<_>>>()?;
-        Ok(Arc::new(values.iter().map(Option::as_deref).collect::<LargeBinaryArray>()))
-    }
-
-    pub(crate) fn size(&self) -> usize {
-        // The digits of a decimal live apart; 48 bytes is what a sum of a few machine words takes.
-        self.sums.capacity() * (size_of::<BigDecimal>() + 48) + self.counts.capacity() * 8
     }
 }

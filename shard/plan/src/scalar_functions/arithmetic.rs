@@ -3,15 +3,15 @@
 //! significant digits. `divide` of integers is a DOUBLE, `intdiv` cuts towards zero, `mod` has the dividend's sign.
 
 use super::define::{Function, Site, kernel, promote};
-use crate::decimal_ops;
+use crate::decimal_ops::{self, columns, scaled};
 use crate::error::{Error, Result};
-use crate::eval::value::{Decimals, as_longs, as_timestamps, nulls};
+use crate::eval::value::{as_longs, as_timestamps, nulls};
 use crate::function::{Datum, Kernel, Registry, Signature};
 use crate::scalar::Scalar;
 use crate::types::Type;
 use arrow_array::cast::AsArray;
 use arrow_array::types::{ArrowPrimitiveType, Float64Type, Int32Type, Int64Type};
-use arrow_array::{Array, ArrayRef, LargeBinaryArray, PrimitiveArray};
+use arrow_array::{Array, ArrayRef, PrimitiveArray};
 use arrow_buffer::NullBuffer;
 use segfmt::DataType;
 use segfmt::value::normalize_f64;
@@ -341,41 +341,19 @@ fn double_op(op: Op, args: &[Datum], rows: usize) -> Result<ArrayRef> {
     }))
 }
 
-/// Applies a decimal operator to each row.
-pub(super) fn decimals(args: &[Datum], rows: usize, f: impl Fn(&[u8], &[u8]) -> Result<Vec<u8>>) -> Result<ArrayRef> {
-    let (a, b) = (Decimals::of(&args[0])?, Decimals::of(&args[1])?);
-    let one = |i| match (a.get(i), b.get(i)) {
-        (Some(x), Some(y)) => f(x, y).map(Some),
-        _ => Ok(None),
-    };
-    Ok(Arc::new((0..rows).map(one).collect::<Result<LargeBinaryArray>>()?))
-}
-
 fn decimal_op(op: Op, args: &[Datum], rows: usize) -> Result<ArrayRef> {
-    let zero = |b: &[u8]| b == segfmt::decimal::ZERO;
+    let or_zero = |exact: fn(&[u8], &[u8]) -> Result<Vec<u8>>| {
+        move |a: &[u8], b: &[u8]| if b == segfmt::decimal::ZERO { Ok(b.to_vec()) } else { exact(a, b) }
+    };
     match op {
-        Op::Add => decimals(args, rows, decimal_ops::add),
-        Op::Subtract => decimals(args, rows, decimal_ops::subtract),
-        Op::Multiply => decimals(args, rows, decimal_ops::multiply),
-        Op::Whole => decimals(args, rows, decimal_ops::divide_whole),
-        Op::WholeOrZero => {
-            decimals(args, rows, |a, b| if zero(b) { Ok(b.to_vec()) } else { decimal_ops::divide_whole(a, b) })
-        }
-        Op::Remainder => decimals(args, rows, decimal_ops::remainder),
-        Op::RemainderOrZero => {
-            decimals(args, rows, |a, b| if zero(b) { Ok(b.to_vec()) } else { decimal_ops::remainder(a, b) })
-        }
-        Op::Modulus => decimals(args, rows, |a, b| {
-            let rest = decimal_ops::remainder(a, b)?;
-            let negative = rest.as_slice() < segfmt::decimal::ZERO;
-            if !negative {
-                Ok(rest)
-            } else if b < segfmt::decimal::ZERO {
-                decimal_ops::subtract(&rest, b)
-            } else {
-                decimal_ops::add(&rest, b)
-            }
-        }),
+        Op::Add => columns::binary(args, rows, scaled::add, decimal_ops::add),
+        Op::Subtract => columns::binary(args, rows, scaled::subtract, decimal_ops::subtract),
+        Op::Multiply => columns::binary(args, rows, scaled::multiply, decimal_ops::multiply),
+        Op::Whole => columns::binary(args, rows, scaled::divide_whole, decimal_ops::divide_whole),
+        Op::WholeOrZero => columns::binary(args, rows, scaled::divide_whole, or_zero(decimal_ops::divide_whole)),
+        Op::Remainder => columns::binary(args, rows, scaled::remainder, decimal_ops::remainder),
+        Op::RemainderOrZero => columns::binary(args, rows, scaled::remainder, or_zero(decimal_ops::remainder)),
+        Op::Modulus => columns::binary(args, rows, scaled::modulus, decimal_ops::modulus),
     }
 }
 
@@ -416,7 +394,7 @@ fn divide(site: &Site) -> Result<Arc<dyn Kernel>> {
             let quotient = plain::<Float64Type, Float64Type>(&args[0], &args[1], rows, |x, y| normalize_f64(x / y))?;
             Ok(Arc::new(quotient))
         }),
-        DataType::BigDecimal => kernel(|args, rows| decimals(args, rows, decimal_ops::divide)),
+        DataType::BigDecimal => kernel(|args, rows| columns::binary(args, rows, scaled::divide, decimal_ops::divide)),
         other => Err(Error::Plan(format!("division of {other}"))),
     }
 }
@@ -426,13 +404,7 @@ fn negate(site: &Site) -> Result<Arc<dyn Kernel>> {
         DataType::Int => Scalar::Int(0),
         DataType::Long => Scalar::Long(0),
         DataType::Double => Scalar::Double(0.0),
-        _ => {
-            return kernel(|args, rows| {
-                let v = Decimals::of(&args[0])?;
-                let one = |i| v.get(i).map(decimal_ops::negate).transpose();
-                Ok(Arc::new((0..rows).map(one).collect::<Result<LargeBinaryArray>>()?))
-            });
-        }
+        _ => return kernel(|args, rows| columns::unary(&args[0], rows, scaled::negate, decimal_ops::negate)),
     };
     let ty = site.args[0];
     let minus = binary(&Site { name: site.name, args: &[ty, ty], constants: &[None, None] }, Op::Subtract)?;

@@ -2,7 +2,7 @@
 
 use super::define::{Function, Site, kernel};
 use super::shapes::{double_predicate, doubles, doubles2, longs, longs2};
-use crate::decimal_ops;
+use crate::decimal_ops::{self, columns};
 use crate::error::{Error, Result};
 use crate::eval::compare::row_order;
 use crate::eval::value::{Decimals, Doubles, Ints, Longs, Millis, as_timestamps, into_array};
@@ -10,10 +10,11 @@ use crate::function::{Datum, Kernel, Registry, Signature};
 use crate::types::Type;
 use arrow_array::cast::AsArray;
 use arrow_array::types::{ArrowPrimitiveType, Int32Type, Int64Type};
-use arrow_array::{Array, ArrayRef, BooleanArray, Float64Array, Int64Array, LargeBinaryArray, PrimitiveArray};
+use arrow_array::{Array, ArrayRef, BooleanArray, Float64Array, Int64Array, PrimitiveArray};
 use arrow_buffer::BooleanBuffer;
 use bigdecimal::rounding::RoundingMode;
 use segfmt::DataType;
+use segfmt::decimal::Scaled;
 use segfmt::value::normalize_f64;
 use std::sync::Arc;
 
@@ -177,7 +178,12 @@ fn shape(site: &Site, shape: Shape) -> Result<Arc<dyn Kernel>> {
         DataType::Int => kernel(move |args, rows| int_shape(shape, &args[0], rows)),
         DataType::Long => kernel(move |args, rows| long_shape(shape, &args[0], rows)),
         DataType::BigDecimal => kernel(move |args, rows| {
-            let v = Decimals::of(&args[0])?;
+            let fast = |x: Scaled| match shape {
+                Shape::Abs => Some(Scaled::new(x.unscaled.checked_abs()?, x.scale)),
+                Shape::Sign => Some(Scaled::new(x.unscaled.signum(), 0)),
+                Shape::Ceil => decimal_ops::scaled::round(x, 0, RoundingMode::Ceiling),
+                Shape::Floor => decimal_ops::scaled::round(x, 0, RoundingMode::Floor),
+            };
             let zero = segfmt::decimal::ZERO;
             let one = |x: &[u8]| match shape {
                 Shape::Abs if x < zero => decimal_ops::negate(x),
@@ -186,7 +192,7 @@ fn shape(site: &Site, shape: Shape) -> Result<Arc<dyn Kernel>> {
                 Shape::Ceil => decimal_ops::round(x, 0, RoundingMode::Ceiling),
                 Shape::Floor => decimal_ops::round(x, 0, RoundingMode::Floor),
             };
-            Ok(Arc::new((0..rows).map(|i| v.get(i).map(one).transpose()).collect::<Result<LargeBinaryArray>>()?))
+            columns::unary(&args[0], rows, fast, one)
         }),
         _ => match shape {
             Shape::Abs => doubles(f64::abs),
@@ -259,7 +265,8 @@ fn round_to(site: &Site, mode: RoundingMode) -> Result<Arc<dyn Kernel>> {
                 (Some(x), Some(s)) => decimal_ops::round(x, i64::from(s.clamp(-66_000, 66_000)), mode).map(Some),
                 _ => Ok(None),
             };
-            Ok(Arc::new((0..rows).map(one).collect::<Result<LargeBinaryArray>>()?))
+            let fast = |i| decimal_ops::scaled::round(Scaled::read(v.get(i)?)?, scale_at(&scales, i)?.into(), mode);
+            columns::build(rows, fast, one)
         });
     }
     kernel(move |args, rows| {
@@ -319,7 +326,7 @@ fn to_precision(site: &Site, lenient: bool) -> Result<Arc<dyn Kernel>> {
             Some(Err(_)) if lenient => Ok(None),
             other => other.transpose(),
         };
-        Ok(Arc::new((0..rows).map(one).collect::<Result<LargeBinaryArray>>()?))
+        columns::build(rows, |i| decimal_ops::scaled::to_precision(Scaled::read(v.get(i)?)?, precision, scale), one)
     })
 }
 
