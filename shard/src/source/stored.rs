@@ -11,6 +11,7 @@ use crate::kernels::arithmetic::Straight;
 use crate::memory;
 use crate::rt::task::Slice;
 use arrow_array::ArrayRef;
+use segfmt::decimal::ScaledInts;
 use segfmt::dictionary::{self, PageIndex};
 use segfmt::index::{NullBitmap, SortedIndex};
 use segfmt::{Column, Dictionary, Page, Physical, Region, RegionKind};
@@ -84,6 +85,7 @@ pub struct StoredColumn {
     straight: [OnceLock<Option<Straight>>; 2],
     /// All entries as one array, for dictionaries small enough to keep.
     entries: OnceLock<ArrayRef>,
+    scaled_entries: OnceLock<Option<ScaledInts>>,
     /// Pages whose values were checked against their type and dictionary, one bit a block.
     checked: Box<[AtomicU64]>,
     /// Parsed pages of a segment in memory, made when a scan first reads the column.
@@ -111,6 +113,7 @@ impl StoredColumn {
             nulls: OnceLock::new(),
             straight: Default::default(),
             entries: OnceLock::new(),
+            scaled_entries: OnceLock::new(),
             checked,
             pages: OnceLock::new(),
             dictionary_copy: Mutex::default(),
@@ -386,6 +389,19 @@ impl StoredColumn {
                 _ => None,
             }
         })
+    }
+
+    /// The entries of a decimal dictionary as scaled integers, made once by `make`.
+    pub(crate) fn scaled_entries(
+        &self,
+        make: impl FnOnce() -> Result<Option<ScaledInts>>,
+    ) -> Result<Option<&ScaledInts>> {
+        if let Some(entries) = self.scaled_entries.get() {
+            return Ok(entries.as_ref());
+        }
+        let _uncharged = memory::charge(None);
+        let entries = make()?;
+        Ok(self.scaled_entries.get_or_init(|| entries).as_ref())
     }
 
     /// All entries of a small dictionary as one array, made once by `make`.

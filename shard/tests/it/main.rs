@@ -1,6 +1,7 @@
 //! The shards against a model that works row by row, and what must hold when things go wrong.
 
 mod consuming;
+mod decimals;
 mod equality;
 mod faults;
 mod figures;

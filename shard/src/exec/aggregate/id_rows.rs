@@ -1,6 +1,7 @@
 //! How rows come to the totals of an aggregate: by a mask, run by run, or one by one with the group of each.
 
 use crate::error::Result;
+use crate::exec::aggregate::decimals;
 use crate::exec::aggregate::feed::Feed;
 use crate::exec::aggregate::id_aggregates::{IdAggregate, NO_ID, Totals, distance, nearer};
 use crate::exec::aggregate::masked;
@@ -296,6 +297,11 @@ impl IdAggregate {
         alone: bool,
         scratch: &mut Scratch,
     ) -> Result<()> {
+        if let (Some(argument), Totals::States(accumulator, _)) = (&bound.decimals[index], &mut self.totals)
+            && decimals::add(argument, condition, accumulator.as_mut(), (input, selection), groups, scratch)?
+        {
+            return Ok(());
+        }
         let Some(condition) = condition.filter(|_| self.others.is_some() || matches!(self.feed, Feed::Either(..)))
         else {
             return self.add_selected(bound, index, segment, input, selection, groups, alone, scratch);

@@ -10,6 +10,7 @@
 //! | `masked` | Sums under a bitmask |
 //! | `sums` | Grouped COUNT, SUM, MIN and MAX |
 //! | `small_sums` | Several narrow sums packed into one word (SWAR) |
+//! | `decimals` | Decimal aggregates fed with scaled integers |
 //! | `id_tally` | Histograms of dictionary ids for percentiles |
 //! | `pairs` | COUNT DISTINCT as a bitmap or hash set of (group, id) pairs |
 //! | `pair_log` | Append-only pair log with deferred deduplication |
@@ -18,6 +19,7 @@
 
 pub(crate) mod aggregate_segment;
 mod by_group;
+mod decimals;
 pub(crate) mod feed;
 pub(crate) mod id_aggregates;
 mod id_rows;

@@ -207,7 +207,7 @@ fn absolute(int: bool, checked: bool, of: &mut Bounded) -> bool {
 }
 
 /// `left[i] = left[i] op right[i]`; false when a result does not, or may not, fit.
-fn apply(op: Op, int: bool, checked: bool, left: &mut Bounded, right: &Bounded) -> bool {
+pub(super) fn apply(op: Op, int: bool, checked: bool, left: &mut Bounded, right: &Bounded) -> bool {
     let wide = |v: &Bounded| (i128::from(v.low), i128::from(v.high));
     let ((a, b), (c, d)) = (wide(left), wide(right));
     let (low, high) = match op {

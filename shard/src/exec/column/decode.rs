@@ -3,6 +3,7 @@
 use crate::error::{Error, Result};
 use crate::exec::column::bound_column::BoundColumn;
 use crate::exec::column::chunks::ChunkCache;
+use crate::exec::column::computed::Bounded;
 use crate::exec::column::frames;
 use crate::exec::column::room::Room;
 use crate::exec::expr::unread;
@@ -15,6 +16,7 @@ use arrow_buffer::{BooleanBuffer, NullBuffer, OffsetBuffer};
 use arrow_schema::Field;
 use segfmt::{DataType, FloatPage, IdPage, IntPage, PageValues, Repeats, VarPage};
 use shard_plan::arrays::{bytes_array, floats_array, ints_array};
+use shard_plan::decimal_ops::columns::from_scaled;
 use shard_plan::{Error as PlanError, Scalar};
 use std::sync::Arc;
 
@@ -116,7 +118,9 @@ fn by_span<T: Copy + Default>(
 #[derive(Debug, Default)]
 pub(crate) struct Scratch {
     pub ids: Vec<u32>,
-    ints: Vec<i64>,
+    pub ints: Vec<i64>,
+    /// Spare vectors for decimal arithmetic.
+    pub operands: Vec<Bounded>,
     floats: Vec<f64>,
     elements: Vec<u32>,
     pub chunks: ChunkCache,
@@ -225,7 +229,10 @@ fn values(
         }
         PageValues::Ints(page) => {
             ints(page, rows, &mut scratch.ids, &mut scratch.ints);
-            Ok(ints_array(bound.ty.data, &scratch.ints, nulls))
+            match cell.borrow_dependent().decimals() {
+                Some((_, scale)) => Ok(from_scaled(scratch.ints.iter().copied(), scale, nulls)?),
+                None => Ok(ints_array(bound.ty.data, &scratch.ints, nulls)),
+            }
         }
         PageValues::Floats(page) => {
             floats(page, rows, &mut scratch.floats);

@@ -4,16 +4,22 @@ use crate::error::Result;
 use crate::exec::column::dictionary_pages::DictionaryPages;
 use crate::source::StoredColumn;
 use crate::source::stored::DictionaryCell;
+use arrow_array::cast::AsArray;
 use arrow_array::{ArrayRef, Float32Array, Float64Array, Int32Array, UInt32Array};
 use arrow_buffer::NullBuffer;
+use segfmt::decimal::ScaledInts;
 use segfmt::value::ordered_f64;
 use segfmt::{DataType, ScalarRef};
 use shard_plan::arrays::{bytes_array, ints_array};
+use shard_plan::decimal_ops::columns::from_scaled;
 use std::cmp::Ordering;
 use std::sync::Arc;
 
 /// Dictionaries up to this size are kept decoded.
 const ENTRIES_KEPT: u32 = 4096;
+
+/// Decimal dictionaries up to this size are kept as scaled integers.
+const SCALED_KEPT: u32 = 65_536;
 
 /// To look up one value costs as much as to go through so many entries.
 const MANY: u32 = 16;
@@ -98,8 +104,23 @@ impl Dict {
         }
     }
 
+    /// All entries as scaled integers, if they are decimals that fit and there are not too many.
+    pub(crate) fn scaled(&self) -> Result<Option<&ScaledInts>> {
+        let is_decimal = self.column.column().data_type() == DataType::BigDecimal;
+        if !is_decimal || self.len() > SCALED_KEPT || self.pages.is_some() {
+            return Ok(None);
+        }
+        self.column.scaled_entries(|| {
+            let entries = self.range(0..self.len())?;
+            Ok(ScaledInts::read(entries.as_binary::<i64>().iter().map(Option::unwrap_or_default)))
+        })
+    }
+
     /// Entries `ids` as an array.
     pub(crate) fn values(&self, ids: &[u32], nulls: Option<NullBuffer>) -> Result<ArrayRef> {
+        if let Some(entries) = self.scaled()? {
+            return Ok(from_scaled(ids.iter().map(|id| entries.values[*id as usize]), entries.scale, nulls)?);
+        }
         if let Some(entries) = &self.entries {
             let indices = UInt32Array::new(ids.to_vec().into(), nulls);
             return Ok(shard_plan::gather::take(entries, &indices)?);

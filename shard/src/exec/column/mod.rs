@@ -16,6 +16,7 @@
 //! | `converted` | Casts of columns that are stored in an older type |
 //! | `loads` | Unpacking of ids and numbers into plain vectors |
 //! | `computed` | Vectorized integer arithmetic |
+//! | `decimals` | Decimal arithmetic on scaled integers |
 //! | `batches` | Blocking reads of a whole column |
 //! | `room` | Scratch buffers for column comparisons |
 //! | `entry_values` | Lazy evaluation of a function once per dictionary entry |
@@ -30,6 +31,7 @@ pub(crate) mod bound_column;
 mod chunks;
 pub(crate) mod computed;
 mod converted;
+pub(crate) mod decimals;
 pub(crate) mod decode;
 pub(crate) mod dictionary;
 pub(crate) mod dictionary_pages;

@@ -18,7 +18,7 @@ pub(crate) fn first_block(column: &ColumnHandle) -> Result<Option<ArrayRef>> {
     let cell = fetch(|slice| stored.page(0, slice))?;
     let (page, data) = (cell.borrow_dependent(), column.ty.data);
     Ok(match (page.values(), fetch(|slice| stored.dictionary(slice))?) {
-        (PageValues::Ints(packed), _) => {
+        (PageValues::Ints(packed), _) if page.decimals().is_none() => {
             let mut values = vec![0; page.len()];
             packed.decode(0..page.len(), &mut values);
             Some(ints_array(data, &values, None))

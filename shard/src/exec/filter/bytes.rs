@@ -6,6 +6,7 @@ use crate::exec::column::decode::Scratch;
 use crate::exec::column::id_test::Verdict;
 use crate::exec::column::input::Input;
 use crate::exec::column::selection::{Mask, Vector};
+use crate::exec::filter::decimals::ScaledMatches;
 use crate::exec::filter::masks::missing;
 use crate::exec::filter::term::Term;
 use crate::kernels;
@@ -14,6 +15,8 @@ use segfmt::PageValues;
 use segfmt::value::ordered_prefix;
 use shard_plan::eval::like::Like;
 use shard_plan::{CompareOp, Error as PlanError};
+use std::borrow::Cow;
+use std::sync::OnceLock;
 
 /// Which byte strings pass. Their order is the order of the values (E-10).
 #[derive(Debug)]
@@ -37,6 +40,8 @@ pub(crate) struct BytesTerm {
     pub column: usize,
     pub matches: Matches,
     pub negated: bool,
+    /// For decimal pages of integers: the scale of the first one, which the others normally share, and its matches.
+    scaled: OnceLock<(u8, ScaledMatches)>,
 }
 
 /// The least byte string after `value`.
@@ -45,6 +50,20 @@ fn after(value: &[u8]) -> Vec<u8> {
 }
 
 impl BytesTerm {
+    pub fn new(column: usize, matches: Matches, negated: bool) -> BytesTerm {
+        BytesTerm { column, matches, negated, scaled: OnceLock::new() }
+    }
+
+    fn at_scale(&self, scale: u8) -> Cow<'_, ScaledMatches> {
+        let convert = || match &self.matches {
+            Matches::Set(values) => ScaledMatches::set(values, scale),
+            Matches::Range { from, to } => ScaledMatches::range(from, to.as_deref(), scale),
+            Matches::Like(_) => ScaledMatches::Set(Vec::new()),
+        };
+        let (first, matches) = self.scaled.get_or_init(|| (scale, convert()));
+        if *first == scale { Cow::Borrowed(matches) } else { Cow::Owned(convert()) }
+    }
+
     pub fn compare(column: usize, op: CompareOp, value: &[u8]) -> BytesTerm {
         let equal = || Matches::Set(vec![value.to_vec()]);
         let range = |from: Vec<u8>, to| Matches::Range { from, to };
@@ -55,7 +74,7 @@ impl BytesTerm {
             CompareOp::Gt => range(after(value), None),
             CompareOp::GtEq => range(value.to_vec(), None),
         };
-        BytesTerm { column, matches, negated: op == CompareOp::NotEq }
+        BytesTerm::new(column, matches, op == CompareOp::NotEq)
     }
 
     /// Smallest and greatest zone key that a match can have.
@@ -130,6 +149,10 @@ impl Term for BytesTerm {
             mask.iter_mut().take(words).enumerate().for_each(|(i, word)| *word &= !bound.null_word(first + i));
         }
         let BlockColumn::Page(cell) = &input.blocks[self.column] else { return Ok(missing(mask)) };
+        if let Some((page, scale)) = cell.borrow_dependent().decimals() {
+            self.at_scale(scale).apply(page, self.negated, vector, mask, input.simd);
+            return Ok(vector.len as u64);
+        }
         let PageValues::Var(page) = cell.borrow_dependent().values() else { return Ok(missing(mask)) };
         let mut rows = Vec::new();
         kernels::select::rows(input.simd, &mask[..words], vector.start as u32, &mut rows);

@@ -3,6 +3,8 @@
 use crate::error::Result;
 use crate::exec::column::bound_column::BoundColumn;
 use crate::exec::column::computed::{Bounded, Computed};
+use crate::exec::column::decimals::DecimalExpr;
+use crate::exec::column::decode::Scratch;
 use crate::exec::column::dictionary::Dict;
 use crate::exec::column::input::Input;
 use crate::exec::column::loads::{Integers, column_ids};
@@ -28,6 +30,8 @@ pub(crate) struct Compared {
 #[derive(Debug)]
 enum Side {
     Arithmetic(Computed),
+    /// Only its sign matters: it is compared with zero.
+    Decimal(DecimalExpr),
     /// A column of texts, by the ids of its entries: entry `i` is `2 i + 1`.
     Texts {
         column: usize,
@@ -43,11 +47,12 @@ enum Side {
 
 impl Side {
     fn columns(&self) -> impl Iterator<Item = usize> {
-        let (computed, column) = match self {
-            Side::Arithmetic(computed) => (Some(computed.columns()), None),
-            Side::Texts { column } | Side::FewTexts { column, .. } => (None, Some(*column)),
+        let (computed, column, decimals) = match self {
+            Side::Arithmetic(computed) => (Some(computed.columns()), None, Vec::new()),
+            Side::Decimal(expr) => (None, None, expr.columns()),
+            Side::Texts { column } | Side::FewTexts { column, .. } => (None, Some(*column), Vec::new()),
         };
-        computed.into_iter().flatten().chain(column)
+        computed.into_iter().flatten().chain(column).chain(decimals)
     }
 }
 
@@ -58,7 +63,16 @@ impl Compared {
             [Some(left), Some(right)] => Some([left, right].map(Side::Arithmetic)),
             _ => texts(left, right, columns),
         };
-        let [left, right] = sides?;
+        Some(Compared::new(op, sides?))
+    }
+
+    /// Compares the difference of two decimals with zero, which brings them to one scale.
+    pub fn of_decimals(op: CompareOp, sides: [DecimalExpr; 2]) -> Compared {
+        let difference = DecimalExpr::Binary(arithmetic::Op::Subtract, Box::new(sides));
+        Compared::new(op, [difference, DecimalExpr::Constant { value: 0, scale: 0 }].map(Side::Decimal))
+    }
+
+    fn new(op: CompareOp, [left, right]: [Side; 2]) -> Compared {
         let (less, negated, sides) = match op {
             CompareOp::Eq => (false, false, [left, right]),
             CompareOp::NotEq => (false, true, [left, right]),
@@ -67,17 +81,28 @@ impl Compared {
             CompareOp::Gt => (true, false, [right, left]),
             CompareOp::LtEq => (true, true, [right, left]),
         };
-        Some(Compared { sides, less, negated })
+        Compared { sides, less, negated }
     }
 
     /// Whether no row can make it fail.
     pub fn is_sure(&self) -> bool {
-        self.sides.iter().all(|side| !matches!(side, Side::Arithmetic(computed) if !computed.is_plain()))
+        self.sides.iter().all(|side| match side {
+            Side::Arithmetic(computed) => computed.is_plain(),
+            Side::Decimal(_) => false,
+            Side::Texts { .. } | Side::FewTexts { .. } => true,
+        })
     }
 
     /// Clears the bits of the rows that do not pass, null rows among them. False: some result does not fit its type, which the general
     /// evaluation tells about; the mask has lost null rows only.
-    pub fn apply(&self, input: &Input<'_>, vector: Vector, mask: &mut Mask, room: &mut Room) -> Result<bool> {
+    pub fn apply(
+        &self,
+        input: &Input<'_>,
+        vector: Vector,
+        mask: &mut Mask,
+        room: &mut Room,
+        scratch: &mut Scratch,
+    ) -> Result<bool> {
         let first = (input.first_row as usize + vector.start) / 64;
         for column in self.sides.iter().flat_map(Side::columns) {
             let bound = &input.columns[column];
@@ -101,6 +126,12 @@ impl Compared {
             match side {
                 Side::Arithmetic(computed) => {
                     if computed.run(stack, len, true, load)?.is_none() {
+                        return Ok(false);
+                    }
+                }
+                Side::Decimal(expr) => {
+                    set(stack, std::iter::empty());
+                    if expr.evaluate(input, rows, scratch, &mut stack[0])?.is_none() {
                         return Ok(false);
                     }
                 }

@@ -68,6 +68,7 @@ fn is_zero(value: Option<Scalar>) -> bool {
         Some(Scalar::Long(value)) => value == 0,
         Some(Scalar::Float(value)) => value == 0.0,
         Some(Scalar::Double(value)) => value == 0.0,
+        Some(Scalar::BigDecimal(value)) => *value == *segfmt::decimal::ZERO,
         _ => false,
     }
 }

@@ -432,7 +432,7 @@ impl Node {
             Node::Expr { expr, columns, compared } => {
                 if let Some(compared) = compared {
                     let mut room = std::mem::take(&mut scratch.compared);
-                    let done = compared.apply(input, vector, mask, &mut room);
+                    let done = compared.apply(input, vector, mask, &mut room, scratch);
                     scratch.compared = room;
                     if done? {
                         return Ok((vector.len * columns.len()) as u64);

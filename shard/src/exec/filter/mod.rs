@@ -8,6 +8,7 @@
 //! | `term` | Trait for other kinds of filter node |
 //! | `masks` | Filter kernels by page encoding |
 //! | `bytes` | Predicates on raw strings and bytes |
+//! | `decimals` | The same on decimals stored as scaled integers |
 //! | `compared` | Column-to-column comparisons |
 //! | `indexes` | Choice between an index lookup and a scan |
 //! | `lookups` | Lookups in JSON, text, H3 and vector indexes |
@@ -21,6 +22,7 @@
 mod bytes;
 mod compared;
 pub(crate) mod conditions;
+mod decimals;
 pub(crate) mod dict_eval;
 #[allow(clippy::module_inception)]
 pub(crate) mod filter;

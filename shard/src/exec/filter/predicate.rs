@@ -6,6 +6,7 @@
 use crate::error::Result;
 use crate::exec::column::answers::Question;
 use crate::exec::column::bound_column::{BoundColumn, substitute};
+use crate::exec::column::decimals::DecimalExpr;
 use crate::exec::column::dictionary::Dict;
 use crate::exec::column::id_test::IdTest;
 use crate::exec::expr::{EVALUATED, computed, in_order_of, ordered_column, rewrite, stored_form};
@@ -132,7 +133,10 @@ impl Builder<'_> {
                 _ => None,
             })
         };
-        Compared::of(if want { *op } else { inverse(*op) }, &closed(left), &closed(right), self.columns)
+        let op = if want { *op } else { inverse(*op) };
+        let decimal = |side| DecimalExpr::compile(side, self.registry, self.params);
+        Compared::of(op, &closed(left), &closed(right), self.columns)
+            .or_else(|| Some(Compared::of_decimals(op, [decimal(left)?, decimal(right)?])))
     }
 
     /// The value of a constant operand.
@@ -181,11 +185,7 @@ impl Builder<'_> {
                 // pattern that cannot be compiled is told about, where expressions are bound.
                 let like = Like::new(pattern, *escape, *insensitive).ok().filter(|like| !like.prefix().is_empty());
                 let like = like.filter(|_| self.columns[*index as usize].has_raw_bytes());
-                let term = |like| BytesTerm {
-                    column: *index as usize,
-                    matches: Matches::Like(like),
-                    negated: *negated == want,
-                };
+                let term = |like| BytesTerm::new(*index as usize, Matches::Like(like), *negated == want);
                 Ok(like.map(|like| Node::Term(Box::new(term(like)))))
             }
             // A BOOLEAN column by itself.
@@ -369,7 +369,7 @@ fn raw_in_list(column: usize, values: &[Scalar], outside: bool) -> Node {
     });
     let mut found: Vec<Vec<u8>> = found.collect();
     found.sort_unstable();
-    Node::Term(Box::new(BytesTerm { column, matches: Matches::Set(found), negated: outside }))
+    Node::Term(Box::new(BytesTerm::new(column, Matches::Set(found), outside)))
 }
 
 /// The ids whose entries compare so with a value.

@@ -5,6 +5,7 @@
 //! | `request` | Request, response, statistics and table snapshot |
 //! | `prepared` | Data-independent preparation, cached with the plan |
 //! | `output` | Bound output expressions and aggregates |
+//! | `decimals` | Aggregate arguments that are evaluated as scaled integers |
 //! | `errand` | Spill I/O on a blocking thread |
 //! | `global_dictionary` | Ids that hold across the segments of a table |
 //! | `table_ids` | A snapshot's view of the global dictionaries |
@@ -12,6 +13,7 @@
 //! | `bounds` | Segment pruning by minimum and maximum |
 
 pub(crate) mod bounds;
+pub(crate) mod decimals;
 pub(crate) mod errand;
 pub(crate) mod global_dictionary;
 pub(crate) mod numbers;

@@ -1,6 +1,7 @@
 //! The output of a plan, bound once per query: expressions, aggregates, the columns of the answer.
 
 use crate::error::Result;
+use crate::exec::query::decimals::DecimalArgument;
 use arrow_array::{ArrayRef, Int64Array};
 use arrow_schema::DataType as ArrowType;
 use shard_plan::merge::BoundAggregate;
@@ -26,6 +27,7 @@ pub(crate) struct BoundGroups {
     pub aggregates: Vec<BoundAggregate>,
     pub args: Vec<Vec<BoundExpr>>,
     pub filters: Vec<Option<BoundExpr>>,
+    pub decimals: Vec<Option<DecimalArgument>>,
     pub limit: Option<u64>,
     /// What rows may be grouped by first, where a key is a function of several columns: these columns. Their combinations are often
     /// far fewer than the rows; the keys are computed for each of them, and groups with equal ones merged by value.
@@ -65,6 +67,7 @@ impl BoundOutput {
                         .iter()
                         .map(|a| BoundAggregate::bind_named(a, registry, &names))
                         .collect::<Result<Vec<_>, _>>()?,
+                    decimals: aggregates.iter().map(|a| DecimalArgument::of(a, registry, params)).collect(),
                     limit: *limit,
                 })
             }

@@ -1,0 +1,160 @@
+//! Decimal arithmetic on vectors of scaled 64-bit integers, using the integer kernels.
+
+use crate::error::Result;
+use crate::exec::column::computed::{Bounded, apply};
+use crate::exec::column::decode::{self, Scratch};
+use crate::exec::column::input::Input;
+use crate::exec::column::loads::{Integers, column_ids};
+use crate::exec::column::selection::Selection;
+use crate::exec::expr::computed;
+use crate::kernels::arithmetic::{self, Op};
+use arrow_array::Array;
+use arrow_array::cast::AsArray;
+use segfmt::decimal::{ScaledInts, power_of_ten};
+use shard_plan::{Expr, Registry, Scalar, Type};
+
+/// Deeper expressions are left to the general evaluator.
+const DEPTH_MAX: usize = 12;
+
+/// An expression of `+`, `-` and `*` over decimal and integer columns. It is NULL where one of its columns is.
+#[derive(Debug)]
+pub(crate) enum DecimalExpr {
+    Column(usize),
+    Constant { value: i64, scale: i32 },
+    Binary(Op, Box<[DecimalExpr; 2]>),
+}
+
+impl DecimalExpr {
+    /// `None` for other expressions.
+    pub fn compile(expr: &Expr, registry: &Registry, params: &[Scalar]) -> Option<DecimalExpr> {
+        DecimalExpr::at_depth(expr, registry, params, 0)
+    }
+
+    fn at_depth(expr: &Expr, registry: &Registry, params: &[Scalar], depth: usize) -> Option<DecimalExpr> {
+        if depth > DEPTH_MAX || expr.ty() != Type::BIG_DECIMAL {
+            return None;
+        }
+        if expr.columns().is_empty() {
+            let Scalar::BigDecimal(bytes) = computed(expr, registry, params)? else { return None };
+            let constant = ScaledInts::read(std::iter::once(&*bytes))?;
+            return Some(DecimalExpr::Constant { value: constant.values[0], scale: constant.scale.into() });
+        }
+        let operand = |expr| DecimalExpr::at_depth(expr, registry, params, depth + 1);
+        let (op, left, right) = match expr {
+            Expr::Column { index, .. } => return Some(DecimalExpr::Column(*index as usize)),
+            Expr::Cast { expr, .. } => {
+                let Expr::Column { index, ty: Type::INT | Type::LONG } = **expr else { return None };
+                return Some(DecimalExpr::Column(index as usize));
+            }
+            Expr::Call { function, version: 1, args, .. } => match (function.as_str(), args.as_slice()) {
+                ("plus", [left, right]) => (Op::Add, operand(left)?, right),
+                ("minus", [left, right]) => (Op::Subtract, operand(left)?, right),
+                ("times", [left, right]) => (Op::Multiply, operand(left)?, right),
+                ("negate", [value]) => (Op::Subtract, DecimalExpr::Constant { value: 0, scale: 0 }, value),
+                _ => return None,
+            },
+            _ => return None,
+        };
+        Some(DecimalExpr::Binary(op, Box::new([left, operand(right)?])))
+    }
+
+    /// The columns that it reads, with repeats.
+    pub fn columns(&self) -> Vec<usize> {
+        match self {
+            DecimalExpr::Column(column) => vec![*column],
+            DecimalExpr::Constant { .. } => Vec::new(),
+            DecimalExpr::Binary(_, sides) => sides.iter().flat_map(DecimalExpr::columns).collect(),
+        }
+    }
+
+    /// Evaluates rows that no null bitmap marks into `out`, and returns their scale.
+    /// `None` if a value or an intermediate result does not fit 64 bits, or if an Arrow column has a NULL.
+    pub fn evaluate(
+        &self,
+        input: &Input<'_>,
+        selection: &Selection,
+        scratch: &mut Scratch,
+        out: &mut Bounded,
+    ) -> Result<Option<i32>> {
+        match self {
+            DecimalExpr::Column(column) => load(*column, input, selection, scratch, out),
+            DecimalExpr::Constant { value, scale } => {
+                out.values.clear();
+                out.values.resize(selection.rows.len(), *value);
+                (out.low, out.high) = (*value, *value);
+                Ok(Some(*scale))
+            }
+            DecimalExpr::Binary(op, sides) => {
+                let Some(left) = sides[0].evaluate(input, selection, scratch, out)? else { return Ok(None) };
+                let mut other = scratch.operands.pop().unwrap_or_default();
+                let right = sides[1].evaluate(input, selection, scratch, &mut other)?;
+                let scale = right.and_then(|right| combine(*op, (out, left), (&mut other, right)));
+                scratch.operands.push(other);
+                Ok(scale)
+            }
+        }
+    }
+}
+
+/// Replaces the left vector by the result, and returns its scale.
+fn combine(op: Op, left: (&mut Bounded, i32), right: (&mut Bounded, i32)) -> Option<i32> {
+    let scale = if op == Op::Multiply { left.1 + right.1 } else { left.1.max(right.1) };
+    if op != Op::Multiply {
+        add_digits(left.0, scale - left.1)?;
+        add_digits(right.0, scale - right.1)?;
+    }
+    (scale <= u8::MAX.into() && apply(op, false, true, left.0, right.0)).then_some(scale)
+}
+
+/// Multiplies by `10^digits`.
+fn add_digits(vector: &mut Bounded, digits: i32) -> Option<()> {
+    let factor = i64::try_from(power_of_ten(digits)?).ok().filter(|_| digits > 0);
+    let Some(factor) = factor else { return (digits == 0).then_some(()) };
+    (vector.low, vector.high) = (vector.low.checked_mul(factor)?, vector.high.checked_mul(factor)?);
+    if vector.low == vector.high {
+        vector.values.fill(vector.low);
+    } else {
+        vector.values.iter_mut().for_each(|value| *value *= factor);
+    }
+    Some(())
+}
+
+fn load(
+    column: usize,
+    input: &Input<'_>,
+    selection: &Selection,
+    scratch: &mut Scratch,
+    out: &mut Bounded,
+) -> Result<Option<i32>> {
+    let (bound, page) = (&input.columns[column], input.blocks[column].page());
+    let is_decimal = bound.ty == Type::BIG_DECIMAL;
+    if let Some(scale) =
+        page.and_then(|page| if is_decimal { page.decimals().map(|(_, scale)| scale) } else { Some(0) })
+    {
+        let integers = Integers::load(input, column, selection, &mut scratch.ids, &mut scratch.ints)?;
+        integers.write(&mut out.values);
+        (out.low, out.high) = match integers {
+            Integers::Values(values) => arithmetic::bounds(input.simd, values),
+            _ => integers.bounds(),
+        };
+        return Ok(Some(scale.into()));
+    }
+    if !is_decimal {
+        return Ok(None);
+    }
+    if let Some(dict) = bound.single_dict().filter(|_| page.is_some())
+        && let Some(entries) = dict.scaled()?
+    {
+        column_ids(column, input, selection, &mut scratch.ids);
+        let integers = Integers::Long { entries: &entries.values, ids: &scratch.ids };
+        integers.write(&mut out.values);
+        (out.low, out.high) = integers.bounds();
+        return Ok(Some(entries.scale.into()));
+    }
+    let array = decode::column(bound, &input.blocks[column], input.first_row, &selection.rows, scratch)?;
+    let Some(array) = array.as_binary_opt::<i64>().filter(|array| array.null_count() == 0) else { return Ok(None) };
+    let Some(ints) = ScaledInts::read((0..array.len()).map(|row| array.value(row))) else { return Ok(None) };
+    (out.low, out.high) = arithmetic::bounds(input.simd, &ints.values);
+    out.values = ints.values;
+    Ok(Some(ints.scale.into()))
+}
