@@ -65,6 +65,7 @@ pub async fn begin(
                 "tableIncarnation": table.incarnation.0,
                 "schemaVersion": controller.schema(&table.schema)?.version,
                 "indexVersion": table.config_version,
+                "featureLevel": controller.state().feature_level(),
             }))
         })
         .await?;

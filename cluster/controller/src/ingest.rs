@@ -264,7 +264,7 @@ impl Controller {
         options.transforms =
             self.transforms.plan(&schema, &table_config, &sources, &options.read, cancel).map_err(Error::Invalid)?;
         let job = IngestJob { sources, schema, table_config, options };
-        let built = job.run_with(&parse, &|_| Ok(()), &|_| {}, cancel);
+        let built = job.run_at_level(self.state().feature_level(), &parse, &|_| Ok(()), &|_| {}, cancel);
         let (report, notes) = built.map_err(|error| match error {
             cluster_ingest::Error::Repeated { .. } => {
                 Error::Invalid(format!("{error}; with a `{POSTFIX}` in batchConfigMapStr they are added once more"))

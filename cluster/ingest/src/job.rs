@@ -124,8 +124,20 @@ impl IngestJob {
         on_progress: &OnProgress<'_>,
         cancel: &Cancel,
     ) -> Result<(IngestReport, Vec<String>)> {
+        self.run_at_level(1, parse, on_segment, on_progress, cancel)
+    }
+
+    /// As [`IngestJob::run_with`], with the encodings that a cluster at this feature level can read.
+    pub fn run_at_level(
+        &self,
+        feature_level: u32,
+        parse: &ParseOptions,
+        on_segment: &OnSegment<'_>,
+        on_progress: &OnProgress<'_>,
+        cancel: &Cancel,
+    ) -> Result<(IngestReport, Vec<String>)> {
         let parsing = Parsing { options: parse.clone(), ..Parsing::default() };
-        let plan = self.plan()?;
+        let plan = self.plan(feature_level)?;
         let types: Arc<[DataType]> = plan.types.clone().into();
         let threads = self.options.threads.max(1);
         let limits = Limits::new(self.options.memory_bytes, threads);
@@ -185,7 +197,7 @@ impl IngestJob {
         Ok((IngestReport { segments, rows, rows_rejected, reject_files, contents, input_bytes }, parsing.notes.take()))
     }
 
-    fn plan(&self) -> Result<SegmentPlan> {
+    fn plan(&self, feature_level: u32) -> Result<SegmentPlan> {
         if let Some((name, data_type)) = self.schema.unsupported().first() {
             return Err(Error::Schema(format!("column '{name}' has type {data_type}, which segments cannot hold yet")));
         }
@@ -227,6 +239,7 @@ impl IngestJob {
             names: self.options.names.clone(),
             out_dir: self.options.out_dir.clone(),
             star_trees,
+            feature_level,
         })
     }
 

@@ -63,7 +63,7 @@ mod transform_planner;
 mod window;
 
 pub use batch::ReadOptions;
-pub use build::{BuiltSegment, OnSegment, SegmentNames};
+pub use build::{BuiltSegment, OnSegment, SCALED_DECIMALS_LEVEL, SegmentNames};
 pub use encoding::{encoding_named, read_document};
 pub use encoding_rs::Encoding;
 pub use error::{Error, Place, Result};

@@ -11,7 +11,7 @@ use arrow_array::types::{Float32Type, Float64Type, Int32Type, Int64Type, Timesta
 use cluster_types::{Schema, TableConfig};
 use segfmt::{ColumnInput, ColumnSpec, DataType, Identity, Segment, SegmentInfo, SegmentWriter};
 
-use crate::build::SortOrder;
+use crate::build::{SCALED_DECIMALS_LEVEL, SortOrder};
 use crate::column::{Chunk, Column, Data, append};
 use crate::convert::Target;
 use crate::error::Error;
@@ -34,6 +34,8 @@ pub struct StreamSegment<'a> {
     pub identity: Identity,
     pub rows: u32,
     pub out_of_order: &'a [u32],
+    /// The cluster's, which limits the encodings.
+    pub feature_level: u32,
 }
 
 impl StreamSegment<'_> {
@@ -91,6 +93,7 @@ impl StreamSegment<'_> {
         };
         let file = File::create(path).map_err(Error::io("cannot create", path))?;
         let mut writer = SegmentWriter::new(BufWriter::with_capacity(1 << 20, file), info).map_err(in_file)?;
+        writer.scale_decimals(self.feature_level >= SCALED_DECIMALS_LEVEL);
         let mut write = |spec: &ColumnSpec, mut column: Column| {
             if let Some(order) = &order {
                 column = column.in_order(order, spec.data_type);

@@ -133,8 +133,14 @@ impl<'a> Attempt<'a> {
         let (config, identity) =
             (target.config().map_err(Clone::clone)?, self.minion.controller.reserve_identity(target, &name)?);
         let path = self.scratch.path().join(format!("{}-{}", identity.ordinal, identity.generation));
-        let builder =
-            SegmentBuilder { name: &name, schema: &self.schema, config, identity, cancel: &self.claim.cancel };
+        let builder = SegmentBuilder {
+            name: &name,
+            schema: &self.schema,
+            config,
+            identity,
+            cancel: &self.claim.cancel,
+            feature_level: self.minion.controller.state().feature_level(),
+        };
         self.throttled(|| Ok(write(&builder, &path).map(drop)?))?;
         Ok(SegmentFile { name, path, checked: false })
     }

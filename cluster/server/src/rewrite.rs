@@ -157,7 +157,8 @@ impl Replica {
         };
         std::fs::create_dir_all(&self.services.scratch).map_err(transient)?;
         let output = tempfile::NamedTempFile::new_in(&self.services.scratch).map_err(transient)?;
-        let builder = SegmentBuilder { name: &self.segment.name, schema, config, identity, cancel };
+        let feature_level = self.state.feature_level();
+        let builder = SegmentBuilder { name: &self.segment.name, schema, config, identity, cancel, feature_level };
         builder.rewrite(&input, None, &derived, output.path()).map_err(permanent)?;
         Ok(output.into_file())
     }

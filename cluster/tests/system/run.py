@@ -20,6 +20,7 @@ import console
 import console_cluster
 import console_operations
 import consuming_segments
+import decimals
 import disaster_recovery
 import documents
 import doors
@@ -74,7 +75,7 @@ args.debian = args.debian and os.path.abspath(args.debian)
 
 passed, failed, skipped = 0, 0, 0
 for module in (quickstart, documents, prompt, clients, superset, console, console_cluster, console_operations, doors, random_sql, sql_dialect, sql_features, random_requests, storage,
-               indexes, search_functions, analytical_queries,
+               indexes, search_functions, analytical_queries, decimals,
                drivers, file_formats, file_loads, remote_files, consuming_segments, upserts,
                realtime_operations, realtime_cluster, upgrades, disaster_recovery, pinot_endpoints, pinot_functions,
                reloads, segment_replacement,

@@ -22,7 +22,7 @@ pub(crate) use limits::Limits;
 pub use names::SegmentNames;
 pub(crate) use order::SortOrder;
 pub(crate) use segment::SegmentPlan;
-pub use segment::{BuiltSegment, OnSegment};
+pub use segment::{BuiltSegment, OnSegment, SCALED_DECIMALS_LEVEL};
 pub(crate) use spill::SpillDir;
 pub(crate) use store::RowStore;
 pub(crate) use workers::{Building, build_all};

@@ -16,6 +16,9 @@ use crate::error::{Error, Result};
 use crate::progress::Cancel;
 use crate::star_tree;
 
+/// The cluster feature level from which segments may have [`segfmt::SCALED_DECIMALS_EDITION`].
+pub const SCALED_DECIMALS_LEVEL: u32 = 4;
+
 /// Ending of a segment file's name.
 pub const SEGMENT_ENDING: &str = "segment";
 
@@ -52,6 +55,7 @@ pub(crate) struct SegmentPlan {
     pub(crate) names: SegmentNames,
     pub(crate) out_dir: PathBuf,
     pub(crate) star_trees: Vec<StarTreeSpec>,
+    pub(crate) feature_level: u32,
 }
 
 impl SegmentPlan {
@@ -98,6 +102,7 @@ impl SegmentPlan {
         let in_file = |source| Error::SegmentFile { segment: name.to_owned(), source: Box::new(source) };
         let mut out = BufWriter::with_capacity(1 << 20, file);
         let mut writer = SegmentWriter::new(&mut out, info).map_err(in_file)?;
+        writer.scale_decimals(self.feature_level >= SCALED_DECIMALS_LEVEL);
         let (mut min_time, mut max_time) = (None, None);
         let mut need = 0;
         for (c, spec) in self.columns.iter().enumerate() {

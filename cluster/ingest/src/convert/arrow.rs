@@ -17,6 +17,7 @@ use arrow_cast::display::{ArrayFormatter, FormatOptions};
 use arrow_schema::{DataType as Arrow, TimeUnit};
 use bigdecimal::BigDecimal;
 use bigdecimal::num_bigint::BigInt;
+use segfmt::decimal::Scaled;
 use segfmt::value::{normalize_f32, normalize_f64};
 use segfmt::{Bitmap, DataType};
 
@@ -287,36 +288,36 @@ fn instants(array: &ArrayRef, nulls: Option<&Bitmap>, d: i64, t: DataType, misfi
 
 fn decimals(array: &ArrayRef, default: &[u8], misfits: &mut Misfits) -> Option<Data> {
     let mut data = Data::with_capacity(DataType::BigDecimal, array.len(), array.len() * 8);
-    // `unscaled(row)` is the number without its scale, or none where the row is null.
-    let mut each = |unscaled: &dyn Fn(usize) -> Option<BigInt>, scale: i64| {
-        for row in 0..array.len() {
-            let Some(v) = unscaled(row) else {
-                data.push_bytes(default);
-                continue;
-            };
-            match segfmt::decimal::encode(&BigDecimal::new(v, scale)) {
-                Ok(bytes) => data.push_bytes(&bytes),
-                Err(e) => {
-                    misfits.push(Misfit { row, reason: format!("not a BIG_DECIMAL: {e}") });
-                    data.push_bytes(default);
-                }
-            }
-        }
-    };
     macro_rules! unscaled {
         ($from:ty, $scale:expr) => {{
             let a = array.as_primitive::<$from>();
-            each(&|row| (!a.is_null(row)).then(|| BigInt::from(a.value(row))), $scale)
+            let mut bytes = Vec::new();
+            for value in a.iter() {
+                bytes.clear();
+                match value {
+                    Some(value) => Scaled::new(value, $scale).write(&mut bytes),
+                    None => bytes.extend_from_slice(default),
+                }
+                data.push_bytes(&bytes);
+            }
         }};
     }
     match array.data_type() {
-        Arrow::Decimal32(_, scale) => unscaled!(Decimal32Type, i64::from(*scale)),
-        Arrow::Decimal64(_, scale) => unscaled!(Decimal64Type, i64::from(*scale)),
-        Arrow::Decimal128(_, scale) => unscaled!(Decimal128Type, i64::from(*scale)),
+        Arrow::Decimal32(_, scale) => unscaled!(Decimal32Type, i32::from(*scale)),
+        Arrow::Decimal64(_, scale) => unscaled!(Decimal64Type, i32::from(*scale)),
+        Arrow::Decimal128(_, scale) => unscaled!(Decimal128Type, i32::from(*scale)),
         Arrow::Decimal256(_, scale) => {
-            let a = array.as_primitive::<Decimal256Type>();
-            let scale = i64::from(*scale);
-            each(&|row| (!a.is_null(row)).then(|| BigInt::from_signed_bytes_le(&a.value(row).to_le_bytes())), scale);
+            for (row, value) in array.as_primitive::<Decimal256Type>().iter().enumerate() {
+                let unscaled = value.map(|value| BigInt::from_signed_bytes_le(&value.to_le_bytes()));
+                match unscaled.map(|unscaled| segfmt::decimal::encode(&BigDecimal::new(unscaled, i64::from(*scale)))) {
+                    Some(Ok(bytes)) => data.push_bytes(&bytes),
+                    Some(Err(e)) => {
+                        misfits.push(Misfit { row, reason: format!("not a BIG_DECIMAL: {e}") });
+                        data.push_bytes(default);
+                    }
+                    None => data.push_bytes(default),
+                }
+            }
         }
         Arrow::Int32 => unscaled!(Int32Type, 0),
         Arrow::Int64 => unscaled!(Int64Type, 0),

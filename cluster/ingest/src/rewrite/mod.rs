@@ -26,6 +26,8 @@ pub struct SegmentBuilder<'a> {
     pub config: &'a TableConfig,
     pub identity: Identity,
     pub cancel: &'a Cancel,
+    /// The cluster's, which limits the encodings.
+    pub feature_level: u32,
 }
 
 impl SegmentBuilder<'_> {
@@ -104,8 +106,8 @@ impl SegmentBuilder<'_> {
     }
 
     fn writer(&self, rows: u32) -> StreamSegment<'_> {
-        let SegmentBuilder { name, schema, config, .. } = *self;
-        StreamSegment { name, schema, config, identity: self.identity.clone(), rows, out_of_order: &[] }
+        let SegmentBuilder { name, schema, config, feature_level, .. } = *self;
+        StreamSegment { name, schema, config, identity: self.identity.clone(), rows, out_of_order: &[], feature_level }
     }
 }
 

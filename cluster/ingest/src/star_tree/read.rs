@@ -158,7 +158,10 @@ impl ColumnReader<'_> {
             PageValues::Ints(values) => {
                 let mut out = vec![0; n];
                 values.decode(0..n, &mut out);
-                ints_array(data, &out, nulls)
+                match page.decimals() {
+                    Some((_, scale)) => shard_plan::decimal_ops::columns::from_scaled(out.into_iter(), scale, nulls)?,
+                    None => ints_array(data, &out, nulls),
+                }
             }
             PageValues::Floats(values) => {
                 let mut out = vec![0.0; n];

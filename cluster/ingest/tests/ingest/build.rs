@@ -55,6 +55,19 @@ fn bytes_do_not_depend_on_memory_or_threads() {
 }
 
 #[test]
+fn decimals_are_scaled_only_from_feature_level_4() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let text = (0..1000).fold("d\n".to_owned(), |text, n| text + &format!("{n}.25\n"));
+    let editions = [3, 4].map(|level| {
+        let job = Job::new(vec![text_source(dir.path(), "d.csv", text.as_bytes())], schema(&[("d", "BIG_DECIMAL")]));
+        let built = job.ingest().run_at_level(level, &Default::default(), &|_| Ok(()), &|_| {}, &Cancel::new());
+        let file = std::fs::read(&built.expect("it builds").0.segments[0].path).expect("a segment file");
+        segfmt::Segment::open(&file, file.len() as u64).expect("it opens").edition()
+    });
+    assert_eq!(editions, [4, 5]);
+}
+
+#[test]
 fn a_panic_of_who_takes_segments_ends_the_job() {
     let dir = tempfile::tempdir().expect("a folder");
     let job = job(dir.path(), 80_000).ingest();

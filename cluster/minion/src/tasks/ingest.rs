@@ -144,7 +144,8 @@ fn build(attempt: &Attempt<'_>, folder: &Folder, file: &str, prefix: &str) -> Re
     (options.read, options.ignore_unknown, options.memory_bytes) = (folder.read.clone(), true, memory.bytes() / 2);
     let (job, mut parse) = (IngestJob { sources, schema, table_config, options }, folder.parse.clone());
     parse.fit_segments_to_memory = true;
-    let (report, _) = attempt.throttled(|| Ok(job.run_with(&parse, &|_| Ok(()), &|_| {}, cancel)?))?;
+    let level = attempt.minion.controller.state().feature_level();
+    let (report, _) = attempt.throttled(|| Ok(job.run_at_level(level, &parse, &|_| Ok(()), &|_| {}, cancel)?))?;
     Ok(report
         .segments
         .into_iter()

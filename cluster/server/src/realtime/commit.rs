@@ -166,6 +166,7 @@ fn build(partition: &Partition, segment: &OpenSegment, end: u64, rows: &Sealed) 
         identity,
         rows: rows.rows,
         out_of_order: &rows.out_of_order,
+        feature_level: services.state().feature_level(),
     };
     let footer = writer.write::<Error>(&path, |column, range| {
         check_pending()?;

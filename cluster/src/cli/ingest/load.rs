@@ -48,6 +48,7 @@ impl Load<'_> {
         sort: &[String],
         names: SegmentNames,
         identity: Identity,
+        level: u32,
         on_segment: &OnSegment<'_>,
     ) -> Result<IngestReport> {
         let mut options = IngestOptions::new(&self.table.raw_name, folder.join("segments"), folder.join("spill"));
@@ -70,7 +71,7 @@ impl Load<'_> {
             options,
         };
         let parse = self.args.parse_options(self.table.inferred);
-        let built = job.run_with(&parse, on_segment, &|progress| self.bar.show(progress), self.cancel);
+        let built = job.run_at_level(level, &parse, on_segment, &|progress| self.bar.show(progress), self.cancel);
         let (report, notes) = built.map_err(|error| {
             let repeated = matches!(error, cluster_ingest::Error::Repeated { .. });
             let error = anyhow::Error::new(error);
@@ -97,7 +98,8 @@ impl Load<'_> {
     pub fn dry_run(&self) -> Result<(IngestReport, u64, Option<Advice>)> {
         let started = Instant::now();
         let build = |sort: &[String], to: &str| {
-            self.build(&self.folder.join(to), sort, self.names("dry-run"), Identity::default(), &|_| Ok(()))
+            let level = cluster_catalog::state::LEVEL_MAX;
+            self.build(&self.folder.join(to), sort, self.names("dry-run"), Identity::default(), level, &|_| Ok(()))
         };
         let bytes = |report: &IngestReport| report.segments.iter().map(|segment| segment.bytes).sum::<u64>();
         let report = build(&self.args.sort, "as-asked")?;
@@ -177,9 +179,11 @@ impl Load<'_> {
             index_version: number(&begun["indexVersion"])?,
             ..Identity::default()
         };
+        // An older controller does not report its level.
+        let level = number(&begun["featureLevel"]).unwrap_or(1);
         // Each segment goes as soon as it is built: the node verifies and stores it while the next ones are made.
         let report =
-            self.build(self.folder, &self.args.sort, names, identity, &|segment| Ok(self.send(id, segment)?))?;
+            self.build(self.folder, &self.args.sort, names, identity, level, &|segment| Ok(self.send(id, segment)?))?;
         self.bar.message("commit");
         Ok(report)
     }
