@@ -31,6 +31,7 @@ pub mod index;
 pub mod page;
 pub mod partition;
 pub mod partitioner;
+mod prefetch;
 pub mod reader;
 pub mod segment_info;
 pub mod side_index;

@@ -11,6 +11,7 @@ mod distinct;
 mod extend;
 mod input;
 mod sink;
+mod string_sort;
 mod tail;
 
 use std::io::Write;
@@ -32,6 +33,7 @@ use crate::footer::{
 use crate::hash;
 use crate::index;
 use crate::partitioner::Partitioner;
+use crate::prefetch::prefetch;
 use crate::segment_info::SegmentInfo;
 use crate::value::Value;
 use bounds::Zone;
@@ -456,7 +458,7 @@ fn hashes<'v>(values: &'v DictValues<'_>) -> Box<dyn Iterator<Item = u64> + 'v> 
     match values {
         DictValues::Ints(v) => Box::new(v.iter().map(|v| hash::hash_i64(*v))),
         DictValues::Floats(v) => Box::new(v.iter().map(|v| hash::hash_f64(*v))),
-        DictValues::Var(v) => Box::new(v.iter().map(|v| hash::hash_bytes(v))),
+        DictValues::Var(v) => Box::new((0..v.len()).inspect(|i| prefetch(v, *i)).map(|i| hash::hash_bytes(v[i]))),
     }
 }
 

@@ -6,6 +6,7 @@ use crate::buffer::{self, PAGE_ALIGN};
 use crate::checksum;
 use crate::data_type::DataType;
 use crate::error::{Error, Result};
+use crate::prefetch::prefetch;
 
 /// Sorted distinct values of a column.
 #[derive(Debug)]
@@ -110,6 +111,7 @@ fn paged(n: u32, values: &[&[u8]]) -> Result<Vec<u8>> {
         body.clear();
         let mut end = first;
         while end < values.len() {
+            prefetch(values, end);
             let v = values[end];
             let i = (end - first) as u32;
             let restart = i.is_multiple_of(RESTART);
@@ -167,6 +169,7 @@ fn paged(n: u32, values: &[&[u8]]) -> Result<Vec<u8>> {
     out[32..40].copy_from_slice(&head.to_le_bytes());
     let crc = checksum::crc32c_append(checksum::crc32c(&out[..HEAD_CRC]), &out[HEADER..]);
     out[HEAD_CRC..HEADER].copy_from_slice(&crc.to_le_bytes());
-    out.extend_from_slice(&pages);
-    Ok(out)
+    // In place, since the pages are most of the bytes.
+    pages.splice(0..0, out);
+    Ok(pages)
 }

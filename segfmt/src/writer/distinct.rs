@@ -1,7 +1,11 @@
 //! Distinct values and ids of a column, with a limit past which a dictionary does not pay.
 
 use crate::bitmap::iter_ones;
-use crate::value::ordered_prefix;
+use crate::prefetch::prefetch;
+use crate::writer::string_sort::sorted_indexes;
+
+/// Strings that are looked up together, so that their cache misses overlap.
+const LOOKUP_VALUES: usize = 256;
 
 /// Sorted distinct keys of numbers and the rank of each number's; `None` past `limit` distinct ones.
 pub(super) fn of_numbers<T: Copy>(
@@ -79,25 +83,34 @@ pub(super) fn of_bytes<'v>(
     let mut table = Table::new();
     let mut distinct: Vec<&[u8]> = Vec::new();
     let mut ids: Vec<u32> = Vec::with_capacity(count);
-    for i in 0..count {
-        let v = value(i);
-        if let Some(id) = ids.last().copied()
-            && distinct[id as usize] == v
-        {
-            ids.push(id);
-            continue;
-        }
-        let id = table.find_or_insert(crate::hash::hash_bytes(v), |id| distinct[id as usize] == v);
-        if id as usize == distinct.len() {
-            if distinct.len() == limit {
-                return None;
+    let (mut hashes, mut guesses, mut guessed) = (Vec::new(), Vec::new(), Vec::new());
+    for first in (0..count).step_by(LOOKUP_VALUES) {
+        hashes.clear();
+        hashes.extend((first..count.min(first + LOOKUP_VALUES)).map(|i| crate::hash::hash_bytes(value(i))));
+        guesses.clear();
+        guesses.extend(hashes.iter().map(|hash| table.guess(*hash)));
+        guessed.clear();
+        guessed.extend(guesses.iter().map(|id| distinct.get(*id as usize).copied().unwrap_or_default()));
+        for (at, (hash, guess)) in hashes.iter().zip(&guesses).enumerate() {
+            prefetch(&guessed, at);
+            let v = value(first + at);
+            if *guess != u32::MAX && guessed[at] == v {
+                ids.push(*guess);
+                continue;
             }
-            distinct.push(v);
+            let id = table.find_or_insert(*hash, |id| distinct[id as usize] == v);
+            if id as usize == distinct.len() {
+                if distinct.len() == limit {
+                    return None;
+                }
+                distinct.push(v);
+            }
+            ids.push(id);
         }
-        ids.push(id);
     }
     drop(table);
-    let (order, ranks) = rank_bytes(&distinct);
+    let order = sorted_indexes(&distinct);
+    let ranks = ranks_of(&order);
     Some((order.iter().map(|i| distinct[*i as usize]).collect(), renumber(ids, &ranks)))
 }
 
@@ -112,7 +125,7 @@ pub(super) fn of_numbered<'v>(
     ids.iter().for_each(|id| held[*id as usize] = true);
     let held: Vec<u32> = (0..entries as u32).filter(|i| held[*i as usize]).collect();
     let values: Vec<&[u8]> = held.iter().map(|i| entry(*i as usize)).collect();
-    let (order, _) = rank_bytes(&values);
+    let order = sorted_indexes(&values);
     let mut distinct: Vec<&[u8]> = Vec::with_capacity(values.len());
     let mut ranks = vec![0u32; entries];
     for i in order {
@@ -129,26 +142,16 @@ pub(super) fn of_numbered<'v>(
 fn rank<K: Ord>(count: usize, key: impl Fn(usize) -> K) -> (Vec<u32>, Vec<u32>) {
     let mut order: Vec<u32> = (0..count as u32).collect();
     order.sort_unstable_by_key(|i| key(*i as usize));
-    let mut ranks = vec![0; count];
-    for (rank, i) in order.iter().enumerate() {
-        ranks[*i as usize] = rank as u32;
-    }
+    let ranks = ranks_of(&order);
     (order, ranks)
 }
 
-/// As [`rank`], with the first bytes in which strings differ beside their numbers, so that few strings are looked at.
-fn rank_bytes(values: &[&[u8]]) -> (Vec<u32>, Vec<u32>) {
-    let first = values.first().copied().unwrap_or_default();
-    let common = values.iter().fold(first.len(), |common, v| {
-        if v.starts_with(&first[..common]) { common } else { first.iter().zip(*v).take_while(|(a, b)| a == b).count() }
-    });
-    let mut keys: Vec<(u64, u32)> = values.iter().zip(0..).map(|(v, i)| (ordered_prefix(&v[common..]), i)).collect();
-    keys.sort_unstable_by(|(a, i), (b, j)| a.cmp(b).then_with(|| values[*i as usize].cmp(values[*j as usize])));
-    let mut ranks = vec![0; values.len()];
-    for (rank, (_, i)) in keys.iter().enumerate() {
+fn ranks_of(order: &[u32]) -> Vec<u32> {
+    let mut ranks = vec![0; order.len()];
+    for (rank, i) in order.iter().enumerate() {
         ranks[*i as usize] = rank as u32;
     }
-    (keys.into_iter().map(|(_, i)| i).collect(), ranks)
+    ranks
 }
 
 fn renumber(mut ids: Vec<u32>, ranks: &[u32]) -> Vec<u32> {
@@ -172,6 +175,12 @@ impl Table {
 
     fn slot(&self, hash: u64) -> usize {
         (hash >> (64 - self.slots.len().trailing_zeros())) as usize
+    }
+
+    /// The id in the hash's first slot if its tag matches, else `u32::MAX`.
+    fn guess(&self, hash: u64) -> u32 {
+        let (id, tag) = self.slots[self.slot(hash)];
+        if tag == hash as u32 { id.wrapping_sub(1) } else { u32::MAX }
     }
 
     /// Id of an equal entry, or the next id for a new one.
