@@ -17,6 +17,7 @@
 # make bench        compare with other engines and the hardware limits; writes target/bench/report.html
 # make bench-tpch   TPC-H beside DuckDB and Hyper, gated: [ARGS="--scale 10 --shards 1,2"]
 # make bench-generated  the same for generated queries: [SEED=N] [ARGS="--queries 'group-*'"]
+# make bench-load   a sorted load of long strings, and how its CPU time grows with the rows
 # make bench-reload  query p99 during a reload and a merge
 # make bench-rebalance  simulated planning and catalog sizes, then query p99 during a real rebalance
 # make bench-stream only Kafka ingestion, beside ClickHouse's Kafka engine
@@ -247,6 +248,10 @@ $(BENCH)/ready: perf/requirements.txt
 .PHONY: bench-indexes
 bench-indexes: build $(BENCH)/ready
 	$(BENCH)/bin/python perf/index_speedup.py --gamay $(GAMAY) $(ARGS)
+
+.PHONY: bench-load
+bench-load: build $(BENCH)/ready
+	$(BENCH)/bin/python perf/sorted_load.py --gamay $(GAMAY) --cache $(BENCH)/data $(ARGS)
 
 .PHONY: bench-reload
 bench-reload: build

@@ -13,6 +13,7 @@ mod names;
 mod order;
 mod rows;
 mod segment;
+mod sorted;
 mod spill;
 mod store;
 mod workers;

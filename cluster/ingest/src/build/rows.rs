@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use segfmt::{Bitmap, DataType};
 
+use super::sorted::SortedRows;
 use super::spill::Run;
 use crate::column::{Chunk, Column, Data, append};
 use crate::error::Result;
@@ -13,6 +14,8 @@ use crate::narrow::Narrow;
 pub(crate) enum SegmentRows {
     /// Rows `range` of chunks in memory, counted over all of them.
     Memory { chunks: Arc<Vec<Chunk>>, range: Range<u64> },
+    /// Rows `range` of a sort in memory.
+    Sorted { rows: Arc<SortedRows>, range: Range<u64> },
     /// Rows `range` of a run.
     Disk { run: Arc<Run>, range: Range<u64> },
 }
@@ -20,7 +23,9 @@ pub(crate) enum SegmentRows {
 impl SegmentRows {
     pub(crate) fn rows(&self) -> u64 {
         match self {
-            SegmentRows::Memory { range, .. } | SegmentRows::Disk { range, .. } => range.end - range.start,
+            SegmentRows::Memory { range, .. } | SegmentRows::Sorted { range, .. } | SegmentRows::Disk { range, .. } => {
+                range.end - range.start
+            }
         }
     }
 
@@ -35,6 +40,9 @@ impl SegmentRows {
                     out.append(&chunks[i].columns[c], rows);
                 }
                 Ok(out.column())
+            }
+            SegmentRows::Sorted { rows, range } => {
+                Ok(rows.column(c, data_type, range.start as usize..range.end as usize))
             }
             SegmentRows::Disk { run, range } => {
                 let parts = overlaps((0..run.chunk_count()).map(|i| run.chunk_rows(i)), range);

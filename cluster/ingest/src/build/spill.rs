@@ -152,8 +152,12 @@ impl Run {
     /// A chunk whose columns can be gathered from.
     pub(crate) fn read_chunk(&self, chunk: usize) -> Result<Chunk> {
         let column = |c: usize| {
-            let mut out = Joined::new(self.types[c], self.chunks[chunk].rows as u64, self.string_bytes(chunk, c));
-            out.append(&self.read_column(chunk, c)?, 0..self.chunks[chunk].rows);
+            let read = self.read_column(chunk, c)?;
+            if !matches!(read.data, Data::Narrow { .. }) {
+                return Ok(read);
+            }
+            let mut out = Joined::new(self.types[c], self.chunks[chunk].rows as u64, 0);
+            out.append(&read, 0..self.chunks[chunk].rows);
             Ok(out.column())
         };
         let columns = (0..self.types.len()).map(column).collect::<Result<_>>()?;

@@ -5,16 +5,17 @@ use std::sync::Arc;
 use segfmt::DataType;
 
 use super::order::SortOrder;
-use super::rows::{Joined, joined};
+use super::sorted::{SortedRows, stays};
 use super::spill::{Run, SpillDir};
 use crate::batch::BATCH_ROWS_MAX;
-use crate::column::{Chunk, Column};
+use crate::column::Chunk;
 use crate::error::Result;
 use crate::parallel;
-use crate::places::Places;
 
 /// Bytes of a chunk in a sorted run: small, because a merge holds one of each run.
 const RUN_CHUNK_BYTES: u64 = 1 << 20;
+/// Chunks of a run that are gathered together, before they are written.
+const CHUNKS_AT_ONCE: usize = 8;
 
 pub(crate) struct RowStore {
     order: Option<SortOrder>,
@@ -37,6 +38,8 @@ pub(crate) struct RowStore {
 pub(crate) enum Stored {
     /// In memory, in order.
     Memory { chunks: Vec<Chunk> },
+    /// In memory, with the order of a sort.
+    Sorted { rows: SortedRows },
     /// On disk, in order.
     Disk { run: Run },
     /// On disk in sorted runs, to be merged; earlier runs hold earlier rows.
@@ -97,7 +100,8 @@ impl RowStore {
         self.chunks.push(chunk);
         // A sort needs a place for each row, and each thread has a column twice while it moves it.
         let beside = self.order.as_ref().map_or(0, |order| {
-            let largest = self.held.iter().max().copied().unwrap_or(0);
+            let columns = self.held.iter().zip(&self.chunks[self.chunks.len() - 1].columns);
+            let largest = columns.filter(|(_, column)| !stays(column)).map(|(bytes, _)| *bytes).max().unwrap_or(0);
             order.row_bytes() * self.held_rows + largest * self.threads as u64
         });
         // Strings that rows have numbers of stay in memory when the rows go: they take half of it at most.
@@ -121,22 +125,18 @@ impl RowStore {
         let mut run = Run::create(&self.dir, &self.types)?;
         let bytes: u64 = chunks.iter().map(Chunk::bytes).sum();
         let places = order.sorted(&chunks, self.threads);
-        let sorted = in_order(chunks, places.as_ref(), &self.types, self.threads);
-        let rows = sorted.first().map_or(0, Column::rows);
+        let sorted = SortedRows::new(chunks, places.as_ref(), &self.types, self.threads);
+        let rows = sorted.rows();
         let row_bytes = (bytes / rows.max(1) as u64).max(1);
         let step = usize::try_from(RUN_CHUNK_BYTES / row_bytes).unwrap_or(BATCH_ROWS_MAX).clamp(16, BATCH_ROWS_MAX);
-        for start in (0..rows).step_by(step) {
-            let part = start..rows.min(start + step);
-            let columns = sorted
-                .iter()
-                .zip(self.types.iter())
-                .map(|(column, t)| {
-                    let mut out = Joined::new(*t, part.len() as u64, 0);
-                    out.append(column, part.clone());
-                    out.column().narrowed()
-                })
-                .collect();
-            run.append(&Chunk { rows: part.len(), columns })?;
+        let (starts, types): (Vec<usize>, _) = ((0..rows).step_by(step).collect(), &self.types);
+        for starts in starts.chunks(CHUNKS_AT_ONCE) {
+            let chunks = parallel::map(self.threads, starts.to_vec(), |start| {
+                let part = start..rows.min(start + step);
+                let columns = types.iter().enumerate().map(|(c, t)| sorted.column(c, *t, part.clone()).narrowed());
+                Chunk { rows: part.len(), columns: columns.collect() }
+            });
+            chunks.iter().try_for_each(|chunk| run.append(chunk))?;
         }
         self.runs.push(run.seal());
         Ok(())
@@ -152,8 +152,7 @@ impl RowStore {
             Some(order) => match order.sorted(&chunks, self.threads) {
                 None => Stored::Memory { chunks },
                 Some(places) => {
-                    let columns = in_order(chunks, Some(&places), &self.types, self.threads);
-                    Stored::Memory { chunks: vec![Chunk { rows: places.len(), columns }] }
+                    Stored::Sorted { rows: SortedRows::new(chunks, Some(&places), &self.types, self.threads) }
                 }
             },
             None => match self.runs.pop() {
@@ -162,17 +161,4 @@ impl RowStore {
             },
         })
     }
-}
-
-/// The columns of all rows, in their places where that is not how they are. A column is moved as a whole, and its parts are
-/// freed as it goes.
-fn in_order(chunks: Vec<Chunk>, places: Option<&Places>, types: &[DataType], threads: usize) -> Vec<Column> {
-    let mut rest: Vec<_> = chunks.into_iter().map(|c| c.columns.into_iter()).collect();
-    let mut parts = || rest.iter_mut().map(|columns| columns.next().expect("a chunk has all columns")).collect();
-    let columns: Vec<(DataType, Vec<Column>)> = types.iter().map(|t| (*t, parts())).collect();
-    parallel::map(threads, columns, |(t, parts)| {
-        let whole = joined(&parts, t);
-        drop(parts);
-        if let Some(places) = places { whole.in_order(places, t) } else { whole }
-    })
 }

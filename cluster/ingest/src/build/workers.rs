@@ -181,6 +181,11 @@ fn produce(stored: Stored, building: &Building<'_>, give: &dyn Fn(Task) -> Resul
             ranges(rows)
                 .try_for_each(|(k, range)| give((k, SegmentRows::Memory { chunks: Arc::clone(&chunks), range })))
         }
+        Stored::Sorted { rows } => {
+            let rows = Arc::new(rows);
+            ranges(rows.rows() as u64)
+                .try_for_each(|(k, range)| give((k, SegmentRows::Sorted { rows: Arc::clone(&rows), range })))
+        }
         Stored::Disk { run } => {
             let run = Arc::new(run);
             ranges(run.rows()).try_for_each(|(k, range)| give((k, SegmentRows::Disk { run: Arc::clone(&run), range })))
