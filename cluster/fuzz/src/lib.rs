@@ -11,4 +11,7 @@ mod raft_log;
 mod runner;
 mod sql;
 mod star_tree;
+#[allow(dead_code, reason = "only its frame header is parsed without a connection")]
+#[path = "../../transport/src/wire.rs"]
+mod transport;
 mod wire;

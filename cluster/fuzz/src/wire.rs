@@ -1,10 +1,11 @@
-//! Frames between brokers and servers, and of the QUIC query protocol. An input's first byte selects the decoder.
+//! Frames between nodes, and of the QUIC query protocol. An input's first byte selects the decoder.
 
 use std::sync::Arc;
 
 use arrow_array::types::Int64Type;
 use arrow_array::{ArrayRef, BinaryArray, BooleanArray, ListArray, RecordBatch, StringArray};
 use bytes::Bytes;
+use cluster_base::rpc::FRAME_BYTES_MAX;
 use cluster_client::protocol::{frame, message};
 use cluster_leaf::protocol::{self, EncodedPlan, ExecuteRequest, Failure, ResponseDecoder, Summary};
 use cluster_routing::observed::SegmentSet;
@@ -15,12 +16,14 @@ use shard_plan::{AggregateCall, ColumnRef, CompareOp, Expr, LeafPlan, Output, Sc
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use crate::runner::{Outcome, fuzz};
+use crate::transport;
 
 const PLAN: u8 = 0;
 const BATCHES: u8 = 1;
 const REQUEST: u8 = 2;
 const RESPONSE: u8 = 3;
-const CLIENT: u8 = 4;
+const TRANSPORT: u8 = 4;
+const CLIENT: u8 = 5;
 const BATCHES_HEADER_BYTES: usize = 24;
 
 fn plans() -> [LeafPlan; 2] {
@@ -74,6 +77,7 @@ fn corpus() -> Vec<Vec<u8>> {
         (BATCHES, wire::encode_batches(&batches[0].schema(), &batches).unwrap()),
         (REQUEST, request.encode().to_vec()),
         (RESPONSE, protocol::encode_response(&batches, Some(Summary::default())).unwrap()[0].to_vec()),
+        (TRANSPORT, vec![transport::DATA, 0, 0, 0, 2, b'a', b'b', transport::END, 0, 0, 0, 0]),
         (CLIENT, frame::json(frame::QUERY, &json!({"sql": "SELECT ?", "parameters": [1], "options": {"a": "b"}}))),
     ];
     frames.map(|(decoder, bytes)| [vec![decoder], bytes].concat()).to_vec()
@@ -100,6 +104,14 @@ fn decode(input: &[u8]) -> Outcome {
             EncodedPlan { hash: xxh3_128(&request.plan), bytes: request.plan }.decode().map_err(refused)?;
         }
         RESPONSE => drop(ResponseDecoder::default().push(Bytes::copy_from_slice(bytes)).map_err(refused)?),
+        TRANSPORT => {
+            let kinds = [transport::DATA, transport::END, transport::ERROR];
+            while let Some((header, rest)) = bytes.split_first_chunk() {
+                let (kind, length) = transport::parse_header(*header, &kinds, FRAME_BYTES_MAX)?;
+                assert!(kinds.contains(&kind) && length <= FRAME_BYTES_MAX, "accepted the header {header:?}");
+                bytes = rest.get(length..).ok_or("short")?;
+            }
+        }
         _ => {
             let (_, length) = frame::read_header(&mut bytes).now_or_never().unwrap()?;
             let payload = frame::read_payload(&mut bytes, length.min(frame::PAYLOAD_MAX)).now_or_never().unwrap()?;

@@ -88,6 +88,10 @@ pub(crate) async fn read_response(receive: &mut RecvStream) -> Result<Option<Byt
 async fn read_header(receive: &mut RecvStream, expected: &[u8], limit: usize) -> Result<(u8, usize), RpcError> {
     let mut header = [0; 5];
     receive.read_exact(&mut header).await.map_err(read_error)?;
+    parse_header(header, expected, limit)
+}
+
+pub(crate) fn parse_header(header: [u8; 5], expected: &[u8], limit: usize) -> Result<(u8, usize), RpcError> {
     let [kind, length @ ..] = header;
     if !expected.contains(&kind) {
         return Err(RpcError::Refused(format!("unknown or unexpected frame kind {kind}")));
