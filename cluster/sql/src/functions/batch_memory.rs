@@ -5,7 +5,7 @@
 //! about to copy is reserved as it accumulates.
 
 use crate::error::{SqlError, external};
-use datafusion::arrow::array::{RecordBatch, UInt32Array};
+use datafusion::arrow::array::{AsArray, RecordBatch, UInt32Array};
 use datafusion::arrow::compute::take_record_batch;
 use datafusion::common::Result as DfResult;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
@@ -14,9 +14,10 @@ use datafusion::logical_expr::{Expr, GroupingSet, LogicalPlan};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::scalar::ScalarValue;
 use futures::{StreamExt, TryStreamExt, stream};
-use shard_plan::gather::{array_bytes, widest};
+use shard_plan::gather::{array_bytes, range_bytes, widest};
 use shard_plan::limits;
 use std::cell::Cell;
+use std::sync::Arc;
 
 /// Rows per batch when rows are narrow.
 pub const BATCH_ROWS: usize = 8192;
@@ -140,6 +141,27 @@ pub fn bounded(mut batches: SendableRecordBatchStream, is_window: bool) -> Senda
     });
     let admitted = polled.map(|batch| batch.and_then(admit)).map_ok(|batch| stream::iter(split(batch)));
     Box::pin(RecordBatchStreamAdapter::new(schema, admitted.try_flatten()))
+}
+
+/// Reserves for an UNNEST of the columns `lists`. It expands a row in one piece, however long its arrays are, and repeats
+/// the other columns for each element.
+pub fn before_unnest(batches: SendableRecordBatchStream, lists: Arc<[usize]>) -> SendableRecordBatchStream {
+    let schema = batches.schema();
+    let reserve = move |batch: RecordBatch| {
+        let arrays: Vec<_> = lists.iter().filter_map(|list| batch.column(*list).as_list_opt::<i32>()).collect();
+        let expanded = |row: usize| {
+            let elements = arrays.iter().map(|array| array.value_length(row) as usize).max().unwrap_or(0);
+            if elements <= batch_rows() {
+                return 0;
+            }
+            let copies = |column| if lists.contains(&column) { 1 } else { elements };
+            let columns = batch.columns().iter().enumerate();
+            columns.map(|(at, column)| copies(at) * range_bytes(column.as_ref(), row..row + 1)).sum()
+        };
+        limits::reserve_column((0..batch.num_rows()).map(expanded).max().unwrap_or(0)).map_err(external)?;
+        Ok(batch)
+    };
+    Box::pin(RecordBatchStreamAdapter::new(schema, batches.map(move |batch| batch.and_then(&reserve))))
 }
 
 fn admit(batch: RecordBatch) -> DfResult<RecordBatch> {

@@ -22,6 +22,7 @@ use datafusion::physical_plan::joins::utils::JoinFilter;
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, NestedLoopJoinExecBuilder};
 use datafusion::physical_plan::metrics::MetricsSet;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::unnest::UnnestExec;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{
     ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, ReplaceChildrenOptions,
@@ -123,10 +124,14 @@ impl PhysicalOptimizerRule for WatchPlan {
             } else if let Some(join) = node.downcast_ref::<NestedLoopJoinExec>() {
                 let filter = join.filter().map(condition);
                 Arc::new(NestedLoopJoinExecBuilder::from(join).with_filter(filter).build()?)
+            } else if let Some(unnest) = node.downcast_ref::<UnnestExec>() {
+                let lists = unnest.list_column_indices().iter().map(|list| list.index_in_input_schema).collect();
+                let input: Arc<dyn ExecutionPlan> = Arc::new(Watched { plan: unnest.input().clone(), unnested: Some(lists) });
+                node.replace_children(vec![input], ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute))?
             } else {
                 node
             };
-            Ok(Transformed::yes(Arc::new(Watched { plan }) as Arc<dyn ExecutionPlan>))
+            Ok(Transformed::yes(Arc::new(Watched { plan, unnested: None }) as Arc<dyn ExecutionPlan>))
         })
         .map(|t| t.data)
     }
@@ -170,6 +175,8 @@ pub fn stream(batches: SendableRecordBatchStream) -> SendableRecordBatchStream {
 #[derive(Debug)]
 struct Watched {
     plan: Arc<dyn ExecutionPlan>,
+    /// Makes this an extra check in front of an UNNEST of these columns.
+    unnested: Option<Arc<[usize]>>,
 }
 
 impl DisplayAs for Watched {
@@ -211,11 +218,12 @@ impl ExecutionPlan for Watched {
         children: Vec<Arc<dyn ExecutionPlan>>,
         options: ReplaceChildrenOptions,
     ) -> DfResult<Arc<dyn ExecutionPlan>> {
-        Ok(Arc::new(Watched { plan: self.plan.clone().replace_children(children, options)? }))
+        let plan = self.plan.clone().replace_children(children, options)?;
+        Ok(Arc::new(Watched { plan, unnested: self.unnested.clone() }))
     }
 
     fn reset_state(self: Arc<Self>) -> DfResult<Arc<dyn ExecutionPlan>> {
-        Ok(Arc::new(Watched { plan: self.plan.clone().reset_state()? }))
+        Ok(Arc::new(Watched { plan: self.plan.clone().reset_state()?, unnested: self.unnested.clone() }))
     }
 
     fn metrics(&self) -> Option<MetricsSet> {
@@ -223,6 +231,9 @@ impl ExecutionPlan for Watched {
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
+        if let Some(lists) = &self.unnested {
+            return Ok(batch_memory::before_unnest(self.plan.execute(partition, context)?, lists.clone()));
+        }
         let is_window = self.plan.is::<WindowAggExec>() || self.plan.is::<BoundedWindowAggExec>();
         Ok(stream(batch_memory::bounded(self.plan.execute(partition, context)?, is_window)))
     }
