@@ -162,7 +162,7 @@ impl Search<'_> {
         let certain: RoaringBitmap = match test {
             ValueTest::Exists => self.postings.rows_of([format!("${path}")])?,
             ValueTest::In(values) => self.postings.rows_of(values.iter().map(|value| format!("{prefix}{value}")))?,
-            _ => self.postings.rows_where(&prefix, &|term| Ok(test.matches(&term[prefix.len()..])))?,
+            _ => self.postings.rows_where(&prefix, &|term| test.matches(&term[prefix.len()..]))?,
         };
         let unindexed = self.postings.rows_of([format!("${path}{LONG_VALUE}").as_str(), LARGE_DOCUMENT])?;
         Ok(Matches { possible: unindexed | &certain, certain })

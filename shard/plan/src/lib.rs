@@ -31,6 +31,7 @@ pub mod merge;
 pub mod pair_set;
 pub mod reduce;
 pub mod reduce_exec;
+mod regex_size;
 mod row;
 pub mod scalar;
 pub mod scalar_functions;

@@ -14,6 +14,8 @@ const CHECK_INTERVAL: usize = 64 << 10;
 pub const FOLDING_WORK: usize = 1 << 20;
 /// The largest product of two lengths for an algorithm that compares every pair.
 const PAIRS_MAX: u64 = 1 << 32;
+/// The same under a [`WorkLimit`]. Most such searches cannot be interrupted, and a pair may take 15 ns.
+const PAIRS_WITHIN_WORK_LIMIT: u64 = 1 << 22;
 
 /// Converting one smaller value is never checked, so callers can take a failure to mean that the value does not fit.
 pub(crate) const SMALL_VALUE_BYTES: usize = 4096;
@@ -64,17 +66,13 @@ pub fn check_column(bytes: usize) -> Result<()> {
 
 /// Accounts for a search that may compare every byte of one value with every byte of another.
 pub(crate) fn tick_pairs(left: usize, right: usize) -> Result<()> {
-    if (left as u64).saturating_mul(right as u64) > PAIRS_MAX {
+    let pairs = (left as u64).saturating_mul(right as u64);
+    if pairs > PAIRS_MAX {
         return Err(Error::Memory(format!(
             "comparing {left} bytes with {right} bytes takes more than the limit of {PAIRS_MAX} steps; use shorter values"
         )));
     }
-    tick(left + left * right / 16)
-}
-
-/// Reserves for compiling a regular expression. An escape such as `\w` expands to a table of Unicode ranges.
-pub(crate) fn reserve_regex(pattern: &str) -> Result<()> {
-    spend(FOLDING_WORK / 2, pattern.len() * 400 + pattern.matches('\\').count() * (8 << 10))
+    tick(if pairs > PAIRS_WITHIN_WORK_LIMIT { usize::MAX } else { left + left * right / 16 })
 }
 
 /// While this lives, checks fail with [`Error::WorkLimit`] after about so many bytes of work. It is for a fast path whose
@@ -143,5 +141,12 @@ mod tests {
             assert!(reserve(700_000).is_err());
         });
         reserve(1 << 30).unwrap();
+    }
+
+    #[test]
+    fn a_long_search_does_not_start_under_a_work_limit() {
+        with_work_limit(32 << 20, || tick_pairs(10_000, 100)).unwrap();
+        assert!(matches!(with_work_limit(32 << 20, || tick_pairs(1_000_000, 100)), Err(Error::WorkLimit)));
+        tick_pairs(1_000_000, 100).unwrap();
     }
 }

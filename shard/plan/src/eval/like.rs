@@ -2,6 +2,7 @@
 
 use crate::error::{Error, Result};
 use crate::limits;
+use crate::regex_size::RegexSize;
 use arrow_buffer::{BooleanBuffer, BooleanBufferBuilder};
 use memchr::memmem::Finder;
 use regex::Regex;
@@ -114,12 +115,8 @@ impl Like {
             while offsets[text + 1] as usize <= at {
                 text += 1;
             }
-            // A match may reach into the next text.
-            if at + piece.needle().len() > offsets[text + 1] as usize {
-                from = at + 1;
-                continue;
-            }
-            found.set_bit(text, true);
+            // A match may reach into the next text, and then any later one in this text does too.
+            found.set_bit(text, at + piece.needle().len() <= offsets[text + 1] as usize);
             text += 1;
             if text + 1 == offsets.len() {
                 break;
@@ -184,6 +181,6 @@ fn compile(pattern: &str, tokens: &[Token], insensitive: bool) -> Result<Regex> 
         }
     }
     source.push_str(r"\z");
-    limits::reserve_regex(&source)?;
+    RegexSize::reserve(&source)?;
     Regex::new(&source).map_err(|e| Error::Signature(format!("LIKE pattern '{pattern}' is too large: {e}")))
 }

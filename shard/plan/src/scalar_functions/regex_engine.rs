@@ -4,6 +4,7 @@
 use crate::cast::shown;
 use crate::error::{Error, Result};
 use crate::limits;
+use crate::regex_size::RegexSize;
 use std::ops::Range;
 use std::sync::OnceLock;
 
@@ -27,6 +28,7 @@ pub(super) type Groups = Vec<Option<Range<usize>>>;
 #[derive(Debug)]
 pub(super) struct Regex {
     source: String,
+    size: RegexSize,
     linear: Option<regex::Regex>,
     /// One for each of [`BACKTRACK_LIMITS`].
     backtracking: [OnceLock<Box<fancy_regex::Regex>>; BACKTRACK_LIMITS.len()],
@@ -35,8 +37,7 @@ pub(super) struct Regex {
 
 impl Regex {
     pub fn new(pattern: &str, flags: &str) -> Result<Regex> {
-        limits::reserve_regex(pattern)?;
-        limits::reserve(flags.len() * 400)?;
+        limits::reserve((pattern.len() + flags.len()) * 8)?;
         let mut source = String::new();
         for flag in flags.chars() {
             match flag {
@@ -46,7 +47,8 @@ impl Regex {
             }
         }
         let backtracks = translate(pattern, &mut source);
-        let mut regex = Regex { source, linear: None, backtracking: Default::default(), names: Vec::new() };
+        let size = RegexSize::reserve(&source)?;
+        let mut regex = Regex { source, size, linear: None, backtracking: Default::default(), names: Vec::new() };
         if backtracks {
             regex.names = regex.compiled(0)?.capture_names().map(|name| name.map(str::to_owned)).collect();
         } else {
@@ -62,7 +64,7 @@ impl Regex {
 
     /// Accounts for one pass over `text`.
     pub fn tick(&self, text: &str) -> Result<()> {
-        limits::tick_pairs(text.len(), self.source.len() * self.names.len())
+        limits::tick_pairs(text.len(), self.size.length.saturating_mul(self.names.len()))
     }
 
     pub fn group_named(&self, name: &str) -> Option<usize> {
@@ -134,7 +136,8 @@ impl Regex {
             if text.len().saturating_mul(steps.max(text.len())) > MAX_ATTEMPT_WORK {
                 break;
             }
-            limits::tick(steps + text.len() * text.len() / 16)?;
+            limits::tick(steps)?;
+            limits::tick_pairs(text.len(), text.len())?;
             if let Ok(found) = self.compiled(attempt)?.captures_from_pos(text, start) {
                 return Ok(found.map(|all| all.iter().map(|group| Some(group?.range())).collect()));
             }

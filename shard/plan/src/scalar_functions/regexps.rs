@@ -76,14 +76,13 @@ impl RowPatterns<'_> {
             return f(regex).map(Some);
         }
         let Some(text) = self.texts.as_ref().and_then(|t| t.get(row)) else { return Ok(None) };
-        limits::tick_pairs(subject.len(), text.len())?;
         let mut seen = self.seen.borrow_mut();
         if !seen.contains_key(text) {
             let regex = Regex::new(text, self.flags)
                 .map_err(|e| if e.is_limit() { e } else { Error::evaluation(e.to_string()) })?;
             seen.insert(text.to_owned(), regex);
         }
-        seen.get(text).map(f).transpose()
+        seen.get(text).map(|regex| regex.tick(subject).and_then(|()| f(regex))).transpose()
     }
 }
 

@@ -11,6 +11,7 @@ pub use predicate::{IndexPredicate, IndexQuery, for_each_predicate, is_skipped};
 pub use time::TimeRanges;
 
 use crate::error::{Error, Result};
+use crate::regex_size::RegexSize;
 use crate::{BoundExpr, CompareOp, Expr, Registry, Scalar, limits, scalar_at};
 use regex::{Regex, RegexBuilder};
 use std::cmp::Ordering;
@@ -82,15 +83,29 @@ fn holds(op: CompareOp, order: Ordering) -> bool {
     }
 }
 
-/// Compiles a pattern that must match a whole value.
-fn anchored_regex(pattern: &str, ignore_case: bool) -> Result<Regex> {
-    limits::reserve_regex(pattern)?;
+/// A pattern that must match a whole value.
+#[derive(Debug, Clone)]
+pub struct AnchoredRegex {
+    regex: Regex,
+    size: RegexSize,
+}
+
+impl AnchoredRegex {
+    fn is_match(&self, value: &str) -> Result<bool> {
+        limits::tick_pairs(value.len(), self.size.length)?;
+        Ok(self.regex.is_match(value))
+    }
+}
+
+fn anchored_regex(pattern: &str, ignore_case: bool) -> Result<AnchoredRegex> {
+    let size = RegexSize::reserve(pattern)?;
     let mut builder = RegexBuilder::new(&format!("^(?:{pattern})$"));
     builder.case_insensitive(ignore_case).dot_matches_new_line(true).size_limit(REGEX_BYTES_MAX);
-    builder.build().map_err(|error| {
+    let regex = builder.build().map_err(|error| {
         let reason = error.to_string().lines().last().unwrap_or_default().to_owned();
         Error::Signature(format!("invalid regular expression '{}' ({reason})", crate::cast::shown(pattern)))
-    })
+    })?;
+    Ok(AnchoredRegex { regex, size })
 }
 
 /// `Iterator::any` for a test that can fail.

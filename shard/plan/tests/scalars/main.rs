@@ -5,3 +5,4 @@ mod check;
 mod evaluation;
 mod functions;
 mod models;
+mod work_limits;

@@ -6,10 +6,9 @@ mod parser;
 
 pub use parser::parse_path;
 
-use super::{DEPTH_MAX, holds, try_any};
+use super::{AnchoredRegex, DEPTH_MAX, holds, try_any};
 use crate::error::{Error, Result};
 use crate::{CompareOp, limits};
-use regex::Regex;
 use serde_json::Value;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -35,13 +34,13 @@ pub enum ValueTest {
     In(BTreeSet<String>),
     /// All bounds hold.
     Range(Vec<(CompareOp, Literal)>),
-    Regex(Regex),
+    Regex(AnchoredRegex),
     Not(Box<ValueTest>),
 }
 
 impl ValueTest {
-    pub fn matches(&self, value: &str) -> bool {
-        match self {
+    pub fn matches(&self, value: &str) -> Result<bool> {
+        Ok(match self {
             ValueTest::Exists => true,
             ValueTest::In(values) => values.contains(value),
             ValueTest::Range(bounds) => bounds.iter().all(|(op, bound)| {
@@ -51,9 +50,9 @@ impl ValueTest {
                 };
                 order.is_some_and(|order| holds(*op, order))
             }),
-            ValueTest::Regex(regex) => regex.is_match(value),
-            ValueTest::Not(test) => !test.matches(value),
-        }
+            ValueTest::Regex(regex) => regex.is_match(value)?,
+            ValueTest::Not(test) => !test.matches(value)?,
+        })
     }
 }
 
@@ -121,7 +120,7 @@ impl JsonFilter {
     fn eval(&self, scope: &Scope<'_>) -> Result<bool> {
         match self {
             JsonFilter::Test(path, test) => scope.any(path, &mut |value| match scalar_text(value) {
-                Some(text) => limits::tick(text.len()).map(|()| test.matches(&text)),
+                Some(text) => limits::tick(text.len()).and_then(|()| test.matches(&text)),
                 None => Ok(false),
             }),
             JsonFilter::And(parts) => Ok(!try_any(parts, |part| Ok(!part.eval(scope)?))?),

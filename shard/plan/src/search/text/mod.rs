@@ -7,12 +7,11 @@ mod parser;
 pub use analyzer::{Analyzer, Token};
 pub use options::format_options;
 
-use super::try_any;
+use super::{AnchoredRegex, try_any};
 use crate::error::Result;
 use crate::limits;
 use arrow_array::Array;
 use arrow_array::cast::AsArray;
-use regex::Regex;
 use std::ops::{Bound, RangeBounds};
 
 #[derive(Debug)]
@@ -36,7 +35,7 @@ pub enum TermPattern {
     /// Every match starts with `prefix`.
     Regex {
         prefix: String,
-        regex: Regex,
+        regex: AnchoredRegex,
     },
     Fuzzy {
         term: String,
@@ -51,7 +50,7 @@ impl TermPattern {
         Ok(match self {
             TermPattern::Exact(term) => candidate == term,
             TermPattern::Prefix(prefix) => candidate.starts_with(prefix),
-            TermPattern::Regex { regex, .. } => regex.is_match(candidate),
+            TermPattern::Regex { regex, .. } => regex.is_match(candidate)?,
             TermPattern::Fuzzy { term, edits } if term.chars().count().abs_diff(candidate.chars().count()) > *edits => {
                 false
             }
