@@ -14,6 +14,7 @@ use cluster_broker::request::{self, QueryRequest};
 use cluster_sql::Profile;
 use cluster_statement::delete::Delete;
 use cluster_types::ErrorCode;
+use futures_util::StreamExt;
 use std::convert::Infallible;
 
 const ERROR_CODE: HeaderName = HeaderName::from_static("x-pinot-error-code");
@@ -194,8 +195,12 @@ fn body(mut chunks: Chunks) -> Body {
     if chunks.is_finished() {
         return Body::from(first);
     }
-    let all = std::iter::once(first).chain(chunks).map(Ok::<Bytes, Infallible>);
-    Body::from_stream(futures_util::stream::iter(all))
+    // A client that reads as fast as rows are encoded would otherwise keep this thread from other requests.
+    let after_others = |chunk| async {
+        tokio::task::yield_now().await;
+        Ok::<Bytes, Infallible>(chunk)
+    };
+    Body::from_stream(futures_util::stream::iter(std::iter::once(first).chain(chunks)).then(after_others))
 }
 
 /// Check that a text is SQL
@@ -221,4 +226,23 @@ pub async fn validate(State(app): State<AppState>, request: Request) -> axum::Js
             serde_json::json!({"validationResult": false, "errorMessage": message, "errorCode": code.code()})
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt;
+
+    #[tokio::test]
+    async fn a_large_answer_yields_between_chunks() {
+        let mut answer = Answer::error(ErrorCode::Internal, "after the rows");
+        answer.rows = Some(cluster_broker::answer::AnswerRows {
+            columns: vec![cluster_sql::ResultColumn { name: "x".repeat(70_000), ty: shard_plan::Type::LONG }],
+            batches: Vec::new(),
+        });
+        let mut chunks = body(answer.into_chunks()).into_data_stream();
+        assert!(chunks.next().await.is_some());
+        assert!(chunks.next().now_or_never().is_none());
+        assert!(chunks.next().await.is_some());
+    }
 }

@@ -217,7 +217,7 @@ pub fn text(value: &str, out: &mut Vec<u8>) {
             b'\n' => out.extend_from_slice(b"\\n"),
             b'\r' => out.extend_from_slice(b"\\r"),
             b'\t' => out.extend_from_slice(b"\\t"),
-            other => out.extend_from_slice(format!("\\u{other:04x}").as_bytes()),
+            other => out.extend([b'\\', b'u', b'0', b'0', b'0' + (other >> 4), b"0123456789abcdef"[usize::from(other & 15)]]),
         }
     }
     out.extend_from_slice(&bytes[clean_from..]);
