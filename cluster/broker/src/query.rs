@@ -39,7 +39,7 @@ const NAMED_SEGMENTS_MAX: usize = 1000;
 const PLAN_CACHE_FRACTION: u64 = 32;
 
 /// At normal priority a few slow statements would starve the shards.
-const SLOW_PLANNING_NICE: i32 = 15;
+const SLOW_PLANNING_CPU: Duration = Duration::from_millis(100);
 
 /// Memory for tokens, for each byte of a statement.
 const TOKEN_BYTES: u64 = 32;
@@ -270,7 +270,7 @@ impl Broker {
                 return Err(SqlError::new(ErrorCode::ServerOutOfCapacity, "the node is stopping"));
             };
             unplanned.limit_by(self.budget(deadline + ANSWER_GRACE, &cancel), || {
-                drop(shard::yield_to_edge(SLOW_PLANNING_NICE))
+                shard::rt::lower_priority_after(SLOW_PLANNING_CPU)
             });
             let cpus = self.cpus.clone();
             // Refused, it plans on the CPUs of the thread that asks.

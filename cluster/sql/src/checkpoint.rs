@@ -20,7 +20,7 @@ const INTERVAL: u32 = 16;
 const SLOW: Duration = Duration::from_millis(100);
 
 struct Planning {
-    started: Instant,
+    next_slow_call: Cell<Instant>,
     when_slow: Cell<Option<fn()>>,
     meter: Option<Box<dyn ThreadMeter>>,
     bytes_max: usize,
@@ -35,7 +35,7 @@ thread_local! {
 pub fn interruptible<T>(meter: Option<Box<dyn ThreadMeter>>, sql_bytes: usize, plan: impl FnOnce() -> T) -> Result<T> {
     let bytes_max = BASE_BYTES + sql_bytes * BYTES_PER_SQL_BYTE;
     PLANNING.set(Some(Planning {
-        started: Instant::now(),
+        next_slow_call: Cell::new(Instant::now() + SLOW),
         when_slow: Cell::new(None),
         meter,
         bytes_max,
@@ -47,7 +47,7 @@ pub fn interruptible<T>(meter: Option<Box<dyn ThreadMeter>>, sql_bytes: usize, p
     outcome.map_err(|payload| *payload.downcast::<SqlError>().unwrap_or_else(|panic| resume_unwind(panic)))
 }
 
-/// Has a checkpoint call `action` once, if this planning turns out slow.
+/// Has a checkpoint call `action` whenever planning has gone on for another [`SLOW`].
 pub fn when_slow(action: Option<fn()>) {
     PLANNING.with_borrow(|planning| planning.iter().for_each(|planning| planning.when_slow.set(action)));
 }
@@ -98,9 +98,10 @@ impl Planning {
         if bytes > self.bytes_max {
             return Err(too_large(format_args!("{} bytes of planning memory", self.bytes_max)));
         }
-        if self.started.elapsed() > SLOW
-            && let Some(action) = self.when_slow.take()
+        if let Some(action) = self.when_slow.get()
+            && Instant::now() >= self.next_slow_call.get()
         {
+            self.next_slow_call.set(Instant::now() + SLOW);
             action();
         }
         limits::check()?;

@@ -16,6 +16,10 @@ from memory_stress import stress
 
 TIMEOUTS = (250, 400)
 ONE_LONG = "CASE WHEN id = 0 THEN repeat('x', 1000000) ELSE label END"
+LIST_BESIDE_STRING = (
+    "SELECT split(repeat('a,', 200000), ',') AS a, repeat(label, 300) AS s, rank() OVER (ORDER BY id) AS n "
+    "FROM t WHERE id < 2"
+)
 
 
 def nest(template, depth):
@@ -36,6 +40,8 @@ def large_values_are_refused(node):
         f"SELECT first_value({ONE_LONG}) OVER (ORDER BY id) FROM t WHERE id < 10000",
         f"SELECT s, id FROM (SELECT max({ONE_LONG}) AS s FROM t WHERE id < 9) a CROSS JOIN t",
         "SELECT jsonpathstring('[' || repeat('[0],', 3000000) || '0]', '$[0]', 'default')",
+        f"SELECT max(s), count(e) FROM ({LIST_BESIDE_STRING}) CROSS JOIN UNNEST(a) AS u(e)",
+        f"SELECT a, s, count(*) FROM ({LIST_BESIDE_STRING}) WHERE n > 0 GROUP BY 1, 2",
     ]:
         code, message = node.outcome(sql)
         node.check(sql)
@@ -69,7 +75,7 @@ def slow_functions_do_not_hold_the_shards(node):
     slow = "SELECT max(levenshteindistance(repeat(label, 100), repeat('x', 60000))) FROM t"
     with ThreadPoolExecutor(4) as pool:
         outcomes = pool.map(node.outcome, [f"SET clientQueryId = 'slow'; {slow}"] * 4)
-        node.wait_until(lambda: node.threads("slow-scan") >= 4, 60)
+        node.wait_until(lambda: sum(nice >= 15 for nice in node.nice_values("slow-scan")) >= 4, 60)
         assert node.rows("SELECT count(*) FROM t WHERE id % 2 = 0", "timeoutMs=30000") == [[ROWS // 2]]
         node.text("DELETE", node.broker + "/clientQuery/slow")
         assert {code for code, _ in outcomes} == {503}

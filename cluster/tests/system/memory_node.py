@@ -54,6 +54,10 @@ class LimitedNode(Node):
         names = subprocess.run(f"cat /proc/{self.process.pid}/task/*/comm", shell=True, capture_output=True, text=True)
         return names.stdout.split().count(name)
 
+    def nice_values(self, name):
+        stats = subprocess.run(f"cat /proc/{self.process.pid}/task/*/stat", shell=True, capture_output=True, text=True)
+        return [int(line.rsplit(") ", 1)[1].split()[16]) for line in stats.stdout.splitlines() if f"({name})" in line]
+
     def check(self, after):
         assert self.process.poll() is None, f"the node died after {after:.3000}\n{self.output()[-2000:]}"
         assert self.peak_mib() <= LIMIT_MIB * 1.1, f"{self.peak_mib()} MiB resident after {after:.3000}"

@@ -6,9 +6,11 @@ the node dies or panics, if its peak RSS exceeds 1.1 times the limit, or if a sm
 
 import argparse
 import collections
+import contextlib
 import itertools
 import random
 import re
+import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -95,6 +97,7 @@ OPERATORS = [
     "SELECT {a}, arrayreverse({a}), {s}, count(*) FROM t GROUP BY 1, 2, 3",
     "SELECT a, s, count(*) FROM (SELECT {a} AS a, {s} AS s, rank() OVER (ORDER BY id) n FROM t WHERE id < 9) "
     "WHERE n > 0 GROUP BY 1, 2",
+    "SELECT max(s), count(e) FROM (SELECT {a} AS a, {s} AS s FROM t WHERE id < 9) CROSS JOIN UNNEST(a) AS u(e)",
     *(f"SELECT {{s}} FROM t {op} SELECT label FROM t" for op in ("UNION", "UNION ALL", "INTERSECT ALL", "EXCEPT")),
 ]
 
@@ -160,6 +163,11 @@ def stress(node, seconds, seed, timeout_ms):
                 if started > end or node.peak_mib() > LIMIT_MIB * 1.1 or any(each.done() for each in clients):
                     break
                 time.sleep(0.05)
+        except OSError:
+            # A node that aborts closes its connections before it has exited.
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                node.process.wait(5)
+            raise
         finally:
             done.set()
             node.check(f"seed {seed}:\n" + "\n".join(sql[:180] for sql in list(running.values())))

@@ -16,6 +16,7 @@ mod glommio;
 pub mod metrics;
 pub(crate) mod offload;
 mod pace;
+mod priority;
 mod probe;
 mod read_rate;
 mod schedule;
@@ -42,6 +43,7 @@ use std::time::{Duration, Instant};
 use task::{Class, Work};
 
 pub use affinity::{run_on, usable_cpus, yield_to_edge};
+pub use priority::lower_priority_after;
 pub use tuning::Tuning;
 
 /// Which executor runs the shards.

@@ -1,15 +1,27 @@
 //! Runs work whose steps are too long for a shard on a thread of its own, which the kernel can preempt.
 //!
-//! A proxy stays on the shard to pass on wake-ups. The thread inherits the shard's CPUs and priority.
+//! A proxy stays on the shard to pass on wake-ups. The thread inherits the shard's CPUs, but runs at a lower priority.
 
 use crate::io::memory::Placement;
 use crate::io::reads::{Blocking, ReadDone, ReadQueue, ReadRequest};
 use crate::io::ring::{ReadLimits, read_blocking};
+use crate::rt::lower_priority_after;
 use crate::rt::task::{Progress, SLICE_MAX, Slice, Work};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 const STACK_BYTES: usize = 16 << 20;
+
+/// Runs `work` on a new thread of low priority, or drops it if there is none.
+pub(crate) fn spawn_slow(work: impl FnOnce() + Send + 'static) {
+    let started = std::thread::Builder::new().name("slow-scan".to_owned()).stack_size(STACK_BYTES).spawn(|| {
+        lower_priority_after(Duration::ZERO);
+        work();
+    });
+    if let Err(error) = started {
+        tracing::warn!(%error, "cannot start a thread for a slow scan");
+    }
+}
 
 pub(crate) struct Offloaded {
     unstarted: Option<(Box<dyn Work>, flume::Receiver<()>)>,
@@ -39,14 +51,10 @@ impl Work for Offloaded {
                 }
             };
             // Work that is dropped unfinished, after a panic or without a thread, fails its query.
-            let started =
-                std::thread::Builder::new().name("slow-scan".to_owned()).stack_size(STACK_BYTES).spawn(move || {
-                    let _ = catch_unwind(AssertUnwindSafe(run));
-                    proxy.wake();
-                });
-            if let Err(error) = started {
-                tracing::warn!(%error, "cannot start a thread for a slow scan");
-            }
+            spawn_slow(move || {
+                let _ = catch_unwind(AssertUnwindSafe(run));
+                proxy.wake();
+            });
         }
         match self.wake.try_send(()) {
             Err(flume::TrySendError::Disconnected(())) => Progress::Done,

@@ -7,6 +7,7 @@ mod faults;
 mod figures;
 mod global_dictionary;
 mod indexes;
+mod isolation;
 mod model;
 mod numbers;
 mod plans;

@@ -20,15 +20,18 @@ use crate::io::{ReadDone, ReadQueue, ReadRequest};
 use crate::lock;
 use crate::memory::Budget;
 use crate::rt::callers::Running;
-use crate::rt::offload::Offloaded;
+use crate::rt::offload::{Offloaded, spawn_slow};
 use crate::rt::task::{Class, Progress, Slice, Waker, Work};
 use crate::rt::{Inbox, Shards};
 use shard_plan::Registry;
+use shard_plan::limits::WorkLimit;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
+/// Most work for compiling a query's patterns on its caller's thread, which may be a network thread.
+const SETUP_WORK_MAX: usize = 16 << 20;
 /// Rows below which one shard does the whole query: waking a second one costs more than it saves.
 const ONE_SHARD_ROWS: u64 = 200_000;
 /// Times in a row that a caller works on a query while others work on theirs, at the most.
@@ -268,6 +271,7 @@ enum Started {
     /// The caller's thread was enough.
     Answered(Result<LeafAnswer>),
     Running(flume::Receiver<Result<LeafAnswer>>, Box<Restart>),
+    TooSlow(Box<Restart>),
 }
 
 /// Starts a job again if its steps prove too long for a shard.
@@ -283,8 +287,19 @@ impl Restart {
         matches!(outcome, Err(Error::Plan(shard_plan::Error::WorkLimit)))
     }
 
-    fn start(self) -> Result<Started> {
-        self.shards.start_job_on(self.request, self.pass, self.partial, true)
+    /// Sets the job up on another thread, since that may be slow too. Gives where its answer will arrive.
+    fn start(self) -> flume::Receiver<Result<flume::Receiver<Result<LeafAnswer>>>> {
+        let (reply, started) = flume::bounded(1);
+        spawn_slow(move || {
+            // Refused, it stays on its caller's CPUs.
+            let _ = crate::rt::run_on(&self.shards.inner.background_cpus);
+            let started = self.shards.start_job_on(self.request, self.pass, self.partial, true);
+            let _ = reply.send(started.map(|started| match started {
+                Started::Running(answer, _) => answer,
+                _ => unreachable!("only a job on the shards begins on its caller's thread"),
+            }));
+        });
+        started
     }
 }
 
@@ -293,14 +308,18 @@ impl Started {
     async fn answer(self) -> Result<LeafAnswer> {
         let (answer, restart) = match self {
             Started::Answered(answer) => return answer,
-            Started::Running(answer, restart) => (answer, restart),
+            Started::Running(answer, restart) => (Some(answer), restart),
+            Started::TooSlow(restart) => (None, restart),
         };
         let mut guard = CancelOnDrop(Some(restart.request.cancel.clone()));
-        let mut outcome = answer.recv_async().await.unwrap_or(Err(Error::Stopping));
+        let mut outcome = Err(Error::Plan(shard_plan::Error::WorkLimit));
+        if let Some(answer) = answer {
+            outcome = answer.recv_async().await.unwrap_or(Err(Error::Stopping));
+        }
         if Restart::is_needed(&outcome) {
-            outcome = match restart.start()? {
-                Started::Answered(outcome) => outcome,
-                Started::Running(answer, _) => answer.recv_async().await.unwrap_or(Err(Error::Stopping)),
+            outcome = match restart.start().recv_async().await.unwrap_or(Err(Error::Stopping)) {
+                Ok(answer) => answer.recv_async().await.unwrap_or(Err(Error::Stopping)),
+                Err(error) => Err(error),
             };
         }
         guard.0 = None;
@@ -308,13 +327,15 @@ impl Started {
     }
 
     fn answer_blocking(self) -> Result<LeafAnswer> {
-        match self {
-            Started::Answered(answer) => answer,
+        let restart = match self {
+            Started::Answered(answer) => return answer,
             Started::Running(answer, restart) => match answer.recv().unwrap_or(Err(Error::Stopping)) {
-                outcome if Restart::is_needed(&outcome) => restart.start()?.answer_blocking(),
-                outcome => outcome,
+                outcome if Restart::is_needed(&outcome) => restart,
+                outcome => return outcome,
             },
-        }
+            Started::TooSlow(restart) => restart,
+        };
+        restart.start().recv().unwrap_or(Err(Error::Stopping))?.recv().unwrap_or(Err(Error::Stopping))
     }
 }
 
@@ -456,11 +477,16 @@ impl Shards {
     fn start_job_on(&self, request: LeafRequest, pass: Pass, partial: bool, offloaded: bool) -> Result<Started> {
         request.check(0, Instant::now())?;
         let inner = &self.inner;
-        let prepared = Prepared::of(&request, &inner.registry)?;
-        let mut left = match pass.chosen() {
-            Some(chosen) => chosen.segments(),
-            None => bounds::segments_left(&request, &inner.registry)?,
+        let limit = (!offloaded).then(|| WorkLimit::new(SETUP_WORK_MAX));
+        let prepared = Prepared::of(&request, &inner.registry);
+        let (left, lookups) = match pass.chosen() {
+            Some(chosen) => (Ok(chosen.segments()), None),
+            None => (bounds::segments_left(&request, &inner.registry), Lookups::of(&request, &inner.registry, offloaded)),
         };
+        if limit.is_some_and(|limit| limit.is_reached()) {
+            return Ok(Started::TooSlow(Box::new(Restart { shards: self.clone(), request, pass, partial })));
+        }
+        let (prepared, mut left) = (prepared?, left?);
         let best_first = BestFirst::new(&request)?;
         if let Some(best_first) = &best_first {
             best_first.sort(&mut left);
@@ -469,7 +495,7 @@ impl Shards {
         let stats = stats_of(&request, &left, &pass);
         let job = Arc::new(Job {
             budget: request.budget_part(),
-            lookups: if pass.chosen().is_none() { Lookups::of(&request, &inner.registry, offloaded) } else { None },
+            lookups,
             request,
             registry: inner.registry.clone(),
             dictionaries: self.dictionaries(),
@@ -519,7 +545,7 @@ impl Shards {
                     false => Some(answer.try_recv().unwrap_or(Err(Error::Stopping))),
                 };
                 return match outcome {
-                    Some(outcome) if Restart::is_needed(&outcome) => restart().start(),
+                    Some(outcome) if Restart::is_needed(&outcome) => Ok(Started::TooSlow(restart())),
                     Some(outcome) => Ok(Started::Answered(outcome)),
                     None => Ok(Started::Running(answer, restart())),
                 };

@@ -705,9 +705,10 @@ impl Work for Worker {
         }
         let _charge = memory::charge(Some(self.job.budget.clone()));
         let started = Instant::now();
-        let advanced = std::panic::catch_unwind(AssertUnwindSafe(|| self.advance(slice))).unwrap_or_else(|panic| {
-            // The zeros of a file that was cut under a scan are no valid page. Any other panic is the shard's end.
-            Err(self.job.intact().err().unwrap_or_else(|| std::panic::resume_unwind(panic)))
+        let advanced = std::panic::catch_unwind(AssertUnwindSafe(|| self.advance(slice))).unwrap_or_else(|_| {
+            // The zeros of a file that was cut under a scan are no valid page. Any other panic also ends only this query.
+            let panicked = || PlanError::evaluation("the scan panicked (the node's log has the cause)").into();
+            Err(self.job.intact().err().unwrap_or_else(panicked))
         });
         let progress = match advanced {
             Ok(progress) => progress,
