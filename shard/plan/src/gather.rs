@@ -49,6 +49,9 @@ pub fn widest(array: &dyn Array) -> usize {
     if let Some(offsets) = byte_offsets(array) {
         return offsets.iter().zip(&offsets[1..]).fold(0, |most, (start, end)| most.max(end - start)) as usize;
     }
+    if let Some(decimals) = array.as_binary_opt::<i64>() {
+        return decimals.offsets().lengths().max().map_or(0, |most| most + 8);
+    }
     let rows = if is_variable_width(array.data_type()) { array.len() } else { array.len().min(1) };
     (0..rows).map(|row| range_bytes(array, row..row + 1)).max().unwrap_or(0)
 }
@@ -69,6 +72,10 @@ pub fn take(array: &dyn Array, indices: &UInt32Array) -> Result<ArrayRef> {
     let rows = indices.values().iter().map(|row| *row as usize).filter(|row| *row < len);
     match byte_offsets(array) {
         Some(offsets) => limits::reserve_column(rows.map(|row| (offsets[row + 1] - offsets[row]) as usize).sum())?,
+        None if *array.data_type() == DataType::LargeBinary => {
+            let offsets = array.as_binary::<i64>().value_offsets();
+            limits::reserve_column(rows.map(|row| (offsets[row + 1] - offsets[row]) as usize + 8).sum())?;
+        }
         None if is_variable_width(array.data_type()) => {
             limits::reserve_column(rows.map(|row| range_bytes(array, row..row + 1)).sum())?;
         }

@@ -111,9 +111,9 @@ impl DecimalTotals {
         let mut partial = [[[0i64; 2]; FEW_GROUPS]; LANES];
         let ((whole_groups, last_groups), (whole, last)) = (groups.as_chunks::<LANES>(), values.as_chunks::<LANES>());
         for (groups, values) in whole_groups.iter().zip(whole) {
-            for (lane, (group, value)) in partial.iter_mut().zip(groups.iter().zip(values)) {
-                let entry = &mut lane[*group as usize % FEW_GROUPS];
-                *entry = [entry[0] + value, entry[1] + 1];
+            for (lane, sums) in partial.iter_mut().enumerate() {
+                let entry = &mut sums[groups[lane] as usize % FEW_GROUPS];
+                *entry = [entry[0] + values[lane], entry[1] + 1];
             }
         }
         last_groups.iter().zip(last).for_each(|(group, value)| add(*group as usize, *value, 1));

@@ -147,8 +147,13 @@ fn load(
     {
         column_ids(column, input, selection, &mut scratch.ids);
         let integers = Integers::Long { entries: &entries.values, ids: &scratch.ids };
-        integers.write(&mut out.values);
         (out.low, out.high) = integers.bounds();
+        // Consecutive entries need no lookup.
+        if out.high.abs_diff(out.low) == u64::from(dict.len().saturating_sub(1)) {
+            arithmetic::widen(input.simd, out.low, &scratch.ids, &mut out.values);
+        } else {
+            integers.write(&mut out.values);
+        }
         return Ok(Some(entries.scale.into()));
     }
     let array = decode::column(bound, &input.blocks[column], input.first_row, &selection.rows, scratch)?;
