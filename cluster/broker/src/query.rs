@@ -16,7 +16,7 @@ use cluster_sql::explain::explain;
 use cluster_sql::operators;
 use cluster_sql::{
     Begun, ExecuteContext, Explain, Planned, PlannerOptions, Profile, QueryResult, ResultColumn, SqlError, SqlRequest,
-    TableCatalog, Unplanned, execute,
+    TableCatalog, Unplanned,
 };
 use cluster_types::{BrokerResponse, Dialect, ErrorCode, QueryException};
 use shard::CancelToken;
@@ -175,7 +175,8 @@ impl Broker {
         };
         let (runner, realtime) = distributed::runner(leaves.clone(), context.budget.clone(), planned);
         // What executes looks at the deadline itself; a part that does not answer at all must not hold its client.
-        let running = tokio::time::timeout_at((deadline + ANSWER_GRACE).into(), execute(planned, runner, &context));
+        let running = distributed::execute(planned, runner, &leaves, realtime.as_deref(), &context);
+        let running = tokio::time::timeout_at((deadline + ANSWER_GRACE).into(), running);
         // An operator above the leaves may look at the flag late; dropping the execution ends it at its next step.
         let waited = tokio::select! {
             // A small query ends at its first step, before anything waits for a cancel.

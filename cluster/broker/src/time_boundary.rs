@@ -7,7 +7,7 @@ use cluster_types::{TableConfig, TableType};
 use shard::TableSnapshot;
 use shard::source::SEGMENT_NAME;
 use shard_plan::leaf::ColumnRef;
-use shard_plan::{CompareOp, Expr, LeafPlan, Scalar, Type};
+use shard_plan::{CompareOp, Expr, LeafPlan, Scalar, Type, wire};
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -49,6 +49,20 @@ impl TimeBoundary {
     /// In the column's format.
     pub fn text(&self) -> &str {
         &self.text
+    }
+
+    /// For a server that must divide the table where the broker does.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let (name, text) = (Scalar::String(self.column().into()), Scalar::String(self.text().into()));
+        wire::encode_params(&[name, self.column.default.clone(), self.value.clone(), text])
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> shard_plan::Result<TimeBoundary> {
+        let [Scalar::String(name), default, value, Scalar::String(text)] = &wire::decode_params(bytes)?[..] else {
+            return Err(shard_plan::Error::Plan("bytes are not an encoded time boundary".to_owned()));
+        };
+        let column = ColumnRef { name: name.to_string(), ty: default.ty(), nulls: false, default: default.clone() };
+        Ok(TimeBoundary { column, value: value.clone(), text: text.to_string() })
     }
 
     /// The plan for one half.

@@ -12,7 +12,8 @@
 //! leaf, because both run `shard-plan`'s (E-1).
 //!
 //! The folders are layers. Each imports only the shared types (`error`, `catalog`, `plan`, `stats`, `typing`, `spill`,
-//! `context`, `depth`) and the folders before it: `functions`, `syntax`, `analyzer`, `pushdown`, `optimizer`, `execution`.
+//! `context`, `depth`) and the folders before it: `functions`, `syntax`, `analyzer`, `pushdown`, `optimizer`, `execution`,
+//! `distributed`.
 //! `above` and `planner` drive them.
 
 mod above;
@@ -21,6 +22,7 @@ pub mod catalog;
 mod checkpoint;
 mod context;
 mod depth;
+pub mod distributed;
 pub mod error;
 mod execution;
 mod functions;

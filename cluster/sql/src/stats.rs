@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// Counters of one or many leaves.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct LeafStats {
     pub num_docs_scanned: u64,
     pub total_docs: u64,
@@ -34,7 +34,7 @@ pub struct LeafStats {
 }
 
 /// What one step did on all shards.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Step {
     pub name: String,
     pub detail: String,

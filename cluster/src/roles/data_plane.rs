@@ -130,6 +130,7 @@ impl DataPlane {
             let (consumers, started) = (Consumers::start(services, metrics), Instant::now());
             service.serve_partitions_of(consumers.clone());
             leaves.read_streams_from(service.clone());
+            leaves.scan_joins_with(service.clone().handler());
             while consumers.loading() > 0 && started.elapsed() < RECOVERY_TIMEOUT {
                 std::thread::sleep(Duration::from_millis(10));
             }

@@ -262,7 +262,7 @@ def agree(ours, theirs):
     return len(ours) == len(theirs) and all(same(x, y) for a, b in zip(ours, theirs) for x, y in zip(a, b))
 
 
-def run(gamay, seed, seconds=None, queries=None, say=print):
+def run(gamay, seed, seconds=None, queries=None, say=print, options=""):
     """Asks both until time or count is up; returns (compared, refused, differences)."""
     judge = duckdb.connect()
     judge.execute("SET TimeZone='UTC'")
@@ -283,7 +283,7 @@ def run(gamay, seed, seconds=None, queries=None, say=print):
                 continue
             if len(theirs) > 20_000:
                 continue
-            answer = served.query(sql, "useMultistageEngine=true;timeoutMs=30000")
+            answer = served.query(sql, f"useMultistageEngine=true;timeoutMs=30000;{options}")
             if answer["exceptions"]:
                 message = answer["exceptions"][0]["message"]
                 if any(text in message for text in REFUSED):

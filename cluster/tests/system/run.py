@@ -22,6 +22,7 @@ import console_operations
 import consuming_segments
 import decimals
 import disaster_recovery
+import distributed_joins
 import documents
 import doors
 import drivers
@@ -78,7 +79,7 @@ for module in (quickstart, documents, prompt, clients, superset, console, consol
                indexes, search_functions, analytical_queries, decimals,
                drivers, file_formats, file_loads, remote_files, consuming_segments, upserts,
                realtime_operations, realtime_cluster, upgrades, disaster_recovery, pinot_endpoints, pinot_functions,
-               reloads, segment_replacement,
+               distributed_joins, reloads, segment_replacement,
                maintenance, memory_limit, minion_tasks, monitoring, rebalance, row_deletes,
                security, security_protocols, environments, hardware, full_disk, cluster_manual, cluster_faults, quic_protocol, packages,
                stream_scenarios, stream_formats, stream_embedded):

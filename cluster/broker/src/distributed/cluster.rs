@@ -1,12 +1,13 @@
 //! What all queries of a broker share: the link, the newest cluster state and what was measured of each server.
 
 use crate::lock;
-use cluster_base::rpc::Link;
+use cluster_base::rpc::{Handler, Link};
 use cluster_catalog::State;
 use cluster_leaf::counters::{Counter, Counters};
 use cluster_leaf::{SegmentSource, StreamSource};
 use cluster_routing::observed::Observed;
 use cluster_routing::{RetryBudget, ServerLoad};
+use cluster_sql::distributed::Sessions;
 use cluster_types::{NodeId, NodeRole};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -14,7 +15,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 /// How long after it went silent a server may still turn out to be only slow.
-const SILENCE_GRACE: Duration = Duration::from_secs(2);
+pub(super) const SILENCE_GRACE: Duration = Duration::from_secs(2);
 /// What one call gets from a server that has been silent for longer.
 const LAST_RESORT_WAIT: Duration = Duration::from_millis(250);
 const PLANS_MAX: usize = 4096;
@@ -26,10 +27,14 @@ pub(crate) struct Cluster {
     /// The server of this process.
     pub source: Option<Arc<dyn SegmentSource>>,
     pub stream_source: OnceLock<Arc<dyn StreamSource>>,
+    /// Runs a leaf request on that server.
+    pub local_leaves: OnceLock<Handler>,
+    pub join_sessions: Arc<Sessions>,
     pub runtime: tokio::runtime::Handle,
     pub counters: Counters,
     pub failovers: Counter,
     pub hedges: Counter,
+    pub joins: Counter,
     pub started: Instant,
     loads: Mutex<HashMap<NodeId, ServerLoad>>,
     silent_since: Mutex<HashMap<NodeId, Instant>>,
@@ -67,9 +72,12 @@ impl Cluster {
             observed,
             source,
             stream_source: OnceLock::new(),
+            local_leaves: OnceLock::new(),
+            join_sessions: Arc::default(),
             runtime,
             failovers: counters.add("leaf_failovers", "Leaf requests rerouted from a failed or silent server"),
             hedges: counters.add("leaf_hedges", "Leaf requests duplicated because a server was slow"),
+            joins: counters.add("join_sessions", "Distributed queries that this server has run a part of"),
             counters,
             started: Instant::now(),
             loads: Mutex::default(),

@@ -11,6 +11,7 @@ mod dead_letters;
 mod gather;
 mod in_process;
 mod inspect;
+mod joins;
 mod metadata;
 mod peers;
 mod prune;
@@ -26,6 +27,7 @@ mod threshold;
 mod top_n;
 
 pub use inspect::{ServerRoutingStats, TableRoute};
+pub(crate) use joins::execute;
 pub(crate) use metadata::RemoteRows;
 pub use peers::QueryId;
 pub(crate) use runner::runner;

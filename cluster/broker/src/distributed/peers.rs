@@ -34,8 +34,9 @@ pub enum QueryId {
 type Queries = BTreeMap<u64, String>;
 
 impl Broker {
-    /// Lets the other nodes of the cluster list and cancel this broker's queries.
+    /// Lets the other nodes of the cluster list and cancel this broker's queries, and run parts of their joins here.
     pub fn serve_peers(self: &Arc<Self>) {
+        self.serve_joins();
         self.serve(&LIST, |broker, _| Ok(to_json(&broker.own_queries())));
         self.serve(&CANCEL, |broker, body| {
             let (name, id): (Option<String>, QueryId) = from_json(body)?;

@@ -2,13 +2,15 @@
 
 use super::call::Response;
 use crate::lock;
+use cluster_base::rpc::{from_json, to_json};
 use cluster_types::BrokerResponse;
+use serde::{Deserialize, Serialize};
 use std::sync::Mutex;
 
 #[derive(Default)]
 pub(crate) struct RealtimeStats(Mutex<Totals>);
 
-#[derive(Default)]
+#[derive(Default, Serialize, Deserialize)]
 struct Totals {
     min_freshness_ms: Option<i64>,
     cpu_nanos: u64,
@@ -25,6 +27,17 @@ impl RealtimeStats {
         let mut totals = lock(&self.0);
         totals.min_freshness_ms = freshness_ms.into_iter().chain(totals.min_freshness_ms).min();
         totals.cpu_nanos += cpu_nanos;
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        to_json(&*lock(&self.0)).into()
+    }
+
+    pub(super) fn add_encoded(&self, bytes: &[u8]) {
+        match from_json(bytes) {
+            Ok(Totals { min_freshness_ms, cpu_nanos }) => self.record(min_freshness_ms, cpu_nanos),
+            Err(error) => tracing::warn!(%error, "a server's real-time statistics cannot be read"),
+        }
     }
 
     /// Until now, the response counts all CPU time as offline.

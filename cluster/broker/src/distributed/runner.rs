@@ -9,8 +9,6 @@ use super::table::{ClusterView, RoutedTable, set_of, subset};
 use super::{gather, peers};
 use crate::leaf_runner::{QueryLeaves, portion_rows};
 use crate::lock;
-use crate::time_boundary::TimeBoundary;
-use cluster_catalog::Table;
 use cluster_leaf::ServedTable;
 use cluster_leaf::protocol::{DESCRIBE, encode_params};
 use cluster_routing::observed::SegmentSet;
@@ -121,23 +119,19 @@ impl ClusterRunner {
         let realtime = &self.view.tables[&halves.last()?.table().incarnation];
         let scan = InProcessScan::pin(leaf.clone(), realtime, self.skip_upsert)?;
         if let [offline, _] = &halves[..]
-            && let Some(boundary) = self.boundary(offline.table(), &realtime.table)
+            && let Some(boundary) = self.view.boundary(self.local.view.state(), offline.table(), &realtime.table)
         {
             return scan.with_offline(offline, &boundary);
         }
         Some(scan)
     }
 
-    fn boundary(&self, offline: &Table, realtime: &Table) -> Option<TimeBoundary> {
-        let compute = || TimeBoundary::of(self.local.view.state(), offline, realtime);
-        lock(&self.view.boundaries).entry(offline.incarnation).or_insert_with(compute).clone()
-    }
-
     fn scans<'a>(&'a self, leaf: &'a LeafPlan) -> Vec<Scan<'a>> {
         let halves = self.local.view.halves(&leaf.table).map(|served| &*self.view.tables[&served.table().incarnation]);
         let mut scans: Vec<_> = halves.map(|table| Scan { table, plan: Cow::Borrowed(leaf), portion: None }).collect();
         let [offline, realtime] = &mut scans[..] else { return scans };
-        let Some(boundary) = self.boundary(&offline.table.table, &realtime.table.table) else {
+        let Some(boundary) = self.view.boundary(self.local.view.state(), &offline.table.table, &realtime.table.table)
+        else {
             return scans.split_off(1);
         };
         offline.plan = Cow::Owned(boundary.restrict(leaf, TableType::Offline));
@@ -147,19 +141,7 @@ impl ClusterRunner {
 
     /// The same portions as [`QueryLeaves`] makes of a complete table, so that a portion can fail over.
     fn split(&self, table: &RoutedTable, leaf: &LeafPlan) -> Vec<SegmentSet> {
-        let rows_max = portion_rows(leaf, self.local.budget.limit());
-        let (mut portions, mut current, mut rows) = (Vec::new(), SegmentSet::default(), 0);
-        for (ordinal, generation) in table.units().iter().collect::<BTreeMap<_, _>>() {
-            current.insert(ordinal, generation);
-            // The size of a tail is unknown.
-            rows += table.table.segment_by_ordinal(ordinal).map_or(rows_max, |segment| segment.rows);
-            if rows >= rows_max {
-                portions.push(std::mem::take(&mut current));
-                rows = 0;
-            }
-        }
-        portions.extend((!current.is_empty()).then_some(current));
-        portions
+        table.portions(&table.units(), portion_rows(leaf, self.local.budget.limit()))
     }
 
     async fn run_remote(&self, leaf: &LeafPlan, params: &[Scalar], portion: Portion) -> Result<LeafAnswer, SqlError> {

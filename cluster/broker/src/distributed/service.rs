@@ -5,7 +5,7 @@ use super::table::{ClusterView, RoutedTable};
 use crate::view::View;
 use crate::{LeafService, lock};
 use arc_swap::ArcSwap;
-use cluster_base::rpc::Link;
+use cluster_base::rpc::{Handler, Link};
 use cluster_catalog::{State, Table};
 use cluster_leaf::counters::Counters;
 use cluster_leaf::deleted_rows::DeletedRows;
@@ -72,6 +72,11 @@ impl ClusterLeaves {
     /// Lets a single node scan its real-time tables in process.
     pub fn read_streams_from(&self, source: Arc<dyn StreamSource>) {
         self.cluster.stream_source.get_or_init(|| source);
+    }
+
+    /// Lets distributed joins scan the segments of this process. `leaves` handles `leaf.execute`.
+    pub fn scan_joins_with(&self, leaves: Handler) {
+        self.cluster.local_leaves.get_or_init(|| leaves);
     }
 
     pub fn metrics(&self) -> Counters {

@@ -10,7 +10,7 @@ use cluster_leaf::protocol::PartitionRead;
 use cluster_routing::observed::{Observed, SegmentSet};
 use cluster_routing::{PlacedSegment, Route, RoutingTable, Selection, Strategy, Tails};
 use cluster_types::{Generation, NodeId, SegmentOrdinal, TableConfig, TableIncarnation, TableType};
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
@@ -52,6 +52,13 @@ pub(crate) struct ClusterView {
     pub(super) tables: HashMap<TableIncarnation, Arc<RoutedTable>>,
     /// By the offline half of each hybrid table. Computed by the first query.
     pub(super) boundaries: Mutex<HashMap<TableIncarnation, Option<TimeBoundary>>>,
+}
+
+impl ClusterView {
+    pub(super) fn boundary(&self, state: &State, offline: &Table, realtime: &Table) -> Option<TimeBoundary> {
+        let compute = || TimeBoundary::of(state, offline, realtime);
+        lock(&self.boundaries).entry(offline.incarnation).or_insert_with(compute).clone()
+    }
 }
 
 /// A column's statistics by segment; `None` for a segment without the column.
@@ -143,6 +150,22 @@ impl RoutedTable {
     /// What an unpruned query routes: segments, and the tails of stream partitions.
     pub fn units(&self) -> SegmentSet {
         self.tails.as_ref().map_or_else(|| set_of(self.table.segments()), |tails| tails.units.clone())
+    }
+
+    /// Cuts `units` into runs of about `rows_max` rows.
+    pub fn portions(&self, units: &SegmentSet, rows_max: u64) -> Vec<SegmentSet> {
+        let (mut portions, mut current, mut rows) = (Vec::new(), SegmentSet::default(), 0);
+        for (ordinal, generation) in units.iter().collect::<BTreeMap<_, _>>() {
+            current.insert(ordinal, generation);
+            // The size of a tail is unknown.
+            rows += self.table.segment_by_ordinal(ordinal).map_or(rows_max, |segment| segment.rows);
+            if rows >= rows_max {
+                portions.push(std::mem::take(&mut current));
+                rows = 0;
+            }
+        }
+        portions.extend((!current.is_empty()).then_some(current));
+        portions
     }
 
     /// Separates the tails from the segments, as a request names them.

@@ -9,7 +9,7 @@ use crate::realtime::Consumers;
 use crate::replica::Throttles;
 use admission::Admission;
 use bytes::Bytes;
-use cluster_base::rpc::{Frames, Link, Method, Request, from_json, to_json};
+use cluster_base::rpc::{Frames, Handler, Link, Method, Request, from_json, to_json};
 use cluster_base::vitals;
 use cluster_catalog::Table;
 use cluster_leaf::counters::{Counter, Counters};
@@ -86,9 +86,13 @@ impl LeafServer {
             limits,
             counters,
         });
-        let handler = server.clone();
-        link.serve(&protocol::EXECUTE, Arc::new(move |request| handler.clone().respond(request.body)));
+        link.serve(&protocol::EXECUTE, server.clone().handler());
         server
+    }
+
+    /// Handles [`protocol::EXECUTE`].
+    pub fn handler(self: Arc<Self>) -> Handler {
+        Arc::new(move |request| self.clone().respond(request.body))
     }
 
     /// Releases cached snapshots whose segments were unloaded. Never returns.

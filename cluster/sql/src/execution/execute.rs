@@ -133,7 +133,7 @@ async fn run(planned: &Planned, runner: Arc<dyn LeafRunner>, context: &ExecuteCo
     }
 }
 
-async fn run_leaf(
+pub(crate) async fn run_leaf(
     planned: &Planned,
     leaf: &Arc<LeafPlan>,
     reduce: &Arc<ReducePlan>,

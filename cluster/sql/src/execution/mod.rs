@@ -19,13 +19,13 @@
 pub mod execute;
 pub mod explain;
 mod explain_indexes;
-mod join;
+pub(crate) mod join;
 pub(crate) mod leaf_table;
-mod leaves;
+pub(crate) mod leaves;
 pub mod operators;
 mod orders;
-mod pool;
-mod run_above;
+pub(crate) mod pool;
+pub(crate) mod run_above;
 mod scan;
 mod shared_state;
 mod window;

@@ -14,7 +14,7 @@ use std::fmt;
 use std::sync::Arc;
 
 /// A step and what it read from.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Operator {
     /// `AGGREGATE`, `JOIN`, `FILTER`, ...
     pub name: String,

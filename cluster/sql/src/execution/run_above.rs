@@ -185,7 +185,7 @@ fn is_repeatable(plan: &Arc<dyn ExecutionPlan>) -> bool {
     REPEATABLE.contains(&plan.name()) && plan.children().into_iter().all(is_repeatable)
 }
 
-fn config(leaves: &Arc<LeafContext>) -> SessionConfig {
+pub(crate) fn config(leaves: &Arc<LeafContext>) -> SessionConfig {
     let mut config = SessionConfig::new()
         .with_batch_size(batch_rows())
         .with_target_partitions(1)
@@ -218,7 +218,7 @@ fn runtime_with(leaves: &LeafContext, disk: &SpillDisk) -> Result<Arc<RuntimeEnv
     Ok(Arc::new(runtime))
 }
 
-fn session(config: SessionConfig, runtime: Arc<RuntimeEnv>) -> SessionState {
+pub(crate) fn session(config: SessionConfig, runtime: Arc<RuntimeEnv>) -> SessionState {
     let mut rules = PhysicalOptimizer::new().rules;
     let after_selection = rules.iter().position(|rule| rule.name() == "join_selection").map_or(0, |at| at + 1);
     rules.insert(after_selection, Arc::new(ChooseJoins));

@@ -97,6 +97,11 @@ pub fn batch_rows() -> usize {
     SIZING.get().rows
 }
 
+/// Lowers the batch size to what another node of the query needs.
+pub fn limit_rows(rows: usize) {
+    SIZING.set(Sizing { rows: rows.clamp(1, batch_rows()), ..SIZING.get() });
+}
+
 /// The variable-width part of a value.
 pub fn value_bytes(value: &ScalarValue) -> usize {
     match value {

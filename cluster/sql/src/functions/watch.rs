@@ -241,7 +241,7 @@ impl ExecutionPlan for Watched {
 
 /// An expression with a check at each batch.
 #[derive(Debug)]
-struct WatchedExpr {
+pub struct WatchedExpr {
     expr: Arc<dyn PhysicalExpr>,
 }
 

@@ -34,6 +34,7 @@ const SQL: Layers = &[
     &["pushdown"],
     &["optimizer"],
     &["execution"],
+    &["distributed"],
     &["above"],
     &["planner"],
 ];

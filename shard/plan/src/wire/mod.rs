@@ -95,6 +95,11 @@ pub fn encode_expr(expr: &crate::Expr) -> Vec<u8> {
     expr::encode(expr)
 }
 
+/// The expression that `bytes` encode. Its columns and types are checked when it is bound.
+pub fn decode_expr(bytes: &[u8]) -> Result<crate::Expr> {
+    expr::decode(bytes, &mut Budget::new())
+}
+
 fn limited(bytes: &[u8], version: impl FnOnce() -> Result<u32>) -> Result<()> {
     if bytes.len() > MAX_PLAN_BYTES {
         return Err(Error::Plan(format!(

@@ -1,0 +1,103 @@
+//! The cluster as one query on this broker uses it for its joins.
+
+use super::assignment::Assigner;
+use super::calls::{Calls, OPEN, OpenRequest, lost};
+use crate::distributed::cluster::SILENCE_GRACE;
+use crate::distributed::realtime::RealtimeStats;
+use crate::distributed::table::ClusterView;
+use crate::leaf_runner::QueryLeaves;
+use crate::lock;
+use cluster_base::rpc::to_json;
+use cluster_sql::distributed::{self, Assignment, Cluster, Frames, Network, Server};
+use cluster_sql::{Body, ExecuteContext, LeafRunner, Planned, QueryOptions, QueryResult, SqlError};
+use cluster_types::NodeId;
+use futures_util::future::{BoxFuture, join_all};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use shard_plan::LeafPlan;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+
+/// Older nodes do not know the methods.
+const FEATURE_LEVEL: u32 = 4;
+
+/// Runs a plan, with its joins on the servers if that is better or asked for.
+pub(crate) async fn execute(
+    planned: &Planned,
+    runner: Arc<dyn LeafRunner>,
+    query: &QueryLeaves,
+    realtime: Option<&RealtimeStats>,
+    context: &ExecuteContext,
+) -> Result<QueryResult, SqlError> {
+    let may_join = matches!(planned.plan.body, Body::Above { .. }) || planned.plan.joined.is_some();
+    let Some(view) = query.view.cluster().filter(|_| may_join) else {
+        return cluster_sql::execute(planned, runner, context).await;
+    };
+    let calls = Arc::new(Calls { cluster: view.cluster.clone(), deadline: query.deadline });
+    let cluster = QueryCluster { query, view, options: &planned.options, realtime, calls, lost: Arc::default() };
+    let is_finalized = query.view.state().feature_level() >= FEATURE_LEVEL;
+    let servers = if is_finalized { view.cluster.observed.borrow().servers.len() } else { 0 };
+    Box::pin(distributed::execute(planned, runner, (&cluster, &view.cluster.join_sessions), servers, context)).await
+}
+
+struct QueryCluster<'a> {
+    query: &'a QueryLeaves,
+    view: &'a ClusterView,
+    options: &'a QueryOptions,
+    realtime: Option<&'a RealtimeStats>,
+    calls: Arc<Calls>,
+    /// Servers that have failed this query.
+    lost: Arc<Mutex<BTreeSet<NodeId>>>,
+}
+
+impl Cluster for QueryCluster<'_> {
+    fn network(&self) -> Arc<dyn Network> {
+        self.calls.clone()
+    }
+
+    fn assign<'a>(&'a self, leaves: &'a [&'a LeafPlan]) -> BoxFuture<'a, Result<Assignment, SqlError>> {
+        Box::pin(async move {
+            let level = self.query.view.state().feature_level();
+            if level < FEATURE_LEVEL {
+                return Err(SqlError::validation(format!(
+                    "runInBroker=false needs feature level {FEATURE_LEVEL}, and the cluster is at {level}; upgrade every \
+                     node and run `gamay cluster finalize`"
+                )));
+            }
+            let (query, view, options, lost) = (self.query, self.view, self.options, lock(&self.lost).clone());
+            let without = |excluded: &BTreeSet<NodeId>| Assigner { query, view, options, excluded }.assign(leaves);
+            match without(&lost) {
+                // It has the only replicas, and may just have been slow.
+                Err(_) if !lost.is_empty() => {
+                    let returns: Vec<_> = lost.iter().map(|node| view.cluster.wait_for_liveness(*node, true)).collect();
+                    let _ =
+                        tokio::time::timeout(SILENCE_GRACE.min(self.calls.remaining() / 2), join_all(returns)).await;
+                    without(&BTreeSet::new())
+                }
+                assigned => assigned,
+            }
+        })
+    }
+
+    fn open(&self, server: &Server, setup: Vec<u8>) -> Frames {
+        let remaining_micros = self.calls.remaining().as_micros() as u64;
+        let request = to_json(&OpenRequest { setup, share: server.scans.clone(), remaining_micros });
+        let (node, cluster, failed) = (server.node, self.view.cluster.clone(), self.lost.clone());
+        // A process that was killed closes no connection.
+        let silence = stream::once(async move {
+            cluster.wait_for_liveness(node, false).await;
+            Err(lost(&cluster, node, "its heartbeats have stopped"))
+        });
+        let ended = stream::iter([Err(lost(&self.view.cluster, node, "its session has ended"))]);
+        let frames = stream::select(self.calls.send(node, &OPEN, request).chain(ended), silence);
+        let remember = move |_: &SqlError| {
+            lock(&failed).insert(node);
+        };
+        frames.inspect_err(remember).boxed()
+    }
+
+    fn add_summary(&self, summary: &[u8]) {
+        if let Some(realtime) = self.realtime {
+            realtime.add_encoded(summary);
+        }
+    }
+}
