@@ -161,6 +161,10 @@ pub trait Accumulator: Send {
     }
     /// The finished values, one a group, in group order.
     fn finish(&mut self) -> Result<ArrayRef>;
+    /// The finished values of some groups, in the order asked. `None`: they must be made of states, or all at once.
+    fn finish_of(&mut self, _groups: &[u32]) -> Result<Option<ArrayRef>> {
+        Ok(None)
+    }
     /// Bytes held, for the query's budget (E-17).
     fn size(&self) -> usize;
     /// Lets the scan use a native kernel for the states it knows.
@@ -199,6 +203,10 @@ impl States {
         finish: impl FnOnce(&mut dyn Accumulator) -> Result<ArrayRef>,
         groups: &[u32],
     ) -> Result<Option<ArrayRef>> {
+        // An error is left to the caller's other way, which names the call.
+        if let Ok(Some(values)) = accumulator.finish_of(groups) {
+            return Ok(Some(values));
+        }
         if self.finished.is_none() {
             let by_states = accumulator.state_of(&[])?.is_some();
             self.finished = Some(if by_states { None } else { finish(accumulator).ok() });

@@ -4,13 +4,14 @@
 //! vectors indexed by it. NULL is a group of its own, NaN is one group, and -0.0 is 0.0 (E-10).
 
 use crate::error::{Error, Result};
+use crate::hash_index::{HashIndex, PROBE_BATCH, next_id};
+use crate::packed_keys::PackedKeys;
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Float32Type, Float64Type, Int32Type, Int64Type, TimestampMillisecondType};
 use arrow_array::{Array, ArrayRef, BooleanArray, PrimitiveArray};
 use arrow_buffer::{NullBuffer, OffsetBuffer, ScalarBuffer};
 use arrow_row::{RowConverter, SortField};
 use arrow_schema::{DataType as ArrowType, TimeUnit};
-use hashbrown::HashTable;
 use segfmt::value::{normalize_f32, normalize_f64};
 use std::ops::Range;
 use std::sync::Arc;
@@ -25,14 +26,14 @@ pub fn hash_u64(key: u64) -> u64 {
 /// Distinct byte strings with dense ids.
 #[derive(Debug, Default)]
 pub struct ByteTable {
-    table: HashTable<(u64, u32)>,
+    index: HashIndex,
     offsets: Vec<usize>,
     data: Vec<u8>,
 }
 
 impl ByteTable {
     pub fn new() -> ByteTable {
-        ByteTable { table: HashTable::new(), offsets: vec![0], data: Vec::new() }
+        ByteTable { index: HashIndex::default(), offsets: vec![0], data: Vec::new() }
     }
 
     pub fn len(&self) -> usize {
@@ -50,23 +51,56 @@ impl ByteTable {
 
     /// The id of `value`, which is new when it equals the length before.
     pub fn intern(&mut self, value: &[u8]) -> Result<u32> {
-        let hash = xxhash_rust::xxh3::xxh3_64(value);
-        let (offsets, data) = (&self.offsets, &self.data);
-        let found = self
-            .table
-            .find(hash, |&(h, id)| h == hash && &data[offsets[id as usize]..offsets[id as usize + 1]] == value);
-        if let Some(&(_, id)) = found {
-            return Ok(id);
+        self.intern_hashed(value, xxhash_rust::xxh3::xxh3_64(value))
+    }
+
+    #[inline]
+    fn intern_hashed(&mut self, value: &[u8], hash: u64) -> Result<u32> {
+        let ByteTable { index, offsets, data } = self;
+        let id = index.find_or_insert(hash, |id| &data[offsets[id as usize]..offsets[id as usize + 1]] == value)?;
+        if id as usize + 1 == offsets.len() {
+            data.extend_from_slice(value);
+            offsets.push(data.len());
         }
-        let id = next_id(self.len())?;
-        self.data.extend_from_slice(value);
-        self.offsets.push(self.data.len());
-        self.table.insert_unique(hash, (hash, id), |&(h, _)| h);
         Ok(id)
     }
 
+    /// Interns some rows of a column and calls `found` with each row and its id. Quicker than one by one in a large table.
+    pub(crate) fn intern_rows(
+        &mut self,
+        column: ByteColumn<'_>,
+        rows: impl Iterator<Item = usize>,
+        found: impl FnMut(usize, u32),
+    ) -> Result<()> {
+        self.intern_all(rows, |row| column.get(row), found)
+    }
+
+    /// As [`ByteTable::intern_rows`], for any source of values.
+    pub(crate) fn intern_all<'v>(
+        &mut self,
+        mut rows: impl Iterator<Item = usize>,
+        value: impl Fn(usize) -> &'v [u8],
+        mut found: impl FnMut(usize, u32),
+    ) -> Result<()> {
+        let (mut batch, mut hashes) = ([0; PROBE_BATCH], [0; PROBE_BATCH]);
+        loop {
+            let mut len = 0;
+            for row in rows.by_ref().take(PROBE_BATCH) {
+                (batch[len], hashes[len]) = (row, xxhash_rust::xxh3::xxh3_64(value(row)));
+                len += 1;
+            }
+            self.index.prefetch(&hashes[..len]);
+            for (row, hash) in batch[..len].iter().zip(hashes) {
+                found(*row, self.intern_hashed(value(*row), hash)?);
+            }
+            if len < PROBE_BATCH {
+                return Ok(());
+            }
+        }
+    }
+
     pub fn size(&self) -> usize {
-        self.table.capacity() * 17 + self.offsets.capacity() * 8 + self.data.capacity()
+        self.index.size() + self.offsets.capacity() * 8 + self.data.capacity()
     }
 
     /// The values of `ids` as one array of a Utf8, Binary or LargeBinary type; `nulls` covers the ids.
@@ -109,12 +143,6 @@ pub fn byte_array(data: Vec<u8>, lengths: Vec<usize>, ty: &ArrowType, nulls: Opt
         }
         other => return Err(Error::Plan(format!("{other} is not a type of bytes"))),
     })
-}
-
-/// The id after `len` others.
-fn next_id(len: usize) -> Result<u32> {
-    let id = u32::try_from(len).ok().filter(|id| *id != u32::MAX);
-    id.ok_or_else(|| Error::Memory(format!("more than {} distinct groups or values on one node", u32::MAX)))
 }
 
 /// The values of a Utf8, Binary or LargeBinary array as byte strings.
@@ -236,8 +264,8 @@ pub struct GroupTable {
 enum Keys {
     /// No keys: one group.
     None,
-    /// One fixed-width key, as 64 bits.
-    Bits { table: HashTable<(u64, u32)>, keys: Vec<u64>, null: Option<u32> },
+    /// Numbers, and several keys of any single-value types.
+    Packed(PackedKeys),
     /// One string, bytes or decimal key. `ids` maps the group to its value, `groups` back.
     Bytes { values: ByteTable, ids: Vec<u32>, groups: Vec<u32>, null: Option<u32> },
     /// Anything else, as comparable rows.
@@ -249,16 +277,18 @@ impl GroupTable {
     pub fn new(types: &[ArrowType]) -> Result<GroupTable> {
         let keys = match types {
             [] => Keys::None,
-            [ty] if is_bits(ty) => Keys::Bits { table: HashTable::new(), keys: Vec::new(), null: None },
             [ty] if is_bytes(ty) => {
                 Keys::Bytes { values: ByteTable::new(), ids: Vec::new(), groups: Vec::new(), null: None }
             }
-            _ => {
-                let fields = types.iter().map(|t| SortField::new(t.clone())).collect();
-                let converter = RowConverter::new(fields)
-                    .map_err(|e| Error::Plan(format!("group keys cannot be compared: {e}")))?;
-                Keys::Rows { converter, rows: ByteTable::new() }
-            }
+            _ => match PackedKeys::new(types) {
+                Some(packed) => Keys::Packed(packed),
+                None => {
+                    let fields = types.iter().map(|t| SortField::new(t.clone())).collect();
+                    let converter = RowConverter::new(fields)
+                        .map_err(|e| Error::Plan(format!("group keys cannot be compared: {e}")))?;
+                    Keys::Rows { converter, rows: ByteTable::new() }
+                }
+            },
         };
         Ok(GroupTable { types: types.to_vec(), keys })
     }
@@ -271,7 +301,7 @@ impl GroupTable {
     pub fn len(&self) -> usize {
         match &self.keys {
             Keys::None => 1,
-            Keys::Bits { keys, .. } => keys.len(),
+            Keys::Packed(keys) => keys.len(),
             Keys::Bytes { ids, .. } => ids.len(),
             Keys::Rows { rows, .. } => rows.len(),
         }
@@ -279,6 +309,15 @@ impl GroupTable {
 
     pub fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    /// Avoids repeated growth up to about `groups` groups.
+    pub(crate) fn reserve(&mut self, groups: usize) -> Result<()> {
+        match &mut self.keys {
+            Keys::None => Ok(()),
+            Keys::Packed(keys) => keys.reserve(groups),
+            Keys::Bytes { values: table, .. } | Keys::Rows { rows: table, .. } => table.index.reserve(groups),
+        }
     }
 
     /// Writes the group id of each of `rows` rows to `groups` (cleared first), making groups for new keys.
@@ -292,55 +331,32 @@ impl GroupTable {
         groups.reserve(rows);
         match &mut self.keys {
             Keys::None => groups.resize(rows, 0),
-            Keys::Bits { table, keys: known, null } => {
-                let array = &keys[0];
-                let mut bits = Vec::new();
-                bit_keys(array, &mut bits)?;
-                for (row, key) in bits.into_iter().enumerate() {
-                    if array.is_null(row) {
-                        groups.push(match *null {
-                            Some(id) => id,
-                            None => {
-                                let id = next_id(known.len())?;
-                                known.push(0);
-                                *null.insert(id)
-                            }
-                        });
-                        continue;
-                    }
-                    let hash = hash_u64(key);
-                    if let Some(&(_, id)) = table.find(hash, |&(k, _)| k == key) {
-                        groups.push(id);
-                        continue;
-                    }
-                    let id = next_id(known.len())?;
-                    known.push(key);
-                    table.insert_unique(hash, (key, id), |&(k, _)| hash_u64(k));
-                    groups.push(id);
-                }
-            }
+            Keys::Packed(known) => known.assign(keys, rows, groups)?,
             Keys::Bytes { values, ids, groups: by_value, null } => {
                 let array = &keys[0];
                 let value = ByteColumn::new(array)
                     .ok_or_else(|| Error::Plan(format!("a {} key is not of bytes", array.data_type())))?;
-                for row in 0..rows {
-                    if array.is_null(row) {
-                        groups.push(match *null {
-                            Some(id) => id,
-                            None => {
-                                let id = next_id(ids.len())?;
-                                ids.push(0);
-                                *null.insert(id)
+                let nulls = array.nulls().filter(|nulls| nulls.null_count() > 0);
+                let is_valid = |row: &usize| nulls.is_none_or(|nulls| nulls.is_valid(*row));
+                // No value has this id.
+                groups.resize(rows, u32::MAX);
+                values.intern_rows(value, (0..rows).filter(is_valid), |row, id| groups[row] = id)?;
+                for group in groups {
+                    let value_id = *group;
+                    *group = match (value_id, *null) {
+                        (u32::MAX, Some(null)) => null,
+                        (u32::MAX, None) => {
+                            ids.push(0);
+                            *null.insert(next_id(ids.len() - 1)?)
+                        }
+                        _ => {
+                            if value_id as usize == by_value.len() {
+                                by_value.push(next_id(ids.len())?);
+                                ids.push(value_id);
                             }
-                        });
-                        continue;
-                    }
-                    let value_id = values.intern(value.get(row))?;
-                    if value_id as usize == by_value.len() {
-                        by_value.push(next_id(ids.len())?);
-                        ids.push(value_id);
-                    }
-                    groups.push(by_value[value_id as usize]);
+                            by_value[value_id as usize]
+                        }
+                    };
                 }
             }
             Keys::Rows { converter, rows: known } => {
@@ -365,10 +381,7 @@ impl GroupTable {
     pub fn keys_of(&self, groups: Range<usize>) -> Result<Vec<ArrayRef>> {
         match &self.keys {
             Keys::None => Ok(Vec::new()),
-            Keys::Bits { keys, null, .. } => {
-                let nulls = one_null(*null, &groups);
-                Ok(vec![from_bit_keys(&keys[groups], &self.types[0], nulls)?])
-            }
+            Keys::Packed(keys) => keys.unpack(groups),
             Keys::Bytes { values, ids, null, .. } => {
                 let nulls = one_null(*null, &groups);
                 Ok(vec![values.gather(ids[groups].iter().copied(), &self.types[0], nulls)?])
@@ -386,7 +399,7 @@ impl GroupTable {
     pub fn size(&self) -> usize {
         match &self.keys {
             Keys::None => 0,
-            Keys::Bits { table, keys, .. } => table.capacity() * 17 + keys.capacity() * 8,
+            Keys::Packed(keys) => keys.size(),
             Keys::Bytes { values, ids, groups, .. } => values.size() + (ids.capacity() + groups.capacity()) * 4,
             Keys::Rows { converter, rows } => converter.size() + rows.size(),
         }
@@ -407,16 +420,17 @@ pub fn hash_rows(keys: &[ArrayRef], rows: usize, out: &mut Vec<u64>) -> Result<(
     out.resize(rows, 0);
     let mut bits = Vec::new();
     for (n, array) in keys.iter().enumerate() {
-        let ty = array.data_type();
+        let (ty, nulls) = (array.data_type(), array.nulls().filter(|nulls| nulls.null_count() > 0));
+        let is_null = |row: usize| nulls.is_some_and(|nulls| nulls.is_null(row));
         if is_bits(ty) {
             bit_keys(array, &mut bits)?;
             for (row, (hash, key)) in out.iter_mut().zip(&bits).enumerate() {
-                let key = if array.is_null(row) { NULL_KEY } else { *key };
+                let key = if is_null(row) { NULL_KEY } else { *key };
                 *hash = hash_u64(hash.rotate_left(23) ^ key);
             }
         } else if let Some(value) = ByteColumn::new(array) {
             for (row, hash) in out.iter_mut().enumerate() {
-                let key = if array.is_null(row) { NULL_KEY } else { xxhash_rust::xxh3::xxh3_64(value.get(row)) };
+                let key = if is_null(row) { NULL_KEY } else { xxhash_rust::xxh3::xxh3_64(value.get(row)) };
                 *hash = hash_u64(hash.rotate_left(23) ^ key);
             }
         } else {

@@ -10,6 +10,7 @@ use arrow_array::cast::AsArray;
 use arrow_array::{Array, ArrayRef, BooleanArray, UInt32Array};
 use arrow_schema::{DataType as ArrowType, Field};
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// One aggregate call, resolved against the registry.
@@ -124,6 +125,11 @@ impl Groups {
         self.table.is_empty()
     }
 
+    /// Avoids repeated growth up to about `groups` groups.
+    pub fn reserve(&mut self, groups: usize) -> Result<()> {
+        self.table.reserve(groups)
+    }
+
     /// At most this many groups come out (`numGroupsLimit`); `aggregates` are those that the groups were made of.
     pub fn limit(&mut self, groups: u64, aggregates: &[BoundAggregate]) {
         if self.table.has_keys() {
@@ -234,14 +240,7 @@ impl Groups {
     /// Keys, then states, of the next `rows` groups or of those that are left: a batch that [`Groups::merge`] takes, and
     /// the number of its groups. `None` when every group has been given. Nothing is added from the first call on.
     pub fn next_states(&mut self, rows: usize) -> Result<Option<(Vec<ArrayRef>, usize)>> {
-        if self.given == 0 {
-            self.cut(0)?;
-        }
-        let groups = self.given..self.table.len().min(self.given + rows);
-        if groups.is_empty() {
-            return Ok(None);
-        }
-        self.given = groups.end;
+        let Some(groups) = self.next_range(rows)? else { return Ok(None) };
         let ids: Vec<u32> = groups.clone().map(|g| g as u32).collect();
         let rows = groups.len();
         let mut columns = self.table.keys_of(groups.clone())?;
@@ -250,6 +249,34 @@ impl Groups {
             columns.extend(states.of(accumulator.as_mut(), &ids)?);
         }
         Ok(Some((columns, rows)))
+    }
+
+    /// The ids of the next `rows` groups or of those that are left. Nothing is added from the first call on.
+    pub fn next_range(&mut self, rows: usize) -> Result<Option<Range<usize>>> {
+        if self.given == 0 {
+            self.cut(0)?;
+        }
+        let groups = self.given..self.table.len().min(self.given + rows);
+        self.given = groups.end;
+        Ok((!groups.is_empty()).then_some(groups))
+    }
+
+    /// The keys of some groups.
+    pub fn keys_of(&self, groups: Range<usize>) -> Result<Vec<ArrayRef>> {
+        self.table.keys_of(groups)
+    }
+
+    /// The finished values of some groups for aggregate `index`, which is `aggregate`. Nothing is added from the first call on.
+    pub fn values_of(&mut self, index: usize, aggregate: &BoundAggregate, groups: &[u32]) -> Result<ArrayRef> {
+        self.handed.resize_with(self.accumulators.len(), States::default);
+        let (accumulator, states) = (self.accumulators[index].as_mut(), &mut self.handed[index]);
+        if let Some(values) = states.finished(accumulator, |all| aggregate.finish(all), groups)? {
+            return Ok(values);
+        }
+        let mut chosen = aggregate.accumulator()?;
+        chosen.resize(groups.len());
+        chosen.merge(&states.of(accumulator, groups)?, &(0..groups.len() as u32).collect::<Vec<_>>())?;
+        aggregate.finish(chosen.as_mut())
     }
 
     /// Keys, then states: a batch that [`Groups::merge`] takes.

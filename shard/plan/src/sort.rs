@@ -5,6 +5,7 @@ use crate::gather;
 use crate::group::normalize;
 use crate::leaf::SortKey;
 use crate::memory::column_bytes;
+use crate::threshold::rows_not_after;
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Int32Type, Int64Type, TimestampMillisecondType};
 use arrow_array::{Array, ArrayRef, StringArray, UInt32Array};
@@ -202,9 +203,21 @@ impl TopK {
     /// row has need not be read for the others.
     pub fn better(&self, keys: &[ArrayRef]) -> Result<Option<Vec<u32>>> {
         let (Some(bound), Some(order)) = (&self.bound, &self.order) else { return Ok(None) };
-        let encoded = order.rows(keys)?;
         let bound = bound.row();
-        Ok(Some((0..encoded.num_rows()).filter(|i| encoded.row(*i) < bound).map(|i| i as u32).collect()))
+        let rows = keys.first().map_or(0, |key| key.len());
+        if rows <= FEW_ROWS {
+            let encoded = order.rows(keys)?;
+            return Ok(Some((0..rows).filter(|i| encoded.row(*i) < bound).map(|i| i as u32).collect()));
+        }
+        // Most rows lose on their first key, so only the others are encoded.
+        let key = |((_, options), index): (&(usize, SortOptions), u32)| SortKey { index, descending: options.descending, nulls_first: options.nulls_first };
+        let sort_keys: Vec<SortKey> = self.keys.iter().zip(0..).map(key).collect();
+        let near = rows_not_after(rows, &sort_keys, &self.last, |key, chosen| match chosen.len() == rows {
+            true => Ok(keys[key].clone()),
+            false => gather::take(keys[key].as_ref(), &UInt32Array::from(chosen.to_vec())),
+        })?;
+        let encoded = order.rows(&take(keys, &UInt32Array::from(near.clone()))?)?;
+        Ok(Some(near.into_iter().zip(encoded.iter()).filter(|(_, row)| *row < bound).map(|(at, _)| at).collect()))
     }
 
     /// Whether enough rows are held for [`TopK::better`] to leave some out.

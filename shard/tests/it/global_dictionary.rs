@@ -41,9 +41,12 @@ fn seal(table: &Table, shards: &Shards) -> Arc<SegmentHandle> {
 /// The finished groups, sorted and in the model's format. `None` if they had to be merged by value.
 fn finished(shards: &Shards, plan: &LeafPlan, segments: &[Arc<SegmentHandle>]) -> Option<Vec<String>> {
     let request = LeafRequest::new(Arc::new(plan.clone()), Arc::from([]), TableSnapshot::new(segments.to_vec()));
+    let merged = shards.dictionary_stats().groups_merged_by_value;
     let answer = shards.run_blocking(LeafRequest { whole: true, ..request }).unwrap();
     let mut rows = Vec::new();
-    for batch in answer.finished.then_some(answer.batches)? {
+    for batch in
+        (answer.finished && shards.dictionary_stats().groups_merged_by_value == merged).then_some(answer.batches)?
+    {
         for row in 0..batch.num_rows() {
             let values = batch.columns().iter().map(|column| {
                 let ty = [Type::STRING, Type::INT, Type::LONG, Type::DOUBLE]

@@ -6,6 +6,7 @@ mod equality;
 mod faults;
 mod figures;
 mod global_dictionary;
+mod hash_aggregation;
 mod indexes;
 mod isolation;
 mod model;

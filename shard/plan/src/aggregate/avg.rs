@@ -3,7 +3,7 @@
 //! State: the columns of the sum (see [`super::sum`]), then `count` Int64.
 
 use super::rows::{column, field, number, number_type, required};
-use super::totals::{Compensated, DecimalTotals, DoubleTotals, INTEGER_TOTAL, LongTotals};
+use super::totals::{Compensated, DecimalTotals, DoubleTotals, INTEGER_TOTAL, LongTotals, seen};
 use crate::error::{Error, Result};
 use crate::function::{Accumulator, Aggregate, AggregateSignature};
 use crate::scalar::Scalar;
@@ -91,7 +91,7 @@ impl AvgLong {
 fn quotient(sum: i128, count: i64) -> f64 {
     let count = i128::from(count);
     if sum.unsigned_abs() < 1 << 53 && count < 1 << 53 {
-        return sum as f64 / count as f64;
+        return sum as i64 as f64 / count as i64 as f64;
     }
     (sum / count) as f64 + (sum % count) as f64 / count as f64
 }
@@ -118,9 +118,14 @@ impl Accumulator for AvgLong {
         Ok(Some(AvgLong { totals: self.totals.of(groups) }.state()?))
     }
 
+    fn finish_of(&mut self, groups: &[u32]) -> Result<Option<ArrayRef>> {
+        AvgLong { totals: self.totals.of(groups) }.finish().map(Some)
+    }
+
     fn finish(&mut self) -> Result<ArrayRef> {
         let totals = self.totals.sums.iter().zip(&self.totals.counts);
-        Ok(Arc::new(totals.map(|(sum, n)| (*n != 0).then(|| quotient(*sum, *n))).collect::<Float64Array>()))
+        let averages = totals.map(|(sum, n)| quotient(*sum, (*n).max(1)));
+        Ok(Arc::new(Float64Array::new(averages.collect(), seen(&self.totals.counts))))
     }
 
     fn size(&self) -> usize {
@@ -176,10 +181,14 @@ impl Accumulator for AvgDouble {
         Ok(Some(AvgDouble { totals: self.totals.of(groups) }.state()?))
     }
 
+    fn finish_of(&mut self, groups: &[u32]) -> Result<Option<ArrayRef>> {
+        AvgDouble { totals: self.totals.of(groups) }.finish().map(Some)
+    }
+
     fn finish(&mut self) -> Result<ArrayRef> {
         let totals = self.totals.sums.iter().zip(&self.totals.counts);
-        let averages = totals.map(|(sum, n)| (*n != 0).then(|| normalize_f64(sum.value() / *n as f64)));
-        Ok(Arc::new(averages.collect::<Float64Array>()))
+        let averages = totals.map(|(sum, n)| normalize_f64(sum.value() / (*n).max(1) as f64));
+        Ok(Arc::new(Float64Array::new(averages.collect(), seen(&self.totals.counts))))
     }
 
     fn size(&self) -> usize {

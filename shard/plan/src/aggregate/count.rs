@@ -2,7 +2,7 @@
 //!
 //! State: `count` Int64.
 
-use super::rows::{column, each_row, required, wrong_args};
+use super::rows::{column, each_row, kept, required, wrong_args};
 use crate::error::{Error, Result};
 use crate::function::{Accumulator, Aggregate, AggregateSignature};
 use crate::scalar::Scalar;
@@ -104,6 +104,10 @@ impl Accumulator for Count {
     }
 
     fn update(&mut self, args: &[ArrayRef], groups: &[u32], filter: Option<&BooleanArray>) -> Result<()> {
+        if let [count] = self.counts.as_mut_slice() {
+            *count += kept(filter, args).map_or(groups.len(), |kept| kept.count_set_bits()) as i64;
+            return Ok(());
+        }
         each_row(groups, filter, args, |_, group| self.counts[group] += 1);
         Ok(())
     }
@@ -131,6 +135,10 @@ impl Accumulator for Count {
 
     fn finish(&mut self) -> Result<ArrayRef> {
         Ok(Arc::new(Int64Array::from(self.counts.clone())))
+    }
+
+    fn finish_of(&mut self, groups: &[u32]) -> Result<Option<ArrayRef>> {
+        Ok(self.state_of(groups)?.and_then(|mut state| state.pop()))
     }
 
     fn size(&self) -> usize {

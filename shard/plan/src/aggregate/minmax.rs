@@ -3,7 +3,7 @@
 //! State: one column `value` of the argument's type, NULL for a group without values. Strings, bytes and decimals
 //! compare as bytes; NaN is the greatest number (E-10).
 
-use super::rows::{column, each_row, field, number, wrong_args};
+use super::rows::{column, each_row, field, kept, number, wrong_args};
 use super::totals::chosen;
 use crate::error::{Error, Result};
 use crate::function::{Accumulator, Aggregate, AggregateSignature};
@@ -178,6 +178,15 @@ impl<T: Ordered> Accumulator for MinMax<T> {
 
     fn update(&mut self, args: &[ArrayRef], groups: &[u32], filter: Option<&BooleanArray>) -> Result<()> {
         let values = column::<PrimitiveArray<T>>(args, 0)?.values();
+        if self.values.len() == 1 && kept(filter, &args[..1]).is_none() {
+            let values = values.iter().copied();
+            let best = match self.wins {
+                Ordering::Greater => values.reduce(|a, b| if T::compare(b, a).is_gt() { b } else { a }),
+                _ => values.reduce(|a, b| if T::compare(b, a).is_lt() { b } else { a }),
+            };
+            best.into_iter().for_each(|best| self.add(0, best));
+            return Ok(());
+        }
         each_row(groups, filter, &args[..1], |row, group| self.add(group, values[row]));
         Ok(())
     }
@@ -199,6 +208,10 @@ impl<T: Ordered> Accumulator for MinMax<T> {
     fn finish(&mut self) -> Result<ArrayRef> {
         let values = self.values.iter().map(|v| T::normal(*v)).collect();
         Ok(Arc::new(PrimitiveArray::<T>::new(values, seen_nulls(&self.seen))))
+    }
+
+    fn finish_of(&mut self, groups: &[u32]) -> Result<Option<ArrayRef>> {
+        Ok(self.state_of(groups)?.and_then(|mut state| state.pop()))
     }
 
     fn size(&self) -> usize {
@@ -281,6 +294,10 @@ impl Accumulator for MinMaxBytes {
 
     fn finish(&mut self) -> Result<ArrayRef> {
         self.column(self.values.iter().map(Option::as_deref))
+    }
+
+    fn finish_of(&mut self, groups: &[u32]) -> Result<Option<ArrayRef>> {
+        Ok(self.state_of(groups)?.and_then(|mut state| state.pop()))
     }
 
     fn size(&self) -> usize {

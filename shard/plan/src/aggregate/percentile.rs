@@ -207,10 +207,11 @@ impl Percentiles {
         if low == high { low } else { normalize_f64(low + (high - low) * share) }
     }
 
-    fn pick(&self, values: &Tally) -> Option<f64> {
-        let (low, high, share) = self.places(values.len())?;
-        let value = |place| values.nth(place).map(from_ordered_f64);
-        Some(Percentiles::between(value(low)?, value(high)?, share))
+    fn pick(&mut self, group: u32) -> Option<f64> {
+        let rows = self.groups[group as usize].rows();
+        let (low, high, share) = self.places(rows)?;
+        let (low, high) = self.groups[group as usize].select(low, high)?;
+        Some(Percentiles::between(from_ordered_f64(low), from_ordered_f64(high), share))
     }
 
     /// The percentiles of groups, found in this way or elsewhere, as the aggregate answers them.
@@ -254,8 +255,21 @@ impl Accumulator for Percentiles {
     }
 
     fn finish(&mut self) -> Result<ArrayRef> {
-        self.groups.iter_mut().for_each(Tally::sort);
-        Ok(self.answer(self.groups.iter().map(|values| self.pick(values))))
+        let found: Vec<_> = (0..self.groups.len() as u32).map(|group| self.pick(group)).collect();
+        Ok(self.answer(found.into_iter()))
+    }
+
+    fn finish_of(&mut self, groups: &[u32]) -> Result<Option<ArrayRef>> {
+        let found: Vec<_> = groups.iter().map(|group| self.pick(*group)).collect();
+        Ok(Some(self.answer(found.into_iter())))
+    }
+
+    fn take_over(&mut self, other: &mut dyn Accumulator, from: usize, to: &[u32]) -> Result<bool> {
+        let Some(other) = other.as_any_mut().downcast_mut::<Percentiles>() else { return Ok(false) };
+        for (to, values) in to.iter().zip(&mut other.groups[from..]) {
+            self.held += self.groups[*to as usize].append(std::mem::take(values));
+        }
+        Ok(true)
     }
 
     fn size(&self) -> usize {

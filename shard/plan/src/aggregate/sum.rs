@@ -4,7 +4,7 @@
 //! `sum` canonical bytes. NULL is a group without values.
 
 use super::rows::{field, integer_param, number, number_type, wrong_args};
-use super::totals::{Compensated, DecimalTotals, DoubleTotals, INTEGER_TOTAL, LongTotals};
+use super::totals::{Compensated, DecimalTotals, DoubleTotals, INTEGER_TOTAL, LongTotals, seen};
 use crate::error::{Error, Result};
 use crate::function::{Accumulator, Aggregate, AggregateSignature, StateKind};
 use crate::scalar::Scalar;
@@ -157,25 +157,24 @@ impl Accumulator for SumLong {
         Ok(Some(vec![self.totals.of(groups).state()?]))
     }
 
+    fn finish_of(&mut self, groups: &[u32]) -> Result<Option<ArrayRef>> {
+        SumLong { totals: self.totals.of(groups), ..*self }.finish().map(Some)
+    }
+
     fn finish(&mut self) -> Result<ArrayRef> {
-        let sums =
-            self.totals.sums.iter().zip(&self.totals.counts).map(|(sum, n)| (*n != 0 || self.zero).then_some(*sum));
+        let sums = &self.totals.sums;
+        let nulls = if self.zero { None } else { seen(&self.totals.counts) };
         if self.double {
-            return Ok(Arc::new(sums.map(|s| s.map(|s| s as f64)).collect::<Float64Array>()));
+            // Converting 128 bits is a slow library call.
+            let double = |sum: &i128| i64::try_from(*sum).map_or_else(|_| *sum as f64, |sum| sum as f64);
+            return Ok(Arc::new(Float64Array::new(sums.iter().map(double).collect(), nulls)));
         }
-        let longs = sums
-            .map(|sum| {
-                sum.map(|sum| {
-                    i64::try_from(sum).map_err(|_| {
-                        Error::evaluation(format!(
-                            "the sum {sum} overflows LONG (cast its argument to DOUBLE or BIG_DECIMAL)"
-                        ))
-                    })
-                })
-                .transpose()
-            })
-            .collect::<Result<Vec<_>>>()?;
-        Ok(Arc::new(Int64Array::from(longs)))
+        if let Some(sum) = sums.iter().find(|sum| i64::try_from(**sum).is_err()) {
+            return Err(Error::evaluation(format!(
+                "the sum {sum} overflows LONG (cast its argument to DOUBLE or BIG_DECIMAL)"
+            )));
+        }
+        Ok(Arc::new(Int64Array::new(sums.iter().map(|sum| *sum as i64).collect(), nulls)))
     }
 
     fn size(&self) -> usize {
@@ -229,9 +228,13 @@ impl Accumulator for SumDouble {
         Ok(Some(self.totals.of(groups).state()))
     }
 
+    fn finish_of(&mut self, groups: &[u32]) -> Result<Option<ArrayRef>> {
+        SumDouble { totals: self.totals.of(groups), ..*self }.finish().map(Some)
+    }
+
     fn finish(&mut self) -> Result<ArrayRef> {
-        let totals = self.totals.sums.iter().zip(&self.totals.counts);
-        Ok(Arc::new(totals.map(|(sum, n)| (*n != 0 || self.zero).then(|| sum.value())).collect::<Float64Array>()))
+        let nulls = if self.zero { None } else { seen(&self.totals.counts) };
+        Ok(Arc::new(Float64Array::new(self.totals.sums.iter().map(|sum| sum.value()).collect(), nulls)))
     }
 
     fn size(&self) -> usize {

@@ -3,10 +3,13 @@
 
 use super::rows::{column, unnest};
 use crate::error::{Error, Result};
+use crate::group::hash_u64;
 use arrow_array::{Array, ArrayRef, Int64Array, ListArray};
 
 /// From this many new values on they are counted.
 const NEW: usize = 1 << 12;
+/// Values in the sample that estimates how many are distinct.
+const SAMPLE: usize = 1 << 7;
 /// A key that occurs no more often is kept so many times.
 const FEW: u64 = 4;
 
@@ -33,7 +36,24 @@ impl Tally {
     #[inline]
     pub fn add(&mut self, key: u64) -> isize {
         self.new.push(key);
-        if self.new.len() >= NEW { 1 + self.count() } else { 1 }
+        if self.new.len().is_multiple_of(NEW) { 1 + self.count() } else { 1 }
+    }
+
+    /// Adds all values of another, and returns how many more numbers are held.
+    pub fn append(&mut self, mut other: Tally) -> isize {
+        let mut more = other.new.len() as isize;
+        if self.new.len() < other.new.len() {
+            std::mem::swap(&mut self.new, &mut other.new);
+        }
+        self.new.reserve_exact(other.new.len());
+        self.new.append(&mut other.new);
+        if let Some(mut theirs) = other.counted {
+            more += theirs.len();
+            let counted = self.counted.get_or_insert_default();
+            counted.new.append(&mut theirs.new);
+            counted.new.append(&mut theirs.sorted);
+        }
+        more
     }
 
     /// Adds a key that occurs `n` times, and returns how many more numbers are held.
@@ -52,6 +72,9 @@ impl Tally {
 
     #[cold]
     fn count(&mut self) -> isize {
+        if self.counted.is_none() && self.rarely_repeats() {
+            return 0;
+        }
         let counted = self.counted.get_or_insert_default();
         if self.new.len() < counted.sorted.len() {
             return 0;
@@ -62,6 +85,34 @@ impl Tally {
         counted.sorted = merge(std::mem::take(&mut counted.sorted), new);
         self.new.clear();
         counted.len() - before
+    }
+
+    /// Whether counting would save too little to be worth a sort. It is judged from a sample, each time the values double.
+    fn rarely_repeats(&self) -> bool {
+        if !self.new.len().is_power_of_two() {
+            return true;
+        }
+        let one_in = (self.new.len() / SAMPLE) as u64;
+        let mut sample: Vec<u64> = self.new.iter().copied().filter(|key| hash_u64(*key) & (one_in - 1) == 0).collect();
+        sample.sort_unstable();
+        sample.dedup();
+        sample.len() * FEW as usize > SAMPLE
+    }
+
+    /// All values, equal ones too, sorted or not.
+    pub fn rows(&self) -> u64 {
+        self.len() + self.counted.iter().flat_map(|counted| &counted.new).map(|(_, n)| n).sum::<u64>()
+    }
+
+    /// The keys at two places of the order that are equal or adjacent.
+    pub fn select(&mut self, first: u64, second: u64) -> Option<(u64, u64)> {
+        if self.counted.is_some() {
+            self.sort();
+            return self.nth(first).zip(self.nth(second));
+        }
+        let (below, upper, _) = self.new.select_nth_unstable(first.max(second) as usize);
+        let lower = if first == second { *upper } else { *below.iter().max()? };
+        Some(if first <= second { (lower, *upper) } else { (*upper, lower) })
     }
 
     /// Brings everything into order, which what follows needs.

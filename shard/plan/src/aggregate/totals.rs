@@ -4,7 +4,7 @@
 //! order of rows, the number of shards and their timing do not change what is printed (E-10). Decimals are exact.
 
 pub use super::decimals::DecimalTotals;
-use super::rows::{column, each_row, try_each_row};
+use super::rows::{column, each_row, kept, try_each_row};
 use crate::error::{Error, Result};
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Float64Type, Int32Type, Int64Type};
@@ -22,7 +22,7 @@ fn overflow() -> Error {
 }
 
 /// Groups without values are NULL.
-fn seen(counts: &[i64]) -> Option<NullBuffer> {
+pub(crate) fn seen(counts: &[i64]) -> Option<NullBuffer> {
     counts.contains(&0).then(|| counts.iter().map(|n| *n != 0).collect::<Vec<bool>>().into())
 }
 
@@ -61,23 +61,29 @@ impl LongTotals {
 
     pub(crate) fn update(&mut self, args: &[ArrayRef], groups: &[u32], filter: Option<&BooleanArray>) -> Result<()> {
         match args.first().map(|a| a.data_type()) {
-            Some(ArrowType::Int32) => {
-                let values = args[0].as_primitive::<Int32Type>().values();
-                each_row(groups, filter, args, |row, group| {
-                    self.sums[group] += i128::from(values[row]);
-                    self.counts[group] += 1;
-                });
-            }
-            Some(ArrowType::Int64) => {
-                let values = args[0].as_primitive::<Int64Type>().values();
-                each_row(groups, filter, args, |row, group| {
-                    self.sums[group] += i128::from(values[row]);
-                    self.counts[group] += 1;
-                });
-            }
+            Some(ArrowType::Int32) => self.add_rows(args[0].as_primitive::<Int32Type>().values(), args, groups, filter),
+            Some(ArrowType::Int64) => self.add_rows(args[0].as_primitive::<Int64Type>().values(), args, groups, filter),
             other => return Err(Error::Plan(format!("an integer sum over {other:?}"))),
         }
         Ok(())
+    }
+
+    fn add_rows<T: Copy + Into<i64>>(&mut self, values: &[T], args: &[ArrayRef], groups: &[u32], filter: Option<&BooleanArray>) {
+        let (sums, counts) = (self.sums.as_mut_slice(), self.counts.as_mut_slice());
+        if sums.len() == 1 && kept(filter, args).is_none() {
+            // The halves are summed apart, which vectorises and cannot overflow within a chunk.
+            for chunk in values.chunks(1 << 30) {
+                let halves = chunk.iter().map(|value| (*value).into()).map(|value: i64| (value >> 32, value & 0xffff_ffff));
+                let (high, low) = halves.fold((0i64, 0i64), |(a, b), (high, low)| (a.wrapping_add(high), b.wrapping_add(low)));
+                sums[0] += (i128::from(high) << 32) + i128::from(low);
+            }
+            counts[0] += values.len() as i64;
+            return;
+        }
+        each_row(groups, filter, args, |row, group| {
+            sums[group] += i128::from(values[row].into());
+            counts[group] += 1;
+        });
     }
 
     /// Adds totals of `counts(row)` values each.
@@ -176,9 +182,25 @@ impl DoubleTotals {
 
     pub(crate) fn update(&mut self, args: &[ArrayRef], groups: &[u32], filter: Option<&BooleanArray>) -> Result<()> {
         let values = column::<Float64Array>(args, 0)?.values();
+        let (values, sums, counts) = (&values[..], self.sums.as_mut_slice(), self.counts.as_mut_slice());
+        if sums.len() == 1 && kept(filter, args).is_none() {
+            // Independent chains of additions vectorise.
+            let (mut lanes, mut errors) = ([0.0; 8], [0.0; 8]);
+            let (chunks, rest) = values.as_chunks::<8>();
+            for chunk in chunks {
+                for ((lane, error), value) in lanes.iter_mut().zip(&mut errors).zip(chunk) {
+                    let (sum, lost) = two_sum(*lane, *value);
+                    (*lane, *error) = (sum, *error + lost);
+                }
+            }
+            lanes.into_iter().zip(errors).for_each(|(sum, error)| sums[0].merge(Compensated { sum, error }));
+            rest.iter().for_each(|value| sums[0].add(*value));
+            counts[0] += values.len() as i64;
+            return Ok(());
+        }
         each_row(groups, filter, args, |row, group| {
-            self.sums[group].add(values[row]);
-            self.counts[group] += 1;
+            sums[group].add(values[row]);
+            counts[group] += 1;
         });
         Ok(())
     }

@@ -69,13 +69,10 @@ impl ValueKeys {
             return Ok(());
         };
         let bytes = ByteColumn::new(values).ok_or_else(|| Error::Plan("values are not of bytes".into()))?;
-        let mut add = |row: usize| -> Result<()> {
-            visit(groups[row], u64::from(table.intern(bytes.get(row))?));
-            Ok(())
-        };
+        let add = |row: usize, id: u32| visit(groups[row], u64::from(id));
         match kept(filter, args) {
-            None => (0..groups.len()).try_for_each(&mut add),
-            Some(kept) => kept.set_indices().try_for_each(&mut add),
+            None => table.intern_rows(bytes, 0..groups.len(), add),
+            Some(kept) => table.intern_rows(bytes, kept.set_indices(), add),
         }
     }
 
@@ -89,8 +86,8 @@ impl ValueKeys {
     /// From another's keys to these, of the same type; `None` where both are the same.
     pub(crate) fn map_of(&mut self, other: &ValueKeys) -> Result<Option<Vec<u64>>> {
         let (Some(table), Some(other)) = (&mut self.table, &other.table) else { return Ok(None) };
-        let map = (0..other.len() as u32).map(|key| Ok(u64::from(table.intern(other.get(key))?)));
-        let map = map.collect::<Result<Vec<u64>>>()?;
+        let mut map = Vec::with_capacity(other.len());
+        table.intern_all(0..other.len(), |key| other.get(key as u32), |_, id| map.push(u64::from(id)))?;
         let same = map.iter().zip(0..).all(|(here, there)| *here == there);
         Ok((!same).then_some(map))
     }

@@ -3,6 +3,7 @@
 use super::in_set::InSet;
 use super::like::Like;
 use super::node::{Context, Kind, Node};
+use super::shared::SharedExprs;
 use super::text::expr_text;
 use crate::cast::{can_cast, is_infallible};
 use crate::error::{Error, Result};
@@ -49,20 +50,26 @@ fn flatten(expr: &Expr) -> Vec<&Expr> {
     terms
 }
 
+/// The operands that binding recurses into.
+pub(super) fn operands(expr: &Expr) -> Vec<&Expr> {
+    if matches!(expr, Expr::And(_) | Expr::Or(_)) { flatten(expr) } else { expr.children() }
+}
+
 pub(super) struct Binder<'a> {
     pub registry: &'a Registry,
     pub params: &'a [Scalar],
     pub names: &'a [String],
+    pub shared: &'a SharedExprs<'a>,
 }
 
 fn constant(scalar: Scalar) -> Node {
     let ty = scalar.ty();
-    Node { kind: Kind::Const(scalar), ty, fallible: false, deterministic: true, columns: Vec::new(), element: false }
+    input(Kind::Const(scalar), ty, Vec::new(), false)
 }
 
 /// A node that reads one input.
 fn input(kind: Kind, ty: Type, columns: Vec<u32>, element: bool) -> Node {
-    Node { kind, ty, fallible: false, deterministic: true, columns, element }
+    Node { kind, ty, fallible: false, deterministic: true, columns, element, slot: None }
 }
 
 /// A BOOLEAN node over one child.
@@ -103,7 +110,7 @@ struct Traits {
 
 fn node(kind: Kind, traits: Traits) -> Node {
     let Traits { ty, fallible, deterministic, element, columns } = traits;
-    fold(Node { kind, ty, fallible, deterministic, columns, element })
+    fold(Node { kind, ty, fallible, deterministic, columns, element, slot: None })
 }
 
 /// A node without inputs becomes its value. One that fails stays: it is an error only if a row asks for it.
@@ -111,7 +118,7 @@ fn fold(node: Node) -> Node {
     if !node.deterministic || !node.columns.is_empty() || node.element {
         return node;
     }
-    let cx = Context { columns: &[], element: None, rows: 1 };
+    let cx = Context { columns: &[], element: None, rows: 1, shared: None };
     let folded = limits::with_work_limit(limits::FOLDING_WORK, || node.eval(&cx)).and_then(|datum| match datum {
         Datum::Scalar(scalar) => Ok(scalar),
         Datum::Array(array) => super::scalar_at(array.as_ref(), node.ty, 0),
@@ -125,7 +132,7 @@ fn fold(node: Node) -> Node {
 impl Binder<'_> {
     /// Dispatch only: binding recurses, and a frame that held the locals of every kind would bound the depth.
     pub(super) fn bind(&self, expr: &Expr) -> Result<Node> {
-        match expr {
+        let mut bound = match expr {
             Expr::Column { index, ty } => Ok(input(Kind::Column(*index), *ty, vec![*index], false)),
             Expr::Element { ty } => Ok(input(Kind::Element, *ty, Vec::new(), true)),
             Expr::Literal(scalar) => Ok(constant(scalar.clone())),
@@ -149,7 +156,15 @@ impl Binder<'_> {
             Expr::Case { branches, otherwise, ty } => self.bind_case(branches, otherwise.as_deref(), *ty),
             Expr::Cast { expr: inner, to, lenient } => self.bind_cast(inner, *to, *lenient, expr),
             Expr::Call { function, version, args, ty } => self.bind_call(expr, function, *version, args, *ty),
+        };
+        if let Ok(node) = &mut bound
+            && node.deterministic
+            && !node.element
+            && !node.columns.is_empty()
+        {
+            node.slot = self.shared.slot(expr).or(node.slot);
         }
+        bound
     }
 
     #[inline(never)]

@@ -13,6 +13,8 @@ use std::hash::{BuildHasherDefault, Hasher};
 
 /// Numbers whose span is below this are a bitmap.
 const BITMAP_SPAN: i128 = 1 << 16;
+/// So are those with at most this many bits for each, which is no larger than the list itself.
+const BITMAP_BITS_PER_NUMBER: i128 = 256;
 /// Up to so many numbers, a binary search beats a hash set.
 const SORTED_MAX: usize = 16;
 
@@ -52,6 +54,8 @@ pub struct InSet {
     members: Members,
     /// No match and a NULL member give NULL.
     has_null: bool,
+    /// The least and the greatest number.
+    ends: Option<(i64, i64)>,
 }
 
 impl InSet {
@@ -83,8 +87,43 @@ impl InSet {
                 Scalar::List(..) => return Err(Error::Plan("an IN list holds a list".to_owned())),
             }
         }
-        let members = if bytes.is_empty() { numbers_of(numbers) } else { Members::Bytes(bytes) };
-        Ok(InSet { members, has_null })
+        let ends = numbers.iter().min().copied().zip(numbers.iter().max().copied());
+        let members = if bytes.is_empty() { numbers_of(numbers, ends) } else { Members::Bytes(bytes) };
+        Ok(InSet { members, has_null, ends })
+    }
+
+    pub fn has_null(&self) -> bool {
+        self.has_null
+    }
+
+    /// False if no integer in `min..=max` is a member.
+    pub fn may_intersect(&self, min: i64, max: i64) -> bool {
+        match &self.members {
+            Members::Sorted(values) => values.iter().any(|value| (min..=max).contains(value)),
+            _ => self.ends.is_some_and(|(least, greatest)| least <= max && min <= greatest),
+        }
+    }
+
+    /// Sets bit `i` of `found` to whether `values[i]` is a member.
+    pub fn test_integers(&self, values: &[i64], found: &mut [u64]) {
+        fn each(values: &[i64], found: &mut [u64], is_member: impl Fn(i64) -> bool) {
+            for (word, values) in found.iter_mut().zip(values.chunks(64)) {
+                *word = values.iter().enumerate().fold(0, |word, (at, value)| word | u64::from(is_member(*value)) << at);
+            }
+        }
+        match &self.members {
+            Members::Bitmap { base, bits } => {
+                // The last bit is clear, and stands for all values outside.
+                let (bytes, outside) = (bits.values(), bits.len() as u64 - 1);
+                each(values, found, |value| {
+                    let at = (value.wrapping_sub(*base) as u64).min(outside) as usize;
+                    bytes[at / 8] >> (at % 8) & 1 == 1
+                });
+            }
+            Members::Sorted(members) => each(values, found, |value| members.iter().fold(false, |any, m| any | (*m == value))),
+            Members::Hashed(members) => each(values, found, |value| members.contains(&value)),
+            Members::Bytes(_) => found.fill(0),
+        }
     }
 
     fn is_empty(&self) -> bool {
@@ -163,22 +202,18 @@ impl InSet {
     }
 }
 
-fn numbers_of(mut numbers: Vec<i64>) -> Members {
-    numbers.sort_unstable();
-    numbers.dedup();
-    let span = match (numbers.first(), numbers.last()) {
-        (Some(low), Some(high)) => i128::from(*high) - i128::from(*low) + 1,
-        _ => 0,
-    };
-    if numbers.len() > 2 && span <= BITMAP_SPAN {
-        let base = numbers[0];
-        let mut bits = arrow_buffer::BooleanBufferBuilder::new(span as usize);
-        bits.resize(span as usize);
+fn numbers_of(mut numbers: Vec<i64>, ends: Option<(i64, i64)>) -> Members {
+    let (base, high) = ends.unwrap_or_default();
+    let span = i128::from(high) - i128::from(base) + 1;
+    if numbers.len() > 2 && span <= BITMAP_SPAN.max(numbers.len() as i128 * BITMAP_BITS_PER_NUMBER) {
+        let mut bits = arrow_buffer::BooleanBufferBuilder::new(span as usize + 1);
+        bits.resize(span as usize + 1);
         for v in numbers {
             bits.set_bit((i128::from(v) - i128::from(base)) as usize, true);
         }
         Members::Bitmap { base, bits: bits.finish() }
     } else if numbers.len() <= SORTED_MAX {
+        numbers.sort_unstable();
         Members::Sorted(numbers)
     } else {
         Members::Hashed(numbers.into_iter().collect())

@@ -10,10 +10,12 @@ pub mod in_set;
 pub mod like;
 pub mod logic;
 mod node;
+mod shared;
 pub mod text;
 pub mod value;
 
 pub use compare::compare_scalars;
+pub use shared::{SharedExprs, SharedValues};
 pub use text::{expr_text, scalar_text};
 pub use value::{repeat, scalar_at};
 
@@ -47,13 +49,35 @@ impl BoundExpr {
         params: &[Scalar],
         column_names: &[String],
     ) -> Result<BoundExpr> {
+        BoundExpr::bind_shared(expr, registry, params, column_names, &SharedExprs::default())
+    }
+
+    /// As [`BoundExpr::bind_named`], for one of the expressions that `shared` was found in.
+    pub fn bind_shared(
+        expr: &Expr,
+        registry: &Registry,
+        params: &[Scalar],
+        column_names: &[String],
+        shared: &SharedExprs<'_>,
+    ) -> Result<BoundExpr> {
         bind::check_depth(expr)?;
-        Ok(BoundExpr { root: bind::Binder { registry, params, names: column_names }.bind(expr)? })
+        Ok(BoundExpr { root: bind::Binder { registry, params, names: column_names, shared }.bind(expr)? })
+    }
+
+    /// As [`BoundExpr::eval`]. Expressions that were bound with the same [`SharedExprs`] reuse each other's results in `shared`.
+    pub fn eval_shared(&self, columns: &[ArrayRef], rows: usize, shared: &SharedValues) -> Result<ArrayRef> {
+        let cx = Context { columns, element: None, rows, shared: Some(shared) };
+        value::into_array(self.root.eval(&cx)?, rows)
+    }
+
+    /// As [`BoundExpr::eval_filter`] and [`BoundExpr::eval_shared`].
+    pub fn eval_filter_shared(&self, columns: &[ArrayRef], rows: usize, shared: &SharedValues) -> Result<BooleanArray> {
+        self.filter(&Context { columns, element: None, rows, shared: Some(shared) })
     }
 
     /// The values of the expression for `rows` rows. `columns[i]` is column `i`; those it does not read may be anything.
     pub fn eval(&self, columns: &[ArrayRef], rows: usize) -> Result<ArrayRef> {
-        let cx = Context { columns, element: None, rows };
+        let cx = Context { columns, element: None, rows, shared: None };
         value::into_array(self.root.eval(&cx)?, rows)
     }
 
@@ -62,11 +86,14 @@ impl BoundExpr {
     /// # Errors
     /// When the expression is not a condition, or fails on a row that the result depends on.
     pub fn eval_filter(&self, columns: &[ArrayRef], rows: usize) -> Result<BooleanArray> {
+        self.filter(&Context { columns, element: None, rows, shared: None })
+    }
+
+    fn filter(&self, cx: &Context) -> Result<BooleanArray> {
         if self.root.ty != Type::BOOLEAN {
             return Err(Error::Plan(format!("a filter is a {}, it must be BOOLEAN", self.root.ty)));
         }
-        let cx = Context { columns, element: None, rows };
-        Ok(BooleanArray::new(self.root.eval_filter(&cx)?, None))
+        Ok(BooleanArray::new(self.root.eval_filter(cx)?, None))
     }
 
     pub fn ty(&self) -> Type {

@@ -7,6 +7,7 @@ use super::compare::{compare, is_distinct};
 use super::in_set::InSet;
 use super::like::Like;
 use super::logic;
+use super::shared::SharedValues;
 use super::value::{check_type, into_array, nulls, repeat, scalar_at};
 use crate::cast::{cast_array, cast_scalar_to};
 use crate::error::{Error, Result};
@@ -89,6 +90,8 @@ pub(super) struct Node {
     pub columns: Vec<u32>,
     /// Reads [`Kind::Element`] outside a quantifier of its own.
     pub element: bool,
+    /// Identifies a subexpression that occurs several times.
+    pub slot: Option<u32>,
 }
 
 /// The rows that a node is evaluated on.
@@ -96,6 +99,8 @@ pub(super) struct Context<'a> {
     pub columns: &'a [ArrayRef],
     pub element: Option<&'a ArrayRef>,
     pub rows: usize,
+    /// Absent where the rows are not those of the whole vector.
+    pub shared: Option<&'a SharedValues>,
 }
 
 /// A context of some rows of another one. Only the columns that one node reads are there.
@@ -107,7 +112,7 @@ struct Selected {
 
 impl Selected {
     fn context(&self) -> Context<'_> {
-        Context { columns: &self.columns, element: self.element.as_ref(), rows: self.rows }
+        Context { columns: &self.columns, element: self.element.as_ref(), rows: self.rows, shared: None }
     }
 }
 
@@ -168,8 +173,24 @@ fn is_scalar(datum: &Datum) -> bool {
 }
 
 impl Node {
-    /// Dispatch only: evaluation recurses, and a frame that held the locals of every kind would bound the depth.
+    #[inline(always)]
     pub(super) fn eval(&self, cx: &Context) -> Result<Datum> {
+        match (self.slot, cx.shared) {
+            (Some(slot), Some(shared)) => self.eval_once(slot, shared, cx),
+            _ => self.compute(cx),
+        }
+    }
+
+    #[inline(never)]
+    fn eval_once(&self, slot: u32, shared: &SharedValues, cx: &Context) -> Result<Datum> {
+        match shared.get(slot) {
+            Some(value) => Ok(value),
+            None => self.compute(cx).inspect(|value| shared.insert(slot, value)),
+        }
+    }
+
+    /// Dispatch only: evaluation recurses, and a frame that held the locals of every kind would bound the depth.
+    fn compute(&self, cx: &Context) -> Result<Datum> {
         match &self.kind {
             Kind::Column(index) => self.column(*index, cx),
             Kind::Const(scalar) => Ok(Datum::Scalar(scalar.clone())),
@@ -195,7 +216,12 @@ impl Node {
     /// The value is the same for all integers of the only column from one multiple of this number to the next.
     pub(super) fn step(&self) -> i64 {
         match &self.kind {
-            Kind::Cast { expr, .. } => expr.step(),
+            Kind::Cast { expr, .. } | Kind::In { expr, .. } | Kind::Not(expr) => expr.step(),
+            Kind::Compare { left, right, .. } => match (&left.kind, &right.kind) {
+                (Kind::Const(_), _) => right.step(),
+                (_, Kind::Const(_)) => left.step(),
+                _ => 1,
+            },
             Kind::Call { kernel, args, .. } => {
                 let mut varying = args.iter().filter(|arg| !matches!(arg.kind, Kind::Const(_)));
                 match (varying.next(), varying.next()) {
@@ -387,14 +413,14 @@ fn quantified(all: bool, list: &Node, predicate: &Node, cx: &Context) -> Result<
     let elements = lists.values().slice(start, end - start);
     let count = elements.len();
     let answers = if predicate.columns.is_empty() {
-        let inner = Context { columns: cx.columns, element: Some(&elements), rows: count };
+        let inner = Context { columns: cx.columns, element: Some(&elements), rows: count, shared: None };
         boolean(predicate.eval(&inner)?, count)?
     } else {
         let owners =
             offsets.windows(2).enumerate().flat_map(|(row, w)| std::iter::repeat_n(row as u32, (w[1] - w[0]) as usize));
         let owners = UInt32Array::from_iter_values(owners);
         let selected = cx.map(&[predicate], count, &|column| gather::take(column.as_ref(), &owners))?;
-        let inner = Context { columns: &selected.columns, element: Some(&elements), rows: count };
+        let inner = Context { columns: &selected.columns, element: Some(&elements), rows: count, shared: None };
         boolean(predicate.eval(&inner)?, count)?
     };
     // any: one true decides; all: one false decides; otherwise one NULL makes NULL.

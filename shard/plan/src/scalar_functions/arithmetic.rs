@@ -327,17 +327,19 @@ fn checked<T: FromScalar>(
 
 fn double_op(op: Op, args: &[Datum], rows: usize) -> Result<ArrayRef> {
     let (a, b) = (&args[0], &args[1]);
-    let normal =
-        |f: fn(f64, f64) -> f64| plain::<Float64Type, Float64Type>(a, b, rows, move |x, y| normalize_f64(f(x, y)));
+    // Generic, so that each operator is inlined into a loop of its own.
+    fn normal(a: &Datum, b: &Datum, rows: usize, f: impl Fn(f64, f64) -> f64) -> Result<PrimitiveArray<Float64Type>> {
+        plain::<Float64Type, Float64Type>(a, b, rows, move |x, y| normalize_f64(f(x, y)))
+    }
     Ok(Arc::new(match op {
-        Op::Add => normal(|x, y| x + y)?,
-        Op::Subtract => normal(|x, y| x - y)?,
-        Op::Multiply => normal(|x, y| x * y)?,
-        Op::Whole => normal(|x, y| (x / y).trunc())?,
-        Op::WholeOrZero => normal(|x, y| if y == 0.0 { 0.0 } else { (x / y).trunc() })?,
-        Op::Remainder => normal(|x, y| x % y)?,
-        Op::RemainderOrZero => normal(|x, y| if y == 0.0 { 0.0 } else { x % y })?,
-        Op::Modulus => normal(f64::rem_euclid)?,
+        Op::Add => normal(a, b, rows, |x, y| x + y)?,
+        Op::Subtract => normal(a, b, rows, |x, y| x - y)?,
+        Op::Multiply => normal(a, b, rows, |x, y| x * y)?,
+        Op::Whole => normal(a, b, rows, |x, y| (x / y).trunc())?,
+        Op::WholeOrZero => normal(a, b, rows, |x, y| if y == 0.0 { 0.0 } else { (x / y).trunc() })?,
+        Op::Remainder => normal(a, b, rows, |x, y| x % y)?,
+        Op::RemainderOrZero => normal(a, b, rows, |x, y| if y == 0.0 { 0.0 } else { x % y })?,
+        Op::Modulus => normal(a, b, rows, f64::rem_euclid)?,
     }))
 }
 

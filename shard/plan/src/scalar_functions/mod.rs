@@ -6,6 +6,7 @@ mod array_values;
 mod arrays;
 mod binary_forms;
 mod bits;
+mod concat;
 mod conditionals;
 mod date_formats;
 mod date_parts;
@@ -20,6 +21,7 @@ mod json;
 mod json_conversions;
 mod json_path;
 mod lifted;
+mod like_pattern;
 mod logical_types;
 mod math;
 mod pinot_dialect;
@@ -73,4 +75,5 @@ pub fn register_all(registry: &mut Registry) {
     lifted::register(registry);
     strings::register(registry);
     regexps::register(registry);
+    like_pattern::register(registry);
 }

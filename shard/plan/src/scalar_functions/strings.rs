@@ -226,21 +226,13 @@ fn chr() -> Result<Arc<dyn Kernel>> {
 
 /// Pinot's concat(a, b, separator) of three; of any other number the texts in order.
 fn concat(site: &super::define::Site) -> Result<Arc<dyn Kernel>> {
-    if site.args.len() == 3 {
-        return three_texts(|a, b, separator| Ok([a, separator, b].concat().into()));
-    }
-    kernel(|args, rows| {
-        let parts = args.iter().map(Strings::of).collect::<Result<Vec<_>>>()?;
-        build_texts(rows, |i| {
-            let mut out = String::new();
-            for part in &parts {
-                match part.get(i) {
-                    Some(text) => out.push_str(text),
-                    None => return Ok(None),
-                }
-            }
-            Ok(Some(out.into()))
-        })
+    let separated = site.args.len() == 3;
+    kernel(move |args, rows| {
+        let mut parts = args.iter().map(Strings::of).collect::<Result<Vec<_>>>()?;
+        if separated {
+            parts.swap(1, 2);
+        }
+        super::concat::concatenate(&parts, rows)
     })
 }
 

@@ -1,5 +1,6 @@
 //! Where an aggregate's values come from in a segment: the cheapest way that its argument allows.
 
+use crate::exec::aggregate::unseen::Unseen;
 use crate::exec::column::bound_column::BoundColumn;
 use crate::exec::column::computed::Computed;
 use crate::exec::column::entry_values::EntryValues;
@@ -40,6 +41,10 @@ pub(crate) fn id_column(call: &AggregateCall) -> Option<usize> {
     }
 }
 
+pub(crate) fn ignores_repeats(call: &AggregateCall) -> bool {
+    OF_DISTINCT.contains(&call.function.as_str())
+}
+
 /// Whether an aggregate that is fed with ids takes a column of integers without a dictionary as their distances from the least one.
 /// Extremes have a kernel of their own, and sketches are smaller than a set of what they have seen.
 pub(crate) fn takes_steps(call: &AggregateCall) -> bool {
@@ -63,6 +68,8 @@ pub(crate) enum Feed {
     Either(i64, i64),
     /// A function of a dictionary column.
     Entries(Box<EntryValues>),
+    /// Values of a dictionary column, without most repeats.
+    Unseen(Box<Unseen>),
     /// Evaluated on Arrow arrays.
     Arrays,
 }

@@ -3,11 +3,12 @@
 
 use crate::error::Result;
 use crate::exec::aggregate::aggregate_segment::AggregateSegment;
-use crate::exec::aggregate::feed::{Feed, entries_feed, feed, id_column};
+use crate::exec::aggregate::feed::{Feed, entries_feed, feed, id_column, ignores_repeats};
 use crate::exec::aggregate::id_tally::IdTally;
 use crate::exec::aggregate::pairs::Pairs;
 use crate::exec::aggregate::small_sums::Reach;
 use crate::exec::aggregate::sums::{Counts, LongSums, feed_integers, is_integer_extreme};
+use crate::exec::aggregate::unseen::{self, Unseen};
 use crate::exec::aggregate::valid::Valid;
 use crate::exec::column::bound_column::BoundColumn;
 use crate::exec::column::decode::arrow;
@@ -59,6 +60,10 @@ pub(crate) struct IdAggregate {
     pub(crate) valid: Valid,
     /// Null rows of a vector, by their places.
     pub(crate) nulls: Vec<u32>,
+    /// The totals are those of the column under a [`crate::exec::query::linear::Linear`] argument.
+    of_column: bool,
+    /// A column without global ids, and how many of its values were decoded for that reason.
+    pub(crate) decoded: Option<(usize, usize)>,
 }
 
 impl fmt::Debug for IdAggregate {
@@ -144,6 +149,29 @@ impl IdAggregate {
         Ok(IdAggregate { zero, reach, others, ..IdAggregate::holding(totals, feed) })
     }
 
+    /// The sum of a numeric column, from which the aggregates of its linear expressions are derived.
+    pub fn of_column(segment: &AggregateSegment<'_>, column: usize) -> Result<IdAggregate> {
+        let totals = match segment.columns[column].ty.data.physical() {
+            Physical::Float => Totals::Doubles(Vec::new()),
+            _ => Totals::Longs(LongSums::default()),
+        };
+        let mut made = IdAggregate { of_column: true, ..IdAggregate::holding(totals, Feed::Rows) };
+        made.enter(made.column_entrance(segment, column)?);
+        Ok(made)
+    }
+
+    /// As [`IdAggregate::entrance`], for [`IdAggregate::of_column`].
+    pub fn column_entrance(&self, segment: &AggregateSegment<'_>, column: usize) -> Result<Entrance> {
+        let feed = Feed::Column(column);
+        let (zero, reach) = (zero(segment, &feed, &self.totals)?, reach(segment, &feed, &self.totals, None)?);
+        Ok(Entrance { feed, others: None, zero, reach })
+    }
+
+    /// Stands in for an aggregate that is derived from another's totals.
+    pub fn derived() -> IdAggregate {
+        IdAggregate::holding(Totals::Rows, Feed::Rows)
+    }
+
     /// An aggregate that others' states are merged into.
     pub fn of_states(bound: &BoundGroups, index: usize) -> Result<IdAggregate> {
         let totals = Totals::States(bound.aggregates[index].accumulator()?, States::default());
@@ -175,6 +203,8 @@ impl IdAggregate {
             near: Vec::new(),
             valid: Valid::default(),
             nulls: Vec::new(),
+            of_column: false,
+            decoded: None,
         }
     }
 
@@ -187,13 +217,21 @@ impl IdAggregate {
     ) -> Result<Option<Entrance>> {
         let mut accumulator = bound.aggregates[index].accumulator()?;
         let (next, others) = feed_of(segment, bound, index, accumulator.as_any_mut());
+        if let Feed::Unseen(_) = self.feed {
+            let (feed, others) = match next {
+                Feed::Column(column) => (Feed::Unseen(Box::new(Unseen::new(column))), others),
+                Feed::Unseen(_) => (next, others),
+                _ => (Feed::Arrays, None),
+            };
+            return Ok(Some(Entrance { feed, others, zero: None, reach: None }));
+        }
         let fits = match (&self.totals, &next) {
             // What began with arrays goes on with them: they are always there.
             (Totals::States(..), _) if matches!(self.feed, Feed::Arrays) => {
                 return Ok(Some(Entrance { feed: Feed::Arrays, others: self.others, zero: None, reach: None }));
             }
             (Totals::States(..), _) => true,
-            (_, Feed::Arrays) => false,
+            (_, Feed::Arrays | Feed::Unseen(_)) => false,
             (
                 Totals::Extremes { numbers, .. } | Totals::Distinct { numbers, .. } | Totals::Tally { numbers, .. },
                 Feed::Column(column),
@@ -370,7 +408,7 @@ impl IdAggregate {
 
     /// The column whose ids have a meaning in one segment only, and how many of them are held.
     pub fn by_value(&self) -> Option<(usize, usize)> {
-        let Feed::Column(column) = self.feed else { return None };
+        let Feed::Column(column) = self.feed else { return self.decoded };
         match &self.totals {
             Totals::Extremes { best, numbers: Numbers::Segment(_), .. } => Some((column, best.len())),
             Totals::Distinct { pairs, numbers: Numbers::Segment(_) } => Some((column, pairs.len())),
@@ -452,10 +490,12 @@ impl IdAggregate {
             }
             Totals::Longs(sums) => {
                 let each = each.filter(|((_, n), _)| *n > 0);
+                let form = bound.linear.get(index).and_then(Option::as_ref).filter(|_| self.of_column);
+                let total = |g: u32, n: u64| form.map_or(sums.of(g), |form| form.total(sums.of(g), n));
                 if let Some(sum) = any.downcast_mut::<SumLong>() {
-                    each.for_each(|((g, n), to)| sum.add_one_group(to, sums.of(g), n));
+                    each.for_each(|((g, n), to)| sum.add_one_group(to, total(g, n), n));
                 } else if let Some(avg) = any.downcast_mut::<AvgLong>() {
-                    each.for_each(|((g, n), to)| avg.add_one_group(to, sums.of(g), n));
+                    each.for_each(|((g, n), to)| avg.add_one_group(to, total(g, n), n));
                 }
             }
             Totals::Doubles(sums) => {
@@ -576,6 +616,13 @@ fn feed_of(
             }
             _ => Feed::Arrays,
         },
+        Feed::Column(column)
+            if ignores_repeats(call)
+                && matches!(segment.arguments.get(index), Some(None))
+                && segment.columns[column].single_dict().is_some_and(|dict| dict.len() >= unseen::ENTRIES_MIN) =>
+        {
+            Feed::Unseen(Box::new(Unseen::new(column)))
+        }
         fed => fed,
     };
     match segment.conditions.get(index).and_then(Option::as_ref) {
@@ -676,7 +723,7 @@ fn reach(
             let fits = |reach: &Reach| i32::try_from(reach.least).is_ok() && i32::try_from(reach.greatest).is_ok();
             reach.filter(|reach| !int || fits(reach))
         }
-        Feed::Rows | Feed::Entries(_) | Feed::Arrays => None,
+        Feed::Rows | Feed::Entries(_) | Feed::Unseen(_) | Feed::Arrays => None,
     })
 }
 

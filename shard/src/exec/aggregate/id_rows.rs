@@ -261,7 +261,7 @@ impl IdAggregate {
                 self.valid.groups = others;
                 ([Some(left), Some(right)], both.wrapping_sub(reach.least as u32))
             }
-            Feed::Rows | Feed::Entries(_) | Feed::Arrays => {
+            Feed::Rows | Feed::Entries(_) | Feed::Unseen(_) | Feed::Arrays => {
                 return Err(PlanError::Plan("a reach without values".into()).into());
             }
         };
@@ -348,6 +348,14 @@ impl IdAggregate {
                 return self.add_computed(bound, index, input, selection, groups, alone, scratch);
             }
             Feed::Entries(_) => return self.add_entries(bound, index, input, selection, groups, alone, scratch),
+            Feed::Unseen(unseen) => {
+                let Totals::States(accumulator, _) = &mut self.totals else {
+                    return Err(PlanError::Plan("values for an aggregate that takes ids".into()).into());
+                };
+                let decoded = unseen.add(input, selection, groups, accumulator.as_mut())?;
+                self.decoded.get_or_insert((unseen.column, 0)).1 += decoded;
+                return Ok(());
+            }
             Feed::Column(column) => *column,
             Feed::Either(..) => return Err(PlanError::Plan("a condition without its segment".into()).into()),
         };
@@ -508,7 +516,9 @@ impl IdAggregate {
             _ if self.others.is_some() => return Ok(false),
             Feed::Rows => return Ok(true),
             Feed::Column(column) => *column,
-            Feed::Computed { .. } | Feed::Either(..) | Feed::Entries(_) | Feed::Arrays => return Ok(false),
+            Feed::Computed { .. } | Feed::Either(..) | Feed::Entries(_) | Feed::Unseen(_) | Feed::Arrays => {
+                return Ok(false);
+            }
         };
         null_places(input, &[column], selection, &mut self.nulls);
         let any_null = !self.nulls.is_empty();
@@ -702,11 +712,11 @@ impl IdAggregate {
         };
         let args = &bound.args[index];
         let filter = bound.filters[index].as_ref();
-        let used = |i: usize| args.iter().chain(filter).any(|e| e.columns().contains(&(i as u32)));
-        let columns = decode::columns(input.columns, input.blocks, input.first_row, &selection.rows, used, scratch)?;
+        let used = args.iter().chain(filter).flat_map(|e| e.columns()).map(|column| *column as usize);
+        let columns = decode::shared_columns(input, &selection.rows, used, scratch)?;
         let rows = selection.rows.len();
-        let args = args.iter().map(|a| a.eval(&columns, rows)).collect::<Result<Vec<_>, _>>()?;
-        let filter = filter.map(|f| f.eval_filter(&columns, rows)).transpose()?;
+        let args = args.iter().map(|a| a.eval_shared(&columns, rows, &scratch.shared)).collect::<Result<Vec<_>, _>>()?;
+        let filter = filter.map(|f| f.eval_filter_shared(&columns, rows, &scratch.shared)).transpose()?;
         accumulator.update(&args, groups, filter.as_ref())?;
         Ok(())
     }

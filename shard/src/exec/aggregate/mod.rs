@@ -11,6 +11,8 @@
 //! | `sums` | Grouped COUNT, SUM, MIN and MAX |
 //! | `small_sums` | Several narrow sums packed into one word (SWAR) |
 //! | `decimals` | Decimal aggregates fed with scaled integers |
+//! | `shared_sums` | Aggregates derived from one sum of a column |
+//! | `unseen` | Distinct values of large dictionaries without global ids |
 //! | `id_tally` | Histograms of dictionary ids for percentiles |
 //! | `pairs` | COUNT DISTINCT as a bitmap or hash set of (group, id) pairs |
 //! | `pair_log` | Append-only pair log with deferred deduplication |
@@ -28,6 +30,8 @@ mod masked;
 pub(crate) mod own;
 mod pair_log;
 mod pairs;
+pub(crate) mod shared_sums;
 pub(crate) mod small_sums;
 pub(crate) mod sums;
+mod unseen;
 mod valid;

@@ -29,6 +29,17 @@ impl ChunkValues {
         let (start, end) = (self.offsets.get(i)?, self.offsets.get(i + 1)?);
         Some(&self.data[*start..*end])
     }
+
+    /// Appends the values of the leading ascending `rows` that are in this chunk, and returns how many these are.
+    pub fn append(&self, rows: &[u32], bytes: &mut Vec<u8>, lengths: &mut Vec<usize>) -> usize {
+        let rows = &rows[..rows.partition_point(|row| ((row - self.first) as usize) < self.offsets.len() - 1)];
+        for run in rows.chunk_by(|a, b| a + 1 == *b) {
+            let offsets = &self.offsets[(run[0] - self.first) as usize..][..=run.len()];
+            bytes.extend_from_slice(&self.data[offsets[0]..offsets[run.len()]]);
+            lengths.extend(offsets.windows(2).map(|ends| ends[1] - ends[0]));
+        }
+        rows.len()
+    }
 }
 
 /// The chunks that were read last.

@@ -5,23 +5,35 @@ use crate::exec::column::bound_column::BoundColumn;
 use crate::exec::column::chunks::ChunkCache;
 use crate::exec::column::computed::Bounded;
 use crate::exec::column::frames;
+use crate::exec::column::input::Input;
 use crate::exec::column::room::Room;
 use crate::exec::expr::unread;
-use crate::kernels::{Simd, gather, repeats};
+use crate::kernels::{GROUP, Simd, gather, repeats};
 use crate::source::BlockColumn;
 use crate::source::block::PageCell;
 use arrow_array::cast::AsArray;
 use arrow_array::{Array, ArrayRef, BooleanArray, Int32Array, ListArray, UInt32Array};
 use arrow_buffer::{BooleanBuffer, NullBuffer, OffsetBuffer};
 use arrow_schema::Field;
-use segfmt::{DataType, FloatPage, IdPage, IntPage, PageValues, Repeats, VarPage};
+use segfmt::{DataType, FloatPage, IdPage, IntPage, Packed, PageValues, Repeats, VarPage};
 use shard_plan::arrays::{bytes_array, floats_array, ints_array};
 use shard_plan::decimal_ops::columns::from_scaled;
+use shard_plan::eval::SharedValues;
 use shard_plan::{Error as PlanError, Scalar};
 use std::sync::Arc;
 
 /// Fewer rows than this are looked up among the runs one by one.
 const SOME_RUNS: usize = 8;
+
+/// Selected values of a packed vector. Whole groups unpack faster than single rows.
+fn unpack(packed: &Packed<'_>, rows: &[u32], out: &mut Vec<u32>) {
+    match (rows.first(), rows.last()) {
+        (Some(first), Some(last)) if rows.len() >= GROUP && (last - first) as usize + 1 == rows.len() && (*first as usize).is_multiple_of(GROUP) => {
+            gather::decode(Simd::get(), packed, *first as usize, rows.len(), out);
+        }
+        _ => gather::gather(Simd::get(), packed, rows, out),
+    }
+}
 
 /// Ids of selected values. `rows` ascend.
 pub(crate) fn ids(page: &IdPage<'_>, rows: &[u32], out: &mut Vec<u32>) {
@@ -30,7 +42,7 @@ pub(crate) fn ids(page: &IdPage<'_>, rows: &[u32], out: &mut Vec<u32>) {
             out.clear();
             out.resize(rows.len(), *id);
         }
-        IdPage::Packed(packed) => gather::gather(Simd::get(), packed, rows, out),
+        IdPage::Packed(packed) => unpack(packed, rows, out),
         IdPage::Runs(runs) => {
             out.clear();
             let (Some(first), Some(last)) = (rows.first(), rows.last()) else { return };
@@ -62,7 +74,7 @@ pub(crate) fn ints(page: &IntPage<'_>, rows: &[u32], scratch: &mut Vec<u32>, out
     match page {
         IntPage::Constant { value, .. } => out.resize(rows.len(), *value),
         IntPage::For { base, packed } if packed.width() <= 32 => {
-            gather::gather(Simd::get(), packed, rows, scratch);
+            unpack(packed, rows, scratch);
             out.extend(scratch.iter().map(|v| base.wrapping_add(i64::from(*v))));
         }
         IntPage::For { .. } if is_dense(rows) => by_span(rows, page.len(), out, |range, out| page.decode(range, out)),
@@ -107,10 +119,14 @@ fn by_span<T: Copy + Default>(
         let start = rows[at] as usize / 512 * 512;
         let end = (start + 512).min(len);
         decode(start..end, &mut values[..end - start]);
-        while at < rows.len() && (rows[at] as usize) < end {
-            out.push(values[rows[at] as usize - start]);
-            at += 1;
+        let here = &rows[at..rows.len().min(at + 512)];
+        let here = &here[..here.partition_point(|row| (*row as usize) < end)];
+        if here.len() == end - start {
+            out.extend_from_slice(&values[..end - start]);
+        } else {
+            out.extend(here.iter().map(|row| values[*row as usize - start]));
         }
+        at += here.len();
     }
 }
 
@@ -125,6 +141,37 @@ pub(crate) struct Scratch {
     elements: Vec<u32>,
     pub chunks: ChunkCache,
     pub compared: Room,
+    /// The plan's columns that aggregates have decoded for the current rows, and the subexpressions that they share.
+    decoded: Vec<Option<ArrayRef>>,
+    pub shared: SharedValues,
+}
+
+impl Scratch {
+    /// Call before [`shared_columns`] is used for other rows.
+    pub fn forget_rows(&mut self) {
+        self.decoded.clear();
+        self.shared.clear();
+    }
+}
+
+/// As [`columns`], decoding each column only once until [`Scratch::forget_rows`].
+pub(crate) fn shared_columns(
+    input: &Input<'_>,
+    rows: &[u32],
+    used: impl Iterator<Item = usize>,
+    scratch: &mut Scratch,
+) -> Result<Vec<ArrayRef>> {
+    scratch.decoded.resize(input.columns.len(), None);
+    let mut last = None;
+    for i in used {
+        if scratch.decoded[i].is_none() {
+            scratch.decoded[i] = Some(column(&input.columns[i], &input.blocks[i], input.first_row, rows, scratch)?);
+        }
+        last = scratch.decoded[i].clone();
+    }
+    // Columns that are not read may hold anything.
+    let Some(filler) = last else { return Ok(Vec::new()) };
+    Ok(scratch.decoded.iter().map(|array| array.as_ref().unwrap_or(&filler).clone()).collect())
 }
 
 /// The plan's columns at `rows` of a block; those that are not `used` hold nothing.
@@ -265,11 +312,7 @@ fn var(
     let mut at = 0;
     while at < rows.len() {
         let values = chunks.get(cell, page, page.chunk_of(rows[at] as usize)).map_err(VarError::Segment)?;
-        while let Some(value) = rows.get(at).and_then(|row| values.get(*row)) {
-            bytes.extend_from_slice(value);
-            lengths.push(value.len());
-            at += 1;
-        }
+        at += values.append(&rows[at..], &mut bytes, &mut lengths);
     }
     bytes_array(data, bytes, lengths, nulls).map_err(|e| VarError::Other(e.into()))
 }

@@ -1,7 +1,9 @@
 //! An open dictionary of a column, and its entries as Arrow arrays.
 
 use crate::error::Result;
+use crate::exec::column::decoded_entries::DecodedEntries;
 use crate::exec::column::dictionary_pages::DictionaryPages;
+use crate::memory::Budget;
 use crate::source::StoredColumn;
 use crate::source::stored::DictionaryCell;
 use arrow_array::cast::AsArray;
@@ -43,16 +45,25 @@ pub(crate) struct Dict {
     pub pages: Option<DictionaryPages>,
     /// All entries, when there are few.
     pub entries: Option<ArrayRef>,
+    decoded: Option<DecodedEntries>,
 }
 
 impl Dict {
     pub fn new(column: Arc<StoredColumn>, cell: Arc<DictionaryCell>) -> Result<Dict> {
         let pages = DictionaryPages::of(&column, &cell);
-        let mut dict = Dict { column, cell, pages, entries: None };
+        let mut dict = Dict { column, cell, pages, entries: None, decoded: None };
         if dict.len() <= ENTRIES_KEPT && dict.pages.is_none() {
             dict.entries = Some(dict.column.entries(|| dict.range(0..dict.len()))?);
         }
         Ok(dict)
+    }
+
+    /// Lets a query with this budget keep front-coded entries decoded.
+    pub fn with_cache(mut self, budget: &Arc<Budget>) -> Dict {
+        if self.entries.is_none() && self.pages.is_none() && self.cell.borrow_dependent().page_index().is_some() {
+            self.decoded = Some(DecodedEntries::new(budget.clone()));
+        }
+        self
     }
 
     pub fn len(&self) -> u32 {
@@ -161,12 +172,24 @@ impl Dict {
                 ids.iter().map(|id| dictionary.get_i64(*id)).collect::<segfmt::Result<Vec<i64>>>().map_err(broken)?;
             return Ok(ints_array(data, &values, nulls));
         }
-        let mut bytes = Vec::new();
+        let cached = self.decoded.as_ref().map(|decoded| decoded.get(dictionary, ids));
+        let cached = cached.transpose().map_err(broken)?.unwrap_or_default();
+        let known = cached.iter().flatten().map(|value| value.len()).sum();
+        shard_plan::limits::reserve(known)?;
+        // Loading the first bytes in a loop of its own overlaps their cache misses.
+        std::hint::black_box(cached.iter().flatten().filter_map(|value| value.first()).fold(0, |all, byte| all | byte));
+        let mut bytes = Vec::with_capacity(known);
         let mut lengths = Vec::with_capacity(ids.len());
         let mut buffer = Vec::new();
-        for id in ids {
-            let value = dictionary.get_bytes(*id, &mut buffer).map_err(broken)?;
-            shard_plan::limits::reserve(value.len())?;
+        for (row, id) in ids.iter().enumerate() {
+            let value = match cached.get(row) {
+                Some(Some(value)) => *value,
+                _ => {
+                    let value = dictionary.get_bytes(*id, &mut buffer).map_err(broken)?;
+                    shard_plan::limits::reserve(value.len())?;
+                    value
+                }
+            };
             bytes.extend_from_slice(value);
             lengths.push(value.len());
         }

@@ -10,6 +10,7 @@
 //! | `id_test` | Range and set predicates on dictionary ids |
 //! | `dictionary` | Dictionary lookup and decoding |
 //! | `dictionary_pages` | Demand paging of large dictionaries |
+//! | `decoded_entries` | A query's cache of front-coded entries |
 //! | `chunks` | Cache of decompressed string chunks |
 //! | `frames` | Filtering and decoding of frame-of-reference integers |
 //! | `decode` | Materialization into Arrow arrays |
@@ -33,6 +34,7 @@ pub(crate) mod computed;
 mod converted;
 pub(crate) mod decimals;
 pub(crate) mod decode;
+mod decoded_entries;
 pub(crate) mod dictionary;
 pub(crate) mod dictionary_pages;
 pub(crate) mod entry_values;

@@ -16,6 +16,7 @@ use crate::exec::filter::conditions::{self, Condition};
 use crate::exec::filter::dict_eval::DictEval;
 use crate::exec::filter::filter::Node;
 use crate::exec::filter::indexes::{self, Improved};
+use crate::exec::filter::integers::InSets;
 use crate::exec::filter::lookups::{Found, SegmentLookups};
 use crate::exec::filter::predicate::Builder;
 use crate::exec::filter::second::Second;
@@ -28,6 +29,7 @@ use crate::exec::query::request::LeafRequest;
 use crate::exec::star_tree::star_tree::{self, TreeChoice};
 use crate::exec::top_n::best_first::{first_key, sort_blocks};
 use crate::exec::top_n::late::Chosen;
+use crate::memory::Budget;
 use crate::rt::task::Slice;
 use crate::source::stored::Fetched;
 use crate::source::{ColumnHandle, ColumnKind, RowSource, virtual_column};
@@ -111,7 +113,10 @@ pub(crate) struct Binder {
     lookups: Option<SegmentLookups>,
     found: Vec<Found>,
     table: Option<Arc<TableKeys>>,
-    key_planner: SegmentKeyPlanner,
+    /// Absent where the keys are planned for the whole table.
+    key_planner: Option<SegmentKeyPlanner>,
+    in_sets: Arc<InSets>,
+    budget: Arc<Budget>,
     keys: Option<Arc<[KeyPlan]>>,
     /// Keys are computed of combinations of columns.
     combined: bool,
@@ -130,13 +135,14 @@ pub(crate) struct Binder {
 impl Binder {
     pub fn new(index: usize, job: &Job) -> Result<Binder> {
         let request = &job.request;
-        let table = job.table_keys();
+        let plans = job.key_plans();
+        let table = plans.table.clone();
         let chosen = job.pass.chosen();
         let source = request.snapshot.source(index).clone();
         source.intact()?;
         let mut columns = Vec::with_capacity(job.prepared.references.len());
         for reference in &job.prepared.references {
-            let global = table.iter().flat_map(|table| &table.dictionaries).find(|(at, _)| *at == columns.len());
+            let global = plans.dictionaries.iter().find(|(at, _)| *at == columns.len());
             let mut handle = global
                 .and_then(|(_, ids)| ids.encoded_copy(index).cloned())
                 .or_else(|| source.column(&reference.name))
@@ -180,7 +186,9 @@ impl Binder {
             evals: Vec::new(),
             lookups: job.lookups.as_ref().and_then(|lookups| SegmentLookups::new(lookups, index, &job.budget)),
             found: Vec::new(),
-            key_planner: SegmentKeyPlanner::new(job.output()),
+            key_planner: (table.is_none() && plans.encoded.is_empty()).then(|| SegmentKeyPlanner::new(job.output())),
+            in_sets: job.in_sets.clone(),
+            budget: job.budget.clone(),
             combined: job.output().combined().is_some(),
             keys: table.as_ref().map(|table| table.keys.clone()),
             table,
@@ -227,7 +235,8 @@ impl Binder {
                 Phase::Filter => {
                     let (columns, params) = (&self.columns, &request.params);
                     let (found, skip_indexes) = (&self.found, &request.plan.options.skip_indexes);
-                    let mut builder = Builder { columns, registry, params, evals: Vec::new(), found, skip_indexes };
+                    let (evals, in_sets) = (Vec::new(), &*self.in_sets);
+                    let mut builder = Builder { columns, registry, params, evals, found, in_sets, skip_indexes };
                     let filter = request.plan.filter.as_ref();
                     self.filter = match &self.chosen {
                         Some(chosen) => Some(Node::Term(Box::new(SpansTerm::chosen(chosen.rows(self.index))))),
@@ -280,10 +289,10 @@ impl Binder {
                     self.phase = Phase::Blocks;
                 }
                 Phase::Keys => {
-                    if self.table.is_none() {
+                    if let Some(planner) = &mut self.key_planner {
                         let expired = || slice.expired();
                         let Some(keys) =
-                            self.key_planner.step(request, registry, &self.columns, self.source.rows(), &expired)?
+                            planner.step(request, registry, &self.columns, self.source.rows(), &expired)?
                         else {
                             return Ok(Step::Again);
                         };
@@ -317,7 +326,7 @@ impl Binder {
                     Fetched::Later => complete = false,
                     Fetched::Here(None) => {}
                     Fetched::Here(Some(cell)) => {
-                        column.dict = Some(Dict::new(stored.clone(), cell)?);
+                        column.dict = Some(Dict::new(stored.clone(), cell)?.with_cache(&self.budget));
                     }
                 }
             }

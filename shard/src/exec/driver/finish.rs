@@ -1,16 +1,18 @@
 //! The end of a worker: its result, and the merge of all results, by the last worker or, when they are many groups, by all.
 
 use crate::error::Result;
+use crate::exec::driver::group_output::GroupOutput;
 use crate::exec::driver::id_answer::Answering;
 use crate::exec::driver::part_merge::{Gathered, Merged, PartMerge, Step};
 use crate::exec::driver::worker::{Partial, Sink, State, Worker};
-use crate::exec::group_by::groups::GroupMerge;
+use crate::exec::group_by::groups::Aggregated;
 use crate::exec::query::output::{BoundGroups, BoundOutput};
 use crate::exec::query::request::LeafAnswer;
 use crate::exec::top_n::late::Pass;
 use crate::lock;
 use crate::rt::task::{Progress, Slice};
 use arrow_array::{Array, RecordBatch};
+use shard_plan::merge::Groups;
 use std::sync::atomic::Ordering;
 
 impl Worker {
@@ -45,6 +47,7 @@ impl Worker {
                                 Some(other) => partials.push(other),
                                 None => {
                                     self.helps = groups.may_need_help();
+                                    job.merged_by_value(groups);
                                     partials.extend(ids.take().map(Partial::Ids));
                                     return Ok(true);
                                 }
@@ -54,7 +57,9 @@ impl Worker {
                             job.merged_by_value(groups);
                             groups.begin_flush();
                         }
-                        if groups.flush_step(bound, merge)? {
+                        if merge.is_loaded() {
+                            merge.step(bound)?;
+                        } else if groups.flush_step(bound, job.key_plans(), merge)? {
                             *ids = None;
                         } else {
                             job.ask_for_help(groups);
@@ -68,8 +73,9 @@ impl Worker {
                         return Ok(false);
                     }
                 }
-                self.stats.num_groups_limit_reached |= merge.limit_reached();
-                self.state = State::Emit(Vec::new());
+                self.stats.num_groups_limit_reached |= job.request.plan.options.num_groups_limit.is_some() && merge.limit_reached();
+                job.hashed_by_value(std::mem::take(&mut self.hashed_rows));
+                self.state = State::Emit;
                 return Ok(false);
             }
         };
@@ -77,17 +83,14 @@ impl Worker {
         Ok(true)
     }
 
-    /// Takes the states out of the sink, part by part.
+    /// Takes the groups out of the sink, partition by partition.
     pub(super) fn emit(&mut self) -> Result<bool> {
-        let State::Emit(parts) = &mut self.state else { return Ok(true) };
-        if let Sink::Groups { merge, .. } = &mut self.sink
-            && let Some(part) = merge.emit()?
-        {
-            parts.push(part);
-            return Ok(false);
-        }
-        let gathered = Gathered { here: std::mem::take(parts), gone: std::mem::take(&mut self.leaving.gone) };
-        self.spread = !gathered.gone.is_empty() || gathered.here.iter().any(|(part, _, _)| part.is_some());
+        let (Sink::Groups { merge, .. }, BoundOutput::Groups(bound)) = (&mut self.sink, self.job.output()) else {
+            return Ok(true);
+        };
+        let Some(here) = merge.finish_step(bound)? else { return Ok(false) };
+        self.spread = matches!(here, Aggregated::Partitions(_));
+        let gathered = Gathered { here, gone: std::mem::take(&mut self.leaving.gone) };
         self.count_spilled(gathered.gone.iter().map(|(_, batch)| batch));
         lock(&self.job.partials).push(Partial::Groups(gathered));
         Ok(true)
@@ -145,59 +148,7 @@ impl Worker {
         let partials = std::mem::take(&mut *lock(&job.partials));
         match job.output() {
             BoundOutput::Groups(bound) => {
-                let mut results: Vec<Gathered> = Vec::with_capacity(partials.len());
-                let mut ids = None;
-                for partial in partials {
-                    match partial {
-                        Partial::Groups(gathered) => results.push(gathered),
-                        Partial::Ids(groups) => ids = Some(groups),
-                        Partial::Rows(_) | Partial::Top(_) => {}
-                    }
-                }
-                let spilled = results.iter().any(|result| !result.gone.is_empty());
-                if let Some(mut groups) = ids {
-                    if results.is_empty() {
-                        self.state = State::Answer(Answering::new(groups, &job));
-                        return Ok(Progress::Again);
-                    }
-                    if spilled {
-                        // Others are on disk: these go by value too, as if this worker had not come to its end.
-                        groups.begin_flush();
-                        self.sink = Sink::Groups { merge: GroupMerge::new(bound, None), ids: Some(groups) };
-                        lock(&job.partials).extend(results.into_iter().map(Partial::Groups));
-                        job.stay();
-                        (self.left, self.state) = (false, State::Flush);
-                        return Ok(Progress::Again);
-                    }
-                    let mut merge = GroupMerge::new(bound, job.request.plan.options.num_groups_limit);
-                    for (_, columns, rows) in results.into_iter().flat_map(|result| result.here) {
-                        merge.push(columns, rows);
-                    }
-                    self.state = State::Merge(merge, Some(groups));
-                    return Ok(Progress::Again);
-                }
-                if let ([result], false) = (results.as_mut_slice(), spilled) {
-                    // One worker: its parts are the answer.
-                    let batches = std::mem::take(&mut result.here)
-                        .into_iter()
-                        .filter(|(_, _, rows)| *rows > 0)
-                        .map(|(_, columns, rows)| job.prepared.batch(columns, rows))
-                        .collect::<Result<Vec<_>>>()?;
-                    self.answer_groups(bound, Merged { batches, spilled: Vec::new() });
-                    return Ok(Progress::Done);
-                }
-                if spilled || results.iter().flat_map(|result| &result.here).any(|(part, _, _)| part.is_some()) {
-                    // Whoever waits for this looks at it after it has registered for the wake-up.
-                    let _ = job.merge.set(PartMerge::new(results, bound.keys.len(), &job.budget)?);
-                    job.wake_all();
-                    self.state = State::Await;
-                    return Ok(Progress::Again);
-                }
-                let mut merge = GroupMerge::new(bound, job.request.plan.options.num_groups_limit);
-                for (_, columns, rows) in results.into_iter().flat_map(|result| result.here) {
-                    merge.push(columns, rows);
-                }
-                self.state = State::Merge(merge, None);
+                self.begin_group_merge(bound, partials)?;
                 Ok(Progress::Again)
             }
             BoundOutput::Rows { .. } => {
@@ -240,31 +191,59 @@ impl Worker {
         }
     }
 
-    /// One step of the last merge of few groups; true when the answer is on its way.
-    pub(super) fn merge(&mut self) -> Result<bool> {
+    /// Brings the workers' groups into one form, and then answers from that.
+    fn begin_group_merge(&mut self, bound: &BoundGroups, partials: Vec<Partial>) -> Result<()> {
         let job = self.job.clone();
-        let (State::Merge(merge, ids), BoundOutput::Groups(bound)) = (&mut self.state, job.output()) else {
+        let (mut tables, mut partitioned, mut ids) = (Vec::new(), Vec::new(), None);
+        for partial in partials {
+            match partial {
+                Partial::Groups(Gathered { here: Aggregated::Table(table), .. }) => tables.push(table),
+                Partial::Groups(gathered) => partitioned.push(gathered),
+                Partial::Ids(groups) => ids = Some(groups),
+                Partial::Rows(_) | Partial::Top(_) => {}
+            }
+        }
+        let forms = tables.len() + usize::from(!partitioned.is_empty()) + usize::from(ids.is_some());
+        if forms > 1 {
+            // This worker merges all that is not partitioned, as if it had not come to its end.
+            let mut merge = Box::new(job.group_merge(bound));
+            if !partitioned.is_empty() {
+                merge.partition(bound);
+            }
+            tables.into_iter().for_each(|table| merge.push_table(*table));
+            ids.iter_mut().for_each(|groups| groups.begin_flush());
+            self.sink = Sink::Groups { merge, ids };
+            lock(&job.partials).extend(partitioned.into_iter().map(Partial::Groups));
+            job.stay();
+            (self.left, self.state) = (false, State::Flush);
+        } else if let Some(groups) = ids {
+            self.state = State::Answer(Answering::new(groups, &job));
+        } else if !partitioned.is_empty() {
+            // Whoever waits for this looks at it after it has registered for the wake-up.
+            let _ = job.merge.set(PartMerge::new(partitioned, &job, bound));
+            job.wake_all();
+            self.state = State::Await;
+        } else {
+            // Without a key there is a group of no rows, too.
+            let empty = || Groups::new(&bound.key_types, &bound.aggregates).map(Box::new);
+            let output = Box::new(GroupOutput::new(&job, bound, job.finishes_groups())?);
+            self.state = State::Output(tables.pop().map_or_else(empty, Ok)?, output, Vec::new());
+        }
+        Ok(())
+    }
+
+    /// One step of answering from a single table; true when the answer is on its way.
+    pub(super) fn output(&mut self) -> Result<bool> {
+        let job = self.job.clone();
+        let (State::Output(table, output, batches), BoundOutput::Groups(bound)) = (&mut self.state, job.output()) else {
             return Ok(true);
         };
-        if let Some(groups) = ids {
-            groups.begin_flush();
-            if groups.flush_step(bound, merge)? {
-                *ids = None;
-            } else {
-                job.ask_for_help(groups);
-            }
+        if let Some(batch) = output.next(&job, bound, table)? {
+            batches.extend(output.batch(&job, batch)?);
             return Ok(false);
         }
-        if !merge.settle_step(bound)? {
-            return Ok(false);
-        }
-        lock(&job.stats).num_groups_limit_reached |= merge.limit_reached();
-        let mut batches = Vec::new();
-        while let Some((_, columns, rows)) = merge.emit()? {
-            if rows > 0 {
-                batches.push(job.prepared.batch(columns, rows)?);
-            }
-        }
+        self.finished = output.finished;
+        let batches = std::mem::take(batches);
         self.answer_groups(bound, Merged { batches, spilled: Vec::new() });
         Ok(true)
     }
@@ -277,25 +256,24 @@ impl Worker {
         else {
             return Ok(Some(Progress::Done));
         };
-        if merging.is_none() {
-            *merging = merge.take(bound)?.map(Box::new);
+        match merging.step(merge, &job, bound, slice)? {
+            Step::More => {}
+            Step::Waiting => return Ok(Some(Progress::Waiting)),
+            Step::Idle => {
+                self.state = State::Done;
+                return Ok(Some(Progress::Done));
+            }
+            Step::Merged(part) => {
+                // The answer tells what has been reported before.
+                self.count_spilled(part.spilled.iter());
+                self.report();
+                if let Some(answer) = merge.put(part) {
+                    self.finished = merge.finished;
+                    self.answer_groups(bound, answer);
+                    return Ok(Some(Progress::Done));
+                }
+            }
         }
-        let Some(part) = merging else {
-            self.state = State::Done;
-            return Ok(Some(Progress::Done));
-        };
-        let step = part.step(merge, &job, slice)?;
-        if matches!(step, Step::More | Step::Waiting) {
-            return Ok(matches!(step, Step::Waiting).then_some(Progress::Waiting));
-        }
-        if let Some(part) = merging.take() {
-            self.count_spilled(part.spilled());
-        }
-        if let Step::Last(answer) = step {
-            self.answer_groups(bound, answer);
-            return Ok(Some(Progress::Done));
-        }
-        self.report();
         Ok(None)
     }
 
@@ -309,7 +287,7 @@ impl Worker {
     }
 
     fn answer_groups(&mut self, bound: &BoundGroups, mut answer: Merged) {
-        if let (Some(limit), true) = (bound.limit, bound.aggregates.is_empty()) {
+        if let Some(limit) = self.job.any_groups(bound) {
             let mut room = usize::try_from(limit).unwrap_or(usize::MAX);
             for batch in &mut answer.batches {
                 *batch = batch.slice(0, batch.num_rows().min(room));

@@ -101,7 +101,11 @@ impl Answering {
             }
             return Ok(None);
         }
-        let chosen = self.chosen.get_or_insert_with(|| self.groups.present());
+        let chosen = self.chosen.get_or_insert_with(|| {
+            let mut present = self.groups.present();
+            present.truncate(job.any_groups(bound).map_or(usize::MAX, |limit| limit as usize));
+            present
+        });
         let chunk = self.next..(self.next + STEP).min(chosen.len());
         self.next = chunk.end;
         if !chunk.is_empty() {
@@ -110,7 +114,7 @@ impl Answering {
             self.batches.push(if job.request.whole && !job.partial {
                 job.prepared.finished_batch(self.groups.finished_of(bound, groups)?, rows)?
             } else {
-                job.prepared.batch(self.groups.states_of(bound, groups)?, rows)?
+                job.prepared.batch(self.groups.states_of(bound, None, groups)?, rows)?
             });
         }
         Ok((self.next == chosen.len()).then(|| std::mem::take(&mut self.batches)))
@@ -120,9 +124,10 @@ impl Answering {
     fn fewest_rows(&mut self, bound: &BoundGroups, top: &TopGroups, last: u128) -> u64 {
         let Some(key) = top.order.first().filter(|key| key.descending && last != u128::MAX) else { return 0 };
         let Some(index) = (key.index as usize).checked_sub(bound.keys.len()) else { return 0 };
+        let holder = self.groups.holder(index);
         let (aggregates, ..) = self.groups.aggregates();
         // See `rank`.
-        if aggregates[index].counts_rows() { from_ordered_i64(!(last as u64)) as u64 } else { 0 }
+        if aggregates[holder].counts_rows() { from_ordered_i64(!(last as u64)) as u64 } else { 0 }
     }
 
     /// The groups with their ranks, without those that the first part of the order rules out.
@@ -173,8 +178,9 @@ impl Answering {
             return Ok(Some(numbers.map(|n| rank((n < last).then(|| position(n)), descending, nulls_first)).collect()));
         }
         let index = index - bound.keys.len();
+        let holder = self.groups.holder(index);
         let (aggregates, rows, segment) = self.groups.aggregates();
-        let aggregate = &mut aggregates[index];
+        let aggregate = &mut aggregates[holder];
         if groups.first().is_some_and(|g| aggregate.count_of(*g, rows).is_some()) {
             let counts = groups.iter().map(|group| aggregate.count_of(*group, rows).map(ordered_i64));
             return Ok(Some(counts.map(|count| rank(count, descending, nulls_first)).collect()));

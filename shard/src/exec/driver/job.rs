@@ -5,12 +5,15 @@ use crate::exec::driver::helping::Helping;
 use crate::exec::driver::part_merge::PartMerge;
 use crate::exec::driver::slots::{SegmentSlot, Slot, Slots};
 use crate::exec::driver::worker::{Partial, Worker};
+use crate::exec::filter::integers::InSets;
 use crate::exec::filter::lookups::Lookups;
+use crate::exec::group_by::groups::GroupMerge;
 use crate::exec::group_by::id_groups::IdGroups;
-use crate::exec::group_by::keys::{self, TableKeyPlanner, TableKeys};
+use crate::exec::group_by::keys::{self, KeyPlans, TableKeyPlanner};
+use crate::exec::group_by::partitions::Partitioning;
 use crate::exec::query::bounds;
 use crate::exec::query::global_dictionary::GlobalDictionaries;
-use crate::exec::query::output::BoundOutput;
+use crate::exec::query::output::{BoundGroups, BoundOutput};
 use crate::exec::query::prepared::Prepared;
 use crate::exec::query::request::{LeafAnswer, LeafRequest, LeafStats};
 use crate::exec::top_n::best_first::BestFirst;
@@ -41,6 +44,8 @@ const CALLER_TURNS: u32 = 8;
 const CALLER_ALONE: Duration = Duration::from_millis(3);
 /// Most segments of a query that its caller starts on: binding each takes some microseconds.
 const CALLER_SEGMENTS: usize = 32;
+/// Up to this LIMIT without an order, the rows of other groups are dropped during the scan.
+const ANY_GROUPS_MAX: u64 = 4096;
 
 /// What the workers of one query share.
 pub(crate) struct Job {
@@ -61,8 +66,9 @@ pub(crate) struct Job {
     /// For an ordered LIMIT.
     pub best_first: Option<BestFirst>,
     pub budget: Arc<Budget>,
-    /// Group keys whose numbers hold for the whole table; `None` inside when there are none.
-    table_keys: OnceLock<Option<Arc<TableKeys>>>,
+    pub in_sets: Arc<InSets>,
+    partitioning: Partitioning,
+    key_plans: OnceLock<KeyPlans>,
     key_planner: Mutex<TableKeyPlanner>,
     /// Nothing can change the answer any more, or it has failed.
     pub stop: AtomicBool,
@@ -108,13 +114,16 @@ impl Job {
 
     /// Plans the group keys for the whole table, as far as the slice goes; true when that is done.
     pub fn plan_keys(&self, slice: &Slice<'_>) -> Result<bool> {
-        while self.table_keys.get().is_none() {
+        while self.key_plans.get().is_none() {
             // Another worker is at it.
             let Ok(mut planner) = self.key_planner.try_lock() else { return Ok(false) };
+            if self.key_plans.get().is_some() {
+                break;
+            }
             if let keys::Step::Planned(keys) =
                 planner.step(&self.request, &self.registry, &self.dictionaries, &|| slice.expired())?
             {
-                let _ = self.table_keys.set(keys);
+                let _ = self.key_plans.set(keys);
             } else if slice.expired() {
                 return Ok(false);
             }
@@ -122,8 +131,38 @@ impl Job {
         Ok(true)
     }
 
-    pub fn table_keys(&self) -> Option<Arc<TableKeys>> {
-        self.table_keys.get().cloned().flatten()
+    /// Empty for a query without groups.
+    pub fn key_plans(&self) -> &KeyPlans {
+        self.key_plans.get_or_init(KeyPlans::default)
+    }
+
+    /// Whether the groups are complete here, so that the answer may hold final values.
+    pub fn finishes_groups(&self) -> bool {
+        self.request.whole && !self.partial && self.request.plan.options.num_groups_limit.is_none()
+    }
+
+    /// How many groups are enough for a LIMIT without an order.
+    pub fn any_groups(&self, bound: &BoundGroups) -> Option<u64> {
+        let is_final = self.finishes_groups() && self.request.plan.options.top.is_none();
+        bound.limit.filter(|_| is_final || bound.aggregates.is_empty())
+    }
+
+    /// An empty hash aggregation.
+    pub fn group_merge(&self, bound: &BoundGroups) -> GroupMerge {
+        // All workers keep the groups with the smallest hashes, so those are complete. They cannot spill.
+        let is_small = |limit: &u64| {
+            (1..=ANY_GROUPS_MAX).contains(limit) && !bound.aggregates.is_empty() && bound.has_fixed_width_states()
+        };
+        let limit = self.request.plan.options.num_groups_limit.or(self.any_groups(bound).filter(is_small));
+        GroupMerge::new(bound, self.partitioning, limit)
+    }
+
+    /// Counts rows whose keys were hashed by value for want of global dictionaries.
+    pub fn hashed_by_value(&self, rows: u64) {
+        for column in self.key_plans().unnumbered.iter().filter(|_| rows > 0) {
+            let (snapshot, column) = (&self.request.snapshot, &self.request.plan.columns[*column]);
+            snapshot.numberings.merged_by_value(&self.dictionaries, snapshot, column, rows);
+        }
     }
 
     /// Has the workers that have left do what they can of `groups`' next steps.
@@ -493,6 +532,7 @@ impl Shards {
         }
         let (reply, answer) = flume::bounded(1);
         let stats = stats_of(&request, &left, &pass);
+        let partitioning = Partitioning::new(request.snapshot.rows(), request.budget.limit() / self.count() as u64);
         let job = Arc::new(Job {
             budget: request.budget_part(),
             lookups,
@@ -508,7 +548,9 @@ impl Shards {
             offloaded,
             segments: Slots::new(&left),
             best_first,
-            table_keys: OnceLock::new(),
+            in_sets: Arc::default(),
+            partitioning,
+            key_plans: OnceLock::new(),
             stop: AtomicBool::new(false),
             gathered: AtomicU64::new(0),
             scanned: AtomicU64::new(0),

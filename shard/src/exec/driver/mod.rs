@@ -15,12 +15,14 @@
 //! | `helping` | Work sharing during finalization |
 //! | `id_answer` | Top-N selection and materialization of id groups |
 //! | `part_merge` | Parallel merge of hash partitions |
+//! | `group_output` | Finalization and top-N trimming of hash tables |
 //! | `explain` | EXPLAIN output for a leaf plan |
 
 mod bind;
 mod cutoff;
 pub mod explain;
 mod finish;
+mod group_output;
 mod helping;
 mod id_answer;
 mod job;

@@ -24,7 +24,7 @@ impl Worker {
     pub(super) fn is_crowded(&self) -> bool {
         let Sink::Groups { merge, .. } = &self.sink else { return false };
         matches!(self.state, State::Next | State::Scan | State::Flush)
-            && self.job.budget.is_tight(if merge.is_spread() { 2 } else { 4 })
+            && self.job.budget.is_tight(if merge.is_partitioned() { 2 } else { 4 })
             && merge.is_heavy(self.share)
     }
 
@@ -48,9 +48,9 @@ impl Worker {
             return Ok(Relief::Gone);
         }
         match merge.leave(bound)? {
-            (_, Leave::Again) => {}
-            (part, Leave::Batch(columns)) => self.leaving.push(part, columns),
-            (_, Leave::Empty) => *empty = true,
+            Leave::Again => {}
+            Leave::Batch(part, columns) => self.leaving.push(part, columns),
+            Leave::Empty => *empty = true,
         }
         Ok(Relief::OnTheirWay)
     }

@@ -1,36 +1,35 @@
 //! The last merge of many groups: parts of a hash of the key, merged by every worker of the query at once.
 //!
-//! Each worker has spread its groups over the same [`PARTS`]. The last one to get there puts the pieces of each part
-//! together and wakes the others; then everybody takes one part after another, and whoever finishes the last part answers.
+//! Each worker has partitioned its groups in the same way. The last one to get there wakes the others; then everybody takes one
+//! part after another, and whoever finishes the last part answers.
 //! What is on disk comes back part by part, and goes there again when the answer does not fit the memory either.
 
 use crate::error::Result;
+use crate::exec::driver::group_output::GroupOutput;
 use crate::exec::driver::job::Job;
-use crate::exec::group_by::groups::{EMITTED, Emitted, PARTS, STEP, parts_of};
-use crate::exec::query::errand::{Leaving, Returning, States};
+use crate::exec::group_by::groups::Aggregated;
+use crate::exec::group_by::partitions::Partition;
+use crate::exec::query::errand::{Leaving, Returning};
 use crate::exec::query::output::BoundGroups;
 use crate::lock;
-use crate::memory::Budget;
 use crate::rt::task::Slice;
-use arrow_array::{ArrayRef, RecordBatch, UInt32Array};
-use shard_plan::merge::Groups;
-use shard_plan::sort::take;
+use arrow_array::RecordBatch;
 use shard_plan::spill::SpilledBatch;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// What one worker has gathered.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Gathered {
-    pub here: Vec<Emitted>,
+    pub here: Aggregated,
     /// On disk, by part.
     pub gone: Vec<(usize, SpilledBatch)>,
 }
 
-/// States of one part.
+/// One partition of all workers.
 #[derive(Debug, Default)]
 struct Part {
-    here: Vec<States>,
+    here: Partition,
     gone: Vec<SpilledBatch>,
 }
 
@@ -44,59 +43,53 @@ pub(crate) struct Merged {
 /// What the workers share.
 #[derive(Debug)]
 pub(crate) struct PartMerge {
-    parts: Vec<Mutex<Part>>,
-    next: AtomicUsize,
-    merged: AtomicUsize,
+    /// Those that nobody has taken.
+    parts: Mutex<Vec<Part>>,
+    unmerged: AtomicUsize,
     answer: Mutex<Merged>,
     /// Workers that may still join in: as many parts as fit the memory are merged at once.
     room: AtomicUsize,
+    /// The answer holds final values, which cannot spill.
+    pub finished: bool,
 }
 
-/// A part that a worker is merging.
+/// A worker's share of the merge.
 #[derive(Debug)]
 pub(crate) struct Merging {
-    groups: Groups,
-    part: Part,
-    /// Rows of the last piece in memory that are merged.
-    done: usize,
+    part: Option<Part>,
+    output: GroupOutput,
     returning: Option<Returning>,
     leaving: Leaving,
     batches: Vec<RecordBatch>,
-    /// All groups have been given.
-    given: bool,
 }
 
 impl PartMerge {
-    /// Some workers may have had too few groups to spread them.
-    pub fn new(results: Vec<Gathered>, keys: usize, budget: &Budget) -> Result<PartMerge> {
+    /// All of `results` are partitioned.
+    pub fn new(results: Vec<Gathered>, job: &Job, bound: &BoundGroups) -> PartMerge {
         let mut parts: Vec<Part> = Vec::new();
-        parts.resize_with(PARTS, Part::default);
-        for result in results {
-            for (part, columns, rows) in result.here.into_iter().filter(|(_, _, rows)| *rows > 0) {
-                match part {
-                    Some(part) => parts[part].here.push((columns, rows)),
-                    None => {
-                        for (part, chosen) in parts_of(&columns[..keys], rows)?.into_iter().enumerate() {
-                            if !chosen.is_empty() {
-                                let rows = chosen.len();
-                                parts[part].here.push((take(&columns, &UInt32Array::from(chosen))?, rows));
-                            }
-                        }
-                    }
-                }
+        for Gathered { here, gone } in results {
+            if let Aggregated::Partitions(partitions) = here {
+                parts.resize_with(partitions.len(), Part::default);
+                parts.iter_mut().zip(partitions).for_each(|(part, partition)| part.here.append(partition));
             }
-            result.gone.into_iter().for_each(|(part, batch)| parts[part].gone.push(batch));
+            gone.into_iter().for_each(|(part, batch)| parts[part].gone.push(batch));
         }
         // Tables take some times the room of the states that they are made of.
         let largest = parts.iter().map(|part| part.gone.iter().map(|b| b.bytes as u64).sum::<u64>()).max();
-        let room = largest.filter(|bytes| *bytes > 0).map_or(usize::MAX, |bytes| (budget.limit() / 8 / bytes) as usize);
-        Ok(PartMerge {
-            parts: parts.into_iter().map(Mutex::new).collect(),
-            next: AtomicUsize::new(0),
-            merged: AtomicUsize::new(0),
+        let largest = largest.filter(|bytes| *bytes > 0);
+        let room = largest.map_or(usize::MAX, |bytes| (job.budget.limit() / 8 / bytes) as usize);
+        // Decoded strings may be far larger than their ids.
+        let grows = (0..bound.keys.len()).any(|key| {
+            job.key_plans().encoded(key).is_some() && shard_plan::gather::is_variable_width(&bound.key_types[key])
+        });
+        let fits = largest.is_none() && !job.budget.is_tight(if grows { 32 } else { 4 });
+        PartMerge {
+            unmerged: AtomicUsize::new(parts.len()),
+            parts: Mutex::new(parts),
             answer: Mutex::default(),
             room: AtomicUsize::new(room.max(1)),
-        })
+            finished: job.finishes_groups() && (fits || GroupOutput::is_small(job, bound)),
+        }
     }
 
     /// Whether one more worker may take parts.
@@ -104,80 +97,63 @@ impl PartMerge {
         self.room.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |room| room.checked_sub(1)).is_ok()
     }
 
-    /// Takes a part to merge; `None` when all are taken.
-    pub fn take(&self, bound: &BoundGroups) -> Result<Option<Merging>> {
-        let next = self.next.fetch_add(1, Ordering::Relaxed);
-        let Some(part) = self.parts.get(next) else { return Ok(None) };
-        Ok(Some(Merging {
-            groups: Groups::new(&bound.key_types, &bound.aggregates)?,
-            part: std::mem::take(&mut *lock(part)),
-            done: 0,
-            returning: None,
-            leaving: Leaving::default(),
-            batches: Vec::new(),
-            given: false,
-        }))
-    }
-
     /// Puts a merged part down. The whole answer for the one who brings the last.
-    fn put(&self, batches: &mut Vec<RecordBatch>, spilled: &[(usize, SpilledBatch)]) -> Option<Merged> {
+    pub fn put(&self, mut part: Merged) -> Option<Merged> {
         let mut answer = lock(&self.answer);
-        answer.batches.append(batches);
-        answer.spilled.extend(spilled.iter().map(|(_, batch)| *batch));
-        let last = self.merged.fetch_add(1, Ordering::AcqRel) + 1 == self.parts.len();
-        last.then(|| std::mem::take(&mut *answer))
+        answer.batches.append(&mut part.batches);
+        answer.spilled.append(&mut part.spilled);
+        (self.unmerged.fetch_sub(1, Ordering::AcqRel) == 1).then(|| std::mem::take(&mut *answer))
     }
 }
 
-/// Where a worker's part stands after a step.
+/// Where a worker stands after a step.
 pub(crate) enum Step {
     More,
     /// The disk has it.
     Waiting,
-    Merged,
-    /// It was the last part: the whole answer.
-    Last(Merged),
+    /// One part is complete.
+    Merged(Merged),
+    /// Others have taken the remaining parts.
+    Idle,
 }
 
 impl Merging {
-    /// Merges a bounded number of rows.
-    pub fn step(&mut self, merge: &PartMerge, job: &Job, slice: &Slice<'_>) -> Result<Step> {
-        if let Some(returning) = &self.returning {
-            let Some(batches) = returning.here()? else { return Ok(Step::Waiting) };
-            self.part.here.extend(batches);
-            self.returning = None;
-        }
-        if let Some((columns, rows)) = self.part.here.last() {
-            let now = STEP.min(rows - self.done);
-            let slice: Vec<ArrayRef> = columns.iter().map(|c| c.slice(self.done, now)).collect();
-            self.groups.merge(&slice, now)?;
-            self.done += now;
-            if self.done == *rows {
-                self.part.here.pop();
-                self.done = 0;
-            }
-            return Ok(Step::More);
-        }
-        if !self.part.gone.is_empty() {
-            self.returning = Some(Returning::start(&mut self.part.gone, &job.budget, slice));
-            return Ok(Step::Waiting);
-        }
-        if !self.leaving.step(&job.budget, slice, self.given)? {
-            return Ok(Step::Waiting);
-        }
-        if !self.given {
-            match self.groups.next_states(EMITTED)? {
-                Some((columns, _)) if job.budget.is_tight(4) => self.leaving.push(0, columns),
-                Some((columns, rows)) => self.batches.push(job.prepared.batch(columns, rows)?),
-                None => self.given = true,
-            }
-            return Ok(Step::More);
-        }
-        Ok(merge.put(&mut self.batches, &self.leaving.gone).map_or(Step::Merged, Step::Last))
+    pub fn new(merge: &PartMerge, job: &Job, bound: &BoundGroups) -> Result<Merging> {
+        let output = GroupOutput::new(job, bound, merge.finished)?;
+        Ok(Merging { part: None, output, returning: None, leaving: Leaving::default(), batches: Vec::new() })
     }
 
-    /// What went to disk once it was merged.
-    pub fn spilled(&self) -> impl Iterator<Item = &SpilledBatch> {
-        self.leaving.gone.iter().map(|(_, batch)| batch)
+    /// Merges a bounded number of rows.
+    pub fn step(&mut self, merge: &PartMerge, job: &Job, bound: &BoundGroups, slice: &Slice<'_>) -> Result<Step> {
+        if self.part.is_none() {
+            self.part = lock(&merge.parts).pop();
+        }
+        let Some(part) = &mut self.part else { return Ok(Step::Idle) };
+        if let Some(returning) = &self.returning {
+            let Some(batches) = returning.here()? else { return Ok(Step::Waiting) };
+            batches.into_iter().for_each(|batch| part.here.add_states(batch));
+            self.returning = None;
+        }
+        if !part.here.aggregate_step(bound)? {
+            return Ok(Step::More);
+        }
+        if !part.gone.is_empty() {
+            self.returning = Some(Returning::start(&mut part.gone, &job.budget, slice));
+            return Ok(Step::Waiting);
+        }
+        if !self.leaving.step(&job.budget, slice, part.here.table.is_none())? {
+            return Ok(Step::Waiting);
+        }
+        if let Some(table) = &mut part.here.table {
+            match self.output.next(job, bound, table)? {
+                Some((columns, _)) if !merge.finished && job.budget.is_tight(4) => self.leaving.push(0, columns),
+                Some(batch) => self.batches.extend(self.output.batch(job, batch)?),
+                None => part.here.table = None,
+            }
+            return Ok(Step::More);
+        }
+        self.part = None;
+        let spilled = self.leaving.gone.drain(..).map(|(_, batch)| batch).collect();
+        Ok(Step::Merged(Merged { batches: std::mem::take(&mut self.batches), spilled }))
     }
 }

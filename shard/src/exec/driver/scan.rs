@@ -8,18 +8,14 @@ use crate::exec::column::loads;
 use crate::exec::column::ranks;
 use crate::exec::column::selection::{self, SHORTEST, VECTOR, Vector};
 use crate::exec::driver::worker::{Sink, State, Worker};
-use crate::exec::group_by::groups::{self, GroupMerge};
 use crate::exec::group_by::id_groups::IdGroups;
 use crate::exec::query::output::{BoundGroups, BoundOutput, places};
 use crate::kernels::{GROUP, Simd, count_ones};
-use arrow_array::ArrayRef;
 use shard_plan::BoundExpr;
 use shard_plan::sort::sort_indices;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-/// Groups a vector's rows may make before they go to the partitioned merge.
-const LOCAL_GROUPS: usize = 16_384;
 /// A slow vector is halved, quick ones follow each other, so that this long passes between two looks at the clock.
 const LOOK_NANOS: u64 = 40_000;
 /// Most vectors between two looks at the clock.
@@ -45,7 +41,7 @@ impl Worker {
         let segment = piece.segment.clone();
         let filter = segment.filter.as_ref().filter(|_| !piece.all);
         let burst = if job.request.profile || self.vector < VECTOR { 1 } else { self.burst };
-        let by_ids = segment.grouping.keys.is_some() && self.ids_of(&segment)?;
+        let by_ids = segment.grouping.keys.is_some() && !self.hashes_rows && self.ids_of(&segment)?;
         let ordered = matches!(self.sink, Sink::Top(_)) && !segment.has_pages() && segment.ahead.is_none();
         let cutoff = self.pieces.front().map(|piece| self.cutoff(piece)).transpose()?.flatten();
         if let (Some(cutoff), Some(piece)) = (&cutoff, self.pieces.front())
@@ -235,10 +231,12 @@ impl Worker {
         {
             ids.add(bound, &Input::of(piece, Simd::get()), &self.selection, &mut self.scratch)?;
         }
-        let full = ids.is_full();
+        self.hashes_rows = ids.is_ineffective() && bound.has_fixed_width_states();
+        let full = ids.is_full() || self.hashes_rows;
         if (full || self.is_filling())
             && let Sink::Groups { ids: Some(ids), .. } = &mut self.sink
         {
+            job.merged_by_value(ids);
             ids.begin_flush();
             self.state = State::Next;
         }
@@ -338,6 +336,18 @@ impl Worker {
         let rows = &self.selection.rows;
         let used = |i: usize| self.output_columns.all.binary_search(&i).is_ok();
         piece.want(used)?;
+        if let (Sink::Groups { merge, .. }, BoundOutput::Groups(bound)) = (&mut self.sink, job.output()) {
+            let input = Input::of(piece, Simd::get());
+            self.hashed_rows += rows.len() as u64;
+            let (columns, rows) = job.key_plans().evaluate(bound, segment.index, &input, &self.selection, &mut self.scratch)?;
+            merge.add_rows(bound, &columns, rows)?;
+            if merge.is_loaded() {
+                // Merging comes before the next vector.
+                self.state = State::Next;
+            }
+            self.stop_at_group_limit();
+            return Ok(());
+        }
         let columns =
             decode::columns(&segment.columns, &piece.columns, piece.first_row, rows, used, &mut self.scratch)?;
         match (&mut self.sink, job.output()) {
@@ -367,35 +377,15 @@ impl Worker {
                 values.push(places(segment.index, piece.first_row, rows));
                 top.push(&values)?;
             }
-            (Sink::Groups { merge, .. }, BoundOutput::Groups(bound)) => {
-                add_rows(merge, bound, &columns, rows.len())?;
-                if merge.is_loaded() {
-                    // Merging comes before the next vector.
-                    drop(columns);
-                    self.drain_merge(bound)?;
-                }
-                self.stop_at_group_limit();
-            }
             _ => {}
-        }
-        Ok(())
-    }
-
-    /// One step of the pending merge; the rest follows between vectors.
-    fn drain_merge(&mut self, bound: &BoundGroups) -> Result<()> {
-        if let Sink::Groups { merge, .. } = &mut self.sink {
-            merge.step(bound)?;
-            if merge.is_loaded() {
-                self.state = State::Next;
-            }
         }
         Ok(())
     }
 
     /// DISTINCT with a limit: any groups will do, once there are enough.
     fn stop_at_group_limit(&mut self) {
-        if let (Sink::Groups { merge, ids }, BoundOutput::Groups(BoundGroups { limit: Some(limit), aggregates, .. })) =
-            (&self.sink, self.job.output())
+        if let (Sink::Groups { merge, ids }, BoundOutput::Groups(bound)) = (&self.sink, self.job.output())
+            && let BoundGroups { limit: Some(limit), aggregates, .. } = &**bound
             && aggregates.is_empty()
             && (merge.len() + ids.as_ref().map_or(0, |f| f.len())) as u64 >= *limit
         {
@@ -407,21 +397,4 @@ impl Worker {
             }
         }
     }
-}
-
-/// Adds evaluated rows to a worker's groups.
-fn add_rows(merge: &mut GroupMerge, bound: &BoundGroups, columns: &[ArrayRef], rows: usize) -> Result<()> {
-    let evaluated = groups::evaluate(bound, columns, rows)?;
-    if let Some(single) = merge.single(bound)? {
-        single.update(&evaluated.keys, &evaluated.args, &evaluated.filters, evaluated.rows)?;
-        if single.len() > LOCAL_GROUPS {
-            merge.step(bound)?;
-        }
-        return Ok(());
-    }
-    let mut local = shard_plan::merge::Groups::new(&bound.key_types, &bound.aggregates)?;
-    local.update(&evaluated.keys, &evaluated.args, &evaluated.filters, evaluated.rows)?;
-    let groups = local.len();
-    merge.push(local.states()?, groups);
-    Ok(())
 }

@@ -5,15 +5,16 @@ use crate::exec::column::decode::Scratch;
 use crate::exec::column::dictionary_pages;
 use crate::exec::column::selection::{Selection, VECTOR};
 use crate::exec::driver::bind::{Binder, BoundSegment, OutputColumns, Step};
+use crate::exec::driver::group_output::GroupOutput;
 use crate::exec::driver::helping::Helped;
 use crate::exec::driver::id_answer::Answering;
 use crate::exec::driver::job::Job;
 use crate::exec::driver::overflow::Relief;
-use crate::exec::driver::part_merge::{Gathered, Merging, PartMerge};
+use crate::exec::driver::part_merge::{Gathered, Merging};
 use crate::exec::driver::piece::Piece;
 use crate::exec::driver::slots::Slot;
 use crate::exec::filter::filter::Node;
-use crate::exec::group_by::groups::{Emitted, GroupMerge};
+use crate::exec::group_by::groups::GroupMerge;
 use crate::exec::group_by::id_groups::IdGroups;
 use crate::exec::query::errand::Leaving;
 use crate::exec::query::output::BoundOutput;
@@ -24,8 +25,9 @@ use crate::lock;
 use crate::memory;
 use crate::memory::step::StepLimit;
 use crate::rt::task::{Progress, Slice, Work};
-use arrow_array::ArrayRef;
+use arrow_array::{ArrayRef, RecordBatch};
 use shard_plan::Error as PlanError;
+use shard_plan::merge::Groups;
 use shard_plan::sort::TopK;
 use std::collections::VecDeque;
 use std::panic::AssertUnwindSafe;
@@ -48,7 +50,7 @@ pub(crate) enum Sink {
     Groups {
         /// Groups whose keys are numbers; the others, and those of segments with numbers of their own, are merged by value.
         ids: Option<Box<IdGroups>>,
-        merge: GroupMerge,
+        merge: Box<GroupMerge>,
     },
 }
 
@@ -74,18 +76,19 @@ pub(super) enum State {
         empty: bool,
     },
     Flush,
-    Emit(Vec<Emitted>),
+    /// The result of hash aggregation is handed over.
+    Emit,
     /// Another worker's groups are taken over, from this one on.
     Absorb(Box<IdGroups>, usize),
-    /// The last worker merges what the others left.
-    Merge(GroupMerge, Option<Box<IdGroups>>),
+    /// The last worker answers from the one table that holds all groups.
+    Output(Box<Groups>, Box<GroupOutput>, Vec<RecordBatch>),
     /// The last worker answers from groups that are numbers.
     Answer(Answering),
     /// Does what the last worker has too much of, until there is an answer.
     Help,
     /// Waits until the last worker has put many groups together for all to merge.
     Await,
-    Parts(Option<Box<Merging>>),
+    Parts(Box<Merging>),
     Done,
 }
 
@@ -122,6 +125,10 @@ pub(crate) struct Worker {
     /// Bytes of groups that are worth a way to the disk.
     pub(super) share: usize,
     pub(super) leaving: Leaving,
+    /// Its rows go to hash aggregation even where their keys have numbers.
+    pub(super) hashes_rows: bool,
+    /// Rows that went there.
+    pub(super) hashed_rows: u64,
     /// The answer's groups are finished.
     pub(super) finished: bool,
 }
@@ -131,9 +138,7 @@ impl Worker {
         let segments = job.segments.all().len();
         let sink = match job.output() {
             BoundOutput::Rows { .. } => job.output().top()?.map_or(Sink::Rows { batches: Vec::new() }, Sink::Top),
-            BoundOutput::Groups(bound) => {
-                Sink::Groups { merge: GroupMerge::new(bound, job.request.plan.options.num_groups_limit), ids: None }
-            }
+            BoundOutput::Groups(bound) => Sink::Groups { merge: Box::new(job.group_merge(bound)), ids: None },
         };
         let slow = job.output().is_slow();
         Ok(Worker {
@@ -158,6 +163,8 @@ impl Worker {
             spread: false,
             share: (job.budget.limit() / 8) as usize / workers.max(1),
             leaving: Leaving::default(),
+            hashes_rows: false,
+            hashed_rows: 0,
             finished: false,
             job,
         })
@@ -249,7 +256,7 @@ impl Worker {
                         }
                     }
                 }
-                State::Emit(_) => {
+                State::Emit => {
                     if self.emit()? {
                         match self.leave(slice) {
                             Progress::Again => {}
@@ -266,8 +273,8 @@ impl Worker {
                         self.state = State::Flush;
                     }
                 }
-                State::Merge(..) => {
-                    if self.merge()? {
+                State::Output(..) => {
+                    if self.output()? {
                         return Ok(Progress::Done);
                     }
                 }
@@ -295,11 +302,15 @@ impl Worker {
                         return Ok(Progress::Waiting);
                     }
                 }
-                State::Await if self.job.merge.get().is_some_and(PartMerge::join) => self.state = State::Parts(None),
-                State::Await => {
-                    self.state = State::Done;
-                    return Ok(Progress::Done);
-                }
+                State::Await => match (self.job.merge.get().filter(|merge| merge.join()), self.job.output()) {
+                    (Some(merge), BoundOutput::Groups(bound)) => {
+                        self.state = State::Parts(Box::new(Merging::new(merge, &self.job, bound)?));
+                    }
+                    _ => {
+                        self.state = State::Done;
+                        return Ok(Progress::Done);
+                    }
+                },
                 State::Parts(_) => {
                     if let Some(progress) = self.merge_parts(slice)? {
                         return Ok(progress);
@@ -318,7 +329,7 @@ impl Worker {
         match (&self.state, &self.sink) {
             (State::Bind(..), _) => "bind",
             (
-                State::Merge(..) | State::Absorb(..) | State::Answer(_) | State::Help | State::Await | State::Parts(_),
+                State::Output(..) | State::Absorb(..) | State::Answer(_) | State::Help | State::Await | State::Parts(_),
                 _,
             ) => "merge",
             (State::Tree(..), _) => "star-tree",
@@ -331,7 +342,6 @@ impl Worker {
     /// Finds something to do. `Some` ends the slice.
     fn next(&mut self, slice: &Slice<'_>) -> Result<Option<Progress>> {
         if let (Sink::Groups { merge, ids }, BoundOutput::Groups(bound)) = (&mut self.sink, self.job.output()) {
-            // Few groups wait for more: they would be spread over the parts in batches of some rows each.
             if merge.is_loaded() {
                 merge.step(bound)?;
                 return Ok(None);
@@ -347,7 +357,7 @@ impl Worker {
                     }
                 }
                 if groups.is_flushing() {
-                    if groups.flush_step(bound, merge)? {
+                    if groups.flush_step(bound, self.job.key_plans(), merge)? {
                         *ids = None;
                     }
                     return Ok(None);
@@ -633,7 +643,7 @@ impl Worker {
                 self.job.merged_by_value(groups);
                 groups.begin_flush();
             }
-            if groups.flush_step(bound, merge)? {
+            if groups.flush_step(bound, self.job.key_plans(), merge)? {
                 *ids = None;
             }
             return Ok(None);
@@ -727,7 +737,7 @@ impl Work for Worker {
             (State::Scan, _) => "scan",
             (State::Overflow { .. }, _) => "spill",
             (State::Flush, _) => "flush",
-            (State::Emit(_), _) => "emit",
+            (State::Emit, _) => "emit",
             _ => self.operator(),
         }
     }

@@ -7,6 +7,7 @@ use crate::exec::column::id_test::{IdTest, Verdict};
 use crate::exec::column::input::Input;
 use crate::exec::column::selection::{self, Mask, Vector, WORDS};
 use crate::exec::expr::unread;
+use crate::exec::filter::combinations::Combinations;
 use crate::exec::filter::compared::Compared;
 use crate::exec::filter::masks::{float_mask, id_mask, int_mask, list_mask, missing, row_mask};
 use crate::exec::filter::term::Term;
@@ -68,6 +69,7 @@ pub(crate) enum Node {
         columns: Vec<usize>,
         /// The same without Arrow arrays.
         compared: Option<Compared>,
+        combinations: Option<Box<Combinations>>,
     },
     /// A test with a file of its own.
     Term(Box<dyn Term>),
@@ -95,9 +97,11 @@ impl Node {
         }
     }
 
-    pub fn expr(expr: BoundExpr, compared: Option<Compared>) -> Node {
-        let columns = expr.columns().iter().map(|c| *c as usize).collect();
-        Node::Expr { expr: Arc::new(expr), columns, compared }
+    pub fn expr(expr: BoundExpr, compared: Option<Compared>, bound: &[BoundColumn]) -> Node {
+        let columns: Vec<usize> = expr.columns().iter().map(|c| *c as usize).collect();
+        let remembers = compared.is_none() && expr.is_deterministic();
+        let combinations = remembers.then(|| Combinations::new(&columns, bound)).flatten().map(Box::new);
+        Node::Expr { expr: Arc::new(expr), columns, compared, combinations }
     }
 
     /// Both conditions as one, where they are ranges of one column: `BETWEEN` reads its column once.
@@ -429,7 +433,7 @@ impl Node {
                 Ok(vector.len as u64)
             }
             Node::Term(term) => term.apply(input, vector, mask, scratch),
-            Node::Expr { expr, columns, compared } => {
+            Node::Expr { expr, columns, compared, combinations } => {
                 if let Some(compared) = compared {
                     let mut room = std::mem::take(&mut scratch.compared);
                     let done = compared.apply(input, vector, mask, &mut room, scratch);
@@ -438,21 +442,31 @@ impl Node {
                         return Ok((vector.len * columns.len()) as u64);
                     }
                 }
+                let mut evaluate = |rows: &[u32]| -> Result<_> {
+                    let mut arrays: Vec<ArrayRef> = Vec::with_capacity(input.columns.len());
+                    for (i, bound) in input.columns.iter().enumerate().take(columns.last().map_or(0, |c| c + 1)) {
+                        arrays.push(if columns.contains(&i) {
+                            decode::column(bound, &input.blocks[i], input.first_row, rows, scratch)?
+                        } else {
+                            unread(&bound.ty.arrow())
+                        });
+                    }
+                    Ok(decode::true_bits(&expr.eval_filter(&arrays, rows.len())?))
+                };
+                if let Some(combinations) = combinations {
+                    return Ok((combinations.apply(input, vector, mask, evaluate)? * columns.len()) as u64);
+                }
                 let mut rows = Vec::new();
                 kernels::select::rows(input.simd, &mask[..vector.len.div_ceil(64)], vector.start as u32, &mut rows);
-                let mut arrays: Vec<ArrayRef> = Vec::with_capacity(input.columns.len());
-                for (i, bound) in input.columns.iter().enumerate().take(columns.last().map_or(0, |c| c + 1)) {
-                    arrays.push(if columns.contains(&i) {
-                        decode::column(bound, &input.blocks[i], input.first_row, &rows, scratch)?
-                    } else {
-                        unread(&bound.ty.arrow())
-                    });
-                }
-                let passes = expr.eval_filter(&arrays, rows.len())?;
+                let passes = evaluate(&rows)?;
                 *mask = [0; WORDS];
-                for i in decode::true_bits(&passes).set_indices() {
-                    let at = rows[i] as usize - vector.start;
-                    mask[at / 64] |= 1 << (at % 64);
+                if rows.len() == vector.len {
+                    mask.iter_mut().zip(passes.bit_chunks().iter_padded()).for_each(|(word, bits)| *word = bits);
+                } else {
+                    for i in passes.set_indices() {
+                        let at = rows[i] as usize - vector.start;
+                        mask[at / 64] |= 1 << (at % 64);
+                    }
                 }
                 Ok((rows.len() * columns.len()) as u64)
             }

@@ -182,6 +182,6 @@ impl Builder<'_> {
         }
         let test =
             Expr::IsNull { expr: Box::new(Expr::Column { index: position as u32, ty: column.ty }), negated: true };
-        Ok(Node::expr(BoundExpr::bind(&test, self.registry, self.params)?, None))
+        Ok(Node::expr(BoundExpr::bind(&test, self.registry, self.params)?, None, self.columns))
     }
 }

@@ -9,6 +9,8 @@
 //! | `masks` | Filter kernels by page encoding |
 //! | `bytes` | Predicates on raw strings and bytes |
 //! | `decimals` | The same on decimals stored as scaled integers |
+//! | `integers` | IN lists and bucketed conditions on raw integers |
+//! | `combinations` | Results of a condition by combination of dictionary ids |
 //! | `compared` | Column-to-column comparisons |
 //! | `indexes` | Choice between an index lookup and a scan |
 //! | `lookups` | Lookups in JSON, text, H3 and vector indexes |
@@ -20,6 +22,7 @@
 //! | `conditions` | Conditions of filtered aggregates (FILTER and CASE) |
 
 mod bytes;
+mod combinations;
 mod compared;
 pub(crate) mod conditions;
 mod decimals;
@@ -27,6 +30,7 @@ pub(crate) mod dict_eval;
 #[allow(clippy::module_inception)]
 pub(crate) mod filter;
 pub(crate) mod indexes;
+pub(crate) mod integers;
 pub(crate) mod lookups;
 pub(crate) mod masks;
 mod nearest;

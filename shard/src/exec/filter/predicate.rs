@@ -14,6 +14,7 @@ use crate::exec::filter::bytes::{BytesTerm, Matches};
 use crate::exec::filter::compared::Compared;
 use crate::exec::filter::dict_eval::DictEval;
 use crate::exec::filter::filter::Node;
+use crate::exec::filter::integers::{self, InSets};
 use crate::exec::filter::lookups::Found;
 use crate::kernels::set::IdSet;
 use crate::source::ColumnKind;
@@ -32,6 +33,7 @@ pub(crate) struct Builder<'a> {
     pub params: &'a [Scalar],
     pub evals: Vec<DictEval>,
     pub found: &'a [Found],
+    pub in_sets: &'a InSets,
     pub skip_indexes: &'a [(String, String)],
 }
 
@@ -118,7 +120,10 @@ impl Builder<'_> {
         if let Some(node) = self.per_entry(&expr, want, &names)? {
             return Ok(node);
         }
-        Ok(Node::expr(bound, self.compared(&expr, want)))
+        if let Some(node) = integers::by_bucket(self.columns, &bound) {
+            return Ok(node);
+        }
+        Ok(Node::expr(bound, self.compared(&expr, want), self.columns))
     }
 
     /// A comparison of columns with each other.
@@ -165,10 +170,14 @@ impl Builder<'_> {
                 self.compare(column as usize, if want { op } else { inverse(op) }, &value)
             }
             Expr::In { expr, list, negated } => {
-                let (Expr::Column { index, .. }, Some(Scalar::List(_, values))) = (&**expr, self.value(list)?) else {
+                let (Expr::Column { index, .. }, Some(Scalar::List(data, values))) = (&**expr, self.value(list)?) else {
                     return Ok(None);
                 };
-                self.in_list(*index as usize, &values, *negated == want)
+                let (column, outside) = (*index as usize, *negated == want);
+                match self.in_list(column, &values, outside)? {
+                    None => integers::in_list(self.columns, column, (data, &values), outside, self.in_sets),
+                    node => Ok(node),
+                }
             }
             Expr::IsNull { expr, negated } => {
                 let Expr::Column { index, .. } = &**expr else { return Ok(None) };
@@ -292,7 +301,8 @@ impl Builder<'_> {
 
     pub(super) fn by_row(&self, expr: &Expr, want: bool, names: &[String]) -> Result<Node> {
         let wanted = if want { expr.clone() } else { Expr::Not(Box::new(expr.clone())) };
-        Ok(Node::expr(BoundExpr::bind_named(&wanted, self.registry, self.params, names)?, self.compared(expr, want)))
+        let bound = BoundExpr::bind_named(&wanted, self.registry, self.params, names)?;
+        Ok(Node::expr(bound, self.compared(expr, want), self.columns))
     }
 
     fn pending(

@@ -210,6 +210,14 @@ impl Codes {
         }
     }
 
+    /// Groups that are in a hash table.
+    pub fn hashed_groups(&self) -> usize {
+        match self {
+            Codes::Hashed { tables, .. } => tables.iter().map(|table| table.held).sum(),
+            _ => 0,
+        }
+    }
+
     pub fn of(&self, group: u32) -> u64 {
         match self {
             Codes::Direct => u64::from(group),
@@ -292,6 +300,10 @@ impl Codes {
     /// Clears some of a table that the shard keeps; true when there is no more to clear.
     pub fn clear_step(&mut self) -> bool {
         let Codes::Indexed { group_after, codes, .. } = self else { return true };
+        if *codes as u64 > super::id_groups::INDEXED_MAX {
+            *self = Codes::Direct;
+            return true;
+        }
         let from = codes.saturating_sub(CLEARED);
         group_after[from..*codes].fill(0);
         *codes = from;

@@ -10,6 +10,7 @@ mod hand_over;
 use crate::error::Result;
 use crate::exec::aggregate::id_aggregates::IdAggregate;
 use crate::exec::aggregate::own::Own;
+use crate::exec::aggregate::shared_sums;
 use crate::exec::aggregate::small_sums::SmallSums;
 use crate::exec::aggregate::sums::Counts;
 use crate::exec::column::decode::Scratch;
@@ -39,9 +40,13 @@ const INDEXED: u64 = 1 << 16;
 /// Up to this many have one once they are more than one in [`SPARSE`]: until then a small hash table is faster than
 /// clearing and reading a large one for the few groups that a filter leaves.
 pub(crate) const INDEXED_MAX: u64 = 1 << 21;
+/// So do up to this many, if the query has the memory. Their tables are not kept for the next query.
+const INDEXED_ONCE_MAX: u64 = 1 << 24;
 const SPARSE: usize = 32;
 /// Groups of one segment that are merged by value before more are made.
 const FULL: usize = 1 << 16;
+/// Hashed groups that fit the cache.
+const CACHED: usize = 1 << 17;
 
 /// The number of groups that keys allow; `None` when it does not fit.
 pub(crate) fn possible(keys: &[KeyPlan]) -> Option<u64> {
@@ -58,6 +63,11 @@ pub(crate) struct IdGroups {
     /// Rows of each group.
     rows: Counts,
     aggregates: Vec<IdAggregate>,
+    /// See [`shared_sums::holders`].
+    holders: Vec<Option<usize>>,
+    /// Rows so far.
+    added_rows: usize,
+    may_be_sparse: bool,
     groups: Vec<u32>,
     ids: Vec<u32>,
     wide: Vec<u64>,
@@ -116,10 +126,13 @@ impl IdGroups {
         let repeats = bound.combined.is_some() || keys.iter().any(KeyPlan::repeats);
         let radixes: Vec<u64> = keys.iter().map(KeyPlan::radix).collect();
         let Some(product) = possible(&keys) else { return Ok(None) };
+        // Combinations that are merged by value afterwards pay only if each has several rows.
+        let may_be_sparse = repeats && product > INDEXED && product.saturating_mul(4) > rows;
         // Without a filter most possible groups of a small table of them are there: a look-up for each row buys nothing.
         let size = product.saturating_mul(8 + 16 * bound.aggregates.len() as u64);
         let every = segment.table.as_ref().is_some_and(|table| !segment.filtered || table.unfiltered_rows.is_some())
             && product <= rows * 2
+            && !may_be_sparse
             && size <= DIRECT_BYTES.min(budget.limit() / 8);
         let codes = if product <= DIRECT || every {
             Codes::Direct
@@ -131,10 +144,17 @@ impl IdGroups {
         };
         let groups = if codes.is_direct() { product as usize } else { 0 };
         let mut aggregates = Vec::with_capacity(bound.aggregates.len());
+        let holders = shared_sums::holders(if of_records { &[] } else { &bound.linear }, &segment.columns)?;
+        let is_generic = |i: usize| segment.table.as_ref().is_some_and(|table| table.generic[i]);
+        let holders: Vec<_> = holders.into_iter().map(|holder| holder.filter(|holder| !is_generic(*holder))).collect();
         for i in 0..bound.aggregates.len() {
-            let mut aggregate = match of_records || segment.table.as_ref().is_some_and(|table| table.generic[i]) {
-                true => IdAggregate::of_states(bound, i)?,
-                false => IdAggregate::new(&segment.for_aggregates(), bound, i)?,
+            let mut aggregate = match (holders.get(i), bound.linear.get(i)) {
+                (Some(Some(holder)), Some(Some(form))) if *holder == i => {
+                    IdAggregate::of_column(&segment.for_aggregates(), form.column)?
+                }
+                (Some(Some(_)), _) => IdAggregate::derived(),
+                _ if of_records || is_generic(i) => IdAggregate::of_states(bound, i)?,
+                _ => IdAggregate::new(&segment.for_aggregates(), bound, i)?,
             };
             aggregate.resize(groups);
             aggregates.push(aggregate);
@@ -149,6 +169,9 @@ impl IdGroups {
             codes,
             rows: Counts::new(groups),
             aggregates,
+            holders,
+            added_rows: 0,
+            may_be_sparse,
             groups: Vec::new(),
             ids: Vec::new(),
             wide: Vec::new(),
@@ -159,9 +182,8 @@ impl IdGroups {
             expanded: Vec::new(),
             flush: None,
             full,
-            // At most 8 MiB.
             markable: product <= i64::MAX as u64,
-            indexable: product <= INDEXED_MAX && budget.reserve(product * 4, "group by").is_ok(),
+            indexable: product <= INDEXED_MAX.max(INDEXED_ONCE_MAX.min(budget.limit() / 128)) && budget.reserve(product * 4, "group by").is_ok(),
             of_records,
             repeats,
             small: SmallSums::default(),
@@ -212,7 +234,9 @@ impl IdGroups {
 
     /// Whether another worker's groups keep the same for each aggregate: segments may hold a column in different ways.
     pub fn is_like(&self, other: &IdGroups) -> bool {
-        self.of_records == other.of_records && self.aggregates.iter().zip(&other.aggregates).all(|(a, b)| a.is_like(b))
+        self.of_records == other.of_records
+            && self.holders == other.holders
+            && self.aggregates.iter().zip(&other.aggregates).all(|(a, b)| a.is_like(b))
     }
 
     /// Goes on with a segment's rows; false when the groups so far must be merged by value first.
@@ -227,13 +251,21 @@ impl IdGroups {
         // All of them or none: those that do not go on are still of the segment before.
         let mut entrances = Vec::with_capacity(self.aggregates.len());
         for (i, aggregate) in self.aggregates.iter().enumerate() {
-            let Some(entrance) = aggregate.entrance(&segment.for_aggregates(), bound, i)? else {
+            let entrance = match (self.holders.get(i), bound.linear.get(i)) {
+                (Some(Some(holder)), Some(Some(form))) => match shared_sums::is_derivable(form, &segment.columns)? {
+                    true if *holder != i => continue,
+                    true => Some(aggregate.column_entrance(&segment.for_aggregates(), form.column)?),
+                    false => None,
+                },
+                _ => aggregate.entrance(&segment.for_aggregates(), bound, i)?,
+            };
+            let Some(entrance) = entrance else {
                 self.settle();
                 return Ok(false);
             };
-            entrances.push(entrance);
+            entrances.push((i, entrance));
         }
-        self.aggregates.iter_mut().zip(entrances).for_each(|(aggregate, there)| aggregate.enter(there));
+        entrances.into_iter().for_each(|(i, there)| self.aggregates[i].enter(there));
         self.segment = segment.clone();
         self.plan_small();
         Ok(true)
@@ -262,6 +294,24 @@ impl IdGroups {
     pub fn is_full(&self) -> bool {
         let small = self.codes.are_narrow() && !self.is_of_table();
         !small && self.codes.made().is_some_and(|groups| groups > self.full)
+    }
+
+    /// Whether hardly a row finds its group in a table that has outgrown the cache. Partitioning the rows is then quicker.
+    pub fn is_ineffective(&self) -> bool {
+        let least = if self.segment.table.is_some() && !self.repeats { CACHED } else { FULL };
+        let Some(made) = self.codes.made().filter(|made| *made >= least) else { return false };
+        let is_small = self.radixes.iter().product::<u64>() <= INDEXED_MAX;
+        let groups = match self.may_be_sparse {
+            true => made,
+            false if is_small => 0,
+            false => self.codes.hashed_groups(),
+        };
+        groups >= least && self.added_rows < 2 * groups
+    }
+
+    /// The aggregate whose totals aggregate `index` is made of.
+    pub fn holder(&self, index: usize) -> usize {
+        self.holders.get(index).copied().flatten().unwrap_or(index)
     }
 
     /// Adds all rows of the segment to the only group from its statistics and dictionaries; false when they must be read.
@@ -298,6 +348,7 @@ impl IdGroups {
         selection: &mut Selection,
         scratch: &mut Scratch,
     ) -> Result<()> {
+        scratch.forget_rows();
         self.rows.add(0, passed as u64);
         let mut selected = false;
         for (i, aggregate) in self.aggregates.iter_mut().enumerate() {
@@ -341,9 +392,11 @@ impl IdGroups {
         selection: &Selection,
         scratch: &mut Scratch,
     ) -> Result<()> {
+        scratch.forget_rows();
         if self.is_alone() {
             return self.add_alone(bound, input, selection, scratch);
         }
+        self.added_rows += selection.rows.len();
         if selection.dense && self.assign_runs(input, selection) {
             return self.add_runs(bound, input, selection, scratch);
         }

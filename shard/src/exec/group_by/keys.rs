@@ -148,10 +148,7 @@ impl KeyPlan {
             KeyPlan::Constant(value) => Ok(shard_plan::repeat(value, ids.len())?),
             KeyPlan::Mapped { values, .. } => Ok(shard_plan::gather::take(values, &UInt32Array::from(ids.to_vec()))?),
             KeyPlan::Ids { column, numbers, function, .. } => {
-                let last = numbers.len();
-                let nulls = NullBuffer::new(BooleanBuffer::collect_bool(ids.len(), |i| ids[i] < last));
-                let nulls = (nulls.null_count() > 0).then_some(nulls);
-                let safe: Vec<u32> = ids.iter().map(|id| if *id < last { *id } else { 0 }).collect();
+                let (safe, nulls) = without_null(ids, numbers.len());
                 let values = numbers.values(&columns[*column], &safe, nulls)?;
                 let Some(function) = function else { return Ok(values) };
                 let types = columns.iter().map(|column| column.ty);
@@ -160,10 +157,37 @@ impl KeyPlan {
         }
     }
 
+    /// As [`KeyPlan::values`], for a key that [`KeyPlans::encoded`] has.
+    pub fn table_values(&self, ids: &[u32]) -> Result<ArrayRef> {
+        let KeyPlan::Ids { numbers, .. } = self else { return self.values(&[], ids) };
+        let (safe, nulls) = without_null(ids, numbers.len());
+        match numbers {
+            Numbers::Table(table) => table.values(&safe, nulls),
+            Numbers::Steps(steps) => steps.values(&safe, nulls),
+            Numbers::Segment(_) => Err(PlanError::Plan("a segment's numbers for a table's key".into()).into()),
+        }
+    }
+
+    /// The column and its global dictionary, if the key uses one.
+    fn dictionary(&self) -> Option<(usize, Arc<TableIds>)> {
+        match self {
+            KeyPlan::Ids { column, numbers, .. } | KeyPlan::Mapped { column, numbers, .. } => {
+                Some((*column, numbers.table()?.clone()))
+            }
+            KeyPlan::Constant(_) => None,
+        }
+    }
+
     /// Whether several numbers may be one key.
     pub fn repeats(&self) -> bool {
         matches!(self, KeyPlan::Ids { function: Some(_), .. })
     }
+}
+
+/// Replaces the number `null` by a valid one, and says where it was.
+fn without_null(ids: &[u32], null: u32) -> (Vec<u32>, Option<NullBuffer>) {
+    let nulls = ids.contains(&null).then(|| NullBuffer::new(BooleanBuffer::collect_bool(ids.len(), |i| ids[i] < null)));
+    (ids.iter().map(|id| if *id < null { *id } else { 0 }).collect(), nulls)
 }
 
 /// An expression over one dictionary column, evaluated entry by entry to become a key.
@@ -248,8 +272,7 @@ pub(crate) fn begin(
     }
     // A LIMIT on groups counts each key once, and without a filter there is a row for each entry.
     let filtered = request.plan.filter.is_some() && matches!(request.plan.output, Output::Groups { limit: None, .. });
-    let is_text = request.plan.columns[column].ty.data.physical() == Physical::Var;
-    if filtered && is_text && numbers.len() > ENTRIES_AT_ONCE {
+    if filtered && is_string(request, column) && numbers.len() > ENTRIES_AT_ONCE {
         return Ok(Begun::Key(KeyPlan::Ids { column, numbers, nullable, function: Some(Arc::new(bound)) }));
     }
     if numbers.len() > ENTRIES_MAX || u64::from(numbers.len()) > request.snapshot.rows().max(1024) {
@@ -270,10 +293,21 @@ pub(crate) struct TableKeys {
     /// By aggregate: some segment lacks a column of its argument. It then reads Arrow arrays in all segments, because a
     /// change of representation would force every group to merge by value.
     pub generic: Vec<bool>,
-    /// The global dictionaries in use, each with its plan column.
-    pub dictionaries: Vec<(usize, Arc<TableIds>)>,
     /// Without a filter: about how many rows a worker will group, however small its first segment is.
     pub unfiltered_rows: Option<u64>,
+}
+
+/// How a query's keys are represented in all of its segments.
+#[derive(Debug, Default)]
+pub(crate) struct KeyPlans {
+    /// Set if all keys have numbers that hold for the whole table.
+    pub table: Option<Arc<TableKeys>>,
+    /// By key, or empty: those that enter hash aggregation as numbers. Segments then use no numbers of their own.
+    pub encoded: Vec<Option<KeyPlan>>,
+    /// The global dictionaries in use, each with its plan column.
+    pub dictionaries: Vec<(usize, Arc<TableIds>)>,
+    /// Key columns whose global dictionary is not built yet.
+    pub unnumbered: Vec<usize>,
 }
 
 /// Plans the keys of a query for the whole table, in steps.
@@ -281,21 +315,30 @@ pub(crate) struct TableKeys {
 pub(crate) struct TableKeyPlanner {
     /// See [`crate::exec::query::output::BoundGroups::combined`].
     combined: Option<Arc<[Expr]>>,
-    keys: Vec<KeyPlan>,
+    /// `None` for a key without numbers.
+    keys: Vec<Option<KeyPlan>>,
     eval: Option<Box<KeyEval>>,
     arguments: Vec<Option<Numbers>>,
+    unnumbered: Vec<usize>,
+    /// Some key has no numbers in any segment either.
+    by_value: bool,
+    /// Grouping by combinations has been ruled out, so the keys themselves are planned for hash aggregation.
+    replanned: bool,
 }
 
 /// Where planning for the whole table stands.
 pub(crate) enum Step {
     Again,
-    /// `None`: a key has no numbers that hold for the whole table.
-    Planned(Option<Arc<TableKeys>>),
+    Planned(KeyPlans),
 }
 
 /// Whether keys are worth being computed of combinations of their columns: not all of these are there.
 fn are_few(combinations: &[KeyPlan], rows: u64) -> bool {
     possible(combinations).is_some_and(|combinations| combinations <= rows)
+}
+
+fn is_string(request: &LeafRequest, column: usize) -> bool {
+    request.plan.columns[column].ty.data.physical() == Physical::Var
 }
 
 impl TableKeyPlanner {
@@ -311,12 +354,12 @@ impl TableKeyPlanner {
         expired: &dyn Fn() -> bool,
     ) -> Result<Step> {
         let plan = &request.plan;
-        let Output::Groups { keys, aggregates, .. } = &plan.output else { return Ok(Step::Planned(None)) };
+        let Output::Groups { keys, aggregates, .. } = &plan.output else { return Ok(Step::Planned(KeyPlans::default())) };
         let combined = self.combined.clone();
         let keys = combined.as_deref().unwrap_or(keys);
         // A limit on groups is one on tables of groups by value.
         if plan.options.num_groups_limit.is_some() {
-            return Ok(Step::Planned(None));
+            return Ok(Step::Planned(KeyPlans::default()));
         }
         let numbered =
             |column: usize| request.snapshot.numberings.of(global, &request.snapshot, &plan.columns[column], expired);
@@ -341,11 +384,13 @@ impl TableKeyPlanner {
                 };
                 match eval.step(&plan.columns, entries) {
                     // An entry that no passing row may hold failed: leave the keys to the rows.
-                    Err(_) => return Ok(Step::Planned(None)),
-                    Ok(true) => self.keys.push(eval.finish()?),
+                    Err(_) => self.keys.push(None),
+                    Ok(true) => self.keys.push(Some(eval.finish()?)),
                     Ok(false) => self.eval = Some(eval),
                 }
             } else {
+                // Whether segments may have numbers for the key that the table has not.
+                let mut local = false;
                 let begun = begin(expr, request, registry, |column, step| {
                     let nulls = plan.columns[column].nulls;
                     Ok(match numbered(column) {
@@ -354,15 +399,27 @@ impl TableKeyPlanner {
                             let steps = steps(column, step)?;
                             // Many groups are quicker by the numbers of a dictionary, whose making this would put off for ever.
                             let most = if matches!(without, Numbered::No) { u32::MAX } else { STEPS_FOR_NOW };
-                            (steps.filter(|steps| steps.len() <= most), nulls, false)
+                            let steps = steps.filter(|steps| steps.len() <= most);
+                            local = matches!(without, Numbered::NotYet) || request.snapshot.numberings.has_dictionary(&request.snapshot, &plan.columns[column]);
+                            if steps.is_none() && matches!(without, Numbered::NotYet) {
+                                self.unnumbered.push(column);
+                            }
+                            (steps, nulls, false)
                         }
                         Numbered::Later => (None, false, true),
                     })
                 })?;
                 match begun {
-                    Begun::Key(key) => self.keys.push(key),
+                    Begun::Key(key) => self.keys.push(Some(key)),
+                    // Hash aggregation computes numbers faster than it looks them up.
+                    Begun::Evaluate(eval) if !is_string(request, eval.column) && (self.by_value || self.keys.iter().any(Option::is_none)) => {
+                        self.keys.push(None);
+                    }
                     Begun::Evaluate(eval) => self.eval = Some(eval),
-                    Begun::ByValue => return Ok(Step::Planned(None)),
+                    Begun::ByValue => {
+                        self.by_value |= !local;
+                        self.keys.push(None);
+                    }
                     Begun::Later => return Ok(Step::Again),
                 }
             }
@@ -370,9 +427,16 @@ impl TableKeyPlanner {
                 return Ok(Step::Again);
             }
         }
-        if combined.is_some() && !are_few(&self.keys, request.snapshot.rows()) {
-            return Ok(Step::Planned(None));
-        }
+        let all: Option<Vec<KeyPlan>> = self.keys.iter().cloned().collect();
+        let all = all.filter(|keys| !self.replanned && (combined.is_none() || are_few(keys, request.snapshot.rows())));
+        let Some(keys) = all else {
+            // Otherwise segments may still group by their own combinations.
+            if combined.is_some() && (self.by_value || self.keys.iter().all(Option::is_some)) {
+                *self = TableKeyPlanner { by_value: true, replanned: true, ..TableKeyPlanner::default() };
+                return Ok(Step::Again);
+            }
+            return Ok(Step::Planned(self.partly_numbered(request)));
+        };
         while let Some(call) = aggregates.get(self.arguments.len()) {
             let column = id_column(call);
             let numbers = match column.map(&numbered) {
@@ -383,15 +447,10 @@ impl TableKeyPlanner {
             };
             self.arguments.push(numbers);
         }
-        let (keys, arguments) = (std::mem::take(&mut self.keys), std::mem::take(&mut self.arguments));
-        let of_keys = keys.iter().filter_map(|key| match key {
-            KeyPlan::Ids { column, numbers, .. } | KeyPlan::Mapped { column, numbers, .. } => Some((*column, numbers)),
-            KeyPlan::Constant(_) => None,
-        });
-        let of_arguments =
-            aggregates.iter().zip(&arguments).filter_map(|(call, ids)| Some((id_column(call)?, ids.as_ref()?)));
-        let dictionaries =
-            of_keys.chain(of_arguments).filter_map(|(at, ids)| Some((at, ids.table()?.clone()))).collect();
+        let arguments = std::mem::take(&mut self.arguments);
+        let of_arguments = aggregates.iter().zip(&arguments);
+        let of_arguments = of_arguments.filter_map(|(call, ids)| Some((id_column(call)?, ids.as_ref()?.table()?.clone())));
+        let dictionaries = keys.iter().filter_map(KeyPlan::dictionary).chain(of_arguments).collect();
         let snapshot = &request.snapshot;
         let is_absent =
             |column: u32| snapshot.numberings.is_absent_anywhere(snapshot, &plan.columns[column as usize].name);
@@ -402,13 +461,26 @@ impl TableKeyPlanner {
             .map(|(call, ids)| many_groups && ids.is_none() && call.args.iter().flat_map(Expr::columns).any(is_absent))
             .collect();
         let unfiltered_rows = plan.filter.is_none().then(|| request.snapshot.largest.max(request.snapshot.rows() / 6));
-        Ok(Step::Planned(Some(Arc::new(TableKeys {
-            keys: keys.into(),
-            arguments,
-            generic,
-            dictionaries,
-            unfiltered_rows,
-        }))))
+        let encoded = if combined.is_none() { self.encoded() } else { Vec::new() };
+        let table = Some(Arc::new(TableKeys { keys: keys.into(), arguments, generic, unfiltered_rows }));
+        Ok(Step::Planned(KeyPlans { table, encoded, dictionaries, unnumbered: Vec::new() }))
+    }
+
+    /// The keys whose numbers tell their values apart.
+    fn encoded(&mut self) -> Vec<Option<KeyPlan>> {
+        let is_encoded = |key: &KeyPlan| !key.repeats() && !matches!(key, KeyPlan::Constant(_));
+        std::mem::take(&mut self.keys).into_iter().map(|key| key.filter(is_encoded)).collect()
+    }
+
+    fn partly_numbered(&mut self, request: &LeafRequest) -> KeyPlans {
+        let unnumbered = std::mem::take(&mut self.unnumbered);
+        let encoded = if self.by_value && self.combined.is_none() { self.encoded() } else { Vec::new() };
+        let dictionaries: Vec<_> = encoded.iter().flatten().filter_map(KeyPlan::dictionary).collect();
+        // Only strings cost much more than their numbers.
+        match dictionaries.iter().any(|(column, _)| is_string(request, *column)) {
+            true => KeyPlans { table: None, encoded, dictionaries, unnumbered },
+            false => KeyPlans { unnumbered, ..KeyPlans::default() },
+        }
     }
 }
 

@@ -8,7 +8,10 @@
 //! | `group_codes` | Group lookup by array or hash table |
 //! | `group_runs` | Run detection on sorted keys |
 //! | `segment_counts` | Per-segment pre-aggregation of high-cardinality counts |
-//! | `groups` | Partitioned hash aggregation by value |
+//! | `row_keys` | The rows that enter hash aggregation |
+//! | `groups` | Hash aggregation of one worker |
+//! | `partitions` | Hash partitions, and when they are aggregated |
+//! | `partition_buffers` | Radix partitioning of Arrow columns |
 
 mod group_codes;
 mod group_runs;
@@ -16,4 +19,7 @@ pub(crate) mod group_segment;
 pub(crate) mod groups;
 pub(crate) mod id_groups;
 pub(crate) mod keys;
+pub(crate) mod partition_buffers;
+pub(crate) mod partitions;
+mod row_keys;
 mod segment_counts;

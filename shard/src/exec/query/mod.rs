@@ -9,6 +9,8 @@
 //! | `errand` | Spill I/O on a blocking thread |
 //! | `global_dictionary` | Ids that hold across the segments of a table |
 //! | `table_ids` | A snapshot's view of the global dictionaries |
+//! | `inputs` | The distinct arguments and filters of the aggregates |
+//! | `linear` | Sums of linear expressions of one column |
 //! | `numbers` | The id space of a column: local, global or bucketed |
 //! | `bounds` | Segment pruning by minimum and maximum |
 
@@ -16,6 +18,8 @@ pub(crate) mod bounds;
 pub(crate) mod decimals;
 pub(crate) mod errand;
 pub(crate) mod global_dictionary;
+pub(crate) mod inputs;
+pub(crate) mod linear;
 pub(crate) mod numbers;
 pub(crate) mod output;
 pub(crate) mod prepared;

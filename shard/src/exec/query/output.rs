@@ -2,8 +2,12 @@
 
 use crate::error::Result;
 use crate::exec::query::decimals::DecimalArgument;
+use crate::exec::query::inputs::Inputs;
+use crate::exec::query::linear::Linear;
 use arrow_array::{ArrayRef, Int64Array};
 use arrow_schema::DataType as ArrowType;
+use shard_plan::eval::SharedExprs;
+use shard_plan::gather::is_variable_width;
 use shard_plan::merge::BoundAggregate;
 use shard_plan::sort::TopK;
 use shard_plan::{BoundExpr, Error as PlanError, Expr, LeafPlan, Output, Registry, Scalar, SortKey};
@@ -16,7 +20,7 @@ const ROW_BITS: u32 = 40;
 #[derive(Debug)]
 pub(crate) enum BoundOutput {
     Rows { exprs: Vec<BoundExpr>, order: Vec<SortKey>, limit: Option<u64> },
-    Groups(BoundGroups),
+    Groups(Box<BoundGroups>),
 }
 
 #[derive(Debug)]
@@ -28,10 +32,22 @@ pub(crate) struct BoundGroups {
     pub args: Vec<Vec<BoundExpr>>,
     pub filters: Vec<Option<BoundExpr>>,
     pub decimals: Vec<Option<DecimalArgument>>,
+    pub inputs: Inputs,
+    /// By aggregate, or empty.
+    pub linear: Vec<Option<Linear>>,
     pub limit: Option<u64>,
     /// What rows may be grouped by first, where a key is a function of several columns: these columns. Their combinations are often
     /// far fewer than the rows; the keys are computed for each of them, and groups with equal ones merged by value.
     pub combined: Option<Arc<[Expr]>>,
+}
+
+impl BoundGroups {
+    /// Whether all arguments and aggregate states are numbers, so that a row or a group has a small fixed size.
+    pub fn has_fixed_width_states(&self) -> bool {
+        let mut states = self.aggregates.iter().flat_map(BoundAggregate::state_fields);
+        states.all(|field| !is_variable_width(field.data_type()))
+            && self.args.iter().flatten().all(|arg| !is_variable_width(&arg.ty().arrow()))
+    }
 }
 
 impl BoundOutput {
@@ -50,26 +66,29 @@ impl BoundOutput {
             }
             Output::Groups { keys, aggregates, limit } => {
                 let combined = if limit.is_none() { combined(keys) } else { None };
+                let operands = aggregates.iter().flat_map(|a| a.args.iter().chain(&a.filter));
+                let shared = SharedExprs::find(keys.iter().chain(operands))?;
+                let bind = |e: &Expr| BoundExpr::bind_shared(e, registry, params, &names, &shared);
                 let keys = keys.iter().map(bind).collect::<Result<Vec<_>, _>>()?;
-                BoundOutput::Groups(BoundGroups {
+                let args = aggregates.iter().map(|a| a.args.iter().map(bind).collect::<Result<Vec<_>, _>>());
+                let args = args.collect::<Result<Vec<_>, _>>()?;
+                let filters = aggregates.iter().map(|a| a.filter.as_ref().map(bind).transpose());
+                let filters = filters.collect::<Result<Vec<_>, _>>()?;
+                BoundOutput::Groups(Box::new(BoundGroups {
                     combined: combined.filter(|_| keys.iter().all(BoundExpr::is_deterministic)),
                     key_types: keys.iter().map(|k| k.ty().element().arrow()).collect(),
                     keys,
-                    args: aggregates
-                        .iter()
-                        .map(|a| a.args.iter().map(bind).collect::<Result<Vec<_>, _>>())
-                        .collect::<Result<Vec<_>, _>>()?,
-                    filters: aggregates
-                        .iter()
-                        .map(|a| a.filter.as_ref().map(bind).transpose())
-                        .collect::<Result<Vec<_>, _>>()?,
+                    inputs: Inputs::new(aggregates, &args, &filters),
+                    linear: Linear::of_calls(aggregates),
+                    args,
+                    filters,
                     aggregates: aggregates
                         .iter()
                         .map(|a| BoundAggregate::bind_named(a, registry, &names))
                         .collect::<Result<Vec<_>, _>>()?,
                     decimals: aggregates.iter().map(|a| DecimalArgument::of(a, registry, params)).collect(),
                     limit: *limit,
-                })
+                }))
             }
         })
     }

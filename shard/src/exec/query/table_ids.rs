@@ -99,6 +99,7 @@ struct Numbering {
     ty: OnceLock<shard_plan::Type>,
     ids: Mutex<Option<Arc<TableIds>>>,
     absent: OnceLock<bool>,
+    has_dictionary: OnceLock<bool>,
     survey: OnceLock<Option<Survey>>,
     /// The integers, without and with those of null rows; `None` inside for other columns.
     spans: [OnceLock<Option<Span>>; 2],
@@ -141,6 +142,14 @@ impl Numberings {
         if let Some(survey) = self.typed(column).survey(snapshot, column) {
             all.column(&snapshot.segments, column).merged_by_value(&snapshot.segments, survey, groups);
         }
+    }
+
+    /// Whether any segment may have a dictionary of the column.
+    pub fn has_dictionary(&self, snapshot: &TableSnapshot, column: &ColumnRef) -> bool {
+        *self.typed(column).has_dictionary.get_or_init(|| {
+            let sources = snapshot.segments.iter().map(|segment| segment.source());
+            Survey::of(sources, &column.name, column.ty).is_none_or(|survey| survey.has_dictionary())
+        })
     }
 
     /// Whether a segment is older than the column.

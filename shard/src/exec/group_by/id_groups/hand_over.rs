@@ -7,7 +7,8 @@ use crate::exec::aggregate::id_aggregates::IdAggregate;
 use crate::exec::aggregate::sums::Counts;
 use crate::exec::expr::unread;
 use crate::exec::group_by::groups::GroupMerge;
-use crate::exec::group_by::keys::KeyPlan;
+use crate::exec::group_by::keys::{KeyPlan, KeyPlans};
+use crate::exec::group_by::row_keys::id_column;
 use crate::exec::query::numbers::Numbers;
 use crate::exec::query::output::BoundGroups;
 use arrow_array::ArrayRef;
@@ -102,12 +103,20 @@ impl IdGroups {
         (&mut self.aggregates, &self.rows, self.segment.for_aggregates())
     }
 
-    /// The keys of some groups.
-    pub fn keys_of(&self, bound: &BoundGroups, groups: &[u32]) -> Result<Vec<ArrayRef>> {
+    /// The numbers of key `key` in some groups.
+    fn key_numbers(&self, key: usize, groups: &[u32]) -> Vec<u32> {
+        let (divisor, radix) = (self.radixes[key + 1..].iter().product::<u64>(), self.radixes[key]);
+        let quotient = |code: u64| if divisor == 1 { code } else { code / divisor };
+        let number = |quotient: u64| if key == 0 { quotient } else { quotient % radix };
+        groups.iter().map(|group| number(quotient(self.codes.of(*group))) as u32).collect()
+    }
+
+    /// The keys of some groups. Those that `plans` encodes stay ids.
+    fn keys_of(&self, bound: &BoundGroups, plans: Option<&KeyPlans>, groups: &[u32]) -> Result<Vec<ArrayRef>> {
         let numbered = self.keys.iter().enumerate();
-        let values = numbered.map(|(i, key)| {
-            let ids: Vec<u32> = groups.iter().map(|g| self.key_number(i, *g) as u32).collect();
-            key.values(&self.segment.columns, &ids)
+        let values = numbered.map(|(i, key)| match plans.and_then(|plans| plans.encoded(i)) {
+            Some(_) => Ok(id_column(self.key_numbers(i, groups))),
+            None => key.values(&self.segment.columns, &self.key_numbers(i, groups)),
         });
         let Some(combined) = &bound.combined else { return values.collect() };
         let mut columns: Vec<ArrayRef> = self.segment.columns.iter().map(|column| unread(&column.ty.arrow())).collect();
@@ -120,19 +129,21 @@ impl IdGroups {
     }
 
     /// Keys, then states, of some groups.
-    pub fn states_of(&mut self, bound: &BoundGroups, groups: &[u32]) -> Result<Vec<ArrayRef>> {
-        let mut columns = self.keys_of(bound, groups)?;
-        for (i, aggregate) in self.aggregates.iter_mut().enumerate() {
-            columns.extend(aggregate.states(&self.segment.for_aggregates(), bound, i, groups, &self.rows)?);
+    pub fn states_of(&mut self, bound: &BoundGroups, plans: Option<&KeyPlans>, groups: &[u32]) -> Result<Vec<ArrayRef>> {
+        let mut columns = self.keys_of(bound, plans, groups)?;
+        for i in 0..self.aggregates.len() {
+            let holder = self.holder(i);
+            columns.extend(self.aggregates[holder].states(&self.segment.for_aggregates(), bound, i, groups, &self.rows)?);
         }
         Ok(columns)
     }
 
     /// Keys, then finished values, of some groups.
     pub fn finished_of(&mut self, bound: &BoundGroups, groups: &[u32]) -> Result<Vec<ArrayRef>> {
-        let mut columns = self.keys_of(bound, groups)?;
-        for (i, aggregate) in self.aggregates.iter_mut().enumerate() {
-            columns.push(aggregate.finished(&self.segment.for_aggregates(), bound, i, groups, &self.rows)?);
+        let mut columns = self.keys_of(bound, None, groups)?;
+        for i in 0..self.aggregates.len() {
+            let holder = self.holder(i);
+            columns.push(self.aggregates[holder].finished(&self.segment.for_aggregates(), bound, i, groups, &self.rows)?);
         }
         Ok(columns)
     }
@@ -166,7 +177,7 @@ impl IdGroups {
     }
 
     /// Looks the keys of some groups up and hands keys and states to the merge by value; true when all are handed over.
-    pub fn flush_step(&mut self, bound: &BoundGroups, merge: &mut GroupMerge) -> Result<bool> {
+    pub fn flush_step(&mut self, bound: &BoundGroups, plans: &KeyPlans, merge: &mut GroupMerge) -> Result<bool> {
         if !self.ready_step() {
             return Ok(false);
         }
@@ -176,7 +187,7 @@ impl IdGroups {
         flush.next = end;
         let last = end == flush.groups.len();
         if !groups.is_empty() {
-            let columns = self.states_of(bound, &groups)?;
+            let columns = self.states_of(bound, Some(plans), &groups)?;
             merge.push(columns, groups.len());
         }
         Ok(last && self.clear_step())

@@ -1,0 +1,191 @@
+//! Predicates on integer columns without a dictionary: IN lists, and conditions that are constant within fixed-width
+//! buckets, such as `year(ts) = 2024`.
+
+use crate::error::Result;
+use crate::exec::column::bound_column::BoundColumn;
+use crate::exec::column::decode::Scratch;
+use crate::exec::column::id_test::{IdTest, Verdict};
+use crate::exec::column::input::Input;
+use crate::exec::column::loads::{Integers, column_steps};
+use crate::exec::column::room::Room;
+use crate::exec::column::selection::{self, Mask, Vector};
+use crate::exec::column::steps::{Span, Steps};
+use crate::exec::expr::at_column;
+use crate::exec::filter::filter::Node;
+use crate::exec::filter::term::Term;
+use crate::kernels::set::IdSet;
+use crate::lock;
+use segfmt::value::from_ordered_i64;
+use segfmt::{DataType, ScalarRef};
+use shard_plan::eval::in_set::InSet;
+use shard_plan::{BoundExpr, Scalar};
+use std::sync::{Arc, Mutex};
+
+/// All buckets of a segment are evaluated in one step.
+const BUCKETS_MAX: u32 = 1 << 15;
+const ROWS_PER_BUCKET_MIN: u64 = 16;
+
+type List = Arc<[Scalar]>;
+
+/// The IN lists of one query, each prepared once for all segments.
+#[derive(Debug, Default)]
+pub(crate) struct InSets(Mutex<Vec<(List, Arc<InSet>)>>);
+
+impl InSets {
+    fn get(&self, data: DataType, list: &List) -> Result<Arc<InSet>> {
+        // Short lists may be computed anew for each segment, and are not worth keeping.
+        let build = || Ok(Arc::new(InSet::new(&Scalar::List(data, list.clone()))?));
+        if list.len() < 64 {
+            return build();
+        }
+        let mut sets = lock(&self.0);
+        if let Some((_, set)) = sets.iter().find(|(known, _)| Arc::ptr_eq(known, list)) {
+            return Ok(set.clone());
+        }
+        build().inspect(|set| sets.push((list.clone(), set.clone())))
+    }
+}
+
+#[derive(Debug)]
+enum Test {
+    In { set: Arc<InSet>, negated: bool },
+    Buckets { steps: Steps, passing: IdTest, passes: Vec<bool> },
+}
+
+#[derive(Debug)]
+struct IntegerTerm {
+    column: usize,
+    test: Test,
+}
+
+fn is_raw_integer(column: &BoundColumn) -> bool {
+    matches!(column.ty.data, DataType::Int | DataType::Long | DataType::Timestamp)
+        && !column.ty.multi
+        && column.stored().is_some()
+        && column.dict.is_none()
+        && (!column.nullable || column.nulls.is_some())
+}
+
+/// `column [NOT] IN list`, for a list that is not empty.
+pub(super) fn in_list(
+    columns: &[BoundColumn],
+    column: usize,
+    (data, list): (DataType, &List),
+    negated: bool,
+    sets: &InSets,
+) -> Result<Option<Node>> {
+    if !is_raw_integer(&columns[column]) || columns[column].ty.data != data {
+        return Ok(None);
+    }
+    let set = sets.get(data, list)?;
+    if negated && set.has_null() {
+        return Ok(Some(Node::Const(false)));
+    }
+    Ok(Some(Node::Term(Box::new(IntegerTerm { column, test: Test::In { set, negated } }))))
+}
+
+/// Evaluates a condition once per bucket. `None` if there are too many, or it fails for one or passes NULL.
+pub(super) fn by_bucket(columns: &[BoundColumn], condition: &BoundExpr) -> Option<Node> {
+    let index = condition.single_column().filter(|_| condition.is_deterministic() && condition.step() > 1)? as usize;
+    let column = Some(&columns[index]).filter(|column| is_raw_integer(column))?;
+    let stored = column.stored()?.column();
+    let integer = |end: segfmt::Result<Option<segfmt::Value>>| match end.ok()??.as_scalar() {
+        ScalarRef::Int(value) => Some(value),
+        _ => None,
+    };
+    let ends = integer(stored.min(column.row_set())).zip(integer(stored.max(column.row_set())))?;
+    let rows: u64 = (0..stored.blocks()).map(|block| u64::from(stored.block_rows(block))).sum();
+    let steps = Steps::new(column.ty.data, Span { ends, default: None }, condition.step())
+        .filter(|steps| steps.len() <= BUCKETS_MAX && u64::from(steps.len()) * ROWS_PER_BUCKET_MIN <= rows)?;
+    let evaluate = |values, rows| condition.eval_filter(&at_column(columns.iter().map(|c| c.ty), index, values), rows);
+    if column.nullable && evaluate(shard_plan::eval::value::nulls(column.ty, 1), 1).ok()?.value(0) {
+        return None;
+    }
+    let buckets: Vec<u32> = (0..steps.len()).collect();
+    let passes = evaluate(steps.values(&buckets, None).ok()?, buckets.len()).ok()?;
+    let mut passing = IdSet::new(steps.len());
+    passes.values().set_indices().for_each(|bucket| passing.insert(bucket as u32));
+    let test = Test::Buckets { steps, passing: IdTest::from_set(passing), passes: passes.values().iter().collect() };
+    Some(Node::Term(Box::new(IntegerTerm { column: index, test })))
+}
+
+impl Term for IntegerTerm {
+    fn column(&self) -> Option<usize> {
+        Some(self.column)
+    }
+
+    fn cost(&self) -> u32 {
+        8
+    }
+
+    fn is_slow(&self) -> bool {
+        false
+    }
+
+    fn verdict(&self, block: u32, _: u32, columns: &[BoundColumn]) -> Verdict {
+        let column = &columns[self.column];
+        let Some(stored) = column.stored() else { return Verdict::Some };
+        let zone = stored.column().zone(block, column.row_set());
+        if zone.is_empty() {
+            return Verdict::None;
+        }
+        let (min, max) = (from_ordered_i64(zone.min), from_ordered_i64(zone.max));
+        let verdict = match &self.test {
+            Test::In { set, .. } if set.may_intersect(min, max) => Verdict::Some,
+            Test::In { negated: false, .. } => Verdict::None,
+            Test::In { negated: true, .. } => Verdict::All,
+            Test::Buckets { steps, passing, .. } => passing.verdict(steps.of_one(min).into(), steps.of_one(max).into()),
+        };
+        if verdict == Verdict::All && column.nullable && zone.null_count > 0 { Verdict::Some } else { verdict }
+    }
+
+    fn apply(&self, input: &Input<'_>, vector: Vector, mask: &mut Mask, scratch: &mut Scratch) -> Result<u64> {
+        let (column, first) = (&input.columns[self.column], (input.first_row as usize + vector.start) / 64);
+        if column.nulls.is_some() {
+            (0..vector.len.div_ceil(64)).for_each(|word| mask[word] &= !column.null_word(first + word));
+        }
+        if selection::is_empty(mask) {
+            return Ok(0);
+        }
+        let Room { rows, ids, values, sides } = &mut scratch.compared;
+        rows.set(input.simd, vector, mask);
+        let mut passed: Mask = [0; selection::WORDS];
+        match &self.test {
+            Test::In { set, negated } => {
+                sides[0].resize_with(sides[0].len().max(1), Default::default);
+                let integers = &mut sides[0][0].values;
+                Integers::load(input, self.column, rows, ids, values)?.write(integers);
+                set.test_integers(integers, &mut passed);
+                if *negated {
+                    passed.iter_mut().for_each(|word| *word = !*word);
+                }
+            }
+            Test::Buckets { steps, passes, .. } => {
+                column_steps(self.column, steps, input, rows, ids);
+                for (word, buckets) in passed.iter_mut().zip(ids.chunks(64)) {
+                    let bits = buckets.iter().map(|bucket| u64::from(passes[*bucket as usize]));
+                    *word = bits.enumerate().fold(0, |word, (at, bit)| word | bit << at);
+                }
+            }
+        }
+        if rows.rows.len() == vector.len {
+            mask.iter_mut().zip(passed).for_each(|(word, passed)| *word &= passed);
+        } else {
+            for (position, row) in rows.rows.iter().enumerate() {
+                let at = *row as usize - vector.start;
+                mask[at / 64] ^= (!passed[position / 64] >> (position % 64) & 1) << (at % 64);
+            }
+        }
+        Ok(rows.rows.len() as u64)
+    }
+
+    fn describe(&self, columns: &[BoundColumn]) -> String {
+        let name = &columns[self.column].reference.name;
+        match &self.test {
+            Test::In { negated, .. } => format!("{name} {}in a set of integers", if *negated { "not " } else { "" }),
+            Test::Buckets { passes, .. } => {
+                format!("{name} in {} of {} buckets", passes.iter().filter(|passes| **passes).count(), passes.len())
+            }
+        }
+    }
+}
