@@ -71,6 +71,10 @@ impl TableCatalog for DatabaseCatalog {
         self.view.schema(table)
     }
 
+    fn feature_level(&self) -> u32 {
+        TableCatalog::feature_level(&*self.view)
+    }
+
     fn is_dimension_table(&self, table: &str) -> bool {
         self.view.is_dimension_table(table)
     }

@@ -221,6 +221,10 @@ impl TableCatalog for View {
         Ok(Some(info.clone()))
     }
 
+    fn feature_level(&self) -> u32 {
+        self.state.feature_level()
+    }
+
     /// Where both halves of a hybrid table have an index, the options of the offline half apply.
     fn side_indexes(&self, table: &str) -> Vec<SideIndexSpec> {
         let configs = self.halves(table).filter_map(|half| half.table().config().ok().zip(self.schema_of(table)));

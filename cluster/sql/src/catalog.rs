@@ -20,6 +20,10 @@ pub trait TableCatalog: Send + Sync {
     fn is_dimension_table(&self, _table: &str) -> bool {
         false
     }
+    /// The cluster's feature level. A plan may use only what servers at this level can run.
+    fn feature_level(&self) -> u32 {
+        u32::MAX
+    }
     /// Raw names of all tables, for "did you mean".
     fn table_names(&self) -> Vec<String>;
     /// The database that the request selects. It must follow from the query option `database`, which keys cached plans.

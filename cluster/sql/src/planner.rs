@@ -248,6 +248,7 @@ impl Planner {
             statement = split(query.into(), QueryOptions::default())?;
         }
         let mut session = Session::new(&self.registry, profile, options, self.options.null_handling)?;
+        session.feature_level = catalog.feature_level();
         if is_command {
             session.dialect = Dialect::Gamay;
         }
@@ -356,8 +357,9 @@ impl Planner {
             let visible = names.iter().map(|n| n.visible.clone()).collect();
             let finished = |leaf: Leaf, names: Vec<String>| {
                 let finished = leaf.finish(names, &nulls, leaf_options.clone());
-                let (leaf, reduce) =
+                let (mut leaf, mut reduce) =
                     finished.ok_or_else(|| SqlError::planning("LIMIT and OFFSET are too large together"))?;
+                crate::pushdown::dependent_keys::remove_dependent_keys(&mut leaf, &mut reduce, &self.registry);
                 Ok::<_, SqlError>((Arc::new(leaf), Arc::new(reduce)))
             };
             let first = params.first.into_iter().map(|(param, leaf)| {

@@ -396,7 +396,15 @@ impl Lowering<'_> {
                     "LIKE on a multi-value column, or with another ESCAPE than '\\', takes a literal pattern",
                 ));
             }
-            // DataFusion's LIKE, which runs these, always escapes by a backslash.
+            // Servers below level 4 do not have the function.
+            if !like.case_insensitive && self.session.feature_level >= 4 {
+                let escapes = self.typed(Expr::Literal(ScalarValue::Boolean(Some(like.escape_char.is_some())), None))?;
+                let texts = [value, pattern].map(|side| self.typed(self.cast(side, Type::STRING)?));
+                let args = texts.into_iter().chain([Ok(escapes)]).collect::<Result<_>>()?;
+                let call = self.function_call(&self.function("likepattern")?, args)?;
+                return Ok(if like.negated { Expr::Not(Box::new(call)) } else { call });
+            }
+            // DataFusion's LIKE, which runs the others, always escapes by a backslash.
             let mut pattern = self.cast(pattern, Type::STRING)?;
             if like.escape_char.is_none() {
                 let args = vec![self.typed(pattern)?, literal_text("\\".into()), literal_text("\\\\".into())];

@@ -20,6 +20,8 @@ pub struct Session {
     pub registry: Arc<Registry>,
     pub profile: Profile,
     pub dialect: Dialect,
+    /// See [`crate::catalog::TableCatalog::feature_level`].
+    pub(crate) feature_level: u32,
     /// `enableNullHandling`, when the query says it.
     null_handling: Option<bool>,
     /// Where neither query nor table says it.
@@ -40,6 +42,7 @@ impl Session {
             dialect.map_err(|error| SqlError::validation(format!("query option {error}")))?.unwrap_or_default();
         Ok(Session {
             dialect,
+            feature_level: u32::MAX,
             registry: registry.clone(),
             profile,
             null_handling: options.boolean("enableNullHandling"),

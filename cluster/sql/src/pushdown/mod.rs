@@ -3,7 +3,9 @@
 //! | Module | Contents |
 //! |---|---|
 //! | `extract` | Pushdown of filter, projection, aggregation, sort and limit |
+//! | `dependent_keys` | Removal of group keys that follow from others |
 //! | `convert` | Translation of DataFusion expressions to leaf expressions |
 
 pub(crate) mod convert;
+pub(crate) mod dependent_keys;
 pub(crate) mod extract;
