@@ -23,8 +23,8 @@ TARGET_CPU_GROWTH = 11
 SYLLABLES = [consonant + vowel for consonant in "bdfgklmnprstvz" for vowel in "aeiou"]
 
 
-def write(path: Path, rows: int) -> None:
-    """Page views in time order. Each string column has a fifth to a tenth as many distinct values as there are rows."""
+def write(path: Path, rows: int, wanted: int) -> None:
+    """The first `wanted` of `rows` page views, whose string columns have a fifth to a tenth as many distinct values."""
     random = np.random.default_rng(1)
     words = pa.array(["".join(random.choice(SYLLABLES, random.integers(2, 6))) for _ in range(SITES)])
 
@@ -40,8 +40,8 @@ def write(path: Path, rows: int) -> None:
         "referer": strings("https://find.example/search?language=en&q={}+{}+{}&page={}", rows // 8),
     }
     writer = None
-    for first in range(0, rows, BATCH_ROWS):
-        count = min(BATCH_ROWS, rows - first)
+    for first in range(0, wanted, BATCH_ROWS):
+        count = min(BATCH_ROWS, wanted - first)
         columns = {
             "event_time": pa.array(1_700_000_000_000 + np.arange(first, first + count) * 50, pa.timestamp("ms")),
             "site_id": random.integers(0, SITES, count, dtype=np.int32),
@@ -100,12 +100,12 @@ def main() -> None:
     results = []
     with tempfile.TemporaryDirectory() as folder:
         for rows in (args.rows // 10, args.rows):
-            file = (args.cache or Path(folder)) / f"sorted-load-{rows}.parquet"
+            file = (args.cache or Path(folder)) / f"sorted-load-{rows}-of-{args.rows}.parquet"
             if not file.exists():
                 file.parent.mkdir(parents=True, exist_ok=True)
                 # A child's peak RSS starts at its parent's, so this process must stay small.
                 with ProcessPoolExecutor(1) as pool:
-                    pool.submit(write, file.with_suffix(".part"), rows).result()
+                    pool.submit(write, file.with_suffix(".part"), args.rows, rows).result()
                 file.with_suffix(".part").rename(file)
             results.append(load(args.gamay, file, rows))
     (_, small_cpu), (seconds, cpu) = results
