@@ -37,7 +37,7 @@ pub fn over_leaves(
     // Our analyzer typed the expressions; this adds what only DataFusion knows: window frames and the like.
     let plan = TypeCoercion::new().analyze(plan, &ConfigOptions::default()).map_err(failed)?;
     let plan = exactly_optimized(plan, registry).map_err(failed)?;
-    let estimator = Estimator::new(catalog, params);
+    let estimator = Estimator::new(catalog, registry, params);
     let plan = join_order::ordered(plan, &estimator).map_err(failed)?;
     let eager = Eager { registry, catalog };
     // A limit on the groups that a query asks for is none on those.

@@ -10,7 +10,7 @@ use crate::typing::type_of;
 use datafusion::arrow::datatypes::FieldRef;
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::{Expr, FetchType, LogicalPlan, TableScan};
-use shard_plan::{Expr as Ir, Scalar, Type};
+use shard_plan::{Expr as Ir, Registry, Scalar, Type};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -20,18 +20,24 @@ const FETCH_TIME_MAX: Duration = Duration::from_millis(250);
 
 pub struct Estimator<'a> {
     catalog: &'a dyn TableCatalog,
+    registry: &'a Registry,
     params: &'a [Scalar],
     known: RefCell<HashMap<(String, String), Option<ColumnSummary>>>,
     fetch_time: Cell<Duration>,
 }
 
 impl<'a> Estimator<'a> {
-    pub fn new(catalog: &'a dyn TableCatalog, params: &'a [Scalar]) -> Estimator<'a> {
-        Estimator { catalog, params, known: RefCell::default(), fetch_time: Cell::default() }
+    pub fn new(catalog: &'a dyn TableCatalog, registry: &'a Registry, params: &'a [Scalar]) -> Estimator<'a> {
+        Estimator { catalog, registry, params, known: RefCell::default(), fetch_time: Cell::default() }
     }
 
     pub fn of(&self, plan: &LogicalPlan) -> Estimate {
         self.at_depth(plan, 0)
+    }
+
+    /// The distinct values in the plan's first column.
+    pub fn distinct_values(&self, plan: &LogicalPlan) -> f64 {
+        self.of(plan).grouped([Some(0)], 1).rows
     }
 
     /// The rows that estimates assume for a table.
@@ -49,7 +55,8 @@ impl<'a> Estimator<'a> {
         };
         let outputs: Vec<Ir> = (0..).zip(schema.fields()).map(column).collect();
         let predicate = Converter { schema, outputs: &outputs, params: None }.convert(predicate);
-        let share = predicate.map(|predicate| Selectivity { input, params: self.params }.of(&predicate));
+        let share = predicate
+            .map(|predicate| Selectivity { input, registry: self.registry, params: self.params }.of(&predicate));
         // Statistics are old, and the next parameters are others: nothing is taken to be empty.
         share.unwrap_or(DEFAULT_SELECTIVITY).max(input.rows.max(1.0).recip())
     }
@@ -114,8 +121,7 @@ impl<'a> Estimator<'a> {
             }
             None => ColumnEstimate::unique(rows),
         };
-        let share = scan.filters.iter().map(|_| DEFAULT_SELECTIVITY).product();
-        Estimate { rows, columns: summaries.into_iter().map(column).collect() }.scaled(share).limited(scan.fetch)
+        Estimate { rows, columns: summaries.into_iter().map(column).collect() }.limited(scan.fetch)
     }
 
     fn summary(&self, table: &TableInfo, column: &str) -> Option<ColumnSummary> {

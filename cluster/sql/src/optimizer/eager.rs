@@ -68,7 +68,7 @@ impl Eager<'_> {
         };
         // Of a semi or anti join the left rows of one key stay together or go together.
         let sides = match join.join_type {
-            JoinType::Inner => 2,
+            JoinType::Inner | JoinType::Left => 2,
             JoinType::LeftSemi | JoinType::LeftAnti => 1,
             _ => return Ok(None),
         };
@@ -89,7 +89,12 @@ impl Eager<'_> {
         if !groups.iter().all(apart) {
             return Ok(None);
         }
-        let found = sides.into_iter().filter(|side| calls.iter().all(|call| side.has(call)));
+        // A row without a partner has NULL for the right side's parts, which must be what the aggregates make of a row of NULLs.
+        let is_outer = |side: &Side<'_>| join.join_type == JoinType::Left && !side.left;
+        let skips_nulls = |side: &Side<'_>| calls.iter().all(is_of_column) && !groups.iter().any(|g| side.groups_by(g));
+        let found = sides
+            .into_iter()
+            .filter(|side| calls.iter().all(|call| side.has(call)) && (!is_outer(side) || skips_nulls(side)));
         // Where no aggregate reads a column either side will do: the larger one is made smaller.
         let best = found
             .filter_map(|side| Some((self.rows_saved(side.plan(), &side.columns(&groups)?, &calls)?, side)))
@@ -103,7 +108,7 @@ impl Eager<'_> {
                 {
                     place(&mut inner, key);
                 }
-                let parts = calls.iter().map(|call| self.parts(call, groups.is_empty())).collect();
+                let parts = calls.iter().map(|call| self.parts(call, groups.is_empty() || is_outer(&side))).collect();
                 self.split_at(aggregate, side.shared(), inner, groups, parts, |partial| side.join_with(partial))
             }
             None => Ok(None),
@@ -394,6 +399,10 @@ fn below(expr: &Expr, projection: Option<&Projection>) -> DfResult<Expr> {
 fn bound(call: &Expr) -> Option<(&AggregateFunction, &BoundAggregate)> {
     let Expr::AggregateFunction(function) = call else { return None };
     Some((function, function.func.inner().downcast_ref::<BoundAggregate>()?))
+}
+
+fn is_of_column(call: &Expr) -> bool {
+    bound(call).is_some_and(|(function, _)| matches!(function.params.args[..], [Expr::Column(_)]))
 }
 
 fn bound_type(call: &Expr) -> Option<Type> {

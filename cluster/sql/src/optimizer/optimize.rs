@@ -7,12 +7,14 @@ use datafusion::common::Result as DfResult;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Aggregate, Expr, Filter, LogicalPlan};
 use datafusion::optimizer::extract_equijoin_predicate::ExtractEquijoinPredicate;
 use datafusion::optimizer::push_down_filter::PushDownFilter;
 use datafusion::optimizer::{ApplyOrder, Optimizer, OptimizerConfig, OptimizerContext, OptimizerRule};
 use datafusion::scalar::ScalarValue;
 use shard_plan::Registry;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 const PUSHDOWN_GROWTH_MAX: usize = 100_000;
@@ -127,7 +129,10 @@ impl OptimizerRule for Filters {
             }
             // DataFusion's rule would make one filter of the two as well, and move that down at once.
             LogicalPlan::Filter(below) => {
-                let both = below.predicate.clone().and(filter.predicate.clone());
+                // Each pass derives the same conditions from a join again.
+                let known: HashSet<&Expr> = split_conjunction(&below.predicate).into_iter().collect();
+                let added = split_conjunction(&filter.predicate).into_iter().filter(|e| !known.contains(e) || e.is_volatile());
+                let both = added.cloned().fold(below.predicate.clone(), Expr::and);
                 let one = Filter::try_new(both, Arc::clone(&below.input))?;
                 Ok(Transformed::yes(self.rewrite(LogicalPlan::Filter(one), config)?.data))
             }

@@ -1,7 +1,8 @@
 //! The share of rows that a predicate keeps.
 
 use crate::optimizer::estimate::{ColumnEstimate, DEFAULT_SELECTIVITY, Estimate};
-use shard_plan::{CompareOp, Expr, Scalar};
+use shard_plan::limits::{FOLDING_WORK, with_work_limit};
+use shard_plan::{BoundExpr, CompareOp, Expr, Registry, Scalar};
 use std::collections::BTreeMap;
 
 /// Of a pattern, or an equality with a computed value.
@@ -10,6 +11,7 @@ const NULL_SELECTIVITY: f64 = 0.05;
 
 pub struct Selectivity<'a> {
     pub input: &'a Estimate,
+    pub registry: &'a Registry,
     /// The values with which the statement is first planned.
     pub params: &'a [Scalar],
 }
@@ -71,9 +73,9 @@ impl Selectivity<'_> {
             None => (self.column(right)?, left, !is_less),
         };
         let bound = match self.value(bound)? {
-            Scalar::Int(value) => f64::from(*value),
-            Scalar::Long(value) | Scalar::Timestamp(value) => *value as f64,
-            Scalar::Double(value) if value.is_finite() => *value,
+            Scalar::Int(value) => f64::from(value),
+            Scalar::Long(value) | Scalar::Timestamp(value) => value as f64,
+            Scalar::Double(value) if value.is_finite() => value,
             _ => return None,
         };
         let (min, max) = column.range.filter(|(min, max)| min < max)?;
@@ -89,11 +91,16 @@ impl Selectivity<'_> {
         }
     }
 
-    fn value<'e>(&'e self, expr: &'e Expr) -> Option<&'e Scalar> {
+    /// The value of an expression of literals and parameters.
+    fn value(&self, expr: &Expr) -> Option<Scalar> {
         match expr {
-            Expr::Literal(value) => Some(value),
-            Expr::Param { index, .. } => self.params.get(*index as usize),
-            _ => None,
+            Expr::Literal(value) => Some(value.clone()),
+            Expr::Param { index, .. } => self.params.get(*index as usize).cloned(),
+            _ if !expr.columns().is_empty() => None,
+            _ => with_work_limit(FOLDING_WORK, || BoundExpr::bind(expr, self.registry, self.params))
+                .ok()?
+                .constant()
+                .cloned(),
         }
     }
 }
@@ -119,7 +126,8 @@ mod tests {
             (Expr::And(vec![with(CompareOp::GtEq, 400), with(CompareOp::Lt, 500)]), 0.1),
             (compare(CompareOp::Gt, Expr::Param { index: 0, ty: Type::INT }), 0.2),
         ] {
-            let share = Selectivity { input: &input, params: &[Scalar::Int(800)] }.of(&predicate);
+            let share =
+                Selectivity { input: &input, registry: &Registry::empty(), params: &[Scalar::Int(800)] }.of(&predicate);
             assert!((share - expected).abs() < 1e-9, "{predicate:?}: {share}");
         }
     }

@@ -35,6 +35,11 @@ impl Params {
         Params { lists: true, ..Params::default() }
     }
 
+    /// The subqueries that run first to become lists.
+    pub fn listed(&self) -> impl Iterator<Item = &LogicalPlan> {
+        self.known.iter().filter(|(_, value)| value.ty().multi).map(|(plan, _)| plan)
+    }
+
     /// The values that the statement has, for estimates.
     pub fn values(&self) -> Vec<Scalar> {
         let value = |(index, slot): (u32, &ParamSlot)| self.literals.get(&index).cloned().unwrap_or(Scalar::Null(slot.ty));

@@ -85,7 +85,11 @@ const QUERIES: &[(&str, bool)] = &[
     ("SELECT f.i - d.k, COUNT(*) FROM f JOIN d ON f.k = d.k GROUP BY 1", false),
     ("SELECT d.name, COUNT(DISTINCT f.i) FROM f JOIN d ON f.k = d.k GROUP BY d.name", false),
     ("SELECT d.name, SUM(f.i + LENGTH(d.name)) FROM f JOIN d ON f.k = d.k GROUP BY d.name", false),
-    ("SELECT d.name, COUNT(*) FROM f LEFT JOIN d ON f.k = d.k GROUP BY d.name", false),
+    ("SELECT d.name, COUNT(*) FROM f LEFT JOIN d ON f.k = d.k GROUP BY d.name", true),
+    ("SELECT d.k, COUNT(f.i), SUM(f.l), AVG(f.x), MIN(f.i) FROM d LEFT JOIN f ON f.k = d.k AND f.k > 9 GROUP BY d.k", true),
+    ("SELECT d.k, COUNT(*) FROM d LEFT JOIN f ON f.k = d.k AND f.k > 9 GROUP BY d.k", false),
+    ("SELECT d.k, SUM(COALESCE(f.i, 1)) FROM d LEFT JOIN f ON f.k = d.k AND f.k > 9 GROUP BY d.k", false),
+    ("SELECT COALESCE(f.g, 'none'), COUNT(f.i) FROM d LEFT JOIN f ON f.k = d.k AND f.k > 9 GROUP BY 1", false),
     ("SELECT d.name, COUNT(*) FROM f JOIN d ON f.k = d.k AND f.i > d.k GROUP BY d.name", false),
     ("SELECT COUNT(*), SUM(f.i) FROM f JOIN d ON f.k = d.k", true),
     (

@@ -198,6 +198,13 @@ fn a_large_build_side_is_hashed_in_partitions() {
 }
 
 #[test]
+fn a_condition_derived_from_a_join_is_evaluated_once() {
+    let sql = "EXPLAIN SELECT t0.c0 FROM t0, t1 WHERE t0.c1 = t1.c0 AND (t0.c0 = 77 AND t1.c1 = 7 OR t0.c0 > 2998 AND t1.c1 = 9)";
+    let plan = format!("{:?}", rows(&run(&snowflake(), sql, 1))[0][1]);
+    assert_eq!((plan.matches("(c0 > 2998)").count(), plan.matches("(c1 IS NOT NULL)").count()), (1, 1), "{plan}");
+}
+
+#[test]
 fn the_number_of_partitions_is_checked() {
     for value in ["0", "257", "many"] {
         let sql = "SELECT count(*) FROM t0 JOIN t1 ON t0.c1 = t1.c0";

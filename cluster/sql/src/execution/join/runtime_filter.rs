@@ -33,7 +33,7 @@ use std::sync::Arc;
 const FEW_KEYS: usize = 4096;
 /// More keys must be at most this share of the column's values, and of the table's rows.
 const VALUES_SHARE_MAX: f64 = 0.6;
-const ROWS_SHARE_MAX: f64 = 0.15;
+const ROWS_SHARE_MAX: f64 = 0.35;
 /// Limits for keys that are not integers, which each segment compares with its dictionary.
 const OTHER_KEYS_MAX: usize = 65_536;
 const OTHER_BYTES_MAX: usize = 4 << 20;
