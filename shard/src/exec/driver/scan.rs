@@ -384,13 +384,12 @@ impl Worker {
 
     /// DISTINCT with a limit: any groups will do, once there are enough.
     fn stop_at_group_limit(&mut self) {
-        if let (Sink::Groups { merge, ids }, BoundOutput::Groups(bound)) = (&self.sink, self.job.output())
+        if let (Sink::Groups { merge, ids }, BoundOutput::Groups(bound)) = (&mut self.sink, self.job.output())
             && let BoundGroups { limit: Some(limit), aggregates, .. } = &**bound
             && aggregates.is_empty()
-            && (merge.len() + ids.as_ref().map_or(0, |f| f.len())) as u64 >= *limit
         {
             // Groups of a segment may equal groups that are merged already: only distinct ones count.
-            let distinct = merge.len().max(ids.as_ref().map_or(0, |f| f.len())) as u64;
+            let distinct = merge.len().max(ids.as_mut().and_then(|f| f.len_if_due()).unwrap_or(0)) as u64;
             if distinct >= *limit {
                 self.job.stop.store(true, Ordering::Relaxed);
                 self.job.wake_all();

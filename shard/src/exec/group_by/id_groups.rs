@@ -43,6 +43,8 @@ pub(crate) const INDEXED_MAX: u64 = 1 << 21;
 /// So do up to this many, if the query has the memory. Their tables are not kept for the next query.
 const INDEXED_ONCE_MAX: u64 = 1 << 24;
 const SPARSE: usize = 32;
+/// Slots of a direct table that cost no more to count than a vector of rows.
+const ALWAYS_COUNTED: usize = 1024;
 /// Groups of one segment that are merged by value before more are made.
 const FULL: usize = 1 << 16;
 /// Hashed groups that fit the cache.
@@ -67,6 +69,8 @@ pub(crate) struct IdGroups {
     holders: Vec<Option<usize>>,
     /// Rows so far.
     added_rows: usize,
+    /// The value of `added_rows` at which [`IdGroups::len_if_due`] counts again.
+    next_count: usize,
     may_be_sparse: bool,
     groups: Vec<u32>,
     ids: Vec<u32>,
@@ -171,6 +175,7 @@ impl IdGroups {
             aggregates,
             holders,
             added_rows: 0,
+            next_count: 0,
             may_be_sparse,
             groups: Vec::new(),
             ids: Vec::new(),
@@ -288,6 +293,18 @@ impl IdGroups {
     /// Groups that rows fell into.
     pub fn len(&self) -> usize {
         self.codes.made().unwrap_or_else(|| self.rows.not_zero())
+    }
+
+    /// As [`IdGroups::len`], for a caller that asks after every vector. Counting reads a direct table whole, so a large one is
+    /// counted only when its rows have doubled, or grown by its number of slots.
+    pub fn len_if_due(&mut self) -> Option<usize> {
+        if self.codes.made().is_none() && self.rows.len() > ALWAYS_COUNTED {
+            if self.added_rows < self.next_count {
+                return None;
+            }
+            self.next_count = self.added_rows + self.rows.len().min(self.added_rows);
+        }
+        Some(self.len())
     }
 
     /// Whether the groups should be merged by value before more are made.
