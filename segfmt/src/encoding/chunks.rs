@@ -92,6 +92,16 @@ impl<'b> Chunk<'b> {
         &self.data[start..end]
     }
 
+    /// All values end to end.
+    pub const fn bytes(&self) -> &'b [u8] {
+        self.data
+    }
+
+    /// Where each value starts in [`Chunk::bytes`], and where the last one ends.
+    pub fn offsets(&self) -> impl Iterator<Item = usize> + 'b {
+        self.offsets.as_chunks::<4>().0.iter().map(|offset| u32::from_le_bytes(*offset) as usize)
+    }
+
     /// All values.
     pub fn iter(&self) -> impl Iterator<Item = &'b [u8]> + '_ {
         (0..self.len()).map(|i| self.get(i))

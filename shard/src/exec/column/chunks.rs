@@ -8,7 +8,7 @@ use segfmt::VarPage;
 use std::sync::Arc;
 
 /// Chunks kept: one for each of a few columns.
-const KEPT: usize = 8;
+const KEPT: usize = 16;
 
 /// The values of one chunk.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ impl ChunkValues {
     }
 }
 
-/// The chunks that were read last.
+/// The chunks that were read last, the oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct ChunkCache {
     chunks: Vec<ChunkValues>,
@@ -63,17 +63,14 @@ impl ChunkCache {
                     .position(|c| Arc::ptr_eq(&c.page, cell))
                     .or((self.chunks.len() >= KEPT).then_some(0));
                 let (mut offsets, mut data) = reused.map_or_else(Default::default, |at| {
-                    let old = self.chunks.swap_remove(at);
+                    let old = self.chunks.remove(at);
                     (old.offsets, old.data)
                 });
                 offsets.clear();
                 data.clear();
-                offsets.push(0);
                 let values = page.chunk(chunk, &mut self.buffer)?;
-                for value in values.iter() {
-                    data.extend_from_slice(value);
-                    offsets.push(data.len());
-                }
+                data.extend_from_slice(values.bytes());
+                offsets.extend(values.offsets());
                 let first = values.first() as u32;
                 self.chunks.push(ChunkValues { page: cell.clone(), chunk, first, offsets, data });
                 self.chunks.len() - 1
