@@ -88,8 +88,10 @@ impl Like {
             Matcher::Suffix(s) => text.ends_with(s.as_str()),
             Matcher::Contains(piece) => piece.find(text.as_bytes()).is_some(),
             Matcher::Pieces { first, middle, last } => {
-                let Some(rest) = text.as_bytes().strip_prefix(first.as_bytes()) else { return false };
-                let Some(mut rest) = rest.strip_suffix(last.as_bytes()) else { return false };
+                // memcmp is slow on the dangling pointer of an empty string.
+                let rest = if first.is_empty() { Some(text) } else { text.strip_prefix(first.as_str()) };
+                let rest = if last.is_empty() { rest } else { rest.and_then(|rest| rest.strip_suffix(last.as_str())) };
+                let Some(mut rest) = rest.map(str::as_bytes) else { return false };
                 for piece in middle {
                     match piece.find(rest) {
                         Some(at) => rest = &rest[at + piece.needle().len()..],
@@ -102,10 +104,14 @@ impl Like {
         }
     }
 
-    /// Which of the texts that lie end to end in `data` match, where the pattern is one text anywhere: one search goes through
-    /// all of them.
+    /// Which of the texts that lie end to end in `data` match, where the pattern has a piece between two `%`: one search for the
+    /// longest such piece goes through all of them.
     pub fn contained(&self, offsets: &[i32], data: &[u8]) -> Option<BooleanBuffer> {
-        let Matcher::Contains(piece) = &self.matcher else { return None };
+        let piece: &Finder<'_> = match &self.matcher {
+            Matcher::Contains(piece) => piece,
+            Matcher::Pieces { middle, .. } => middle.iter().max_by_key(|piece| piece.needle().len())?,
+            _ => return None,
+        };
         let mut found = BooleanBufferBuilder::new(offsets.len() - 1);
         found.append_n(offsets.len() - 1, false);
         let (mut text, mut from) = (0, offsets[0] as usize);
@@ -116,7 +122,10 @@ impl Like {
                 text += 1;
             }
             // A match may reach into the next text, and then any later one in this text does too.
-            found.set_bit(text, at + piece.needle().len() <= offsets[text + 1] as usize);
+            let (start, stop) = (offsets[text] as usize, offsets[text + 1] as usize);
+            let is_match = || str::from_utf8(&data[start..stop]).is_ok_and(|whole| self.matches(whole));
+            let has_piece = at + piece.needle().len() <= stop;
+            found.set_bit(text, has_piece && (matches!(self.matcher, Matcher::Contains(_)) || is_match()));
             text += 1;
             if text + 1 == offsets.len() {
                 break;

@@ -192,6 +192,13 @@ proptest! {
     }
 
     #[test]
+    fn like_over_a_column_agrees_with_each_row(pattern in "a?%[abé]{1,2}%[ab%]{0,3}", texts in prop::collection::vec("[abé]{0,6}", 1..20)) {
+        let (like, column) = (Like::new(&pattern, None, false).unwrap(), StringArray::from(texts.clone()));
+        let found = like.contained(column.value_offsets(), column.value_data()).unwrap();
+        prop_assert_eq!(found.iter().collect::<Vec<_>>(), texts.iter().map(|text| like.matches(text)).collect::<Vec<_>>());
+    }
+
+    #[test]
     fn integer_arithmetic_is_exact_or_an_error(a in any::<i64>(), b in prop_oneof![any::<i64>(), -3i64..4], narrow in any::<bool>()) {
         let (x, y) = if narrow { (i64::from(a as i32), i64::from(b as i32)) } else { (a, b) };
         for (name, exact) in [
