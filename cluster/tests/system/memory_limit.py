@@ -98,6 +98,7 @@ def statements_that_multiply_are_refused(node):
     sql = cte_chain(f"SELECT CASE {'WHEN id = 1 THEN id ' * 150}END AS id FROM {{0}}", 4) + " WHERE id > 0"
     code, message = node.outcome(sql.replace("SELECT id FROM t", "SELECT row_number() OVER () AS id FROM t"), 2000)
     assert code in (0, 245, *TIMEOUTS), message
+    node.wait_until(lambda: not node.running_threads("above"), 20)
 
 
 def planning_is_listed_and_ends_with_its_query(node):

@@ -54,9 +54,15 @@ class LimitedNode(Node):
         names = subprocess.run(f"cat /proc/{self.process.pid}/task/*/comm", shell=True, capture_output=True, text=True)
         return names.stdout.split().count(name)
 
-    def nice_values(self, name):
+    def stats(self, name):
         stats = subprocess.run(f"cat /proc/{self.process.pid}/task/*/stat", shell=True, capture_output=True, text=True)
-        return [int(line.rsplit(") ", 1)[1].split()[16]) for line in stats.stdout.splitlines() if f"({name})" in line]
+        return [line.rsplit(") ", 1)[1].split() for line in stats.stdout.splitlines() if f"({name})" in line]
+
+    def nice_values(self, name):
+        return [int(fields[16]) for fields in self.stats(name)]
+
+    def running_threads(self, name):
+        return sum(fields[0] == "R" for fields in self.stats(name))
 
     def check(self, after):
         assert self.process.poll() is None, f"the node died after {after:.3000}\n{self.output()[-2000:]}"

@@ -220,6 +220,8 @@ fn runtime_with(leaves: &LeafContext, disk: &SpillDisk) -> Result<Arc<RuntimeEnv
 
 pub(crate) fn session(config: SessionConfig, runtime: Arc<RuntimeEnv>) -> SessionState {
     let mut rules = PhysicalOptimizer::new().rules;
+    // Filters are in place already, and these rules can expand one exponentially in a step that cannot be cancelled.
+    rules.retain(|rule| !rule.name().starts_with("FilterPushdown"));
     let after_selection = rules.iter().position(|rule| rule.name() == "join_selection").map_or(0, |at| at + 1);
     rules.insert(after_selection, Arc::new(ChooseJoins));
     rules.insert(after_selection, Arc::new(HideEqualities));
