@@ -13,6 +13,8 @@ use std::hash::{BuildHasherDefault, Hasher};
 
 /// Numbers whose span is below this are a bitmap.
 const BITMAP_SPAN: i128 = 1 << 16;
+/// The same for a list that would otherwise be hashed.
+const LONG_LIST_BITMAP_SPAN: i128 = 1 << 21;
 /// So are those with at most this many bits for each, which is no larger than the list itself.
 const BITMAP_BITS_PER_NUMBER: i128 = 256;
 /// Up to so many numbers, a binary search beats a hash set.
@@ -205,7 +207,8 @@ impl InSet {
 fn numbers_of(mut numbers: Vec<i64>, ends: Option<(i64, i64)>) -> Members {
     let (base, high) = ends.unwrap_or_default();
     let span = i128::from(high) - i128::from(base) + 1;
-    if numbers.len() > 2 && span <= BITMAP_SPAN.max(numbers.len() as i128 * BITMAP_BITS_PER_NUMBER) {
+    let span_max = if numbers.len() > SORTED_MAX { LONG_LIST_BITMAP_SPAN } else { BITMAP_SPAN };
+    if numbers.len() > 2 && span <= span_max.max(numbers.len() as i128 * BITMAP_BITS_PER_NUMBER) {
         let mut bits = arrow_buffer::BooleanBufferBuilder::new(span as usize + 1);
         bits.resize(span as usize + 1);
         for v in numbers {
