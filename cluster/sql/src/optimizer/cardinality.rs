@@ -86,7 +86,10 @@ impl<'a> Estimator<'a> {
             }
             LogicalPlan::Aggregate(aggregate) => {
                 let keys = aggregate.group_expr.iter().map(|key| source(key, aggregate.input.schema()));
-                below(&aggregate.input).grouped(keys, width)
+                let groups = below(&aggregate.input).grouped(keys, width);
+                // A computed key usually puts several values in one bucket.
+                let is_computed = aggregate.group_expr.iter().any(|key| !matches!(key, Expr::Column(_)));
+                if is_computed { groups.scaled(DEFAULT_SELECTIVITY) } else { groups }
             }
             LogicalPlan::Window(window) => below(&window.input).projected((0..width).map(Some)),
             LogicalPlan::Join(join) => {

@@ -29,7 +29,7 @@ pub(crate) fn remove_dependent_keys(leaf: &mut LeafPlan, reduce: &mut ReducePlan
     let Some(output) = reduce.output.iter().map(rewrite).collect::<Option<Vec<Expr>>>() else { return };
     let Some(having) = reduce.having.iter().map(rewrite).collect::<Option<Vec<Expr>>>() else { return };
     let before = std::mem::replace(&mut reduce.output, output);
-    reduce.order.retain(|sort| !input_of(&before, sort).is_some_and(|key| is_dependent.get(key) == Some(&true)));
+    reduce.order.retain(|sort| input_of(&before, sort).is_none_or(|key| is_dependent.get(key) != Some(&true)));
     reduce.having = having.into_iter().next();
     let types = kept.iter().map(|key| key.ty().element()).collect();
     reduce.input = ReduceInput::Groups { keys: types, aggregates: aggregates.clone() };

@@ -205,6 +205,15 @@ fn a_condition_derived_from_a_join_is_evaluated_once() {
 }
 
 #[test]
+fn a_subquery_of_unknown_selectivity_filters_the_join_around_it() {
+    let sql = "SELECT count(*) FROM t1 JOIN t2 ON t1.c1 = t2.c0 WHERE t1.c0 IN (SELECT c0 FROM t0 GROUP BY c0 HAVING max(c0) + 0 < 3)";
+    let result = run(&snowflake(), sql, 1);
+    assert_eq!(rows(&result), [[Scalar::Long(3)]]);
+    let plan = result.operators.unwrap().to_string();
+    assert!(plan.contains("table=t1 portions=2 rows=3 "), "{plan}");
+}
+
+#[test]
 fn the_number_of_partitions_is_checked() {
     for value in ["0", "257", "many"] {
         let sql = "SELECT count(*) FROM t0 JOIN t1 ON t0.c1 = t1.c0";

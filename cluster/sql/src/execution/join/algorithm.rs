@@ -9,7 +9,7 @@ use crate::execution::join::{runtime_filter, size, sort_merge};
 use crate::execution::leaves::LeafContext;
 use crate::functions::watch;
 use cluster_types::ErrorCode;
-use datafusion::common::Result as DfResult;
+use datafusion::common::{JoinType, Result as DfResult};
 use datafusion::error::DataFusionError;
 use datafusion::execution::TaskContext;
 use datafusion::physical_plan::joins::{HashJoinExec, PartitionMode};
@@ -21,6 +21,8 @@ use std::sync::Arc;
 /// The first side is read up to this many times the rows expected of the other, and at least [`FIRST_ROWS_MIN`].
 const FIRST_ROWS_FACTOR: f64 = 4.0;
 const FIRST_ROWS_MIN: usize = 65_536;
+/// A subquery is there to filter, so it goes first unless it is expected to have this many times the outer rows.
+const SEMI_JOIN_BIAS: f64 = 4.0;
 /// The least that is read of a side in its turn.
 const TURN_BYTES_MIN: usize = 64 << 10;
 /// With so many rows to hash and so many partitions, building one table for all would leave the other threads idle for longer
@@ -54,15 +56,20 @@ impl Task {
             let all = 0..sides[side].output_partitioning().partition_count();
             Input::start(sides[side], self.partition.map_or(all, |only| only..only + 1), &self.context, budget)
         };
-        let expected = sides.map(|side| size::estimate(side, &leaves).rows);
-        let is_left_first = expected[0] <= expected[1];
+        let estimates = sides.map(|side| size::estimate(side, &leaves));
+        let expected = estimates.each_ref().map(|estimate| estimate.rows);
+        let is_left_first = match self.hash.join_type() {
+            JoinType::LeftSemi => expected[0] * SEMI_JOIN_BIAS <= expected[1],
+            _ => expected[0] <= expected[1],
+        };
+        let first_estimate = &estimates[usize::from(!is_left_first)];
         let (first, second) = if is_left_first { (0, 1) } else { (1, 0) };
         let mut first = start(first)?;
         first.read(((expected[second] * FIRST_ROWS_FACTOR) as usize).max(FIRST_ROWS_MIN), room / 2).await?;
         let mut filtered = String::new();
         if first.has_ended()
             && self.partition.is_none()
-            && let Some(keys) = runtime_filter::push_down(&self.hash, is_left_first, &first, &leaves)?
+            && let Some(keys) = runtime_filter::push_down(&self.hash, is_left_first, (&first, first_estimate), &leaves)?
         {
             filtered = format!(", the other one narrowed to {keys} keys");
         }

@@ -8,6 +8,7 @@ use crate::execution::join::ChosenJoin;
 use crate::execution::join::input::Input;
 use crate::execution::leaf_table::{KeyFilter, LeafExec};
 use crate::execution::leaves::LeafContext;
+use crate::optimizer::estimate::Estimate;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::datatypes::{Int32Type, Int64Type, TimestampMillisecondType};
 use datafusion::common::{JoinType, NullEquality, Result as DfResult};
@@ -43,7 +44,12 @@ const BITMAP_SPAN_FACTOR: u64 = 256;
 const VISITS_MAX: usize = 1024;
 
 /// Adds the filters to the other side, which has not started. Returns the most keys in one of them.
-pub fn push_down(join: &HashJoinExec, from_left: bool, first: &Input, leaves: &LeafContext) -> DfResult<Option<usize>> {
+pub fn push_down(
+    join: &HashJoinExec,
+    from_left: bool,
+    (first, estimate): (&Input, &Estimate),
+    leaves: &LeafContext,
+) -> DfResult<Option<usize>> {
     if join.null_equality() != NullEquality::NullEqualsNothing || !drops_unmatched(*join.join_type(), !from_left) {
         return Ok(None);
     }
@@ -54,6 +60,9 @@ pub fn push_down(join: &HashJoinExec, from_left: bool, first: &Input, leaves: &L
         let scans: Vec<_> =
             scans.into_iter().map(|(leaf, at, ty)| (leaf, at, ty, useful_keys(leaf, at, leaves))).collect();
         let Some(&(_, _, ty, keys_max)) = scans.iter().max_by_key(|scan| scan.3) else { continue };
+        // All keys of a table are unlikely to rule out rows that refer to it, unless they are far fewer than expected there.
+        let whole_table = index_of(key).map_or(usize::MAX, |at| (estimate.column(Some(at)).table_rows - 1.0) as usize);
+        let keys_max = keys_max.min(whole_table.max(keys_max / 4).max(FEW_KEYS));
         let Some((keys, memory)) = distinct_keys(key, first, ty, keys_max, leaves)? else { continue };
         for (leaf, column, ..) in scans.into_iter().filter(|scan| scan.2 == ty && keys.len() <= scan.3) {
             leaf.add_filter(KeyFilter { column, keys: keys.clone(), _memory: memory.clone() });
