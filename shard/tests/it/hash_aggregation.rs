@@ -151,7 +151,8 @@ fn sums_of_linear_expressions_equal_the_model_and_still_overflow() {
     for (keys, nulls) in [(vec![], true), (vec![plans.column("kind")], true), (vec![plans.column("kind")], false)] {
         let plan = group_by(table.references(nulls), keys.clone(), aggregates.clone());
         assert_eq!(sorted(finished(&plan, &run(&shards, &plan, &snapshot, true), &[])), expected(&table, &plan, &[]));
-        let mut plan = group_by(table.references(nulls), keys, [&aggregates[..], &[overflowing.clone()]].concat());
+        let mut plan =
+            group_by(table.references(nulls), keys, [&aggregates[..], std::slice::from_ref(&overflowing)].concat());
         let request = LeafRequest::new(Arc::new(plan.clone()), Arc::from([]), snapshot.clone());
         assert!(shards.run_blocking(request).unwrap_err().to_string().contains("overflow"));
         plan.filter = Some(small.clone());
