@@ -6,12 +6,16 @@ Keys 1 and 2 were committed with the values 10 and 20. After the backup, the emb
 Nor must feature-level-3.tar.gz. It holds a data directory with a prepared CA, whose keys serve only this test, and its
 deep store with the catalog's archive. The table `notes` has text and JSON indexes and the keys 1 to 8. A reload has
 filled `v`, and a paused DELETE hides the even keys.
+
+Nor must feature-level-4.tar.gz, a data directory and a backup of the table `prices`, whose decimals are scaled
+integers. For k from 0 to 999 the price is (k * k - 5000) / 100, or NULL where k % 100 is 7.
 """
 
 import json
 import shutil
 import subprocess
 import tempfile
+from decimal import Decimal
 from pathlib import Path
 
 from clusters import Playground
@@ -42,6 +46,23 @@ def test_data_of_feature_level_2_opens(args):
             restore = [args.gamay, "restore", f"{folder}/backup", "--controller", node.controller]
             subprocess.run(restore, check=True, capture_output=True)
             eventually(lambda: latest(node), [[1, 10], [2, 20]])
+
+
+def prices(node):
+    answer = node.query("SELECT price FROM prices ORDER BY k LIMIT 2000")
+    return answer["exceptions"] or [price and Decimal(price) for (price,) in answer["resultTable"]["rows"]]
+
+
+def test_data_of_feature_level_4_opens(args):
+    expected = [None if k % 100 == 7 else Decimal(k * k - 5000) / 100 for k in range(1000)]
+    with tempfile.TemporaryDirectory() as folder:
+        subprocess.run(["tar", "xzf", Path(__file__).with_name("feature-level-4.tar.gz"), "-C", folder], check=True)
+        with Node(args.gamay, "start", data_dir=f"{folder}/data") as node:
+            eventually(lambda: prices(node), expected)
+        with Node(args.gamay, "start") as node:
+            restore = [args.gamay, "restore", f"{folder}/backup", "--controller", node.controller]
+            subprocess.run(restore, check=True, capture_output=True)
+            eventually(lambda: prices(node), expected)
 
 
 def check_notes(node):
