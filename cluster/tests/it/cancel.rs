@@ -21,7 +21,7 @@ fn node_of(rows: usize) -> Node {
 
 /// One for each operator above the leaves that can work for minutes before it hands out a row.
 const LOOPS: [&str; 6] = [
-    "SELECT count(*) FROM t a JOIN t b ON a.name = b.name JOIN t c ON b.name = c.name",
+    "SELECT max(a.id + b.id + c.id) FROM t a JOIN t b ON a.name = b.name JOIN t c ON b.name = c.name",
     "SELECT count(*) FROM t a JOIN t b ON a.name = b.name AND a.amount + b.amount < 0",
     "SELECT count(*) FROM t a CROSS JOIN t b CROSS JOIN t c",
     "SELECT count(*) FROM t a JOIN t b ON a.amount + b.amount < 0",
