@@ -104,7 +104,7 @@ fn first_paragraph(text: &str) -> String {
             .to_owned();
     }
     let text =
-        ["Error during planning: ", "This feature is not implemented: ", "Internal error: ", "Execution error: "]
+        ["Error during planning: ", "This feature is not implemented: ", "Internal error: ", "Execution error: ", "Resources exhausted: "]
             .iter()
             .find_map(|prefix| text.strip_prefix(prefix))
             .unwrap_or(text);

@@ -60,14 +60,20 @@ impl MemoryPool for BudgetPool {
         }
     }
 
-    fn try_grow(&self, _reservation: &MemoryReservation, additional: usize) -> DfResult<()> {
+    fn try_grow(&self, reservation: &MemoryReservation, additional: usize) -> DfResult<()> {
         if self.reserved().saturating_add(additional) > self.limit {
             return Err(DataFusionError::ResourcesExhausted(format!(
                 "an operator needs more than its {} bytes of the query's memory; raise --query-memory-mib",
                 self.limit
             )));
         }
-        self.budget.reserve(additional).map_err(external)?;
+        self.budget.reserve(additional).map_err(|error| match error {
+            // An aggregation spills on this error only. Other operators that spill do so on any.
+            shard_plan::Error::Memory(message) if reservation.consumer().name().contains("AggregateStream") => {
+                DataFusionError::ResourcesExhausted(message)
+            }
+            error => external(error),
+        })?;
         self.reserved.fetch_add(additional, Ordering::Relaxed);
         Ok(())
     }

@@ -95,6 +95,18 @@ fn a_join_larger_than_the_memory_goes_to_disk() {
 }
 
 #[test]
+fn groups_above_a_join_go_to_disk() {
+    let (world, folder) = (world(), tempfile::tempdir().unwrap());
+    let groups = "SELECT a.n * 10 + small.n AS k, COUNT(*) AS c, SUM(small.n) AS s FROM small CROSS JOIN a GROUP BY 1";
+    let sql = format!("SELECT COUNT(*), MAX(c), SUM(s), SUM(k) FROM ({groups}) g");
+    let result = join(&world, &sql, 6 << 20, SpillDisk::new(folder.path(), 1 << 30).unwrap()).unwrap();
+    let count = i64::from(ROWS) * 10;
+    assert_eq!(rows(&result), [[count, 1, i64::from(ROWS) * 45, count * (count - 1) / 2].map(Scalar::Long)]);
+    let error = join(&world, &sql, 6 << 20, SpillDisk::none().unwrap()).unwrap_err();
+    assert_eq!(error.code, ErrorCode::ServerResourceLimitExceeded, "{error}");
+}
+
+#[test]
 fn without_a_disk_the_error_says_what_to_change() {
     let sql = "SELECT COUNT(*), MAX(a.s), MAX(b.s) FROM a JOIN b ON a.k = b.k";
     let error = join(&world(), sql, 2 << 20, SpillDisk::none().unwrap()).unwrap_err();
