@@ -61,6 +61,7 @@ READ = [
 # Content, and what the error names.
 REFUSED = [
     ("Report,\nname,city\nAnn,Oslo\n", "--skip-lines 1"),
+    ("preis\n1,5\n2,25\n", "--delimiter"),
     ("id,price,n\n,$,-\n1,2,3\n2,3,4\n", "line 2", "units"),
     ("2001,Ayr\n2002,Leer\n2003,Brig\n", "--header"),
     ("a,b\n1,2\nb,a\n3,4\n", "line 3", "another order"),
@@ -133,6 +134,7 @@ def check_notes_on_values_that_stay_as_written(t):
     t.load("name,day,share\n Ann ,45376,5%\n", says=["--trim", "date serials", "a unit"])
     t.expect([[" Ann ", 45376, "5%"]])
     t.new_table().load('{"day": "25.03.2024"}', name="input.json", says=["not ISO 8601"])
+    t.new_table().load("Report, May 2024\nname,amt\na,1.5\nb,2\n", says=["--skip-lines 1"])
 
 
 def check_notes_on_rows_that_may_be_totals(t):

@@ -370,7 +370,8 @@ impl CsvReader {
             let what = if found < width {
                 "this column and what follows have no value"
             } else if width == 1 {
-                "there are cells behind this column; if the names stand further below, pass over what is above them with --skip-lines"
+                "there are cells behind this column; if the names stand further below, pass over what is above them with --skip-lines; \
+                 if the file has one column, name a delimiter that it does not contain with --delimiter"
             } else {
                 "there are cells behind this column"
             };

@@ -139,8 +139,13 @@ fn why_text(cells: &Cells) -> Option<String> {
         count @ ..=STRAY_TEXTS_MAX => format!(" and {} more", count - 1),
         _ => " and more".to_owned(),
     };
+    // A title with as many cells as the header is taken for the header.
+    let header = match texts.cells == 1 && texts.line == cells.first_line && texts.line > 1 {
+        true => format!("; if that line is the header, use --skip-lines {}", texts.line - 1),
+        false => String::new(),
+    };
     (!cells.has_leading_zeros && values > texts.cells)
-        .then(|| format!("of {}{more} (--null-token {} makes a NULL of it)", at(texts), texts.example))
+        .then(|| format!("of {}{more} (--null-token {} makes a NULL of it){header}", at(texts), texts.example))
 }
 
 /// The first row, if it has no value and is all that keeps several columns from having a type.
