@@ -248,8 +248,8 @@ impl Column {
             Bitmap::from_fn(bits.len(), |row| bits[row])
         };
         let data = match self.data {
+            Data::Bytes { .. } => return gather(&[&self], places.rows(), data_type),
             _ if self.lists.is_some() => return gather(&[&self], places.rows(), data_type),
-            Data::Bytes { .. } => unreachable!("strings are gathered when they are read"),
             Data::I32(v) => Data::I32(places.order(v)),
             Data::I64(v) => Data::I64(places.order(v)),
             Data::F32(v) => Data::F32(places.order(v)),

@@ -18,7 +18,7 @@ pub(crate) struct Places {
     piles: Vec<u16>,
     /// Of each place, which of its pile's values belongs there, as they lie when they are dealt.
     picks: Vec<u16>,
-    /// The row of each place, once a column of lists has asked for it.
+    /// The row of each place, once a column of texts or lists has asked for it.
     rows: OnceLock<Vec<Loc>>,
 }
 
