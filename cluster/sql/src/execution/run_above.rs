@@ -40,7 +40,7 @@ const PARALLELISM: &str = "stageParallelism";
 const PARALLELISM_MAX: u64 = 256;
 /// Without it, a partition is worth its thread for so many rows out of the leaves, and needs so much of the query's memory.
 const PARTITION_ROWS: f64 = 65_536.0;
-const PARTITION_BYTES: usize = 64 << 20;
+const PARTITION_BYTES: usize = 128 << 20;
 /// Lets an array replace the hash table of a join whose integer keys fill this share of their range.
 const DENSE_KEYS: f64 = 0.02;
 

@@ -20,6 +20,7 @@ use datafusion::logical_expr::{
     Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, Expr, GroupsAccumulator, Signature, Volatility,
 };
 use datafusion::scalar::ScalarValue;
+use shard_plan::memory::column_bytes;
 use shard_plan::{Aggregate, AggregateCall, Scalar, Type};
 use std::collections::VecDeque;
 use std::fmt;
@@ -380,8 +381,14 @@ impl Groups {
         self.finish(&mut last)
     }
 
+    /// DataFusion reserves for states, but not for the arrays that are made of them in one step.
+    fn reserve_copy(&self) -> DfResult<()> {
+        shard_plan::limits::reserve(GroupsAccumulator::size(self)).map_err(external)
+    }
+
     /// Takes the first groups out and moves the others down.
     fn take_states(&mut self, emit: EmitTo) -> DfResult<(Vec<ArrayRef>, usize)> {
+        self.reserve_copy()?;
         let states = self.inner()?.state().map_err(external)?;
         let count = match emit {
             EmitTo::All => self.groups,
@@ -420,6 +427,7 @@ impl GroupsAccumulator for Groups {
 
     fn evaluate(&mut self, emit_to: EmitTo) -> DfResult<ArrayRef> {
         if matches!(emit_to, EmitTo::All) {
+            self.reserve_copy()?;
             let mut last = self.fresh()?;
             std::mem::swap(self.inner()?, &mut last);
             let values = self.finish(&mut last)?;
@@ -517,6 +525,7 @@ impl Accumulator for Sliding {
             // Copied, because a slice would hold the whole partition.
             let rows = u32::try_from(One::row_count(values))
                 .map_err(|_| external(SqlError::execution("a frame of 4 billion rows")))?;
+            shard_plan::limits::reserve(column_bytes(values)).map_err(external)?;
             let all = UInt32Array::from_iter_values(0..rows);
             let own = values.iter().map(|v| take(v.as_ref(), &all, None)).collect::<Result<Vec<_>, _>>()?;
             self.batches.push_back(own);
@@ -553,6 +562,7 @@ impl Accumulator for Sliding {
         let mut last = self.groups.fresh()?;
         last.resize(1);
         if let Some(first) = self.batches.front() {
+            shard_plan::limits::reserve(column_bytes(self.batches.iter().flatten())).map_err(external)?;
             let columns: Vec<ArrayRef> = (0..first.len())
                 .map(|i| concat(&self.batches.iter().map(|b| b[i].as_ref()).collect::<Vec<_>>()))
                 .collect::<Result<Vec<_>, _>>()?;

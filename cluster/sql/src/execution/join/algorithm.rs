@@ -103,6 +103,8 @@ impl Task {
         let partitions = self.output.partition_count();
         let builds_left = (!left.has_ended(), left.bytes()) <= (!right.has_ended(), right.bytes());
         let build_rows = if builds_left { left.rows() } else { right.rows() };
+        // DataFusion copies the build side into one batch without reserving it.
+        shard_plan::limits::reserve(if builds_left { left.bytes() } else { right.bytes() }).map_err(external)?;
         let is_partitioned = build_rows >= PARTITIONED_ROWS_MIN && partitions >= PARTITIONED_PARTITIONS_MIN;
         let (mode, children) = if is_partitioned {
             let (left_keys, right_keys) = hash.on().iter().cloned().unzip();
