@@ -11,6 +11,8 @@ use std::time::{Duration, Instant};
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(2);
 /// File-backed pages count up to the size of the program. The rest are mapped segments, which the kernel can drop.
 const CODE_BYTES_MAX: u64 = 128 << 20;
+/// Code counts beyond an eighth of the limit only while this much is left. A smaller node could not work otherwise.
+const DATA_BYTES_MIN: u64 = 384 << 20;
 
 /// Resident segments and the buffer pool, which bypass the allocator.
 pub(crate) static SEGMENT_BYTES: AtomicU64 = AtomicU64::new(0);
@@ -81,7 +83,8 @@ impl Sampler {
         // SAFETY: `sysconf` has no preconditions.
         let page = unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as u64;
         let (resident, files) = (pages.next()?? * page, pages.next()?? * page);
-        Some(resident.saturating_sub(files + before.max(counted())) + files.min(CODE_BYTES_MAX).min(limit / 8))
+        let code = files.min(CODE_BYTES_MAX).min(limit.saturating_sub(DATA_BYTES_MIN).max(limit / 8));
+        Some(resident.saturating_sub(files + before.max(counted())) + code)
     }
 }
 
