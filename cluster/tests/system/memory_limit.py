@@ -78,7 +78,8 @@ def slow_functions_do_not_hold_the_shards(node):
         node.wait_until(lambda: sum(nice >= 15 for nice in node.nice_values("slow-scan")) >= 4, 60)
         assert node.rows("SELECT count(*) FROM t WHERE id % 2 = 0", "timeoutMs=30000") == [[ROWS // 2]]
         node.text("DELETE", node.broker + "/clientQuery/slow")
-        assert {code for code, _ in outcomes} == {503}
+        outcomes = list(outcomes)
+        assert {code for code, _ in outcomes} == {503}, outcomes
     node.wait_until(lambda: not node.threads("slow-scan"), 20)
 
 
@@ -105,7 +106,7 @@ def planning_is_listed_and_ends_with_its_query(node):
     def slow(number):
         return f"SELECT 1 AS n{number}, {'id, ' * 9000}id FROM t"
 
-    # A planner of an earlier statement that is still unwinding would count as one of the 12.
+    # The planner of the statement before may still be ending, and would count as one of the 12.
     node.wait_until(lambda: not node.threads("sql-plan"), 60)
     with ThreadPoolExecutor(12) as pool:
         outcomes = pool.map(node.outcome, [f"SET clientQueryId = 'plan'; {slow(n)}" for n in range(12)])
@@ -113,7 +114,8 @@ def planning_is_listed_and_ends_with_its_query(node):
         assert len(json.loads(node.text("GET", node.broker + "/queries"))) == 12
         assert node.rows("SELECT max(id) FROM t") == [[ROWS - 1]]
         node.text("DELETE", node.broker + "/clientQuery/plan")
-        assert {code for code, _ in outcomes} == {503}
+        outcomes = list(outcomes)
+        assert {code for code, _ in outcomes} == {503}, outcomes
     assert node.outcome(slow(12), 200)[0] in TIMEOUTS
     assert (
         node.outcome("SELECT id FROM t WHERE " + " OR ".join(f"id + 1 = {n}" for n in range(10_000)), 20)[0] in TIMEOUTS
@@ -193,7 +195,6 @@ CHECKS = [
     concurrent_queries_share_the_limit,
     slow_functions_do_not_hold_the_shards,
     statements_that_multiply_are_refused,
-    planning_is_listed_and_ends_with_its_query,
     stalled_readers_make_room,
     idle_connections_make_room,
     abandoned_pushes_make_room,
@@ -210,3 +211,10 @@ def test_one_node_under_every_kind_of_pressure(args):
             check(node)
             node.check(check.__name__)
             print(f"     {check.__name__}: {time.time() - started:.1f} s, peak {node.peak_mib()} MiB", flush=True)
+
+
+def test_planning_is_listed_and_ends_with_its_query(args):
+    # Twelve such planners need up to 40 MiB each. Under the usual limit some would be refused before they are cancelled.
+    with LimitedNode(args.gamay, limit_mib=1800) as node:
+        node.load()
+        planning_is_listed_and_ends_with_its_query(node)

@@ -23,8 +23,9 @@ def write_rows(path, rows):
 
 
 class LimitedNode(Node):
-    def __init__(self, gamay):
-        super().__init__(gamay, "start", ["--memory-mib", str(LIMIT_MIB), "--postgres-port", "0", "--flight-port", "0"])
+    def __init__(self, gamay, limit_mib=LIMIT_MIB):
+        self.limit_mib = limit_mib
+        super().__init__(gamay, "start", ["--memory-mib", str(limit_mib), "--postgres-port", "0", "--flight-port", "0"])
         self.gamay = gamay
         threading.Thread(target=self.watchdog, daemon=True).start()
 
@@ -66,7 +67,7 @@ class LimitedNode(Node):
 
     def check(self, after):
         assert self.process.poll() is None, f"the node died after {after:.3000}\n{self.output()[-2000:]}"
-        assert self.peak_mib() <= LIMIT_MIB * 1.1, f"{self.peak_mib()} MiB resident after {after:.3000}"
+        assert self.peak_mib() <= self.limit_mib * 1.1, f"{self.peak_mib()} MiB resident after {after:.3000}"
 
     def outcome(self, sql, timeout_ms=60_000):
         """The error code and message, or 0."""
