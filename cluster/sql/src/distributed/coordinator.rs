@@ -202,7 +202,7 @@ impl Query<'_> {
         let leaves = Arc::new(leaves.with_params(self.params.clone()));
         let work = async move {
             let logical = start_sizing(&plan, &leaves.context, batch_rows_max)?;
-            let state = planning_session(&leaves);
+            let state = planning_session(logical, &leaves);
             let mut planning = state.query_planner().create_physical_plan(logical, &state);
             let poll = |context: &mut std::task::Context<'_>| {
                 interruptible(None, 0, || planning.as_mut().poll(context)).map_err(external)?
@@ -311,8 +311,8 @@ impl Query<'_> {
 }
 
 /// Plans as the broker would for one partition, but without the checks. Each node adds those to its own tasks.
-fn planning_session(leaves: &Arc<LeafContext>) -> SessionState {
-    let state = run_above::session(run_above::config(leaves).with_target_partitions(1), Arc::default());
+fn planning_session(plan: &LogicalPlan, leaves: &Arc<LeafContext>) -> SessionState {
+    let state = run_above::session(plan, run_above::config(leaves).with_target_partitions(1), Arc::default());
     let rules = state.physical_optimizers().iter().filter(|rule| rule.name() != WatchPlan.name()).cloned().collect();
     SessionStateBuilder::new_from_existing(state).with_physical_optimizer_rules(rules).build()
 }

@@ -9,7 +9,7 @@ use crate::execution::leaves::LeafContext;
 use crate::execution::operators::{self, Operator};
 use crate::execution::orders::HideEqualities;
 use crate::execution::pool::BudgetPool;
-use crate::execution::window::{PushTopN, StreamRanks};
+use crate::execution::window::{PushTopN, StreamWindows};
 use crate::execution::workers;
 use crate::functions::batch_memory::{self, BATCH_ROWS, batch_rows};
 use crate::functions::watch::WatchPlan;
@@ -61,11 +61,11 @@ const REPEATABLE: &[&str] = &[
     "PartitionTopNExec",
     "PlaceholderRowExec",
     "ProjectionExec",
-    "RankExec",
     "RepartitionExec",
     "SortExec",
     "SortExec(TopK)",
     "SortPreservingMergeExec",
+    "StreamingWindowExec",
     "UnionExec",
     "WindowAggExec",
 ];
@@ -161,7 +161,7 @@ async fn operators(
     if let Some(known) = known.get().filter(|known| is_default && fits(known, config.target_partitions())) {
         return reset_plan_states(known.clone());
     }
-    let state = session(config.clone(), runtime.clone());
+    let state = session(logical, config.clone(), runtime.clone());
     let mut planning = state.query_planner().create_physical_plan(logical, &state);
     let made =
         std::future::poll_fn(|context| interruptible(None, 0, || planning.as_mut().poll(context)).map_err(external)?)
@@ -218,7 +218,7 @@ fn runtime_with(leaves: &LeafContext, disk: &SpillDisk) -> Result<Arc<RuntimeEnv
     Ok(Arc::new(runtime))
 }
 
-pub(crate) fn session(config: SessionConfig, runtime: Arc<RuntimeEnv>) -> SessionState {
+pub(crate) fn session(plan: &LogicalPlan, config: SessionConfig, runtime: Arc<RuntimeEnv>) -> SessionState {
     let mut rules = PhysicalOptimizer::new().rules;
     // Filters are in place already, and these rules can expand one exponentially in a step that cannot be cancelled.
     rules.retain(|rule| !rule.name().starts_with("FilterPushdown"));
@@ -226,7 +226,7 @@ pub(crate) fn session(config: SessionConfig, runtime: Arc<RuntimeEnv>) -> Sessio
     rules.insert(after_selection, Arc::new(ChooseJoins));
     rules.insert(after_selection, Arc::new(HideEqualities));
     rules.insert(after_selection, Arc::new(PushTopN));
-    rules.push(Arc::new(StreamRanks));
+    rules.push(Arc::new(StreamWindows::for_plan(plan)));
     rules.push(Arc::new(WatchPlan));
     SessionStateBuilder::new()
         .with_config(config)

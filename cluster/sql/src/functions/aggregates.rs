@@ -208,6 +208,16 @@ impl BoundAggregate {
         })))
     }
 
+    /// Whether the state is a few numbers, and reading the result leaves it as it is.
+    pub fn is_simple(&self) -> bool {
+        let is_number = |ty: &Type| !ty.multi && (ty.is_numeric() || *ty == Type::TIMESTAMP);
+        match self.aggregate.name() {
+            "count" => true,
+            "sum" | "sum0" | "sumlong" | "avg" | "min" | "max" => self.args.iter().all(is_number),
+            _ => false,
+        }
+    }
+
     /// The leaf's form of a call.
     pub fn call(&self, args: Vec<shard_plan::Expr>, filter: Option<shard_plan::Expr>) -> AggregateCall {
         AggregateCall {
@@ -283,7 +293,7 @@ impl AggregateUDFImpl for BoundAggregate {
     }
 
     fn accumulator(&self, args: AccumulatorArgs) -> DfResult<Box<dyn Accumulator>> {
-        Ok(Box::new(One { groups: self.groups(args.name)?, new_rows: 0 }))
+        Ok(Box::new(One { groups: self.groups(args.name)?, new_rows: 0, is_simple: self.is_simple() }))
     }
 
     fn create_sliding_accumulator(&self, args: AccumulatorArgs) -> DfResult<Box<dyn Accumulator>> {
@@ -470,6 +480,7 @@ struct One {
     groups: Groups,
     /// Added since the last result. A window repeats its result for each of them.
     new_rows: usize,
+    is_simple: bool,
 }
 
 impl One {
@@ -487,7 +498,9 @@ impl Accumulator for One {
 
     fn evaluate(&mut self) -> DfResult<ScalarValue> {
         self.groups.grow(1)?;
-        let value = ScalarValue::try_from_array(&self.groups.finished()?, 0)?;
+        // An error is left to the general path, which names the call.
+        let direct = if self.is_simple { self.groups.inner()?.finish_of(&[0]).ok().flatten() } else { None };
+        let value = ScalarValue::try_from_array(&direct.map_or_else(|| self.groups.finished(), Ok)?, 0)?;
         // Arrow repeats a list through an index for each element.
         let copies =
             std::mem::take(&mut self.new_rows).max(1) * if matches!(value, ScalarValue::List(_)) { 2 } else { 1 };

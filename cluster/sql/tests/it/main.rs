@@ -10,4 +10,5 @@ mod joins;
 mod nesting;
 mod parameters;
 mod ranking;
+mod window_frames;
 mod zone;

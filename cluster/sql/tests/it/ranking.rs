@@ -65,7 +65,7 @@ proptest! {
         expected.sort();
         prop_assert_eq!(found, expected, "{}", sql);
         let plan = result.operators.unwrap().to_string();
-        prop_assert!(plan.contains("PartitionTopNExec") && plan.contains("RankExec"), "{}", plan);
+        prop_assert!(plan.contains("PartitionTopNExec") && plan.contains("StreamingWindowExec"), "{}", plan);
     }
 }
 

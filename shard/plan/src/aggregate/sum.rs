@@ -311,6 +311,10 @@ impl Accumulator for SumDecimal {
         Ok(Some(vec![self.totals.of(groups).sums(false, None)?]))
     }
 
+    fn finish_of(&mut self, groups: &[u32]) -> Result<Option<ArrayRef>> {
+        SumDecimal { totals: self.totals.of(groups), ..*self }.finish().map(Some)
+    }
+
     fn finish(&mut self) -> Result<ArrayRef> {
         match self.rounding {
             Rounding { precision: None, scale: None } => self.totals.sums(self.zero, None),

@@ -1,13 +1,15 @@
-//! Operators for `row_number`, `rank` and `dense_rank`.
+//! Window operators that replace DataFusion's where those are slow.
 
-mod rank;
+mod functions;
+mod streaming;
 mod top_n;
 
-pub use rank::StreamRanks;
+pub use streaming::StreamWindows;
 pub use top_n::PushTopN;
 
-use datafusion::physical_expr::window::StandardWindowExpr;
+use datafusion::physical_expr::window::{StandardWindowExpr, WindowExpr};
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowUDFExpr};
+use std::sync::Arc;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Ranking {
@@ -16,18 +18,23 @@ enum Ranking {
     DenseRank,
 }
 
+impl Ranking {
+    fn of(expr: &Arc<dyn WindowExpr>) -> Option<Ranking> {
+        let function = expr.as_any().downcast_ref::<StandardWindowExpr>()?.get_standard_func_expr();
+        match function.as_any().downcast_ref::<WindowUDFExpr>()?.fun().name() {
+            "row_number" => Some(Ranking::RowNumber),
+            "rank" => Some(Ranking::Rank),
+            "dense_rank" => Some(Ranking::DenseRank),
+            _ => None,
+        }
+    }
+}
+
 /// The functions of a window operator, if all of them rank rows by the same partitioning and order.
 fn rankings(window: &BoundedWindowAggExec) -> Option<Vec<Ranking>> {
     let first = window.window_expr().first()?;
     let rankings = window.window_expr().iter().map(|expr| {
-        let function = expr.as_any().downcast_ref::<StandardWindowExpr>()?.get_standard_func_expr();
-        let ranking = match function.as_any().downcast_ref::<WindowUDFExpr>()?.fun().name() {
-            "row_number" => Ranking::RowNumber,
-            "rank" => Ranking::Rank,
-            "dense_rank" => Ranking::DenseRank,
-            _ => return None,
-        };
-        (expr.partition_by() == first.partition_by() && expr.order_by() == first.order_by()).then_some(ranking)
+        Ranking::of(expr).filter(|_| expr.partition_by() == first.partition_by() && expr.order_by() == first.order_by())
     });
     rankings.collect()
 }

@@ -1,7 +1,9 @@
-//! Ranks sorted rows a batch at a time. DataFusion keeps state for each window partition, which is slow when they are small.
+//! Evaluates window functions that read no later row, a sorted batch at a time.
+//!
+//! DataFusion keeps state for each window partition and makes one call for each row, which is several times slower.
 
-use crate::execution::window::{Ranking, rankings};
-use datafusion::arrow::array::{ArrayRef, BooleanBufferBuilder, RecordBatch, UInt64Array};
+use crate::execution::window::functions::{Function, Positions, State};
+use datafusion::arrow::array::{ArrayRef, BooleanBufferBuilder, RecordBatch};
 use datafusion::arrow::buffer::BooleanBuffer;
 use datafusion::arrow::compute::kernels::cmp::distinct;
 use datafusion::arrow::datatypes::SchemaRef;
@@ -9,6 +11,7 @@ use datafusion::common::Result as DfResult;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet};
@@ -21,20 +24,37 @@ use std::sync::Arc;
 
 /// Runs after DataFusion has sorted and partitioned the inputs of windows.
 #[derive(Debug)]
-pub struct StreamRanks;
+pub struct StreamWindows {
+    /// Some window aggregate has a FILTER, which DataFusion's physical expressions do not expose.
+    has_filter: bool,
+}
 
-impl PhysicalOptimizerRule for StreamRanks {
+impl StreamWindows {
+    pub fn for_plan(plan: &LogicalPlan) -> StreamWindows {
+        let is_filtered = |expr: &Expr| Ok(matches!(expr, Expr::WindowFunction(call) if call.params.filter.is_some()));
+        let search = plan.apply_with_subqueries(|node| {
+            let LogicalPlan::Window(window) = node else { return Ok(TreeNodeRecursion::Continue) };
+            let found = window.window_expr.iter().any(|expr| !matches!(expr.exists(is_filtered), Ok(false)));
+            Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+        });
+        StreamWindows { has_filter: !matches!(search, Ok(TreeNodeRecursion::Continue)) }
+    }
+}
+
+impl PhysicalOptimizerRule for StreamWindows {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _config: &ConfigOptions) -> DfResult<Arc<dyn ExecutionPlan>> {
-        let plan =
-            plan.transform_up(|node| match node.downcast_ref::<BoundedWindowAggExec>().and_then(RankExec::of) {
-                Some(rank) => Ok(Transformed::yes(Arc::new(rank) as Arc<dyn ExecutionPlan>)),
-                None => Ok(Transformed::no(node)),
-            })?;
+        let plan = plan.transform_up(|node| {
+            let window = node.downcast_ref::<BoundedWindowAggExec>();
+            Ok(match window.and_then(|window| StreamingWindowExec::of(window, self.has_filter)) {
+                Some(streaming) => Transformed::yes(Arc::new(streaming) as Arc<dyn ExecutionPlan>),
+                None => Transformed::no(node),
+            })
+        })?;
         Ok(plan.data)
     }
 
     fn name(&self) -> &str {
-        "stream_ranks"
+        "stream_windows"
     }
 
     fn schema_check(&self) -> bool {
@@ -43,18 +63,23 @@ impl PhysicalOptimizerRule for StreamRanks {
 }
 
 #[derive(Debug, Clone)]
-struct RankExec {
+struct StreamingWindowExec {
     input: Arc<dyn ExecutionPlan>,
     partition_by: Vec<Arc<dyn PhysicalExpr>>,
     order_by: Vec<Arc<dyn PhysicalExpr>>,
-    rankings: Vec<Ranking>,
+    functions: Vec<Function>,
     properties: Arc<PlanProperties>,
     metrics: ExecutionPlanMetricsSet,
 }
 
-impl RankExec {
-    fn of(window: &BoundedWindowAggExec) -> Option<RankExec> {
-        let (rankings, first) = (rankings(window)?, &window.window_expr()[0]);
+impl StreamingWindowExec {
+    fn of(window: &BoundedWindowAggExec, has_filter: bool) -> Option<StreamingWindowExec> {
+        let first = window.window_expr().first()?;
+        let functions = window.window_expr().iter().map(|expr| {
+            let is_alike = expr.partition_by() == first.partition_by() && expr.order_by() == first.order_by();
+            Function::of(expr, has_filter).filter(|_| is_alike)
+        });
+        let functions = functions.collect::<Option<Vec<_>>>()?;
         let partition_by = first.partition_by().to_vec();
         let order_by: Vec<_> = first.order_by().iter().map(|key| key.expr.clone()).collect();
         let is_flat = |key: &Arc<dyn PhysicalExpr>| {
@@ -63,21 +88,29 @@ impl RankExec {
         let applies =
             window.input_order_mode == InputOrderMode::Sorted && partition_by.iter().chain(&order_by).all(is_flat);
         let (input, properties) = (window.input().clone(), window.properties().clone());
-        applies.then(|| RankExec { input, partition_by, order_by, rankings, properties, metrics: Default::default() })
+        applies.then(|| StreamingWindowExec {
+            input,
+            partition_by,
+            order_by,
+            functions,
+            properties,
+            metrics: Default::default(),
+        })
     }
 }
 
-impl DisplayAs for RankExec {
+impl DisplayAs for StreamingWindowExec {
     fn fmt_as(&self, _format: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let list = |keys: &[Arc<dyn PhysicalExpr>]| keys.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         let (partition_by, order_by) = (list(&self.partition_by), list(&self.order_by));
-        write!(f, "RankExec: {:?}, partition_by=[{partition_by}], order_by=[{order_by}]", self.rankings)
+        let functions: Vec<_> = self.functions.iter().map(ToString::to_string).collect();
+        write!(f, "StreamingWindowExec: {}, partition_by=[{partition_by}], order_by=[{order_by}]", functions.join(", "))
     }
 }
 
-impl ExecutionPlan for RankExec {
+impl ExecutionPlan for StreamingWindowExec {
     fn name(&self) -> &str {
-        "RankExec"
+        "StreamingWindowExec"
     }
 
     fn properties(&self) -> &Arc<PlanProperties> {
@@ -92,7 +125,8 @@ impl ExecutionPlan for RankExec {
         &self,
         visit: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> DfResult<TreeNodeRecursion>,
     ) -> DfResult<TreeNodeRecursion> {
-        let mut keys = self.partition_by.iter().chain(&self.order_by);
+        let args = self.functions.iter().flat_map(Function::args);
+        let mut keys = self.partition_by.iter().chain(&self.order_by).chain(args);
         keys.try_fold(TreeNodeRecursion::Continue, |state, key| state.visit_sibling(|| visit(key)))
     }
 
@@ -100,7 +134,11 @@ impl ExecutionPlan for RankExec {
         self: Arc<Self>,
         mut children: Vec<Arc<dyn ExecutionPlan>>,
     ) -> DfResult<Arc<dyn ExecutionPlan>> {
-        Ok(Arc::new(RankExec { input: children.swap_remove(0), metrics: Default::default(), ..self.as_ref().clone() }))
+        Ok(Arc::new(StreamingWindowExec {
+            input: children.swap_remove(0),
+            metrics: Default::default(),
+            ..self.as_ref().clone()
+        }))
     }
 
     fn metrics(&self) -> Option<MetricsSet> {
@@ -109,45 +147,44 @@ impl ExecutionPlan for RankExec {
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
         let metrics = BaselineMetrics::new(&self.metrics, partition);
-        let mut ranker = Ranker {
+        let has_peers = self.functions.iter().any(Function::needs_peers);
+        let mut evaluator = Evaluator {
             partitions: Boundaries { keys: self.partition_by.clone(), last: None },
-            peers: Boundaries { keys: self.order_by.clone(), last: None },
-            rankings: self.rankings.iter().map(|ranking| (*ranking, 0, 0)).collect(),
+            peers: Boundaries { keys: if has_peers { self.order_by.clone() } else { Vec::new() }, last: None },
+            functions: self.functions.iter().map(|function| (function.clone(), State::default())).collect(),
+            next_position: 0,
             schema: self.schema(),
         };
         let batches = self.input.execute(partition, context)?.try_filter(|batch| future::ready(batch.num_rows() > 0));
-        let ranked = batches.map(move |batch| {
+        let evaluated = batches.map(move |batch| {
             let (batch, _timer) = (batch?, metrics.elapsed_compute().timer());
             metrics.record_output(batch.num_rows());
-            ranker.rank(&batch)
+            evaluator.evaluate(&batch)
         });
-        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), ranked)))
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), evaluated)))
     }
 }
 
-struct Ranker {
+struct Evaluator {
     partitions: Boundaries,
     peers: Boundaries,
-    /// Each function with the row number and its value at the last row.
-    rankings: Vec<(Ranking, u64, u64)>,
+    functions: Vec<(Function, State)>,
+    next_position: u64,
     schema: SchemaRef,
 }
 
-impl Ranker {
-    fn rank(&mut self, batch: &RecordBatch) -> DfResult<RecordBatch> {
-        let (partitions, peers) = (self.partitions.find(batch)?, self.peers.find(batch)?);
+impl Evaluator {
+    fn evaluate(&mut self, batch: &RecordBatch) -> DfResult<RecordBatch> {
+        let starts = self.partitions.find(batch)?;
+        let in_partition = starts.iter().map(|starts_partition| {
+            let position = if starts_partition { 0 } else { self.next_position };
+            self.next_position = position + 1;
+            position
+        });
+        let positions = Positions { in_partition: in_partition.collect(), starts_peers: self.peers.find(batch)? };
         let mut columns = batch.columns().to_vec();
-        for (ranking, number, value) in &mut self.rankings {
-            let values = partitions.iter().zip(peers.iter()).map(|(starts_partition, starts_peers)| {
-                *number = if starts_partition { 1 } else { *number + 1 };
-                *value = match ranking {
-                    Ranking::DenseRank if !starts_partition => *value + u64::from(starts_peers),
-                    Ranking::Rank if !starts_partition && !starts_peers => *value,
-                    _ => *number,
-                };
-                *value
-            });
-            columns.push(Arc::new(UInt64Array::from_iter_values(values)));
+        for (function, state) in &mut self.functions {
+            columns.push(function.evaluate(state, batch, &positions)?);
         }
         Ok(RecordBatch::try_new(self.schema.clone(), columns)?)
     }
