@@ -11,7 +11,7 @@ use crate::optimizer::cardinality::Estimator;
 use crate::optimizer::parameters::{has_unbound, parameterized};
 use crate::plan::{Body, Explain, First, LeafQuery, Plan, Profile, ResultColumn, SqlRequest};
 use crate::pushdown::convert::Params;
-use crate::pushdown::extract::{Extractor, LISTED, Leaf};
+use crate::pushdown::extract::{Extractor, Leaf};
 use crate::syntax::commands;
 use crate::syntax::dialect::parse;
 use crate::syntax::places;
@@ -22,8 +22,7 @@ use cluster_statement::{PlanCache, QueryOptions, Shape, Statement, params, shape
 use cluster_types::{Dialect, ErrorCode};
 use datafusion::common::config::ConfigOptions;
 use datafusion::logical_expr::LogicalPlan;
-use datafusion::optimizer::optimize_projections::OptimizeProjections;
-use datafusion::optimizer::{AnalyzerRule, OptimizerContext, OptimizerRule};
+use datafusion::optimizer::AnalyzerRule;
 use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingFunction;
 use datafusion::sql::planner::{NullOrdering, ParserOptions, SqlToRel};
 use datafusion::sql::sqlparser::ast;
@@ -335,13 +334,8 @@ impl Planner {
         if whole.is_none() {
             params = Params::with_lists();
             whole = Extractor { params: Some(&mut params) }.leaf(&logical);
-            // A list that turns out too long has been computed for nothing.
             let estimator = Estimator::new(catalog, &self.registry, &[]);
-            let is_too_long = |plan| {
-                let pruned = OptimizeProjections::new().rewrite(copy(plan), &OptimizerContext::new());
-                pruned.is_ok_and(|pruned| estimator.distinct_values(&pruned.data) > 2.0 * LISTED as f64)
-            };
-            whole = whole.filter(|_| !params.listed().any(is_too_long));
+            whole = whole.filter(|_| !params.listed().any(|subquery| estimator.prefers_join(&logical, subquery)));
         }
         let above = |logical: LogicalPlan, columns: Vec<ResultColumn>, tables: Vec<Arc<TableInfo>>, values: &[Scalar]| {
             let mut leaves: Vec<Arc<LeafQuery>> = Vec::new();

@@ -2,14 +2,19 @@
 
 use crate::analyzer::provider::RawTable;
 use crate::catalog::{ColumnSummary, TableCatalog, TableInfo};
-use crate::checkpoint::checkpoint;
+use crate::checkpoint::{checkpoint, copy};
 use crate::optimizer::estimate::{ColumnEstimate, DEFAULT_SELECTIVITY, DEPTH_MAX, Estimate, UNKNOWN_ROWS};
 use crate::optimizer::selectivity::Selectivity;
 use crate::pushdown::convert::Converter;
+use crate::pushdown::extract::LISTED;
 use crate::typing::type_of;
 use datafusion::arrow::datatypes::FieldRef;
 use datafusion::common::DFSchema;
+use datafusion::common::tree_node::TreeNode;
+use datafusion::logical_expr::utils::{conjunction, split_conjunction};
 use datafusion::logical_expr::{Expr, FetchType, LogicalPlan, TableScan};
+use datafusion::optimizer::optimize_projections::OptimizeProjections;
+use datafusion::optimizer::{OptimizerContext, OptimizerRule};
 use shard_plan::{Expr as Ir, Registry, Scalar, Type};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -17,6 +22,10 @@ use std::time::{Duration, Instant};
 
 /// Statistics may come from other nodes. A statement is planned without those that take longer in all.
 const FETCH_TIME_MAX: Duration = Duration::from_millis(250);
+/// An IN list of up to so many values costs less than starting a join.
+const SHORT_LIST: f64 = 32_768.0;
+/// A longer one is joined if it has more values than this for each outer row.
+const VALUES_PER_OUTER_ROW: f64 = 2.0;
 
 pub struct Estimator<'a> {
     catalog: &'a dyn TableCatalog,
@@ -35,9 +44,36 @@ impl<'a> Estimator<'a> {
         self.at_depth(plan, 0)
     }
 
-    /// The distinct values in the plan's first column.
-    pub fn distinct_values(&self, plan: &LogicalPlan) -> f64 {
-        self.of(plan).grouped([Some(0)], 1).rows
+    /// Whether a subquery of the single-table `query` is better joined than run first as an IN list.
+    ///
+    /// A list that turns out too long has been computed for nothing. And a join filters a large subquery by the keys of few outer rows.
+    pub fn prefers_join(&self, query: &LogicalPlan, subquery: &LogicalPlan) -> bool {
+        // Statistics are fetched for each column of a scan.
+        let pruned = |plan| OptimizeProjections::new().rewrite(copy(plan), &OptimizerContext::new());
+        let Ok(subquery) = pruned(subquery) else { return false };
+        let values = self.of(&subquery.data).grouped([Some(0)], 1).rows;
+        let has_few_rows = || {
+            pruned(query).is_ok_and(|query| self.before_subqueries(&query.data).rows * VALUES_PER_OUTER_ROW < values)
+        };
+        values > 2.0 * LISTED as f64 || (values > SHORT_LIST && has_few_rows())
+    }
+
+    /// The rows that pass the lowest filter of a single-table plan, without its conditions on subqueries.
+    fn before_subqueries(&self, mut plan: &LogicalPlan) -> Estimate {
+        let mut lowest = None;
+        while let [input] = plan.inputs()[..] {
+            if let LogicalPlan::Filter(filter) = plan {
+                lowest = Some(filter);
+            }
+            plan = input;
+        }
+        let Some(filter) = lowest else { return self.of(plan) };
+        let input = self.of(&filter.input);
+        let is_subquery = |e: &Expr| Ok(matches!(e, Expr::Exists(_) | Expr::InSubquery(_) | Expr::ScalarSubquery(_)));
+        let plain =
+            split_conjunction(&filter.predicate).into_iter().filter(|e| matches!(e.exists(is_subquery), Ok(false)));
+        let share = conjunction(plain.cloned()).map_or(1.0, |e| self.selectivity(&e, filter.input.schema(), &input));
+        input.scaled(share)
     }
 
     /// The rows that estimates assume for a table.
