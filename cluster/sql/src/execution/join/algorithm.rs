@@ -98,7 +98,7 @@ impl Task {
     fn hashed(
         &self,
         hash: &HashJoinExec,
-        [left, right]: [Input; 2],
+        [mut left, mut right]: [Input; 2],
     ) -> DfResult<(Arc<dyn ExecutionPlan>, &'static str)> {
         let partitions = self.output.partition_count();
         let builds_left = (!left.has_ended(), left.bytes()) <= (!right.has_ended(), right.bytes());
@@ -115,6 +115,10 @@ impl Task {
             };
             (PartitionMode::Partitioned, vec![by_key(left, left_keys)?, by_key(right, right_keys)?])
         } else {
+            // Unless the operators above rely on the probe side's partitioning.
+            if partitions > 1 && !matches!(self.output, Partitioning::Hash(..)) {
+                if builds_left { right.rebalance() } else { left.rebalance() }
+            }
             let counts = if builds_left { [1, partitions] } else { [partitions, 1] };
             (PartitionMode::CollectLeft, vec![left.into_plan(counts[0]), right.into_plan(counts[1])])
         };

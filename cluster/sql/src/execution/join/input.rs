@@ -97,6 +97,27 @@ impl Input {
         Ok(())
     }
 
+    /// Deals the buffered batches out evenly, because one partition may have read them all.
+    pub fn rebalance(&mut self) {
+        let batches: Vec<_> =
+            self.partitions.iter_mut().flat_map(|partition| std::mem::take(&mut partition.batches)).collect();
+        let count = self.partitions.len();
+        for (at, batch) in batches.into_iter().enumerate() {
+            self.partitions[at % count].batches.push(batch);
+        }
+        let bytes = |partition: &Partition| partition.batches.iter().map(|batch| column_bytes(batch.columns())).sum();
+        // Those that shrink go first, so that the others get what they have freed.
+        for grows in [false, true] {
+            for partition in self.partitions.iter_mut() {
+                let bytes: usize = bytes(partition);
+                if (bytes > partition.bytes) == grows {
+                    partition.bytes = bytes;
+                    partition.is_refused |= partition.memory.resize(bytes).is_err();
+                }
+            }
+        }
+    }
+
     /// The whole input again, in `count` partitions. Rows stay in theirs if the count does not change.
     pub fn replay(self, count: usize) -> Vec<Batches> {
         let mut groups: Vec<Vec<Batches>> = (0..count).map(|_| Vec::new()).collect();
