@@ -8,6 +8,7 @@
 mod checks;
 mod growing;
 mod pool;
+mod retained;
 pub(crate) mod step;
 mod usage;
 
@@ -44,7 +45,7 @@ unsafe impl GlobalAlloc for GamayAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size() as i64);
         if growing::is_large(layout) {
-            return growing::alloc(layout.size());
+            return growing::alloc(layout.size(), false);
         }
         // SAFETY: the caller's promise is passed on.
         unsafe { Jemalloc.alloc(layout) }
@@ -64,7 +65,7 @@ unsafe impl GlobalAlloc for GamayAllocator {
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         count(layout.size() as i64);
         if growing::is_large(layout) {
-            return growing::alloc(layout.size());
+            return growing::alloc_zeroed(layout.size());
         }
         // jemalloc would give the pages back to the kernel and take zeroed ones for them, which interrupts the other cores and costs a
         // fault a page: 70 µs where writing zeros takes 5.
@@ -94,7 +95,13 @@ unsafe impl GlobalAlloc for GamayAllocator {
             }
             // SAFETY: both have as many bytes as are copied, and the old one is given back once, by its own layout.
             _ => unsafe {
-                let made = self.alloc(wanted);
+                let made = if growing::is_large(wanted) {
+                    count(new_size as i64);
+                    // Only a query's memory is sure to be freed soon.
+                    growing::alloc(new_size, CURRENT.try_with(|budget| !budget.get().is_null()).unwrap_or(false))
+                } else {
+                    self.alloc(wanted)
+                };
                 if !made.is_null() {
                     made.copy_from_nonoverlapping(ptr, layout.size().min(new_size));
                     self.dealloc(ptr, layout);

@@ -4,6 +4,7 @@
 //! and small queries wait for that long (E-16). So each large allocation gets far more addresses than it has bytes: these cost
 //! nothing until they are written to, and a larger size is there already.
 
+use super::retained;
 use std::alloc::Layout;
 use std::ptr::NonNull;
 
@@ -13,11 +14,61 @@ const LARGE: usize = 4 << 20;
 const ADDRESSES: usize = 4 << 30;
 const PAGE: usize = 4096;
 
-/// Where the mapping is that holds an allocation; it lies in the page before it.
-#[derive(Debug, Clone, Copy)]
-struct Head {
+/// Zeroing a larger retained mapping would be a long step, and most of its pages may never be needed.
+const ZEROED_REUSE_MAX: usize = 32 << 20;
+
+/// A private anonymous mapping. Its first page holds this value while the rest is an allocation.
+#[derive(Debug)]
+pub(super) struct Mapping {
     base: NonNull<u8>,
     len: usize,
+    /// The bytes after the first page that may have been written. The others are zero and take no memory.
+    written: usize,
+}
+
+// SAFETY: it is the only owner of its pages.
+unsafe impl Send for Mapping {}
+
+impl Mapping {
+    /// `None` when the kernel has no more.
+    pub(super) fn new(size: usize) -> Option<Mapping> {
+        // Where the kernel counts addresses as memory there are none to spare.
+        let wanted = [size.saturating_mul(4).max(ADDRESSES), size];
+        wanted.into_iter().find_map(|bytes| {
+            let len = bytes.checked_next_multiple_of(PAGE)?.checked_add(PAGE)?;
+            let (access, kind) =
+                (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE);
+            // SAFETY: a fresh private anonymous mapping touches no memory that exists. No huge pages on purpose: where a virtual
+            // machine has to get one from its host, the first byte takes 2 ms.
+            let base = unsafe { libc::mmap(std::ptr::null_mut(), len, access, kind, -1, 0) };
+            if base == libc::MAP_FAILED { None } else { Some(Mapping { base: NonNull::new(base.cast())?, len, written: size }) }
+        })
+    }
+
+    pub(super) fn capacity(&self) -> usize {
+        self.len - PAGE
+    }
+
+    pub(super) fn written(&self) -> usize {
+        self.written
+    }
+
+    fn into_allocation(mut self, size: usize) -> *mut u8 {
+        self.written = self.written.max(size);
+        let base = self.base;
+        // SAFETY: the first page is set aside for this, and `dealloc` reads it back once.
+        unsafe {
+            base.cast::<Mapping>().write(self);
+            base.as_ptr().add(PAGE)
+        }
+    }
+}
+
+impl Drop for Mapping {
+    fn drop(&mut self) {
+        // SAFETY: its owner has no further use for the pages.
+        unsafe { libc::munmap(self.base.as_ptr().cast(), self.len) };
+    }
 }
 
 /// Whether an allocation comes from here.
@@ -26,33 +77,24 @@ pub fn is_large(layout: Layout) -> bool {
     layout.size() >= LARGE && layout.align() <= PAGE
 }
 
-/// `size` zero bytes; null when the kernel has no more.
+/// `size` bytes; null when the kernel has no more. One that `will_grow` soon may start with many more pages than it needs.
 #[cold]
-pub fn alloc(size: usize) -> *mut u8 {
-    // Where the kernel counts addresses as memory there are none to spare.
-    let wanted = [size.saturating_mul(4).max(ADDRESSES), size];
-    let map = |bytes: usize| {
-        let len = bytes.checked_next_multiple_of(PAGE)?.checked_add(PAGE)?;
-        let (access, kind) =
-            (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE);
-        // SAFETY: a fresh private anonymous mapping touches no memory that exists.
-        let base = unsafe { libc::mmap(std::ptr::null_mut(), len, access, kind, -1, 0) };
-        if base == libc::MAP_FAILED { None } else { Some(Head { base: NonNull::new(base.cast())?, len }) }
-    };
-    let Some(head) = wanted.into_iter().find_map(map) else { return std::ptr::null_mut() };
-    // SAFETY: there is a page more than was asked for. No huge pages on purpose: where a virtual machine has to get one from its host,
-    // the first byte takes 2 ms.
-    unsafe {
-        head.base.cast::<Head>().write(head);
-        head.base.as_ptr().add(PAGE)
-    }
+pub fn alloc(size: usize, will_grow: bool) -> *mut u8 {
+    let reused = retained::take(size, if will_grow { usize::MAX } else { size.saturating_mul(2) });
+    reused.or_else(|| Mapping::new(size)).map_or(std::ptr::null_mut(), |mapping| mapping.into_allocation(size))
 }
 
-/// # Safety
-/// `at` comes from [`alloc`] and has not been given back.
-unsafe fn head_of(at: *mut u8) -> Head {
-    // SAFETY: the caller's promise; `alloc` has written it there.
-    unsafe { at.sub(PAGE).cast::<Head>().read() }
+/// As [`alloc`], with zero bytes.
+#[cold]
+pub fn alloc_zeroed(size: usize) -> *mut u8 {
+    let Some(reused) = retained::take(size, size.saturating_mul(2).min(ZEROED_REUSE_MAX)) else {
+        return Mapping::new(size).map_or(std::ptr::null_mut(), |mapping| mapping.into_allocation(size));
+    };
+    let written = reused.written.min(size);
+    let at = reused.into_allocation(size);
+    // SAFETY: the allocation has `size` bytes.
+    unsafe { at.write_bytes(0, written) };
+    at
 }
 
 /// # Safety
@@ -60,10 +102,7 @@ unsafe fn head_of(at: *mut u8) -> Head {
 #[cold]
 pub unsafe fn dealloc(at: *mut u8) {
     // SAFETY: the caller's promise: nobody uses the mapping any more.
-    unsafe {
-        let head = head_of(at);
-        libc::munmap(head.base.as_ptr().cast(), head.len);
-    }
+    retained::put(unsafe { at.sub(PAGE).cast::<Mapping>().read() });
 }
 
 /// Whether an allocation has room for `size` bytes where it is. What it does not need any more goes back to the kernel.
@@ -72,15 +111,18 @@ pub unsafe fn dealloc(at: *mut u8) {
 /// `at` comes from [`alloc`], has `before` bytes and has not been given back.
 #[cold]
 pub unsafe fn resize(at: *mut u8, before: usize, size: usize) -> bool {
-    // SAFETY: the caller's promise.
-    let head = unsafe { head_of(at) };
-    let room = head.base.addr().get() + head.len - at.addr();
-    let (kept, used) = (size.next_multiple_of(PAGE), before.next_multiple_of(PAGE));
-    if kept < used {
-        // SAFETY: bytes of this allocation that nobody may read any more; later they are zeros.
-        unsafe { libc::madvise(at.add(kept).cast(), used - kept, libc::MADV_DONTNEED) };
+    // SAFETY: the caller's promise; the mapping was written there, and only the allocation's owner gets at it.
+    let mapping = unsafe { &mut *at.sub(PAGE).cast::<Mapping>() };
+    if size > mapping.capacity() {
+        return false;
     }
-    size <= room
+    let (kept, used) = (size.next_multiple_of(PAGE), mapping.written.next_multiple_of(PAGE));
+    // SAFETY: bytes of this mapping that nobody may read any more; later they are zeros.
+    if size < before && kept < used && unsafe { libc::madvise(at.add(kept).cast(), used - kept, libc::MADV_DONTNEED) } == 0 {
+        mapping.written = kept;
+    }
+    mapping.written = mapping.written.max(size);
+    true
 }
 
 #[cfg(test)]
@@ -108,21 +150,27 @@ mod tests {
                 assert!((0..filled).all(|i| at.add(i).read() == byte(i)), "{size}");
             }
             GamayAllocator.dealloc(at, layout(size));
-            let zeros = GamayAllocator.alloc_zeroed(layout(2 * LARGE));
-            assert!((0..2 * LARGE).all(|i| zeros.add(i).read() == 0));
-            GamayAllocator.dealloc(zeros, layout(2 * LARGE));
+            // A quarter of what is allocated may be retained, so the later rounds reuse written pages.
+            let ballast = GamayAllocator.alloc(layout(64 * LARGE));
+            for size in [2 * LARGE, LARGE + 1, 3 * LARGE, 2 * LARGE] {
+                let zeros = GamayAllocator.alloc_zeroed(layout(size));
+                assert!(std::slice::from_raw_parts(zeros, size).iter().all(|byte| *byte == 0));
+                zeros.write_bytes(1, size);
+                GamayAllocator.dealloc(zeros, layout(size));
+            }
+            GamayAllocator.dealloc(ballast, layout(64 * LARGE));
         }
     }
 
     #[test]
     fn what_outgrows_its_addresses_moves() {
-        let at = alloc(LARGE);
+        let at = alloc(LARGE, false);
         // SAFETY: `alloc` has just given it.
         unsafe {
             assert!(resize(at, LARGE, ADDRESSES));
             assert!(!resize(at, ADDRESSES, ADDRESSES + 1));
             dealloc(at);
         }
-        assert!(alloc(usize::MAX / 2).is_null() && alloc(usize::MAX).is_null());
+        assert!(alloc(usize::MAX / 2, false).is_null() && alloc_zeroed(usize::MAX).is_null());
     }
 }

@@ -74,6 +74,7 @@ impl MemoryPool {
 
     pub fn set_limit(&self, bytes: u64) {
         shard_plan::limits::install(super::check_current);
+        super::retained::start_expiry();
         self.limit.store(bytes, Ordering::Relaxed);
     }
 

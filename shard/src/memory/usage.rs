@@ -92,9 +92,10 @@ fn counted() -> u64 {
     process_bytes() + SEGMENT_BYTES.load(Ordering::Relaxed)
 }
 
-/// Returns jemalloc's free pages to the kernel. Arena 4096 means all arenas.
+/// Returns free pages to the kernel. jemalloc's arena 4096 means all arenas.
 fn purge() {
     use std::ptr::null_mut;
+    super::retained::release(Duration::ZERO);
     // SAFETY: the name is a C string, and this control neither reads nor writes a value.
     unsafe { tikv_jemalloc_sys::mallctl(c"arena.4096.purge".as_ptr(), null_mut(), null_mut(), null_mut(), 0) };
 }
