@@ -10,7 +10,7 @@ use super::packed::{Form, GROUP, Packed, bits_for, pack, packed_bytes};
 use super::{Encoding, PageHeader, SECTIONS};
 use crate::buffer;
 use crate::error::{Error, Result};
-use crate::value::normalize_f64;
+use crate::value::{normalize_f64, ordered_f64};
 
 /// Largest decimal exponent that is tried.
 const MAX_EXPONENT: u8 = 14;
@@ -69,6 +69,32 @@ impl<'a> DecimalPage<'a> {
     /// Value numbers that are exceptions, ascending.
     pub const fn exceptions(&self) -> &'a [u32] {
         self.rows
+    }
+
+    /// The rows of a range that are exceptions, with their values.
+    pub fn exceptions_in(&self, rows: Range<usize>) -> impl Iterator<Item = (usize, f64)> + use<'a> {
+        let first = self.rows.partition_point(|row| (*row as usize) < rows.start);
+        let all = self.rows[first..].iter().zip(&self.values[first..]);
+        all.map(|(row, bits)| (*row as usize, f64::from_bits(*bits))).take_while(move |(row, _)| *row < rows.end)
+    }
+
+    /// The number of packed values for whose ordered key `is_before` holds. It must hold for a prefix of the keys.
+    pub fn partition_point(&self, is_before: impl Fn(u64) -> bool) -> u64 {
+        // No integer of a page is beyond 2^53.
+        let (mut low, mut high) = (0, self.packed.mask().min(1 << 55) + 1);
+        while low < high {
+            let middle = low + (high - low) / 2;
+            if is_before(ordered_f64(self.value(middle))) { low = middle + 1 } else { high = middle }
+        }
+        low
+    }
+
+    /// Appends the values of packed `differences` below 2^31. Those of exceptions mean nothing.
+    pub fn extend(&self, differences: &[u32], out: &mut Vec<f64>) {
+        // The sum is exact, and converting 32 signed bits vectorises on every CPU.
+        let (base, power) = (self.base as f64, POWERS[self.exponent as usize]);
+        let values = differences.iter().map(|difference| (base + f64::from(difference.cast_signed())) / power);
+        if self.single { out.extend(values.map(|value| f64::from(value as f32))) } else { out.extend(values) }
     }
 
     fn value(&self, difference: u64) -> f64 {
@@ -184,13 +210,7 @@ impl<'a> FloatPage<'a> {
                     o.iter_mut().zip(&buf).for_each(|(o, v)| *o = d.value(*v));
                     at += n;
                 }
-                let first = d.rows.partition_point(|r| (*r as usize) < range.start);
-                for (row, bits) in d.rows[first..].iter().zip(&d.values[first..]) {
-                    if *row as usize >= range.end {
-                        break;
-                    }
-                    out[*row as usize - range.start] = f64::from_bits(*bits);
-                }
+                d.exceptions_in(range.clone()).for_each(|(row, value)| out[row - range.start] = value);
             }
         }
     }

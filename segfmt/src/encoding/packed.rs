@@ -302,7 +302,8 @@ impl<'a> Packed<'a> {
                 let first = step * LANES;
                 let from = range.start.saturating_sub(first);
                 let to = (range.end - first).min(LANES);
-                f(first + from, &lanes[from..to]);
+                // A call of its own for a whole step, whose length is then a constant.
+                if to - from == LANES { f(first, &lanes) } else { f(first + from, &lanes[from..to]) }
                 step += 1;
             }
         });

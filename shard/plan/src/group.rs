@@ -82,14 +82,17 @@ impl ByteTable {
         value: impl Fn(usize) -> &'v [u8],
         mut found: impl FnMut(usize, u32),
     ) -> Result<()> {
-        let (mut batch, mut hashes) = ([0; PROBE_BATCH], [0; PROBE_BATCH]);
+        let (mut batch, mut hashes, mut likely) = ([0; PROBE_BATCH], [0; PROBE_BATCH], [0; PROBE_BATCH]);
         loop {
             let mut len = 0;
             for row in rows.by_ref().take(PROBE_BATCH) {
                 (batch[len], hashes[len]) = (row, xxhash_rust::xxh3::xxh3_64(value(row)));
                 len += 1;
             }
-            self.index.prefetch(&hashes[..len]);
+            let likely = self.index.prefetch(&hashes[..len], &mut likely);
+            std::hint::black_box(likely.iter().fold(0, |all, id| all | self.offsets[*id as usize]));
+            let ends = |id: &u32| self.get(*id).first().zip(self.get(*id).last()).map_or(0, |(a, b)| a | b);
+            std::hint::black_box(likely.iter().map(ends).fold(0, |all, byte| all | byte));
             for (row, hash) in batch[..len].iter().zip(hashes) {
                 found(*row, self.intern_hashed(value(*row), hash)?);
             }

@@ -87,15 +87,20 @@ impl HashIndex {
     }
 
     /// Loads the first slot of each hash. The loads are independent, so their cache misses overlap.
+    /// Returns the ids in those slots that are likely to match, so that the owner can load their keys in the same way.
     #[inline]
-    pub fn prefetch(&self, hashes: &[u64]) {
-        if self.len > CACHED_KEYS {
-            let slot = |hash: &u64| {
-                let table = &self.tables[self.table_of(*hash)];
-                table.slots[table.position(*hash)]
-            };
-            std::hint::black_box(hashes.iter().map(slot).fold(0, |all, slot| all | slot));
+    pub fn prefetch<'a>(&self, hashes: &[u64], ids: &'a mut [u32; PROBE_BATCH]) -> &'a [u32] {
+        if self.len <= CACHED_KEYS {
+            return &[];
         }
+        let mut found = 0;
+        for hash in hashes {
+            let table = &self.tables[self.table_of(*hash)];
+            let slot = table.slots[table.position(*hash)];
+            ids[found] = (slot as u32).wrapping_sub(1);
+            found += usize::from(((slot ^ hash) & HASH_BITS == 0) & (slot != 0));
+        }
+        &ids[..found]
     }
 
     /// The id of the key with this hash for which `is_key` holds. A new key gets the previous length as its id.
@@ -159,7 +164,7 @@ mod tests {
     fn check(keys: impl Iterator<Item = u64>, hash: impl Fn(u64) -> u64) {
         let (mut index, mut stored, mut model) = (HashIndex::default(), Vec::new(), HashMap::new());
         for key in keys {
-            index.prefetch(&[hash(key)]);
+            index.prefetch(&[hash(key)], &mut [0; PROBE_BATCH]);
             let id = index.find_or_insert(hash(key), |id| stored[id as usize] == key).unwrap();
             let next = model.len() as u32;
             assert_eq!(id, *model.entry(key).or_insert(next));

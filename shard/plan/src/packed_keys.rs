@@ -117,12 +117,13 @@ impl PackedKeys {
     #[inline(always)]
     fn probe(&mut self, packed: &[u64], width: usize, ids: &mut Vec<u32>) -> Result<()> {
         let PackedKeys { words, index, .. } = self;
-        let mut hashes = [0; PROBE_BATCH];
+        let (mut hashes, mut likely) = ([0; PROBE_BATCH], [0; PROBE_BATCH]);
         for batch in packed.chunks(PROBE_BATCH * width) {
             for (hash, row) in hashes.iter_mut().zip(batch.chunks_exact(width)) {
                 *hash = row.iter().fold(SEED, |hash, word| hash_u64(hash ^ word));
             }
-            index.prefetch(&hashes[..batch.len() / width]);
+            let likely = index.prefetch(&hashes[..batch.len() / width], &mut likely);
+            std::hint::black_box(likely.iter().fold(0, |all, id| all | words[*id as usize * width]));
             for (hash, row) in hashes.iter().zip(batch.chunks_exact(width)) {
                 let is_key = |id: u32| {
                     let known = &words[id as usize * width..][..width];

@@ -9,6 +9,7 @@ pub mod arithmetic;
 mod avx2;
 #[cfg(target_arch = "x86_64")]
 mod avx512;
+pub(crate) mod bits;
 pub mod changes;
 pub mod floats;
 pub mod gather;
@@ -19,6 +20,7 @@ pub mod range;
 pub mod repeats;
 pub mod select;
 pub mod set;
+pub(crate) mod strings;
 pub mod sum;
 pub mod unpack;
 

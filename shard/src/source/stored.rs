@@ -19,6 +19,13 @@ use self_cell::self_cell;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
+/// The entries of a decimal dictionary as integers with one scale.
+#[derive(Debug)]
+pub(crate) enum ScaledEntries {
+    Narrow(ScaledInts),
+    Wide { values: Vec<i128>, scale: i32 },
+}
+
 /// A larger dictionary is read page by page where few of its values are needed: a disk gives a smaller one in the time that it
 /// takes to look for the page. So is one that takes more than a part of the pool.
 const WHOLE_BYTES: u64 = 256 << 10;
@@ -85,7 +92,7 @@ pub struct StoredColumn {
     straight: [OnceLock<Option<Straight>>; 2],
     /// All entries as one array, for dictionaries small enough to keep.
     entries: OnceLock<ArrayRef>,
-    scaled_entries: OnceLock<Option<ScaledInts>>,
+    scaled_entries: OnceLock<Option<ScaledEntries>>,
     /// Pages whose values were checked against their type and dictionary, one bit a block.
     checked: Box<[AtomicU64]>,
     /// Parsed pages of a segment in memory, made when a scan first reads the column.
@@ -394,8 +401,8 @@ impl StoredColumn {
     /// The entries of a decimal dictionary as scaled integers, made once by `make`.
     pub(crate) fn scaled_entries(
         &self,
-        make: impl FnOnce() -> Result<Option<ScaledInts>>,
-    ) -> Result<Option<&ScaledInts>> {
+        make: impl FnOnce() -> Result<Option<ScaledEntries>>,
+    ) -> Result<Option<&ScaledEntries>> {
         if let Some(entries) = self.scaled_entries.get() {
             return Ok(entries.as_ref());
         }

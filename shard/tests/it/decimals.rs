@@ -7,7 +7,7 @@ use crate::table::{Column, Rng, Table};
 use segfmt::decimal::Scaled;
 use segfmt::{Codec, DataType, EncodingHint};
 use shard::{Executor, LeafRequest, Residency, SegmentHandle, SegmentKey, TableSnapshot};
-use shard_plan::{CompareOp, Expr, LeafPlan, Output, Scalar, Type};
+use shard_plan::{CompareOp, Expr, LeafPlan, Output, Scalar, SortKey, Type};
 use std::sync::Arc;
 
 /// The second segment starts at an odd row, so it is written without scaled integers.
@@ -57,10 +57,16 @@ fn constant(table: &Table, rng: &mut Rng, index: usize) -> Scalar {
     }
 }
 
+fn integer(table: &Table, rng: &mut Rng) -> Expr {
+    let scaled = call("times", vec![column(table, DECIMALS + 2), Expr::Literal(Scalar::Int(rng.below(9) as i32))]);
+    let difference = call("minus", vec![column(table, DECIMALS), scaled.clone()]);
+    rng.pick(&[column(table, DECIMALS), scaled, difference]).clone()
+}
+
 fn arithmetic(table: &Table, rng: &mut Rng, depth: usize) -> Expr {
     match rng.below(if depth == 0 { 6 } else { 12 }) {
         0 => Expr::Literal(decimal(rng.below(30), rng.below(3) as i32)),
-        1 => Expr::Cast { expr: column(table, DECIMALS).into(), to: Type::BIG_DECIMAL, lenient: false },
+        1 => Expr::Cast { expr: integer(table, rng).into(), to: Type::BIG_DECIMAL, lenient: false },
         2..=5 => column(table, rng.below(DECIMALS as u64) as usize),
         6 => call("negate", vec![arithmetic(table, rng, depth - 1)]),
         _ => {
@@ -86,7 +92,13 @@ fn condition(table: &Table, rng: &mut Rng) -> Expr {
     }
 }
 
-fn plan(table: &Table, rng: &mut Rng) -> LeafPlan {
+fn top_rows(table: &Table, rng: &mut Rng) -> Output {
+    let key = if rng.chance(30) { integer(table, rng) } else { arithmetic(table, rng, 2) };
+    let order = vec![SortKey { index: 0, descending: rng.chance(50), nulls_first: rng.chance(50) }];
+    Output::Rows { exprs: vec![key], order, limit: Some(*rng.pick(&[1, 7, 400])) }
+}
+
+fn groups(table: &Table, rng: &mut Rng) -> Output {
     let aggregates = ["sum", "sum", "avg", "min", "max"].map(|function| {
         let value = arithmetic(table, rng, 2);
         match rng.below(5) {
@@ -100,18 +112,22 @@ fn plan(table: &Table, rng: &mut Rng) -> LeafPlan {
         }
     });
     let keys = rng.pick(&[None, Some(0), Some(4), Some(5)]).iter().map(|index| column(table, *index)).collect();
+    Output::Groups { keys, aggregates: aggregates.into(), limit: None }
+}
+
+fn plan(table: &Table, rng: &mut Rng, output: Output) -> LeafPlan {
     LeafPlan {
         table: "t".into(),
         columns: table.references(rng.chance(70)),
         filter: rng.chance(70).then(|| condition(table, rng)),
-        output: Output::Groups { keys, aggregates: aggregates.into(), limit: None },
+        output,
         options: Default::default(),
         made: Default::default(),
     }
 }
 
 #[test]
-fn filters_and_aggregates_equal_the_model() {
+fn filters_aggregates_and_top_rows_equal_the_model() {
     let shards = shards(2, Executor::Threads);
     for seed in 0..12 {
         let (mut rng, dir) = (Rng::new(seed), tempfile::tempdir().unwrap());
@@ -124,8 +140,9 @@ fn filters_and_aggregates_equal_the_model() {
             SegmentHandle::open(&path, key, residency, &shards).unwrap()
         });
         let snapshot = TableSnapshot::new(segments.collect());
-        for _ in 0..12 {
-            let plan = plan(&table, &mut rng);
+        for query in 0..24 {
+            let output = if query < 12 { groups(&table, &mut rng) } else { top_rows(&table, &mut rng) };
+            let plan = plan(&table, &mut rng, output);
             let request = LeafRequest::new(Arc::new(plan.clone()), Arc::from([]), snapshot.clone());
             let found = answered(&plan, &shards.run_blocking(request).unwrap());
             let wanted = expected(&table, &plan, &[]);

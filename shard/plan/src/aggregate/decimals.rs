@@ -29,8 +29,21 @@ pub fn add_scaled(accumulator: &mut dyn Accumulator, groups: &[u32], values: &[i
         sum.totals.add_scaled(groups, values, scale, largest);
     } else if let Some(average) = any.downcast_mut::<AvgDecimal>() {
         average.totals.add_scaled(groups, values, scale, largest);
+    } else {
+        return add_numbers(accumulator, groups, values.iter().map(|value| Scaled::new(*value, scale)));
+    }
+    true
+}
+
+/// As [`add_scaled`], for numbers of up to 128 bits.
+pub fn add_numbers(accumulator: &mut dyn Accumulator, groups: &[u32], numbers: impl Iterator<Item = Scaled>) -> bool {
+    let (any, rows) = (accumulator.as_any_mut(), groups.iter().map(|group| *group as usize).zip(numbers));
+    if let Some(sum) = any.downcast_mut::<SumDecimal>() {
+        sum.totals.add_each(rows);
+    } else if let Some(average) = any.downcast_mut::<AvgDecimal>() {
+        average.totals.add_each(rows);
     } else if let Some(extreme) = any.downcast_mut::<DecimalExtreme>() {
-        groups.iter().zip(values).for_each(|(group, value)| extreme.add(*group as usize, Scaled::new(*value, scale)));
+        rows.for_each(|(group, number)| extreme.add(group, number));
     } else {
         return false;
     }
@@ -95,16 +108,25 @@ impl DecimalTotals {
         Ok(())
     }
 
+    fn add_each(&mut self, rows: impl Iterator<Item = (usize, Scaled)>) {
+        for (group, number) in rows {
+            self.add(group, number);
+            self.slots[group].count += 1;
+        }
+    }
+
     fn add_scaled(&mut self, groups: &[u32], values: &[i64], scale: i32, largest: u64) {
         let fits = largest.saturating_mul(values.len() as u64) <= i64::MAX as u64;
         let possible = self.slots.len();
+        if !fits || possible > FEW_GROUPS || values.len() < FEW_GROUPS * LANES {
+            return self.add_each(
+                groups.iter().zip(values).map(|(group, value)| (*group as usize, Scaled::new(*value, scale))),
+            );
+        }
         let mut add = |group: usize, sum: i64, count: i64| {
             self.add(group, Scaled::new(sum, scale));
             self.slots[group].count += count;
         };
-        if !fits || possible > FEW_GROUPS || values.len() < FEW_GROUPS * LANES {
-            return groups.iter().zip(values).for_each(|(group, value)| add(*group as usize, *value, 1));
-        }
         if possible == 1 {
             return add(0, values.iter().sum(), values.len() as i64);
         }

@@ -3,7 +3,7 @@
 //! State: one column `value` of the argument's type, NULL for a group without values. Strings, bytes and decimals
 //! compare as bytes; NaN is the greatest number (E-10).
 
-use super::rows::{column, each_row, field, kept, number, wrong_args};
+use super::rows::{column, each_row, field, kept, neutralized, number, wrong_args};
 use super::totals::chosen;
 use crate::error::{Error, Result};
 use crate::function::{Accumulator, Aggregate, AggregateSignature};
@@ -178,13 +178,12 @@ impl<T: Ordered> Accumulator for MinMax<T> {
 
     fn update(&mut self, args: &[ArrayRef], groups: &[u32], filter: Option<&BooleanArray>) -> Result<()> {
         let values = column::<PrimitiveArray<T>>(args, 0)?.values();
-        if self.values.len() == 1 && kept(filter, &args[..1]).is_none() {
-            let values = values.iter().copied();
-            let best = match self.wins {
-                Ordering::Greater => values.reduce(|a, b| if T::compare(b, a).is_gt() { b } else { a }),
-                _ => values.reduce(|a, b| if T::compare(b, a).is_lt() { b } else { a }),
-            };
-            best.into_iter().for_each(|best| self.add(0, best));
+        if self.values.len() == 1 {
+            let kept = kept(filter, &args[..1]);
+            let first = kept.as_ref().map_or(Some(0), |kept| kept.set_indices().next());
+            if let Some(first) = first.and_then(|row| values.get(row)) {
+                self.add(0, extreme_of::<T>(&neutralized(values, kept, *first).0, *first, self.wins));
+            }
             return Ok(());
         }
         each_row(groups, filter, &args[..1], |row, group| self.add(group, values[row]));
@@ -221,6 +220,23 @@ impl<T: Ordered> Accumulator for MinMax<T> {
     fn as_any_mut(&mut self) -> &mut dyn Any {
         self
     }
+}
+
+/// Compares with the hardware's operators in independent lanes, which vectorises. Those skip NaN, so it is looked for apart.
+fn extreme_of<T: Ordered>(values: &[T::Native], first: T::Native, wins: Ordering) -> T::Native {
+    #[inline(always)]
+    fn lanes<N: Copy + PartialOrd>(chunks: &[[N; 8]], first: N, is_better: impl Fn(N, N) -> bool) -> Option<[N; 8]> {
+        let mut best = [first; 8];
+        for chunk in chunks {
+            best = std::array::from_fn(|at| if is_better(chunk[at], best[at]) { chunk[at] } else { best[at] });
+        }
+        let has_nan = chunks.as_flattened().iter().fold(false, |any, value| any | value.partial_cmp(value).is_none());
+        (!has_nan).then_some(best)
+    }
+    let (chunks, rest) = values.as_chunks::<8>();
+    let best = if wins.is_gt() { lanes(chunks, first, |a, b| a > b) } else { lanes(chunks, first, |a, b| a < b) };
+    let candidates = best.as_ref().map_or(chunks.as_flattened(), |best| best).iter().chain(rest);
+    candidates.fold(first, |best, value| if T::compare(*value, best) == wins { *value } else { best })
 }
 
 /// Groups without a value are NULL.

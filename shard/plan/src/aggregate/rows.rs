@@ -14,6 +14,7 @@ use arrow_schema::{DataType as ArrowType, Field};
 use segfmt::DataType;
 use std::any::Any;
 use std::ops::RangeInclusive;
+use std::borrow::Cow;
 
 /// The rows that count: the filter is true and no argument is NULL. `None`: all of them.
 pub(crate) fn kept(filter: Option<&BooleanArray>, args: &[ArrayRef]) -> Option<BooleanBuffer> {
@@ -36,6 +37,14 @@ pub(crate) fn kept(filter: Option<&BooleanArray>, args: &[ArrayRef]) -> Option<B
         }
     }
     kept
+}
+
+/// The values with `neutral` in place of those that do not count, and how many do. A loop over these needs no branch.
+pub(crate) fn neutralized<T: Copy>(values: &[T], kept: Option<BooleanBuffer>, neutral: T) -> (Cow<'_, [T]>, usize) {
+    let Some(kept) = kept else { return (Cow::Borrowed(values), values.len()) };
+    let mut copy = values.to_vec();
+    (!&kept).set_indices().for_each(|row| copy[row] = neutral);
+    (Cow::Owned(copy), kept.count_set_bits())
 }
 
 /// Calls `visit(row, group)` for each row that counts.

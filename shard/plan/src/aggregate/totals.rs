@@ -4,7 +4,7 @@
 //! order of rows, the number of shards and their timing do not change what is printed (E-10). Decimals are exact.
 
 pub use super::decimals::DecimalTotals;
-use super::rows::{column, each_row, kept, try_each_row};
+use super::rows::{column, each_row, kept, neutralized, try_each_row};
 use crate::error::{Error, Result};
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Float64Type, Int32Type, Int64Type};
@@ -68,16 +68,17 @@ impl LongTotals {
         Ok(())
     }
 
-    fn add_rows<T: Copy + Into<i64>>(&mut self, values: &[T], args: &[ArrayRef], groups: &[u32], filter: Option<&BooleanArray>) {
+    fn add_rows<T: Copy + Default + Into<i64>>(&mut self, values: &[T], args: &[ArrayRef], groups: &[u32], filter: Option<&BooleanArray>) {
         let (sums, counts) = (self.sums.as_mut_slice(), self.counts.as_mut_slice());
-        if sums.len() == 1 && kept(filter, args).is_none() {
+        if sums.len() == 1 {
+            let (values, count) = neutralized(values, kept(filter, args), T::default());
             // The halves are summed apart, which vectorises and cannot overflow within a chunk.
             for chunk in values.chunks(1 << 30) {
                 let halves = chunk.iter().map(|value| (*value).into()).map(|value: i64| (value >> 32, value & 0xffff_ffff));
                 let (high, low) = halves.fold((0i64, 0i64), |(a, b), (high, low)| (a.wrapping_add(high), b.wrapping_add(low)));
                 sums[0] += (i128::from(high) << 32) + i128::from(low);
             }
-            counts[0] += values.len() as i64;
+            counts[0] += count as i64;
             return;
         }
         each_row(groups, filter, args, |row, group| {
@@ -183,7 +184,8 @@ impl DoubleTotals {
     pub(crate) fn update(&mut self, args: &[ArrayRef], groups: &[u32], filter: Option<&BooleanArray>) -> Result<()> {
         let values = column::<Float64Array>(args, 0)?.values();
         let (values, sums, counts) = (&values[..], self.sums.as_mut_slice(), self.counts.as_mut_slice());
-        if sums.len() == 1 && kept(filter, args).is_none() {
+        if sums.len() == 1 {
+            let (values, count) = neutralized(values, kept(filter, args), 0.0);
             // Independent chains of additions vectorise.
             let (mut lanes, mut errors) = ([0.0; 8], [0.0; 8]);
             let (chunks, rest) = values.as_chunks::<8>();
@@ -195,7 +197,7 @@ impl DoubleTotals {
             }
             lanes.into_iter().zip(errors).for_each(|(sum, error)| sums[0].merge(Compensated { sum, error }));
             rest.iter().for_each(|value| sums[0].add(*value));
-            counts[0] += values.len() as i64;
+            counts[0] += count as i64;
             return Ok(());
         }
         each_row(groups, filter, args, |row, group| {

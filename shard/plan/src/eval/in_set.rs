@@ -19,6 +19,9 @@ const LONG_LIST_BITMAP_SPAN: i128 = 1 << 21;
 const BITMAP_BITS_PER_NUMBER: i128 = 256;
 /// Up to so many numbers, a binary search beats a hash set.
 const SORTED_MAX: usize = 16;
+/// The filter of a hash set lets at most one in 32 other values through.
+const FILTER_BYTES_PER_NUMBER: usize = 4;
+const FILTER_BYTES_MIN: usize = 1024;
 
 /// One multiplication: enough for integer keys that are not chosen by an adversary of this process; a query's author
 /// who makes them collide slows only that query.
@@ -46,7 +49,8 @@ type NumberSet = HashSet<i64, BuildHasherDefault<NumberHasher>>;
 enum Members {
     Bitmap { base: i64, bits: BooleanBuffer },
     Sorted(Vec<i64>),
-    Hashed(NumberSet),
+    /// With a bitmap of the members' hashes, which rules most other values out without a branch.
+    Hashed { set: NumberSet, filter: Vec<u8> },
     Bytes(HashSet<Box<[u8]>>),
 }
 
@@ -109,9 +113,13 @@ impl InSet {
     /// Sets bit `i` of `found` to whether `values[i]` is a member.
     pub fn test_integers(&self, values: &[i64], found: &mut [u64]) {
         fn each(values: &[i64], found: &mut [u64], is_member: impl Fn(i64) -> bool) {
-            for (word, values) in found.iter_mut().zip(values.chunks(64)) {
-                *word = values.iter().enumerate().fold(0, |word, (at, value)| word | u64::from(is_member(*value)) << at);
+            let fold = |values: &[i64]| values.iter().rev().fold(0, |word, value| word * 2 + u64::from(is_member(*value)));
+            let (whole, rest) = values.as_chunks::<64>();
+            for (word, values) in found.iter_mut().zip(whole) {
+                let eights = values.as_chunks::<8>().0;
+                *word = u64::from_le_bytes(std::array::from_fn(|at| fold(&eights[at]) as u8));
             }
+            found.iter_mut().skip(whole.len()).take(rest.len().min(1)).for_each(|word| *word = fold(rest));
         }
         match &self.members {
             Members::Bitmap { base, bits } => {
@@ -123,7 +131,20 @@ impl InSet {
                 });
             }
             Members::Sorted(members) => each(values, found, |value| members.iter().fold(false, |any, m| any | (*m == value))),
-            Members::Hashed(members) => each(values, found, |value| members.contains(&value)),
+            Members::Hashed { set, filter } => {
+                each(values, found, |value| {
+                    let at = filter_bit(value, filter.len());
+                    filter[at / 8] >> (at % 8) & 1 == 1
+                });
+                for (word, values) in found.iter_mut().zip(values.chunks(64)) {
+                    let mut rest = *word;
+                    while rest != 0 {
+                        let at = rest.trailing_zeros();
+                        *word ^= u64::from(!set.contains(&values[at as usize])) << at;
+                        rest &= rest - 1;
+                    }
+                }
+            }
             Members::Bytes(_) => found.fill(0),
         }
     }
@@ -140,7 +161,7 @@ impl InSet {
                 (0..bits.len() as i128).contains(&at) && bits.value(at as usize)
             }
             Members::Sorted(values) => values.binary_search(&v).is_ok(),
-            Members::Hashed(values) => values.contains(&v),
+            Members::Hashed { set, .. } => set.contains(&v),
             Members::Bytes(_) => false,
         }
     }
@@ -219,8 +240,19 @@ fn numbers_of(mut numbers: Vec<i64>, ends: Option<(i64, i64)>) -> Members {
         numbers.sort_unstable();
         Members::Sorted(numbers)
     } else {
-        Members::Hashed(numbers.into_iter().collect())
+        let mut filter = vec![0; (numbers.len() * FILTER_BYTES_PER_NUMBER).next_power_of_two().max(FILTER_BYTES_MIN)];
+        for number in &numbers {
+            let at = filter_bit(*number, filter.len());
+            filter[at / 8] |= 1 << (at % 8);
+        }
+        Members::Hashed { set: numbers.into_iter().collect(), filter }
     }
+}
+
+/// `bytes` is a power of two.
+#[inline]
+fn filter_bit(value: i64, bytes: usize) -> usize {
+    ((value as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (61 - bytes.trailing_zeros())) as usize
 }
 
 fn double_key(v: f64) -> i64 {

@@ -2,14 +2,18 @@
 
 use crate::error::Result;
 use crate::exec::aggregate::valid::Valid;
+use crate::exec::column::decimals::DecimalExpr;
 use crate::exec::column::decode::Scratch;
 use crate::exec::column::input::Input;
+use crate::exec::column::loads::column_ids;
 use crate::exec::column::nulls::null_places;
 use crate::exec::column::selection::Selection;
 use crate::exec::filter::conditions::{Condition, Others};
 use crate::exec::query::decimals::DecimalArgument;
+use crate::source::stored::ScaledEntries;
+use segfmt::decimal::Scaled;
 use shard_plan::Accumulator;
-use shard_plan::aggregate::decimals::add_scaled;
+use shard_plan::aggregate::decimals::{add_numbers, add_scaled};
 
 /// Adds the selected rows to their groups. Returns false, having added nothing, if they need the general evaluator.
 pub(crate) fn add(
@@ -43,7 +47,17 @@ pub(crate) fn add(
         (&kept.rows, kept.groups.as_slice())
     };
     let mut scale = 0;
-    if !groups.is_empty() {
+    if let DecimalExpr::Column(column) = argument.expr
+        && let Some(dict) = input.columns[column].single_dict().filter(|_| input.blocks[column].page().is_some())
+        && let Some(ScaledEntries::Wide { values, scale: wide_scale }) = dict.scaled()?
+    {
+        column_ids(column, input, selection, &mut scratch.ids);
+        let numbers = scratch.ids.iter().map(|id| Scaled::new(values[*id as usize], *wide_scale));
+        if !add_numbers(accumulator, groups, numbers) {
+            return Ok(false);
+        }
+        scale = *wide_scale;
+    } else if !groups.is_empty() {
         let mut values = scratch.operands.pop().unwrap_or_default();
         let found = argument.expr.evaluate(input, selection, scratch, &mut values)?;
         let added = found.filter(|scale| add_scaled(accumulator, groups, &values.values, *scale, values.largest()));

@@ -1,8 +1,10 @@
 //! A plan column resolved against one segment: its storage, dictionary and null bitmap.
 
 use crate::error::{Error, Result};
+use crate::exec::column::decode::is_contiguous;
 use crate::exec::column::dictionary::Dict;
 use crate::exec::column::dictionary_pages::DictionaryPages;
+use crate::kernels::bits;
 use crate::source::stored::StoredColumn;
 use crate::source::{ColumnHandle, ColumnKind};
 use arrow_buffer::{BooleanBuffer, NullBuffer};
@@ -79,16 +81,20 @@ impl BoundColumn {
         }
     }
 
-    #[inline]
-    pub fn is_null(&self, row: u64) -> bool {
-        self.nulls.as_ref().is_some_and(|words| words[(row / 64) as usize] >> (row % 64) & 1 == 1)
-    }
-
     /// The validity of rows `first_row + rows[i]`; `None` when all are valid.
     pub fn null_buffer(&self, first_row: u64, rows: &[u32]) -> Option<NullBuffer> {
-        self.nulls.as_ref()?;
-        let is_valid = |i: usize| !self.is_null(first_row + u64::from(rows[i]));
-        let buffer = NullBuffer::new(BooleanBuffer::collect_bool(rows.len(), is_valid));
+        let words: &[u64] = self.nulls.as_ref()?;
+        let mut valid = vec![0; rows.len().div_ceil(64)];
+        if is_contiguous(rows) {
+            let starts = (first_row as usize + rows[0] as usize..).step_by(64);
+            valid.iter_mut().zip(starts).for_each(|(word, start)| *word = !bits::word_at(words, start));
+        } else {
+            bits::pack(rows, &mut valid, |row| {
+                let row = first_row as usize + *row as usize;
+                words.get(row / 64).is_none_or(|word| word >> (row % 64) & 1 == 0)
+            });
+        }
+        let buffer = NullBuffer::new(BooleanBuffer::new(valid.into(), 0, rows.len()));
         (buffer.null_count() > 0).then_some(buffer)
     }
 

@@ -8,6 +8,7 @@ use crate::exec::column::loads::{Integers, column_ids};
 use crate::exec::column::selection::Selection;
 use crate::exec::expr::computed;
 use crate::kernels::arithmetic::{self, Op};
+use crate::source::stored::ScaledEntries;
 use arrow_array::Array;
 use arrow_array::cast::AsArray;
 use segfmt::decimal::{ScaledInts, power_of_ten};
@@ -20,32 +21,44 @@ const DEPTH_MAX: usize = 12;
 #[derive(Debug)]
 pub(crate) enum DecimalExpr {
     Column(usize),
-    Constant { value: i64, scale: i32 },
+    Constant {
+        value: i64,
+        scale: i32,
+    },
     Binary(Op, Box<[DecimalExpr; 2]>),
+    /// An integer that must fit INT.
+    Int(Box<DecimalExpr>),
 }
 
 impl DecimalExpr {
     /// `None` for other expressions.
     pub fn compile(expr: &Expr, registry: &Registry, params: &[Scalar]) -> Option<DecimalExpr> {
-        DecimalExpr::at_depth(expr, registry, params, 0)
+        (expr.ty() == Type::BIG_DECIMAL).then(|| DecimalExpr::at_depth(expr, registry, params, 0))?
     }
 
     fn at_depth(expr: &Expr, registry: &Registry, params: &[Scalar], depth: usize) -> Option<DecimalExpr> {
-        if depth > DEPTH_MAX || expr.ty() != Type::BIG_DECIMAL {
+        if depth > DEPTH_MAX || !matches!(expr.ty(), Type::BIG_DECIMAL | Type::INT | Type::LONG) {
             return None;
         }
         if expr.columns().is_empty() {
-            let Scalar::BigDecimal(bytes) = computed(expr, registry, params)? else { return None };
-            let constant = ScaledInts::read(std::iter::once(&*bytes))?;
-            return Some(DecimalExpr::Constant { value: constant.values[0], scale: constant.scale.into() });
+            let (value, scale) = match computed(expr, registry, params)? {
+                Scalar::BigDecimal(bytes) => {
+                    ScaledInts::read(std::iter::once(&*bytes)).map(|ints| (ints.values[0], ints.scale.into()))?
+                }
+                Scalar::Int(value) => (value.into(), 0),
+                Scalar::Long(value) => (value, 0),
+                _ => return None,
+            };
+            return Some(DecimalExpr::Constant { value, scale });
         }
         let operand = |expr| DecimalExpr::at_depth(expr, registry, params, depth + 1);
         let (op, left, right) = match expr {
             Expr::Column { index, .. } => return Some(DecimalExpr::Column(*index as usize)),
-            Expr::Cast { expr, .. } => {
-                let Expr::Column { index, ty: Type::INT | Type::LONG } = **expr else { return None };
-                return Some(DecimalExpr::Column(index as usize));
+            Expr::Cast { expr, to, .. } => {
+                let widens = matches!((expr.ty(), *to), (Type::INT | Type::LONG, Type::LONG | Type::BIG_DECIMAL));
+                return widens.then(|| operand(expr))?;
             }
+            Expr::Call { args, ty, .. } if args.iter().any(|arg| arg.ty() != *ty) => return None,
             Expr::Call { function, version: 1, args, .. } => match (function.as_str(), args.as_slice()) {
                 ("plus", [left, right]) => (Op::Add, operand(left)?, right),
                 ("minus", [left, right]) => (Op::Subtract, operand(left)?, right),
@@ -55,7 +68,8 @@ impl DecimalExpr {
             },
             _ => return None,
         };
-        Some(DecimalExpr::Binary(op, Box::new([left, operand(right)?])))
+        let result = DecimalExpr::Binary(op, Box::new([left, operand(right)?]));
+        Some(if expr.ty() == Type::INT { DecimalExpr::Int(Box::new(result)) } else { result })
     }
 
     /// The columns that it reads, with repeats.
@@ -63,6 +77,7 @@ impl DecimalExpr {
         match self {
             DecimalExpr::Column(column) => vec![*column],
             DecimalExpr::Constant { .. } => Vec::new(),
+            DecimalExpr::Int(value) => value.columns(),
             DecimalExpr::Binary(_, sides) => sides.iter().flat_map(DecimalExpr::columns).collect(),
         }
     }
@@ -83,6 +98,13 @@ impl DecimalExpr {
                 out.values.resize(selection.rows.len(), *value);
                 (out.low, out.high) = (*value, *value);
                 Ok(Some(*scale))
+            }
+            DecimalExpr::Int(value) => {
+                let Some(scale) = value.evaluate(input, selection, scratch, out)? else { return Ok(None) };
+                if out.largest() > i32::MAX as u64 {
+                    (out.low, out.high) = arithmetic::bounds(input.simd, &out.values);
+                }
+                Ok((out.largest() <= i32::MAX as u64).then_some(scale))
             }
             DecimalExpr::Binary(op, sides) => {
                 let Some(left) = sides[0].evaluate(input, selection, scratch, out)? else { return Ok(None) };
@@ -133,10 +155,7 @@ fn load(
     {
         let integers = Integers::load(input, column, selection, &mut scratch.ids, &mut scratch.ints)?;
         integers.write(&mut out.values);
-        (out.low, out.high) = match integers {
-            Integers::Values(values) => arithmetic::bounds(input.simd, values),
-            _ => integers.bounds(),
-        };
+        (out.low, out.high) = integers.bounds();
         return Ok(Some(scale.into()));
     }
     if !is_decimal {
@@ -145,6 +164,7 @@ fn load(
     if let Some(dict) = bound.single_dict().filter(|_| page.is_some())
         && let Some(entries) = dict.scaled()?
     {
+        let ScaledEntries::Narrow(entries) = entries else { return Ok(None) };
         column_ids(column, input, selection, &mut scratch.ids);
         let integers = Integers::Long { entries: &entries.values, ids: &scratch.ids };
         (out.low, out.high) = integers.bounds();

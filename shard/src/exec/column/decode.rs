@@ -8,7 +8,7 @@ use crate::exec::column::frames;
 use crate::exec::column::input::Input;
 use crate::exec::column::room::Room;
 use crate::exec::expr::unread;
-use crate::kernels::{GROUP, Simd, gather, repeats};
+use crate::kernels::{GROUP, Simd, gather, repeats, strings};
 use crate::source::BlockColumn;
 use crate::source::block::PageCell;
 use arrow_array::cast::AsArray;
@@ -16,7 +16,7 @@ use arrow_array::{Array, ArrayRef, BooleanArray, Int32Array, ListArray, UInt32Ar
 use arrow_buffer::{BooleanBuffer, NullBuffer, OffsetBuffer};
 use arrow_schema::Field;
 use segfmt::{DataType, FloatPage, IdPage, IntPage, Packed, PageValues, Repeats, VarPage};
-use shard_plan::arrays::{bytes_array, floats_array, ints_array};
+use shard_plan::arrays::{floats_array, ints_array};
 use shard_plan::decimal_ops::columns::from_scaled;
 use shard_plan::eval::SharedValues;
 use shard_plan::{Error as PlanError, Scalar};
@@ -91,14 +91,32 @@ pub(crate) fn ints(page: &IntPage<'_>, rows: &[u32], scratch: &mut Vec<u32>, out
 }
 
 /// Numbers of selected values. `rows` ascend.
-pub(crate) fn floats(page: &FloatPage<'_>, rows: &[u32], out: &mut Vec<f64>) {
+pub(crate) fn floats(page: &FloatPage<'_>, rows: &[u32], scratch: &mut Vec<u32>, out: &mut Vec<f64>) {
     out.clear();
     match page {
         FloatPage::Constant { value, .. } => out.resize(rows.len(), *value),
         FloatPage::Raw32(values) => out.extend(rows.iter().map(|r| f64::from(values[*r as usize]))),
+        FloatPage::Raw64(values) if is_contiguous(rows) => out.extend_from_slice(&values[rows[0] as usize..][..rows.len()]),
         FloatPage::Raw64(values) => out.extend(rows.iter().map(|r| values[*r as usize])),
+        FloatPage::Decimal(decimals) if decimals.packed().width() < 32 => {
+            let (Some(first), Some(last)) = (rows.first(), rows.last()) else { return };
+            unpack(&decimals.packed(), rows, scratch);
+            decimals.extend(scratch, out);
+            let mut at = 0;
+            for (row, value) in decimals.exceptions_in(*first as usize..*last as usize + 1) {
+                at += rows[at..].iter().take_while(|selected| (**selected as usize) < row).count();
+                if rows[at] as usize == row {
+                    out[at] = value;
+                }
+            }
+        }
         FloatPage::Decimal(_) => by_span(rows, page.len(), out, |range, out| page.decode(range, out)),
     }
+}
+
+/// Whether there are ascending rows, without a gap.
+pub(crate) fn is_contiguous(rows: &[u32]) -> bool {
+    rows.first().zip(rows.last()).is_some_and(|(first, last)| (last - first) as usize + 1 == rows.len())
 }
 
 /// Whether ascending rows lie so close together that decoding all between them is cheaper than reading each.
@@ -282,7 +300,7 @@ fn values(
             }
         }
         PageValues::Floats(page) => {
-            floats(page, rows, &mut scratch.floats);
+            floats(page, rows, &mut scratch.ids, &mut scratch.floats);
             Ok(floats_array(bound.ty.data, &scratch.floats, nulls))
         }
         PageValues::Var(page) => {
@@ -314,7 +332,16 @@ fn var(
         let values = chunks.get(cell, page, page.chunk_of(rows[at] as usize)).map_err(VarError::Segment)?;
         at += values.append(&rows[at..], &mut bytes, &mut lengths);
     }
-    bytes_array(data, bytes, lengths, nulls).map_err(|e| VarError::Other(e.into()))
+    bytes_array(data, bytes, lengths, nulls).map_err(VarError::Other)
+}
+
+/// [`shard_plan::arrays::bytes_array`], with a quicker check of strings.
+pub(crate) fn bytes_array(data: DataType, bytes: Vec<u8>, lengths: Vec<usize>, nulls: Option<NullBuffer>) -> Result<ArrayRef> {
+    let is_text = matches!(data, DataType::String | DataType::Json);
+    match if is_text { strings::array(bytes, &lengths, nulls) } else { Err((bytes, nulls)) } {
+        Ok(array) => Ok(Arc::new(array)),
+        Err((bytes, nulls)) => Ok(shard_plan::arrays::bytes_array(data, bytes, lengths, nulls)?),
+    }
 }
 
 /// The rows of a condition that are true, as a bit buffer.

@@ -1,18 +1,19 @@
 //! An open dictionary of a column, and its entries as Arrow arrays.
 
 use crate::error::Result;
+use crate::exec::column::decode::bytes_array;
 use crate::exec::column::decoded_entries::DecodedEntries;
 use crate::exec::column::dictionary_pages::DictionaryPages;
 use crate::memory::Budget;
 use crate::source::StoredColumn;
-use crate::source::stored::DictionaryCell;
+use crate::source::stored::{DictionaryCell, ScaledEntries};
 use arrow_array::cast::AsArray;
 use arrow_array::{ArrayRef, Float32Array, Float64Array, Int32Array, UInt32Array};
 use arrow_buffer::NullBuffer;
-use segfmt::decimal::ScaledInts;
+use segfmt::decimal::{Scaled, ScaledInts};
 use segfmt::value::ordered_f64;
 use segfmt::{DataType, ScalarRef};
-use shard_plan::arrays::{bytes_array, ints_array};
+use shard_plan::arrays::ints_array;
 use shard_plan::decimal_ops::columns::from_scaled;
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -21,7 +22,9 @@ use std::sync::Arc;
 const ENTRIES_KEPT: u32 = 4096;
 
 /// Decimal dictionaries up to this size are kept as scaled integers.
-const SCALED_KEPT: u32 = 65_536;
+const SCALED_KEPT: u32 = 1 << 18;
+/// A query that may only look a few values up does not convert a larger one.
+const SCALED_FOR_LOOKUPS: u32 = 1 << 16;
 
 /// To look up one value costs as much as to go through so many entries.
 const MANY: u32 = 16;
@@ -116,20 +119,29 @@ impl Dict {
     }
 
     /// All entries as scaled integers, if they are decimals that fit and there are not too many.
-    pub(crate) fn scaled(&self) -> Result<Option<&ScaledInts>> {
+    pub(crate) fn scaled(&self) -> Result<Option<&ScaledEntries>> {
         let is_decimal = self.column.column().data_type() == DataType::BigDecimal;
         if !is_decimal || self.len() > SCALED_KEPT || self.pages.is_some() {
             return Ok(None);
         }
         self.column.scaled_entries(|| {
             let entries = self.range(0..self.len())?;
-            Ok(ScaledInts::read(entries.as_binary::<i64>().iter().map(Option::unwrap_or_default)))
+            let entries = || entries.as_binary::<i64>().iter().map(Option::unwrap_or_default);
+            let wide = || {
+                let numbers = entries().map(Scaled::read).collect::<Option<Vec<_>>>()?;
+                let scale = numbers.iter().map(|number| number.scale).max()?;
+                let values = numbers.iter().map(|number| number.at_scale(scale)).collect::<Option<_>>()?;
+                Some(ScaledEntries::Wide { values, scale })
+            };
+            Ok(ScaledInts::read(entries()).map(ScaledEntries::Narrow).or_else(wide))
         })
     }
 
     /// Entries `ids` as an array.
     pub(crate) fn values(&self, ids: &[u32], nulls: Option<NullBuffer>) -> Result<ArrayRef> {
-        if let Some(entries) = self.scaled()? {
+        if self.len() <= SCALED_FOR_LOOKUPS
+            && let Some(ScaledEntries::Narrow(entries)) = self.scaled()?
+        {
             return Ok(from_scaled(ids.iter().map(|id| entries.values[*id as usize]), entries.scale, nulls)?);
         }
         if let Some(entries) = &self.entries {
@@ -193,7 +205,7 @@ impl Dict {
             bytes.extend_from_slice(value);
             lengths.push(value.len());
         }
-        Ok(bytes_array(data, bytes, lengths, nulls)?)
+        bytes_array(data, bytes, lengths, nulls)
     }
 
     /// Entries `ids` of a range, which is cheaper than picking them for front-coded dictionaries.
@@ -219,7 +231,7 @@ impl Dict {
             });
             each.map_err(|e| self.column.broken(0, e))?;
         }
-        Ok(bytes_array(data, bytes, lengths, None)?)
+        bytes_array(data, bytes, lengths, None)
     }
 
     /// As [`Dict::values`], decoding everything between the smallest and the greatest id where these lie close together:

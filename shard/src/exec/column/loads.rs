@@ -234,7 +234,8 @@ impl<'a> Integers<'a> {
                 ends(entries.first().map(|v| i64::from(*v)), entries.last().map(|v| i64::from(*v)))
             }
             Integers::Long { entries, .. } => ends(entries.first().copied(), entries.last().copied()),
-            Integers::Values(values) => ends(values.iter().min().copied(), values.iter().max().copied()),
+            Integers::Values([]) => (0, 0),
+            Integers::Values(values) => kernels::arithmetic::bounds(Simd::get(), values),
         }
     }
 
@@ -398,13 +399,7 @@ pub(crate) fn load_doubles(
 ) -> Result<()> {
     let bound = &input.columns[column];
     match input.blocks[column].page().map(Page::values) {
-        Some(PageValues::Floats(page)) if selection.dense => {
-            out.clear();
-            let span = selection.span();
-            out.resize(span.len, 0.0);
-            page.decode(span.start..span.start + span.len, out);
-        }
-        Some(PageValues::Floats(page)) => decode::floats(page, &selection.rows, out),
+        Some(PageValues::Floats(page)) => decode::floats(page, &selection.rows, ids, out),
         Some(PageValues::Ids(_)) if bound.ty.data.physical() == Physical::Float => {
             column_ids(column, input, selection, ids);
             let dictionary = bound.dict()?.cell.borrow_dependent();

@@ -10,6 +10,7 @@
 //! | `read_ahead` | Prefetching for streamed segments |
 //! | `slots` | Progress of each segment |
 //! | `cutoff` | Dynamic filter from the top-N threshold |
+//! | `expression_cutoff` | The same for an arithmetic sort key |
 //! | `overflow` | Spilling of groups that exceed the memory budget |
 //! | `finish` | Merge of the workers' results |
 //! | `helping` | Work sharing during finalization |
@@ -21,6 +22,7 @@
 mod bind;
 mod cutoff;
 pub mod explain;
+mod expression_cutoff;
 mod finish;
 mod group_output;
 mod helping;

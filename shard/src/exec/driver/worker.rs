@@ -5,6 +5,7 @@ use crate::exec::column::decode::Scratch;
 use crate::exec::column::dictionary_pages;
 use crate::exec::column::selection::{Selection, VECTOR};
 use crate::exec::driver::bind::{Binder, BoundSegment, OutputColumns, Step};
+use crate::exec::driver::expression_cutoff::ExpressionCutoff;
 use crate::exec::driver::group_output::GroupOutput;
 use crate::exec::driver::helping::Helped;
 use crate::exec::driver::id_answer::Answering;
@@ -108,6 +109,7 @@ pub(crate) struct Worker {
     /// Segments that are known to be finished, or to come too late.
     done: Vec<bool>,
     pub(super) sink: Sink,
+    pub(super) expression_cutoff: ExpressionCutoff,
     pub(super) selection: Selection,
     pub(super) scratch: Scratch,
     pub(super) stats: LeafStats,
@@ -150,6 +152,7 @@ impl Worker {
             local_first: job.best_first.is_none(),
             done: vec![false; segments],
             sink,
+            expression_cutoff: ExpressionCutoff::default(),
             selection: Selection::default(),
             scratch: Scratch::default(),
             stats: LeafStats::default(),

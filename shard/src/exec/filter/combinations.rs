@@ -8,6 +8,7 @@ use crate::exec::column::input::Input;
 use crate::exec::column::loads::column_ids;
 use crate::exec::column::nulls::null_places;
 use crate::exec::column::selection::{Mask, Selection, Vector, WORDS};
+use crate::kernels::bits;
 use arrow_buffer::BooleanBuffer;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
@@ -72,17 +73,9 @@ impl Combinations {
                 results[codes[at] as usize].store(passes.into(), Relaxed);
             }
         }
-        *mask = [0; WORDS];
-        if rows.len() == vector.len {
-            for (word, found) in mask.iter_mut().zip(found.chunks(64)) {
-                *word = found.iter().enumerate().fold(0, |word, (at, passes)| word | u64::from(*passes) << at);
-            }
-        } else {
-            for (row, passes) in rows.iter().zip(found) {
-                let at = *row as usize - vector.start;
-                mask[at / 64] |= u64::from(passes) << (at % 64);
-            }
-        }
+        let mut passed = [0; WORDS];
+        bits::pack(&found, &mut passed, |found| *found != 0);
+        bits::keep(input.simd, mask, &passed);
         Ok(rows.len())
     }
 }

@@ -10,9 +10,10 @@ use crate::exec::column::input::Input;
 use crate::exec::column::loads::{Integers, column_ids};
 use crate::exec::column::room::Room;
 use crate::exec::column::selection::{self, Mask, Vector, WORDS};
+use crate::exec::expr::rewrite;
 use crate::kernels::{self, arithmetic};
 use segfmt::ScalarRef;
-use shard_plan::{CompareOp, Expr, Type};
+use shard_plan::{CompareOp, Expr, Registry, Scalar, Type};
 use std::sync::OnceLock;
 
 /// The most entries that are looked up in another dictionary, some 0.2 µs each.
@@ -57,8 +58,30 @@ impl Side {
 }
 
 impl Compared {
+    /// `None` for operands without a kernel.
+    pub fn bind(
+        op: CompareOp,
+        [left, right]: [&Expr; 2],
+        columns: &[BoundColumn],
+        registry: &Registry,
+        params: &[Scalar],
+    ) -> Option<Compared> {
+        let closed = |side| {
+            rewrite(side, &|e| match e {
+                Expr::Param { index, ty } => {
+                    let value = params.get(*index as usize)?;
+                    (value.ty() == *ty).then(|| Expr::Literal(value.clone()))
+                }
+                _ => None,
+            })
+        };
+        let decimal = |side| DecimalExpr::compile(side, registry, params);
+        Compared::of(op, &closed(left), &closed(right), columns)
+            .or_else(|| Some(Compared::of_decimals(op, [decimal(left)?, decimal(right)?])))
+    }
+
     /// `None`: neither of plain integers nor of two columns of texts, one of which has few.
-    pub fn of(op: CompareOp, left: &Expr, right: &Expr, columns: &[BoundColumn]) -> Option<Compared> {
+    fn of(op: CompareOp, left: &Expr, right: &Expr, columns: &[BoundColumn]) -> Option<Compared> {
         let sides = match [left, right].map(|side| Computed::side(side, columns)) {
             [Some(left), Some(right)] => Some([left, right].map(Side::Arithmetic)),
             _ => texts(left, right, columns),
@@ -67,7 +90,7 @@ impl Compared {
     }
 
     /// Compares the difference of two decimals with zero, which brings them to one scale.
-    pub fn of_decimals(op: CompareOp, sides: [DecimalExpr; 2]) -> Compared {
+    fn of_decimals(op: CompareOp, sides: [DecimalExpr; 2]) -> Compared {
         let difference = DecimalExpr::Binary(arithmetic::Op::Subtract, Box::new(sides));
         Compared::new(op, [difference, DecimalExpr::Constant { value: 0, scale: 0 }].map(Side::Decimal))
     }
@@ -156,24 +179,7 @@ impl Compared {
         if self.negated {
             bits.iter_mut().for_each(|word| *word = !*word);
         }
-        if len == vector.len {
-            mask.iter_mut().zip(bits).for_each(|(word, bits)| *word &= bits);
-            return Ok(true);
-        }
-        // The rows that pass are set one by one, or, where they are more, the others cleared.
-        let few = kernels::count_ones(&bits) * 2 < len;
-        if few {
-            *mask = [0; WORDS];
-        }
-        for (w, word) in bits.iter().enumerate().take(len.div_ceil(64)) {
-            let inside = u64::MAX >> (64 - (len - w * 64).min(64));
-            let mut rest = if few { *word } else { !*word } & inside;
-            while rest != 0 {
-                let at = rows.rows[w * 64 + rest.trailing_zeros() as usize] as usize - vector.start;
-                mask[at / 64] ^= 1 << (at % 64);
-                rest &= rest - 1;
-            }
-        }
+        kernels::bits::keep(input.simd, mask, &bits);
         Ok(true)
     }
 }

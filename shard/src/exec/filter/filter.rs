@@ -459,15 +459,7 @@ impl Node {
                 let mut rows = Vec::new();
                 kernels::select::rows(input.simd, &mask[..vector.len.div_ceil(64)], vector.start as u32, &mut rows);
                 let passes = evaluate(&rows)?;
-                *mask = [0; WORDS];
-                if rows.len() == vector.len {
-                    mask.iter_mut().zip(passes.bit_chunks().iter_padded()).for_each(|(word, bits)| *word = bits);
-                } else {
-                    for i in passes.set_indices() {
-                        let at = rows[i] as usize - vector.start;
-                        mask[at / 64] |= 1 << (at % 64);
-                    }
-                }
+                kernels::bits::keep(input.simd, mask, &passes.bit_chunks().iter_padded().collect::<Vec<_>>());
                 Ok((rows.len() * columns.len()) as u64)
             }
         }

@@ -13,6 +13,7 @@ use crate::exec::column::steps::{Span, Steps};
 use crate::exec::expr::at_column;
 use crate::exec::filter::filter::Node;
 use crate::exec::filter::term::Term;
+use crate::kernels::bits;
 use crate::kernels::set::IdSet;
 use crate::lock;
 use segfmt::value::from_ordered_i64;
@@ -162,20 +163,10 @@ impl Term for IntegerTerm {
             }
             Test::Buckets { steps, passes, .. } => {
                 column_steps(self.column, steps, input, rows, ids);
-                for (word, buckets) in passed.iter_mut().zip(ids.chunks(64)) {
-                    let bits = buckets.iter().map(|bucket| u64::from(passes[*bucket as usize]));
-                    *word = bits.enumerate().fold(0, |word, (at, bit)| word | bit << at);
-                }
+                bits::pack(ids, &mut passed, |bucket| passes[*bucket as usize]);
             }
         }
-        if rows.rows.len() == vector.len {
-            mask.iter_mut().zip(passed).for_each(|(word, passed)| *word &= passed);
-        } else {
-            for (position, row) in rows.rows.iter().enumerate() {
-                let at = *row as usize - vector.start;
-                mask[at / 64] ^= (!passed[position / 64] >> (position % 64) & 1) << (at % 64);
-            }
-        }
+        bits::keep(input.simd, mask, &passed);
         Ok(rows.rows.len() as u64)
     }
 

@@ -296,11 +296,29 @@ pub(crate) fn float_mask(page: &FloatPage<'_>, lo: u64, hi: u64, negated: bool, 
         }
         return;
     }
-    let mut values = [0.0; VECTOR];
-    let values = &mut values[..vector.len];
-    page.decode(vector.start..vector.start + vector.len, values);
+    let rows = vector.start..vector.start + vector.len;
     let mut bits = [0; WORDS];
-    kernels::floats::range(values, lo, hi, &mut bits);
+    match page {
+        FloatPage::Raw64(values) => kernels::floats::range(&values[rows], lo, hi, &mut bits),
+        FloatPage::Decimal(decimals) => {
+            // Values ascend with their packed integers, so the range is one of those.
+            let (first, end) = (decimals.partition_point(|key| key < lo), decimals.partition_point(|key| key <= hi));
+            if first < end {
+                bits = *mask;
+                let integers = IntPage::For { base: 0, packed: decimals.packed() };
+                int_mask(&integers, first as i64, end as i64 - 1, false, vector, &mut bits, Simd::get());
+            }
+            for (row, value) in decimals.exceptions_in(rows) {
+                let (at, is_inside) = (row - vector.start, (lo..=hi).contains(&ordered_f64(value)));
+                bits[at / 64] = bits[at / 64] & !(1 << (at % 64)) | u64::from(is_inside) << (at % 64);
+            }
+        }
+        _ => {
+            let mut values = [0.0; VECTOR];
+            page.decode(rows, &mut values[..vector.len]);
+            kernels::floats::range(&values[..vector.len], lo, hi, &mut bits);
+        }
+    }
     let flip = if negated { u64::MAX } else { 0 };
     mask.iter_mut().zip(bits).for_each(|(m, b)| *m &= b ^ flip);
 }

@@ -23,7 +23,7 @@
 
 mod bytes;
 mod combinations;
-mod compared;
+pub(crate) mod compared;
 pub(crate) mod conditions;
 mod decimals;
 pub(crate) mod dict_eval;

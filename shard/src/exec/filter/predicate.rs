@@ -6,7 +6,6 @@
 use crate::error::Result;
 use crate::exec::column::answers::Question;
 use crate::exec::column::bound_column::{BoundColumn, substitute};
-use crate::exec::column::decimals::DecimalExpr;
 use crate::exec::column::dictionary::Dict;
 use crate::exec::column::id_test::IdTest;
 use crate::exec::expr::{EVALUATED, computed, in_order_of, ordered_column, rewrite, stored_form};
@@ -129,19 +128,7 @@ impl Builder<'_> {
     /// A comparison of columns with each other.
     fn compared(&self, expr: &Expr, want: bool) -> Option<Compared> {
         let Expr::Compare { op, left, right } = expr else { return None };
-        let closed = |side| {
-            rewrite(side, &|e| match e {
-                Expr::Param { index, ty } => {
-                    let value = self.params.get(*index as usize)?;
-                    (value.ty() == *ty).then(|| Expr::Literal(value.clone()))
-                }
-                _ => None,
-            })
-        };
-        let op = if want { *op } else { inverse(*op) };
-        let decimal = |side| DecimalExpr::compile(side, self.registry, self.params);
-        Compared::of(op, &closed(left), &closed(right), self.columns)
-            .or_else(|| Some(Compared::of_decimals(op, [decimal(left)?, decimal(right)?])))
+        Compared::bind(if want { *op } else { inverse(*op) }, [left, right], self.columns, self.registry, self.params)
     }
 
     /// The value of a constant operand.

@@ -2,6 +2,7 @@
 
 use crate::error::Result;
 use crate::exec::column::decode::arrow;
+use crate::exec::column::decode::bytes_array;
 use arrow_array::cast::AsArray;
 use arrow_array::{Array, ArrayRef, BooleanArray, ListArray, make_array, new_empty_array};
 use arrow_buffer::{ArrowNativeType, Buffer, NullBuffer, OffsetBuffer};
@@ -180,7 +181,10 @@ impl Column {
             }
             Values::Strings { lengths, bytes } => {
                 let (bytes, lengths) = (detach(&mut bytes[partition], refill), detach(&mut lengths[partition], refill));
-                return Ok(byte_array(bytes, lengths, ty, nulls)?);
+                return match ty {
+                    DataType::Utf8 => bytes_array(segfmt::DataType::String, bytes, lengths, nulls),
+                    _ => Ok(byte_array(bytes, lengths, ty, nulls)?),
+                };
             }
             Values::Lists { lengths, elements } => {
                 let DataType::List(field) = ty else { unreachable!("the values follow from the type") };

@@ -13,7 +13,9 @@ use arrow_array::types::Int32Type;
 use arrow_array::{Array, ArrayRef, Int32Array, ListArray, UInt32Array};
 use arrow_buffer::Buffer;
 use shard_plan::eval::SharedValues;
+use shard_plan::gather::is_variable_width;
 use shard_plan::sort::take;
+use shard_plan::{AggregateCall, Expr};
 use std::sync::Arc;
 
 /// Ids as a key column.
@@ -44,13 +46,20 @@ impl KeyPlans {
     ) -> Result<Batch> {
         let by_value = bound.keys.iter().enumerate().filter(|(key, _)| self.encoded(*key).is_none());
         let mut used = vec![false; input.columns.len()];
-        for expr in
-            by_value.map(|(_, expr)| expr).chain(bound.args.iter().flatten()).chain(bound.filters.iter().flatten())
-        {
+        let args = bound.args.iter().zip(&bound.aggregates);
+        let args = args.filter(|(_, aggregate)| counted_strings(aggregate.call(), input).is_none());
+        let args = args.flat_map(|(args, _)| args);
+        for expr in by_value.map(|(_, expr)| expr).chain(args).chain(bound.filters.iter().flatten()) {
             expr.columns().iter().for_each(|column| used[*column as usize] = true);
         }
-        let decoded =
+        let mut decoded =
             decode::columns(input.columns, input.blocks, input.first_row, &selection.rows, |i| used[i], scratch)?;
+        let counted = bound.aggregates.iter().filter_map(|aggregate| counted_strings(aggregate.call(), input));
+        for at in counted.filter(|at| !used[*at]) {
+            let (column, rows) = (&input.columns[at], &selection.rows);
+            let nulls = column.null_buffer(input.first_row, rows);
+            decoded[at] = decode::bytes_array(column.ty.data, Vec::new(), vec![0; rows.len()], nulls)?;
+        }
         let (mut columns, mut rows, shared) = (Vec::new(), selection.rows.len(), SharedValues::default());
         for (key, expr) in bound.keys.iter().enumerate() {
             columns.push(match self.encoded(key) {
@@ -76,6 +85,13 @@ impl KeyPlans {
         }
         Ok((columns, rows))
     }
+}
+
+/// The stored byte string column that a call only counts, for which it needs the nulls and no value.
+fn counted_strings(call: &AggregateCall, input: &Input<'_>) -> Option<usize> {
+    let ("count", [Expr::Column { index, ty }]) = (call.function.as_str(), call.args.as_slice()) else { return None };
+    let is_stored = input.blocks[*index as usize].page().is_some();
+    (is_stored && !ty.multi && is_variable_width(&ty.arrow())).then_some(*index as usize)
 }
 
 /// The row of each element, and the elements. A null or empty list has one NULL element.
