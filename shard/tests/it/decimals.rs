@@ -59,8 +59,8 @@ fn constant(table: &Table, rng: &mut Rng, index: usize) -> Scalar {
 
 fn integer(table: &Table, rng: &mut Rng) -> Expr {
     let scaled = call("times", vec![column(table, DECIMALS + 2), Expr::Literal(Scalar::Int(rng.below(9) as i32))]);
-    let difference = call("minus", vec![column(table, DECIMALS), scaled.clone()]);
-    rng.pick(&[column(table, DECIMALS), scaled, difference]).clone()
+    let sum = call("plus", vec![column(table, DECIMALS), scaled.clone()]);
+    rng.pick(&[column(table, DECIMALS), scaled, sum]).clone()
 }
 
 fn arithmetic(table: &Table, rng: &mut Rng, depth: usize) -> Expr {

@@ -7,7 +7,7 @@ use crate::decimal_ops::{columns, scaled};
 use crate::error::{Error, Result};
 use crate::function::Accumulator;
 use arrow_array::{ArrayRef, BooleanArray, Float64Array, LargeBinaryArray};
-use bigdecimal::{BigDecimal, ToPrimitive};
+use bigdecimal::BigDecimal;
 use segfmt::decimal::{self, Scaled};
 use std::any::Any;
 use std::cmp::Ordering;
@@ -200,7 +200,8 @@ impl DecimalTotals {
     pub(crate) fn means(&self) -> ArrayRef {
         let mean = |(group, slot): (usize, &Slot)| {
             let fast = self.fitting(group).and_then(|sum| scaled::mean(sum, slot.count));
-            fast.or_else(|| (self.exact(group)? / BigDecimal::from(slot.count)).to_f64())
+            // `to_f64` rounds twice, with a result that depends on the scale at which the sum happens to be held.
+            fast.or_else(|| (self.exact(group)? / BigDecimal::from(slot.count)).to_scientific_notation().parse().ok())
         };
         Arc::new(self.slots.iter().enumerate().map(mean).collect::<Float64Array>())
     }
@@ -367,11 +368,8 @@ mod tests {
             prop_assert_eq!(&run(&EXTREMES[0]), &array(groups.iter().map(|values| values.iter().min().cloned())));
             prop_assert_eq!(&run(&EXTREMES[1]), &array(groups.iter().map(|values| values.iter().max().cloned())));
             for (mean, values) in run(&Avg).as_primitive::<Float64Type>().iter().zip(&groups) {
-                let exact = sum(values).and_then(|sum| (sum / BigDecimal::from(values.len() as u64)).to_f64());
-                prop_assert_eq!(mean.is_some(), exact.is_some());
-                let (mean, exact) = (mean.unwrap_or(0.0), exact.unwrap_or(0.0));
-                // Beyond 2^53 the model's last bits depend on the scale of its sum.
-                prop_assert!(mean == exact || (exact.abs() > 9e15 && (mean / exact - 1.0).abs() < 1e-14), "{mean} {exact}");
+                let exact = sum(values).map(|sum| sum / BigDecimal::from(values.len() as u64));
+                prop_assert_eq!(mean, exact.map(|exact| exact.to_plain_string().parse().unwrap()));
             }
         }
     }

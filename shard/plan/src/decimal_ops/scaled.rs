@@ -151,8 +151,7 @@ pub(crate) fn mean(sum: Scaled, count: i64) -> Option<f64> {
     let quotient = (magnitude << shift).checked_div(divisor)?;
     let inexact = quotient * divisor != magnitude << shift;
     let mean = (quotient | u128::from(inexact)) as f64 / (1u128 << shift) as f64;
-    // Arbitrary precision rounds some larger integers twice, and results must not depend on the path.
-    (mean < EXACT_DOUBLE as f64).then_some(if dividend < 0 { -mean } else { mean })
+    Some(if dividend < 0 { -mean } else { mean })
 }
 
 pub(crate) fn from_f64(value: f64) -> Option<Scaled> {
@@ -239,7 +238,7 @@ pub(crate) mod tests {
         fn means_equal_arbitrary_precision(sum in numbers(), bits in any::<u32>(), shift in 0..32) {
             let count = i64::from(bits >> shift) + 1;
             if let Some(mean) = mean(sum, count) {
-                prop_assert_eq!(Some(mean), (model(sum) / BigDecimal::from(count)).to_f64());
+                prop_assert_eq!(Some(mean), (model(sum) / BigDecimal::from(count)).to_plain_string().parse().ok());
             }
         }
 
