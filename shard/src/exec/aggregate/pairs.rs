@@ -13,6 +13,8 @@ const BITS: u64 = 1 << 24;
 const NEW: u64 = 4;
 /// Of so many groups hardly all are answered.
 const MANY: usize = 1024;
+/// With more ids, pairs rarely repeat, and sorting the log takes twice as long as a hash set.
+const LOGGED_IDS_MAX: u64 = 1 << 15;
 /// Up to this many are looked at one by one.
 const SOME: usize = 64;
 
@@ -128,7 +130,7 @@ impl Pairs {
             Held::Bits(words) => {
                 let words = std::mem::take(words);
                 let mixed = !words.is_empty();
-                self.held = if groups >= MANY {
+                self.held = if groups >= MANY && self.stride <= LOGGED_IDS_MAX {
                     let mut log = PairLog::new();
                     log.resize(groups);
                     Held::Log { log, mixed }
