@@ -214,6 +214,18 @@ fn a_subquery_of_unknown_selectivity_filters_the_join_around_it() {
 }
 
 #[test]
+fn a_large_subquery_is_joined_to_few_outer_rows_and_listed_for_many() {
+    let table: Vec<Row> = (0..40_000).map(|n| [Some(n), Some(n)]).collect();
+    let world = world(&[table.clone(), table]);
+    for (condition, outer_rows, is_joined) in [("c1 = 5", 1, true), ("c1 <> 5", 39_999, false)] {
+        let sql = format!("SELECT count(*) FROM t0 WHERE {condition} AND c0 IN (SELECT c1 FROM t1)");
+        let result = run(&world, &sql, 1);
+        assert_eq!(rows(&result), [[Scalar::Long(outer_rows)]]);
+        assert_eq!(result.operators.unwrap().to_string().contains("JoinExec"), is_joined, "{sql}");
+    }
+}
+
+#[test]
 fn the_number_of_partitions_is_checked() {
     for value in ["0", "257", "many"] {
         let sql = "SELECT count(*) FROM t0 JOIN t1 ON t0.c1 = t1.c0";

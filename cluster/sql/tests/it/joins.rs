@@ -119,6 +119,8 @@ fn the_values_of_a_subquery_are_a_list_where_they_are_few_and_joined_where_not()
     let mut world = Arc::into_inner(world()).unwrap();
     let keys = (0..600_000).map(Scalar::Int).collect();
     world.add(table_info("many", vec![column("k", Type::INT)]), vec![keys]);
+    // With statistics, so many values would be joined from the start.
+    world.facts = false;
     let world = Arc::new(world);
     let run = |condition: &str| {
         let sql = format!("SELECT COUNT(*), SUM(n) FROM a WHERE k IN (SELECT k FROM many{condition})");

@@ -79,3 +79,13 @@ fn filters_ignored_nulls_and_later_rows_are_respected() {
     check("lead(v) OVER (ORDER BY id DESC)", |row| row.checked_sub(1).and_then(value_at));
     check("lag(v, 0) OVER (ORDER BY id)", value_at);
 }
+
+#[test]
+fn a_column_as_offset_or_default_is_refused_by_name() {
+    let world = world(ROWS, Type::INT);
+    for (name, args) in [("lag", "v, 1, v"), ("lead", "v, g")] {
+        let error =
+            world.query(&format!("SELECT {name}({args}) OVER (ORDER BY id) FROM t"), "", Profile::Mse).unwrap_err();
+        assert!(error.message.contains(&format!("of {name} must be constants")), "{error}");
+    }
+}

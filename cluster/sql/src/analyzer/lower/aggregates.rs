@@ -47,6 +47,14 @@ impl Lowering<'_> {
         if let Some(filter) = function.params.filter.take() {
             function.params.filter = Some(Box::new(self.boolean(*filter, "FILTER")?));
         }
+        if let (name @ ("lag" | "lead"), [_, constants @ ..]) = (function.fun.name(), function.params.args.as_slice())
+            && constants.iter().any(Expr::any_column_refs)
+        {
+            return Err(SqlError::validation(format!(
+                "the offset and the default of {name} must be constants; for a default from a column, use COALESCE or CASE \
+                 around the call"
+            )));
+        }
         // DataFusion would take the bytes of a default value for those of a BIG_DECIMAL.
         if let ("lag" | "lead", [value, _, default]) = (function.fun.name(), function.params.args.as_mut_slice())
             && self.typed(value.clone())?.ty == Some(Type::BIG_DECIMAL)
