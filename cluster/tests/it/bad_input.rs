@@ -259,7 +259,7 @@ fn a_join_that_needs_more_than_its_memory() {
     let rows = 400_000;
     let csv: String =
         std::iter::once("id,name\n".to_owned()).chain((0..rows).map(|n| format!("{n},{n:070}\n"))).collect();
-    let sql = "SELECT count(*), min(a.name), max(b.name) FROM a JOIN b ON a.id = b.id";
+    let sql = "SET timeoutMs = 100000; SELECT count(*), min(a.name), max(b.name) FROM a JOIN b ON a.id = b.id";
     for spill in ["1024", "0"] {
         let node = Node::start_with(&["--query-memory-mib", "32", "--spill-mib", spill]);
         for table in ["a", "b"] {

@@ -214,7 +214,7 @@ def test_one_node_under_every_kind_of_pressure(args):
 
 
 def test_planning_is_listed_and_ends_with_its_query(args):
-    # Twelve such planners need up to 40 MiB each. Under the usual limit some would be refused before they are cancelled.
+    # Twelve such planners need up to 40 MiB each. Under the usual limit some would be refused first.
     with LimitedNode(args.gamay, limit_mib=1800) as node:
         node.load()
         planning_is_listed_and_ends_with_its_query(node)
