@@ -284,7 +284,7 @@ figures: pgo
 # Runs a small benchmark with instrumented binaries and keeps their branch and call counts.
 profile: export RUSTFLAGS := -Cprofile-generate=$(abspath $(TARGET))/profile/build
 profile: $(BENCH)/ready $(CONSOLE)/dist/index.html.gz
-	rustup component add llvm-tools
+	[ -n "$$LLVM_PROFDATA" ] || rustup component add llvm-tools
 	rm -rf $(TARGET)/profile/counts
 	cargo build --release --locked --workspace --bins --target-dir $(TARGET)/profile
 	LLVM_PROFILE_FILE=$(abspath $(TARGET))/profile/counts/%m-%p.profraw $(BENCH)/bin/python perf/bench.py \

@@ -21,7 +21,8 @@ import sys
 import tempfile
 
 # Modules with loops over rows.
-LOOPS = re.compile(r"\b(shard::kernels|segfmt::encoding|shard::exec::\w+::(%s))\b" % "|".join((
+LOOPS = re.compile(r"\b(shard::kernels|segfmt::encoding|shard(_plan|::exec|::exec::\w+|_plan::\w+)::(%s))\b" % "|".join((
+    "hash_index", "packed_keys", "partition_buffers", "totals", "decimals", "scaled", "in_set", "integers", "combinations",
     "id_groups", "id_rows", "id_aggregates", "selection", "masked", "masks", "filter", "keys", "valid", "pairs", "pair_log", "loads",
     "sums", "small_sums", "group_runs", "group_codes", "table_ids", "decode", "frames", "id_test", "nulls", "numbers", "runs")))
 # What ran less often than this tells nothing, and would make the file several times larger.
@@ -34,8 +35,9 @@ def profdata():
     """The tool of the compiler's own LLVM: others do not read its files."""
     library = subprocess.run(["rustc", "--print", "target-libdir"], capture_output=True, text=True, check=True).stdout.strip()
     tool = os.path.join(os.path.dirname(library), "bin", "llvm-profdata")
+    tool = os.environ.get("LLVM_PROFDATA", tool)
     if not os.access(tool, os.X_OK):
-        sys.exit("llvm-profdata is not there: rustup component add llvm-tools")
+        sys.exit(f"{tool} is not there: rustup component add llvm-tools, or set LLVM_PROFDATA to one of the version in rustc -vV")
     return tool
 
 
