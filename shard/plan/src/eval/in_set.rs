@@ -119,7 +119,9 @@ impl InSet {
                 let eights = values.as_chunks::<8>().0;
                 *word = u64::from_le_bytes(std::array::from_fn(|at| fold(&eights[at]) as u8));
             }
-            found.iter_mut().skip(whole.len()).take(rest.len().min(1)).for_each(|word| *word = fold(rest));
+            if let Some(last) = found.get_mut(whole.len()).filter(|_| !rest.is_empty()) {
+                *last = fold(rest);
+            }
         }
         match &self.members {
             Members::Bitmap { base, bits } => {

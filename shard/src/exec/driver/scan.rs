@@ -18,9 +18,10 @@ use std::time::Instant;
 
 /// A slow vector is halved, quick ones follow each other, so that this long passes between two looks at the clock.
 const LOOK_NANOS: u64 = 40_000;
-/// A vector of fewer rows than this spends much of its time in calls, so it is halved only if it takes [`SHORT_LOOKS`] times as long.
+/// Below this many rows, the overhead of each call dominates.
 const EFFICIENT_ROWS: usize = 1024;
-const SHORT_LOOKS: u64 = 4;
+/// So a shorter vector may take this many times [`LOOK_NANOS`].
+const SHORT_VECTOR_TIME_FACTOR: u64 = 4;
 /// Most vectors between two looks at the clock.
 const BURST_MAX: usize = 16;
 /// Rows that are gathered from several vectors before they are added to groups or to the first of an order: few rows a vector cost more for the vector
@@ -205,11 +206,11 @@ impl Worker {
                 self.burst /= 2;
             } else if self.vector > SHORTEST {
                 let fitting = (rows * LOOK_NANOS / nanos).max(1);
-                let fitting = fitting.max((fitting * SHORT_LOOKS).min(EFFICIENT_ROWS as u64));
+                let fitting = fitting.max((fitting * SHORT_VECTOR_TIME_FACTOR).min(EFFICIENT_ROWS as u64));
                 self.vector = (1 << fitting.ilog2()).clamp(SHORTEST, self.vector);
             }
         }
-        if nanos < LOOK_NANOS / 2 || (self.vector < EFFICIENT_ROWS && nanos < LOOK_NANOS * SHORT_LOOKS / 2) {
+        if nanos < LOOK_NANOS / 2 || (self.vector < EFFICIENT_ROWS && nanos < LOOK_NANOS * SHORT_VECTOR_TIME_FACTOR / 2) {
             if self.vector < VECTOR {
                 self.vector = (self.vector * 2).min(VECTOR);
             } else {
