@@ -129,11 +129,15 @@ impl LongSums {
     #[inline]
     pub fn reserve(&mut self, rows: usize, largest: u64) -> bool {
         let more = largest.saturating_mul(rows as u64);
+        if more > i64::MAX as u64 {
+            // These rows go to `wide`. Moving all groups there too would cost a pass for each vector of a nullable LONG.
+            self.wide.resize(self.sums.len(), 0);
+            return false;
+        }
         self.added = self.added.saturating_add(more);
         if self.added > i64::MAX as u64 {
             self.widen();
-            self.added = if more > i64::MAX as u64 { 0 } else { more };
-            return more <= i64::MAX as u64;
+            self.added = more;
         }
         true
     }
@@ -308,6 +312,15 @@ mod tests {
             sums.sums[0] += 1 << 40;
         }
         assert_eq!(sums.of(0), 3 * (11 + (1 << 40)));
+    }
+
+    #[test]
+    fn large_values_leave_other_groups_where_they_are() {
+        let mut sums = LongSums::default();
+        sums.sums.resize(2, 0);
+        add_integers(&mut sums, &[0], false, &Integers::Values(&[7]), 7);
+        add_integers(&mut sums, &[1, 1], false, &Integers::Values(&[i64::MIN, -1]), 1 << 63);
+        assert_eq!((sums.sums[0], sums.of(0), sums.of(1)), (7, 7, i128::from(i64::MIN) - 1));
     }
 
     #[test]
