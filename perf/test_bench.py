@@ -70,6 +70,7 @@ def test_a_profile_has_what_runs_often_and_no_loop_over_rows():
     assert not keeps(record("_ZN5shard4exec6driver6worker6Worker3run17he789cf82876ab9e6E", 7) + "\n# Num Value Kinds:\n1\n99999")
     assert not keeps(record("_ZN5shard4exec8group_by9id_groups8IdGroups3add17he789cf82876ab9e6E", 5000))
     assert keeps(record("_ZN5shard4exec6filter9predicate7Builder5build17he789cf82876ab9e6E", 5000))
+    assert not keeps(record("_ZN5shard4exec6filter6filter6Filter5apply17he789cf82876ab9e6E", 5000))
     assert not keeps(record("_ZN97_$LT$shard..exec..aggregate..sums..Sums$u20$as$u20$core..clone..Clone$GT$5clone17he789cf82876ab9e6E", 5000))
 
 
