@@ -11,6 +11,7 @@ mod avx2;
 mod avx512;
 pub(crate) mod bits;
 pub mod changes;
+pub(crate) mod compensated;
 pub mod floats;
 pub mod gather;
 pub mod lookup;

@@ -8,7 +8,7 @@ use crate::exec::aggregate::masked;
 use crate::exec::aggregate::own::Own;
 use crate::exec::aggregate::small_sums::Reach;
 use crate::exec::aggregate::sums::{
-    LongSums, add_doubles, add_integers, feed_doubles, feed_integers, is_integer_extreme,
+    LongSums, add_doubles, add_integers, feed_double_total, feed_doubles, feed_integers, is_integer_extreme,
 };
 use crate::exec::column::bound_column::BoundColumn;
 use crate::exec::column::computed::Bounded;
@@ -343,7 +343,7 @@ impl IdAggregate {
     ) -> Result<()> {
         let column = match &mut self.feed {
             Feed::Rows => return Ok(()),
-            Feed::Arrays => return self.add_arrays(bound, index, input, selection, groups, scratch),
+            Feed::Arrays => return self.add_arrays(bound, index, input, selection, groups, alone, scratch),
             Feed::Computed { .. } => {
                 return self.add_computed(bound, index, input, selection, groups, alone, scratch);
             }
@@ -698,6 +698,7 @@ impl IdAggregate {
     }
 
     /// Adds the selected rows by evaluating the arguments on Arrow arrays.
+    #[allow(clippy::too_many_arguments)]
     fn add_arrays(
         &mut self,
         bound: &BoundGroups,
@@ -705,6 +706,7 @@ impl IdAggregate {
         input: &Input<'_>,
         selection: &Selection,
         groups: &[u32],
+        alone: bool,
         scratch: &mut Scratch,
     ) -> Result<()> {
         let Totals::States(accumulator, _) = &mut self.totals else {
@@ -717,6 +719,11 @@ impl IdAggregate {
         let rows = selection.rows.len();
         let args = args.iter().map(|a| a.eval_shared(&columns, rows, &scratch.shared)).collect::<Result<Vec<_>, _>>()?;
         let filter = filter.map(|f| f.eval_filter_shared(&columns, rows, &scratch.shared)).transpose()?;
+        if let ([column], None, true) = (&args[..], &filter, alone)
+            && feed_double_total(input.simd, accumulator.as_mut(), column)
+        {
+            return Ok(());
+        }
         accumulator.update(&args, groups, filter.as_ref())?;
         Ok(())
     }

@@ -1,9 +1,14 @@
 //! Sums and extremes of many groups, fed with plain vectors.
 
 use crate::exec::column::loads::{APART, FEW, Integers};
+use crate::kernels::{Simd, compensated};
+use arrow_array::Array;
+use arrow_array::cast::AsArray;
 use arrow_array::types::{Float32Type, Float64Type, Int32Type, Int64Type, TimestampMillisecondType};
 use shard_plan::Accumulator;
+use shard_plan::aggregate::avg::AvgDouble;
 use shard_plan::aggregate::minmax::MinMax;
+use shard_plan::aggregate::sum::SumDouble;
 use shard_plan::aggregate::totals::Compensated;
 use std::ops::Range;
 
@@ -220,17 +225,21 @@ pub(crate) fn add_doubles(sums: &mut [Compensated], groups: &[u32], alone: bool,
         groups.iter().zip(values).for_each(|(g, v)| sums[*g as usize].add(*v));
         return;
     }
-    // Four chains of additions run side by side.
-    let mut chains = [Compensated::default(); 4];
-    let (fours, rest) = values.as_chunks::<4>();
-    // Zeros, which many columns are full of, change nothing.
-    for four in fours.iter().filter(|four| **four != [0.0; 4]) {
-        chains.iter_mut().zip(four).for_each(|(chain, v)| chain.add(*v));
-    }
-    rest.iter().for_each(|v| chains[0].add(*v));
     if let Some(sum) = sums.first_mut() {
-        chains.iter().for_each(|chain| sum.merge(*chain));
+        sum.merge(compensated::sum(Simd::get(), values, None));
     }
+}
+
+/// Adds a column to the only group. False unless it is a SUM or AVG of doubles.
+pub(crate) fn feed_double_total(simd: Simd, accumulator: &mut dyn Accumulator, column: &dyn Array) -> bool {
+    let Some(doubles) = column.as_primitive_opt::<Float64Type>() else { return false };
+    let total = || compensated::sum(simd, doubles.values(), doubles.nulls().map(|nulls| nulls.inner()));
+    let (any, rows) = (accumulator.as_any_mut(), (doubles.len() - doubles.null_count()) as u64);
+    if let Some(sum) = any.downcast_mut::<SumDouble>() {
+        sum.add_one_group(0, total(), rows);
+        return true;
+    }
+    any.downcast_mut::<AvgDouble>().map(|average| average.add_one_group(0, total(), rows)).is_some()
 }
 
 /// Extremes of integers.
