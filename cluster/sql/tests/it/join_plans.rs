@@ -198,6 +198,23 @@ fn a_large_build_side_is_hashed_in_partitions() {
 }
 
 #[test]
+fn a_side_that_turns_out_much_smaller_is_hashed() {
+    let mut world = World::new();
+    world.facts = false;
+    world.add(table_info("t", vec![column("k", Type::INT)]), vec![(0..400).map(Scalar::Int).collect()]);
+    let world = Arc::new(world);
+    // Both sides have the same estimate, so the left one is read first.
+    let side = |condition| format!("(SELECT x.k * 400 + y.k AS k FROM t x CROSS JOIN t y WHERE {condition})");
+    let (many, few) = (side("x.k + y.k < 1000"), side("x.k + y.k < 10"));
+    for (left, right, hashed) in [(&many, &few, "right side hashed"), (&few, &many, "left side hashed")] {
+        let result = run(&world, &format!("SELECT count(*) FROM {left} a JOIN {right} b ON a.k = b.k"), 1);
+        assert_eq!(rows(&result), [[Scalar::Long(55)]]);
+        let plan = result.operators.unwrap().to_string();
+        assert!(plan.contains(hashed), "{plan}");
+    }
+}
+
+#[test]
 fn a_condition_derived_from_a_join_is_evaluated_once() {
     let sql = "EXPLAIN SELECT t0.c0 FROM t0, t1 WHERE t0.c1 = t1.c0 AND (t0.c0 = 77 AND t1.c1 = 7 OR t0.c0 > 2998 AND t1.c1 = 9)";
     let plan = format!("{:?}", rows(&run(&snowflake(), sql, 1))[0][1]);

@@ -1,7 +1,8 @@
 //! Chooses how a join runs, by looking at its inputs.
 //!
 //! The side that is estimated to be smaller is read first. If it ends, its keys filter the scans of the other side, and it is
-//! hashed. Otherwise both sides are read in turns until one ends, or until memory runs out and both are sorted.
+//! hashed unless the other one turns out much smaller. Otherwise both sides are read in turns until one ends, or until
+//! memory runs out and both are sorted.
 
 use crate::error::{external, from_datafusion};
 use crate::execution::join::input::{Batches, Input};
@@ -21,6 +22,8 @@ use std::sync::Arc;
 /// The first side is read up to this many times the rows expected of the other, and at least [`FIRST_ROWS_MIN`].
 const FIRST_ROWS_FACTOR: f64 = 4.0;
 const FIRST_ROWS_MIN: usize = 65_536;
+/// Before so many rows are hashed, the other side gets the chance to end with half as many.
+const COSTLY_BUILD_ROWS: usize = 1 << 17;
 /// A subquery is there to filter, so it goes first unless it is expected to have this many times the outer rows.
 const SEMI_JOIN_BIAS: f64 = 4.0;
 /// The least that is read of a side in its turn.
@@ -73,7 +76,12 @@ impl Task {
         {
             filtered = format!(", the other one narrowed to {keys} keys");
         }
-        let mut inputs = if is_left_first { [first, start(second)?] } else { [start(second)?, first] };
+        let mut second = start(second)?;
+        if first.has_ended() && first.rows() >= COSTLY_BUILD_ROWS {
+            // Estimates miss correlations, so a runtime filter often leaves far fewer rows than expected.
+            second.read(first.rows() / 2, first.bytes().min((room / 2).saturating_sub(first.bytes()))).await?;
+        }
+        let mut inputs = if is_left_first { [first, second] } else { [second, first] };
         read_until_one_ends(&mut inputs, room).await?;
 
         let hash = watch::hash_join(&self.hash)?;
