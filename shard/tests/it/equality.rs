@@ -120,6 +120,45 @@ proptest! {
     }
 
     #[test]
+    fn long_lists_of_integers_select_the_rows_of_the_model(seed: u64, rows in 500usize..6000, nulls: bool) {
+        use shard_plan::{Expr, Type, eval::key_set::KeySet};
+        let (table, dir, mut rng) = (Table::random(seed, rows), tempfile::tempdir().unwrap(), Rng::new(seed));
+        let shards = &all_shards()[1];
+        let snapshot = cut(&table, 5, 512, Residency::Resident, shards, dir.path());
+        for name in ["i", "run", "step", "l", "ts"] {
+            let index = table.column(name);
+            let (ty, values) = (table.columns[index].ty, &table.columns[index].values);
+            let number = |value: &Scalar| match value {
+                Scalar::Int(v) => Some(i64::from(*v)),
+                Scalar::Long(v) | Scalar::Timestamp(v) => Some(*v),
+                _ => None,
+            };
+            // Some values of the first rows, so that later segments can be pruned, and many that no row has.
+            let mut keys: Vec<i64> = values[..rows / 2].iter().filter(|_| rng.chance(10)).filter_map(number).collect();
+            keys.extend(-9000..-8700);
+            keys.sort_unstable();
+            keys.dedup();
+            let prepared = KeySet::new(ty.data, keys);
+            let with_null = prepared.list().iter().cloned().chain([Scalar::Null(ty)]).collect();
+            for list in [prepared.list().clone(), prepared.list().to_vec().into(), with_null] {
+                for negated in [false, true] {
+                    let (expr, param) = (Expr::Column { index: index as u32, ty }, Expr::Param { index: 0, ty: Type::multi(ty.data) });
+                    let plan = LeafPlan {
+                        table: "t".into(),
+                        columns: table.references(nulls),
+                        filter: Some(Expr::In { expr: expr.clone().into(), list: param.into(), negated }),
+                        output: Output::Groups { keys: vec![expr], aggregates: vec![aggregate("count", vec![], None)], limit: None },
+                        options: Default::default(),
+                        made: Default::default(),
+                    };
+                    let params = [Scalar::List(ty.data, list.clone())];
+                    check(&plan, &params, &snapshot, shards, &expected(&table, &plan, &params), name)?;
+                }
+            }
+        }
+    }
+
+    #[test]
     fn an_ordered_limit_gives_the_first_rows_and_of_equal_ones_those_that_come_first(
         seed: u64,
         rows in 1usize..9000,

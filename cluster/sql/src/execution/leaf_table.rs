@@ -22,6 +22,7 @@ use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties};
 use futures::stream;
+use shard_plan::eval::key_set::KeySet;
 use shard_plan::memory::Reservation;
 use shard_plan::{Expr as Ir, LeafPlan, Output, Scalar, Type};
 use std::fmt;
@@ -85,6 +86,8 @@ impl TableProvider for LeafTable {
 pub struct KeyFilter {
     pub column: usize,
     pub keys: Arc<[Scalar]>,
+    /// Scans in this process find it by `keys`.
+    pub _prepared: Option<Arc<KeySet>>,
     pub _memory: Arc<Reservation>,
 }
 
@@ -147,6 +150,11 @@ impl LeafExec {
         };
         let whole = reduce.limit.is_none() && reduce.offset == 0;
         (whole && matches!(column, Ir::Column { ty, .. } if !ty.multi)).then(|| column.clone())
+    }
+
+    /// In all runtime filters so far.
+    pub fn filter_keys(&self) -> usize {
+        self.filters().iter().map(|filter| filter.keys.len()).sum()
     }
 
     /// For a leaf that has not begun, and a column that [`LeafExec::column`] knows.

@@ -94,8 +94,13 @@ impl InSet {
             }
         }
         let ends = numbers.iter().min().copied().zip(numbers.iter().max().copied());
-        let members = if bytes.is_empty() { numbers_of(numbers, ends) } else { Members::Bytes(bytes) };
+        let members = if bytes.is_empty() { numbers_of(&numbers, ends) } else { Members::Bytes(bytes) };
         Ok(InSet { members, has_null, ends })
+    }
+
+    pub(super) fn of_ascending(numbers: &[i64]) -> InSet {
+        let ends = numbers.first().copied().zip(numbers.last().copied());
+        InSet { members: numbers_of(numbers, ends), has_null: false, ends }
     }
 
     pub fn has_null(&self) -> bool {
@@ -156,7 +161,7 @@ impl InSet {
     }
 
     #[inline]
-    fn has_number(&self, v: i64) -> bool {
+    pub fn has_number(&self, v: i64) -> bool {
         match &self.members {
             Members::Bitmap { base, bits } => {
                 let at = i128::from(v) - i128::from(*base);
@@ -227,27 +232,28 @@ impl InSet {
     }
 }
 
-fn numbers_of(mut numbers: Vec<i64>, ends: Option<(i64, i64)>) -> Members {
+fn numbers_of(numbers: &[i64], ends: Option<(i64, i64)>) -> Members {
     let (base, high) = ends.unwrap_or_default();
     let span = i128::from(high) - i128::from(base) + 1;
     let span_max = if numbers.len() > SORTED_MAX { LONG_LIST_BITMAP_SPAN } else { BITMAP_SPAN };
     if numbers.len() > 2 && span <= span_max.max(numbers.len() as i128 * BITMAP_BITS_PER_NUMBER) {
         let mut bits = arrow_buffer::BooleanBufferBuilder::new(span as usize + 1);
         bits.resize(span as usize + 1);
-        for v in numbers {
+        for &v in numbers {
             bits.set_bit((i128::from(v) - i128::from(base)) as usize, true);
         }
         Members::Bitmap { base, bits: bits.finish() }
     } else if numbers.len() <= SORTED_MAX {
+        let mut numbers = numbers.to_vec();
         numbers.sort_unstable();
         Members::Sorted(numbers)
     } else {
         let mut filter = vec![0; (numbers.len() * FILTER_BYTES_PER_NUMBER).next_power_of_two().max(FILTER_BYTES_MIN)];
-        for number in &numbers {
+        for number in numbers {
             let at = filter_bit(*number, filter.len());
             filter[at / 8] |= 1 << (at % 8);
         }
-        Members::Hashed { set: numbers.into_iter().collect(), filter }
+        Members::Hashed { set: numbers.iter().copied().collect(), filter }
     }
 }
 

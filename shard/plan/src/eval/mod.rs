@@ -7,6 +7,7 @@ mod bind;
 pub(crate) mod call;
 pub mod compare;
 pub mod in_set;
+pub mod key_set;
 pub mod like;
 pub mod logic;
 mod node;

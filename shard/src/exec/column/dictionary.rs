@@ -93,13 +93,17 @@ impl Dict {
             return Ok(());
         }
         let mut values = values.iter().peekable();
-        let each = self.cell.borrow_dependent().for_each(0..self.len(), |id, entry| {
+        self.for_each(|id, entry| {
             while values.next_if(|value| order(**value, entry) == Ordering::Less).is_some() {}
             if values.peek().is_some_and(|value| order(**value, entry) == Ordering::Equal) {
                 found(id);
             }
-        });
-        each.map_err(|e| self.column.broken(0, e))
+        })
+    }
+
+    /// Visits all entries of a dictionary that is not read page by page.
+    pub fn for_each(&self, visit: impl FnMut(u32, ScalarRef<'_>)) -> Result<()> {
+        self.cell.borrow_dependent().for_each(0..self.len(), visit).map_err(|e| self.column.broken(0, e))
     }
 
     /// The first id whose entry is not below a value.

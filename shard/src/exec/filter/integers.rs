@@ -1,5 +1,5 @@
-//! Predicates on integer columns without a dictionary: IN lists, and conditions that are constant within fixed-width
-//! buckets, such as `year(ts) = 2024`.
+//! Predicates on integer columns: IN lists, and conditions that are constant within fixed-width buckets, such as
+//! `year(ts) = 2024`.
 
 use crate::error::Result;
 use crate::exec::column::bound_column::BoundColumn;
@@ -19,12 +19,17 @@ use crate::lock;
 use segfmt::value::from_ordered_i64;
 use segfmt::{DataType, ScalarRef};
 use shard_plan::eval::in_set::InSet;
+use shard_plan::eval::key_set::KeySet;
 use shard_plan::{BoundExpr, Scalar};
 use std::sync::{Arc, Mutex};
 
 /// All buckets of a segment are evaluated in one step.
 const BUCKETS_MAX: u32 = 1 << 15;
 const ROWS_PER_BUCKET_MIN: u64 = 16;
+/// Shorter lists may be computed anew for each segment, and are not worth keeping.
+const KEPT_LIST_MIN: usize = 64;
+/// Looking one value up in a dictionary costs as much as testing so many entries.
+const ENTRIES_PER_LIST_VALUE: usize = 16;
 
 type List = Arc<[Scalar]>;
 
@@ -34,9 +39,11 @@ pub(crate) struct InSets(Mutex<Vec<(List, Arc<InSet>)>>);
 
 impl InSets {
     fn get(&self, data: DataType, list: &List) -> Result<Arc<InSet>> {
-        // Short lists may be computed anew for each segment, and are not worth keeping.
+        if let Some(keys) = KeySet::of(list) {
+            return Ok(keys.members().clone());
+        }
         let build = || Ok(Arc::new(InSet::new(&Scalar::List(data, list.clone()))?));
-        if list.len() < 64 {
+        if list.len() < KEPT_LIST_MIN {
             return build();
         }
         let mut sets = lock(&self.0);
@@ -59,8 +66,12 @@ struct IntegerTerm {
     test: Test,
 }
 
+fn is_integer(data: DataType) -> bool {
+    matches!(data, DataType::Int | DataType::Long | DataType::Timestamp)
+}
+
 fn is_raw_integer(column: &BoundColumn) -> bool {
-    matches!(column.ty.data, DataType::Int | DataType::Long | DataType::Timestamp)
+    is_integer(column.ty.data)
         && !column.ty.multi
         && column.stored().is_some()
         && column.dict.is_none()
@@ -83,6 +94,30 @@ pub(super) fn in_list(
         return Ok(Some(Node::Const(false)));
     }
     Ok(Some(Node::Term(Box::new(IntegerTerm { column, test: Test::In { set, negated } }))))
+}
+
+/// The ids that pass `column [NOT] IN list`, if the list is so long that it is quicker to test each dictionary entry.
+pub(super) fn ids_in_list(
+    column: &BoundColumn,
+    (data, list): (DataType, &List),
+    negated: bool,
+    sets: &InSets,
+) -> Result<Option<IdTest>> {
+    let Some(dict) = column.single_dict().filter(|_| is_integer(data) && column.ty.data == data) else {
+        return Ok(None);
+    };
+    if list.len() < KEPT_LIST_MIN.max(dict.len() as usize / ENTRIES_PER_LIST_VALUE) {
+        return Ok(None);
+    }
+    let (set, mut ids) = (sets.get(data, list)?, IdSet::new(dict.len()));
+    if !(negated && set.has_null()) {
+        dict.for_each(|id, entry| {
+            if matches!(entry, ScalarRef::Int(value) if set.has_number(value) != negated) {
+                ids.insert(id);
+            }
+        })?;
+    }
+    Ok(Some(IdTest::from_set(ids)))
 }
 
 /// Evaluates a condition once per bucket. `None` if there are too many, or it fails for one or passes NULL.

@@ -161,6 +161,9 @@ impl Builder<'_> {
                     return Ok(None);
                 };
                 let (column, outside) = (*index as usize, *negated == want);
+                if let Some(test) = integers::ids_in_list(&self.columns[column], (data, &values), outside, self.in_sets)? {
+                    return Ok(Some(ids(&self.columns[column], column, test)));
+                }
                 match self.in_list(column, &values, outside)? {
                     None => integers::in_list(self.columns, column, (data, &values), outside, self.in_sets),
                     node => Ok(node),

@@ -8,6 +8,8 @@ use crate::lock;
 use crate::memory;
 use crate::source::{ColumnKind, SegmentHandle};
 use segfmt::RowSet;
+use segfmt::value::from_ordered_i64;
+use shard_plan::eval::key_set::KeySet;
 use shard_plan::{ColumnRef, CompareOp, Expr, Registry, Scalar, Type};
 use std::borrow::Cow;
 use std::sync::{Arc, Mutex};
@@ -105,6 +107,14 @@ fn retain(filter: &Expr, request: &LeafRequest, registry: &Registry, left: &mut 
     if let Expr::And(terms) = filter {
         return terms.iter().try_for_each(|term| retain(term, request, registry, left));
     }
+    if let Some((column, keys)) = runtime_filter(filter, request) {
+        let bounds = request.snapshot.bounds.of(&request.snapshot, column)?;
+        left.retain(|segment| {
+            let (min, max) = bounds[*segment as usize];
+            keys.intersects(from_ordered_i64(min), from_ordered_i64(max))
+        });
+        return Ok(());
+    }
     let Some((column, spans)) = spans(filter, request, registry) else { return Ok(()) };
     let bounds = request.snapshot.bounds.of(&request.snapshot, column)?;
     match *spans {
@@ -118,6 +128,15 @@ fn retain(filter: &Expr, request: &LeafRequest, registry: &Registry, left: &mut 
         }),
     }
     Ok(())
+}
+
+/// The column and the keys of an IN whose list has been prepared.
+fn runtime_filter<'a>(term: &Expr, request: &'a LeafRequest) -> Option<(&'a ColumnRef, Arc<KeySet>)> {
+    let Expr::In { expr, list, negated: false } = term else { return None };
+    let (Expr::Column { index: column, .. }, Expr::Param { index, .. }) = (&**expr, &**list) else { return None };
+    let Scalar::List(data, keys) = request.params.get(*index as usize)? else { return None };
+    let column = request.plan.columns.get(*column as usize).filter(|column| column.ty == Type::single(*data))?;
+    Some((column, KeySet::of(keys)?))
 }
 
 /// The keys that a column's values must have for a term to be true, ascending; `None` where a term says nothing of them. Keys of

@@ -23,6 +23,7 @@ use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::union::UnionExec;
+use shard_plan::eval::key_set::KeySet;
 use shard_plan::eval::value::scalar_at;
 use shard_plan::group::GroupTable;
 use shard_plan::memory::{Reservation, column_bytes};
@@ -35,6 +36,8 @@ const FEW_KEYS: usize = 4096;
 /// More keys must be at most this share of the column's values, and of the table's rows.
 const VALUES_SHARE_MAX: f64 = 0.6;
 const ROWS_SHARE_MAX: f64 = 0.35;
+/// All filters of a scan fit in one request, in case it has to go to a server after all.
+const KEYS_PER_SCAN_MAX: usize = 3 << 20;
 /// Limits for keys that are not integers, which each segment compares with its dictionary.
 const OTHER_KEYS_MAX: usize = 65_536;
 const OTHER_BYTES_MAX: usize = 4 << 20;
@@ -63,9 +66,14 @@ pub fn push_down(
         // All keys of a table are unlikely to rule out rows that refer to it, unless they are far fewer than expected there.
         let whole_table = index_of(key).map_or(usize::MAX, |at| (estimate.column(Some(at)).table_rows - 1.0) as usize);
         let keys_max = keys_max.min(whole_table.max(keys_max / 4).max(FEW_KEYS));
-        let Some((keys, memory)) = distinct_keys(key, first, ty, keys_max, leaves)? else { continue };
+        let Some((keys, prepared, memory)) = distinct_keys(key, first, ty, keys_max, leaves)? else { continue };
         for (leaf, column, ..) in scans.into_iter().filter(|scan| scan.2 == ty && keys.len() <= scan.3) {
-            leaf.add_filter(KeyFilter { column, keys: keys.clone(), _memory: memory.clone() });
+            leaf.add_filter(KeyFilter {
+                column,
+                keys: keys.clone(),
+                _prepared: prepared.clone(),
+                _memory: memory.clone(),
+            });
             most = most.max(Some(keys.len()));
         }
     }
@@ -88,7 +96,7 @@ fn useful_keys(leaf: &LeafExec, column: usize, leaves: &LeafContext) -> usize {
     let many = (distinct * VALUES_SHARE_MAX).min(leaves.table_rows(plan) as f64 * ROWS_SHARE_MAX) as usize;
     // The estimate of a column's values may be low, so a list that seems to hold them all is still tried if it is very short.
     let few = FEW_KEYS.min((distinct as usize).saturating_sub(1)).max(16);
-    many.min(leaves.filter_keys_max(plan)).max(few)
+    many.min(leaves.filter_keys_max(plan)).min(KEYS_PER_SCAN_MAX.saturating_sub(leaf.filter_keys())).max(few)
 }
 
 fn index_of(expr: &Arc<dyn PhysicalExpr>) -> Option<usize> {
@@ -149,7 +157,7 @@ fn join_sources(join: &HashJoinExec, column: usize) -> Option<Vec<(&Arc<dyn Exec
     Some([(own, column)].into_iter().chain(equal).collect())
 }
 
-type Keys = (Arc<[Scalar]>, Arc<Reservation>);
+type Keys = (Arc<[Scalar]>, Option<Arc<KeySet>>, Arc<Reservation>);
 
 /// The values of a key without NULL; `None` if there are too many, or no memory for them.
 fn distinct_keys(
@@ -164,20 +172,19 @@ fn distinct_keys(
         return Ok(None);
     }
     let arrays = input.batches().map(|batch| key.evaluate(batch)?.into_array(batch.num_rows()));
-    let scalar: fn(i64) -> Scalar = match ty {
-        Type::INT => |value| Scalar::Int(value as i32),
-        Type::LONG => Scalar::Long,
-        Type::TIMESTAMP => Scalar::Timestamp,
-        _ => return distinct_values(arrays, ty, keys_max.min(OTHER_KEYS_MAX), memory),
-    };
+    if !matches!(ty, Type::INT | Type::LONG | Type::TIMESTAMP) {
+        return distinct_values(arrays, ty, keys_max.min(OTHER_KEYS_MAX), memory);
+    }
     let mut values = Vec::with_capacity(input.rows());
     for array in arrays {
         append_integers(&array?, ty, &mut values);
     }
-    if !sort_distinct(&mut values, keys_max) || memory.resize(values.len() * size_of::<Scalar>()).is_err() {
+    if !sort_distinct(&mut values, keys_max) || memory.resize(values.len() * KeySet::BYTES_PER_KEY).is_err() {
         return Ok(None);
     }
-    Ok(Some((values.into_iter().map(scalar).collect(), Arc::new(memory))))
+    values.shrink_to_fit();
+    let keys = KeySet::new(ty.data, values);
+    Ok(Some((keys.list().clone(), Some(keys), Arc::new(memory))))
 }
 
 fn append_integers(array: &ArrayRef, ty: Type, values: &mut Vec<i64>) {
@@ -236,7 +243,7 @@ fn distinct_values(
     }
     let values = table.keys().map_err(external)?.swap_remove(0);
     let keys = (0..values.len()).filter(|row| values.is_valid(*row)).map(|row| scalar_at(values.as_ref(), ty, row));
-    Ok(Some((keys.collect::<Result<_, _>>().map_err(external)?, Arc::new(memory))))
+    Ok(Some((keys.collect::<Result<_, _>>().map_err(external)?, None, Arc::new(memory))))
 }
 
 #[cfg(test)]
