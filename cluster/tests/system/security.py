@@ -378,6 +378,21 @@ def test_a_joined_broker_checks_logins_without_a_controller(args):
         assert [broker.call(who, "GET", "/version", port="broker").status for who in (None, first.admin)] == [401, 200]
 
 
+def test_a_join_on_the_servers_reads_only_granted_tables(args):
+    with sample_node(args) as first, first.joiner("server"):
+        eventually(lambda: len(first.sql(first.admin, "SELECT * FROM system.nodes")["resultTable"]["rows"]) == 2)
+        (first.folder / "clicks.csv").write_text("n\n" + "".join(f"{n}\n" for n in range(400)))
+        first.gamay("ingest", "clicks.csv", "--table", "clicks", "--rows-per-segment", "50")
+        analyst = first.user("analyst", tables=["clicks"], permissions=["READ"])
+        join = "SET runInBroker = false; {} SELECT sum(a.n + b.n) FROM clicks a JOIN {} b ON a.n = b.n + 1"
+        own = join.format("EXPLAIN ANALYZE", "clicks")
+        eventually(lambda: "Distributed: servers=2" in json.dumps(first.sql(analyst, own)))
+        assert first.sql(analyst, join.format("", "clicks"))["resultTable"]["rows"] == [[399**2]]
+        assert first.sql(first.admin, join.format("", "payroll"))["resultTable"]["rows"] == [[3]]
+        assert [error["errorCode"] for error in first.sql(analyst, join.format("", "payroll"))["exceptions"]] == [180]
+        assert first.call(None, "POST", "/query", {"sql": own}, "broker").status == 401
+
+
 def test_any_controller_checks_the_table_of_a_push(args):
     with sample_node(args) as first, first.joiner("controller") as second:
         assert not (second.data / "admin.token").exists()
