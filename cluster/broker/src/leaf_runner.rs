@@ -17,8 +17,6 @@ const PORTION_ROWS: Range<u64> = 16 << 10..1 << 20;
 const PORTION_PART: u64 = 32;
 /// What a text of a row is taken to need.
 const TEXT_BYTES: u64 = 32;
-/// The most keys of a runtime filter within one process.
-const FILTER_KEYS_MAX: usize = 1 << 22;
 
 /// Segments that a query should have had.
 #[derive(Debug, Clone, Copy, Default)]
@@ -145,7 +143,7 @@ impl LeafRunner for QueryLeaves {
     }
 
     fn filter_keys_max(&self, _leaf: &LeafPlan) -> usize {
-        FILTER_KEYS_MAX
+        usize::MAX
     }
 
     fn portions(&self, leaf: &LeafPlan) -> usize {

@@ -30,12 +30,14 @@ pub trait SegmentSource: Send + Sync {
 
 /// How a broker reads the real-time tables of the server in its own process.
 pub trait StreamSource: Send + Sync {
-    /// `None` unless all of the segments and partitions can be read at once.
+    /// `None` unless all of the segments and partitions can be read at once. `cache` keeps the snapshot of the
+    /// segments for later queries.
     fn pin(
         &self,
         table: &Table,
         segments: &SegmentSet,
         partitions: &[PartitionRead],
         skip_upsert: bool,
+        cache: bool,
     ) -> Option<(Arc<TableSnapshot>, ConsumingStats)>;
 }

@@ -1,4 +1,4 @@
-//! Scans a real-time or hybrid table of a single node in one snapshot, without encoding a request or a response.
+//! Scans a real-time or hybrid table of a single node, or a portion of it, without encoding a request or a response.
 
 use super::realtime::RealtimeStats;
 use super::table::RoutedTable;
@@ -6,6 +6,7 @@ use crate::leaf_runner::{QueryLeaves, sql_error, statistics};
 use crate::time_boundary::TimeBoundary;
 use cluster_leaf::ServedTable;
 use cluster_leaf::protocol::ConsumingStats;
+use cluster_routing::observed::SegmentSet;
 use cluster_sql::{LeafAnswer, SqlError};
 use shard::{LeafRequest, TableSnapshot};
 use shard_plan::{LeafPlan, Output, Scalar};
@@ -15,15 +16,24 @@ use std::sync::Arc;
 pub(super) struct InProcessScan {
     plan: Arc<LeafPlan>,
     snapshot: Arc<TableSnapshot>,
-    consuming: ConsumingStats,
+    /// `None` for a portion of a hybrid table's offline half.
+    consuming: Option<ConsumingStats>,
+    is_whole: bool,
 }
 
 impl InProcessScan {
-    pub fn pin(plan: Arc<LeafPlan>, routed: &RoutedTable, skip_upsert: bool) -> Option<Self> {
-        let (segments, partitions) = routed.reads(&routed.tails.as_ref()?.units);
+    /// Without a portion, all of a real-time table in one snapshot.
+    pub fn pin(
+        plan: Arc<LeafPlan>,
+        routed: &RoutedTable,
+        portion: Option<&SegmentSet>,
+        skip_upsert: bool,
+    ) -> Option<Self> {
+        let (tails, is_whole) = (routed.tails.as_ref(), portion.is_none());
+        let (segments, partitions) = routed.reads(portion.or(tails.map(|tails| &tails.units))?);
         let source = routed.cluster.stream_source.get()?;
-        let (snapshot, consuming) = source.pin(&routed.table, &segments, &partitions, skip_upsert)?;
-        Some(InProcessScan { plan, snapshot, consuming })
+        let (snapshot, consuming) = source.pin(&routed.table, &segments, &partitions, skip_upsert, is_whole)?;
+        Some(InProcessScan { plan, snapshot, consuming: tails.and(Some(consuming)), is_whole })
     }
 
     /// Adds the other half of a hybrid table, so that groups merge by dictionary id and are trimmed in the scan.
@@ -49,16 +59,18 @@ impl InProcessScan {
             budget: query.budget.clone(),
             cancel: query.cancel.clone(),
             profile: query.profile,
-            whole: true,
+            whole: self.is_whole,
         };
         let shard::LeafAnswer { batches, spilled, finished, mut stats } = match query.shards.run(request).await {
             Err(shard::Error::Io { .. } | shard::Error::Segment { .. }) => return Ok(None),
             result => result.map_err(sql_error)?,
         };
-        totals.record(self.consuming.min_freshness_ms, stats.cpu_nanos);
+        if let Some(consuming) = self.consuming {
+            totals.record(consuming.min_freshness_ms, stats.cpu_nanos);
+        }
         let ((processed, matched), segments) = (stats.take_consuming_segments(), stats.num_segments_queried);
         let mut stats = statistics(stats, segments, 0);
-        stats.num_consuming_segments_queried = self.consuming.queried;
+        stats.num_consuming_segments_queried = self.consuming.map_or(0, |consuming| consuming.queried);
         (stats.num_consuming_segments_processed, stats.num_consuming_segments_matched) = (processed, matched);
         Ok(Some(LeafAnswer { batches, spilled, merged: true, finished, stats }))
     }

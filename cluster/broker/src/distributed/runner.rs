@@ -24,6 +24,8 @@ use std::sync::{Arc, Mutex};
 
 /// The most parameter bytes, summed over servers, that a subquery's list may take before the query runs as a join.
 const LIST_BROADCAST_BYTES_MAX: usize = 32 << 20;
+/// The most keys of a runtime filter that is sent with the request for each portion.
+const SENT_FILTER_KEYS_MAX: usize = 1 << 16;
 
 /// The statistics are absent for a single node's query of offline tables.
 pub(crate) fn runner(
@@ -72,19 +74,18 @@ struct ClusterRunner {
 
 impl LeafRunner for ClusterRunner {
     fn run<'a>(&'a self, leaf: Arc<LeafPlan>, params: Arc<[Scalar]>, portion: Portion) -> LeafFuture<'a> {
-        let Some(served) = self.local.view.table_named(&leaf.table) else {
+        if self.local.view.table_named(&leaf.table).is_none() {
             return Box::pin(self.run_system_table(leaf, params));
-        };
+        }
         Box::pin(async move {
-            if self.local.view.is_offline(&leaf.table) && (!self.view.has_peers || served.holds_all_segments()) {
+            if self.is_local(&leaf) {
                 match self.local.run(leaf.clone(), params.clone(), portion).await {
                     // A local copy is damaged.
                     Err(error) if error.code == ErrorCode::BrokerSegmentUnavailable && self.view.has_peers => {}
                     result => return result,
                 }
             }
-            if portion == Portion::WHOLE
-                && let Some(scan) = self.pin_in_process(&leaf)
+            if let Some(scan) = self.pin_in_process(&leaf, portion)
                 && let Some(answer) = scan.run(&self.local, params.clone(), &self.realtime).await?
             {
                 return Ok(answer);
@@ -101,23 +102,40 @@ impl LeafRunner for ClusterRunner {
         self.local.cores()
     }
 
+    fn filter_keys_max(&self, leaf: &LeafPlan) -> usize {
+        if self.is_local(leaf) || self.needs_no_route(leaf) { usize::MAX } else { SENT_FILTER_KEYS_MAX }
+    }
+
     fn portions(&self, leaf: &LeafPlan) -> usize {
         self.scans(leaf).iter().map(|scan| self.split(scan.table, leaf).len()).sum()
     }
 }
 
 impl ClusterRunner {
+    /// Whether the leaf reads an offline table whose segments are all in this process.
+    fn is_local(&self, leaf: &LeafPlan) -> bool {
+        let is_complete = |served: &Arc<ServedTable>| !self.view.has_peers || served.holds_all_segments();
+        self.local.view.is_offline(&leaf.table) && self.local.view.table_named(&leaf.table).is_some_and(is_complete)
+    }
+
     /// Only a route chooses between replicas and applies segment pruners.
-    fn pin_in_process(&self, leaf: &Arc<LeafPlan>) -> Option<InProcessScan> {
-        if self.view.has_peers || self.local.loopback_codec {
+    fn needs_no_route(&self, leaf: &LeafPlan) -> bool {
+        let mut halves = self.local.view.halves(&leaf.table).map(|half| &self.view.tables[&half.table().incarnation]);
+        !self.view.has_peers && !self.local.loopback_codec && !halves.any(|half| half.settings.has_pruners())
+    }
+
+    fn pin_in_process(&self, leaf: &Arc<LeafPlan>, portion: Portion) -> Option<InProcessScan> {
+        if !self.needs_no_route(leaf) {
             return None;
+        }
+        if portion != Portion::WHOLE {
+            let scan = self.scan_of(leaf, portion);
+            let plan = if let Cow::Owned(restricted) = scan.plan { Arc::new(restricted) } else { leaf.clone() };
+            return InProcessScan::pin(plan, scan.table, scan.portion.as_ref(), self.skip_upsert);
         }
         let halves: Vec<_> = self.local.view.halves(&leaf.table).collect();
-        if halves.iter().any(|half| self.view.tables[&half.table().incarnation].settings.has_pruners()) {
-            return None;
-        }
         let realtime = &self.view.tables[&halves.last()?.table().incarnation];
-        let scan = InProcessScan::pin(leaf.clone(), realtime, self.skip_upsert)?;
+        let scan = InProcessScan::pin(leaf.clone(), realtime, None, self.skip_upsert)?;
         if let [offline, _] = &halves[..]
             && let Some(boundary) = self.view.boundary(self.local.view.state(), offline.table(), &realtime.table)
         {
@@ -144,13 +162,15 @@ impl ClusterRunner {
         table.portions(&table.units(), portion_rows(leaf, self.local.budget.limit()))
     }
 
-    async fn run_remote(&self, leaf: &LeafPlan, params: &[Scalar], portion: Portion) -> Result<LeafAnswer, SqlError> {
+    fn scan_of<'a>(&'a self, leaf: &'a LeafPlan, portion: Portion) -> Scan<'a> {
         let mut scans = self.scans(leaf);
-        if portion != Portion::WHOLE {
-            let split = |half: usize| self.split(scans[half].table, leaf).into_iter().map(move |units| (half, units));
-            let (half, units) = (0..scans.len()).flat_map(split).nth(portion.at).expect("the view does not change");
-            scans = vec![Scan { portion: Some(units), ..scans.swap_remove(half) }];
-        }
+        let split = |half: usize| self.split(scans[half].table, leaf).into_iter().map(move |units| (half, units));
+        let (half, units) = (0..scans.len()).flat_map(split).nth(portion.at).expect("the view does not change");
+        Scan { portion: Some(units), ..scans.swap_remove(half) }
+    }
+
+    async fn run_remote(&self, leaf: &LeafPlan, params: &[Scalar], portion: Portion) -> Result<LeafAnswer, SqlError> {
+        let scans = if portion == Portion::WHOLE { self.scans(leaf) } else { vec![self.scan_of(leaf, portion)] };
         let fetches: Vec<_> = scans.iter().map(|scan| self.fetch(scan, params, scans.len() == 1)).collect();
         let (mut responses, mut routed) = (Vec::new(), LeafStats::default());
         for (fetched, stats) in try_join_all(fetches).await? {

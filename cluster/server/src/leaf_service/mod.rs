@@ -209,8 +209,9 @@ impl StreamSource for LeafServer {
         segments: &SegmentSet,
         partitions: &[PartitionRead],
         skip_upsert: bool,
+        cache: bool,
     ) -> Option<(Arc<TableSnapshot>, ConsumingStats)> {
-        let snapshot = self.snapshots.get(table.incarnation, Some(table.version), segments).ok()?;
+        let snapshot = self.snapshots.get(table.incarnation, cache.then_some(table.version), segments).ok()?;
         let mut pinned = Default::default();
         for read in partitions {
             self.consumers.get()?.try_pin(table.incarnation, *read, skip_upsert, &mut pinned)?;
