@@ -22,6 +22,7 @@ import tempfile
 
 # Modules with loops over rows.
 LOOPS = re.compile(r"\b(shard::kernels|segfmt::encoding|shard(_plan|::exec|::exec::\w+|_plan::\w+)::(%s))\b" % "|".join((
+    "id_tally", "pair_set", "group", "distinct",
     "hash_index", "packed_keys", "partition_buffers", "totals", "decimals", "scaled", "in_set", "integers", "combinations",
     "id_groups", "id_rows", "id_aggregates", "selection", "masked", "masks", "filter::+filter", "keys", "valid", "pairs", "pair_log", "loads",
     "sums", "small_sums", "group_runs", "group_codes", "table_ids", "decode", "frames", "id_test", "nulls", "numbers", "runs")))
