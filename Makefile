@@ -22,7 +22,7 @@
 # make bench-rebalance  simulated planning and catalog sizes, then query p99 during a real rebalance
 # make bench-stream only Kafka ingestion, beside ClickHouse's Kafka engine
 # make figures      measure kernels, footer parsing and latency during slow queries
-# make profile      regenerate the PGO profile in perf/profiles (half an hour)
+# make profile      regenerate the PGO profile in perf/profiles (an hour)
 # make docs         regenerate cluster/docs/commands.md and errors.md
 # make slt          regenerate the sqllogictest files (expected results from DuckDB)
 
