@@ -115,7 +115,8 @@ fn double_keeps(b: &[u8], mantissa: &[u8]) -> bool {
     if digits < 16 {
         return true;
     }
-    if digits > 17 && b.ends_with(mantissa) {
+    // `format!` panics on a precision near 65,536, and no double has more than 767 digits.
+    if digits > 767 || digits > 17 && b.ends_with(mantissa) {
         return false;
     }
     let Some(nearest) = double(b).map(f64::abs) else { return false };
@@ -286,6 +287,12 @@ pub(crate) fn double(b: &[u8]) -> Option<f64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_double_does_not_keep_seventy_thousand_digits() {
+        let mantissa = format!("1.{}", "3".repeat(70_000));
+        assert!(!double_keeps(format!("{mantissa}e5").as_bytes(), mantissa.as_bytes()));
+    }
 
     #[test]
     fn looks() {

@@ -74,7 +74,7 @@ fn with_tables(sql: &str) -> (String, Vec<(String, String)>) {
                 table
             }
         };
-        let width = token.end - token.start;
+        let width = (token.end - token.start).min(u16::MAX.into());
         out.push_str(&sql[copied..token.start]);
         // As wide as before, so that the places in errors stay true.
         out.push_str(&format!("{:width$}", format!("\"{table}\"")));

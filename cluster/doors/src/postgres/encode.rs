@@ -235,7 +235,7 @@ fn numeric(text: &str, out: &mut BytesMut) {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let whole = whole.trim_start_matches('0');
     let padded = |text: &str| text.len().div_ceil(4) * 4;
-    let digits = format!("{whole:0>0$}{fraction:0<1$}", padded(whole), padded(fraction));
+    let digits = [&"000"[..padded(whole) - whole.len()], whole, fraction, &"000"[..padded(fraction) - fraction.len()]].concat();
     let groups: Vec<i16> =
         digits.as_bytes().chunks(4).map(|group| group.iter().fold(0, |n, d| n * 10 + i16::from(d - b'0'))).collect();
     let first = groups.iter().position(|group| *group != 0).unwrap_or(groups.len());
@@ -256,6 +256,13 @@ mod tests {
         let mut out = BytesMut::new();
         write_text(cell, &mut out).unwrap();
         String::from_utf8(out.to_vec()).unwrap()
+    }
+
+    #[test]
+    fn a_numeric_may_have_more_digits_than_format_can_pad() {
+        let mut out = BytesMut::new();
+        numeric(&format!("7{}", "0".repeat(70_000)), &mut out);
+        assert_eq!(out[..], [1, 17_500, 0, 0, 7].map(i16::to_be_bytes).concat());
     }
 
     #[test]

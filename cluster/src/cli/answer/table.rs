@@ -123,7 +123,7 @@ impl<W: Write> TablePrinter<W> {
     fn record(&mut self, cells: &[String]) -> io::Result<()> {
         self.records += 1;
         let widest = self.names.iter().map(|name| width(name)).max().unwrap_or(0);
-        let head = format!("{:-<1$}", format!("- row {} ", self.records), widest + 2);
+        let head = format!("{:-<1$}", format!("- row {} ", self.records), (widest + 2).min(u16::MAX.into()));
         writeln!(self.out, "{}", head.trim_end())?;
         for (name, cell) in self.names.iter().zip(cells) {
             let mut before = format!("{name}{}  ", " ".repeat(widest.saturating_sub(name.width())));

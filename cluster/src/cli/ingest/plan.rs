@@ -164,6 +164,7 @@ impl TablePlan {
                 }
                 _ => String::new(),
             };
+            let width = width.min(u16::MAX.into());
             format!("  {:width$}  {}{array}{time}", column.name, column.data_type.pinot_name())
         };
         let lines: Vec<String> = self.schema.columns().iter().map(line).collect();

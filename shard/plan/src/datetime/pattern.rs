@@ -26,6 +26,9 @@ pub(super) const MONTHS: [&str; 12] = [
 ];
 pub(super) const DAYS: [&str; 7] = ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
 
+/// `format!` panics on a greater width.
+const WIDTH_MAX: usize = u16::MAX as usize;
+
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Field {
     Year,
@@ -161,6 +164,9 @@ impl Pattern {
         }
         if items.is_empty() {
             return Err(bad("it is empty".to_owned()));
+        }
+        if items.iter().any(|item| matches!(item, Item::Field(field, width) if field.is_number() && *width > WIDTH_MAX)) {
+            return Err(Error::Signature(format!("a date pattern repeats a letter more than {WIDTH_MAX} times; shorten it")));
         }
         Ok(Pattern { items })
     }
@@ -364,6 +370,15 @@ mod tests {
     use super::*;
 
     const MS: i64 = 1_679_126_400_123; // 2023-03-18T08:00:00.123Z, a Saturday
+
+    #[test]
+    fn a_field_of_any_width_is_written_or_refused() {
+        for letter in ('a'..='z').chain('A'..='Z').filter(|letter| Field::of(*letter, 1).is_some()) {
+            let format = |width| Pattern::new(&letter.to_string().repeat(width)).map(|p| p.format(MS, &Zone::Utc));
+            let is_padded = format(65_535).unwrap().len() == 65_535;
+            assert_eq!(format(65_536).is_err(), is_padded, "{letter}");
+        }
+    }
 
     #[test]
     fn formats() {
