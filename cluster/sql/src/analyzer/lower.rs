@@ -8,6 +8,7 @@ use crate::checkpoint::checkpoint;
 use crate::error::{Result, SqlError, external, shown};
 use crate::functions::calls::{Arithmetic, BoundCall, Named, NamedCall, argument_types, cast_target, narrow, operand};
 use crate::functions::coerce::{Asks, Mark, Side, Typed, comparison, follower, unify};
+use crate::functions::internal::Internal;
 use crate::plan::Profile;
 use crate::typing::{literal_of, scalar_of, type_of};
 use cluster_types::Dialect;
@@ -15,7 +16,7 @@ use datafusion::common::metadata::FieldMetadata;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, Result as DfResult};
 use datafusion::logical_expr::expr::{Case, InList, InSubquery, Like, ScalarFunction};
-use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, GroupingSet, LogicalPlan, Operator, Projection};
+use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, GroupingSet, LogicalPlan, Operator, Projection, ScalarUDF};
 use datafusion::scalar::ScalarValue;
 use shard_plan::eval::BoundExpr;
 use shard_plan::{CompareOp, Expr as Ir, Scalar, Type, cast_scalar};
@@ -396,22 +397,16 @@ impl Lowering<'_> {
                     "LIKE on a multi-value column, or with another ESCAPE than '\\', takes a literal pattern",
                 ));
             }
-            // Servers below level 4 do not have the function.
-            if !like.case_insensitive && self.session.feature_level >= 4 {
-                let escapes = self.typed(Expr::Literal(ScalarValue::Boolean(Some(like.escape_char.is_some())), None))?;
-                let texts = [value, pattern].map(|side| self.typed(self.cast(side, Type::STRING)?));
-                let args = texts.into_iter().chain([Ok(escapes)]).collect::<Result<_>>()?;
-                let call = self.function_call(&self.function("likepattern")?, args)?;
-                return Ok(if like.negated { Expr::Not(Box::new(call)) } else { call });
+            let mut texts = [self.cast(value, Type::STRING)?, self.cast(pattern, Type::STRING)?];
+            // Servers below level 4 do not have the function, and this keeps it on the broker.
+            if self.session.feature_level < 4 {
+                texts = texts.map(|text| ScalarUDF::from(Internal::Opaque).call(vec![text]));
             }
-            // DataFusion's LIKE, which runs the others, always escapes by a backslash.
-            let mut pattern = self.cast(pattern, Type::STRING)?;
-            if like.escape_char.is_none() {
-                let args = vec![self.typed(pattern)?, literal_text("\\".into()), literal_text("\\\\".into())];
-                pattern = self.function_call(&self.function("replace")?, args)?;
-            }
-            let like = Like { expr: Box::new(value.expr), pattern: Box::new(pattern), escape_char: None, ..like };
-            return Ok(Expr::Like(like));
+            let flags = [like.escape_char.is_some(), like.case_insensitive];
+            let flags = flags.map(|flag| Expr::Literal(ScalarValue::Boolean(Some(flag)), None));
+            let args = texts.into_iter().chain(flags).map(|arg| self.typed(arg)).collect::<Result<_>>()?;
+            let call = self.function_call(&self.function("likepattern")?, args)?;
+            return Ok(if like.negated { Expr::Not(Box::new(call)) } else { call });
         };
         let (Scalar::String(pattern) | Scalar::Json(pattern)) = pattern else {
             return Ok(Expr::Literal(ScalarValue::Boolean(None), None));

@@ -27,6 +27,7 @@ pub struct World {
     pub tables: BTreeMap<String, Table>,
     /// Plans may look at the values' numbers.
     pub facts: bool,
+    pub feature_level: u32,
 }
 
 pub fn registry() -> Registry {
@@ -71,7 +72,7 @@ pub fn table_info(name: &str, columns: Vec<ColumnInfo>) -> TableInfo {
 impl World {
     pub fn new() -> World {
         let registry = Arc::new(registry());
-        World { planner: Planner::new(registry.clone()), registry, tables: BTreeMap::new(), facts: true }
+        World { planner: Planner::new(registry.clone()), registry, tables: BTreeMap::new(), facts: true, feature_level: u32::MAX }
     }
 
     /// Adds a table of the case files: `schema` and `rows`.
@@ -131,6 +132,10 @@ impl TableCatalog for World {
 
     fn table_names(&self) -> Vec<String> {
         self.tables.keys().cloned().collect()
+    }
+
+    fn feature_level(&self) -> u32 {
+        self.feature_level
     }
 
     fn column_facts(&self, table: &str, column: &str) -> Option<ColumnFacts> {

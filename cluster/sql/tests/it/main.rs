@@ -7,6 +7,7 @@ mod explain;
 mod front_end;
 mod join_plans;
 mod joins;
+mod like;
 mod nesting;
 mod parameters;
 mod ranking;

@@ -66,7 +66,7 @@ impl Like {
     /// # Errors
     /// When the pattern ends in its escape character or is too large to compile.
     pub fn new(pattern: &str, escape: Option<char>, insensitive: bool) -> Result<Like> {
-        limits::reserve(pattern.matches('%').count() * size_of::<Finder>())?;
+        limits::reserve(pattern.matches('%').count() * size_of::<Finder>() + pattern.len() * 2 * size_of::<Token>())?;
         let tokens = tokens(pattern, escape)?;
         let matcher = if insensitive || tokens.contains(&Token::One) {
             Matcher::Pattern(compile(pattern, &tokens, insensitive)?)

@@ -2,6 +2,7 @@
 
 use super::define::{Function, kernel};
 use crate::error::Result;
+use crate::eval::like::Like;
 use crate::eval::value::Strings;
 use crate::function::Registry;
 use crate::limits;
@@ -15,26 +16,70 @@ use std::sync::Arc;
 const LONG_BYTES: usize = 256;
 
 pub(super) fn register(registry: &mut Registry) {
-    registry.add_scalar(Arc::new(Function::new("likepattern", "STRING, STRING[, BOOLEAN]", Type::BOOLEAN, |site| {
-        let escapes = match site.constants.get(2) {
-            None | Some(Some(Scalar::Null(_))) => false,
-            Some(Some(Scalar::Boolean(escapes))) => *escapes,
-            Some(_) => return Err(site.mismatch("STRING, STRING and a literal BOOLEAN")),
+    let arguments = "STRING, STRING[, BOOLEAN[, BOOLEAN]]";
+    registry.add_scalar(Arc::new(Function::new("likepattern", arguments, Type::BOOLEAN, |site| {
+        let flag = |index: usize| match site.constants.get(index) {
+            None | Some(Some(Scalar::Null(_))) => Ok(false),
+            Some(Some(Scalar::Boolean(flag))) => Ok(*flag),
+            Some(_) => Err(site.mismatch("STRING, STRING and up to two literal BOOLEANs")),
         };
+        let (escapes, ignore_case) = (flag(2)?, flag(3)?);
         kernel(move |args, rows| {
-            Ok(Arc::new(match_rows(&Strings::of(&args[0])?, &Strings::of(&args[1])?, escapes, rows)?))
+            let (texts, patterns) = (Strings::of(&args[0])?, Strings::of(&args[1])?);
+            Ok(Arc::new(match_rows(&texts, &patterns, Matcher { escapes, ignore_case, compiled: None }, rows)?))
         })
     })));
 }
 
-fn match_rows(texts: &Strings, patterns: &Strings, escapes: bool, rows: usize) -> Result<BooleanArray> {
+struct Matcher<'a> {
+    escapes: bool,
+    ignore_case: bool,
+    /// The last pattern that needed Unicode's case folding.
+    compiled: Option<(&'a str, Like)>,
+}
+
+impl<'a> Matcher<'a> {
+    #[inline]
+    fn matches(&mut self, text: &str, pattern: &'a str) -> Result<bool> {
+        if text.len() > LONG_BYTES {
+            limits::tick_pairs(text.len(), pattern.len())?;
+        }
+        if !self.ignore_case {
+            Ok(matches(text.as_bytes(), pattern.as_bytes(), self.escapes, u8::eq))
+        } else if text.is_ascii() && pattern.is_ascii() {
+            Ok(matches(text.as_bytes(), pattern.as_bytes(), self.escapes, u8::eq_ignore_ascii_case))
+        } else {
+            Ok(self.compile(pattern)?.matches(text))
+        }
+    }
+
+    fn compile(&mut self, pattern: &'a str) -> Result<&Like> {
+        let compiled = match self.compiled.take() {
+            Some(last) if last.0 == pattern => last,
+            _ => {
+                // A backslash at the end stands for itself.
+                let backslashes = pattern.len() - pattern.trim_end_matches('\\').len();
+                let end = if self.escapes && backslashes % 2 == 1 { "\\" } else { "" };
+                (pattern, Like::new(&[pattern, end].concat(), self.escapes.then_some('\\'), true)?)
+            }
+        };
+        Ok(&self.compiled.insert(compiled).1)
+    }
+}
+
+fn match_rows<'a>(
+    texts: &Strings,
+    patterns: &'a Strings,
+    mut matcher: Matcher<'a>,
+    rows: usize,
+) -> Result<BooleanArray> {
     let mut checked = Ok(());
     let found = BooleanBuffer::collect_bool(rows, |row| {
-        let (Some(text), Some(pattern)) = (texts.get(row), patterns.get(row)) else { return false };
-        if text.len() > LONG_BYTES && checked.is_ok() {
-            checked = limits::tick_pairs(text.len(), pattern.len());
-        }
-        checked.is_ok() && matches(text.as_bytes(), pattern.as_bytes(), escapes)
+        let (Some(text), Some(pattern), Ok(())) = (texts.get(row), patterns.get(row), &checked) else { return false };
+        matcher.matches(text, pattern).unwrap_or_else(|error| {
+            checked = Err(error);
+            false
+        })
     });
     checked?;
     let nulls = (texts.array().null_count() + patterns.array().null_count() > 0).then(|| {
@@ -44,7 +89,7 @@ fn match_rows(texts: &Strings, patterns: &Strings, escapes: bool, rows: usize) -
 }
 
 /// Both are UTF-8. On a mismatch the last `%` takes one more character; earlier ones never need to.
-fn matches(text: &[u8], pattern: &[u8], escapes: bool) -> bool {
+fn matches(text: &[u8], pattern: &[u8], escapes: bool, equal: impl Fn(&u8, &u8) -> bool) -> bool {
     let next_character = |at: usize| (at + 1..text.len()).find(|at| text[*at] & 0xc0 != 0x80).unwrap_or(text.len());
     let (mut at, mut position, mut retry) = (0, 0, None);
     while at < text.len() {
@@ -57,7 +102,7 @@ fn matches(text: &[u8], pattern: &[u8], escapes: bool) -> bool {
                 retry = Some((at, position));
             }
             Some(b'_') if !escaped => (at, position) = (next_character(at), position + 1),
-            Some(byte) if *byte == text[at] => (at, position) = (at + 1, position + 1 + usize::from(escaped)),
+            Some(byte) if equal(byte, &text[at]) => (at, position) = (at + 1, position + 1 + usize::from(escaped)),
             _ => {
                 let Some((start, after_percent)) = retry else { return false };
                 (at, position) = (next_character(start), after_percent);
@@ -71,18 +116,27 @@ fn matches(text: &[u8], pattern: &[u8], escapes: bool) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::eval::like::Like;
     use proptest::prelude::*;
     use proptest::test_runner::RngSeed;
 
     proptest! {
-        #![proptest_config(ProptestConfig { cases: 2000, rng_seed: RngSeed::Fixed(38), ..ProptestConfig::default() })]
+        #![proptest_config(ProptestConfig { cases: 1000, rng_seed: RngSeed::Fixed(38), ..ProptestConfig::default() })]
 
         #[test]
-        fn it_agrees_with_compiled_patterns(text in r"[aéè%\\]{0,6}", pattern in r"[aéè%%_\\]{0,5}", escapes: bool) {
-            let compile = |pattern: &str| Like::new(pattern, escapes.then_some('\\'), false);
-            let compiled = compile(&pattern).or_else(|_| compile(&format!("{pattern}\\"))).unwrap();
-            prop_assert_eq!(matches(text.as_bytes(), pattern.as_bytes(), escapes), compiled.matches(&text));
+        fn it_agrees_with_compiled_patterns(
+            texts in prop::collection::vec(r"[aaAéÉ%\\]{0,5}", 3),
+            patterns in prop::collection::vec(r"[aaAé%%_\\]{0,4}", 2),
+            escapes: bool,
+            ignore_case: bool,
+        ) {
+            let mut matcher = Matcher { escapes, ignore_case, compiled: None };
+            for pattern in &patterns {
+                let compile = |pattern: &str| Like::new(pattern, escapes.then_some('\\'), ignore_case);
+                let compiled = compile(pattern).or_else(|_| compile(&format!("{pattern}\\"))).unwrap();
+                for text in &texts {
+                    prop_assert_eq!(matcher.matches(text, pattern).unwrap(), compiled.matches(text));
+                }
+            }
         }
     }
 }
