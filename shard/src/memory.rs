@@ -304,7 +304,7 @@ pub fn charge(budget: Option<Arc<Budget>>) -> Charge {
 impl Drop for Charge {
     fn drop(&mut self) {
         flush();
-        usage::promise(0);
+        usage::withdraw_promise();
         CURRENT.with(|current| current.set(self.previous));
     }
 }

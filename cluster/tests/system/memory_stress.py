@@ -70,7 +70,7 @@ WINDOW_QUERIES = [
     "SELECT {f} OVER (ORDER BY id ROWS BETWEEN UNBOUNDED PRECEDING AND UNBOUNDED FOLLOWING) FROM t WHERE id < 50000",
 ]
 EXPRESSIONS = [f"1 {op} 2" for op in "+ - * / % & | = <".split()]
-EXPRESSIONS += [f"'a' {op} 'b'" for op in ("||", "=", "<", "LIKE", "ILIKE", "SIMILAR TO", "IS DISTINCT FROM")]
+EXPRESSIONS += [f"'a' {op} 'b'" for op in ("||", "=", "<", "LIKE", "ILIKE", "SIMILAR TO", "~*", "IS DISTINCT FROM")]
 EXPRESSIONS += [
     f"TRY_CAST({x} AS {to})" for x in ("1", "'a'") for to in "STRING BYTES JSON BIG_DECIMAL TIMESTAMP".split()
 ]
@@ -98,6 +98,12 @@ OPERATORS = [
     "SELECT a, s, count(*) FROM (SELECT {a} AS a, {s} AS s, rank() OVER (ORDER BY id) n FROM t WHERE id < 9) "
     "WHERE n > 0 GROUP BY 1, 2",
     "SELECT max(s), count(e) FROM (SELECT {a} AS a, {s} AS s FROM t WHERE id < 9) CROSS JOIN UNNEST(a) AS u(e)",
+    "SELECT t.id, a.s FROM t ASOF JOIN (SELECT id, {s} AS s FROM t WHERE id < 100) a "
+    "MATCH_CONDITION (t.id >= a.id) ON true",
+    "SELECT id % 1000, array_agg({s} ORDER BY id DESC) FROM t GROUP BY 1",
+    "SELECT DISTINCT ON (id % 1000) {s} FROM t ORDER BY id % 1000, id",
+    "SELECT GAPFILL(id, '1:MILLISECONDS:EPOCH', '0', '9000', '1:MILLISECONDS', FILL(s, 'FILL_PREVIOUS_VALUE'), "
+    "TIMESERIESON(label)), label, s FROM (SELECT id, label, {s} AS s FROM t WHERE id < 10) LIMIT 100000",
     *(f"SELECT {{s}} FROM t {op} SELECT label FROM t" for op in ("UNION", "UNION ALL", "INTERSECT ALL", "EXCEPT")),
 ]
 
@@ -139,6 +145,9 @@ def stress(node, seconds, seed, timeout_ms):
     source, lock, done = statements(every, random.Random(seed)), threading.Lock(), threading.Event()
     running, codes, slowest, end = {}, collections.Counter(), 0.0, time.time() + seconds
 
+    def in_flight():
+        return "\n".join(sql[:180] for sql in list(running.values()))
+
     def client(number):
         while not done.is_set():
             with lock:
@@ -155,7 +164,7 @@ def stress(node, seconds, seed, timeout_ms):
                 started = time.time()
                 # The alias makes it a new statement, which has to be planned.
                 small = f"SELECT count(*) AS n{probes}, max(length(label)) FROM t WHERE id >= {ROWS - 1000}"
-                beside = "\n".join(sql[:180] for sql in list(running.values()))
+                beside = in_flight()
                 answer = node.query(small)
                 assert not answer["exceptions"], f"seed {seed}: {answer['exceptions']} beside\n{beside}"
                 assert answer["resultTable"]["rows"] == [[1000, 26]]
@@ -170,10 +179,10 @@ def stress(node, seconds, seed, timeout_ms):
             raise
         finally:
             done.set()
-            node.check(f"seed {seed}:\n" + "\n".join(sql[:180] for sql in list(running.values())))
+            node.check(f"seed {seed}:\n{in_flight()}")
     for each in clients:
         each.result()
-    node.check(f"seed {seed}")
+    node.check(f"the last statements of seed {seed}:\n{in_flight()}")
     assert "panicked" not in node.output(), node.output()[-3000:]
     print(
         f"seed {seed}: {codes.total()} statements, cycling through {len(every)} functions and operators; "

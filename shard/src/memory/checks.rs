@@ -60,7 +60,7 @@ impl Budget {
             )));
         }
         usage::promise(bytes);
-        check_node(total, 0).inspect_err(|_| usage::promise(0))
+        check_node(total, 0).inspect_err(|_| usage::withdraw_promise())
     }
 }
 

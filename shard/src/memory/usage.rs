@@ -37,8 +37,18 @@ pub(super) fn estimate() -> u64 {
     process_bytes() + segments + OVERHEAD.load(Ordering::Relaxed) + PROMISED.load(Ordering::Relaxed)
 }
 
-/// Replaces the thread's promise, so that two threads cannot both count on the same free memory.
+/// Promises the thread at least `bytes`, so that two threads cannot both count on the same free memory.
+///
+/// A smaller reservation leaves an earlier one in force, because it is usually for a part of the same work.
 pub(super) fn promise(bytes: u64) {
+    set_promise(bytes.max(OWN_PROMISE.get()));
+}
+
+pub(super) fn withdraw_promise() {
+    set_promise(0);
+}
+
+fn set_promise(bytes: u64) {
     let before = OWN_PROMISE.replace(bytes);
     if before != bytes {
         PROMISED.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
@@ -46,7 +56,7 @@ pub(super) fn promise(bytes: u64) {
 }
 
 pub(super) fn allocated(bytes: u64) {
-    promise(OWN_PROMISE.get().saturating_sub(bytes));
+    set_promise(OWN_PROMISE.get().saturating_sub(bytes));
 }
 
 struct Sampler {

@@ -21,10 +21,26 @@ use std::sync::Arc;
 
 /// Rows per batch when rows are narrow.
 pub const BATCH_ROWS: usize = 8192;
+/// A batch may take one part in so many of the query's memory.
+const BATCHES_IN_MEMORY: usize = 16;
 const BATCH_BYTES_MIN: usize = 8 << 20;
 const BATCH_BYTES_MAX: usize = 256 << 20;
+/// DataFusion copies a single value up to this many times between two checks, to pass it as a scalar and make it a column.
+const VALUE_COPIES: usize = 3;
 /// Growth of a window's buffers between two reservations.
 const WINDOW_STEP: usize = 256 << 10;
+/// A sort starts a stream for each batch that it holds, all in one step.
+const SORT_BYTES_PER_BATCH: usize = 8 << 10;
+
+/// An operator that holds its input, and what it has taken since its last output.
+#[derive(Clone, Copy)]
+pub enum Buffer {
+    None,
+    /// The bytes that it will copy into its next batch.
+    Window(usize),
+    /// The number of batches.
+    Sort(usize),
+}
 
 #[derive(Clone, Copy)]
 pub struct Sizing {
@@ -40,8 +56,8 @@ thread_local! {
     static SIZING: Cell<Sizing> = const { Cell::new(Sizing { rows: BATCH_ROWS, bytes: usize::MAX, window_width: 0, window_subqueries: 0 }) };
     /// The widest batch of one value, which may be the result of a scalar subquery.
     static SCALAR_WIDTH: Cell<usize> = const { Cell::new(0) };
-    /// While a window operator is running: the bytes that it will copy into its next batch.
-    static WINDOW: Cell<Option<usize>> = const { Cell::new(None) };
+    /// That of the running operator.
+    static BUFFER: Cell<Buffer> = const { Cell::new(Buffer::None) };
 }
 
 /// Sets the batch size for the plan that this thread is about to run.
@@ -70,10 +86,10 @@ pub fn start(plan: &LogicalPlan, memory_limit: usize) -> DfResult<()> {
         }
         Ok(TreeNodeRecursion::Continue)
     })?;
-    let bytes = (memory_limit / 16).clamp(BATCH_BYTES_MIN, BATCH_BYTES_MAX) / subqueries.max(1);
+    let bytes = (memory_limit / BATCHES_IN_MEMORY).clamp(BATCH_BYTES_MIN, BATCH_BYTES_MAX) / subqueries.max(1);
     SIZING.set(Sizing { rows: (bytes / widest_node).clamp(1, BATCH_ROWS), bytes, window_width, window_subqueries });
     SCALAR_WIDTH.set(0);
-    WINDOW.set(None);
+    BUFFER.set(Buffer::None);
     Ok(())
 }
 
@@ -119,7 +135,7 @@ pub fn result_bytes(value: &ScalarValue) -> usize {
 pub fn admit_width(width: usize) -> DfResult<()> {
     let sizing = SIZING.get();
     if sizing.rows == 1 || width.saturating_mul(sizing.rows) <= sizing.bytes {
-        return Ok(());
+        return limits::reserve(VALUE_COPIES * width.max(SCALAR_WIDTH.get())).map_err(external);
     }
     // A quarter, so that there are few restarts.
     SIZING.set(Sizing { rows: (sizing.bytes / width / 4).max(1), ..sizing });
@@ -128,20 +144,21 @@ pub fn admit_width(width: usize) -> DfResult<()> {
 
 /// Adds to what the running window operator will copy. Does nothing in other operators.
 pub fn grow_window(bytes: usize) -> DfResult<()> {
-    let Some(before) = WINDOW.get() else { return Ok(()) };
+    let Buffer::Window(before) = BUFFER.get() else { return Ok(()) };
     let after = before.saturating_add(bytes);
-    WINDOW.set(Some(after));
+    BUFFER.set(Buffer::Window(after));
     if after / WINDOW_STEP == before / WINDOW_STEP { Ok(()) } else { limits::reserve(after).map_err(external) }
 }
 
 /// Applies the limits to an operator's output.
-pub fn bounded(mut batches: SendableRecordBatchStream, is_window: bool) -> SendableRecordBatchStream {
+pub fn bounded(mut batches: SendableRecordBatchStream, empty: Buffer) -> SendableRecordBatchStream {
     let schema = batches.schema();
-    let mut window = is_window.then_some(0);
+    let mut buffer = empty;
     let polled = stream::poll_fn(move |context| {
-        let consumer = WINDOW.replace(window);
+        let consumer = BUFFER.replace(buffer);
         let next = batches.poll_next_unpin(context);
-        window = WINDOW.replace(consumer).map(|bytes| if next.is_ready() { 0 } else { bytes });
+        let filled = BUFFER.replace(consumer);
+        buffer = if next.is_ready() { empty } else { filled };
         next
     });
     let admitted = polled.map(|batch| batch.and_then(admit)).map_ok(|batch| stream::iter(split(batch)));
@@ -176,10 +193,20 @@ fn admit(batch: RecordBatch) -> DfResult<RecordBatch> {
     if batch.num_rows() == 1 && batch.num_columns() == 1 {
         SCALAR_WIDTH.set(SCALAR_WIDTH.get().max(width));
     }
-    if WINDOW.get().is_some() {
-        let Sizing { window_width, window_subqueries, .. } = SIZING.get();
-        let bytes: usize = batch.columns().iter().map(|column| array_bytes(column.as_ref())).sum();
-        grow_window(bytes + batch.num_rows() * (window_width + window_subqueries * SCALAR_WIDTH.get()))?;
+    let Sizing { rows, bytes, window_width, window_subqueries } = SIZING.get();
+    match BUFFER.get() {
+        Buffer::Window(_) => {
+            let bytes: usize = batch.columns().iter().map(|column| array_bytes(column.as_ref())).sum();
+            grow_window(bytes + batch.num_rows() * (window_width + window_subqueries * SCALAR_WIDTH.get()))?;
+        }
+        // Only small batches are that many. The sort spills before it holds more than the query's memory.
+        Buffer::Sort(held) if rows < BATCH_ROWS => {
+            let held = held + batch.num_rows().div_ceil(rows);
+            BUFFER.set(Buffer::Sort(held));
+            limits::reserve((held * SORT_BYTES_PER_BATCH).min(bytes.saturating_mul(BATCHES_IN_MEMORY)))
+                .map_err(external)?;
+        }
+        Buffer::Sort(_) | Buffer::None => {}
     }
     Ok(batch)
 }

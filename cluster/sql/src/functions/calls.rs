@@ -32,6 +32,9 @@ pub const DAY: &str = "gamay_day";
 pub const DISTINCT: &str = "gamay_distinct";
 pub const NOT_DISTINCT: &str = "gamay_not_distinct";
 
+/// An error shows a larger value by its expression.
+const SHOWN_VALUE_BYTES: usize = 4096;
+
 /// What a call by name stands for.
 #[derive(Debug, Clone)]
 pub enum Named {
@@ -252,8 +255,10 @@ impl BoundCall {
     ) -> shard_plan::Error {
         let name = |(value, field): (&ColumnarValue, &FieldRef)| {
             match value {
-                ColumnarValue::Scalar(value) => scalar_of(value).map(|value| scalar_text(&narrow(value))),
-                ColumnarValue::Array(_) => None,
+                ColumnarValue::Scalar(value) if value_bytes(value) <= SHOWN_VALUE_BYTES => {
+                    scalar_of(value).map(|value| scalar_text(&narrow(value)))
+                }
+                _ => None,
             }
             .unwrap_or_else(|| field.name().clone())
         };

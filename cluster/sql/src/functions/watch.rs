@@ -7,7 +7,7 @@
 
 use crate::context::ExecuteContext;
 use crate::error::{Result, SqlError, external};
-use crate::functions::batch_memory;
+use crate::functions::batch_memory::{self, Buffer};
 use cluster_types::ErrorCode;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{FieldRef, Schema};
@@ -21,6 +21,7 @@ use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::joins::utils::JoinFilter;
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, NestedLoopJoinExecBuilder};
 use datafusion::physical_plan::metrics::MetricsSet;
+use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::unnest::UnnestExec;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
@@ -234,8 +235,14 @@ impl ExecutionPlan for Watched {
         if let Some(lists) = &self.unnested {
             return Ok(batch_memory::before_unnest(self.plan.execute(partition, context)?, lists.clone()));
         }
-        let is_window = self.plan.is::<WindowAggExec>() || self.plan.is::<BoundedWindowAggExec>();
-        Ok(stream(batch_memory::bounded(self.plan.execute(partition, context)?, is_window)))
+        let buffer = if self.plan.is::<WindowAggExec>() || self.plan.is::<BoundedWindowAggExec>() {
+            Buffer::Window(0)
+        } else if self.plan.is::<SortExec>() && self.plan.fetch().is_none() {
+            Buffer::Sort(0)
+        } else {
+            Buffer::None
+        };
+        Ok(stream(batch_memory::bounded(self.plan.execute(partition, context)?, buffer)))
     }
 }
 

@@ -261,8 +261,10 @@ impl MinMaxBytes {
 
     fn column<'v>(&self, values: impl Iterator<Item = Option<&'v [u8]>> + Clone) -> Result<ArrayRef> {
         let seen: Vec<bool> = values.clone().map(|v| v.is_some()).collect();
-        let lengths = values.clone().map(|v| v.unwrap_or_default().len()).collect();
-        let mut data = Vec::new();
+        let lengths: Vec<usize> = values.clone().map(|v| v.unwrap_or_default().len()).collect();
+        let bytes = lengths.iter().sum();
+        crate::limits::reserve(bytes)?;
+        let mut data = Vec::with_capacity(bytes);
         values.flatten().for_each(|v| data.extend_from_slice(v));
         byte_array(data, lengths, &self.ty, seen_nulls(&seen))
     }

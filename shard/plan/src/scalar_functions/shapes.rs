@@ -7,7 +7,7 @@ use crate::function::Kernel;
 use crate::limits;
 use arrow_array::builder::StringBuilder;
 use arrow_array::types::{Float64Type, Int32Type};
-use arrow_array::{ArrayRef, BooleanArray, Int32Array, Int64Array, PrimitiveArray, StringArray};
+use arrow_array::{ArrayRef, BooleanArray, Int32Array, Int64Array, PrimitiveArray};
 use segfmt::value::normalize_f64;
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -98,7 +98,7 @@ pub fn sized(text: Cow<'_, str>) -> Result<Cow<'_, str>> {
 pub fn texts(f: impl for<'a> Fn(&'a str) -> Cow<'a, str> + Send + Sync + 'static) -> Made {
     kernel(move |args, rows| {
         let v = Strings::of(&args[0])?;
-        Ok(Arc::new((0..rows).map(|i| v.get(i).map(&f)).collect::<StringArray>()))
+        build_texts(rows, |i| Ok(v.get(i).map(&f)))
     })
 }
 

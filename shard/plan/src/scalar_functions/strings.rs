@@ -406,7 +406,8 @@ fn repeat(s: &str, separator: &str, n: i32) -> Result<String> {
 /// Replaces each character of `from` by the one at the same place in `to`, or drops it where `to` is shorter.
 fn translate(s: &str, from: &str, to: &str) -> Result<String> {
     limits::tick_pairs(s.len(), from.len())?;
-    let to: Vec<char> = to.chars().collect();
+    limits::reserve(size_of::<char>() * (s.len() + from.len()))?;
+    let to: Vec<char> = to.chars().take(from.len()).collect();
     let mut out = String::with_capacity(s.len());
     for c in s.chars() {
         limits::tick(from.len())?;
