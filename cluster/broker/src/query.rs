@@ -21,6 +21,7 @@ use cluster_sql::{
 use cluster_types::{BrokerResponse, Dialect, ErrorCode, QueryException};
 use shard::CancelToken;
 use shard::memory::MemoryPool;
+use shard_plan::memory::MemoryBudget;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -362,11 +363,22 @@ impl Broker {
         timeout: Option<Duration>,
         work: impl FnOnce(&(dyn Fn() -> Result<(), SqlError> + Sync)) -> T + Send + 'static,
     ) -> Result<T, SqlError> {
+        self.run_within_budget(sql, timeout, |stop, _| work(stop)).await
+    }
+
+    /// [`Broker::run_aside`] for work that meters its threads against the query's memory budget.
+    pub async fn run_within_budget<T: Send + 'static>(
+        &self,
+        sql: Arc<str>,
+        timeout: Option<Duration>,
+        work: impl FnOnce(&(dyn Fn() -> Result<(), SqlError> + Sync), &dyn MemoryBudget) -> T + Send + 'static,
+    ) -> Result<T, SqlError> {
         let started = Instant::now();
         let deadline = started + timeout.unwrap_or(self.options.timeout).min(TIMEOUT_MAX);
         let cancel = Arc::new(QueryCancel::default());
         let guard = self.running().register(self.running().next_id(), sql, None, cancel.clone());
         let _slot = self.admit(deadline).await?;
+        let budget = self.budget(deadline, &cancel);
         let stop = move || {
             if cancel.above.load(Ordering::Relaxed) {
                 return Err(SqlError::new(ErrorCode::QueryCancellation, "the query was cancelled"));
@@ -376,10 +388,17 @@ impl Broker {
             }
             Ok(())
         };
-        let done = self.threads.spawn_blocking(move || work(&stop)).await;
+        let done = self.threads.spawn_blocking(move || work(&stop, &*budget)).await;
         guard.finish();
         self.metrics.query_ended(outcome(None), started.elapsed());
         done.map_err(|error| SqlError::new(ErrorCode::Internal, format!("the query's task ended: {error}")))
+    }
+
+    /// Admits a statement that a protocol handler parses before it is a query, and returns the budget for that.
+    pub fn parsing_budget(&self, sql: &str) -> Result<Arc<dyn MemoryBudget>, SqlError> {
+        // Its tokens are held twice.
+        admit_tokens(sql.len(), 2 * sql.len())?;
+        Ok(self.budget(Instant::now() + self.options.timeout.min(TIMEOUT_MAX), &QueryCancel::default()))
     }
 
     /// The raw names of the tables of a query.
@@ -401,7 +420,11 @@ impl Broker {
 /// The tokens of a long statement are held while it waits to be planned.
 fn admit_statement(sql_bytes: usize) -> Result<(), SqlError> {
     // A statement past the length limit is refused before it is split.
-    let bytes = sql_bytes.min(PlannerOptions::default().max_sql_bytes) as u64 * TOKEN_BYTES;
+    admit_tokens(sql_bytes, sql_bytes.min(PlannerOptions::default().max_sql_bytes))
+}
+
+fn admit_tokens(sql_bytes: usize, tokens: usize) -> Result<(), SqlError> {
+    let bytes = tokens as u64 * TOKEN_BYTES;
     if MemoryPool::global().admits_query(bytes, bytes) {
         return Ok(());
     }

@@ -14,6 +14,8 @@ use std::sync::Arc;
 
 /// The most parameters of a statement.
 const PARAMETERS_MAX: usize = 65_535;
+/// The longest statement with its values written in. The planner's own limit is lower.
+const BOUND_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Debug, Clone)]
 pub struct Prepared {
@@ -70,10 +72,11 @@ impl Prepared {
         if let Some(last) = prepared.marks.iter().map(|mark| mark.number).max() {
             prepared.types = vec![None; last + 1];
             let named = tables_named(sql, &found, tables);
+            let mut lead = Lead::default();
             for mark in &prepared.marks {
-                let at = found.iter().position(|token| token.start == mark.start).unwrap_or(0);
+                let at = found.partition_point(|token| token.start < mark.start);
                 let known = &mut prepared.types[mark.number];
-                *known = known.or_else(|| type_at(sql, &found, at, &named));
+                *known = known.or_else(|| type_at(sql, &found, at, &named, &mut lead));
             }
         }
         Ok(prepared)
@@ -81,7 +84,7 @@ impl Prepared {
 
     /// The text with the parameters' values.
     pub fn bind(&self, values: &[Scalar]) -> Result<Bound, SqlError> {
-        self.bind_within(values, usize::MAX)
+        self.bind_within(values, BOUND_BYTES_MAX)
     }
 
     /// [`Prepared::bind`] with a limit on the result, because a repeated placeholder multiplies its value.
@@ -224,8 +227,17 @@ fn tables_named(sql: &str, found: &[Token], tables: &dyn TableCatalog) -> Vec<Ar
     named
 }
 
+/// The operators and list elements before a parameter. The next one in a list extends them, so a list is read once.
+#[derive(Default)]
+struct Lead {
+    tokens: std::ops::Range<usize>,
+    has_any: bool,
+    has_in: bool,
+    has_comma: bool,
+}
+
 /// What the text around a parameter says of its type: a cast, LIMIT, or the column that it is compared with.
-fn type_at(sql: &str, found: &[Token], at: usize, tables: &[Arc<TableInfo>]) -> Option<Ty> {
+fn type_at(sql: &str, found: &[Token], at: usize, tables: &[Arc<TableInfo>], lead: &mut Lead) -> Option<Ty> {
     let word = |at: Option<usize>| {
         at.and_then(|at| found.get(at)).filter(|t| t.kind == Kind::Word).map(|t| t.text(sql).to_ascii_uppercase())
     };
@@ -262,16 +274,22 @@ fn type_at(sql: &str, found: &[Token], at: usize, tables: &[Arc<TableInfo>]) -> 
         }
         Kind::Quoted => false,
     };
-    let before = (0..at).rev().take_while(|before| is_between(*before)).collect::<Vec<_>>();
-    let any = before.iter().any(|before| is(*before, &["ANY", "SOME", "ALL"]));
+    let start = at - (lead.tokens.end..at).rev().take_while(|before| is_between(*before)).count();
+    if start > lead.tokens.end {
+        *lead = Lead { tokens: start..start, ..Lead::default() };
+    }
+    for before in start..at {
+        lead.has_any |= is(before, &["ANY", "SOME", "ALL"]);
+        lead.has_in |= is(before, &["IN"]);
+        lead.has_comma |= mark(Some(before), b',');
+    }
+    lead.tokens.end = at;
     // Commas outside of a list part the columns of the answer.
-    let lists =
-        before.iter().any(|before| is(*before, &["IN"])) || !before.iter().any(|before| found[*before].is_mark(b','));
-    if !before.is_empty()
-        && lists
-        && let Some(ty) = before.last().and_then(|first| first.checked_sub(1)).and_then(column)
+    if !lead.tokens.is_empty()
+        && (lead.has_in || !lead.has_comma)
+        && let Some(ty) = lead.tokens.start.checked_sub(1).and_then(column)
     {
-        return Some(if any { ty.array() } else { ty });
+        return Some(if lead.has_any { ty.array() } else { ty });
     }
     // `$1 < column`
     let after =
@@ -394,6 +412,22 @@ mod tests {
         for (sql, expected) in cases {
             assert_eq!(prepared(sql).types, expected, "{sql}");
         }
+    }
+
+    #[test]
+    fn a_list_of_all_parameters_has_the_type_of_its_column() {
+        let sql = format!("SELECT ?, ? FROM t WHERE a IN ({}?) AND c < ?", "?, ".repeat(PARAMETERS_MAX - 4));
+        let mut expected = vec![None; 2];
+        expected.resize(PARAMETERS_MAX - 1, Some(Ty::INT4));
+        expected.push(Some(Ty::FLOAT8));
+        assert!(prepared(&sql).types == expected);
+    }
+
+    #[test]
+    fn a_repeated_parameter_cannot_multiply_the_statement() {
+        let prepared = prepared(&format!("SELECT {}1", "$1, ".repeat(100_000)));
+        let error = prepared.bind(&[Scalar::String("x".repeat(1 << 20).into())]).unwrap_err();
+        assert!(error.message.contains("exceeds 16777216 bytes"), "{}", error.message);
     }
 
     #[test]

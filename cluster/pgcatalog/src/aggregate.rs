@@ -1,6 +1,7 @@
 //! Values that stand behind the columns of FROM: aggregates, row numbers, and functions that return rows.
 
 use crate::error::Result;
+use crate::limits::{join, reserve_rows};
 use crate::plan::{Aggregate, Direction, Extra, Node, Select};
 use crate::run::{Key, Row, Run, Scope, ordered};
 use crate::value::Value;
@@ -21,6 +22,7 @@ pub fn aggregate(run: &Run<'_>, extra: &Extra, rows: &[Row], outer: Option<&Scop
         taken.push((keys, run.all(args, &scope)?));
     }
     let directions: Vec<Direction> = order.iter().map(|(_, direction)| *direction).collect();
+    reserve_rows(taken.iter().flat_map(|(keys, values)| [keys, values]))?;
     taken.sort_by(|(a, _), (b, _)| ordered(a, b, &directions));
     if *distinct {
         let mut seen = BTreeMap::new();
@@ -46,7 +48,7 @@ pub fn aggregate(run: &Run<'_>, extra: &Extra, rows: &[Row], outer: Option<&Scop
         Aggregate::Max => values.into_iter().max_by(Value::order).into(),
         Aggregate::All => Value::Bool(values.iter().all(Value::holds)),
         Aggregate::Any => Value::Bool(values.iter().any(Value::holds)),
-        Aggregate::Text => Value::from(values.iter().map(Value::text).collect::<Vec<_>>().join(&separator)),
+        Aggregate::Text => join(values.iter(), &separator)?,
         _ => {
             let mut sum = 0i64;
             for value in &values {
@@ -69,6 +71,7 @@ pub fn row_numbers(run: &Run<'_>, mut rows: Vec<Row>, select: &Select, outer: Op
             partitions.entry(Key(run.all(partition, &scope)?)).or_default().push((keys, n));
         }
         for mut members in partitions.into_values() {
+            reserve_rows(members.iter().map(|(keys, _)| keys))?;
             members.sort_by(|(a, _), (b, _)| ordered(a, b, &directions));
             for (number, (_, n)) in members.into_iter().enumerate() {
                 rows[n][select.width + at] = Value::Int(number as i64 + 1);

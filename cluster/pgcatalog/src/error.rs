@@ -29,3 +29,10 @@ impl Error {
         Error::new("0A000", format!("{what} is not supported in queries over the catalog"))
     }
 }
+
+impl From<shard_plan::Error> for Error {
+    fn from(error: shard_plan::Error) -> Error {
+        let is_stopped = matches!(error, shard_plan::Error::Timeout | shard_plan::Error::Stopped(_));
+        Error::new(if is_stopped { "57014" } else { "53200" }, error.to_string())
+    }
+}

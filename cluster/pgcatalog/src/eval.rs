@@ -1,18 +1,28 @@
 //! The value of an expression in one row.
 
 use crate::error::{Error, Result};
+use crate::limits::{SLOT_BYTES, admit_search, reserve, reserve_rows, reserve_value, reserve_values};
 use crate::plan::{Node, Pattern, Test};
 use crate::run::{Row, Run, Scope};
 use crate::value::Value;
 use regex::{Regex, RegexBuilder};
+use shard_plan::regex_size::RegexSize;
 
 impl Run<'_> {
     pub fn all(&self, nodes: &[Node], scope: &Scope<'_>) -> Result<Row> {
-        nodes.iter().map(|node| self.eval(node, scope)).collect()
+        let row: Row = nodes.iter().map(|node| self.eval(node, scope)).collect::<Result<_>>()?;
+        reserve_values(&row)?;
+        Ok(row)
     }
 
     pub fn eval(&self, node: &Node, scope: &Scope<'_>) -> Result<Value> {
         let eval = |node: &Node| self.eval(node, scope);
+        // An operand that is compared costs its size.
+        let operand = |node: &Node| {
+            let value = eval(node)?;
+            reserve_values(std::slice::from_ref(&value)).map(|()| value)
+        };
+        reserve(SLOT_BYTES)?;
         Ok(match node {
             Node::Value(value) => value.clone(),
             Node::Column { depth, at } => {
@@ -49,9 +59,9 @@ impl Run<'_> {
             Node::IsNull(inner) => Value::Bool(eval(inner)?.is_null()),
             Node::Is(inner, expected) => Value::Bool(truth(eval(inner)?)? == Some(*expected)),
             Node::Compare(left, compare, right) => {
-                eval(left)?.compare(&eval(right)?)?.map(|order| compare.holds(order)).into()
+                operand(left)?.compare(&operand(right)?)?.map(|order| compare.holds(order)).into()
             }
-            Node::Same(left, right) => Value::Bool(eval(left)?.order(&eval(right)?).is_eq()),
+            Node::Same(left, right) => Value::Bool(operand(left)?.order(&operand(right)?).is_eq()),
             Node::Case(branches, otherwise) => {
                 for (condition, value) in branches {
                     if eval(condition)?.holds() {
@@ -60,7 +70,7 @@ impl Run<'_> {
                 }
                 eval(otherwise)?
             }
-            Node::Match(text, pattern, with) => matches(&eval(text)?, pattern, &eval(with)?)?,
+            Node::Match(text, pattern, with) => matches(&operand(text)?, pattern, &operand(with)?)?,
             Node::Cast(inner, ty) => self.tables.cast(&eval(inner)?, *ty)?,
             Node::NameOf(inner, ty) => self.tables.name_of(&eval(inner)?, *ty),
             Node::Array(values) => Value::Array(self.all(values, scope)?.into()),
@@ -79,8 +89,10 @@ impl Run<'_> {
                 _ => Value::Null,
             },
             Node::Quantified { left, test, values, all } => {
-                let (left, mut doubt) = (eval(left)?, false);
+                let (left, mut doubt) = (operand(left)?, false);
+                let left_bytes = crate::limits::row_bytes(std::slice::from_ref(&left));
                 for value in eval(values)?.elements()?.iter() {
+                    reserve_value(left_bytes.max(crate::limits::row_bytes(std::slice::from_ref(value))))?;
                     let held = match test {
                         Test::Compare(compare) => left.compare(value)?.map(|order| compare.holds(order)),
                         Test::Match(pattern) => truth(matches(&left, pattern, value)?)?,
@@ -103,6 +115,7 @@ impl Run<'_> {
             Node::Exists(plan) => Value::Bool(!self.plan(plan, Some(scope))?.is_empty()),
             Node::Collect(plan) => {
                 let rows = self.plan(plan, Some(scope))?;
+                reserve_rows(rows.iter())?;
                 Value::array(rows.iter().map(|row| match row.as_slice() {
                     [value] => value.clone(),
                     values => Value::Record(values.into()),
@@ -128,14 +141,20 @@ fn matches(text: &Value, pattern: &Pattern, with: &Value) -> Result<Value> {
         return Ok(Value::Null);
     }
     let (found, negated) = match pattern {
-        Pattern::Ready { regex, negated } => (regex.is_match(&text.text()), *negated),
-        Pattern::Like { any_case } => (like(&with.text(), *any_case)?.is_match(&text.text()), false),
-        Pattern::Regex { any_case, negated } => (regex(&with.text(), *any_case)?.is_match(&text.text()), *negated),
+        Pattern::Ready { regex, negated } => (is_match(regex, &text.text())?, *negated),
+        Pattern::Like { any_case } => (is_match(&like(&with.text(), *any_case)?, &text.text())?, false),
+        Pattern::Regex { any_case, negated } => (is_match(&regex(&with.text(), *any_case)?, &text.text())?, *negated),
     };
     Ok(Value::Bool(found != negated))
 }
 
+pub fn is_match(regex: &Regex, text: &str) -> Result<bool> {
+    admit_search(regex, text)?;
+    Ok(regex.is_match(text))
+}
+
 pub fn regex(pattern: &str, any_case: bool) -> Result<Regex> {
+    RegexSize::reserve(pattern)?;
     RegexBuilder::new(pattern)
         .case_insensitive(any_case)
         .size_limit(1 << 20)

@@ -1,7 +1,8 @@
 //! The functions that clients call on the catalog.
 
 use crate::error::{Error, Result};
-use crate::eval::{like, regex};
+use crate::eval::{is_match, like, regex};
+use crate::limits::{ELEMENT_BYTES, admit_search, check_value, join, reserve, reserve_value};
 use crate::tables::{Tables, is_visible, quote, split_name};
 use crate::types::Ty;
 use crate::value::Value;
@@ -119,9 +120,9 @@ pub fn find(name: &str, args: usize) -> Option<Function> {
                 set: false,
             });
         }
-        ("to_regclass", 1) => (ty(Ty::REGCLASS), |t, a| Ok(t.object(&a[0].text()).map(|object| object.oid).into())),
+        ("to_regclass", 1) => (ty(Ty::REGCLASS), |t, a| Ok(t.object(&dotted(&a[0])?).map(|object| object.oid).into())),
         ("to_regtype", 1) => (ty(Ty::REGTYPE), |_, a| Ok(Ty::parse(&a[0].text()).map(|ty| ty.0).into())),
-        ("to_regnamespace", 1) => (ty(Ty::REGNAMESPACE), |t, a| Ok(t.schema(&a[0].text()).into())),
+        ("to_regnamespace", 1) => (ty(Ty::REGNAMESPACE), |t, a| Ok(t.schema(&dotted(&a[0])?).into())),
         ("pg_get_function_result", 1) => (text, |_, _| Ok("\"any\"".into())),
         ("pg_get_function_arguments" | "pg_get_function_identity_arguments", 1) => (text, |_, _| Ok("\"any\"".into())),
         (
@@ -161,7 +162,7 @@ pub fn find(name: &str, args: usize) -> Option<Function> {
         }
         ("format", 1..) => return Some(lenient(text, formatted)),
         ("parse_ident", 1 | 2) => {
-            (ty(Ty::TEXTS), |_, a| Ok(Value::array(split_name(&a[0].text()).into_iter().map(Value::from))))
+            (ty(Ty::TEXTS), |_, a| Ok(Value::array(split_name(&dotted(&a[0])?).into_iter().map(Value::from))))
         }
         ("lower", 1) => (text, |_, a| Ok(a[0].text().to_lowercase().into())),
         ("upper", 1) => (text, |_, a| Ok(a[0].text().to_uppercase().into())),
@@ -169,7 +170,11 @@ pub fn find(name: &str, args: usize) -> Option<Function> {
             (int, |_, a| Ok((a[0].text().chars().count() as i64).into()))
         }
         ("trim" | "btrim" | "ltrim" | "rtrim", 1 | 2) => trimmed(name),
-        ("replace", 3) => (text, |_, a| Ok(a[0].text().replace(&a[1].text(), &a[2].text()).into())),
+        ("replace", 3) => (text, |_, a| {
+            let (text, from, to) = (a[0].text(), a[1].text(), a[2].text());
+            reserve_value(text.len() + text.matches(&from).count() * to.len().saturating_sub(from.len()))?;
+            Ok(text.replace(&from, &to).into())
+        }),
         ("substring" | "substr", 2 | 3) => (text, substring),
         ("left", 2) => (text, |_, a| {
             let (text, count) = (a[0].text(), a[1].int()?);
@@ -187,19 +192,8 @@ pub fn find(name: &str, args: usize) -> Option<Function> {
             Ok(text.find(&a[1].text()).map_or(0, |at| text[..at].chars().count() as i64 + 1).into())
         }),
         ("starts_with", 2) => (truth, |_, a| Ok(a[0].text().starts_with(&a[1].text()).into())),
-        ("regexp_replace", 3 | 4) => (text, |_, a| {
-            let flags = a.get(3).map(Value::text).unwrap_or_default();
-            let (pattern, text, with) =
-                (regex(&a[1].text(), flags.contains('i'))?, a[0].text(), a[2].text().replace('\\', "$"));
-            Ok(if flags.contains('g') {
-                pattern.replace_all(&text, with.as_str())
-            } else {
-                pattern.replace(&text, with.as_str())
-            }
-            .into_owned()
-            .into())
-        }),
-        ("like", 2) => (truth, |_, a| Ok(like(&a[1].text(), false)?.is_match(&a[0].text()).into())),
+        ("regexp_replace", 3 | 4) => (text, regexp_replace),
+        ("like", 2) => (truth, |_, a| Ok(is_match(&like(&a[1].text(), false)?, &a[0].text())?.into())),
         ("abs", 1) => (First, |_, a| Ok(a[0].int()?.saturating_abs().into())),
         (
             "now"
@@ -213,18 +207,13 @@ pub fn find(name: &str, args: usize) -> Option<Function> {
         ("current_date", 0) => (ty(Ty::DATE), |t, _| Value::from(t.database.now.as_str()).cast(Ty::DATE)),
 
         ("array_to_string", 2 | 3) => (text, |_, a| {
-            let by = a[1].text();
-            let null = a.get(2).map(Value::text);
             let values = a[0].elements()?;
-            let values =
-                values.iter().filter_map(|value| if value.is_null() { null.clone() } else { Some(value.text()) });
-            Ok(values.collect::<Vec<_>>().join(&by).into())
+            join(values.iter().filter_map(|value| if value.is_null() { a.get(2) } else { Some(value) }), &a[1].text())
         }),
         ("string_to_array", 2) => (ty(Ty::TEXTS), |_, a| {
-            Ok(match a[0].text() {
-                text if text.is_empty() => Value::array([]),
-                text => Value::array(text.split(a[1].text().as_str()).map(Value::from)),
-            })
+            let (text, by) = (a[0].text(), a[1].text());
+            reserve_value(text.len() + text.matches(&by).count() * ELEMENT_BYTES)?;
+            Ok(if text.is_empty() { Value::array([]) } else { Value::array(text.split(&by).map(Value::from)) })
         }),
         ("array_length" | "array_upper", 2) => (int, |_, a| {
             Ok(match a[0].elements()?.len() {
@@ -251,6 +240,7 @@ pub fn find(name: &str, args: usize) -> Option<Function> {
         ("_pg_expandarray", 1) => {
             let call: Call = |_, a| {
                 let values = a[0].elements()?;
+                reserve(values.len() * ELEMENT_BYTES)?;
                 let numbered = values.iter().enumerate();
                 Ok(Value::array(
                     numbered.map(|(n, value)| Value::Record([value.clone(), (n as i64 + 1).into()].into())),
@@ -260,14 +250,13 @@ pub fn find(name: &str, args: usize) -> Option<Function> {
         }
         ("concat", _) => return Some(lenient(text, |_, a| Ok(a.iter().map(Value::text).collect::<String>().into()))),
         ("concat_ws", 1..) => {
-            return Some(lenient(text, |_, a| {
-                let texts = a[1..].iter().filter(|value| !value.is_null()).map(Value::text);
-                Ok(texts.collect::<Vec<_>>().join(&a[0].text()).into())
-            }));
+            return Some(lenient(text, |_, a| join(a[1..].iter().filter(|value| !value.is_null()), &a[0].text())));
         }
         ("row", _) => return Some(lenient(ty(Ty::RECORD), |_, a| Ok(Value::Record(a.into())))),
         ("json_build_object" | "jsonb_build_object", _) => {
             return Some(lenient(ty(Ty::JSON), |_, a| {
+                // A control character is written in six.
+                reserve_value(6 * crate::limits::row_bytes(a))?;
                 let pairs = a
                     .chunks(2)
                     .map(|pair| format!("{:?} : {}", pair[0].text(), json(pair.get(1).unwrap_or(&Value::Null))));
@@ -350,15 +339,46 @@ fn setting(tables: &Tables<'_>, args: &[Value]) -> Result<Value> {
 
 fn trimmed(name: &str) -> (Returns, Call) {
     let cut: Call = match name {
-        "ltrim" => |_, a| Ok(a[0].text().trim_start_matches(|c| is_cut(a, c)).into()),
-        "rtrim" => |_, a| Ok(a[0].text().trim_end_matches(|c| is_cut(a, c)).into()),
-        _ => |_, a| Ok(a[0].text().trim_matches(|c| is_cut(a, c)).into()),
+        "ltrim" => |_, a| trim(a, |text, cut| text.trim_start_matches(cut)),
+        "rtrim" => |_, a| trim(a, |text, cut| text.trim_end_matches(cut)),
+        _ => |_, a| trim(a, |text, cut| text.trim_matches(cut)),
     };
     (Returns::Ty(Ty::TEXT), cut)
 }
 
-fn is_cut(args: &[Value], c: char) -> bool {
-    args.get(1).map_or(c == ' ', |which| which.text().contains(c))
+fn trim(args: &[Value], cut: impl for<'t> Fn(&'t str, &dyn Fn(char) -> bool) -> &'t str) -> Result<Value> {
+    let (text, which) = (args[0].text(), args.get(1).map_or_else(|| " ".to_owned(), Value::text));
+    shard_plan::limits::tick_pairs(text.len(), which.len())?;
+    Ok(cut(&text, &|c| which.contains(c)).into())
+}
+
+/// A name that is about to be split at its dots.
+fn dotted(name: &Value) -> Result<String> {
+    let name = name.text();
+    reserve_value(name.len() + name.matches('.').count() * ELEMENT_BYTES)?;
+    Ok(name)
+}
+
+fn regexp_replace(_: &Tables<'_>, args: &[Value]) -> Result<Value> {
+    let flags = args.get(3).map(Value::text).unwrap_or_default();
+    let (pattern, text) = (regex(&args[1].text(), flags.contains('i'))?, args[0].text());
+    let with = args[2].text().replace('\\', "$");
+    let (references, most) = (with.matches('$').count(), if flags.contains('g') { usize::MAX } else { 1 });
+    let (mut out, mut done) = (String::new(), 0);
+    admit_search(&pattern, &text)?;
+    for found in pattern.captures_iter(&text).take(most) {
+        let whole = found.get_match();
+        check_value(out.len() + with.len() + references * whole.len())?;
+        // Each search may read the rest of the string.
+        shard_plan::limits::tick(text.len() - done)?;
+        reserve(with.len() + references * whole.len())?;
+        out.push_str(&text[done..whole.start()]);
+        found.expand(&with, &mut out);
+        done = whole.end();
+    }
+    reserve(out.len() + text.len())?;
+    out.push_str(&text[done..]);
+    Ok(out.into())
 }
 
 fn substring(_: &Tables<'_>, args: &[Value]) -> Result<Value> {
@@ -368,6 +388,7 @@ fn substring(_: &Tables<'_>, args: &[Value]) -> Result<Value> {
         && pattern.parse::<i64>().is_err()
     {
         let found = regex(pattern, false)?;
+        admit_search(&found, &text)?;
         let found = found.captures(&text).and_then(|found| found.get(1).or(found.get(0)));
         return Ok(found.map(|found| found.as_str()).into());
     }
@@ -390,6 +411,7 @@ fn series(_: &Tables<'_>, args: &[Value]) -> Result<Value> {
     if to.saturating_sub(from) / by >= MOST {
         return Err(Error::new("54000", format!("generate_series makes at most {MOST} rows")));
     }
+    reserve(2 * usize::try_from(to.saturating_sub(from) / by).unwrap_or(0) * size_of::<Value>())?;
     let mut values = Vec::new();
     let mut at = from;
     while (by > 0 && at <= to) || (by < 0 && at >= to) {

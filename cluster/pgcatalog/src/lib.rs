@@ -20,6 +20,7 @@ mod error;
 mod eval;
 mod functions;
 mod information;
+mod limits;
 mod plan;
 mod run;
 mod tables;
@@ -27,6 +28,7 @@ mod types;
 mod value;
 
 pub use error::{Error, Result};
+pub use limits::row_bytes;
 pub use types::Ty;
 pub use value::Value;
 
@@ -35,8 +37,10 @@ use cluster_statement::nesting::{check_tokens, limit_depth};
 use dialect::CatalogDialect;
 use plan::{Body, Node};
 use run::Run;
+use shard_plan::memory::MemoryBudget;
 use sqlparser::ast::{Expr, ObjectName, ObjectNamePart, Query, Statement, TableFactor, Visit, Visitor};
 use sqlparser::parser::Parser;
+use sqlparser::tokenizer::TokenWithSpan;
 use std::ops::ControlFlow;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -104,14 +108,30 @@ impl CatalogQuery {
     /// Reads a statement. `None`: it is not for the catalog, which is when it names a table of the user, or neither a relation
     /// nor a function that only PostgreSQL has.
     pub fn parse(sql: &str) -> Option<CatalogQuery> {
-        let found =
-            may_be_catalog(sql) && deep(|| Ok(tree(sql).is_some_and(|query| is_catalog(&query)))).unwrap_or(false);
+        CatalogQuery::parse_within(sql, None)
+    }
+
+    /// [`CatalogQuery::parse`] within a memory budget. A statement that does not fit is left to the SQL engine.
+    pub fn parse_within(sql: &str, budget: Option<&dyn MemoryBudget>) -> Option<CatalogQuery> {
+        let read = || Ok(tree(sql)?.is_some_and(|query| is_catalog(&query)));
+        let found = may_be_catalog(sql) && deep(budget, read).unwrap_or(false);
         found.then(|| CatalogQuery(sql.into()))
     }
 
     /// Answers it. `params` stand for `$1`, `$2`, ...
     pub fn run(&self, database: &Database, params: &[Value], stop: Stop<'_>) -> Result<Answer> {
-        deep(|| match tree(&self.0) {
+        self.run_within(database, params, stop, None)
+    }
+
+    /// [`CatalogQuery::run`] within a memory budget.
+    pub fn run_within(
+        &self,
+        database: &Database,
+        params: &[Value],
+        stop: Stop<'_>,
+        budget: Option<&dyn MemoryBudget>,
+    ) -> Result<Answer> {
+        deep(budget, || match tree(&self.0)? {
             Some(query) => answer(&query, database, params, stop),
             None => Err(Error::new("42601", "syntax error")),
         })
@@ -125,11 +145,13 @@ fn answer(query: &Query, database: &Database, params: &[Value], stop: Stop<'_>) 
     if let Body::Select(select) = &mut plan.body {
         for ((_, ty), node) in plan.columns.iter_mut().zip(&mut select.project) {
             if ty.is_object() {
-                *node = Node::NameOf(Box::new(node.clone()), std::mem::replace(ty, Ty::TEXT));
+                *node = Node::NameOf(Box::new(std::mem::replace(node, Node::Value(Value::Null))), std::mem::replace(ty, Ty::TEXT));
             }
         }
     }
     let rows = Run::new(&tables, stop).plan(&plan, None)?;
+    // Encoding copies what the rows share.
+    limits::reserve_rows(rows.iter())?;
     let shown = |ty: Ty| if matches!(ty, Ty::UNKNOWN | Ty::RECORD) { Ty::TEXT } else { ty };
     let columns = plan.columns.into_iter().map(|(name, ty)| (name, shown(ty))).collect();
     Ok(Answer { columns, rows: Rc::unwrap_or_clone(rows) })
@@ -146,7 +168,11 @@ const DEPTH_MAX: usize = 8192;
 const STACK_BYTES: usize = 256 << 20;
 
 /// Works on a stack that no tree reaches the end of.
-fn deep<T: Send>(work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+fn deep<T: Send>(budget: Option<&dyn MemoryBudget>, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+    let work = || {
+        let _meter = budget.and_then(MemoryBudget::meter_thread);
+        work()
+    };
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().name("pg-catalog".to_owned()).stack_size(STACK_BYTES);
         let thread = thread.spawn_scoped(scope, work).map_err(|error| Error::new("53000", error.to_string()))?;
@@ -156,9 +182,16 @@ fn deep<T: Send>(work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
     })
 }
 
-fn tree(sql: &str) -> Option<Box<Query>> {
+/// Fails if the query's memory or time ends first.
+fn tree(sql: &str) -> Result<Option<Box<Query>>> {
+    limits::reserve(sql.len() * size_of::<TokenWithSpan>())?;
     let dialect = CatalogDialect::new(sql);
-    let mut parser = Parser::new(&dialect).with_recursion_limit(NESTING_MAX).try_with_sql(sql).ok()?;
+    let query = parsed(sql, &dialect);
+    dialect.into_refusal().map_or(Ok(query), Err)
+}
+
+fn parsed(sql: &str, dialect: &CatalogDialect) -> Option<Box<Query>> {
+    let mut parser = Parser::new(dialect).with_recursion_limit(NESTING_MAX).try_with_sql(sql).ok()?;
     check_tokens(&parser, NESTING_MAX).ok()?;
     match parser.parse_statement() {
         Ok(Statement::Query(mut query)) => limit_depth(&mut query, DEPTH_MAX).is_ok().then_some(query),

@@ -55,6 +55,24 @@ pub enum Node {
     Collect(Rc<Plan>),
 }
 
+impl Node {
+    /// The nodes that a clone copies. It shares subqueries.
+    pub fn count(&self) -> usize {
+        1 + match self {
+            Node::Value(_) | Node::Column { .. } | Node::Scalar(_) | Node::Exists(_) | Node::Collect(_) => 0,
+            Node::Call(_, nodes) | Node::Array(nodes) => nodes.iter().map(Node::count).sum(),
+            Node::Not(a) | Node::IsNull(a) | Node::Is(a, _) => a.count(),
+            Node::Cast(a, _) | Node::NameOf(a, _) | Node::Field(a, _) => a.count(),
+            Node::And(a, b) | Node::Or(a, b) | Node::Same(a, b) | Node::Element(a, b) => a.count() + b.count(),
+            Node::Compare(a, _, b) | Node::Match(a, _, b) => a.count() + b.count(),
+            Node::Quantified { left, values, .. } => left.count() + values.count(),
+            Node::Case(branches, otherwise) => {
+                otherwise.count() + branches.iter().map(|(when, then)| when.count() + then.count()).sum::<usize>()
+            }
+        }
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Compare {
     Eq,

@@ -3,6 +3,7 @@
 
 use crate::Stop;
 use crate::error::{Error, Result};
+use crate::limits::{SLOT_BYTES, reserve, reserve_rows};
 use crate::plan::{Body, Direction, Distinct, Join, Node, Plan, Select, SetOp, Source, Step};
 use crate::tables::Tables;
 use crate::value::Value;
@@ -73,6 +74,7 @@ impl<'a> Run<'a> {
             let message = format!("the query over the catalog needs more than {VALUES_MAX} values at once");
             return Err(Error::new("53200", message));
         }
+        reserve(size_of::<Row>() + row.len() * SLOT_BYTES)?;
         rows.push(row);
         Ok(())
     }
@@ -94,7 +96,7 @@ impl<'a> Run<'a> {
             Body::Select(select) => self.select(select, plan, outer)?,
             Body::Set { left, right, op, all, keys } => {
                 let (left, right) = (self.plan(left, outer)?, self.plan(right, outer)?);
-                self.keyed(set(&left, &right, *op, *all), keys, outer)?
+                self.keyed(set(&left, &right, *op, *all)?, keys, outer)?
             }
             Body::Values { rows, keys } => {
                 let scope = Scope { row: &[], outer };
@@ -104,6 +106,7 @@ impl<'a> Run<'a> {
         };
         let shown = plan.columns.len();
         if !plan.order.is_empty() {
+            reserve_rows(&rows)?;
             rows.sort_by(|a, b| ordered(&a[shown..], &b[shown..], &plan.order));
         }
         let scope = Scope { row: &[], outer };
@@ -144,12 +147,12 @@ impl<'a> Run<'a> {
         all: bool,
         outer: Option<&Scope<'_>>,
     ) -> Result<Rc<Vec<Row>>> {
-        let mut found: Vec<Row> = set(&self.plan(left, outer)?, &[], SetOp::Union, all);
-        let mut newest = found.clone();
+        let mut found: Vec<Row> = set(&self.plan(left, outer)?, &[], SetOp::Union, all)?;
+        let mut newest = set(&found, &[], SetOp::Union, true)?;
         while !newest.is_empty() {
             self.ctes.borrow_mut().insert(id, Rc::new(newest));
             let next = self.plan(right, outer)?;
-            newest = if all { next.to_vec() } else { set(&next, &found, SetOp::Except, false) };
+            newest = if all { set(&next, &[], SetOp::Union, true)? } else { set(&next, &found, SetOp::Except, false)? };
             for row in &newest {
                 self.keep(&mut found, row.clone())?;
             }
@@ -166,6 +169,7 @@ impl<'a> Run<'a> {
         if let Some(group) = &select.group {
             rows = self.grouped(rows, group, select, outer)?;
         } else if !select.extras.is_empty() {
+            reserve(rows.len() * select.extras.len() * SLOT_BYTES)?;
             rows.iter_mut().for_each(|row| row.resize(select.width + select.extras.len(), Value::Null));
         }
         if let Some(having) = &select.having {
@@ -189,6 +193,7 @@ impl<'a> Run<'a> {
         }
         // Of equal rows the first one in the query's order stays.
         let shown = plan.columns.len();
+        reserve_rows(by.iter().flat_map(|(keys, values)| [keys, values]))?;
         by.sort_by(|(_, a), (_, b)| ordered(&a[shown..], &b[shown..], &plan.order));
         for (keys, values) in by {
             if seen.insert(Key(keys), ()).is_none() {
@@ -225,7 +230,7 @@ impl<'a> Run<'a> {
             let values = values.collect::<Result<Vec<_>>>()?;
             let mut row = rows.into_iter().next().unwrap_or_else(|| vec![Value::Null; select.width]);
             row.extend(values);
-            made.push(row);
+            self.keep(&mut made, row)?;
         }
         Ok(made)
     }
@@ -415,9 +420,10 @@ pub fn ordered(a: &[Value], b: &[Value], directions: &[Direction]) -> Ordering {
     Ordering::Equal
 }
 
-fn set(left: &[Row], right: &[Row], op: SetOp, all: bool) -> Vec<Row> {
+fn set(left: &[Row], right: &[Row], op: SetOp, all: bool) -> Result<Vec<Row>> {
+    reserve_rows(left.iter().chain(right))?;
     if op == SetOp::Union && all {
-        return left.iter().chain(right).cloned().collect();
+        return Ok(left.iter().chain(right).cloned().collect());
     }
     let mut of_right: BTreeMap<Key, usize> = BTreeMap::new();
     if op != SetOp::Union {
@@ -427,6 +433,7 @@ fn set(left: &[Row], right: &[Row], op: SetOp, all: bool) -> Vec<Row> {
     let mut seen = BTreeMap::new();
     let mut made = Vec::new();
     for row in left.iter().chain(more) {
+        reserve_rows([row, row])?;
         let key = Key(row.clone());
         let other = match of_right.get_mut(&key) {
             Some(count) if !all => *count > 0,
@@ -441,5 +448,5 @@ fn set(left: &[Row], right: &[Row], op: SetOp, all: bool) -> Vec<Row> {
             made.push(row.clone());
         }
     }
-    made
+    Ok(made)
 }

@@ -157,6 +157,7 @@ impl<'a> Tables<'a> {
 
     /// As [`Value::cast`], with names of objects.
     pub fn cast(&self, value: &Value, ty: Ty) -> Result<Value> {
+        crate::limits::reserve_values(std::slice::from_ref(value))?;
         let Value::Text(text) = value else { return value.cast(ty) };
         if !ty.is_object() {
             return value.cast(ty);
@@ -164,6 +165,7 @@ impl<'a> Tables<'a> {
         if let Ok(oid) = text.trim().parse::<i64>() {
             return Ok(Value::Int(oid));
         }
+        crate::limits::reserve_value(text.len() * crate::limits::SLOT_BYTES)?;
         let found = match ty {
             Ty::REGCLASS => self.object(text).map(|object| object.oid),
             Ty::REGTYPE => Ty::parse(text).map(|ty| ty.0),

@@ -1,6 +1,7 @@
 //! Values of the catalog, and how PostgreSQL compares, writes and converts them.
 
 use crate::error::{Error, Result};
+use crate::limits::{ELEMENT_BYTES, reserve_value};
 use crate::types::Ty;
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -212,6 +213,7 @@ fn truth(text: &str) -> Option<bool> {
 /// Reads `{a,"b c",NULL}` of one dimension, or the blanks between the numbers of an int2vector.
 fn parse_array(text: &str) -> Result<Arc<[Value]>> {
     let text = text.trim();
+    reserve_value(text.len() + text.matches(|c: char| c == ',' || c.is_whitespace()).count() * ELEMENT_BYTES)?;
     let Some(inner) = text.strip_prefix('{').and_then(|text| text.strip_suffix('}')) else {
         if text.split_whitespace().all(|part| part.parse::<i64>().is_ok()) {
             return Ok(text.split_whitespace().map(Value::from).collect());

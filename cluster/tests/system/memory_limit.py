@@ -3,6 +3,7 @@
 import contextlib
 import functools
 import json
+import re
 import resource
 import socket
 import tempfile
@@ -11,6 +12,7 @@ import urllib.parse
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
+import psycopg
 from memory_node import ROWS, LimitedNode, write_rows
 from memory_stress import stress
 
@@ -42,6 +44,8 @@ def large_values_are_refused(node):
         "SELECT jsonpathstring('[' || repeat('[0],', 3000000) || '0]', '$[0]', 'default')",
         f"SELECT max(s), count(e) FROM ({LIST_BESIDE_STRING}) CROSS JOIN UNNEST(a) AS u(e)",
         f"SELECT a, s, count(*) FROM ({LIST_BESIDE_STRING}) WHERE n > 0 GROUP BY 1, 2",
+        "SELECT 'é' ILIKE repeat(label, 100000) FROM (SELECT label FROM t ORDER BY id LIMIT 1)",
+        "SELECT label LIKE '" + "_" * 900_000 + "' FROM t WHERE id < 1",
     ]:
         code, message = node.outcome(sql)
         node.check(sql)
@@ -100,6 +104,39 @@ def statements_that_multiply_are_refused(node):
     code, message = node.outcome(sql.replace("SELECT id FROM t", "SELECT row_number() OVER () AS id FROM t"), 2000)
     assert code in (0, 245, *TIMEOUTS), message
     node.wait_until(lambda: not node.running_threads("above"), 20)
+
+
+def postgres_outcome(node, sql, parameters=()):
+    """The SQLSTATE, or None."""
+    port = re.search(r"postgresql://127.0.0.1:(\d+)", node.output())[1]
+    with psycopg.connect(f"postgresql://me@127.0.0.1:{port}/gamay", autocommit=True) as connection:
+        try:
+            psycopg.RawCursor(connection).execute(sql, parameters)
+        except psycopg.Error as error:
+            return error.sqlstate or str(error)
+    return None
+
+
+def postgres_statements_stay_within_the_limit(node):
+    series = "generate_series(1, 999999)"
+    doubled = "WITH RECURSIVE r(s) AS (SELECT version() UNION ALL SELECT s || s FROM r) SELECT count(*) FROM r"
+    cases = [
+        (f"SELECT count(*) FROM {series} a, {series} b", (), {"53200"}),
+        (f"SELECT string_agg(version() || n, version()) FROM {series} n, generate_series(1, 3) m", (), {"53200"}),
+        (doubled, (), {"53200", "54000"}),
+        (f"SELECT {nest('coalesce({}, 1)', 40)} FROM generate_series(1, 2) id", (), {"53200", "54001"}),
+        ("SELECT version() ~* '" + "a " * 450_000 + "'", (), {"53200"}),
+        ("SELECT " + "1," * 450_000 + "version()", (), {"53200", "53300"}),
+        ("SELECT " + "1," * 4_000_000 + "1", (), {"53300"}),
+        ("SELECT " + "$1, " * 5000 + "$1", ("x" * 1_000_000,), {"42000"}),
+    ]
+    for sql, parameters, states in cases:
+        state = postgres_outcome(node, sql, parameters)
+        node.check(sql)
+        assert state in states, (sql[:200], state)
+    with ThreadPoolExecutor(16) as pool:
+        assert all(pool.map(lambda case: postgres_outcome(node, *case[:2]), cases * 2))
+    assert postgres_outcome(node, "SELECT relname FROM pg_class") is None
 
 
 def planning_is_listed_and_ends_with_its_query(node):
@@ -195,6 +232,7 @@ CHECKS = [
     concurrent_queries_share_the_limit,
     slow_functions_do_not_hold_the_shards,
     statements_that_multiply_are_refused,
+    postgres_statements_stay_within_the_limit,
     stalled_readers_make_room,
     idle_connections_make_room,
     abandoned_pushes_make_room,

@@ -33,7 +33,7 @@ mod packed_keys;
 pub mod pair_set;
 pub mod reduce;
 pub mod reduce_exec;
-mod regex_size;
+pub mod regex_size;
 mod row;
 pub mod scalar;
 pub mod scalar_functions;

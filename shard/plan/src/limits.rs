@@ -65,7 +65,7 @@ pub fn check_column(bytes: usize) -> Result<()> {
 }
 
 /// Accounts for a search that may compare every byte of one value with every byte of another.
-pub(crate) fn tick_pairs(left: usize, right: usize) -> Result<()> {
+pub fn tick_pairs(left: usize, right: usize) -> Result<()> {
     let pairs = (left as u64).saturating_mul(right as u64);
     if pairs > PAIRS_MAX {
         return Err(Error::Memory(format!(

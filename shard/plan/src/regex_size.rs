@@ -13,7 +13,7 @@ const REPETITION_BYTES_MAX: usize = 64 << 20;
 
 /// A pattern with its counted repetitions written out.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct RegexSize {
+pub struct RegexSize {
     pub length: usize,
     memory: usize,
 }
@@ -29,7 +29,7 @@ impl RegexSize {
         Ok(size)
     }
 
-    fn of(pattern: &str) -> RegexSize {
+    pub fn of(pattern: &str) -> RegexSize {
         // What precedes the open group or class on each level, what it holds so far, and its last item.
         let (mut outer, mut total, mut last) = (Vec::new(), RegexSize::default(), RegexSize::default());
         let (mut rest, mut classes) = (pattern.as_bytes(), 0usize);

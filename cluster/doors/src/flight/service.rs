@@ -78,6 +78,7 @@ impl FlightSql {
     }
 
     fn prepared(&self, sql: &str) -> Result<Prepared, Status> {
+        self.broker.parsing_budget(sql).map_err(|error| status(&error))?;
         Prepared::new(sql, &*self.broker.view()).map_err(|error| status(&error))
     }
 

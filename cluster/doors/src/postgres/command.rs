@@ -6,6 +6,7 @@ use crate::statement::Prepared;
 use cluster_pgcatalog::CatalogQuery;
 use cluster_sql::TableCatalog;
 use cluster_statement::lexer::{Kind, Token, tokens};
+use shard_plan::memory::MemoryBudget;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -132,7 +133,12 @@ fn plain(token: &Token, sql: &str) -> String {
 }
 
 impl Command {
-    pub fn parse(sql: &str, settings: impl Fn(&str) -> bool, tables: &dyn TableCatalog) -> Result<Command, PgError> {
+    pub fn parse(
+        sql: &str,
+        settings: impl Fn(&str) -> bool,
+        tables: &dyn TableCatalog,
+        budget: Option<&dyn MemoryBudget>,
+    ) -> Result<Command, PgError> {
         let mut words = Words { sql, found: tokens(sql)?, at: 0 };
         let verb = words.peek();
         if verb.is_empty() {
@@ -155,7 +161,7 @@ impl Command {
                     _ => words.name()?,
                 };
                 // SHOW TABLES and its like are Gamay's.
-                if settings(&name) { Ok(Command::Show(Some(name))) } else { query(sql, tables) }
+                if settings(&name) { Ok(Command::Show(Some(name))) } else { query(sql, tables, budget) }
             }
             "BEGIN" | "START" => Ok(Command::Begin),
             "COMMIT" | "END" => Ok(Command::Commit),
@@ -186,7 +192,7 @@ impl Command {
                 let start = words.found.get(words.at).map_or(sql.len(), |token| token.start);
                 // Places in its errors are those of the whole text.
                 let text = format!("{}{}", " ".repeat(start), &sql[start..]);
-                Ok(Command::Declare { name, query: Box::new(query(&text, tables)?), hold })
+                Ok(Command::Declare { name, query: Box::new(query(&text, tables, budget)?), hold })
             }
             "FETCH" | "MOVE" => {
                 words.skip(&["FORWARD", "NEXT"]);
@@ -206,11 +212,11 @@ impl Command {
             | "REVOKE" | "COMMENT" | "VACUUM" | "ANALYZE" | "REINDEX" | "CLUSTER" | "REFRESH" | "LOCK" | "CALL"
             | "DO" => Err(PgError::new("25006", format!("cannot execute {verb}: this connection only reads"))
                 .hint("load data with `gamay ingest`, and change tables over the controller's REST API")),
-            "COPY" => copy(words, tables),
+            "COPY" => copy(words, tables, budget),
             "PREPARE" | "EXECUTE" | "LISTEN" | "NOTIFY" => {
                 Err(PgError::new("0A000", format!("{verb} is not supported")))
             }
-            _ => query(sql, tables),
+            _ => query(sql, tables, budget),
         }
     }
 
@@ -234,15 +240,15 @@ impl Command {
     }
 }
 
-fn query(sql: &str, tables: &dyn TableCatalog) -> Result<Command, PgError> {
+fn query(sql: &str, tables: &dyn TableCatalog, budget: Option<&dyn MemoryBudget>) -> Result<Command, PgError> {
     let prepared = Arc::new(Prepared::new(sql, tables)?);
-    Ok(match CatalogQuery::parse(sql) {
+    Ok(match CatalogQuery::parse_within(sql, budget) {
         Some(query) => Command::Catalog(prepared, query),
         None => Command::Query(prepared),
     })
 }
 
-fn copy(mut words: Words<'_>, tables: &dyn TableCatalog) -> Result<Command, PgError> {
+fn copy(mut words: Words<'_>, tables: &dyn TableCatalog, budget: Option<&dyn MemoryBudget>) -> Result<Command, PgError> {
     let unsupported = || {
         PgError::new("0A000", "this form of COPY is not supported")
             .hint("use COPY (query) TO STDOUT with the options FORMAT and HEADER; load data with `gamay ingest`")
@@ -275,7 +281,7 @@ fn copy(mut words: Words<'_>, tables: &dyn TableCatalog) -> Result<Command, PgEr
     if header && format == CopyFormat::Binary {
         return Err(PgError::new("0A000", "the binary format has no HEADER option"));
     }
-    Ok(Command::Copy { query: Box::new(query(&text, tables)?), format, header })
+    Ok(Command::Copy { query: Box::new(query(&text, tables, budget)?), format, header })
 }
 
 fn set(mut words: Words<'_>) -> Result<Command, PgError> {
@@ -326,7 +332,7 @@ mod tests {
     }
 
     fn parsed(sql: &str) -> String {
-        match Command::parse(sql, |name| name.eq_ignore_ascii_case("timezone"), &None_) {
+        match Command::parse(sql, |name| name.eq_ignore_ascii_case("timezone"), &None_, None) {
             Ok(Command::Query(_)) => "query".to_owned(),
             Ok(Command::Catalog(..)) => "catalog".to_owned(),
             Ok(command) => format!("{command:?}"),

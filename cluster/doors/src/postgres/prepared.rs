@@ -1,7 +1,7 @@
 //! The extended protocol: statements that are prepared, given values, described and run, each by a message of its own.
 
 use super::Waiting;
-use super::command::{Command, split};
+use super::command::Command;
 use super::decode::parameter;
 use super::error::{PgError, no_portal, no_statement};
 use super::rows::{Column, Formats, Rows, description};
@@ -60,7 +60,7 @@ pub(super) enum Lifetime {
 
 impl Session {
     pub(super) async fn parse(&mut self, parse: Parse) -> Result<(), Fault> {
-        let parts = split(&parse.query)?;
+        let parts = self.split(&parse.query)?;
         if parts.len() > 1 {
             return Err(PgError::new("42601", "cannot insert multiple commands into a prepared statement").into());
         }

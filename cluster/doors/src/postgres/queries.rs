@@ -17,6 +17,7 @@ use pgwire::messages::PgWireBackendMessage as Out;
 use pgwire::messages::response::TransactionStatus;
 use pgwire::messages::startup::ParameterStatus;
 use shard_plan::Scalar;
+use shard_plan::memory::MemoryBudget;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -212,13 +213,13 @@ impl Session {
     ) -> Result<Rows, Fault> {
         let database = database(&self.broker, &self.settings, &self.user);
         let (query, values) = (query.clone(), values.iter().map(catalog_value).collect::<Vec<_>>());
-        let work = move |stop: &(dyn Fn() -> Result<(), SqlError> + Sync)| {
+        let work = move |stop: &(dyn Fn() -> Result<(), SqlError> + Sync), budget: &dyn MemoryBudget| {
             let stop = || stop().map_err(|error| cluster_pgcatalog::Error::new("57014", error.message));
-            query.run(&database, &values, &stop)
+            query.run_within(&database, &values, &stop, Some(budget))
         };
         let (broker, sql) = (self.broker.clone(), prepared.sql.clone());
         let timeout = self.settings.timeout_ms().map(Duration::from_millis);
-        let answer = self.unless_stopped(async move { broker.run_aside(sql, timeout, work).await }).await?;
+        let answer = self.unless_stopped(async move { broker.run_within_budget(sql, timeout, work).await }).await?;
         let answer = answer.map_err(PgError::from)?.map_err(|error| PgError::of_catalog(&error, &prepared.sql))?;
         Ok(Rows::of_catalog(answer.columns, answer.rows))
     }

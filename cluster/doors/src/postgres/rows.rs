@@ -9,7 +9,7 @@ use arrow_array::types::{Float32Type, Float64Type, Int32Type, Int64Type, Timesta
 use arrow_array::{Array, ArrayRef, RecordBatch};
 use bytes::{BufMut, BytesMut};
 use cluster_broker::answer::AnswerRows;
-use cluster_pgcatalog::{Ty, Value};
+use cluster_pgcatalog::{Ty, Value, row_bytes};
 use pgwire::messages::data::{FieldDescription, RowDescription};
 use segfmt::DataType;
 use shard_plan::cast::cast_array;
@@ -85,7 +85,7 @@ impl Rows {
     pub fn bytes(&self) -> usize {
         match &self.data {
             Data::Arrow(batches) => batches.iter().map(RecordBatch::get_array_memory_size).sum(),
-            Data::Catalog(rows) => rows.len() * self.columns.len() * 64,
+            Data::Catalog(rows) => rows.as_slice().iter().map(|row| size_of_val(row) + row_bytes(row)).sum(),
             Data::Spilled(..) => PAGE_BYTES,
         }
     }

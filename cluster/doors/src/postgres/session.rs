@@ -231,7 +231,7 @@ impl Session {
 
     /// The simple protocol: statements one after the other, until one fails.
     async fn simple(&mut self, sql: &str) -> Result<(), Fault> {
-        let parts = match split(sql) {
+        let parts = match self.split(sql) {
             Ok(parts) => parts,
             Err(error) => return self.tell(error.into(), sql, 0),
         };
@@ -259,9 +259,15 @@ impl Session {
         self.complete(&command, None)
     }
 
+    pub(super) fn split(&self, sql: &str) -> Result<Vec<std::ops::Range<usize>>, PgError> {
+        self.broker.parsing_budget(sql)?;
+        split(sql)
+    }
+
     pub(super) fn command(&self, sql: &str) -> Result<Command, PgError> {
         let view = self.broker.view();
-        let command = Command::parse(sql, |name| self.settings.get(name).is_some(), &*view)?;
+        let budget = self.broker.parsing_budget(sql)?;
+        let command = Command::parse(sql, |name| self.settings.get(name).is_some(), &*view, Some(&*budget))?;
         let ends = matches!(command, Command::Commit | Command::Rollback | Command::Savepoint("ROLLBACK"));
         if self.status == TransactionStatus::Error && !ends {
             let message = "current transaction is aborted, commands ignored until end of transaction block";

@@ -4,6 +4,7 @@ use super::{Binder, direction, split_name};
 use crate::error::{Error, Result};
 use crate::eval::{like, regex};
 use crate::functions::{self, Function, Returns};
+use crate::limits::{copy, reserve};
 use crate::plan::{Aggregate, Compare, Extra, Node, Pattern, Test, Typed};
 use crate::types::Ty;
 use crate::value::Value;
@@ -62,6 +63,7 @@ pub(super) fn output_name(expr: &Expr) -> String {
 
 impl Binder<'_, '_> {
     pub(super) fn expr(&mut self, expr: &Expr) -> Result<Typed> {
+        reserve(size_of::<Node>())?;
         Ok(match expr {
             Expr::Identifier(name) => match self.column(std::slice::from_ref(name)) {
                 // `current_schema` and its like need no brackets.
@@ -117,7 +119,7 @@ impl Binder<'_, '_> {
             }
             Expr::Between { expr, negated: not, low, high } => {
                 let value = self.expr(expr)?.node;
-                let low = Node::Compare(boxed(value.clone()), Compare::GtEq, boxed(self.expr(low)?.node));
+                let low = Node::Compare(boxed(copy(&value)?), Compare::GtEq, boxed(self.expr(low)?.node));
                 let high = Node::Compare(boxed(value), Compare::LtEq, boxed(self.expr(high)?.node));
                 negated(truth(Node::And(boxed(low), boxed(high))), *not)
             }
@@ -133,7 +135,7 @@ impl Binder<'_, '_> {
                 for branch in conditions {
                     let condition = self.expr(&branch.condition)?.node;
                     let condition = match &operand {
-                        Some(operand) => Node::Compare(boxed(operand.node.clone()), Compare::Eq, boxed(condition)),
+                        Some(operand) => Node::Compare(boxed(copy(&operand.node)?), Compare::Eq, boxed(condition)),
                         None => condition,
                     };
                     let value = self.expr(&branch.result)?;
@@ -395,14 +397,14 @@ impl Binder<'_, '_> {
             ("coalesce" | "ifnull", [.., last]) => {
                 let ty = bound.iter().map(|value| value.ty).find(|ty| *ty != Ty::UNKNOWN).unwrap_or(Ty::TEXT);
                 let present =
-                    |value: &Typed| (Node::Not(boxed(Node::IsNull(boxed(value.node.clone())))), value.node.clone());
-                let branches = bound[..bound.len() - 1].iter().map(present).collect();
-                return Ok(Typed { node: Node::Case(branches, boxed(last.node.clone())), ty });
+                    |value: &Typed| Ok((Node::Not(boxed(Node::IsNull(boxed(copy(&value.node)?)))), copy(&value.node)?));
+                let branches = bound[..bound.len() - 1].iter().map(present).collect::<Result<_>>()?;
+                return Ok(Typed { node: Node::Case(branches, boxed(copy(&last.node)?)), ty });
             }
             ("nullif", [value, other]) => {
-                let equal = Node::Compare(boxed(value.node.clone()), Compare::Eq, boxed(other.node.clone()));
+                let equal = Node::Compare(boxed(copy(&value.node)?), Compare::Eq, boxed(copy(&other.node)?));
                 let branches = vec![(equal, Node::Value(Value::Null))];
-                return Ok(Typed { node: Node::Case(branches, boxed(value.node.clone())), ty: value.ty });
+                return Ok(Typed { node: Node::Case(branches, boxed(copy(&value.node)?)), ty: value.ty });
             }
             _ => {}
         }

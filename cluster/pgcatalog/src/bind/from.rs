@@ -3,6 +3,7 @@
 use super::{Binder, Relation, split_name};
 use crate::error::{Error, Result};
 use crate::functions;
+use crate::limits::{admit_columns, check_width};
 use crate::plan::{Compare, Join, Node, Source, Step, Typed};
 use crate::types::Ty;
 use sqlparser::ast::{
@@ -67,7 +68,7 @@ impl Binder<'_, '_> {
                 {
                     let (id, columns) = (cte.id, cte.columns.clone());
                     self.cte_read = true;
-                    self.add(&table.value, alias.as_ref(), columns, false);
+                    self.add(&table.value, alias.as_ref(), columns, false)?;
                     return Ok(Source::Cte(id));
                 }
                 let Some(at) = self.tables.find(schema, &table.value) else {
@@ -75,7 +76,7 @@ impl Binder<'_, '_> {
                 };
                 let relation = self.tables.relation(at);
                 let columns = relation.columns.iter().map(|(name, ty)| ((*name).to_owned(), *ty)).collect();
-                self.add(&table.value, alias.as_ref(), columns, relation.open);
+                self.add(&table.value, alias.as_ref(), columns, relation.open)?;
                 Ok(Source::Table(at))
             }
             TableFactor::Table { name, alias, args: Some(args), with_ordinality, .. } => {
@@ -93,7 +94,7 @@ impl Binder<'_, '_> {
             TableFactor::Derived { subquery, alias, .. } => {
                 let plan = self.query(subquery)?;
                 let columns = plan.columns.clone();
-                self.add("", alias.as_ref(), columns, false);
+                self.add("", alias.as_ref(), columns, false)?;
                 Ok(Source::Query(Rc::new(plan)))
             }
             TableFactor::NestedJoin { table_with_joins, alias: None } => {
@@ -148,11 +149,12 @@ impl Binder<'_, '_> {
             columns.push(("ordinality".to_owned(), Ty::INT8));
         }
         let name = columns[0].0.clone();
-        self.add(&name, alias, columns, false);
+        self.add(&name, alias, columns, false)?;
         Ok(Source::Function(arrays.into_iter().map(|array| array.node).collect(), numbered))
     }
 
-    fn add(&mut self, name: &str, alias: Option<&TableAlias>, mut columns: Vec<(String, Ty)>, open: bool) {
+    fn add(&mut self, name: &str, alias: Option<&TableAlias>, mut columns: Vec<(String, Ty)>, open: bool) -> Result<()> {
+        admit_columns(&columns)?;
         if let Some(alias) = alias {
             for (column, alias) in columns.iter_mut().zip(&alias.columns) {
                 column.0.clone_from(&alias.name.value);
@@ -164,6 +166,7 @@ impl Binder<'_, '_> {
         let start = scope.width;
         scope.width += columns.len();
         scope.relations.push(Relation { name, columns, start, open });
+        check_width(scope.width)
     }
 
     /// The parts of a condition that AND joins, each with the columns that it needs.

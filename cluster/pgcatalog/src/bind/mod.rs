@@ -118,6 +118,7 @@ impl<'t, 'a> Binder<'t, 'a> {
         self.lowest = self.lowest.min(before);
         self.cte_read |= cte_before;
         let Bound { body, columns, order } = bound;
+        crate::limits::admit_columns(&columns)?;
         Ok(Plan { id: self.id(), ctes, body, columns, order, limit, offset, correlated })
     }
 

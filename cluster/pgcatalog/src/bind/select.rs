@@ -4,6 +4,7 @@ use super::expr::output_name;
 use super::from::place;
 use super::{Binder, Bound, Scope, direction, ordinal, same, split_name};
 use crate::error::{Error, Result};
+use crate::limits::{admit_columns, check_width, copy, reserve};
 use crate::plan::{Body, Distinct, Extra, Node, Select, Typed};
 use crate::types::Ty;
 use sqlparser::ast::{self, Expr, GroupByExpr, OrderByExpr, SelectItem, SelectItemQualifiedWildcardKind};
@@ -50,6 +51,8 @@ impl Binder<'_, '_> {
             shown.push(value);
         }
 
+        admit_columns(&columns)?;
+
         // A key may be the number or the name of a column of the answer.
         let key = |binder: &mut Self, expr: &Expr, names_first: bool| -> Result<Node> {
             let named = |name: &str| columns.iter().position(|(known, _)| same(known, name));
@@ -58,9 +61,9 @@ impl Binder<'_, '_> {
                 _ => ordinal(expr).and_then(|n| n.checked_sub(1)).filter(|n| *n < shown.len()),
             };
             match (at, expr) {
-                (Some(at), _) => Ok(shown[at].node.clone()),
+                (Some(at), _) => copy(&shown[at].node),
                 (None, Expr::Identifier(name)) => match binder.expr(expr) {
-                    Err(error) => named(&name.value).map(|at| shown[at].node.clone()).ok_or(error),
+                    Err(error) => named(&name.value).ok_or(error).and_then(|at| copy(&shown[at].node)),
                     found => found.map(|found| found.node),
                 },
                 _ => binder.expr(expr).map(|key| key.node),
@@ -100,6 +103,8 @@ impl Binder<'_, '_> {
             found = true;
             for (n, (name, ty)) in relation.columns.iter().enumerate() {
                 if !HIDDEN.contains(&name.as_str()) {
+                    check_width(columns.len() + 1)?;
+                    reserve(name.len() + size_of::<Typed>())?;
                     columns.push((name.clone(), *ty));
                     shown.push(Typed { node: Node::Column { depth: 0, at: relation.start + n }, ty: *ty });
                     reach = reach.max(relation.start + n + 1);

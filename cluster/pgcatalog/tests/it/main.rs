@@ -1,5 +1,6 @@
 //! The SQL of clients, judged by PostgreSQL's own answers, and the catalog of a small database.
 
+mod limits;
 mod nesting;
 mod relations;
 
