@@ -362,6 +362,8 @@ impl Groups {
     /// Takes the state of all groups out, leaving it in place too.
     fn states(&mut self) -> DfResult<Vec<ArrayRef>> {
         let states = self.inner()?.state().map_err(external)?;
+        // One copy is restored, and the caller may make another.
+        shard_plan::limits::reserve(2 * column_bytes(&states)).map_err(external)?;
         self.restore(&states, self.groups)?;
         Ok(states)
     }

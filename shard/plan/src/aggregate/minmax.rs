@@ -294,6 +294,7 @@ impl Accumulator for MinMaxBytes {
         let values = array
             .and_then(|a| ByteColumn::new(a))
             .ok_or_else(|| Error::Plan(format!("an extreme of {} over another type", self.ty)))?;
+        crate::limits::reserve(crate::gather::array_bytes(args[0].as_ref()))?;
         each_row(groups, filter, &args[..1], |row, group| self.add_one_group(group as u32, values.get(row)));
         Ok(())
     }
