@@ -116,7 +116,8 @@ impl QueryLeaves {
             snapshot,
             deadline: self.deadline,
             budget: self.budget.clone(),
-            cancel: self.cancel.clone(),
+            // Dropping a scan cancels it, and a query that restarts drops its scans.
+            cancel: self.cancel.for_scan(),
             profile: self.profile,
             // One node holds all segments.
             whole: portion == Portion::WHOLE,

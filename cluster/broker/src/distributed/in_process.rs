@@ -57,7 +57,7 @@ impl InProcessScan {
             snapshot: self.snapshot,
             deadline: query.deadline,
             budget: query.budget.clone(),
-            cancel: query.cancel.clone(),
+            cancel: query.cancel.for_scan(),
             profile: query.profile,
             whole: self.is_whole,
         };

@@ -8,7 +8,7 @@ use crate::source::{RowSource, SegmentHandle};
 use arrow_array::RecordBatch;
 use shard_plan::spill::SpilledBatch;
 use shard_plan::{LeafPlan, Scalar};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, Weak};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
@@ -75,6 +75,7 @@ impl TableSnapshot {
 #[derive(Debug, Clone, Default)]
 pub struct CancelToken {
     flag: Arc<AtomicBool>,
+    children: Arc<Mutex<Vec<Weak<AtomicBool>>>>,
 }
 
 impl CancelToken {
@@ -83,7 +84,18 @@ impl CancelToken {
     }
 
     pub fn cancel(&self) {
+        let children = crate::lock(&self.children);
         self.flag.store(true, Ordering::Relaxed);
+        children.iter().filter_map(Weak::upgrade).for_each(|flag| flag.store(true, Ordering::Relaxed));
+    }
+
+    /// A token for one of a query's scans. It is cancelled with this one, and cancelling it leaves the other scans running.
+    pub fn for_scan(&self) -> CancelToken {
+        let mut children = crate::lock(&self.children);
+        let flag = Arc::new(AtomicBool::new(self.is_cancelled()));
+        children.retain(|child| child.strong_count() > 0);
+        children.push(Arc::downgrade(&flag));
+        CancelToken { flag, children: Arc::default() }
     }
 
     pub fn is_cancelled(&self) -> bool {
