@@ -1,13 +1,11 @@
 //! PostgreSQL's dialect for the parser, less what makes it read a text over and over.
 
-use crate::error::Error;
-use crate::limits;
 use sqlparser::ast::Expr;
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use std::any::TypeId;
-use std::cell::{Cell, OnceCell};
+use std::cell::Cell;
 
 /// Expressions that any text may take to read, besides one for each of its bytes.
 const EXPRESSIONS: usize = 50_000;
@@ -17,17 +15,11 @@ pub struct CatalogDialect {
     /// Expressions that may still be begun. The parser goes back and tries another reading where one fails, and so begins
     /// 2ⁿ of them where n brackets are nested in a text that is no SQL.
     left: Cell<usize>,
-    /// Why the query's limits ended the parse.
-    refusal: OnceCell<Error>,
 }
 
 impl CatalogDialect {
     pub fn new(sql: &str) -> CatalogDialect {
-        CatalogDialect { left: Cell::new(EXPRESSIONS + sql.len()), refusal: OnceCell::new() }
-    }
-
-    pub fn into_refusal(self) -> Option<Error> {
-        self.refusal.into_inner()
+        CatalogDialect { left: Cell::new(EXPRESSIONS + sql.len()) }
     }
 }
 
@@ -44,8 +36,7 @@ impl Dialect for CatalogDialect {
     }
 
     fn parse_prefix(&self, _parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
-        if let Err(error) = limits::reserve(2 * size_of::<Expr>()) {
-            self.refusal.get_or_init(|| error);
+        if !crate::limits::admits(2 * size_of::<Expr>()) {
             self.left.set(0);
         }
         match self.left.get().checked_sub(1) {

@@ -157,9 +157,13 @@ pub fn regex(pattern: &str, any_case: bool) -> Result<Regex> {
     RegexSize::reserve(pattern)?;
     RegexBuilder::new(pattern)
         .case_insensitive(any_case)
-        .size_limit(1 << 20)
         .build()
-        .map_err(|_| Error::new("2201B", format!("invalid regular expression: {pattern}")))
+        .map_err(|error| match error {
+            regex::Error::CompiledTooBig(limit) => {
+                Error::new("2201B", format!("the compiled regular expression exceeds the limit of {limit} bytes: {pattern}"))
+            }
+            _ => Error::new("2201B", format!("invalid regular expression: {pattern}")),
+        })
 }
 
 pub fn like(pattern: &str, any_case: bool) -> Result<Regex> {

@@ -172,6 +172,9 @@ pub fn find(name: &str, args: usize) -> Option<Function> {
         ("trim" | "btrim" | "ltrim" | "rtrim", 1 | 2) => trimmed(name),
         ("replace", 3) => (text, |_, a| {
             let (text, from, to) = (a[0].text(), a[1].text(), a[2].text());
+            if from.is_empty() {
+                return Ok(text.into());
+            }
             reserve_value(text.len() + text.matches(&from).count() * to.len().saturating_sub(from.len()))?;
             Ok(text.replace(&from, &to).into())
         }),
@@ -182,17 +185,14 @@ pub fn find(name: &str, args: usize) -> Option<Function> {
             let count = if count < 0 { (all + count).max(0) } else { count };
             Ok(text.chars().take(usize::try_from(count).unwrap_or(0)).collect::<String>().into())
         }),
-        ("split_part", 3) => (text, |_, a| {
-            let (text, by, at) = (a[0].text(), a[1].text(), a[2].int()?);
-            let at = usize::try_from(at).ok().and_then(|at| at.checked_sub(1));
-            Ok(at.and_then(|at| text.split(by.as_str()).nth(at)).unwrap_or("").into())
-        }),
+        ("split_part", 3) => (text, split_part),
         ("strpos" | "position", 2) => (int, |_, a| {
             let text = a[0].text();
             Ok(text.find(&a[1].text()).map_or(0, |at| text[..at].chars().count() as i64 + 1).into())
         }),
         ("starts_with", 2) => (truth, |_, a| Ok(a[0].text().starts_with(&a[1].text()).into())),
         ("regexp_replace", 3 | 4) => (text, regexp_replace),
+        ("like_escape", 2) => (text, like_escape),
         ("like", 2) => (truth, |_, a| Ok(is_match(&like(&a[1].text(), false)?, &a[0].text())?.into())),
         ("abs", 1) => (First, |_, a| Ok(a[0].int()?.saturating_abs().into())),
         (
@@ -210,11 +210,7 @@ pub fn find(name: &str, args: usize) -> Option<Function> {
             let values = a[0].elements()?;
             join(values.iter().filter_map(|value| if value.is_null() { a.get(2) } else { Some(value) }), &a[1].text())
         }),
-        ("string_to_array", 2) => (ty(Ty::TEXTS), |_, a| {
-            let (text, by) = (a[0].text(), a[1].text());
-            reserve_value(text.len() + text.matches(&by).count() * ELEMENT_BYTES)?;
-            Ok(if text.is_empty() { Value::array([]) } else { Value::array(text.split(&by).map(Value::from)) })
-        }),
+        ("string_to_array", 2) => return Some(lenient(ty(Ty::TEXTS), string_to_array)),
         ("array_length" | "array_upper", 2) => (int, |_, a| {
             Ok(match a[0].elements()?.len() {
                 0 => Value::Null,
@@ -357,6 +353,46 @@ fn dotted(name: &Value) -> Result<String> {
     let name = name.text();
     reserve_value(name.len() + name.matches('.').count() * ELEMENT_BYTES)?;
     Ok(name)
+}
+
+fn like_escape(_: &Tables<'_>, args: &[Value]) -> Result<Value> {
+    let (pattern, escape) = (args[0].text(), args[1].text());
+    if escape.chars().count() > 1 {
+        return Err(Error::new("22025", "the ESCAPE of LIKE must be empty or one character"));
+    }
+    let (mut out, mut chars) = (String::new(), pattern.chars());
+    while let Some(c) = chars.next() {
+        match c {
+            c if escape.starts_with(c) => out.extend(['\\'].into_iter().chain(chars.next())),
+            '\\' => out.push_str("\\\\"),
+            c => out.push(c),
+        }
+    }
+    Ok(out.into())
+}
+
+fn split_part(_: &Tables<'_>, args: &[Value]) -> Result<Value> {
+    let (text, by, at) = (args[0].text(), args[1].text(), args[2].int()?);
+    let Some(skipped) = at.unsigned_abs().checked_sub(1).map(|n| n as usize) else { return Ok("".into()) };
+    if by.is_empty() {
+        return Ok(if skipped == 0 { text.as_str() } else { "" }.into());
+    }
+    let index = if at > 0 { Some(skipped) } else { text.matches(&by).count().checked_sub(skipped) };
+    Ok(index.and_then(|index| text.split(&by).nth(index)).unwrap_or("").into())
+}
+
+/// A NULL separator splits into characters, and an empty one not at all.
+fn string_to_array(_: &Tables<'_>, args: &[Value]) -> Result<Value> {
+    let (text, by) = (args[0].text(), args[1].text());
+    let parts = if args[1].is_null() { text.len() } else if by.is_empty() { 1 } else { text.matches(&by).count() };
+    reserve_value(text.len() + parts * ELEMENT_BYTES)?;
+    Ok(match args {
+        [Value::Null, _] => Value::Null,
+        _ if text.is_empty() => Value::array([]),
+        [_, Value::Null] => Value::array(text.chars().map(|c| c.to_string().into())),
+        _ if by.is_empty() => Value::array([text.into()]),
+        _ => Value::array(text.split(&by).map(Value::from)),
+    })
 }
 
 fn regexp_replace(_: &Tables<'_>, args: &[Value]) -> Result<Value> {

@@ -33,7 +33,7 @@ pub use types::Ty;
 pub use value::Value;
 
 use bind::Binder;
-use cluster_statement::nesting::{check_tokens, limit_depth};
+use cluster_statement::nesting::{check_tokens, limit_depth_while};
 use dialect::CatalogDialect;
 use plan::{Body, Node};
 use run::Run;
@@ -108,14 +108,13 @@ impl CatalogQuery {
     /// Reads a statement. `None`: it is not for the catalog, which is when it names a table of the user, or neither a relation
     /// nor a function that only PostgreSQL has.
     pub fn parse(sql: &str) -> Option<CatalogQuery> {
-        CatalogQuery::parse_within(sql, None)
+        CatalogQuery::parse_within(sql, None).ok().flatten()
     }
 
-    /// [`CatalogQuery::parse`] within a memory budget. A statement that does not fit is left to the SQL engine.
-    pub fn parse_within(sql: &str, budget: Option<&dyn MemoryBudget>) -> Option<CatalogQuery> {
-        let read = || Ok(tree(sql)?.is_some_and(|query| is_catalog(&query)));
-        let found = may_be_catalog(sql) && deep(budget, read).unwrap_or(false);
-        found.then(|| CatalogQuery(sql.into()))
+    /// [`CatalogQuery::parse`] within a memory budget.
+    pub fn parse_within(sql: &str, budget: Option<&dyn MemoryBudget>) -> Result<Option<CatalogQuery>> {
+        let found = may_be_catalog(sql) && deep(budget, || Ok(tree(sql).is_some_and(|query| is_catalog(&query))))?;
+        Ok(found.then(|| CatalogQuery(sql.into())))
     }
 
     /// Answers it. `params` stand for `$1`, `$2`, ...
@@ -131,7 +130,7 @@ impl CatalogQuery {
         stop: Stop<'_>,
         budget: Option<&dyn MemoryBudget>,
     ) -> Result<Answer> {
-        deep(budget, || match tree(&self.0)? {
+        deep(budget, || match tree(&self.0) {
             Some(query) => answer(&query, database, params, stop),
             None => Err(Error::new("42601", "syntax error")),
         })
@@ -171,7 +170,8 @@ const STACK_BYTES: usize = 256 << 20;
 fn deep<T: Send>(budget: Option<&dyn MemoryBudget>, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
     let work = || {
         let _meter = budget.and_then(MemoryBudget::meter_thread);
-        work()
+        let outcome = work();
+        limits::take_refusal().map_or(outcome, Err)
     };
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().name("pg-catalog".to_owned()).stack_size(STACK_BYTES);
@@ -182,19 +182,15 @@ fn deep<T: Send>(budget: Option<&dyn MemoryBudget>, work: impl FnOnce() -> Resul
     })
 }
 
-/// Fails if the query's memory or time ends first.
-fn tree(sql: &str) -> Result<Option<Box<Query>>> {
-    limits::reserve(sql.len() * size_of::<TokenWithSpan>())?;
+fn tree(sql: &str) -> Option<Box<Query>> {
+    limits::admits(sql.len() * size_of::<TokenWithSpan>()).then_some(())?;
     let dialect = CatalogDialect::new(sql);
-    let query = parsed(sql, &dialect);
-    dialect.into_refusal().map_or(Ok(query), Err)
-}
-
-fn parsed(sql: &str, dialect: &CatalogDialect) -> Option<Box<Query>> {
-    let mut parser = Parser::new(dialect).with_recursion_limit(NESTING_MAX).try_with_sql(sql).ok()?;
+    let mut parser = Parser::new(&dialect).with_recursion_limit(NESTING_MAX).try_with_sql(sql).ok()?;
     check_tokens(&parser, NESTING_MAX).ok()?;
     match parser.parse_statement() {
-        Ok(Statement::Query(mut query)) => limit_depth(&mut query, DEPTH_MAX).is_ok().then_some(query),
+        Ok(Statement::Query(mut query)) => {
+            limit_depth_while(&mut query, DEPTH_MAX, &|| limits::admits(0)).is_ok().then_some(query)
+        }
         _ => None,
     }
 }
@@ -262,6 +258,9 @@ impl Visitor for Look<'_> {
     }
 
     fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
+        if !limits::admits(0) {
+            return ControlFlow::Break(());
+        }
         self.found |= match expr {
             Expr::Function(function) => {
                 parts(&function.name).last().is_some_and(|name| functions::is_of_session(&name.to_ascii_lowercase()))

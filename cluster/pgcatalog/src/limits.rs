@@ -9,6 +9,7 @@ use crate::value::Value;
 use regex::Regex;
 use shard_plan::limits;
 use shard_plan::regex_size::RegexSize;
+use std::cell::{Cell, RefCell};
 
 /// The largest row or argument list.
 const VALUE_BYTES_MAX: usize = 64 << 20;
@@ -23,8 +24,40 @@ pub(crate) const SLOT_BYTES: usize = size_of::<Value>();
 /// A short string with its own allocation, while it is collected into an array.
 pub(crate) const ELEMENT_BYTES: usize = 4 * SLOT_BYTES;
 
+const STACK_STEP: usize = 256 << 10;
+
+// Each statement has a thread of its own.
+thread_local! {
+    /// The stack is counted down to this address.
+    static STACK_END: Cell<Option<usize>> = const { Cell::new(None) };
+    /// Never written. It makes the allocator count the stack, which a deep expression can grow by many megabytes.
+    static STACK_BALLAST: RefCell<Vec<Vec<u8>>> = const { RefCell::new(Vec::new()) };
+    static REFUSAL: Cell<Option<Error>> = const { Cell::new(None) };
+}
+
+/// Fails unless the query may allocate `bytes` more, and keep the stack that it has reached.
 pub(crate) fn reserve(bytes: usize) -> Result<()> {
+    let here = std::ptr::from_ref(&bytes).addr();
+    match STACK_END.get() {
+        None => STACK_END.set(Some(here.saturating_sub(STACK_STEP))),
+        Some(end) if here < end => {
+            let grown = (end - here).next_multiple_of(STACK_STEP);
+            limits::reserve(grown)?;
+            STACK_BALLAST.with_borrow_mut(|ballast| ballast.push(Vec::with_capacity(grown)));
+            STACK_END.set(Some(end.saturating_sub(grown)));
+        }
+        Some(_) => {}
+    }
     Ok(limits::reserve(bytes)?)
+}
+
+/// [`reserve`] for the parser's callbacks, which cannot return our error. [`take_refusal`] has it afterwards.
+pub(crate) fn admits(bytes: usize) -> bool {
+    reserve(bytes).map_err(|error| REFUSAL.set(Some(error))).is_ok()
+}
+
+pub(crate) fn take_refusal() -> Option<Error> {
+    REFUSAL.take()
 }
 
 pub(crate) fn check_value(bytes: usize) -> Result<()> {

@@ -80,6 +80,7 @@ impl<'a> Run<'a> {
     }
 
     pub fn plan(&self, plan: &Plan, outer: Option<&Scope<'_>>) -> Result<Rc<Vec<Row>>> {
+        reserve(SLOT_BYTES)?;
         if !plan.correlated
             && let Some(rows) = self.known.borrow().get(&plan.id)
         {

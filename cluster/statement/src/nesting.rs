@@ -62,26 +62,36 @@ pub fn check_tokens(parser: &Parser<'_>, limit: usize) -> Result<()> {
 
 /// Balances long AND and OR chains, and rejects a tree that is still deeper than `limit`. It recurses to that depth.
 pub fn limit_depth(query: &mut Query, limit: usize) -> Result<()> {
-    match query.visit(&mut DepthGuard { depths: Vec::new(), limit }) {
+    limit_depth_while(query, limit, &|| true)
+}
+
+/// [`limit_depth`] that also fails once `may_descend` is false, for a caller that limits its stack.
+pub fn limit_depth_while(query: &mut Query, limit: usize, may_descend: &dyn Fn() -> bool) -> Result<()> {
+    match query.visit(&mut DepthGuard { depths: Vec::new(), limit, may_descend }) {
         ControlFlow::Continue(()) => Ok(()),
         ControlFlow::Break(()) => Err(too_deep("an expression or query is", limit)),
     }
 }
 
-struct DepthGuard {
+struct DepthGuard<'a> {
     /// The depth of each ancestor of the current node.
     depths: Vec<usize>,
     limit: usize,
+    may_descend: &'a dyn Fn() -> bool,
 }
 
-impl DepthGuard {
+impl DepthGuard<'_> {
     fn depth(&self) -> usize {
         self.depths.last().copied().unwrap_or(0)
     }
 
     fn enter(&mut self, levels: usize) -> ControlFlow<()> {
         self.depths.push(self.depth() + levels);
-        if self.depth() > self.limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        if self.depth() > self.limit || !(self.may_descend)() {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        }
     }
 
     fn leave(&mut self) -> ControlFlow<()> {
@@ -90,7 +100,7 @@ impl DepthGuard {
     }
 }
 
-impl VisitorMut for DepthGuard {
+impl VisitorMut for DepthGuard<'_> {
     type Break = ();
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {

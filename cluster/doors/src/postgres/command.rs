@@ -242,7 +242,7 @@ impl Command {
 
 fn query(sql: &str, tables: &dyn TableCatalog, budget: Option<&dyn MemoryBudget>) -> Result<Command, PgError> {
     let prepared = Arc::new(Prepared::new(sql, tables)?);
-    Ok(match CatalogQuery::parse_within(sql, budget) {
+    Ok(match CatalogQuery::parse_within(sql, budget).map_err(|error| PgError::of_catalog(&error, sql))? {
         Some(query) => Command::Catalog(prepared, query),
         None => Command::Query(prepared),
     })

@@ -123,11 +123,13 @@ impl Binder<'_, '_> {
                 let high = Node::Compare(boxed(value), Compare::LtEq, boxed(self.expr(high)?.node));
                 negated(truth(Node::And(boxed(low), boxed(high))), *not)
             }
-            Expr::Like { negated: not, expr, pattern, .. } => {
-                self.matched(expr, Pattern::Like { any_case: false }, pattern, *not)?
-            }
-            Expr::ILike { negated: not, expr, pattern, .. } => {
-                self.matched(expr, Pattern::Like { any_case: true }, pattern, *not)?
+            Expr::Like { negated: not, expr: text, pattern, escape_char, .. }
+            | Expr::ILike { negated: not, expr: text, pattern, escape_char, .. } => {
+                let (text, mut with) = (self.expr(text)?.node, self.expr(pattern)?);
+                if let Some(escape) = escape_char {
+                    with = self.with_backslashes(with, &escape.value)?;
+                }
+                matched(text, Pattern::Like { any_case: matches!(expr, Expr::ILike { .. }) }, with.node, *not)?
             }
             Expr::Case { operand, conditions, else_result, .. } => {
                 let operand = operand.as_ref().map(|operand| self.expr(operand)).transpose()?;
@@ -278,7 +280,7 @@ impl Binder<'_, '_> {
     fn binary(&mut self, left: &Expr, op: &BinaryOperator, right: &Expr) -> Result<Typed> {
         if let Some(pattern) = pattern(op) {
             let negated = matches!(operator_text(op).as_str(), "!~~" | "!~~*");
-            return self.matched(left, pattern, right, negated);
+            return matched(self.expr(left)?.node, pattern, self.expr(right)?.node, negated);
         }
         let (mut left, mut right) = (self.expr(left)?, self.expr(right)?);
         // `typinput = 'array_in'` means the function of that name.
@@ -309,18 +311,14 @@ impl Binder<'_, '_> {
         }
     }
 
-    fn matched(&mut self, text: &Expr, pattern: Pattern, with: &Expr, not: bool) -> Result<Typed> {
-        let (text, with) = (self.expr(text)?.node, self.expr(with)?.node);
-        let pattern = match (&with, pattern) {
-            (Node::Value(Value::Text(with)), Pattern::Like { any_case }) => {
-                Pattern::Ready { regex: Rc::new(like(with, any_case)?), negated: false }
-            }
-            (Node::Value(Value::Text(with)), Pattern::Regex { any_case, negated }) => {
-                Pattern::Ready { regex: Rc::new(regex(with, any_case)?), negated }
-            }
-            (_, pattern) => pattern,
-        };
-        Ok(negated(truth(Node::Match(boxed(text), pattern, boxed(with))), not))
+    /// Rewrites a LIKE pattern for the default escape character. A literal stays one, so that it is compiled once.
+    fn with_backslashes(&self, pattern: Typed, escape: &ast::Value) -> Result<Typed> {
+        let (function, escape) = (known("like_escape", 2)?, self.literal(escape)?);
+        if let (Node::Value(pattern @ Value::Text(_)), Node::Value(escape @ Value::Text(_))) = (&pattern.node, &escape.node) {
+            let value = (function.call)(self.tables, &[pattern.clone(), escape.clone()])?;
+            return Ok(Typed { node: Node::Value(value), ty: Ty::TEXT });
+        }
+        Ok(call(function, vec![pattern, escape]))
     }
 
     fn quantified(&mut self, left: &Expr, op: &BinaryOperator, right: &Expr, all: bool) -> Result<Typed> {
@@ -427,6 +425,19 @@ impl Binder<'_, '_> {
         let at = scope.width + extras.len() - 1;
         Ok(Typed { node: Node::Column { depth: 0, at }, ty })
     }
+}
+
+fn matched(text: Node, pattern: Pattern, with: Node, not: bool) -> Result<Typed> {
+    let pattern = match (&with, pattern) {
+        (Node::Value(Value::Text(with)), Pattern::Like { any_case }) => {
+            Pattern::Ready { regex: Rc::new(like(with, any_case)?), negated: false }
+        }
+        (Node::Value(Value::Text(with)), Pattern::Regex { any_case, negated }) => {
+            Pattern::Ready { regex: Rc::new(regex(with, any_case)?), negated }
+        }
+        (_, pattern) => pattern,
+    };
+    Ok(negated(truth(Node::Match(boxed(text), pattern, boxed(with))), not))
 }
 
 fn known(name: &str, args: usize) -> Result<Function> {

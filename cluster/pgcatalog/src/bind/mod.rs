@@ -163,6 +163,7 @@ impl<'t, 'a> Binder<'t, 'a> {
 
     /// One side of a set operation.
     fn operand(&mut self, expr: &SetExpr) -> Result<Plan> {
+        crate::limits::reserve(size_of::<Plan>())?;
         if let SetExpr::Query(query) = expr {
             return self.query(query);
         }

@@ -56,3 +56,8 @@ SELECT (parse_ident('"A b".c'))[1], array_length(parse_ident('a.b'), 1), current
 SELECT g FROM generate_series(10, 1, -4) g;
 SELECT max(x) FROM (SELECT a AS x FROM generate_series(1, 3) a ORDER BY a LIMIT 2) s;
 SELECT a, b.c FROM generate_series(1, 2) a LEFT JOIN (generate_series(1, 5) AS b(c) JOIN generate_series(2, 3) d ON d = b.c) ON b.c = a ORDER BY a;
+SELECT 'a!xc' LIKE 'a!_c' ESCAPE '!', 'a_c' LIKE 'a!_c' ESCAPE '!', 'a\b' LIKE 'a\b' ESCAPE '', 'A!\' ILIKE 'a!!\' ESCAPE '!', 'a%' NOT LIKE 'a\%' ESCAPE '\' FROM generate_series(1, 1);
+SELECT g FROM generate_series(1, 2) g WHERE '1%' LIKE g || '#%' ESCAPE '#';
+SELECT g, split_part('a.b.c', '.', g), split_part('ab', '', g), split_part('aaa', 'aa', g) FROM generate_series(-4, 4) g WHERE g <> 0;
+SELECT replace('ab', '', 'x'), string_to_array('aé', NULL), string_to_array('ab', ''), string_to_array('', NULL), string_to_array(NULL, ','), string_to_array('a,,b', ',') FROM generate_series(1, 1);
+SELECT 'flights' ~ '^\w{1,63}$', regexp_replace('a1b22', '([0-9]+)', '<\1>', 'g'), regexp_replace('a1b22', '[0-9]', ''), btrim('xxaxyx', 'xy') FROM generate_series(1, 1);
