@@ -394,7 +394,7 @@ impl Lowering<'_> {
             }
             if like.escape_char.is_some_and(|escape| escape != '\\') || value.ty.is_some_and(|ty| ty.multi) {
                 return Err(SqlError::validation(
-                    "LIKE on a multi-value column, or with another ESCAPE than '\\', takes a literal pattern",
+                    "LIKE needs a literal pattern if its ESCAPE is not '\\', or if its column is multi-value",
                 ));
             }
             let mut texts = [self.cast(value, Type::STRING)?, self.cast(pattern, Type::STRING)?];

@@ -45,9 +45,9 @@ impl<'a> Matcher<'a> {
             limits::tick_pairs(text.len(), pattern.len())?;
         }
         if !self.ignore_case {
-            Ok(matches(text.as_bytes(), pattern.as_bytes(), self.escapes, u8::eq))
+            matches(text.as_bytes(), pattern.as_bytes(), self.escapes, u8::eq)
         } else if text.is_ascii() && pattern.is_ascii() {
-            Ok(matches(text.as_bytes(), pattern.as_bytes(), self.escapes, u8::eq_ignore_ascii_case))
+            matches(text.as_bytes(), pattern.as_bytes(), self.escapes, u8::eq_ignore_ascii_case)
         } else {
             Ok(self.compile(pattern)?.matches(text))
         }
@@ -89,14 +89,14 @@ fn match_rows<'a>(
 }
 
 /// Both are UTF-8. On a mismatch the last `%` takes one more character; earlier ones never need to.
-fn matches(text: &[u8], pattern: &[u8], escapes: bool, equal: impl Fn(&u8, &u8) -> bool) -> bool {
+fn matches(text: &[u8], pattern: &[u8], escapes: bool, equal: impl Fn(&u8, &u8) -> bool) -> Result<bool> {
     let next_character = |at: usize| (at + 1..text.len()).find(|at| text[*at] & 0xc0 != 0x80).unwrap_or(text.len());
     let (mut at, mut position, mut retry) = (0, 0, None);
     while at < text.len() {
         // A backslash at the end stands for itself.
         let escaped = escapes && pattern.get(position) == Some(&b'\\') && position + 1 < pattern.len();
         match pattern.get(position + usize::from(escaped)) {
-            Some(b'%') if !escaped && position + 1 == pattern.len() => return true,
+            Some(b'%') if !escaped && position + 1 == pattern.len() => return Ok(true),
             Some(b'%') if !escaped => {
                 position += 1;
                 retry = Some((at, position));
@@ -104,13 +104,16 @@ fn matches(text: &[u8], pattern: &[u8], escapes: bool, equal: impl Fn(&u8, &u8) 
             Some(b'_') if !escaped => (at, position) = (next_character(at), position + 1),
             Some(byte) if equal(byte, &text[at]) => (at, position) = (at + 1, position + 1 + usize::from(escaped)),
             _ => {
-                let Some((start, after_percent)) = retry else { return false };
+                let Some((start, after_percent)) = retry else { return Ok(false) };
+                if at - start > LONG_BYTES {
+                    limits::tick(at - start)?;
+                }
                 (at, position) = (next_character(start), after_percent);
                 retry = Some((at, position));
             }
         }
     }
-    pattern[position..].iter().all(|byte| *byte == b'%')
+    Ok(pattern[position..].iter().all(|byte| *byte == b'%'))
 }
 
 #[cfg(test)]
