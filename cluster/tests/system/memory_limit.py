@@ -59,6 +59,12 @@ def large_values_that_fit_are_answered(node):
         ("SELECT sum(length(repeat(label, 200))) FROM t WHERE id < 20000", 26 * 200 * 20_000),
         ("SELECT length(repeat(max(label), 500000)) FROM t WHERE id < 9", 13_000_000),
         (f"SELECT sum(length(s || label)) FROM ({wide}) a JOIN t ON a.id = t.id % 2 WHERE t.id < 600", 300 * 1_000_078),
+        # The wide rows restart the query while its other scan runs.
+        (
+            "SELECT count(s) FROM (SELECT repeat('x', 100000 + id) AS s FROM t WHERE id < 9 "
+            "UNION ALL SELECT reverse(label) FROM t WHERE id % 200 = 0) WHERE rand() < 2",
+            9 + ROWS // 200,
+        ),
     ]:
         assert node.rows(sql, "timeoutMs=60000") == [[expected]], sql
         node.check(sql)
@@ -136,6 +142,10 @@ def postgres_statements_stay_within_the_limit(node):
         assert state in states, (sql[:200], state)
     with ThreadPoolExecutor(16) as pool:
         assert all(pool.map(lambda case: postgres_outcome(node, *case[:2]), cases * 2))
+    # Its stack is most of its memory.
+    deep = "SELECT version(), " + "1 + " * 4000 + "1"
+    with ThreadPoolExecutor(32) as pool:
+        assert set(pool.map(functools.partial(postgres_outcome, node), [deep] * 32)) <= {None, "53200"}
     assert postgres_outcome(node, "SELECT relname FROM pg_class") is None
 
 
