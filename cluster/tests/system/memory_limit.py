@@ -142,10 +142,12 @@ def postgres_statements_stay_within_the_limit(node):
         assert state in states, (sql[:200], state)
     with ThreadPoolExecutor(16) as pool:
         assert all(pool.map(lambda case: postgres_outcome(node, *case[:2]), cases * 2))
-    # Its stack is most of its memory.
-    deep = "SELECT version(), " + "1 + " * 4000 + "1"
-    with ThreadPoolExecutor(32) as pool:
-        assert set(pool.map(functools.partial(postgres_outcome, node), [deep] * 32)) <= {None, "53200"}
+    # The first needs mostly stack. The second frees many small objects on many threads.
+    for deep in ["SELECT version(), " + "1 + " * 4000 + "1", "SELECT version() " + "UNION SELECT '1' " * 8000]:
+        with ThreadPoolExecutor(60) as pool:
+            states = set(pool.map(functools.partial(postgres_outcome, node), [deep] * 60))
+        node.check(deep)
+        assert states <= {None, "53200", "53300", "57014"}, states
     assert postgres_outcome(node, "SELECT relname FROM pg_class") is None
 
 
