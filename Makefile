@@ -37,7 +37,7 @@ LINT := $(TARGET)/lint
 BENCH := $(TARGET)/bench
 WEED ?= $(TARGET)/seaweedfs/bin/weed
 PROMETHEUS := $(TARGET)/prometheus
-CONSOLE := cluster/console
+CONSOLE := cluster/frontend/console
 WITH_NODE := sh $(CONSOLE)/node.sh $(TARGET)/console
 CARGO_DEB_VERSION := 3.8.0
 CARGO_DEB := $(TARGET)/cargo-deb/$(CARGO_DEB_VERSION)
@@ -295,4 +295,4 @@ docs: dev
 	env -u GAMAY_BROKER -u GAMAY_CONTROLLER $(GAMAY_DEV) reference --out cluster/docs
 
 slt:
-	python3 cluster/slt/make.py
+	python3 cluster/tests/slt/make.py

@@ -16,7 +16,7 @@ from pathlib import Path
 
 CONFIG = Path(__file__).resolve().parent
 TOOLS = Path(sys.prefix)
-CONSOLE = Path("cluster/console")
+CONSOLE = Path("cluster/frontend/console")
 EXEMPT = Path(".ci/lint/exempt.txt")
 GENERATED = {".git", "dist", "node_modules", "target"}
 

@@ -13,17 +13,17 @@ PROJECT = {
     "Cargo.lock": 'version = 4\n[[package]]\nname = "sample"\nversion = "0.1.0"\n',
     "src/lib.rs": "pub mod faulty;\n",
     "main.py": "import faulty\n\nprint(faulty)\n",
-    "cluster/console/tsconfig.json": '{"compilerOptions": {"noEmit": true, "types": []}, "include": ["src"]}',
-    "cluster/console/src/main.ts": "export const one = 1;\n",
+    "cluster/frontend/console/tsconfig.json": '{"compilerOptions": {"noEmit": true, "types": []}, "include": ["src"]}',
+    "cluster/frontend/console/src/main.ts": "export const one = 1;\n",
 }
 UNTYPED = "def same(x):\n    return x\n"
 FAULTS = [
     ("rustfmt", "src/faulty.rs", "pub fn  spaced() {}\n"),
     ("clippy", "src/faulty.rs", "pub fn same(x: u8) -> bool {\n    x == x\n}\n"),
     ("ruff", "tests/faulty.py", "import os\n"),
-    ("eslint", "cluster/console/test/faulty.ts", "const unused: number = 1;\n"),
+    ("eslint", "cluster/frontend/console/test/faulty.ts", "const unused: number = 1;\n"),
     ("mypy", "faulty.py", UNTYPED),
-    ("tsc", "cluster/console/src/faulty.ts", 'export const count: number = "one";\n'),
+    ("tsc", "cluster/frontend/console/src/faulty.ts", 'export const count: number = "one";\n'),
 ]
 
 
@@ -32,7 +32,7 @@ def lint(linter, path, source, exempt=""):
         for name, text in (PROJECT | {path: source, ".ci/lint/exempt.txt": exempt}).items():
             Path(root, name).parent.mkdir(parents=True, exist_ok=True)
             Path(root, name).write_text(text)
-        modules = "cluster/console/node_modules"
+        modules = "cluster/frontend/console/node_modules"
         Path(root, modules).symlink_to(HERE.parents[1] / modules)
         env = os.environ | {"CARGO_TARGET_DIR": f"{root}/target"}
         command = [sys.executable, HERE / "lint.py", linter]

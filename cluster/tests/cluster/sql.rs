@@ -47,7 +47,7 @@ fn sqllogictest_on_one_remote_server() {
 
 fn sqllogictest(servers: u8) {
     let cluster = Playground::up(1, 1, servers);
-    for folder in ["perf/data/nycflights13", "cluster/slt/data"] {
+    for folder in ["perf/data/nycflights13", "cluster/tests/slt/data"] {
         for file in slt::parquet_files(&slt::repository().join(folder)) {
             use parquet::file::reader::{FileReader, SerializedFileReader};
             let reader = SerializedFileReader::new(std::fs::File::open(&file).unwrap()).unwrap();

@@ -1,4 +1,4 @@
-//! The sqllogictest files of `cluster/slt` over HTTP, on nodes that differ in what must not show in an answer: the number of
+//! The sqllogictest files of `cluster/tests/slt` over HTTP, on nodes that differ in what must not show in an answer: the number of
 //! shards, the executor, the SIMD kernels, and whether plans and states go through the wire encoding (E-5).
 //!
 //! `duckdb_*.slt` hold DuckDB's answers and run as `useMultistageEngine=true`; so does `pinot_mse.slt`; `pinot_sse.slt` runs
@@ -18,7 +18,7 @@ fn loaded_node(arguments: &[&str], rows_per_segment: &str) -> Node {
 
 /// Loads the tables; some have a config.
 fn load(node: Node, rows_per_segment: &str, configs: &[Value]) -> Node {
-    for folder in ["perf/data/nycflights13", "cluster/slt/data"] {
+    for folder in ["perf/data/nycflights13", "cluster/tests/slt/data"] {
         for file in parquet_files(&repository().join(folder)) {
             let table = file.file_stem().and_then(|s| s.to_str()).expect("plain file names").to_owned();
             let mut options = vec!["--rows-per-segment", rows_per_segment];

@@ -103,7 +103,7 @@ async function check(page, url) {
 async function main() {
   const port = process.env.CONSOLE_DEV_PORT;
   const browser = await chromium.launch({ executablePath: process.env.BROWSER, args: ["--no-sandbox"] });
-  const dev = port && spawn("node", [path.join(__dirname, "../../console/dev.mjs"), port, controller]);
+  const dev = port && spawn("node", [path.join(__dirname, "../../frontend/console/dev.mjs"), port, controller]);
   const [page] = await Promise.all([browser.newPage({ viewport: { width: 1280, height: 1000 } }), dev && once(dev.stdout, "data")]);
   try {
     await check(page, dev ? `http://127.0.0.1:${port}` : controller);

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Random SQL over the edge tables of cluster/slt/data, with DuckDB as the judge.
+"""Random SQL over the edge tables of cluster/tests/slt/data, with DuckDB as the judge.
 
   random_sql.py --gamay target/release/gamay [--seed N] [--seconds N]      prints each difference with its seed
 
@@ -20,7 +20,7 @@ import time
 import duckdb
 import node
 
-DATA = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "slt", "data")
+DATA = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "slt", "data")
 NUMBER, REAL, TEXT, TRUTH, TIME = "number", "real", "text", "truth", "time"
 # Columns whose sums and products stay far from any overflow.
 TABLES = {

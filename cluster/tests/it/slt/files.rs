@@ -66,9 +66,9 @@ fn text(value: &Value, kind: &str) -> String {
 
 /// Runs every record of every file; a failure does not stop the rest.
 pub fn check_files(query: Query<'_>) {
-    let folder = repository().join("cluster/slt");
+    let folder = repository().join("cluster/tests/slt");
     let mut files: Vec<PathBuf> = std::fs::read_dir(&folder)
-        .expect("cluster/slt")
+        .expect("cluster/tests/slt")
         .map(|entry| entry.expect("readable").path())
         .filter(|path| path.extension().is_some_and(|e| e == "slt"))
         .collect();

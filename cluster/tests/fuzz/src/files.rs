@@ -79,7 +79,7 @@ fn check(input: &[u8], file: &Path, format: Format, encoding: Option<Encoding<'_
 }
 
 fn cases(extension: &str) -> Vec<Vec<u8>> {
-    read_files(&path("../ingest/tests/cases"), extension)
+    read_files(&path("../../data/ingest/tests/cases"), extension)
 }
 
 #[test]

@@ -39,46 +39,28 @@ const SQL: Layers = &[
     &["planner"],
 ];
 
-/// Crates without their `cluster-` prefix. Each may depend on those before it. Some are planned and do not exist yet.
-const CRATES: &[&str] = &[
+/// Folders of crates, lowest first. A crate may depend on its own group and on those before it.
+const GROUPS: &[&str] = &[
     "segfmt",
-    "shard-plan",
-    "shard-index",
     "hwprofiles",
     "shard",
-    "types",
-    "base",
-    "catalog",
-    "auth",
-    "placement",
-    "routing",
-    "consensus",
-    "transport",
-    "client",
-    "deepstore",
-    "ingest",
-    "stream",
-    "statement",
-    "sql",
-    "pgcatalog",
-    "leaf",
-    "controller",
-    "server",
-    "broker",
-    "minion",
-    "api",
-    "doors",
+    "cluster/common",
+    "cluster/control",
+    "cluster/data",
+    "cluster/query",
+    "cluster/roles",
+    "cluster/frontend",
     "cluster",
-    "sim",
-    "fuzz",
+    "cluster/tests",
     "perf",
 ];
+/// These names, like all below, omit the `cluster-` prefix.
 const ROLES: &[&str] = &["controller", "server", "broker"];
 /// `perf` is the benchmark harness, which embeds a whole node.
 const SQL_USERS: &[&str] = &["broker", "minion", "api", "doors", "cluster", "perf"];
 
 fn workspace() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..")
 }
 
 /// Collects every path that starts with `crate` or `super`, relative to the crate root.
@@ -157,8 +139,22 @@ fn sources(folder: &Path) -> Vec<PathBuf> {
     files.filter(|path| path.extension().is_some_and(|extension| extension == "rs")).collect()
 }
 
-/// The workspace dependencies of each crate, without dev-dependencies.
-type Graph = BTreeMap<String, Vec<String>>;
+#[derive(Debug)]
+struct Crate {
+    /// Relative to the workspace.
+    folder: PathBuf,
+    /// Workspace crates only, without dev-dependencies.
+    dependencies: Vec<String>,
+}
+
+type Graph = BTreeMap<String, Crate>;
+
+/// The index in `GROUPS`. Only the binary may stand in `cluster` itself.
+fn group_of(folder: &Path) -> Option<usize> {
+    let contains =
+        |group: &str| if group == "cluster" { folder == Path::new(group) } else { folder.starts_with(group) };
+    GROUPS.iter().position(|group| contains(group))
+}
 
 fn crate_graph() -> Graph {
     let arguments = ["metadata", "--no-deps", "--offline", "--format-version=1"];
@@ -168,27 +164,29 @@ fn crate_graph() -> Graph {
     let name = |package: &Value| package["name"].as_str().unwrap().trim_start_matches("cluster-").to_owned();
     let entry = |package: &Value| {
         let all = package["dependencies"].as_array().unwrap().iter();
-        (name(package), all.filter(|used| used["path"].is_string() && used["kind"] != "dev").map(name).collect())
+        let dependencies = all.filter(|used| used["path"].is_string() && used["kind"] != "dev").map(name).collect();
+        let manifest = Path::new(package["manifest_path"].as_str().unwrap());
+        let folder = manifest.parent().unwrap().strip_prefix(metadata["workspace_root"].as_str().unwrap()).unwrap();
+        (name(package), Crate { folder: folder.to_owned(), dependencies })
     };
     metadata["packages"].as_array().unwrap().iter().map(entry).collect()
 }
 
 /// Indirect dependencies count too.
 fn crate_violations(graph: &Graph) -> Vec<String> {
-    let rank = |name: &str| CRATES.iter().position(|known| *known == name);
+    let rank = |name: &str| group_of(&graph[name].folder);
     let mut violations = Vec::new();
     for user in graph.keys().map(String::as_str) {
         if rank(user).is_none() {
-            violations.push(format!("{user} is in no layer; add it to {}", file!()));
+            violations.push(format!("{user} is in no group; move it to one of {GROUPS:?}"));
             continue;
         }
         let (mut reached, mut pending) = (BTreeSet::new(), vec![user]);
         while let Some(next) = pending.pop() {
-            pending
-                .extend(graph.get(next).into_iter().flatten().map(String::as_str).filter(|used| reached.insert(*used)));
+            pending.extend(graph[next].dependencies.iter().map(String::as_str).filter(|used| reached.insert(*used)));
         }
         let forbidden = |used: &&str| {
-            rank(used) >= rank(user)
+            rank(used) > rank(user)
                 || (ROLES.contains(&user) && ROLES.contains(used))
                 || (*used == "sql" && !SQL_USERS.contains(&user))
                 || (user, *used) == ("controller", "shard")
@@ -202,7 +200,7 @@ fn crate_violations(graph: &Graph) -> Vec<String> {
 #[test]
 fn modules_import_only_lower_layers() {
     let mut violations = Vec::new();
-    for (folder, layers) in [("shard/src", SHARD), ("cluster/sql/src", SQL)] {
+    for (folder, layers) in [("shard/src", SHARD), ("cluster/query/sql/src", SQL)] {
         let root = workspace().join(folder);
         let files = sources(&root);
         assert!(files.len() > layers.len(), "{folder}");
@@ -217,7 +215,7 @@ fn modules_import_only_lower_layers() {
 #[test]
 fn crates_depend_only_on_lower_layers() {
     let graph = crate_graph();
-    assert!(graph["sql"].contains(&"statement".to_owned()), "{graph:?}");
+    assert!(graph["sql"].dependencies.contains(&"statement".to_owned()), "{graph:?}");
     let violations = crate_violations(&graph);
     assert!(violations.is_empty(), "{violations:#?}");
 }
@@ -243,11 +241,28 @@ fn upward_imports_are_detected() {
 #[test]
 fn forbidden_dependencies_are_detected() {
     let check = |edges: &[(&str, &str)]| {
-        crate_violations(&edges.iter().map(|(user, used)| (user.to_string(), vec![used.to_string()])).collect())
+        let mut graph = crate_graph();
+        for found in graph.values_mut() {
+            found.dependencies.clear();
+        }
+        for (user, used) in edges {
+            let unlisted = Crate { folder: Path::new("cluster").join(user), dependencies: Vec::new() };
+            graph.entry(user.to_string()).or_insert(unlisted).dependencies.push(used.to_string());
+        }
+        crate_violations(&graph)
     };
-    for (user, used) in [("catalog", "auth"), ("broker", "server"), ("server", "controller"), ("server", "sql")] {
+    for (user, used) in [
+        ("base", "catalog"),
+        ("consensus", "deepstore"),
+        ("ingest", "statement"),
+        ("broker", "client"),
+        ("broker", "server"),
+        ("server", "controller"),
+        ("server", "sql"),
+    ] {
         assert_eq!(check(&[(user, used)]), [format!("{user} must not depend on {used}")]);
     }
+    assert_eq!(check(&[("auth", "catalog")]), [""; 0]);
     assert_eq!(check(&[("controller", "base"), ("base", "shard")]), ["controller must not depend on shard"]);
     assert_eq!(check(&[("unlisted", "types")]).len(), 1);
 }

@@ -1,4 +1,4 @@
-// Builds the console into dist/: files with a digest in their names, each packed with gzip, which cluster/build.rs embeds.
+// Builds the console into dist/: files with a digest in their names, each packed with gzip, which ../api/build.rs embeds.
 import { build } from "esbuild";
 import { createHash } from "node:crypto";
 import { mkdirSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs";

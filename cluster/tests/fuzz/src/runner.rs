@@ -110,6 +110,6 @@ pub fn fuzz(target: &str, mut corpus: Vec<Vec<u8>>, words: &[&str], mut parse: i
         }
     }
     println!("{target}: seed {seed}, {inputs} inputs, {accepted} accepted, {} kinds of outcome", kinds.len());
-    assert!(failures.is_empty(), "copy these inputs to cluster/fuzz/regressions to replay them: {failures:#?}");
+    assert!(failures.is_empty(), "copy these inputs to cluster/tests/fuzz/regressions to replay them: {failures:#?}");
     assert!(0 < accepted && accepted < inputs, "the target must see both valid and invalid inputs");
 }

@@ -3,7 +3,7 @@
 #![cfg(test)]
 
 #[allow(dead_code, reason = "the fault injection is for other tests")]
-#[path = "../../catalog/tests/it/faulty_disk.rs"]
+#[path = "../../../control/catalog/tests/it/faulty_disk.rs"]
 mod faulty_disk;
 mod files;
 mod mutate;
@@ -12,6 +12,6 @@ mod runner;
 mod sql;
 mod star_tree;
 #[allow(dead_code, reason = "only its frame header is parsed without a connection")]
-#[path = "../../transport/src/wire.rs"]
+#[path = "../../../control/transport/src/wire.rs"]
 mod transport;
 mod wire;

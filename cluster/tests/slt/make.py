@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Makes the sqllogictest files duckdb_*.slt: every expected answer comes from DuckDB, none from Gamay.
 
-  pip install duckdb==2.0.1 pyarrow && python3 cluster/slt/make.py
+  pip install duckdb==2.0.1 pyarrow && python3 cluster/tests/slt/make.py
 
 Tables: nycflights13 (perf/data/nycflights13) and the small edge tables that `edge_tables` below writes to data/*.parquet.
 The queries keep to what both dialects mean alike: ORDER BY says NULLS FIRST or LAST, a LIMIT is explicit, divisions are of
@@ -21,7 +21,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-NYC = os.path.join(HERE, "..", "..", "perf", "data", "nycflights13")
+NYC = os.path.join(HERE, "..", "..", "..", "perf", "data", "nycflights13")
 DATA = os.path.join(HERE, "data")
 
 

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Builds the console into dist/, from which cluster/build.rs takes it. Where Node.js cannot be had the binary gets a plain page.
+# Builds the console into dist/, from which ../api/build.rs takes it. Where Node.js cannot be had the binary gets a plain page.
 #   build.sh FOLDER    a folder for a Node.js of our own, if one is needed
 set -eu
 mkdir -p "$1"
