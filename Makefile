@@ -23,7 +23,7 @@
 # make bench-stream only Kafka ingestion, beside ClickHouse's Kafka engine
 # make figures      measure kernels, footer parsing and latency during slow queries
 # make profile      regenerate the PGO profile in perf/profiles (an hour)
-# make docs         regenerate cluster/docs/commands.md and errors.md
+# make docs         regenerate cluster/docs/reference/commands.md and errors.md
 # make slt          regenerate the sqllogictest files (expected results from DuckDB)
 
 SHELL := /bin/sh
@@ -292,7 +292,7 @@ profile: $(BENCH)/ready $(CONSOLE)/dist/index.html.gz
 	$(BENCH)/bin/python perf/make_profile.py --counts $(TARGET)/profile/counts --out $(PROFILE)
 
 docs: dev
-	env -u GAMAY_BROKER -u GAMAY_CONTROLLER $(GAMAY_DEV) reference --out cluster/docs
+	env -u GAMAY_BROKER -u GAMAY_CONTROLLER $(GAMAY_DEV) reference --out cluster/docs/reference
 
 slt:
 	python3 cluster/tests/slt/make.py

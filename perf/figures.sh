@@ -1,5 +1,5 @@
 #!/bin/sh
-# The figures of cluster/docs/performance.md that perf/bench.py does not give, measured anew: kernels, footer, small queries beside slow ones.
+# The figures of cluster/docs/reference/performance.md that perf/bench.py does not give, measured anew: kernels, footer, small queries beside slow ones.
 # Needs python3 with numpy and pyarrow; takes some minutes and 3 GB in a temporary folder.
 set -eu
 target=${CARGO_TARGET_DIR:-target}

@@ -4,7 +4,7 @@ use crate::harness::{GAMAY, Node};
 use serde_json::Value;
 use std::collections::HashMap;
 
-const FUNCTIONS: &str = include_str!("../../docs/functions.md");
+const FUNCTIONS: &str = include_str!("../../docs/reference/functions.md");
 
 fn shown(value: &Value) -> String {
     match value {
@@ -54,9 +54,9 @@ fn pages_that_are_made_are_up_to_date() {
     command.env_remove("GAMAY_BROKER").env_remove("GAMAY_CONTROLLER").args(["reference", "--out"]).arg(folder.path());
     assert!(command.status().unwrap().success());
     for (name, kept) in
-        [("commands.md", include_str!("../../docs/commands.md")), ("errors.md", include_str!("../../docs/errors.md"))]
+        [("commands.md", include_str!("../../docs/reference/commands.md")), ("errors.md", include_str!("../../docs/reference/errors.md"))]
     {
         let made = std::fs::read_to_string(folder.path().join(name)).unwrap();
-        assert!(made == kept, "`make docs` writes cluster/docs/{name} anew");
+        assert!(made == kept, "`make docs` writes cluster/docs/reference/{name} anew");
     }
 }

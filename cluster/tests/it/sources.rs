@@ -187,11 +187,11 @@ fn a_dry_run_shows_rows_and_gives_advice() {
     assert_eq!(node.get("/tables").ok(), json!({"tables": []}));
 }
 
-/// `cluster/docs/ingest.md`, block after block, as a reader would type it.
+/// `cluster/docs/guides/ingest.md`, block after block, as a reader would type it.
 #[test]
 fn the_reference_runs_as_it_stands() {
     let node = Node::start();
-    let document = include_str!("../../docs/ingest.md");
+    let document = include_str!("../../docs/guides/ingest.md");
     let blocks: Vec<&str> =
         document.split("```sh\n").skip(1).map(|rest| rest.split("```").next().unwrap_or_default()).collect();
     assert!(blocks.len() >= 4, "{} blocks", blocks.len());

@@ -1,4 +1,4 @@
-"""Runs the commands of cluster/docs/cluster.md, with loopback addresses in place of the three hosts."""
+"""Runs the commands of cluster/docs/operate/cluster.md, with loopback addresses in place of the three hosts."""
 
 import contextlib
 import os
@@ -12,7 +12,7 @@ ROOT = Path(__file__).resolve().parents[3]
 
 
 def run_section(gamay, heading, ending=""):
-    section = (ROOT / "cluster/docs/cluster.md").read_text().split(f"## {heading}\n")[1].split("\n## ")[0]
+    section = (ROOT / "cluster/docs/operate/cluster.md").read_text().split(f"## {heading}\n")[1].split("\n## ")[0]
     script = "".join(re.findall(r"```sh\n(.*?)```", section, re.S)) + ending
     network = f"127.{1 + os.getpid() % 250}.0."
     script = script.replace("--data-dir a &", "--data-dir a --listen 10.0.0.1 &", 1).replace("10.0.0.", network)

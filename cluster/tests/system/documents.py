@@ -13,8 +13,8 @@ from pathlib import Path
 from node import Node
 
 ROOT = Path(__file__).resolve().parents[3]
-TOUR = ROOT / "cluster/docs/tour.md"
-REFERENCE = ROOT / "cluster/docs/sql.md"
+TOUR = ROOT / "cluster/docs/start/tour.md"
+REFERENCE = ROOT / "cluster/docs/reference/sql.md"
 BLOCK = re.compile(r"```(sh|sql)?\n(.*?)```\n", re.S)
 PORTS = (9000, 8099, 5432, 8815)
 
@@ -107,7 +107,7 @@ def test_commands_of_the_readme(args):
 
 def test_links_resolve(_):
     broken = []
-    for page in [*ROOT.glob("*.md"), *ROOT.glob("cluster/docs/*.md")]:
+    for page in [*ROOT.glob("*.md"), *ROOT.glob("cluster/docs/**/*.md")]:
         for path, anchor in re.findall(r"\]\(([^):#]*)(?:#([^)]*))?\)", page.read_text()):
             target = page.parent / path if path else page
             if not target.exists() or (anchor and anchor not in anchors(target)):
@@ -120,7 +120,7 @@ def anchors(page):
 
 
 def test_cited_rules_are_defined(_):
-    defined = set(re.findall(r"(?m)^\| (\w-\d+) ", (ROOT / "cluster/docs/design-rules.md").read_text()))
+    defined = set(re.findall(r"(?m)^\| (\w-\d+) ", (ROOT / "cluster/docs/internals/design-rules.md").read_text()))
     files = [*ROOT.glob("*.md")]
     for folder in ("cluster", "hwprofiles", "perf", "segfmt", "shard"):
         files += [path for path in (ROOT / folder).rglob("*")

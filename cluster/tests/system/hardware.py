@@ -264,7 +264,7 @@ def test_an_invalid_profile_is_refused_before_anything_is_touched(args):
 def test_detect_and_the_manual_cover_every_profile(args):
     explained = run(args.gamay, "profile", "detect", env=TWO_SOCKETS)
     assert "NUMA node 1" in explained and ", found " in explained, explained
-    manual = (Path(__file__).parents[2] / "docs/hardware.md").read_text()
+    manual = (Path(__file__).parents[2] / "docs/operate/hardware.md").read_text()
     for profile in json.loads(run(args.gamay, "profile", "list", "--json")):
         shown = json.loads(run(args.gamay, "profile", "show", profile["name"], "--json"))
         assert shown["name"] in explained

@@ -163,7 +163,7 @@ fn functions(known: &Known<'_>, rows: &mut Rows) {
 
 /// The page of all functions: syntax, meaning and example by canonical name.
 static REFERENCE: LazyLock<HashMap<String, [&str; 3]>> = LazyLock::new(|| {
-    let page = include_str!("../../../../docs/functions.md")
+    let page = include_str!("../../../../docs/reference/functions.md")
         .lines()
         .filter_map(|line| line.strip_prefix("| `")?.strip_suffix(" |"));
     let entry = |line: &'static str| {
