@@ -20,11 +20,11 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "cluster/tests/system"))
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "cluster/tests"))
 import duckdb
-from kafka_fixture import retry, shared_kafka
-from node import Node, free_ports
-from stream_tables import Table
+from system.streams.kafka_fixture import retry, shared_kafka
+from harness import Node, free_ports
+from system.streams.stream_tables import Table
 
 # Name: Gamay's type, ClickHouse's type, and the value of row i.
 COLUMNS = {

@@ -15,9 +15,9 @@ import time
 import urllib.request
 from pathlib import Path
 
-from clusters import wait_for
+from harness import wait_for
 from hosts import ADDRESSES
-from packages import run
+from system.packaging.packages import run
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 CONTROLLERS, SERVERS = ["a1", "b1", "c1"], ["a2", "b2", "c2"]

@@ -12,8 +12,8 @@ import signal
 import subprocess
 from pathlib import Path
 
-from clusters import wait_for
-from packages import container, run, small_debian
+from harness import wait_for
+from system.packaging.packages import container, run, small_debian
 
 NETWORK = "gamay-ansible"
 NAMES = ["a1", "a2", "b1", "b2", "c1", "c2", "spare", "image"]

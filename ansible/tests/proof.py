@@ -14,7 +14,7 @@ import sys
 import time
 from pathlib import Path
 
-from clusters import wait_for
+from harness import wait_for
 from deployment import (
     BY_ORIGIN,
     CONTROLLERS,
@@ -27,9 +27,9 @@ from deployment import (
     changes,
     repackage,
 )
-from environments import refuse_io_uring
+from system.packaging.environments import refuse_io_uring
 from hosts import ADDRESSES, NETWORK, Hosts
-from packages import last_stage, run, running
+from system.packaging.packages import last_stage, run, running
 
 DATA = "/srv/gamay/data"
 

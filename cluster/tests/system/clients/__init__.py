@@ -1,0 +1,1 @@
+"""Drivers, protocols, the REST API and the console."""

@@ -1,0 +1,1 @@
+"""Faults, recovery and monitoring of clusters."""

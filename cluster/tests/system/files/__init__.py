@@ -1,0 +1,1 @@
+"""Loading files, and changing the segments that hold them."""

@@ -1,0 +1,1 @@
+"""Rebalances, maintenance, upgrades and migrations."""

@@ -1,0 +1,100 @@
+#!/usr/bin/env python3
+"""The long tests of upgrades and recovery, for `make test-upgrade`."""
+
+import argparse
+import os
+
+from system.cluster import disaster_recovery as recovery
+from system.cluster.checked_load import CheckedLoad
+from harness import SeaweedFS, wait_for
+from system.cluster.members import Members, fails
+
+
+def rolling_upgrade(args):
+    """Upgrades, rolls back and upgrades again, with reads and writes in every mix of versions."""
+    roles = {f"{role}-{n}": role for n in (1, 2, 3) for role in ("controller", "server", "broker")}
+    del roles["broker-3"]
+    with Members(args.previous, roles) as cluster, CheckedLoad(cluster) as load:
+        cluster.await_health()
+        cluster.create_stream("controller-1", "events")
+        level, rows = cluster.json("catalog", "show")["featureLevel"], 0
+
+        def roll(names, binary):
+            nonlocal rows
+            for name in names:
+                with load.fault(f"{name} to the {'new' if binary == args.gamay else 'old'} version"):
+                    load.avoid([name])
+                    cluster.stop(name)
+                    cluster.start(name, binary=binary)
+                    cluster.await_health()
+                    load.dead = set()
+                    load.endure()
+                    load.replace()
+                    cluster.append("controller-1", "events", range(rows, rows := rows + 50))
+                    wait_for(
+                        "the stream", lambda n=rows: all(cluster.has(b, "events", n) for b in cluster.named("broker"))
+                    )
+
+        cluster.binary = args.gamay
+        *most, last = roles
+        roll(most, args.gamay)
+        nodes = cluster.json("cluster", "versions")["nodes"]
+        assert {node["supportedLevel"] for node in nodes} == {level, level + 1}, nodes
+        fails(cluster.nodes[last]["instance"], cluster.gamay, "cluster", "finalize")
+        roll([last], args.gamay)
+        roll(roles, args.previous)
+        roll(reversed(roles), args.gamay)
+        with load.fault("finalize and rotate"):
+            assert cluster.json("cluster", "finalize")["featureLevel"] == level + 1
+            recovery.rotate(cluster)
+            cluster.stop(last)
+            fails("start the newer one", cluster.start, last, binary=args.previous)
+            cluster.start(last)
+            load.endure()
+        print(f"     {load.queries} correct queries, 0 failed")
+
+
+def recovery_from_s3(args):
+    s3 = SeaweedFS(args.weed)
+    try:
+        s3.start()
+        with Members(args.gamay, recovery.ROLES, "s3://gamay/a/b", s3.env) as cluster:
+            recovery.rotate_and_recover(cluster)
+            recovery.lose_every_node(cluster)
+    finally:
+        s3.kill()
+
+
+def damaged_archive(args):
+    with Members(args.gamay, {"controller-1": "controller", "broker-1": "broker,server"}) as cluster:
+        recovery.damaged_archive(cluster)
+
+
+def two_survivors(args):
+    """Three of five voters are lost. The second survivor follows without a restart, and votes again."""
+    with Members(args.gamay, {f"controller-{n}": "controller" for n in range(1, 6)}) as cluster:
+        recovery.await_voters(cluster, 5)
+        cluster.request("controller-1", "/cluster/configs", {"kept": "1"})
+        lost = cluster.wipe("controller-1", "controller-2", "controller-3")
+        cluster.stop("controller-4")
+        assert set(cluster.json("catalog", "recover", "--data-dir=controller-4")["removed"]) == lost
+        cluster.start("controller-4")
+        cluster.use("controller-4")
+        cluster.join("controller-6", "controller")
+        cluster.await_health()
+        cluster.kill("controller-4")
+        wait_for("a change", lambda: cluster.request("controller-5", "/cluster/configs", {"new": "2"}))
+        assert {"kept", "new"} <= set(cluster.request("controller-5", "/cluster/configs"))
+
+
+if __name__ == "__main__":
+    tests = {test.__name__: test for test in (rolling_upgrade, recovery_from_s3, damaged_archive, two_survivors)}
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--gamay", required=True, type=os.path.abspath)
+    parser.add_argument("--previous", type=os.path.abspath, help="a binary of the feature level before")
+    parser.add_argument("--weed", type=os.path.abspath)
+    parser.add_argument("--only", choices=tests)
+    options = parser.parse_args()
+    for chosen in [options.only] if options.only else tests:
+        tests[chosen](options)
+        print(f"ok   {chosen}", flush=True)

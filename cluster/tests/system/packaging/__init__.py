@@ -1,0 +1,1 @@
+"""The quickstart, the manual, the packages and the machines they run on."""

@@ -1,0 +1,1 @@
+"""SQL, functions, indexes, joins and memory limits."""

@@ -1,0 +1,1 @@
+"""TLS, login and permissions."""

@@ -1,0 +1,1 @@
+"""Real-time tables on Kafka and on the embedded stream."""
