@@ -10,7 +10,6 @@ import glob
 import mmap
 import os
 import statistics
-import subprocess
 import threading
 import time
 from collections.abc import Iterator
@@ -18,6 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import cold
 from bench.engines import Http
+from harness import Node
 
 MIB = 1 << 20
 DEPTH = 16
@@ -27,15 +27,9 @@ RATE = 500
 @contextlib.contextmanager
 def node(args: argparse.Namespace, *flags: str) -> Iterator[tuple[int, str]]:
     """Yields the process id and the broker's URL."""
-    command = [args.gamay, "start", "--data-dir", args.data, "--controller-port", "0", "--broker-port", "0", *flags]
-    command += ["--profile", args.profile] if args.profile else []
-    quiet = {**os.environ, "GAMAY_LOG": "error"}
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=quiet) as process:
-        try:
-            yield process.pid, next(line.split()[1] for line in process.stdout or () if line.startswith("broker"))
-        finally:
-            process.terminate()
-            process.wait()
+    profile = ["--profile", args.profile] if args.profile else []
+    with Node(args.gamay, "start", [*flags, *profile], args.data, env={"GAMAY_LOG": "error"}) as started:
+        yield started.process.pid, started.broker
 
 
 def disk_rate(files: list[str]) -> float:

@@ -9,16 +9,13 @@ Exit code 1: an index is less than 20 times faster than the scan, a result diffe
 """
 
 import argparse
-import json
 import re
 import statistics
 import subprocess
 import sys
 import tempfile
 import time
-import urllib.request
-from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -27,6 +24,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
 from bench import engines
+from bench.deployment import Deployment, single_node
+from harness import Node
 
 TARGET, RECALL = 20, 0.95
 VALUES, SEGMENTS, DIMENSIONS, DAY = 1000, 4, 16, 86_400_000
@@ -74,43 +73,13 @@ def predicate(kind: str, run: int, rows: int) -> str:
     }[kind]
 
 
-def request(url: str, method: str = "GET", body: object = None) -> str:
-    data = None if body is None else json.dumps(body).encode()
-    with urllib.request.urlopen(
-        urllib.request.Request(url, data, {"Content-Type": "application/json"}, method=method)
-    ) as reply:
-        return str(reply.read().decode())
-
-
-@contextmanager
-def node(gamay: str, folder: Path) -> Iterator[dict[str, str]]:
-    """Yields the URLs of the controller and the broker."""
-    ports = [f"--{name}-port=0" for name in ("controller", "broker", "postgres", "flight")]
-    with (
-        (folder / "log").open("w") as log,
-        subprocess.Popen(
-            [gamay, "start", f"--data-dir={folder}/data", *ports], stdout=subprocess.PIPE, stderr=log, text=True
-        ) as process,
-    ):
-        try:
-            urls: dict[str, str] = {}
-            for line in process.stdout or []:
-                urls.update(re.findall(r"(controller|broker) +(http\S+)", line))
-                if line.strip() == "ready":
-                    yield urls
-                    return
-            sys.exit((folder / "log").read_text())
-        finally:
-            process.terminate()
-
-
 def load(args: argparse.Namespace, kind: str, controller: str, file: Path) -> dict[str, Any]:
     """Returns the table's config."""
     pq.write_table(pa.table({"v": column(kind, args.rows)}), file, use_dictionary=False)
     field = {"name": "v", "dataType": KINDS[kind][0], "singleValueField": kind != "vector"}
     config = {"tableName": "t", "fieldConfigList": [{"name": "v", "encodingType": "RAW"}]}
-    request(f"{controller}/schemas", "POST", {"schemaName": "t", "dimensionFieldSpecs": [field]})
-    request(f"{controller}/tables", "POST", config)
+    Node.text("POST", f"{controller}/schemas", {"schemaName": "t", "dimensionFieldSpecs": [field]})
+    Node.text("POST", f"{controller}/tables", config)
     flags = ["--table=t", f"--controller={controller}", f"--rows-per-segment={-(-args.rows // SEGMENTS)}", "--json"]
     subprocess.run([args.gamay, "ingest", file, *flags], check=True, stdout=subprocess.DEVNULL)
     return config
@@ -119,9 +88,8 @@ def load(args: argparse.Namespace, kind: str, controller: str, file: Path) -> di
 def await_build(controller: str) -> float:
     """Returns the size of the indexes."""
     while True:
-        gauges = {
-            k: float(v) for k, v in re.findall(r"(?m)^gamay_side_(\w+)\S* (\S+)", request(f"{controller}/metrics"))
-        }
+        metrics = Node.text("GET", f"{controller}/metrics")
+        gauges = {k: float(v) for k, v in re.findall(r"(?m)^gamay_side_(\w+)\S* (\S+)", metrics)}
         if gauges["indexes_failed"]:
             sys.exit("an index build failed")
         if gauges["index_bytes"] and not gauges["indexes_pending"]:
@@ -129,11 +97,11 @@ def await_build(controller: str) -> float:
         time.sleep(0.2)
 
 
-def measure(args: argparse.Namespace, kind: str, folder: Path, urls: dict[str, str]) -> bool:
+def measure(args: argparse.Namespace, kind: str, folder: Path, node: Deployment) -> bool:
     def run(select: str, runs: int, skip: str = "none") -> list[tuple[float, Any]]:
         head = f"SET skipIndexes='v={skip}'; SET timeoutMs=100000; SELECT {select} FROM t WHERE "
         statements = [head + predicate(kind, n, args.rows) for n in range(runs)]
-        with closing(engines.Http(urls["broker"])) as engine:
+        with closing(engines.Http(node.broker)) as engine:
             # Planning takes longer than some lookups, so it is done beforehand if the run is short.
             results = []
             for sql in statements:
@@ -144,12 +112,12 @@ def measure(args: argparse.Namespace, kind: str, folder: Path, urls: dict[str, s
     def median(runs: int, skip: str = "none") -> float:
         return statistics.median(ms for ms, _ in run("count(*)", runs, skip))
 
-    config = load(args, kind, urls["controller"], folder / "t.parquet")
+    config = load(args, kind, node.controller, folder / "t.parquet")
     unindexed = f"{median(21):.2f}" if kind == "timestamp" else "-"
     config["fieldConfigList"][0]["indexes"] = {kind: KINDS[kind][1]}
     started = time.monotonic()
-    request(f"{urls['controller']}/tables/t", "PUT", config)
-    size, seconds = await_build(urls["controller"]), time.monotonic() - started
+    Node.text("PUT", f"{node.controller}/tables/t", config)
+    size, seconds = await_build(node.controller), time.monotonic() - started
     scan, index = median(3, kind), median(21)
     expected, found = (
         {(n, *row) for n, (_, rows) in enumerate(run("$segmentName, $docId", 2, skip)) for row in rows}
@@ -174,8 +142,8 @@ def main() -> None:
     print("index     matches      scan unindexed   index speedup recall build s bytes/row")
     passed = True
     for kind in args.kinds:
-        with tempfile.TemporaryDirectory() as folder, node(args.gamay, Path(folder)) as urls:
-            passed &= measure(args, kind, Path(folder), urls)
+        with tempfile.TemporaryDirectory() as folder, single_node(args.gamay, Path(folder)) as node:
+            passed &= measure(args, kind, Path(folder), node)
     sys.exit(not passed)
 
 

@@ -8,23 +8,18 @@ import statistics
 import subprocess
 import tempfile
 import time
-import urllib.request
 from collections.abc import Callable
 from pathlib import Path
 
 from bench.deployment import Deployment, playground
+from harness import request
 
 LOOKUP_KEYS = 20_000
 SEGMENTS = 48
 
 
 def call(deployment: Deployment, method: str, path: str, body: object = None) -> dict[str, list[str]]:
-    data = None if body is None else json.dumps(body).encode()
-    request = urllib.request.Request(
-        deployment.controller + path, data, {"Content-Type": "application/json"}, method=method
-    )
-    with urllib.request.urlopen(request, timeout=60) as response:
-        return dict(json.load(response))
+    return dict(request(method, deployment.controller + path, body).ok())
 
 
 def query_while(deployment: Deployment, busy: Callable[[], bool]) -> list[float]:

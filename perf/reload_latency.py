@@ -2,19 +2,19 @@
 """Measures query p99 during a reload and a merge of the queried table, against the same node at rest."""
 
 import argparse
-import http.client
-import json
 import random
-import socket
 import statistics
 import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Callable
-from contextlib import suppress
 from pathlib import Path
 from typing import Any
+
+from bench import engines
+from bench.deployment import Deployment, single_node
+from harness import request
 
 TARGET = 1.3
 SEGMENTS = 16
@@ -31,51 +31,29 @@ MERGE = {"1day.bucketTimePeriod": "1d", "1day.bufferTimePeriod": "1d", "1day.max
 Latencies = dict[str, list[float]]
 
 
-class Port:
-    def __init__(self) -> None:
-        with socket.create_server(("127.0.0.1", 0)) as probe:
-            self.number: int = probe.getsockname()[1]
-        self.connection = http.client.HTTPConnection("127.0.0.1", self.number, timeout=60)
-
-    def call(self, method: str, path: str, body: object = None) -> Any:
-        self.connection.request(method, path, None if body is None else json.dumps(body).encode())
-        response = self.connection.getresponse()
-        answer = json.load(response)
-        if response.status != 200 or answer.get("exceptions"):
-            raise RuntimeError(f"{path}: {answer}")
-        return answer
-
-
-class Node:
-    def __init__(self, gamay: str) -> None:
-        self.gamay, self.controller, self.broker = gamay, Port(), Port()
+class Benchmark:
+    def __init__(self, node: Deployment) -> None:
+        self.node = node
+        self.client = engines.Http(node.broker, options="")
 
     def command(self, *arguments: str) -> list[str]:
-        return [self.gamay, *arguments, "--json", f"--controller=http://127.0.0.1:{self.controller.number}"]
+        return [str(self.node.gamay), *arguments, "--json", f"--controller={self.node.controller}"]
 
-    def await_start(self) -> None:
-        for _ in range(600):
-            with suppress(OSError):
-                self.controller.connection.connect()
-                return
-            time.sleep(0.1)
-        raise TimeoutError("the node did not start")
+    def call(self, method: str, path: str, body: object = None) -> Any:
+        return request(method, self.node.controller + path, body).ok()
 
     def load(self, file: Path, rows: int) -> None:
         flags = ["--table=events", "--replace", "--time-column=ts", f"--rows-per-segment={rows // SEGMENTS}"]
         subprocess.check_output(self.command("ingest", str(file), *flags))
-        self.controller.connection.close()
-        config = self.controller.call("GET", "/tables/events")["OFFLINE"]
+        config = self.call("GET", "/tables/events")["OFFLINE"]
         config["task"] = {"taskTypeConfigsMap": {"MergeRollupTask": MERGE}}
-        self.controller.call("PUT", "/tables/events", config)
+        self.call("PUT", "/tables/events", config)
 
     def query_while(self, busy: Callable[[], bool], latencies: Latencies) -> None:
         while busy():
             for name, sql in QUERIES.items():
-                body = {"sql": sql.format(key=random.randrange(KEYS))}
-                started = time.perf_counter()
-                self.broker.call("POST", "/query/sql", body)
-                latencies.setdefault(name, []).append((time.perf_counter() - started) * 1000)
+                milliseconds, _ = self.client.ask(sql.format(key=random.randrange(KEYS)))
+                latencies.setdefault(name, []).append(milliseconds)
                 time.sleep(PAUSE_SECONDS)
 
     def rest(self, seconds: float, latencies: Latencies) -> None:
@@ -86,12 +64,11 @@ class Node:
         """Runs a job between two periods of rest, and returns its seconds."""
         self.rest(0.5, {})
         self.rest(2, idle)
-        before, started = self.controller.call("GET", "/segments/events/zkmetadata"), time.monotonic()
+        before, started = self.call("GET", "/segments/events/zkmetadata"), time.monotonic()
         with subprocess.Popen(self.command(*arguments), stdout=subprocess.DEVNULL) as job:
             self.query_while(lambda: job.poll() is None, during)
         seconds = time.monotonic() - started
-        self.controller.connection.close()
-        if job.returncode or self.controller.call("GET", "/segments/events/zkmetadata") == before:
+        if job.returncode or self.call("GET", "/segments/events/zkmetadata") == before:
             raise RuntimeError(f"{arguments} failed or rewrote nothing")
         self.rest(1, {})
         self.rest(2, idle)
@@ -124,22 +101,16 @@ def main() -> None:
     parser.add_argument("--rows", type=int, default=4_000_000)
     parser.add_argument("--rounds", type=int, default=3)
     args = parser.parse_args()
-    node = Node(args.gamay)
     jobs = {"reload": ["reload", "events", "--force"], "merge": ["task", "run", "MergeRollupTask", "events"]}
     results: dict[str, tuple[list[float], Latencies, Latencies]] = {name: ([], {}, {}) for name in jobs}
     with tempfile.TemporaryDirectory() as folder:
         write_rows(file := Path(folder, "events.csv"), args.rows)
-        ports = [f"--controller-port={node.controller.number}", f"--broker-port={node.broker.number}"]
-        start = [args.gamay, "start", f"--data-dir={folder}/data", *ports]
-        with subprocess.Popen(start, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
-            try:
-                node.await_start()
-                for _ in range(args.rounds):
-                    node.load(file, args.rows)
-                    for name, (seconds, during, idle) in results.items():
-                        seconds.append(node.measure(jobs[name], during, idle))
-            finally:
-                process.terminate()
+        with single_node(args.gamay, Path(folder)) as node:
+            benchmark = Benchmark(node)
+            for _ in range(args.rounds):
+                benchmark.load(file, args.rows)
+                for name, (seconds, during, idle) in results.items():
+                    seconds.append(benchmark.measure(jobs[name], during, idle))
     met = [report(name, statistics.mean(seconds), *latencies) for name, (seconds, *latencies) in results.items()]
     sys.exit(0 if all(met) else 1)
 

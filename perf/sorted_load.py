@@ -14,7 +14,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
-from reload_latency import Node
+from harness import Node
 
 BATCH_ROWS = 500_000
 SITES = 5_000
@@ -65,23 +65,14 @@ def cpu_seconds(pid: int) -> float:
 
 def load(gamay: str, file: Path, rows: int) -> tuple[float, float]:
     """Loads the file into a new node. Returns the seconds until it is queryable, and the CPU seconds of both sides."""
-    node = Node(gamay)
-    ports = [f"--controller-port={node.controller.number}", f"--broker-port={node.broker.number}"]
-    with tempfile.TemporaryDirectory() as folder:
-        start = [gamay, "start", f"--data-dir={folder}/data", *ports]
-        with subprocess.Popen(start, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
-            try:
-                node.await_start()
-                command = node.command("ingest", str(file), "--table=t", "--sort=site_id")
-                started, before = time.monotonic(), cpu_seconds(process.pid)
-                with subprocess.Popen(command, stdout=subprocess.DEVNULL) as loader:
-                    _, status, usage = os.wait4(loader.pid, 0)
-                seconds, in_node = time.monotonic() - started, cpu_seconds(process.pid) - before
-                count = {"sql": "SELECT count(*) FROM t"}
-                if status or node.broker.call("POST", "/query/sql", count)["resultTable"]["rows"] != [[rows]]:
-                    sys.exit(f"the load of {file} failed")
-            finally:
-                process.terminate()
+    with Node(gamay, "start") as node:
+        flags = ["--table=t", "--sort=site_id", "--json", f"--controller={node.controller}"]
+        started, before = time.monotonic(), cpu_seconds(node.process.pid)
+        with subprocess.Popen([gamay, "ingest", str(file), *flags], stdout=subprocess.DEVNULL) as loader:
+            _, status, usage = os.wait4(loader.pid, 0)
+        seconds, in_node = time.monotonic() - started, cpu_seconds(node.process.pid) - before
+        if status or node.rows("SELECT count(*) FROM t") != [[rows]]:
+            sys.exit(f"the load of {file} failed")
     cpu = usage.ru_utime + usage.ru_stime + in_node
     print(
         f"{rows:,} rows in {seconds:.1f} s; CPU: loader {usage.ru_utime:.1f} s user and {usage.ru_stime:.1f} s system,"

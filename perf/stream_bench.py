@@ -9,12 +9,10 @@ import contextlib
 import json
 import os
 import random
-import subprocess
 import sys
 import tempfile
 import threading
 import time
-import urllib.request
 import uuid
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -22,8 +20,8 @@ from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "cluster/tests"))
 import duckdb
-from system.streams.kafka_fixture import retry, shared_kafka
-from harness import Node, free_ports
+from harness import Node, Process, free_ports, wait_for
+from system.streams.kafka_fixture import shared_kafka
 from system.streams.stream_tables import Table
 
 # Name: Gamay's type, ClickHouse's type, and the value of row i.
@@ -71,11 +69,7 @@ def heap_bytes(pid: int) -> int:
 
 
 def wait(done: Callable[[], bool], pause: float = 0.25) -> None:
-    deadline = time.monotonic() + 300
-    while not done():
-        if time.monotonic() > deadline:
-            raise TimeoutError("the rows did not arrive within 300 s")
-        time.sleep(pause)
+    wait_for("the rows", done, 300, retried=(), pause=pause)
 
 
 def check(found: list[Any], rows: int) -> None:
@@ -112,8 +106,7 @@ def clickhouse(binary: str) -> Iterator[tuple[int, Callable[[str], str]]]:
     [port] = free_ports(1)
 
     def sql(text: str) -> str:
-        with urllib.request.urlopen(f"http://127.0.0.1:{port}/", text.encode(), timeout=120) as response:
-            return str(response.read().decode().strip())
+        return str(Node.text("POST", f"http://127.0.0.1:{port}/", text, timeout=120).strip())
 
     with tempfile.TemporaryDirectory() as folder:
         Path(folder, "config.xml").write_text(f"""<yandex>
@@ -123,12 +116,9 @@ def clickhouse(binary: str) -> Iterator[tuple[int, Callable[[str], str]]]:
             <profiles><default/></profiles><quotas><default/></quotas>
             <users><default><password/><networks><ip>127.0.0.1</ip></networks>
             <profile>default</profile><quota>default</quota></default></users></yandex>""")
-        with subprocess.Popen([binary, f"--config-file={folder}/config.xml"], stderr=subprocess.DEVNULL) as process:
-            try:
-                retry(lambda: sql("SELECT 1"), 30)
-                yield process.pid, sql
-            finally:
-                process.kill()
+        with Process(Path(folder, "output")).launch([binary, f"--config-file={folder}/config.xml"]) as server:
+            server.wait_until(lambda: sql("SELECT 1"), 30)
+            yield server.process.pid, sql
 
 
 def clickhouse_rate(binary: str, topic: str, rows: int, runs: int) -> tuple[str, float]:

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Tests of analytics.py's workloads, checks and gate. They take seconds and need no Gamay binary."""
 
 import contextlib
@@ -183,11 +182,3 @@ def test_a_peer_that_has_ended_holds_no_memory():
     with workload.oracle([]) as peer:
         assert peer.memory() > 0
     assert peer.memory() == 0
-
-
-if __name__ == "__main__":
-    tests = [test for name, test in list(globals().items()) if name.startswith("test_")]
-    for test in tests:
-        test()
-        print(f"ok {test.__name__}")
-    print(f"{len(tests)} passed")

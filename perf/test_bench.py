@@ -1,10 +1,8 @@
-#!/usr/bin/env python3
-"""Tests of the harness's Python: `python3 perf/test_bench.py`. Seconds; needs no engine and no built Gamay."""
+"""Tests of the harness's Python: `pytest perf/test_bench.py`. Seconds; needs no engine and no built Gamay."""
 import datetime
 import decimal
 import html.parser
 import math
-import sys
 import types
 
 import make_profile
@@ -209,12 +207,3 @@ def test_suites_have_statements_that_can_be_told_apart():
         names = [name for name, _ in suite.statements()]
         assert len(names) >= 7 and len(set(names)) == len(names), suite.name
     assert len(suites.SUITES["ssb"].statements()) == 13
-
-
-if __name__ == "__main__":
-    tests = [test for name, test in list(globals().items()) if name.startswith("test_")]
-    for test in tests:
-        test()
-        print(f"ok {test.__name__}")
-    print(f"{len(tests)} passed")
-    sys.exit(0)

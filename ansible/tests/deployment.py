@@ -12,10 +12,9 @@ import subprocess
 import sys
 import threading
 import time
-import urllib.request
 from pathlib import Path
 
-from harness import wait_for
+from harness import request, wait_for
 from hosts import ADDRESSES
 from system.packaging.packages import run
 
@@ -150,9 +149,7 @@ class Deployment:
     def request(self, host, port, path, body=None):
         headers = {"Authorization": f"Bearer {(self.secrets / 'admin.token').read_text().strip()}"}
         url, tls = f"https://{ADDRESSES[host]}:{port}{path}", ssl.create_default_context(cafile=self.secrets / "ca.pem")
-        request = urllib.request.Request(url, body and json.dumps(body).encode(), headers)
-        with urllib.request.urlopen(request, timeout=60, context=tls) as response:
-            return response.read()
+        return request("POST" if body else "GET", url, body, headers, tls=tls).checked().body
 
     def get(self, path):
         return json.loads(self.request("c1", 9000, path))

@@ -12,7 +12,7 @@ import signal
 import subprocess
 from pathlib import Path
 
-from harness import wait_for
+from harness import Process, wait_for
 from system.packaging.packages import container, run, small_debian
 
 NETWORK = "gamay-ansible"
@@ -97,18 +97,11 @@ class Hosts:
                 group.mkdir(exist_ok=True)
                 (group / "cgroup.procs").write_text("0")
 
-        with open(own / "boot.log", "w") as log:
-            streams = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log}
-            command = ["env", "SYSTEMD_NSPAWN_API_VFS_WRITABLE=network", *self.command(name, *options)]
-            process = subprocess.Popen(command, **streams, preexec_fn=enter_cgroups, start_new_session=True)
-        (own / "pid").write_text(str(process.pid))
-
-        def accepts_ssh():
-            assert process.poll() is None, (own / "boot.log").read_text()
-            with contextlib.suppress(AssertionError):
-                return "Reached target" in (own / "boot.log").read_text() and self.sh(name, "systemctl is-active ssh")
-
-        wait_for(f"sshd on {name}", accepts_ssh)
+        command = ["env", "SYSTEMD_NSPAWN_API_VFS_WRITABLE=network", *self.command(name, *options)]
+        host = Process(own / "boot.log").launch(command, preexec_fn=enter_cgroups, start_new_session=True)
+        (own / "pid").write_text(str(host.process.pid))
+        host.wait_for_output("Reached target")
+        host.wait_until(lambda: self.sh(name, "systemctl is-active ssh"), retried=(OSError, AssertionError))
         self.sh(name, "test ! -w /proc/sys/vm/swappiness -a ! -w /sys/kernel")
 
     def init(self, name):

@@ -1,16 +1,17 @@
 """A running node or local cluster: starts it, loads files into it and queries it."""
 
 import contextlib
-import json
+import os
 import subprocess
-import time
-import urllib.error
-import urllib.request
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from harness import Node, Playground, request, wait_for
+
 from . import engines
+
+STOP_SECONDS = 300
 
 
 @dataclass
@@ -30,12 +31,10 @@ class Deployment:
 
     def call(self, method: str, path: str, body: bytes | None = None, kind: str = "application/json") -> bytes:
         """A request to the controller."""
-        request = urllib.request.Request(self.controller + path, body, {"Content-Type": kind}, method=method)
-        try:
-            with urllib.request.urlopen(request, timeout=120) as response:
-                return bytes(response.read())
-        except urllib.error.HTTPError as error:
-            raise engines.Failed(f"{method} {path}: {error.code} {error.read().decode()}") from error
+        reply = request(method, self.controller + path, body, {"Content-Type": kind}, timeout=120)
+        if reply.status >= 300:
+            raise engines.Failed(f"{method} {path}: {reply.status} {reply.text}")
+        return bytes(reply.body)
 
     def ingest(self, table: str, file: Path, *options: str) -> None:
         command = [str(self.gamay), "ingest", str(file), "--table", table, "--controller", self.controller, *options]
@@ -44,50 +43,33 @@ class Deployment:
             raise engines.Failed(f"loading {file}: {done.stderr}")
 
     def await_rows(self, table: str, rows: int) -> None:
-        deadline, found = time.monotonic() + 120, None
+        def has_all_rows() -> bool:
+            found = client.ask(f"SELECT COUNT(*) FROM {table}")[1][0][0]
+            if found != rows:
+                raise engines.Failed(f"it has {found}")
+            return True
+
         with self.client() as client:
-            while time.monotonic() < deadline:
-                try:
-                    found = client.ask(f"SELECT COUNT(*) FROM {table}")[1][0][0]
-                except engines.Failed as error:
-                    found = error
-                if found == rows:
-                    return
-                time.sleep(0.05)
-        raise engines.Failed(f"expected {rows} rows in {table}, got {found}")
+            try:
+                wait_for(f"{rows} rows in {table}", has_all_rows, retried=engines.Failed)
+            except AssertionError as error:
+                raise engines.Failed(str(error)) from None
 
 
 @contextlib.contextmanager
 def single_node(gamay: str | Path, folder: Path, flags: Sequence[str] = ()) -> Iterator[Deployment]:
     """The folder holds the node's data directory and its log."""
     folder.mkdir(parents=True, exist_ok=True)
-    ports = [f"--{name}-port=0" for name in ("controller", "broker", "postgres", "flight")]
-    command = [str(gamay), "start", "--data-dir", str(folder / "data"), *ports, *flags]
-    with (
-        (folder / "log").open("w") as log,
-        subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log, text=True) as process,
-    ):
-        try:
-            urls = {}
-            for line in process.stdout or ():
-                role, *rest = line.split()
-                if role == "ready":
-                    break
-                urls[role] = rest[0]
-            else:
-                raise engines.Failed(f"the node did not start: {Path(log.name).read_text()[-600:]}")
-            yield Deployment(gamay, urls["controller"], urls["broker"], {"server": process.pid})
-        finally:
-            process.terminate()
+    node = Node(gamay, "start", ["--postgres-port=0", "--flight-port=0", *flags], folder / "data", log=folder / "log")
+    try:
+        yield Deployment(gamay, node.controller, node.broker, {"server": node.process.pid})
+    finally:
+        node.stop(STOP_SECONDS)
 
 
 @contextlib.contextmanager
 def playground(gamay: str | Path, folder: Path, servers: int, flags: Sequence[str] = ()) -> Iterator[Deployment]:
     """A cluster of processes on this machine. Every node gets the flags."""
-    command = [str(gamay), "playground", "--dir", str(folder), "--json"]
-    try:
-        nodes = json.loads(subprocess.check_output([*command, "up", f"--servers={servers}", "--", *flags]))["nodes"]
-        urls, pids = ({node["name"]: node[key] for node in nodes} for key in ("url", "pid"))
-        yield Deployment(gamay, urls["controller-1"], urls["broker-1"], pids)
-    finally:
-        subprocess.check_output([*command, "down"])
+    with Playground(gamay, flags, os.environ, {"server": servers}, folder) as cluster:
+        pids = {name: node["pid"] for name, node in cluster.nodes.items()}
+        yield Deployment(gamay, cluster.nodes["controller-1"]["url"], cluster.nodes["broker-1"]["url"], pids)

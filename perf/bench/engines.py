@@ -12,6 +12,8 @@ import sys
 import time
 import urllib.parse
 
+from harness import Node
+
 from . import answers, usage
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -148,11 +150,9 @@ def peer(name, config):
 
 def load_gamay(gamay, data_dir, tables, log, segments=6):
     """Fills a new data folder by `gamay ingest` into a running node; returns what each ingest said."""
-    command = [gamay, "start", "--data-dir", data_dir, "--controller-port", "0", "--broker-port", "0"]
-    with open(log, "wb") as file:
-        node = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=file)
+    node = Node(gamay, "start", data_dir=data_dir, log=log)
     try:
-        controller = _controller(node, log)
+        controller = node.controller
         reports = {}
         for table in tables:
             count = table["rows"]
@@ -171,15 +171,4 @@ def load_gamay(gamay, data_dir, tables, log, segments=6):
             }
         return reports
     finally:
-        node.terminate()
-        node.wait(60)
-
-
-def _controller(node, log):
-    """The address that a starting node prints."""
-    for line in node.stdout:
-        word, _, address = line.decode().strip().partition(" ")
-        if word == "controller":
-            return address.strip()
-    with open(log) as file:
-        raise SystemExit(f"the node did not start: {file.read()[-600:]}")
+        node.stop(60)

@@ -11,6 +11,8 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+from harness import wait_for
+
 TIMEOUT_SECONDS = 120
 
 
@@ -52,16 +54,11 @@ class Broker:
 
     def await_rows(self, table: str, rows: int) -> None:
         """A broker learns of a load shortly after it is acknowledged."""
-        deadline = time.monotonic() + TIMEOUT_SECONDS
-        while True:
-            try:
-                if self.query(f"SELECT count(*) FROM {table}")[1] == [[rows]]:
-                    return
-                raise ClusterError(f"{table} does not have its {rows} rows")
-            except ClusterError:
-                if time.monotonic() > deadline:
-                    raise
-            time.sleep(0.2)
+        sql = f"SELECT count(*) FROM {table}"
+        try:
+            wait_for(f"{rows} rows in {table}", lambda: self.query(sql)[1] == [[rows]], TIMEOUT_SECONDS, ClusterError)
+        except AssertionError as error:
+            raise ClusterError(str(error)) from None
 
     def close(self) -> None:
         self.connection.close()

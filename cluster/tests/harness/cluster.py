@@ -1,42 +1,39 @@
-"""Clusters of real processes for the fault tests: a playground, or hosts in network namespaces."""
+"""Clusters of real processes: one node, a playground, or hosts in network namespaces."""
 
+import contextlib
+import fcntl
 import json
 import os
-import signal
 import socket
 import ssl
 import subprocess
 import tempfile
-import time
-import urllib.error
-import urllib.request
 from pathlib import Path
 
+from harness.client import request
+from harness.node import Node
+from harness.process import Process
+from harness.wait import wait_for
+
 SHAPE = {"controller": 3, "broker": 2, "server": 6}
-
-
-def wait_for(what, condition, seconds=120):
-    deadline = time.monotonic() + seconds
-    while True:
-        try:
-            if found := condition():
-                return found
-        except OSError as error:
-            found = error
-        assert time.monotonic() < deadline, f"timed out waiting for {what}: {found}"
-        time.sleep(0.05)
+# A playground gives each node a block of eight ports, and the node uses at most six.
+SPARE_PORT = 7
 
 
 class Cluster:
     """Nodes are named like `server-1`; `nodes` holds their url, zone, pid and instance name."""
 
-    def __init__(self, gamay, env=()):
-        self.binary, self.nodes, self.headers, self.handlers = gamay, {}, {}, [urllib.request.ProxyHandler({})]
-        self.temporary = tempfile.TemporaryDirectory(prefix="gamay-cluster-", ignore_cleanup_errors=True)
-        self.folder = Path(self.temporary.name)
+    def __init__(self, gamay, env=(), folder=None):
+        """The folder is temporary unless it is given."""
+        self.binary, self.nodes, self.headers, self.tls = os.path.abspath(gamay), {}, {}, None
+        self.cleanup = contextlib.ExitStack()
+        if folder is None:
+            temporary = tempfile.TemporaryDirectory(prefix="gamay-cluster-", ignore_cleanup_errors=True)
+            folder = self.cleanup.enter_context(temporary)
+        self.folder = Path(folder).absolute()
+        self.folder.mkdir(parents=True, exist_ok=True)
         self.env = {name: value for name, value in os.environ.items() if not name.startswith(("AWS_", "GAMAY_"))}
         self.env.update(env)
-        self.opener = urllib.request.build_opener(*self.handlers)
 
     def __enter__(self):
         try:
@@ -50,7 +47,7 @@ class Cluster:
         self.down()
         for log in sorted(self.folder.glob("*.log")) if failure else []:
             print(f"--- {log.name}", *log.read_text().splitlines()[-12:], sep="\n")
-        self.temporary.cleanup()
+        self.cleanup.close()
 
     def named(self, role):
         return [name for name in self.nodes if name.startswith(role)]
@@ -63,15 +60,11 @@ class Cluster:
         return done.stdout
 
     def request(self, node, path, body=None, method=None, timeout=60):
-        """One attempt. Raises OSError unless the status is 200."""
-        data = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
+        """One attempt: a GET, or a POST if there is a body. Raises OSError unless it succeeds."""
         headers = {"Content-Type": "text/csv" if isinstance(body, bytes) else "application/json", **self.headers}
-        request = urllib.request.Request(self.nodes[node]["url"] + path, data, headers, method=method)
-        try:
-            with self.opener.open(request, timeout=timeout) as response:
-                return json.load(response) if "json" in response.headers["Content-Type"] else response.read().decode()
-        except urllib.error.HTTPError as error:
-            raise OSError(f"{node} {path}: {error.code} {error.read().decode()}") from None
+        method = method or ("GET" if body is None else "POST")
+        reply = request(method, self.nodes[node]["url"] + path, body, headers, timeout, self.tls).checked()
+        return json.loads(reply.body) if "json" in reply.headers["Content-Type"] else reply.text
 
     def leader(self, seen_by="controller-1"):
         status = self.request(seen_by, "/cluster/status")
@@ -90,14 +83,63 @@ class Cluster:
             os.kill(self.nodes[name]["pid"], number)
 
 
+class SingleNode(Cluster):
+    """One process in every role, which a test can kill and start again."""
+
+    def __init__(self, gamay, flags=()):
+        super().__init__(gamay)
+        self.flags, self.node = list(flags), None
+        self.data, self.log = self.folder / "data", self.folder / "node.log"
+
+    @property
+    def process(self):
+        return self.node.process
+
+    def up(self, **env):
+        if self.node:
+            self.node.start(*self.flags, **env)
+            return
+        self.node = Node(self.binary, "start", self.flags, self.data, env=env, log=self.log, environ=self.env)
+        self.flags = self.node.flags
+        urls = {"controller-1": self.node.controller, "broker-1": self.node.broker, "server-1": self.node.controller}
+        self.nodes = {name: {"url": url} for name, url in urls.items()}
+
+    def down(self):
+        if self.node:
+            self.node.kill()
+
+    def restart(self, **env):
+        self.down()
+        self.up(**env)
+
+
+@contextlib.contextmanager
+def choosing_ports():
+    """Playgrounds that start at the same time could choose the same ports, so they take turns."""
+    with open(__file__) as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
+
+
 class Playground(Cluster):
-    def __init__(self, gamay, flags=(), env=(), shape=SHAPE):
-        super().__init__(gamay, env)
+    def __init__(self, gamay, flags=(), env=(), shape=SHAPE, folder=None):
+        super().__init__(gamay, env, folder)
         self.arguments = [*(f"--{role}s={count}" for role, count in shape.items()), "--", *flags]
+        self.reserved = set()
 
     def manage(self, *arguments):
-        status = json.loads(self.gamay("playground", "--dir", self.folder, "--json", *arguments))
-        self.nodes = {node["name"]: node for node in status["nodes"]}
+        with choosing_ports() if arguments[0] in ("up", "add") else contextlib.nullcontext():
+            status = json.loads(self.gamay("playground", "--dir", self.folder, "--json", *arguments))
+            self.nodes = {node["name"]: node for node in status["nodes"]}
+            self.reserve_ports()
+
+    def reserve_ports(self):
+        """Playgrounds skip a block with a port in use. Otherwise another one could take the ports of a stopped node."""
+        for port in {node["ports"]["query"] + SPARE_PORT for node in self.nodes.values()} - self.reserved:
+            self.reserved.add(port)
+            holder = self.cleanup.enter_context(socket.socket(type=socket.SOCK_DGRAM))
+            with contextlib.suppress(OSError):  # Already in use, which serves as well.
+                holder.bind(("127.0.0.1", port))
 
     def up(self):
         self.manage("up", *self.arguments)
@@ -136,24 +178,20 @@ class Hosts(Cluster):
         script = f"""set -e; ip link add eth0 type veth peer name {name} netns {os.getpid()}
             ip address add {address}/24 dev eth0; ip link set eth0 up; ip link set lo up; read go; exec "$@" """
         command = ["unshare", "--net", "sh", "-c", script, "-", self.binary, "start", "--data-dir", data]
-        with log.open("w") as out:
-            process = subprocess.Popen(
-                [*command, "--listen", address, *flags], env=self.env, stdin=subprocess.PIPE, stdout=out, stderr=out
-            )
-        self.processes.append(process)
-        wait_for("the node's link", lambda: socket.if_nametoindex(name))
+        node = Process(log).launch([*command, "--listen", address, *flags], subprocess.PIPE, env=self.env)
+        self.processes.append(node)
+        node.wait_until(lambda: socket.if_nametoindex(name))
         ip(f"link set {name} master hub up")
-        process.stdin.write(b"\n")
-        process.stdin.close()
-        wait_for(f"{name} to start", lambda: "ready" in log.read_text().splitlines())
+        node.process.stdin.write(b"\n")
+        node.process.stdin.close()
+        node.wait_for_output(r"(?m)^ready$")
         port = {"controller": 9000, "broker": 8099, "server": 8097}[role]
         url = f"https://{address}:{port}"
         if not self.nodes:
             token, ca = (data / "admin.token").read_text().strip(), data / "tls/ca.pem"
             self.env.update(GAMAY_CONTROLLER=url, GAMAY_TOKEN=token, GAMAY_CA_FILE=str(ca))
             self.headers = {"Authorization": f"Bearer {token}"}
-            tls = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=ca))
-            self.opener = urllib.request.build_opener(*self.handlers, tls)
+            self.tls = ssl.create_default_context(cafile=ca)
         self.nodes[name] = {"url": url, "zone": zone, "instance": f"{role.title()}_{address}_{port}"}
 
     def partition(self, names, cut):
@@ -169,47 +207,3 @@ class Hosts(Cluster):
     def down(self):
         for process in self.processes:
             process.kill()
-            process.wait()
-
-
-class SeaweedFS:
-    """An S3 server on loopback with the bucket `gamay`."""
-
-    def __init__(self, weed):
-        self.folder = tempfile.TemporaryDirectory(ignore_cleanup_errors=True)
-        names = [f"{part}.port{kind}" for part in ("s3", "master", "volume", "filer") for kind in ("", ".grpc")]
-        # Below the playground's ports and the kernel's ephemeral ones, so that they stay free during an outage.
-        ports = dict(zip(names, filter(is_free, range(9300, 10000)), strict=False))
-        self.env = {
-            "AWS_ACCESS_KEY_ID": "test",
-            "AWS_SECRET_ACCESS_KEY": "testsecret",
-            "AWS_REGION": "us-east-1",
-            "AWS_ENDPOINT": f"http://127.0.0.1:{ports['s3.port']}",
-        }
-        self.command = [weed, "server", f"-dir={self.folder.name}", "-ip=127.0.0.1", "-s3", "-s3.port.iceberg=0"]
-        self.command += ["-master.telemetry=false", "-master.volumeSizeLimitMB=64", "-volume.max=64"]
-        self.command += [f"-{name}={port}" for name, port in ports.items()]
-
-    def s3(self, method, path):
-        signed = ["--aws-sigv4", "aws:amz:us-east-1:s3", "-u", "test:testsecret", "--noproxy", "*"]
-        command = ["curl", "-sfm", "10", *signed, "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "-X", method]
-        done = subprocess.run([*command, f"{self.env['AWS_ENDPOINT']}/{path}"], capture_output=True, text=True)
-        return not done.returncode and (done.stdout or "OK")
-
-    def start(self):
-        quiet = subprocess.DEVNULL
-        self.process = subprocess.Popen(self.command, env=self.env, cwd=self.folder.name, stdout=quiet, stderr=quiet)
-        wait_for("SeaweedFS", lambda: self.s3("PUT", "gamay") or self.s3("GET", "gamay"))
-
-    def kill(self):
-        self.process.send_signal(signal.SIGKILL)
-        self.process.wait()
-
-
-def is_free(port):
-    with socket.socket() as probe:
-        try:
-            probe.bind(("127.0.0.1", port))
-        except OSError:
-            return False
-    return True

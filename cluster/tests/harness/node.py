@@ -1,72 +1,58 @@
-"""Starts the `gamay` binary as a person would, and talks to it over HTTP. Standard library only."""
+"""Starts the `gamay` binary as a person would, and talks to it over HTTP."""
+
 import json
 import os
-import re
 import shutil
-import signal
-import socket
-import subprocess
 import tempfile
-import time
-import urllib.error
-import urllib.request
+
+from harness.client import request
+from harness.ports import free_ports
+from harness.process import Process
+
+# With these a node opens cluster ports, and needs the same ones again after a restart.
+MEMBER_FLAGS = {"--secure", "--join", "--zone", "--deep-store"}
 
 
-def free_ports(n):
-    held = [socket.socket() for _ in range(n)]
-    for s in held:
-        s.bind(("127.0.0.1", 0))
-    ports = [s.getsockname()[1] for s in held]
-    for s in held:
-        s.close()
-    return ports
+class Node(Process):
+    """One running node. `verb` is start or quickstart; `wrap` a command in front (taskset, prlimit ...).
 
+    `env` is added to `environ`. stop() deletes the data directory and the log, unless they were given.
+    """
 
-class Node:
-    """One running node. `verb` is start or quickstart; `wrap` a command in front (taskset, prlimit ...)."""
+    def __init__(
+        self, gamay, verb, args=(), data_dir=None, wrap=(), env=None, preexec=None, log=None, environ=os.environ
+    ):
+        self.own_dir, self.own_log = data_dir is None, log is None
+        self.data_dir = str(data_dir or tempfile.mkdtemp(prefix="gamay-test-"))
+        super().__init__(log or self.data_dir.rstrip("/") + ".log")
+        self.binary, self.preexec = gamay, preexec
+        self.env = {**environ, **(env or {})}
+        self.command = [*wrap, gamay, verb, "--data-dir", self.data_dir]
 
-    def __init__(self, gamay, verb, args=(), data_dir=None, wrap=(), env=None, preexec=None, wait_s=120):
-        self.own_dir = data_dir is None
-        self.data_dir = data_dir or tempfile.mkdtemp(prefix="gamay-test-")
-        controller, broker = free_ports(2)
-        self.controller, self.broker = f"http://127.0.0.1:{controller}", f"http://127.0.0.1:{broker}"
-        self.log_path = self.data_dir.rstrip("/") + ".log"
-        self.log = open(self.log_path, "ab")
-        self.process = subprocess.Popen(
-            [*wrap, gamay, verb, "--data-dir", self.data_dir, "--controller-port", str(controller),
-             "--broker-port", str(broker), *args],
-            stdin=subprocess.DEVNULL, stdout=self.log, stderr=subprocess.STDOUT, env={**os.environ, **(env or {})},
-            preexec_fn=preexec)
-        self.wait_until(lambda: self.text("GET", self.broker + "/health") == "OK", wait_s)
+        names = ["controller", "broker"]
+        if MEMBER_FLAGS & {flag.partition("=")[0] for flag in args}:
+            names += ["query", "control", "bulk"]
+        ports = dict(zip(names, free_ports(len(names)), strict=True))
+        self.controller = f"http://127.0.0.1:{ports['controller']}"
+        self.broker = f"http://127.0.0.1:{ports['broker']}"
+        self.flags = [*(f"--{name}-port={port}" for name, port in ports.items()), *args]
+        self.start(*self.flags)
 
-    def wait_until(self, ready, wait_s):
-        end = time.time() + wait_s
-        while time.time() < end:
-            if self.process.poll() is not None:
-                raise AssertionError(f"gamay ended with {self.process.returncode}:\n{self.output()}")
-            try:
-                if ready():
-                    return
-            except (OSError, urllib.error.URLError):
-                pass
-            time.sleep(0.05)
-        self.process.kill()
-        raise AssertionError(f"gamay was not ready after {wait_s} s:\n{self.output()}")
+    def start(self, *flags, **env):
+        """Starts the stopped node with only these flags, and more environment variables."""
+        self.launch([*self.command, *flags], env=self.env | env, preexec_fn=self.preexec)
+        try:
+            self.wait_until(self.is_ready)
+        except BaseException:
+            self.kill()
+            raise
 
-    def output(self):
-        self.log.flush()
-        with open(self.log_path, encoding="utf-8", errors="replace") as f:
-            return f.read()
-
-    def wait_for_output(self, pattern, wait_s=120):
-        self.wait_until(lambda: re.search(pattern, self.output()) is not None, wait_s)
+    def is_ready(self):
+        return self.text("GET", self.broker + "/health") == "OK"
 
     @staticmethod
     def text(method, url, body=None, headers=None, timeout=60):
-        data = None if body is None else json.dumps(body).encode()
-        request = urllib.request.Request(url, data, {"Content-Type": "application/json", **(headers or {})}, method=method)
-        with urllib.request.urlopen(request, timeout=timeout) as answer:
-            return answer.read().decode()
+        return request(method, url, body, headers, timeout).checked().text
 
     def query(self, sql, options=None, path="/query/sql", timeout=60):
         body = {"sql": sql}
@@ -81,23 +67,19 @@ class Node:
 
     def stop(self, wait_s=20):
         """SIGTERM, and the exit code."""
-        if self.process.poll() is None:
-            self.process.send_signal(signal.SIGTERM)
         try:
-            code = self.process.wait(wait_s)
-        except subprocess.TimeoutExpired:
-            self.process.kill()
-            raise AssertionError(f"gamay did not stop within {wait_s} s of SIGTERM:\n{self.output()}")
+            return self.terminate(wait_s)
         finally:
-            self.log.close()
             if self.own_dir:
                 shutil.rmtree(self.data_dir, ignore_errors=True)
-            os.unlink(self.log_path)
-        return code
-
-    def __enter__(self):
-        return self
+            if self.own_log:
+                self.log.unlink(missing_ok=True)
 
     def __exit__(self, *_):
-        if self.process.poll() is None or not self.log.closed:
-            self.stop()
+        self.stop()
+
+
+def supported_feature_level(gamay):
+    """The newest level of a binary, at which it founds a cluster."""
+    with Node(gamay, "start") as node:
+        return request("GET", node.controller + "/cluster/versions").ok()["featureLevel"]

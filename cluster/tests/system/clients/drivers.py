@@ -15,6 +15,7 @@ import adbc_driver_flightsql.dbapi as flight
 import asyncpg
 import polars
 import psycopg
+
 from system.clients.doors import SLOW, Doors
 from system.streams.kafka_fixture import JAVA, install
 

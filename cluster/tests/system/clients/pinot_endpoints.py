@@ -5,10 +5,10 @@ import re
 import subprocess
 from pathlib import Path
 
-from harness import Playground, wait_for
+from harness import Node, Playground, call, eventually, wait_for
+
 from system.cluster.members import fails, json_lines
-from harness import Node
-from system.streams.stream_tables import Table, call, eventually, shared_node
+from system.streams.stream_tables import Table, shared_node
 
 # Not offered. The error must give the reason.
 DECLINED = {

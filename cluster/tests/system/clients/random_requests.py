@@ -2,7 +2,7 @@
 """Requests that schemathesis makes of what /openapi.json of either port says: each is answered with a status that is described
 there, none with an error of the server, and the node goes on.
 
-  random_requests.py --gamay target/release/gamay --sample-data perf/data/nycflights13 [--seed N] [--examples N]
+  python -m system.clients.random_requests --gamay target/release/gamay --sample-data perf/data/nycflights13 [--seed N] [--examples N]
                      by hand; 150 examples for each path take about 10 minutes
 """
 import argparse

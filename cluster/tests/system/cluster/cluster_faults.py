@@ -11,8 +11,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from signal import SIGCONT, SIGKILL, SIGSTOP
 
-from system.cluster.checked_load import CheckedLoad
 from harness import Hosts, Playground, SeaweedFS, wait_for
+
+from system.cluster.checked_load import CheckedLoad
 
 DOWNLOAD_RATE = "gamay.server.download.bytesPerSecond"
 
@@ -148,7 +149,7 @@ def deep_store(args):
 
 def partitions(args):
     if not args.isolated:
-        command = [sys.executable, __file__, "--gamay", args.gamay, "--isolated", "partitions"]
+        command = [sys.executable, "-m", "system.cluster.cluster_faults", "--gamay", args.gamay, "--isolated", "partitions"]
         subprocess.run(["unshare", "--net", *(["--map-root-user"] if os.geteuid() else []), *command], check=True)
         return
     with Hosts(args.gamay) as cluster, CheckedLoad(cluster) as load:

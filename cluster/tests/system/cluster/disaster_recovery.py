@@ -8,6 +8,7 @@ import threading
 import time
 
 from harness import wait_for
+
 from system.cluster.members import Members, fails
 
 CONTROLLERS = ["controller-1", "controller-2", "controller-3"]
@@ -173,7 +174,7 @@ def damaged_archive(cluster):
     assert cluster.json(*recover, "--allow-data-loss")["segments"] == 2
     cluster.start("broker-1")
     start_recovered(cluster, "controller-2")
-    assert cluster.processes["broker-1"].wait(60) == 1, "a node that is ahead of the recovery restarts"
+    assert cluster.processes["broker-1"].process.wait(60) == 1, "a node that is ahead of the recovery restarts"
     cluster.start("broker-1")
     cluster.load("t", range(100, 130))
     wait_for("the rows of the new epoch", lambda: cluster.has("broker-1", "t", 130))

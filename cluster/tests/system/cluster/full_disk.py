@@ -3,10 +3,9 @@
 import os
 import subprocess
 import tempfile
-import urllib.error
 from pathlib import Path
 
-from harness import Node
+from harness import Node, request
 
 SCRIPT = """
 mount -t tmpfs -o size=8m tmpfs disk
@@ -55,11 +54,7 @@ def test_a_disk_fills_and_empties_again(args):
                 return done.stdout + done.stderr
 
             def change():
-                try:
-                    node.text("POST", node.controller + "/cluster/configs", {"key": os.urandom(25_000).hex()})
-                except urllib.error.HTTPError as error:
-                    return error.code
-                return 200
+                return request("POST", node.controller + "/cluster/configs", {"key": os.urandom(25_000).hex()}).status
 
             gamay("ingest", rows, "--table", "t")
             filler = Path(f"/proc/{node.process.pid}/root{disk}/filler")

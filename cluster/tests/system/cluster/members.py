@@ -1,13 +1,10 @@
 """A cluster with TLS and login on loopback, whose nodes a test starts, upgrades and wipes one by one."""
 
 import json
-import random
 import shutil
 import ssl
-import subprocess
-import urllib.request
 
-from harness import Cluster, is_free, wait_for
+from harness import Cluster, Process, free_ports
 
 CHECK_SQL = "SELECT count(*), count(DISTINCT id), sum(id) FROM {}"
 
@@ -19,8 +16,6 @@ class Members(Cluster):
         super().__init__(gamay, env)
         self.roles, self.processes = roles, {}
         self.store = store or f"file://{self.folder}/store"
-        # Below the ephemeral ports, so that they stay free while a node is down.
-        self.ports = filter(is_free, range(random.randrange(10_000, 31_000), 32_000))
 
     def up(self):
         (self.folder / "store").mkdir()
@@ -39,15 +34,15 @@ class Members(Cluster):
         """Sends commands to this controller, and trusts the CAs that it trusts now."""
         ca = shutil.copy(self.folder / name / "tls/ca.pem", self.folder / "ca.pem")
         self.env.update(GAMAY_CONTROLLER=self.nodes[name]["url"], GAMAY_CA_FILE=str(ca))
-        tls = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=ca))
-        self.opener = urllib.request.build_opener(*self.handlers, tls)
+        self.tls = ssl.create_default_context(cafile=ca)
 
     def join(self, name, roles):
         token = self.gamay("cluster", "token", "--roles", roles, "--zone", f"z{int(name[-1]) % 3}")
         self.add(name, "--join", token.strip())
 
     def add(self, name, *flags):
-        ports = {kind: next(self.ports) for kind in ("controller", "broker", "server", "query", "control", "bulk")}
+        kinds = ("controller", "broker", "server", "query", "control", "bulk")
+        ports = dict(zip(kinds, free_ports(len(kinds)), strict=True))
         role = name.split("-")[0]
         protocols = ["--postgres-port=0", "--flight-port=0"]
         self.start(name, *flags, *protocols, f"--host-id={name}", *(f"--{kind}-port={n}" for kind, n in ports.items()))
@@ -57,23 +52,19 @@ class Members(Cluster):
         }
 
     def start(self, name, *flags, binary=None):
-        log, command = self.folder / f"{name}.log", [binary or self.binary, "start", "--data-dir", name, *flags]
-        with log.open("w") as out:
-            process = subprocess.Popen(command, cwd=self.folder, env=self.env, stdout=out, stderr=out)
-        self.processes[name] = process
-        wait_for(f"{name} to start", lambda: process.poll() is not None or "ready" in log.read_text().splitlines())
-        if process.poll() is not None:
-            raise ChildProcessError(log.read_text())
+        command = [binary or self.binary, "start", "--data-dir", name, *flags]
+        self.processes[name] = Process(self.folder / f"{name}.log").launch(command, cwd=self.folder, env=self.env)
+        self.processes[name].wait_for_output(r"(?m)^ready$")
 
     def stop(self, name):
-        self.processes[name].terminate()
-        assert self.processes[name].wait(60) == 0
+        assert self.processes[name].terminate(60) == 0
 
     def kill(self, *names):
+        # All at once, so that none sees another one fail.
         for name in names:
-            self.processes[name].kill()
+            self.processes[name].process.kill()
         for name in names:
-            self.processes[name].wait()
+            self.processes[name].process.wait()
 
     def wipe(self, *names):
         """Returns their instance names. The directories move to lost-NAME, so that a test can bring one back."""

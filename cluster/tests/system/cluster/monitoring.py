@@ -10,8 +10,7 @@ import time
 import urllib.parse
 from pathlib import Path
 
-from harness import wait_for
-from harness import free_ports
+from harness import Process, free_ports, request, wait_for
 
 ROOT = Path(__file__).resolve().parents[4]
 FILES = ROOT / "cluster/package/monitoring"
@@ -79,10 +78,11 @@ def queries():
     yield from ((metric, []) for metric in set(re.findall(r"gamay_\w+", (FILES / "alerts.yml").read_text())))
 
 
-class Prometheus:
+class Prometheus(Process):
     """Scrapes the nodes that a cluster has now."""
 
     def __init__(self, cluster):
+        super().__init__(cluster.folder / "prometheus.log")
         self.cluster, self.address, self.started = cluster, f"127.0.0.1:{free_ports(1)[0]}", time.time()
 
     def __enter__(self):
@@ -91,20 +91,15 @@ class Prometheus:
         job = {"job_name": "gamay", "scrape_interval": "1s", "static_configs": [{"targets": targets}]}
         (folder / "prometheus.yml").write_text(json.dumps({"scrape_configs": [job]}))
         flags = ["--config.file=prometheus.yml", "--storage.tsdb.path=tsdb", f"--web.listen-address={self.address}"]
-        self.process = subprocess.Popen([TOOLS / "prometheus", *flags], cwd=folder, stderr=subprocess.DEVNULL)
-        return self
-
-    def __exit__(self, *_):
-        self.process.kill()
-        self.process.wait()
+        return self.launch([TOOLS / "prometheus", *flags], cwd=folder)
 
     def has_data(self, query, labels=()):
         """Whether the query has had a finite result with these labels."""
         for name, value in VARIABLES.items():
             query = query.replace(name, value)
         parameters = urllib.parse.urlencode({"query": query, "start": self.started, "end": time.time(), "step": 1})
-        with self.cluster.opener.open(f"http://{self.address}/api/v1/query_range?{parameters}", timeout=60) as response:
-            found = [series for series in json.load(response)["data"]["result"] if set(labels) <= set(series["metric"])]
+        reply = request("GET", f"http://{self.address}/api/v1/query_range?{parameters}").checked()
+        found = [series for series in reply.ok()["data"]["result"] if set(labels) <= set(series["metric"])]
         return any(math.isfinite(float(value)) for series in found for _, value in series["values"])
 
     def check_dashboards(self):

@@ -7,6 +7,7 @@ import urllib.parse
 from concurrent.futures import ThreadPoolExecutor
 
 from harness import wait_for
+
 from system.streams.consumer_fixture import field
 
 DAY = 86_400_000

@@ -10,7 +10,7 @@ import traceback
 import urllib.parse
 import urllib.request
 
-from harness import Node
+from harness import Node, request
 
 
 class Loader:
@@ -52,11 +52,8 @@ class Loader:
         config = {"inputFormat": "csv", **{f"recordReader.prop.{key}": value for key, value in properties.items()}}
         table = {"tableName": self.table} if path.endswith("schema") else {"tableNameWithType": f"{self.table}_OFFLINE"}
         query = urllib.parse.urlencode({**table, "batchConfigMapStr": json.dumps(config)})
-        request = urllib.request.Request(
-            f"{self.node.controller}{path}?{query}", content.encode(), {"Content-Type": "text/csv"}
-        )
-        with urllib.request.urlopen(request, timeout=60) as response:
-            return json.load(response)
+        reply = request("POST", f"{self.node.controller}{path}?{query}", content, {"Content-Type": "text/csv"})
+        return reply.ok()
 
     def rows(self, columns="*"):
         return self.node.rows(f"SELECT {columns} FROM {self.table} ORDER BY 1 LIMIT 100")

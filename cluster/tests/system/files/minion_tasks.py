@@ -7,9 +7,9 @@ import signal
 import subprocess
 import sys
 
+from harness import SeaweedFS, eventually, wait_for
+
 from system.files import row_deletes
-from harness import SeaweedFS, wait_for
-from system.streams.stream_tables import eventually
 from system.files.task_fixture import DAY, START, Events, deployed, row, run_checks
 
 MERGE, MOVE, LOAD = "MergeRollupTask", "RealtimeToOfflineSegmentsTask", "SegmentGenerationAndPushTask"

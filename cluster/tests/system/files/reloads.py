@@ -7,9 +7,10 @@ import re
 import signal
 from pathlib import Path
 
+from harness import Playground, SingleNode, wait_for
+
 from system.files.changing_table import JANUARY, ChangingTable, meanwhile
-from harness import Playground, wait_for
-from system.streams.consumer_fixture import SingleNode, refusal
+from system.streams.consumer_fixture import refusal
 
 BUILDS = "pinot.server.max.segment.preprocess.parallelism"
 STAR_TREE = [{"dimensionsSplitOrder": ["g"], "functionColumnPairs": ["SUM__a"], "maxLeafRecords": 1}]

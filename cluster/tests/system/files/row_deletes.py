@@ -7,9 +7,11 @@ import signal
 import urllib.parse
 import uuid
 
-from system.streams.kafka_fixture import shared_kafka
-from system.streams.stream_tables import Table, eventually, ids, shared_node
+from harness import eventually
+
 from system.files.task_fixture import Events, deployed, row, run_checks
+from system.streams.kafka_fixture import shared_kafka
+from system.streams.stream_tables import Table, ids, shared_node
 
 STAR_TREE = {"starTreeIndexConfigs": [{"dimensionsSplitOrder": ["name"], "functionColumnPairs": ["SUM__n"]}]}
 SORTED = {"sortedColumn": ["name"]}

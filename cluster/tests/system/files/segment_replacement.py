@@ -7,12 +7,12 @@ import json
 import tarfile
 import tempfile
 import threading
-import urllib.request
 from pathlib import Path
 
+from harness import SingleNode, request, wait_for
+
 from system.files.changing_table import DAY, JANUARY, ChangingTable
-from harness import wait_for
-from system.streams.consumer_fixture import ROWS, SingleNode, Table, refusal
+from system.streams.consumer_fixture import ROWS, Table, refusal
 
 IDS = "SELECT id FROM @ ORDER BY id"
 
@@ -174,8 +174,8 @@ def a_partition_is_consumed_again(node):
     table = Table(node, stream={ROWS: 1}, backlog=[{"id": key, "ts": JANUARY} for key in (1, 2, 3)])
     table.commit()
     first, second, third = sorted(table.call("/segments/@/crc", method="GET"))
-    with urllib.request.urlopen(f"{node.nodes['controller-1']['url']}/segments/{table.name}/{second}") as file:
-        table.call("/segments/reingested?tableName=@", file.read())
+    file = request("GET", f"{node.nodes['controller-1']['url']}/segments/{table.name}/{second}").checked()
+    table.call("/segments/reingested?tableName=@", file.body)
     rewind = f"/deleteSegmentsFromSequenceNum/@_REALTIME?segments={second}"
     assert "pause" in refusal(lambda: table.call(rewind, method="DELETE"))
     table.call("/tables/@/pauseConsumption")

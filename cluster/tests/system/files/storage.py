@@ -3,10 +3,8 @@ import os
 import signal
 import subprocess
 import sys
-import time
-import urllib.request
 
-from harness import Node, free_ports
+from harness import Node, free_ports, wait_for
 
 
 def test_s3(args):
@@ -20,12 +18,7 @@ def test_s3(args):
     server = subprocess.Popen([sys.executable, "-m", "moto.server", "-H", "127.0.0.1", "-p", str(port)],
                               stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     try:
-        for _ in range(200):
-            try:
-                urllib.request.urlopen(endpoint + "/moto-api/")
-                break
-            except OSError:
-                time.sleep(0.1)
+        wait_for("moto", lambda: Node.text("GET", endpoint + "/moto-api/"))
         keys = {"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b", "AWS_DEFAULT_REGION": "eu-west-1"}
         client = boto3.client("s3", endpoint_url=endpoint, aws_access_key_id="a", aws_secret_access_key="b", region_name="eu-west-1")
         client.create_bucket(Bucket="bucket", CreateBucketConfiguration={"LocationConstraint": "eu-west-1"})

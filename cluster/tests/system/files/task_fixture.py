@@ -3,14 +3,13 @@
 import contextlib
 import functools
 import json
-import os
 import threading
 import time
 import uuid
-from unittest import mock
+
+from harness import eventually
 
 from system.security.secure_node import SecureNode
-from system.streams.stream_tables import eventually
 
 DAY = 86_400_000
 START = 19_000 * DAY
@@ -48,8 +47,7 @@ class Site:
     def restart(self, node, crash_point=""):
         """After kill -9. The node kills itself again at `crash_point`."""
         node.kill()
-        with mock.patch.dict(os.environ, GAMAY_CRASH_POINT=crash_point):
-            node.start()
+        node.start(GAMAY_CRASH_POINT=crash_point)
 
     @contextlib.contextmanager
     def unchanged(self, sql):
@@ -76,10 +74,8 @@ class Site:
 @contextlib.contextmanager
 def deployed(gamay, clustered=False, shared_store=False):
     with contextlib.ExitStack() as stack:
-        first = SecureNode(gamay, "--secure", *(["--zone", "a", "--host-id", "first"] if clustered else []))
-        first.flags += ("--deep-store", (first.folder / "store").as_uri()) if shared_store else ()
-        (first.folder / "store").mkdir()
-        stack.enter_context(first)
+        flags = ["--zone", "a", "--host-id", "first"] if clustered else []
+        first = stack.enter_context(SecureNode(gamay, "--secure", *flags, shared_store=shared_store))
         roles = ("server", "broker", "minion") if clustered else ()
         site = Site(first, {role: stack.enter_context(first.joiner(role)) for role in roles})
         try:

@@ -8,8 +8,9 @@ import subprocess
 import threading
 import time
 
-from system.cluster.checked_load import ROWS, CheckedLoad, value
 from harness import Playground, wait_for
+
+from system.cluster.checked_load import ROWS, CheckedLoad, value
 
 PARTITIONS, KEYS = 3, 20
 DASHBOARD_SUM = sum(row * value(row) for row in range(ROWS))

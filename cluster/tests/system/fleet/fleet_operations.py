@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from signal import SIGKILL
 
 from harness import wait_for
+
 from system.fleet.fleet_load import Fleet, FleetLoad
 from system.streams.kafka_fixture import shared_kafka
 

@@ -3,6 +3,7 @@
 from signal import SIGKILL
 
 from harness import wait_for
+
 from system.fleet.fleet_load import Fleet
 
 CLAIMS = "/maintenance/claims"

@@ -12,9 +12,9 @@ import subprocess
 import sys
 from pathlib import Path
 
+from harness import Node, call, eventually, free_ports
+
 from system.streams.kafka_fixture import KAFKA_VERSION, JavaServer, Kafka, install, retry
-from harness import Node, free_ports
-from system.streams.stream_tables import call, eventually
 
 SOURCES = Path(__file__).resolve().parent / "pinot_controller"
 FETCH = "mvn -q -B dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory=lib"
@@ -38,7 +38,7 @@ class Pinot(JavaServer):
         (self.dir / "hosts").write_text(f"127.0.0.1 localhost {os.uname().nodename}\n")
         opens = [f"--add-opens=java.base/{name}=ALL-UNNAMED" for name in ("java.lang", "java.nio", "sun.nio.ch")]
         options = ["-Xmx512m", "-Djdk.net.hosts.file=hosts", *opens, "-cp", f"{install_pinot()}/lib/*"]
-        self.launch([*options, SOURCES / "Controller.java", str(zookeeper), str(port)], port)
+        self.serve([*options, SOURCES / "Controller.java", str(zookeeper), str(port)], port)
         retry(lambda: Node.text("GET", self.url + "/health"))
         # Tables need registered instances, which need not run.
         for role, tags in (("BROKER", ["BROKER"]), ("SERVER", ["OFFLINE", "REALTIME"])):
@@ -142,7 +142,7 @@ def main():
         install_pinot()
         install(KAFKA_VERSION, FETCH)
         user = ["--map-root-user"] if os.geteuid() else []
-        os.execvp("unshare", ["unshare", "--net", *user, sys.executable, *sys.argv, "--isolated"])
+        os.execvp("unshare", ["unshare", "--net", *user, sys.executable, *sys.orig_argv[1:], "--isolated"])
     assert not subprocess.check_output(["ip", "-o", "address"]), "this is not an empty network namespace"
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     with Pinot() as pinot, Kafka() as kafka, Node(args.gamay, "start") as node:

@@ -7,10 +7,11 @@ import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from system.cluster.checked_load import CheckedLoad
 from harness import Playground, wait_for
-from system.streams.kafka_fixture import shared_kafka
+
+from system.cluster.checked_load import CheckedLoad
 from system.cluster.monitoring import Prometheus
+from system.streams.kafka_fixture import shared_kafka
 
 RATE = "gamay.server.download.bytesPerSecond"
 SETTINGS = {

@@ -18,9 +18,7 @@ import tempfile
 from decimal import Decimal
 from pathlib import Path
 
-from harness import Playground
-from harness import Node
-from system.streams.stream_tables import call, eventually
+from harness import Node, Playground, call, eventually
 
 
 def test_finalize_needs_every_node(args):

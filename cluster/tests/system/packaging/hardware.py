@@ -8,10 +8,9 @@ import resource
 import shutil
 import subprocess
 import tempfile
-import urllib.error
 from pathlib import Path
 
-from harness import Node
+from harness import Node, request
 
 ROWS = 120_000
 CPUS = sorted(os.sched_getaffinity(0))
@@ -236,10 +235,7 @@ def test_a_node_reports_its_sku_and_tenants_select_by_it(args):
         assert [os.getpriority(os.PRIO_PROCESS, thread) >= 5 for thread in threads(node, "quic-bulk")] == [True]
         node.text("DELETE", node.controller + "/tenants/DefaultTenant?type=SERVER")
         tenant = {"tenantRole": "SERVER", "tenantName": "hot", "offlineInstances": 1}
-        try:
-            refusal = node.text("POST", node.controller + "/tenants", {**tenant, "sku": "aws-i4i"})
-        except urllib.error.HTTPError as error:
-            refusal = error.read().decode()
+        refusal = request("POST", node.controller + "/tenants", {**tenant, "sku": "aws-i4i"}).text
         assert "with SKU aws-i4i" in refusal, refusal
         node.text("POST", node.controller + "/tenants", {**tenant, "sku": "server-64gb-ssd"})
         assert len(json.loads(node.text("GET", node.controller + "/tenants/hot"))["ServerInstances"]) == 1

@@ -9,11 +9,10 @@ import re
 import shutil
 import subprocess
 import tempfile
-import time
 from pathlib import Path
 
 from system.packaging.environments import refuse_io_uring
-from harness import Node, free_ports
+from harness import Node, Process, free_ports
 from system.packaging.quickstart import check_bare_quickstart
 
 DOCKERFILE = Path(__file__).resolve().parents[3] / "package/Dockerfile"
@@ -73,25 +72,9 @@ def container(root, *command):
 @contextlib.contextmanager
 def running(command, log, **options):
     """A container; ends with the exit code of what it ran."""
-    with open(log, "w") as output:
-        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT, **options)
-    try:
-        yield process
-        process.terminate()
-        assert process.wait(60) == 0, Path(log).read_text()
-    finally:
-        if process.poll() is None:
-            process.kill()
-            process.wait()
-
-
-def wait_for(what, log, wait_s=60):
-    end = time.time() + wait_s
-    while time.time() < end:
-        with contextlib.suppress(OSError, AssertionError):
-            return what()
-        time.sleep(0.1)
-    raise AssertionError(Path(log).read_text(errors="replace"))
+    with Process(log).launch(command, **options) as started:
+        yield started
+        assert started.terminate(60) == 0, started.output()
 
 
 def test_service(args):
@@ -111,11 +94,11 @@ def test_service(args):
         (root / "etc/default/gamay").write_text(options)
 
         log = root.with_name("boot.log")
-        with running(container(root, "--boot"), log) as process:
-            wait_for(lambda: Node.text("GET", urls[1] + "/health"), log)
-            (init,) = Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()
+        with running(container(root, "--boot"), log) as started:
+            started.wait_until(lambda: Node.text("GET", urls[1] + "/health"), 60)
+            (init,) = Path(f"/proc/{started.process.pid}/task/{started.process.pid}/children").read_text().split()
             inside = ["nsenter", "--all", "--target", init]
-            wait_for(lambda: run(*inside, "systemctl", "is-active", "gamay"), log)
+            started.wait_until(lambda: run(*inside, "systemctl", "is-active", "gamay"), 60, AssertionError)
             main = run(*inside, "systemctl", "show", "--value", "--property", "MainPID", "gamay").strip()
             user = re.search(r"^Uid:\s+(\d+)", run(*inside, "cat", f"/proc/{main}/status"), re.M).group(1)
             assert int(user) >= 61184, f"the node runs as {user}, not as a dynamic user"
@@ -160,9 +143,9 @@ def test_container_image(args):
         health = json.loads(re.search(r"CMD (.*)", stage["HEALTHCHECK"]).group(1))
         log = root.with_name("run.log")
         stopped_by = f"--kill-signal={stage['STOPSIGNAL']}"
-        with running(container(root, stopped_by, f"--user={stage['USER']}", *start), log, preexec_fn=refuse_io_uring):
+        with running(container(root, stopped_by, f"--user={stage['USER']}", *start), log, preexec_fn=refuse_io_uring) as started:
             check = ["chroot", f"--userspec={stage['USER']}", root, *health]
-            said = wait_for(lambda: run(*check, env={**os.environ, **addresses}), log)
+            said = started.wait_until(lambda: run(*check, env={**os.environ, **addresses}), 60, AssertionError)
             assert "OK" in said, said
             answer = json.loads(Node.text("POST", addresses["GAMAY_BROKER"] + "/query/sql", {"sql": "SELECT 1"}))
             assert answer["resultTable"]["rows"] == [[1]], answer

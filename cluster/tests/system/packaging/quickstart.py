@@ -1,7 +1,6 @@
 """`gamay quickstart`: loads nycflights13, prints three answers, serves, reuses its data, stops cleanly."""
 import contextlib
 import json
-import re
 import shutil
 import socket
 import subprocess
@@ -9,7 +8,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from harness import Node
+from harness import Node, Process
 
 
 def check_bare_quickstart(command, folder):
@@ -19,19 +18,14 @@ def check_bare_quickstart(command, folder):
         for port in (9000, 8099):
             with contextlib.suppress(OSError):  # Already in use, which serves as well.
                 stack.enter_context(socket.create_server(("127.0.0.1", port)))
-        output = stack.enter_context(log.open("w"))
-        process = stack.enter_context(subprocess.Popen(command, cwd=folder, stdin=subprocess.DEVNULL, stdout=output, stderr=output))
-        stack.callback(process.terminate)
-        deadline = time.time() + 180
-        while not (ready := re.search(r"ready; `gamay sql --broker (\S+)`", log.read_text())):
-            assert process.poll() is None and time.time() < deadline, log.read_text()
-            time.sleep(0.1)
+        process = stack.enter_context(Process(log).launch(command, cwd=folder))
+        stack.callback(process.terminate, 60)
+        ready = process.wait_for_output(r"ready; `gamay sql --broker (\S+)`", 180)
         assert "port 9000 is in use" in log.read_text() and "58665" in log.read_text(), log.read_text()
         for table, rows in {"flights": 336776, "airlines": 16, "airports": 1458, "planes": 3322, "weather": 26115}.items():
             answer = json.loads(Node.text("POST", ready[1] + "/query/sql", {"sql": f"SELECT count(*) FROM {table}"}))
             assert answer["resultTable"]["rows"] == [[rows]], answer
-        process.terminate()
-        assert process.wait(60) == 0, log.read_text()
+        assert process.terminate(60) == 0, log.read_text()
 
 
 def test_binary_alone(args):

@@ -8,12 +8,11 @@ import tempfile
 from pathlib import Path
 
 import duckdb
+from bench import deployment, streaming, tpch, workload
+
 from system.streams.realtime_operations import DAY, START, documents
 
 PERF = Path(__file__).resolve().parents[4] / "perf"
-sys.path.append(str(PERF))
-
-from bench import deployment, streaming, tpch, workload  # noqa: E402
 
 
 def test_tpch_answers_equal_duckdb(args):

@@ -4,6 +4,7 @@ import random
 from decimal import Decimal
 
 import duckdb
+
 from system.query.sql_tables import Database
 from system.streams.stream_tables import shared_node
 

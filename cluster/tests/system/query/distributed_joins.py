@@ -1,6 +1,6 @@
 """Joins on three servers: answers beside DuckDB's, inputs larger than memory, cancellation and dead servers.
 
-distributed_joins.py --gamay target/release/gamay [--only TEXT]
+python -m system.query.distributed_joins --gamay target/release/gamay [--only TEXT]
 
 Run by itself, it also prints how soon memory and spill files were freed.
 """
@@ -11,20 +11,16 @@ import json
 import os
 import random
 import signal
-import sys
 import time
-import urllib.request
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 import duckdb
-from system.query import random_sql
-from harness import Playground, wait_for
-from system.streams.realtime_operations import DAY, FLUSH_ROWS, START, UPSERT, documents
-
-sys.path.append(str(Path(__file__).resolve().parents[4] / "perf"))
 from bench import answers, tpch, workload
 from bench.deployment import Deployment
+from harness import Playground, request, wait_for
+
+from system.query import random_sql
+from system.streams.realtime_operations import DAY, FLUSH_ROWS, START, UPSERT, documents
 
 ON_SERVERS = "runInBroker=false"
 QUERY_MEMORY = 32 << 20
@@ -92,8 +88,8 @@ class Joins(Playground):
 
     def append(self, table, rows):
         url, lines = f"{self.nodes['controller-1']['url']}/tables/{table}/rows", "\n".join(map(json.dumps, rows))
-        request = urllib.request.Request(url, lines.encode(), {"Content-Type": "application/x-ndjson"})
-        wait_for(f"{table} to take rows", lambda: self.opener.open(request, timeout=60).close() or True)
+        headers = {"Content-Type": "application/x-ndjson"}
+        wait_for(f"{table} to take rows", lambda: request("POST", url, lines, headers).checked())
 
     def spill_files(self, server):
         return [name for _, _, names in os.walk(self.folder / server / "work/queries") for name in names]

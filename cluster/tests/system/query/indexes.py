@@ -5,11 +5,11 @@ import os
 import re
 from random import Random
 
+from harness import Playground, SingleNode, call, wait_for
+
 from system.query import index_data as data
-from harness import Playground, wait_for
-from system.streams.consumer_fixture import ROWS, SingleNode
 from system.query.index_data import SCAN
-from system.streams.stream_tables import call
+from system.streams.consumer_fixture import ROWS
 
 SEED = int(os.environ.get("SEED", "1"))
 INDEXES = 11

@@ -1,6 +1,6 @@
 """Compares functions with DuckDB, Python and the answers of Apache Pinot 1.5.1 that are recorded in pinot_answers/.
 
-To add a case, append an expression or a query to a file there and run `pinot_functions.py JAVA CLASSPATH`, with
+To add a case, append an expression or a query to a file there and run this module with JAVA CLASSPATH, using
 the jars of org.apache.pinot:pinot-core in the versions that the POM org.apache.pinot:pinot manages.
 """
 

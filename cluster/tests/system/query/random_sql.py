@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Random SQL over the edge tables of cluster/tests/slt/data, with DuckDB as the judge.
 
-  random_sql.py --gamay target/release/gamay [--seed N] [--seconds N]      prints each difference with its seed
+  python -m system.query.random_sql --gamay target/release/gamay [--seed N] [--seconds N]      prints each difference with its seed
 
 Queries keep to what both dialects mean alike: nulls first or last is said, a LIMIT orders by every column, divisions are of
 DOUBLEs. What DuckDB refuses is skipped; what Gamay refuses by name is counted.

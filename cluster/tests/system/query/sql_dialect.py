@@ -5,9 +5,10 @@ import tempfile
 from pathlib import Path
 
 import duckdb
-from harness import Node
+from harness import Node, call, eventually
+
 from system.query.sql_tables import Database
-from system.streams.stream_tables import call, eventually, shared_node
+from system.streams.stream_tables import shared_node
 
 PINOT = "SET dialect = 'pinot';"
 LIKE = "SELECT 'Apple' LIKE 'app%'"

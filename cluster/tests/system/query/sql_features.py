@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import duckdb
 from harness import Playground
+
 from system.query.sql_tables import Database
 from system.streams.stream_tables import shared_node
 

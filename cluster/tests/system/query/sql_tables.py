@@ -4,7 +4,7 @@ import contextlib
 import json
 import urllib.parse
 
-from system.streams.stream_tables import call, eventually
+from harness import call, eventually
 
 
 def lines(rows):

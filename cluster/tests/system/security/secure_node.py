@@ -2,16 +2,14 @@
 
 import base64
 import contextlib
-import http.client
-import json
 import os
 import re
 import ssl
 import subprocess
 import tempfile
-import time
 from pathlib import Path
-from typing import NamedTuple
+
+from harness import Node, free_ports, request
 
 PASSWORD = "correct horse"
 
@@ -20,65 +18,35 @@ def basic(user, password=PASSWORD):
     return "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()
 
 
-def eventually(condition):
-    deadline = time.time() + 120
-    while not condition():
-        assert time.time() < deadline, "the condition never held"
-        time.sleep(0.05)
+class SecureNode(Node):
+    """`folder` holds the data directory, the log, and with `shared_store` a deep store."""
 
-
-class Reply(NamedTuple):
-    status: int
-    text: str
-    headers: object
-
-    def ok(self):
-        assert self.status == 200, self[:2]
-        return json.loads(self.text)
-
-
-class SecureNode:
-    def __init__(self, gamay, *flags):
-        self.binary, self.flags = gamay, flags
+    def __init__(self, gamay, *flags, shared_store=False):
         self.temporary = tempfile.TemporaryDirectory(prefix="gamay-test-")
         self.folder = Path(self.temporary.name)
-        self.data, self.log = self.folder / "data", self.folder / "log"
+        self.data = self.folder / "data"
         self.ca = str(self.data / "tls/ca.pem")
-
-    def __enter__(self):
-        ports = [part for name in ("controller", "broker", "postgres", "flight") for part in (f"--{name}-port", "0")]
-        self.start(*ports, *self.flags)
-        return self
+        flags = ["--postgres-port=0", "--flight-port=0", *flags]
+        if shared_store:
+            (self.folder / "store").mkdir()
+            flags += ["--deep-store", (self.folder / "store").as_uri()]
+        super().__init__(
+            gamay, "start", flags, self.data, env={"GAMAY_LOG": "warn,cluster=debug"}, log=self.folder / "log"
+        )
 
     def __exit__(self, *_):
         self.kill()
         self.temporary.cleanup()
 
-    def start(self, *flags):
-        with self.log.open("w") as log:
-            self.process = subprocess.Popen(
-                [self.binary, "start", "--data-dir", self.data, *flags],
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                env={**os.environ, "GAMAY_LOG": "warn,cluster=debug"},
-            )
-        try:
-            eventually(lambda: self.process.poll() is not None or re.search(r"(?m)^ready", self.log.read_text()))
-            assert self.process.poll() is None, self.log.read_text()
-        except AssertionError:
-            self.kill()
-            raise
-        self.ports = {
-            name.lower(): int(port)
-            for name, port in re.findall(r"(?m)^(\w+).* [\w+]+://[\d.]+:(\d+)", self.log.read_text())
-        }
+    def is_ready(self):
+        return re.search(r"(?m)^ready", self.output())
+
+    def start(self, *flags, **env):
+        super().start(*flags, **env)
+        addresses = re.findall(r"(?m)^(\w+).* [\w+]+://[\d.]+:(\d+)", self.output())
+        self.ports = {name.lower(): int(port) for name, port in addresses}
         self.tls = ssl.create_default_context(cafile=self.ca)
         self.tls.verify_flags |= ssl.VERIFY_X509_STRICT
-
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
 
     @property
     def admin(self):
@@ -88,13 +56,8 @@ class SecureNode:
         return f"https://127.0.0.1:{self.ports[port]}"
 
     def call(self, who, method, path, body=None, port="controller", headers=()):
-        headers = {"Content-Type": "application/json", **({"Authorization": who} if who else {}), **dict(headers)}
-        with contextlib.closing(
-            http.client.HTTPSConnection("127.0.0.1", self.ports[port], context=self.tls, timeout=120)
-        ) as https:
-            https.request(method, path, body if body is None or isinstance(body, str) else json.dumps(body), headers)
-            response = https.getresponse()
-            return Reply(response.status, response.read().decode(errors="replace"), response.headers)
+        headers = {**({"Authorization": who} if who else {}), **dict(headers)}
+        return request(method, self.url(port) + path, body, headers, 120, self.tls)
 
     def sql(self, who, sql, path="/query", headers=()):
         return self.call(who, "POST", path, {"sql": sql}, "broker", headers).ok()
@@ -122,7 +85,10 @@ class SecureNode:
         return run.stderr if fails else run.stdout.strip()
 
     def joiner(self, role):
-        return SecureNode(self.binary, "--join", self.gamay("cluster", "token", "--roles", role, "--zone", "b"))
+        flags = ["--join", self.gamay("cluster", "token", "--roles", role, "--zone", "b")]
+        if role in ("server", "minion"):
+            flags.append(f"--server-port={free_ports(1)[0]}")
+        return SecureNode(self.binary, *flags)
 
     def user(self, name, **grants):
         self.call(self.admin, "POST", "/users", {"username": name, "password": PASSWORD, "role": "USER", **grants}).ok()

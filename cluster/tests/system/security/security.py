@@ -9,7 +9,9 @@ import subprocess
 import tempfile
 import urllib.parse
 
-from system.security.secure_node import PASSWORD, SecureNode, basic, eventually, sample_node
+from harness import wait_for
+
+from system.security.secure_node import PASSWORD, SecureNode, basic, sample_node
 
 READER = basic("reader")
 PRIVATE = re.compile(r"payroll|salary|classified|hr\.visits|argon2")
@@ -66,6 +68,10 @@ ADMIN_READS = {
     "/periodictask/run",
     "/periodictask/status",
 }
+
+
+def eventually(condition):
+    wait_for("the condition", condition, retried=())
 
 
 def operations(node):

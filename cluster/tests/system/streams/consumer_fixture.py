@@ -1,39 +1,13 @@
 """A real-time table on its own Kafka topic, on a playground or on a single node that tests can kill."""
 
 import re
-import subprocess
 import uuid
 
-from harness import Cluster, wait_for
+from harness import wait_for
+
 from system.streams.kafka_fixture import shared_kafka
-from harness import free_ports
 
 ROWS = "realtime.segment.flush.threshold.rows"
-
-
-class SingleNode(Cluster):
-    def __init__(self, gamay, flags=()):
-        super().__init__(gamay)
-        controller, broker = free_ports(2)
-        self.data, self.log = self.folder / "data", self.folder / "node.log"
-        self.flags = [f"--data-dir={self.data}", f"--controller-port={controller}", f"--broker-port={broker}", *flags]
-        ports = {"controller-1": controller, "broker-1": broker, "server-1": controller}
-        self.nodes = {name: {"url": f"http://127.0.0.1:{port}"} for name, port in ports.items()}
-
-    def up(self, **env):
-        with self.log.open("w") as log:
-            self.process = subprocess.Popen(
-                [self.binary, "start", *self.flags], env=self.env | env, stdout=log, stderr=log
-            )
-        wait_for("the node", lambda: self.request("broker-1", "/health"))
-
-    def down(self):
-        self.process.kill()
-        self.process.wait()
-
-    def restart(self, **env):
-        self.down()
-        self.up(**env)
 
 
 def field(name, kind):

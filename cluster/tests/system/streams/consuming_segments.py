@@ -2,8 +2,9 @@
 
 import signal
 
-from harness import Playground, wait_for
-from system.streams.consumer_fixture import ROWS, SingleNode, Table, field
+from harness import Playground, SingleNode, wait_for
+
+from system.streams.consumer_fixture import ROWS, Table, field
 
 TOTALS = "SELECT count(*), count(DISTINCT id), max(id) FROM @"
 LETTERS = "SELECT partition_id, message_offset, payload FROM system.dead_letters WHERE table_name = '@' ORDER BY 2"

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """A real Kafka broker and schema registry on loopback, installed from Maven Central on first use.
 
-Tests call shared_kafka(). To save its startup between runs, keep `kafka_fixture.py DIR` running and set
+Tests call shared_kafka(). To save its startup between runs, keep this module running with the argument DIR and set
 GAMAY_TEST_KAFKA=DIR. A test that kills the broker starts its own with `with Kafka() as kafka`.
 """
 
@@ -16,13 +16,12 @@ import socket
 import subprocess
 import sys
 import tempfile
-import time
 import uuid
 from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
-from harness import Node, free_ports
+from harness import Node, Process, free_ports, wait_for
 
 KAFKA_VERSION, REGISTRY_VERSION = "4.3.1", "2.3.1.Final"
 TOOLS = Path(os.environ.get("CARGO_TARGET_DIR") or Path(__file__).resolve().parents[4] / "target").resolve() / "kafka"
@@ -45,7 +44,10 @@ def run(command, directory):
 def install(name, *commands, pom=POM):
     directory = TOOLS / name
     directory.mkdir(parents=True, exist_ok=True)
-    with (directory / "lock").open("w") as lock:
+    if (directory / "ready").exists():
+        return directory
+    # One lock for all downloads, which share Maven's local repository.
+    with (TOOLS / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not (directory / "ready").exists():
             (directory / "pom.xml").write_text(pom)
@@ -55,39 +57,24 @@ def install(name, *commands, pom=POM):
     return directory
 
 
-def retry(action, seconds=180):
-    deadline = time.monotonic() + seconds
-    while True:
-        try:
-            return action()
-        except (OSError, KafkaException):
-            if time.monotonic() > deadline:
-                raise
-            time.sleep(0.1)
+def retry(action):
+    """Returns the result of the first call that raises no error."""
+    return wait_for("a server", lambda: [action()], 180, retried=(OSError, KafkaException))[0]
 
 
-class JavaServer:
+class JavaServer(Process):
     def __init__(self, directory=None):
         self.dir = Path(directory or tempfile.mkdtemp(prefix="gamay-kafka-")).resolve()
-        self.process = None
+        super().__init__(self.dir / "log")
 
-    def launch(self, arguments, port):
-        with (self.dir / "log").open("ab") as log:
-            self.process = subprocess.Popen(
-                [*JAVA, *arguments], cwd=self.dir, stdin=subprocess.DEVNULL, stdout=log, stderr=log
-            )
+    def serve(self, arguments, port):
+        def accepts_connections():
+            with socket.create_connection(("127.0.0.1", port)):
+                return True
+
+        self.launch([*JAVA, *arguments], cwd=self.dir)
         atexit.register(self.kill)
-
-        def connect():
-            assert self.process.poll() is None, (self.dir / "log").read_text()[-4000:]
-            socket.create_connection(("127.0.0.1", port)).close()
-
-        retry(connect)
-
-    def kill(self):
-        if self.process:
-            self.process.kill()
-            self.process.wait()
+        self.wait_until(accepts_connections, 180)
 
     def __enter__(self):
         self.start()
@@ -137,7 +124,7 @@ class Kafka(JavaServer):
                 ],
                 self.dir,
             )
-        self.launch([*options, "kafka.Kafka", "server.properties"], self.ports[0])
+        self.serve([*options, "kafka.Kafka", "server.properties"], self.ports[0])
         retry(lambda: self.admin.list_topics(timeout=5))
 
     def configure(self):
@@ -273,7 +260,7 @@ class Registry(JavaServer):
         )
         [port] = free_ports(1)
         self.url = f"http://127.0.0.1:{port}/apis/ccompat/v6"
-        self.launch(
+        self.serve(
             [
                 "-Xmx256m",
                 "-Dquarkus.http.host=127.0.0.1",

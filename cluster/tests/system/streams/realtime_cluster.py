@@ -7,6 +7,7 @@ import time
 from pathlib import Path
 
 from harness import Playground, wait_for
+
 from system.streams.kafka_fixture import shared_kafka
 from system.streams.realtime_operations import FLUSH_ROWS, UPSERT, documents, events, repeatedly
 

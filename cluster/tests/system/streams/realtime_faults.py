@@ -15,8 +15,9 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from harness import Playground, wait_for
 from confluent_kafka import Consumer, KafkaException, TopicPartition
+from harness import Playground, wait_for
+
 from system.streams.consumer_fixture import ROWS, Table
 from system.streams.kafka_fixture import Kafka
 

@@ -6,14 +6,12 @@ import os
 import subprocess
 import tempfile
 import threading
-import urllib.error
-import urllib.request
 from datetime import UTC, datetime
 from pathlib import Path
 
-from harness import wait_for
+from harness import Node, request, wait_for
+
 from system.streams.kafka_fixture import shared_kafka
-from harness import Node
 
 DAY = 86_400_000
 START = 20_000 * DAY
@@ -70,13 +68,10 @@ def repeatedly(action, interval=0.01):
 class Operated(Node):
     def __init__(self, args):
         super().__init__(args.gamay, "start")
-        self.binary = args.gamay
 
     def call(self, method, path, body=None, status=200):
-        try:
-            code, text = 200, self.text(method, path if "://" in path else self.controller + path, body)
-        except urllib.error.HTTPError as error:
-            code, text = error.code, error.read().decode()
+        reply = request(method, path if "://" in path else self.controller + path, body)
+        code, text = reply.status, reply.text
         assert code == status, (path, code, text)
         return json.loads(text)
 
@@ -96,9 +91,7 @@ class Operated(Node):
 
     def append(self, table, rows):
         lines, headers = "\n".join(map(json.dumps, rows)).encode(), {"Content-Type": "application/x-ndjson"}
-        urllib.request.urlopen(
-            urllib.request.Request(f"{self.controller}/tables/{table}/rows", lines, headers), timeout=60
-        ).close()
+        self.text("POST", f"{self.controller}/tables/{table}/rows", lines, headers)
 
     def load(self, table, rows):
         with tempfile.NamedTemporaryFile("w", suffix=".jsonl") as file:
@@ -256,10 +249,9 @@ def test_one_node_scans_both_halves_at_once_unless_they_share_a_segment_name(arg
         node.gamay("stream commit t")
         node.call("DELETE", "/segments/t?type=OFFLINE")
         [name] = node.rows('SELECT "$segmentName" FROM t LIMIT 1')[0]
-        with urllib.request.urlopen(f"{node.controller}/segments/t_REALTIME/{name}", timeout=60) as file:
-            url = f"{node.controller}/v2/segments?tableName=t&tableType=OFFLINE"
-            upload = urllib.request.Request(url, file.read(), {"Content-Type": "application/octet-stream"})
-        urllib.request.urlopen(upload, timeout=60).close()
+        file = request("GET", f"{node.controller}/segments/t_REALTIME/{name}").checked().body
+        url = f"{node.controller}/v2/segments?tableName=t&tableType=OFFLINE"
+        node.text("POST", url, file, {"Content-Type": "application/octet-stream"})
         node.expect("SELECT count(*) FROM t_OFFLINE", [[9]])
         assert node.rows(top) == [[0, 5]]
 

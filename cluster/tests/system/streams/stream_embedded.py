@@ -11,9 +11,10 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from types import SimpleNamespace
 
-from harness import Playground, wait_for
+from harness import Playground, call, eventually, wait_for
+
 from system.security.secure_node import SecureNode
-from system.streams.stream_tables import Table, call, eventually, ids, shared_node
+from system.streams.stream_tables import Table, ids, shared_node
 
 HTTP = {"streamType": "http"}
 

@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import fastavro
+
 from system.streams.kafka_fixture import PASSWORD, USER, Registry, run, shared_kafka
 from system.streams.stream_scenarios import setup
 from system.streams.stream_tables import Table, ids, shared_node

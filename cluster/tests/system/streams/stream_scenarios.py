@@ -4,9 +4,10 @@ import re
 import time
 
 from confluent_kafka import Consumer, TopicPartition
+from harness import Node, eventually
+
 from system.streams.kafka_fixture import shared_kafka
-from harness import Node
-from system.streams.stream_tables import Table, eventually, ids, shared_node
+from system.streams.stream_tables import Table, ids, shared_node
 
 START = "stream.kafka.consumer.prop.auto.offset.reset"
 

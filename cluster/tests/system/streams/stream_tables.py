@@ -2,14 +2,10 @@
 
 import atexit
 import functools
-import json
 import subprocess
-import time
-import urllib.error
-import urllib.request
 import uuid
 
-from harness import Node
+from harness import Node, call, eventually
 
 
 @functools.cache
@@ -17,24 +13,6 @@ def shared_node(gamay):
     node = Node(gamay, "start", ["--postgres-port", "0", "--flight-port", "0"])
     atexit.register(node.stop)
     return node
-
-
-def call(method, url, body=None, headers=None):
-    """Returns the status and the JSON of the response."""
-    data = json.dumps(body).encode() if isinstance(body, dict) else body
-    request = urllib.request.Request(url, data, {"Content-Type": "application/json", **(headers or {})}, method=method)
-    try:
-        with urllib.request.urlopen(request, timeout=90) as response:
-            return response.status, json.load(response)
-    except urllib.error.HTTPError as error:
-        return error.code, json.load(error)
-
-
-def eventually(read, expected, context=str):
-    deadline = time.monotonic() + 90
-    while (found := read()) != expected:
-        assert time.monotonic() < deadline, f"expected {expected}, found {found}; {context()}"
-        time.sleep(0.05)
 
 
 def ids(*bounds):
@@ -105,18 +83,15 @@ class Table:
             assert reasons[offset] in reason, (offset, reason)
 
     def stream(self, verb, *options):
-        command = [self.node.process.args[0], "stream", verb, self.name, "--controller", self.node.controller, *options]
+        command = [self.node.binary, "stream", verb, self.name, "--controller", self.node.controller, *options]
         done = subprocess.run(command, capture_output=True, text=True, timeout=120)
         assert done.returncode == 0, done.stderr
 
     def crash(self, meanwhile=str):
         """Kills the node and starts it again on the same ports."""
-        self.node.process.kill()
-        self.node.process.wait()
+        self.node.kill()
         try:
             meanwhile()
         finally:
-            self.node.process = subprocess.Popen(
-                self.node.process.args, stdin=subprocess.DEVNULL, stdout=self.node.log, stderr=self.node.log
-            )
+            self.node.start(*self.node.flags)
         self.node.wait_until(lambda: Node.text("GET", self.node.controller + "/health/readiness") == "OK", 120)

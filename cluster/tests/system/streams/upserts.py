@@ -4,8 +4,9 @@ import shutil
 import signal
 from concurrent.futures import ThreadPoolExecutor
 
-from harness import Playground, wait_for
-from system.streams.consumer_fixture import ROWS, SingleNode, Table, field, refusal
+from harness import Playground, SingleNode, wait_for
+
+from system.streams.consumer_fixture import ROWS, Table, field, refusal
 
 LATEST = "SELECT id, v FROM @ ORDER BY id, v"
 COUNTER = {"mode": "PARTIAL", "partialUpsertStrategies": {"n": "INCREMENT"}}
