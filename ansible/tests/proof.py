@@ -14,7 +14,6 @@ import sys
 import time
 from pathlib import Path
 
-from harness import wait_for
 from deployment import (
     BY_ORIGIN,
     CONTROLLERS,
@@ -27,8 +26,9 @@ from deployment import (
     changes,
     repackage,
 )
-from system.packaging.environments import refuse_io_uring
+from harness import supported_feature_level, wait_for
 from hosts import ADDRESSES, NETWORK, Hosts
+from system.packaging.environments import refuse_io_uring
 from system.packaging.packages import last_stage, run, running
 
 DATA = "/srv/gamay/data"
@@ -203,32 +203,50 @@ def builds(cluster):
     return [cluster.sh(name, script) for name in MEMBERS]
 
 
+def feature_level(cluster):
+    return cluster.get("/cluster/catalog")["featureLevel"]
+
+
 def rollback(cluster):
     """Two zones, and so most of the controllers, run the new build and go back."""
     old, new_package = builds(cluster), cluster.package("new")
+    is_older_level = feature_level(cluster) < supported_feature_level(cluster.args.gamay)
     cluster.play("rollback", package=new_package, fails_with="No host has run")
     with cluster.load(), cluster.stopping(MEMBERS[:4]):
         cluster.play("rolling_upgrade", "--limit=!c1,!c2", package=new_package)
         assert [size in old for size in builds(cluster)] == [False] * 4 + [True] * 2
         cluster.ingest("airlines", "while_mixed")
-        cluster.play("finalize", fails_with="not upgraded")
+        if is_older_level:
+            cluster.play("finalize", fails_with="not upgraded")
+        else:
+            assert not changes(cluster.play("finalize"))
         cluster.play("rollback")
     assert builds(cluster) == old and cluster.rows("a1", "SELECT count(*) FROM while_mixed") == [[16]]
 
 
 def upgrade(cluster):
-    level = cluster.get("/cluster/catalog")["featureLevel"]
+    level, new_level = feature_level(cluster), supported_feature_level(cluster.args.gamay)
     with cluster.inventory() as group:
         group["vars"]["gamay_package"] = cluster.package("new")
     with cluster.load(), cluster.stopping(MEMBERS):
         cluster.play("rolling_upgrade")
         cluster.play("finalize", "--check")
-        assert cluster.get("/cluster/catalog")["featureLevel"] == level
-        cluster.play("finalize")
-    wait_for("the next feature level", lambda: cluster.get("/cluster/catalog")["featureLevel"] == level + 1)
+        assert feature_level(cluster) == level
+        assert bool(changes(cluster.play("finalize"))) == (level < new_level)
+    wait_for("the new feature level", lambda: feature_level(cluster) == new_level)
     with cluster.stopping([]):
         assert not changes(cluster.play("rolling_upgrade"))
-        cluster.play("rollback", package=cluster.package("old"), fails_with="cannot go back")
+    if level < new_level:
+        with cluster.stopping([]):
+            cluster.play("rollback", package=cluster.package("old"), fails_with="cannot go back")
+        return
+    # Finalizing changed nothing, so a zone can still go back.
+    new = builds(cluster)
+    with cluster.load(), cluster.stopping(["a1", "a2"]):
+        cluster.play("rollback", "--limit=a1,a2", package=cluster.package("old"))
+        assert [size in new for size in builds(cluster)] == [False] * 2 + [True] * 4
+        cluster.play("rolling_upgrade")
+    assert builds(cluster) == new
 
 
 def profiles(cluster):
@@ -363,7 +381,7 @@ def main():
     for name, meaning in {
         "package": "a .deb, whose binary is replaced",
         "gamay": "the new binary",
-        "old-gamay": "a binary of the previous feature level",
+        "old-gamay": "an older binary, of the same or a lower feature level",
         "bench-python": "a Python with DuckDB",
         "cache": "a directory for the hosts",
     }.items():

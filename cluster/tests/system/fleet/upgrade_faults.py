@@ -4,9 +4,10 @@
 import argparse
 import os
 
+from harness import SeaweedFS, supported_feature_level, wait_for
+
 from system.cluster import disaster_recovery as recovery
 from system.cluster.checked_load import CheckedLoad
-from harness import SeaweedFS, wait_for
 from system.cluster.members import Members, fails
 
 
@@ -14,10 +15,12 @@ def rolling_upgrade(args):
     """Upgrades, rolls back and upgrades again, with reads and writes in every mix of versions."""
     roles = {f"{role}-{n}": role for n in (1, 2, 3) for role in ("controller", "server", "broker")}
     del roles["broker-3"]
+    new_level = supported_feature_level(args.gamay)
     with Members(args.previous, roles) as cluster, CheckedLoad(cluster) as load:
         cluster.await_health()
         cluster.create_stream("controller-1", "events")
         level, rows = cluster.json("catalog", "show")["featureLevel"], 0
+        assert level <= new_level, f"--previous has feature level {level}, and --gamay only {new_level}"
 
         def roll(names, binary):
             nonlocal rows
@@ -39,16 +42,27 @@ def rolling_upgrade(args):
         *most, last = roles
         roll(most, args.gamay)
         nodes = cluster.json("cluster", "versions")["nodes"]
-        assert {node["supportedLevel"] for node in nodes} == {level, level + 1}, nodes
-        fails(cluster.nodes[last]["instance"], cluster.gamay, "cluster", "finalize")
+        assert {node["supportedLevel"] for node in nodes} == {level, new_level}, nodes
+        if level < new_level:
+            fails(cluster.nodes[last]["instance"], cluster.gamay, "cluster", "finalize")
+        else:
+            finalized = cluster.json("cluster", "finalize")
+            assert finalized["previousLevel"] == finalized["featureLevel"] == level, finalized
         roll([last], args.gamay)
         roll(roles, args.previous)
         roll(reversed(roles), args.gamay)
         with load.fault("finalize and rotate"):
-            assert cluster.json("cluster", "finalize")["featureLevel"] == level + 1
+            assert cluster.json("cluster", "finalize")["featureLevel"] == new_level
             recovery.rotate(cluster)
             cluster.stop(last)
-            fails("start the newer one", cluster.start, last, binary=args.previous)
+            if level < new_level:
+                fails("start the newer one", cluster.start, last, binary=args.previous)
+            else:
+                # Finalizing changed nothing, so the old version must still serve.
+                cluster.start(last, binary=args.previous)
+                cluster.await_health()
+                load.endure()
+                cluster.stop(last)
             cluster.start(last)
             load.endure()
         print(f"     {load.queries} correct queries, 0 failed")
@@ -91,7 +105,7 @@ if __name__ == "__main__":
     tests = {test.__name__: test for test in (rolling_upgrade, recovery_from_s3, damaged_archive, two_survivors)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--gamay", required=True, type=os.path.abspath)
-    parser.add_argument("--previous", type=os.path.abspath, help="a binary of the feature level before")
+    parser.add_argument("--previous", type=os.path.abspath, help="a binary of the same or a lower feature level")
     parser.add_argument("--weed", type=os.path.abspath)
     parser.add_argument("--only", choices=tests)
     options = parser.parse_args()
