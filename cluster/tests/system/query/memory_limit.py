@@ -13,6 +13,9 @@ import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
+import pytest
+from harness import request
+
 from system.query.memory_node import ROWS, LimitedNode, write_rows
 from system.query.memory_stress import stress
 
@@ -151,30 +154,55 @@ def postgres_statements_stay_within_the_limit(node):
     assert postgres_outcome(node, "SELECT relname FROM pg_class") is None
 
 
-def planning_is_listed_and_ends_with_its_query(node):
-    def slow(number):
-        return f"SELECT 1 AS n{number}, {'id, ' * 9000}id FROM t"
+def slow_to_plan(number):
+    return f"SELECT 1 AS n{number}, {'id, ' * 9000}id FROM t"
 
+
+def planners_share_the_limit(node):
+    """Twelve planners of up to 40 MiB may not all fit. Each is refused for memory, or runs until it is cancelled."""
+
+    def all_have_started():
+        ended = sum(statement.done() for statement in statements)
+        listed = len(json.loads(node.text("GET", node.broker + "/queries")))
+        return ended + listed == 12 and node.threads("sql-plan") >= listed
+
+    node.wait_until(lambda: not node.threads("sql-plan"), 60)
+    with ThreadPoolExecutor(12) as pool:
+        statements = [pool.submit(node.outcome, f"SET clientQueryId = 'plan'; {slow_to_plan(n)}") for n in range(12)]
+        node.wait_until(all_have_started, 60)
+        assert node.rows("SELECT max(id) FROM t") == [[ROWS - 1]]
+        node.text("DELETE", node.broker + "/clientQuery/plan")
+        outcomes = [statement.result() for statement in statements]
+    assert all(code == 503 or (code == 245 and "memory-mib" in message) for code, message in outcomes), outcomes
+    assert 503 in dict(outcomes), outcomes
+    planning_ends_at_its_timeout(node)
+
+
+def planning_is_listed_and_ends_with_its_query(node):
     # The planner of the statement before may still be ending, and would count as one of the 12.
     node.wait_until(lambda: not node.threads("sql-plan"), 60)
     with ThreadPoolExecutor(12) as pool:
-        outcomes = pool.map(node.outcome, [f"SET clientQueryId = 'plan'; {slow(n)}" for n in range(12)])
+        outcomes = pool.map(node.outcome, [f"SET clientQueryId = 'plan'; {slow_to_plan(n)}" for n in range(12)])
         node.wait_until(lambda: node.threads("sql-plan") == 12, 60)
         assert len(json.loads(node.text("GET", node.broker + "/queries"))) == 12
         assert node.rows("SELECT max(id) FROM t") == [[ROWS - 1]]
         node.text("DELETE", node.broker + "/clientQuery/plan")
         outcomes = list(outcomes)
         assert {code for code, _ in outcomes} == {503}, outcomes
-    assert node.outcome(slow(12), 200)[0] in TIMEOUTS
+    planning_ends_at_its_timeout(node)
+
+
+def planning_ends_at_its_timeout(node):
+    assert node.outcome(slow_to_plan(12), 200)[0] in TIMEOUTS
     assert (
         node.outcome("SELECT id FROM t WHERE " + " OR ".join(f"id + 1 = {n}" for n in range(10_000)), 20)[0] in TIMEOUTS
     )
     node.wait_until(lambda: not node.threads("sql-plan"), 10)
 
 
-def connect(node, request=b""):
+def connect(node, sent=b""):
     client = socket.create_connection(("127.0.0.1", int(node.broker.rsplit(":", 1)[1])), timeout=120)
-    client.sendall(request)
+    client.sendall(sent)
     return client
 
 
@@ -229,8 +257,7 @@ def a_large_file_loads(node):
         write_rows(file.name, rows)
         config = urllib.parse.quote('{"inputFormat": "csv"}')
         url = f"{node.controller}/ingestFromFile?tableNameWithType=large_OFFLINE&batchConfigMapStr={config}"
-        with urllib.request.urlopen(urllib.request.Request(url, file.file, method="POST"), timeout=900) as response:
-            assert json.load(response)["rows"] == rows
+        assert request("POST", url, file.file, {"Content-Type": "text/csv"}, timeout=900).ok()["rows"] == rows
     assert node.rows("SELECT count(*), max(id) FROM large") == [[rows + 1, rows - 1]]
 
 
@@ -244,6 +271,7 @@ CHECKS = [
     concurrent_queries_share_the_limit,
     slow_functions_do_not_hold_the_shards,
     statements_that_multiply_are_refused,
+    planners_share_the_limit,
     postgres_statements_stay_within_the_limit,
     stalled_readers_make_room,
     idle_connections_make_room,
@@ -253,6 +281,8 @@ CHECKS = [
 ]
 
 
+# It saturates every core itself, and small queries must still meet their timeouts.
+@pytest.mark.exclusive
 def test_one_node_under_every_kind_of_pressure(args):
     with LimitedNode(args.gamay) as node:
         node.load()
@@ -264,7 +294,7 @@ def test_one_node_under_every_kind_of_pressure(args):
 
 
 def test_planning_is_listed_and_ends_with_its_query(args):
-    # Twelve such planners need up to 40 MiB each. Under the usual limit some would be refused first.
+    # Here all twelve planners fit, so none may be refused. planners_share_the_limit runs them under the usual limit.
     with LimitedNode(args.gamay, limit_mib=1800) as node:
         node.load()
         planning_is_listed_and_ends_with_its_query(node)
