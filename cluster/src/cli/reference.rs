@@ -1,5 +1,8 @@
 //! `gamay reference`: the pages of `cluster/docs` that are made from the program itself.
 
+mod metrics;
+mod settings;
+
 use anyhow::{Context, Result};
 use clap::{Arg, Command, CommandFactory};
 use cluster_types::ErrorCode;
@@ -15,7 +18,12 @@ pub struct ReferenceArgs {
 }
 
 pub fn run(args: ReferenceArgs) -> Result<()> {
-    for (name, page) in [("errors.md", errors()), ("commands.md", commands())] {
+    for (name, page) in [
+        ("errors.md", errors()),
+        ("commands.md", commands()),
+        ("settings.md", settings::page()?),
+        ("metrics.md", metrics::page()),
+    ] {
         let path = args.out.join(name);
         std::fs::write(&path, page).with_context(|| format!("write {}", path.display()))?;
     }
@@ -60,7 +68,7 @@ fn describe(page: &mut String, before: &str, command: &Command) {
     }
     for option in options {
         let short = option.get_short().map_or_else(String::new, |short| format!("`-{short}`, "));
-        let takes = if option.get_action().takes_values() { format!(" {}", value(option)) } else { String::new() };
+        let takes = if option.get_action().takes_values() { format!(" {}", value(option).replace('|', "\\|")) } else { String::new() };
         let help = option.get_help().map(ToString::to_string).unwrap_or_default().replace('|', "\\|");
         let default: Vec<_> = option.get_default_values().iter().map(|v| v.to_string_lossy()).collect();
         let default = if default.is_empty() { String::new() } else { format!("`{}`", default.join(",")) };

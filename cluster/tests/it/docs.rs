@@ -53,9 +53,12 @@ fn pages_that_are_made_are_up_to_date() {
     let mut command = std::process::Command::new(GAMAY);
     command.env_remove("GAMAY_BROKER").env_remove("GAMAY_CONTROLLER").args(["reference", "--out"]).arg(folder.path());
     assert!(command.status().unwrap().success());
-    for (name, kept) in
-        [("commands.md", include_str!("../../docs/reference/commands.md")), ("errors.md", include_str!("../../docs/reference/errors.md"))]
-    {
+    for (name, kept) in [
+        ("commands.md", include_str!("../../docs/reference/commands.md")),
+        ("errors.md", include_str!("../../docs/reference/errors.md")),
+        ("settings.md", include_str!("../../docs/reference/settings.md")),
+        ("metrics.md", include_str!("../../docs/reference/metrics.md")),
+    ] {
         let made = std::fs::read_to_string(folder.path().join(name)).unwrap();
         assert!(made == kept, "`make docs` writes cluster/docs/reference/{name} anew");
     }

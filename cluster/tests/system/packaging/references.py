@@ -36,7 +36,9 @@ def listed_settings(heading):
 def listed_metrics():
     """The type, labels and help text of each metric family."""
     rows = re.findall(r"(?m)^\| `(\w+)` \| (\w+) \| (.*?) \| (.*) \|$", (DOCS / "reference/metrics.md").read_text())
-    return {name.removesuffix("_total"): (kind, set(re.findall(r"\w+", labels)), text) for name, kind, labels, text in rows}
+    return {
+        name.removesuffix("_total"): (kind, set(re.findall(r"\w+", labels)), text) for name, kind, labels, text in rows
+    }
 
 
 def assert_same(defined, listed):
@@ -72,7 +74,7 @@ def test_metrics_in_the_sources_are_listed():
     for text in sources().values():
         if re.search(r"\b(?:Gauges|Counters|prometheus_client)\b|\bmetrics\.register\(", text):
             defined |= set(re.findall(r'"([a-z][a-z0-9_]+)",\s*"([A-Z0-9][^"]*)"', text))
-            defined |= {(name, text) for text, name in re.findall(r'let help = "([^"]+)";\s*\w+\.set\("(\w+)", help', text)}
+            defined |= {(name, text) for text, name in re.findall(r'let help = "([^"]+)";[^"]*"(\w+)", help', text)}
 
     def without_unit(metrics):
         return {(re.sub(r"^gamay_|_seconds$|_bytes$", "", name), text) for name, text in metrics}
@@ -100,13 +102,15 @@ def test_metrics_of_a_node_with_a_stream_are_listed(args):
     with Node(args.gamay, "quickstart") as node:
         node.wait_for_output(r"(?m)^ready; ")
         expected = {"gamay_table_bytes", "gamay_realtime_offset_lag", "gamay_realtime_rows_consumed"}
-        wait_for("table and stream metrics", lambda: expected <= check_scrape(node.text("GET", f"{node.broker}/metrics")))
+        url = f"{node.broker}/metrics"
+        wait_for("table and stream metrics", lambda: expected <= check_scrape(node.text("GET", url)))
 
 
 def test_metrics_of_each_role_after_a_rebalance_are_listed(args):
     with Playground(args.gamay, shape={"controller": 1, "broker": 1, "server": 1}) as cluster:
         controller = ("--controller", cluster.nodes["controller-1"]["url"])
-        cluster.gamay("ingest", f"{args.sample_data}/airlines.parquet", "--table", "t", "--rows-per-segment", 4, *controller)
+        airlines = f"{args.sample_data}/airlines.parquet"
+        cluster.gamay("ingest", airlines, "--table", "t", "--rows-per-segment", 4, *controller)
         cluster.request("controller-1", "/cluster/configs", {"gamay.server.releaseDelay": "1s"})
         cluster.manage("add", "--role", "server", "--zone", "b")
         cluster.gamay("rebalance", "t", "--wait", *controller)
@@ -116,7 +120,8 @@ def test_metrics_of_each_role_after_a_rebalance_are_listed(args):
 
 def test_troubleshooting_quotes_real_messages_and_covers_every_alert():
     page = (DOCS / "operate/troubleshooting.md").read_text()
-    symptoms = "\n".join(line.split(" | ")[0] for line in page.split("\n## ", 1)[1].splitlines() if line.startswith("|"))
+    sections = page.split("\n## ", 1)[1]
+    symptoms = "\n".join(line.split(" | ")[0] for line in sections.splitlines() if line.startswith("|"))
     messages = [quoted for quoted in re.findall(r"`([^`]+)`", symptoms) if re.fullmatch(r"[a-z]+( [a-z]+)+", quoted)]
     assert len(messages) > 10
     unknown = [message for message in messages if not in_sources(re.escape(message))]
