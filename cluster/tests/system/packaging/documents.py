@@ -3,19 +3,34 @@
   PYTHONPATH=cluster/tests python3 -m system.packaging.documents --gamay target/release/gamay --write     puts the output of this build into the pages
 """
 import argparse
+import contextlib
 import os
 import re
+import shutil
+import signal
 import subprocess
 import tempfile
 from pathlib import Path
 
-from harness import Node, free_ports
+from harness import Node
 
 ROOT = Path(__file__).resolve().parents[4]
 TOUR = ROOT / "cluster/docs/start/tour.md"
 REFERENCE = ROOT / "cluster/docs/reference/sql.md"
 BLOCK = re.compile(r"```(sh|sql)?\n(.*?)```\n", re.S)
-PORTS = (9000, 8099, 5432, 8815)
+# Runs the tutorial beside a quickstart on the default ports, which must come through unchanged.
+BESIDE_QUICKSTART = """set -eu
+gamay quickstart >../quickstart.log 2>&1 &
+quickstart=$!
+until grep -qs '^ready; ' ../quickstart.log; do kill -0 $quickstart; sleep 0.1; done
+grep -q '^controller http://127.0.0.1:9000 ' ../quickstart.log
+grep -q '^broker  *http://127.0.0.1:8099 ' ../quickstart.log
+state() { gamay sql --csv "SELECT name, rows, segments FROM system.tables WHERE type = 'OFFLINE' ORDER BY name"; }
+before=$(state)
+bash ../tour.sh >../tour.log 2>&1
+after=$(state)
+[ "$before" = "$after" ]
+"""
 
 
 def parts(page):
@@ -27,26 +42,38 @@ def parts(page):
             yield text, blocks[n + 1][1] if follows else None
 
 
+def own_network():
+    """A command prefix that keeps the default ports free of other tests; without namespaces they must be free anyway."""
+    unshare = ["unshare", "--net", *(["--map-root-user"] if os.geteuid() else [])]
+    prefix = [*unshare, "sh", "-ec", 'ip link set lo up; exec "$@"', "-"]
+    works = shutil.which("unshare") and subprocess.run([*prefix, "true"], capture_output=True).returncode == 0
+    return prefix if works else []
+
+
 def run_tour(gamay):
-    """Runs all of the page's commands in one shell; gives what is shown below each block, and what came."""
+    """Runs the page's commands unchanged in one shell; gives what is shown below each block, and what came."""
     with tempfile.TemporaryDirectory() as folder:
-        os.symlink(ROOT / "perf", Path(folder, "perf"))
-        os.symlink(gamay, Path(folder, "gamay"))
-        ports = dict(zip(PORTS, free_ports(len(PORTS))))
+        installed, empty = Path(folder, "bin"), Path(folder, "empty")
+        installed.mkdir()
+        empty.mkdir()
+        os.symlink(gamay, installed / "gamay")
         blocks = list(parts(TOUR.read_text()))
         mark = "-- end of block --"
-        script = "set -m\n" + "".join(f"{text}echo '{mark}'\n" for text, _ in blocks)
-        start = (f"gamay start --controller-port {ports[9000]} --broker-port {ports[8099]} "
-                 f"--postgres-port {ports[5432]} --flight-port {ports[8815]}")
-        script = script.replace("gamay start", start)
-        for port, free in ports.items():
-            script = script.replace(f"127.0.0.1:{port}", f"127.0.0.1:{free}")
-        env = {**os.environ, "PATH": f"{folder}:{os.environ['PATH']}", "GAMAY_LOG": "error",
-               "GAMAY_CONTROLLER": f"http://127.0.0.1:{ports[9000]}", "GAMAY_BROKER": f"http://127.0.0.1:{ports[8099]}"}
-        done = subprocess.run(["bash", "-c", script], cwd=folder, env=env, stdout=subprocess.PIPE,
-                              stderr=subprocess.STDOUT, text=True, timeout=300)
-        came = done.stdout.split(f"{mark}\n")
-        assert len(came) == len(blocks) + 1, done.stdout
+        # Only a block that shows an error may fail.
+        steps = [f"set {'+' if (shown or '').startswith('error:') else '-'}e\n{text}echo '{mark}'\n" for text, shown in blocks]
+        Path(folder, "tour.sh").write_text("".join(steps) + "wait\n")
+        env = {name: value for name, value in os.environ.items() if not name.startswith("GAMAY_")}
+        env.update(PATH=f"{installed}:{os.environ['PATH']}", GAMAY_LOG="error")
+        shell = subprocess.Popen([*own_network(), "bash", "-c", BESIDE_QUICKSTART], cwd=empty, env=env,
+                                 stdin=subprocess.DEVNULL, start_new_session=True)
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            shell.wait(timeout=300)
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(shell.pid, signal.SIGKILL)
+        logs = {log.name: log.read_text() for log in Path(folder).glob("*.log")}
+        assert shell.wait() == 0, "\n".join(logs.values())
+        came = logs["tour.log"].split(f"{mark}\n")
+        assert len(came) == len(blocks) + 1, logs["tour.log"]
         return [(text, shown, tidy(output)) for (text, shown), output in zip(blocks, came)]
 
 
@@ -98,12 +125,18 @@ def test_commands_of_the_readme(args):
 
 def test_links_resolve():
     broken = []
-    for page in [*ROOT.glob("*.md"), *ROOT.glob("cluster/docs/**/*.md")]:
+    for page in [*ROOT.glob("*.md"), *ROOT.glob("*/*.md"), *ROOT.glob("cluster/docs/**/*.md")]:
         for path, anchor in re.findall(r"\]\(([^):#]*)(?:#([^)]*))?\)", page.read_text()):
             target = page.parent / path if path else page
             if not target.exists() or (anchor and anchor not in anchors(target)):
                 broken.append((page.name, path, anchor))
     assert not broken, broken
+
+
+def test_the_index_lists_every_page():
+    docs = ROOT / "cluster/docs"
+    listed = set(re.findall(r"(?m)^\| \[[^]]+\]\(([^)]+)\)", (docs / "README.md").read_text()))
+    assert listed == {str(page.relative_to(docs)) for page in docs.glob("*/*.md")}
 
 
 def anchors(page):
