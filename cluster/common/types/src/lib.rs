@@ -9,6 +9,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod clock;
 mod column_specs;
 pub mod date_time;
 pub mod default_null;
@@ -17,6 +18,7 @@ mod enrichment;
 mod error;
 mod error_chain;
 pub mod error_code;
+pub mod feature_level;
 pub mod hex;
 pub mod ids;
 pub mod ingestion_config;
@@ -27,6 +29,7 @@ mod node;
 mod partitioning;
 pub mod period;
 pub mod response;
+pub mod retry;
 pub mod schema;
 pub mod schema_json;
 pub mod segment_value;
@@ -34,6 +37,7 @@ mod side_indexes;
 pub mod star_tree;
 pub mod stream_config;
 pub mod suggest;
+pub mod sync;
 pub mod table_config;
 pub mod table_name;
 pub mod upsert_config;

@@ -1,0 +1,31 @@
+//! The feature level that each feature needs. A cluster's level rises only when all of its nodes support the new one.
+
+/// The level of a new catalog.
+pub const INITIAL: u32 = 1;
+
+pub const REALTIME_TABLES: u32 = 2;
+/// Also maintenance claims.
+pub const JOBS: u32 = 2;
+pub const TABLE_PURGE: u32 = 2;
+
+pub const CERTIFICATE_ROTATION: u32 = 3;
+pub const DELETE: u32 = 3;
+pub const INSTANCE_PARTITIONS: u32 = 3;
+pub const MAP_AND_UUID_COLUMNS: u32 = 3;
+/// The role and its tasks.
+pub const MINIONS: u32 = 3;
+pub const PINOT_DIALECT: u32 = 3;
+pub const QUOTA_SWITCH: u32 = 3;
+pub const RAW_INVERTED_INDEX: u32 = 3;
+/// Serving a segment whose column has an older type than the schema's.
+pub const SEGMENT_CASTS: u32 = 3;
+/// Also segment rewrites.
+pub const SEGMENT_REPLACEMENT: u32 = 3;
+
+pub const DISTRIBUTED_JOINS: u32 = 4;
+/// `LIKE` with a pattern per row, on the servers.
+pub const ROW_PATTERNS: u32 = 4;
+pub const SCALED_DECIMALS: u32 = 4;
+
+/// The highest level that this version supports.
+pub const LATEST: u32 = 4;
