@@ -10,6 +10,7 @@
 //! <data>/work/        uploads, builds, spill; `<purpose>-<operation id>` and spill files are removed at start
 //! ```
 
+use crate::durable;
 use crate::net::holder;
 use crate::ownership;
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -138,14 +139,7 @@ fn take_over(root: &Path, mut at_least: u32) -> Result<(), Error> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(source) => return Err(Error::Io { action: "read", path, source }),
     }
-    let new = root.join("version.new");
-    let write = || {
-        let mut file = File::create(&new)?;
-        file.write_all(own(at_least).as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&new, &path)
-    };
-    write().map_err(io_error("write", &path))
+    durable::replace(&path, own(at_least).as_bytes(), durable::SHARED).map_err(io_error("write", &path))
 }
 
 fn lock(root: &Path) -> Result<File, Error> {

@@ -12,7 +12,7 @@ pub(crate) fn conflict(root: &Path) -> io::Result<Option<PathBuf>> {
     if root.join("catalog/slots").exists() || content_is(&root.join("version"), is_version) {
         return Ok(None);
     }
-    // An interrupted first start leaves `lock` and `version.new`.
+    // An interrupted first start leaves `lock`, and with an older version also `version.new`.
     for name in ["version", "version.new", "lock"] {
         let path = root.join(name);
         let ours = |text: &str| match name {

@@ -1,9 +1,10 @@
 //! Recent latencies and log errors of this process. A migration compares them between a host and its peers.
 
+use cluster_types::sync::lock;
 use cluster_types::{NodeId, Plane, Roles};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::{LazyLock, Mutex};
 use std::time::{Duration, Instant};
 
 use crate::rpc::Method;
@@ -74,7 +75,7 @@ impl Recent {
     }
 
     fn read(&self, vitals: &mut Vitals) -> u64 {
-        let (guard, now) = (self.entries.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        let (guard, now) = (lock(&self.entries), Instant::now());
         let capped = |value: u128| u32::try_from(value).unwrap_or(u32::MAX);
         for Entry { server, class, started, took } in &guard.0 {
             let samples = server.map_or(&mut vitals.requests, |server| vitals.calls.entry(server).or_default());
@@ -117,7 +118,7 @@ pub fn request_class(plan_hash: u128, total_rows: u64, scanned_rows: u64) -> u32
 pub fn record_log(level: &str, module: &str, message: &str) {
     let message = message.chars().filter(|c| !c.is_ascii_digit() && !c.is_control()).take(LOG_KIND_CHARS_MAX);
     let kind = format!("{level} {module}: {}", message.collect::<String>());
-    let mut logs = LOGS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut logs = lock(&LOGS);
     if logs.len() < LOG_KINDS_MAX || logs.contains_key(&kind) {
         *logs.entry(kind).or_default() += 1;
     }
@@ -125,7 +126,7 @@ pub fn record_log(level: &str, module: &str, message: &str) {
 
 /// The CPU time, requests, calls and logs of this process.
 pub fn measure() -> Vitals {
-    let logs = LOGS.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let logs = lock(&LOGS).clone();
     let cpu_micros = crate::gauges::process_cpu_seconds().map_or(0, |seconds| (seconds * 1e6) as u64);
     let mut vitals = Vitals { logs, cpu_micros, ..Vitals::default() };
     vitals.request_count = REQUESTS.read(&mut vitals);

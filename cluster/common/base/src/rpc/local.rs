@@ -2,10 +2,11 @@
 
 use super::{FRAME_BYTES_MAX, Frames, Handler, Link, Method, Request, RpcError, with_deadline};
 use bytes::Bytes;
+use cluster_types::sync::lock;
 use cluster_types::{NodeId, Roles};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 type Nodes = HashMap<NodeId, HashMap<&'static str, Handler>>;
@@ -26,7 +27,7 @@ impl LocalNetwork {
     }
 
     fn nodes(&self) -> MutexGuard<'_, Nodes> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     fn dispatch(&self, to: NodeId, method: &Method, request: Request) -> Result<Frames, RpcError> {
