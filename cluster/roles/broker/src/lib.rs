@@ -18,6 +18,7 @@ mod distributed;
 pub mod encode;
 pub mod leaf_runner;
 mod leaf_service;
+mod local_scan;
 pub mod query;
 pub mod quota;
 mod replan;

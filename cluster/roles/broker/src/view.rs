@@ -242,7 +242,7 @@ impl TableCatalog for View {
             let facts = self.cluster()?.column_facts(served.table().incarnation, column)?;
             return Some(ColumnFacts { largest: f64::INFINITY, ..facts });
         }
-        if let Some(cluster) = self.cluster().filter(|cluster| cluster.has_peers && !served.holds_all_segments()) {
+        if let Some(cluster) = self.cluster().filter(|cluster| !cluster.is_local(served.table().incarnation)) {
             return cluster.column_facts(served.table().incarnation, column);
         }
         let snapshot = served.snapshot();
@@ -264,7 +264,7 @@ impl TableCatalog for View {
     fn column_summary(&self, table: &str, column: &str) -> Option<ColumnSummary> {
         let served = self.table_named(table)?;
         let rows = self.halves(table).map(|half| half.table().rows()).sum();
-        let is_remote = |cluster: &&Arc<ClusterView>| !self.is_offline(table) || cluster.has_peers && !served.holds_all_segments();
+        let is_remote = |cluster: &&Arc<ClusterView>| !self.is_offline(table) || !cluster.is_local(served.table().incarnation);
         if let Some(cluster) = self.cluster().filter(is_remote) {
             return summarize(rows, cluster.segment_statistics(served.table().incarnation, column)?.into_iter());
         }

@@ -97,8 +97,7 @@ impl Broker {
 
 /// `None` if queries of the table run in this process.
 fn remote<'a>(view: &'a View, table: &Table) -> Option<&'a RoutedTable> {
-    let cluster = view.cluster()?;
-    let is_local =
-        !cluster.has_peers || table.segment_count() > 0 && view.table(table.incarnation)?.holds_all_segments();
-    cluster.tables.get(&table.incarnation).filter(|routed| !is_local || routed.tails.is_some()).map(|routed| &**routed)
+    let routed = view.cluster()?.tables.get(&table.incarnation)?;
+    let is_local = routed.is_local && routed.cluster.source.is_some();
+    (!is_local || routed.tails.is_some()).then_some(&**routed)
 }

@@ -9,7 +9,6 @@ mod call;
 mod cluster;
 mod dead_letters;
 mod gather;
-mod in_process;
 mod inspect;
 mod joins;
 mod metadata;

@@ -1,20 +1,20 @@
-//! Runs each leaf of a query in this process if all of its segments are here, and on the servers otherwise.
+//! Runs each leaf of a query as a local scan if this process can pin its rows, and on the servers otherwise.
 
 use super::call::{LeafCall, Response};
-use super::in_process::InProcessScan;
 use super::metadata::RemoteRows;
 use super::prune::prune;
 use super::realtime::RealtimeStats;
 use super::table::{ClusterView, RoutedTable, set_of, subset};
 use super::{gather, peers};
 use crate::leaf_runner::{QueryLeaves, portion_rows};
+use crate::local_scan::LocalScan;
 use crate::lock;
 use cluster_leaf::ServedTable;
 use cluster_leaf::protocol::{DESCRIBE, encode_params};
 use cluster_routing::observed::SegmentSet;
 use cluster_routing::partitions::fetch_statuses;
 use cluster_sql::{LeafAnswer, LeafFuture, LeafRunner, LeafStats, Planned, Portion, SqlError};
-use cluster_types::{ErrorCode, SegmentOrdinal, TableIncarnation, TableType};
+use cluster_types::{ErrorCode, NodeRole, SegmentOrdinal, TableIncarnation, TableType};
 use futures_util::future::try_join_all;
 use shard_plan::memory::MemoryBudget;
 use shard_plan::{LeafPlan, Scalar};
@@ -27,17 +27,13 @@ const LIST_BROADCAST_BYTES_MAX: usize = 32 << 20;
 /// The most keys of a runtime filter that is sent with the request for each portion.
 const SENT_FILTER_KEYS_MAX: usize = 1 << 16;
 
-/// The statistics are absent for a single node's query of offline tables.
+/// The statistics are absent for the view of a legacy server, which has neither routes nor streams.
 pub(crate) fn runner(
     local: Arc<QueryLeaves>,
     budget: Arc<dyn MemoryBudget>,
     planned: &Planned,
 ) -> (Arc<dyn LeafRunner>, Option<Arc<RealtimeStats>>) {
-    // Only the server knows its consuming segments, on a single node too.
-    let needs_servers = || planned.plan.tables.iter().any(|table| !local.view.is_offline(&table.name));
-    let Some(view) = local.view.cluster().filter(|view| view.has_peers || needs_servers()).cloned() else {
-        return (local, None);
-    };
+    let Some(view) = local.view.cluster().cloned() else { return (local, None) };
     let realtime = Arc::<RealtimeStats>::default();
     let runner = ClusterRunner {
         local,
@@ -60,6 +56,13 @@ struct Scan<'a> {
     portion: Option<SegmentSet>,
 }
 
+/// The tables behind a leaf. A hybrid table has both.
+#[derive(Default)]
+struct Halves<'a> {
+    offline: Option<&'a ServedTable>,
+    realtime: Option<&'a RoutedTable>,
+}
+
 struct ClusterRunner {
     local: Arc<QueryLeaves>,
     view: Arc<ClusterView>,
@@ -78,17 +81,12 @@ impl LeafRunner for ClusterRunner {
             return Box::pin(self.run_system_table(leaf, params));
         }
         Box::pin(async move {
-            if self.is_local(&leaf) {
-                match self.local.run(leaf.clone(), params.clone(), portion).await {
+            if let Some(scan) = self.pin(&leaf, portion) {
+                match self.run_local(scan, params.clone()).await {
                     // A local copy is damaged.
-                    Err(error) if error.code == ErrorCode::BrokerSegmentUnavailable && self.view.has_peers => {}
+                    Err(error) if error.code == ErrorCode::BrokerSegmentUnavailable && self.can_fail_over(&leaf) => {}
                     result => return result,
                 }
-            }
-            if let Some(scan) = self.pin_in_process(&leaf, portion)
-                && let Some(answer) = scan.run(&self.local, params.clone(), &self.realtime).await?
-            {
-                return Ok(answer);
             }
             Box::pin(self.run_remote(&leaf, &params, portion)).await
         })
@@ -103,45 +101,81 @@ impl LeafRunner for ClusterRunner {
     }
 
     fn filter_keys_max(&self, leaf: &LeafPlan) -> usize {
-        if self.is_local(leaf) || self.needs_no_route(leaf) { usize::MAX } else { SENT_FILTER_KEYS_MAX }
+        if self.local_halves(leaf).is_some() { usize::MAX } else { SENT_FILTER_KEYS_MAX }
     }
 
     fn portions(&self, leaf: &LeafPlan) -> usize {
+        if self.local.view.is_offline(&leaf.table) {
+            // The same count, without building the sets of segments.
+            return self.local.portions(leaf);
+        }
         self.scans(leaf).iter().map(|scan| self.split(scan.table, leaf).len()).sum()
     }
 }
 
 impl ClusterRunner {
-    /// Whether the leaf reads an offline table whose segments are all in this process.
-    fn is_local(&self, leaf: &LeafPlan) -> bool {
-        let is_complete = |served: &Arc<ServedTable>| !self.view.has_peers || served.holds_all_segments();
-        self.local.view.is_offline(&leaf.table) && self.local.view.table_named(&leaf.table).is_some_and(is_complete)
-    }
-
-    /// Only a route chooses between replicas and applies segment pruners.
-    fn needs_no_route(&self, leaf: &LeafPlan) -> bool {
-        let mut halves = self.local.view.halves(&leaf.table).map(|half| &self.view.tables[&half.table().incarnation]);
-        !self.view.has_peers && !self.local.loopback_codec && !halves.any(|half| half.settings.has_pruners())
-    }
-
-    fn pin_in_process(&self, leaf: &Arc<LeafPlan>, portion: Portion) -> Option<InProcessScan> {
-        if !self.needs_no_route(leaf) {
-            return None;
+    /// The leaf's tables, unless it needs a route.
+    fn local_halves(&self, leaf: &LeafPlan) -> Option<Halves<'_>> {
+        let mut halves = Halves::default();
+        let mut has_pruners = false;
+        for served in self.local.view.halves(&leaf.table) {
+            let routed = &*self.view.tables[&served.table().incarnation];
+            if !routed.is_local {
+                return None;
+            }
+            has_pruners |= routed.settings.has_pruners();
+            match routed.tails {
+                None => halves.offline = Some(served),
+                Some(_) => halves.realtime = Some(routed),
+            }
         }
+        // Only a route applies segment pruners. An offline table that is all here relies on the scan's own pruning.
+        (halves.realtime.is_none() || !has_pruners).then_some(halves)
+    }
+
+    /// Pins what the leaf reads as one snapshot. `None` leaves it to the servers, which wait for or report missing rows.
+    fn pin(&self, leaf: &Arc<LeafPlan>, portion: Portion) -> Option<LocalScan> {
+        let Halves { offline, realtime } = self.local_halves(leaf)?;
+        let pin_offline = |plan| Some(LocalScan::of_segments(&self.local, offline?, plan, portion));
+        let Some(realtime) = realtime else { return pin_offline(leaf.clone()) };
+        let pin_realtime = |plan, units: &SegmentSet| {
+            let (segments, partitions) = realtime.reads(units);
+            let source = self.view.cluster.stream_source.get()?;
+            let cache = portion == Portion::WHOLE;
+            let (snapshot, consuming) = source.pin(&realtime.table, &segments, &partitions, self.skip_upsert, cache)?;
+            Some(LocalScan::new(plan, snapshot, portion).with_consuming(consuming))
+        };
+
         if portion != Portion::WHOLE {
             let scan = self.scan_of(leaf, portion);
             let plan = if let Cow::Owned(restricted) = scan.plan { Arc::new(restricted) } else { leaf.clone() };
-            return InProcessScan::pin(plan, scan.table, scan.portion.as_ref(), self.skip_upsert);
+            // The portions of the offline half come first, so they keep their numbers.
+            return if scan.table.tails.is_none() { pin_offline(plan) } else { pin_realtime(plan, &scan.portion?) };
         }
-        let halves: Vec<_> = self.local.view.halves(&leaf.table).collect();
-        let realtime = &self.view.tables[&halves.last()?.table().incarnation];
-        let scan = InProcessScan::pin(leaf.clone(), realtime, None, self.skip_upsert)?;
-        if let [offline, _] = &halves[..]
+
+        let scan = pin_realtime(leaf.clone(), &realtime.tails.as_ref()?.units)?;
+        if let Some(offline) = offline
             && let Some(boundary) = self.view.boundary(self.local.view.state(), offline.table(), &realtime.table)
         {
             return scan.with_offline(offline, &boundary);
         }
         Some(scan)
+    }
+
+    async fn run_local(&self, scan: LocalScan, params: Arc<[Scalar]>) -> Result<LeafAnswer, SqlError> {
+        let consuming = scan.consuming;
+        let answer = scan.run(&self.local, params).await?;
+        if let Some(consuming) = consuming {
+            self.realtime.record(consuming.min_freshness_ms, answer.stats.thread_cpu_time_ns);
+        }
+        Ok(answer)
+    }
+
+    /// Whether a scan that met a damaged copy is repeated on the servers. The only server of an offline table returns
+    /// the error instead, which says what is damaged.
+    fn can_fail_over(&self, leaf: &LeafPlan) -> bool {
+        let mut servers = self.local.view.state().topology().nodes_with(NodeRole::Server);
+        !self.local.view.is_offline(&leaf.table) || servers.any(|node| node.id != self.view.cluster.link.local())
     }
 
     fn scans<'a>(&'a self, leaf: &'a LeafPlan) -> Vec<Scan<'a>> {
@@ -157,7 +191,6 @@ impl ClusterRunner {
         scans
     }
 
-    /// The same portions as [`QueryLeaves`] makes of a complete table, so that a portion can fail over.
     fn split(&self, table: &RoutedTable, leaf: &LeafPlan) -> Vec<SegmentSet> {
         table.portions(&table.units(), portion_rows(leaf, self.local.budget.limit()))
     }
@@ -259,7 +292,7 @@ impl ClusterRunner {
             unavailable: Mutex::default(),
             ..*local
         };
-        with_remote_rows.run(leaf, params, Portion::WHOLE).await
+        LocalScan::of_system_table(&with_remote_rows, leaf)?.run(&with_remote_rows, params).await
     }
 
     async fn describe_segments(&self, with_columns: bool, remote: &mut RemoteRows) -> Result<(), SqlError> {

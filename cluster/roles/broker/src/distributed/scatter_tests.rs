@@ -33,7 +33,7 @@ enum Server {
 }
 use Server::{Frozen, Half, Healthy, Late, Overloaded, Stuck, Unreachable};
 
-fn catalog() -> State {
+pub(super) fn catalog() -> State {
     let segment = |n: u32| NewSegment {
         name: format!("s{n}"),
         ordinal: None,
@@ -75,7 +75,7 @@ async fn query(servers: [Server; 3], earlier_requests: usize) -> Result<(Vec<u32
     let (observer, observed) = watch::channel(Arc::new(Observed { servers: reports, ..Observed::default() }));
     let link = LocalNetwork::default().attach(NodeId(9), Roles::BROKER);
     let cluster = Cluster::new(link, watch::channel(state).1, observed, None, tokio::runtime::Handle::current());
-    let table = &RoutedTable::new(Arc::new(cluster), table, SegmentSet::default(), Arc::default());
+    let table = &RoutedTable::new(Arc::new(cluster), table, SegmentSet::default(), false, Arc::default());
     table.cluster.count_requests(&table.tenant, earlier_requests);
     let call = |node: NodeId, segments: Arc<SegmentSet>| {
         let server = servers[node.0 as usize];

@@ -6,12 +6,13 @@ use crate::view::View;
 use crate::{LeafService, lock};
 use arc_swap::ArcSwap;
 use cluster_base::rpc::{Handler, Link};
+use cluster_catalog::realtime::partition_ordinal;
 use cluster_catalog::{State, Table};
 use cluster_leaf::counters::Counters;
 use cluster_leaf::deleted_rows::DeletedRows;
 use cluster_leaf::{SegmentSource, ServedTable, StreamSource, Unavailable};
 use cluster_routing::observed::{Observed, SegmentSet, TableReport};
-use cluster_types::{NodeId, TableIncarnation};
+use cluster_types::{Generation, NodeId, TableIncarnation};
 use shard::Shards;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -69,7 +70,7 @@ impl ClusterLeaves {
         }
     }
 
-    /// Lets a single node scan its real-time tables in process.
+    /// Lets local scans read the stream partitions of this process.
     pub fn read_streams_from(&self, source: Arc<dyn StreamSource>) {
         self.cluster.stream_source.get_or_init(|| source);
     }
@@ -118,20 +119,17 @@ impl ClusterLeaves {
                 None => {
                     let (served, offline) = self.serve(table, old.map(|(served, _)| &**served), &state, &observed);
                     let history = old.map(|(_, routed)| routed.history.clone()).unwrap_or_default();
-                    (served, Arc::new(RoutedTable::new(self.cluster.clone(), table.clone(), offline, history)))
+                    let is_local = is_local(&served, self.cluster.link.local(), &state, &observed);
+                    let routed = RoutedTable::new(self.cluster.clone(), table.clone(), offline, is_local, history);
+                    (served, Arc::new(routed))
                 }
             };
             served_tables.insert(id, Arc::new(served));
             routed_tables.insert(id, routed);
         }
         self.deleted.sweep(&state);
-        let has_peers = state.topology().nodes().any(|node| node.id != self.cluster.link.local());
-        let cluster = ClusterView {
-            cluster: self.cluster.clone(),
-            has_peers,
-            tables: routed_tables,
-            boundaries: Mutex::default(),
-        };
+        let cluster =
+            ClusterView { cluster: self.cluster.clone(), tables: routed_tables, boundaries: Mutex::default() };
         let view = Arc::new(View::new(state, served_tables, &before.view).with_cluster(cluster));
         self.current.store(Arc::new(Built { view: view.clone(), observed, epoch }));
         view
@@ -183,6 +181,21 @@ impl ClusterLeaves {
     }
 }
 
+/// Whether no other node has a replica of a stream partition, or of a segment that is not open here. Assigned and silent
+/// servers count, because a route would try them.
+fn is_local(served: &ServedTable, local: NodeId, state: &State, observed: &Observed) -> bool {
+    let table = served.table();
+    let is_elsewhere = |(ordinal, generation)| {
+        let mut reports = observed.servers.iter().chain(&observed.silent);
+        state.topology().replicas(table.incarnation, ordinal).iter().any(|node| *node != local)
+            || reports.any(|(node, report)| *node != local && report.has(table.incarnation, ordinal, generation))
+    };
+    let segments = table.segments().map(|segment| (segment.ordinal, segment.generation));
+    let not_open = segments.filter(|(ordinal, generation)| served.handle(*ordinal, *generation).is_none());
+    let partitions = table.stream().partitions().map(|partition| (partition_ordinal(partition.id), Generation(0)));
+    !not_open.chain(partitions).any(is_elsewhere)
+}
+
 fn liveness(observed: &Observed) -> impl Iterator<Item = (NodeId, bool)> {
     observed.servers.iter().map(|(node, report)| (*node, report.draining))
 }
@@ -201,5 +214,45 @@ impl LeafService for ClusterLeaves {
 
     fn shards(&self) -> &Shards {
         &self.shards
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::scatter_tests::catalog;
+    use super::super::table::set_of;
+    use super::*;
+    use arrow_array::{ArrayRef, Int32Array};
+    use cluster_catalog::Segment;
+    use cluster_routing::observed::ServerReport;
+    use shard::{BatchSource, SegmentHandle, SegmentKey};
+    use std::collections::BTreeMap;
+
+    fn open(segment: &Arc<Segment>) -> (Arc<Segment>, Arc<SegmentHandle>) {
+        let column = ("a".to_owned(), shard_plan::Type::INT, Arc::new(Int32Array::from(vec![1])) as ArrayRef);
+        let rows = BatchSource::new("s", 65_536, vec![column]).unwrap().shared();
+        let key = SegmentKey { table_incarnation: 1, ordinal: segment.ordinal.0, generation: segment.generation.0 };
+        (segment.clone(), SegmentHandle::over(rows, key))
+    }
+
+    #[test]
+    fn a_table_is_local_unless_another_node_has_a_segment_that_is_not_open_here() {
+        let state = catalog();
+        let table = state.tables().next().unwrap();
+        let lacking =
+            |count| ServedTable::new(None, table.clone(), table.segments().skip(count).map(open).collect(), Vec::new());
+        let mut report = ServerReport::default();
+        report.tables.entry(table.incarnation).or_default().loaded = set_of(table.segments());
+        let reported_by = |node| BTreeMap::from([(NodeId(node), Arc::new(report.clone()))]);
+
+        for (observed, is_local_with_a_gap) in [
+            (Observed::default(), true),
+            (Observed { servers: reported_by(1), ..Observed::default() }, true),
+            (Observed { servers: reported_by(2), ..Observed::default() }, false),
+            (Observed { silent: reported_by(2), ..Observed::default() }, false),
+        ] {
+            assert!(is_local(&lacking(0), NodeId(1), &state, &observed), "{observed:?}");
+            assert_eq!(is_local(&lacking(1), NodeId(1), &state, &observed), is_local_with_a_gap, "{observed:?}");
+        }
     }
 }

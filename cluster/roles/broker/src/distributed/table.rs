@@ -1,6 +1,7 @@
 //! One table version with its routing settings and cached routes.
 
 use super::cluster::Cluster;
+use crate::local_scan::split_by_rows;
 use crate::lock;
 use crate::time_boundary::TimeBoundary;
 use cluster_catalog::realtime::{ordinal_partition, partition_ordinal};
@@ -10,7 +11,8 @@ use cluster_leaf::protocol::PartitionRead;
 use cluster_routing::observed::{Observed, SegmentSet};
 use cluster_routing::{PlacedSegment, Route, RoutingTable, Selection, Strategy, Tails};
 use cluster_types::{Generation, NodeId, SegmentOrdinal, TableConfig, TableIncarnation, TableType};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
@@ -47,14 +49,17 @@ impl RoutingSettings {
 /// The cluster's part of a [`crate::view::View`].
 pub(crate) struct ClusterView {
     pub cluster: Arc<Cluster>,
-    /// False on a single node, where every query runs in process.
-    pub has_peers: bool,
     pub(super) tables: HashMap<TableIncarnation, Arc<RoutedTable>>,
     /// By the offline half of each hybrid table. Computed by the first query.
     pub(super) boundaries: Mutex<HashMap<TableIncarnation, Option<TimeBoundary>>>,
 }
 
 impl ClusterView {
+    /// See [`RoutedTable::is_local`].
+    pub fn is_local(&self, table: TableIncarnation) -> bool {
+        self.tables.get(&table).is_some_and(|routed| routed.is_local)
+    }
+
     pub(super) fn boundary(&self, state: &State, offline: &Table, realtime: &Table) -> Option<TimeBoundary> {
         let compute = || TimeBoundary::of(state, offline, realtime);
         lock(&self.boundaries).entry(offline.incarnation).or_insert_with(compute).clone()
@@ -79,6 +84,8 @@ pub(super) struct RoutedTable {
     pub history: Arc<TableHistory>,
     /// Segments that no live server has.
     pub offline: SegmentSet,
+    /// No other node has rows that this process lacks, so a scan has no replicas to choose between.
+    pub is_local: bool,
     /// `None` for an offline table.
     pub tails: Option<Tails>,
     /// Built by the first query that leaves the process.
@@ -88,7 +95,13 @@ pub(super) struct RoutedTable {
 }
 
 impl RoutedTable {
-    pub fn new(cluster: Arc<Cluster>, table: Arc<Table>, offline: SegmentSet, history: Arc<TableHistory>) -> Self {
+    pub fn new(
+        cluster: Arc<Cluster>,
+        table: Arc<Table>,
+        offline: SegmentSet,
+        is_local: bool,
+        history: Arc<TableHistory>,
+    ) -> Self {
         let config = table.config().ok();
         let tenant = config.and_then(|config| config.tenants.get("server")?.as_str());
         let (state, observed) = cluster.newest();
@@ -100,6 +113,7 @@ impl RoutedTable {
             table,
             history,
             offline,
+            is_local,
             routing: OnceLock::new(),
             routes: Mutex::default(),
         }
@@ -154,18 +168,19 @@ impl RoutedTable {
 
     /// Cuts `units` into runs of about `rows_max` rows.
     pub fn portions(&self, units: &SegmentSet, rows_max: u64) -> Vec<SegmentSet> {
-        let (mut portions, mut current, mut rows) = (Vec::new(), SegmentSet::default(), 0);
-        for (ordinal, generation) in units.iter().collect::<BTreeMap<_, _>>() {
-            current.insert(ordinal, generation);
-            // The size of a tail is unknown.
-            rows += self.table.segment_by_ordinal(ordinal).map_or(rows_max, |segment| segment.rows);
-            if rows >= rows_max {
-                portions.push(std::mem::take(&mut current));
-                rows = 0;
+        let mut units: Vec<_> = units.iter().collect();
+        units.sort_unstable();
+        // The size of a tail is unknown.
+        let rows = |ordinal| self.table.segment_by_ordinal(ordinal).map_or(rows_max, |segment| segment.rows);
+        let ranges = split_by_rows(units.iter().map(|(ordinal, _)| rows(*ordinal)), rows_max);
+        let portion = |range: Range<usize>| {
+            let mut set = SegmentSet::default();
+            for (ordinal, generation) in &units[range] {
+                set.insert(*ordinal, *generation);
             }
-        }
-        portions.extend((!current.is_empty()).then_some(current));
-        portions
+            set
+        };
+        ranges.into_iter().map(portion).collect()
     }
 
     /// Separates the tails from the segments, as a request names them.
