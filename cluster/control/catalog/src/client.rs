@@ -4,7 +4,25 @@ use std::sync::Arc;
 
 use cluster_types::OperationId;
 
-use crate::{Applied, Catalog, Command, Result, State};
+use crate::{Command, Outcome, Result, State};
+
+/// A command's place in the log and what it did.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Applied {
+    pub index: u64,
+    pub outcome: Outcome,
+}
+
+/// What opening found.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Recovery {
+    /// The index of the snapshot that was read; 0 for none.
+    pub snapshot_index: u64,
+    /// Entries of the log that were applied after it.
+    pub replayed: u64,
+    /// What an operator should know, one line each.
+    pub notes: Vec<String>,
+}
 
 /// Access to the catalog. `propose` and `barrier` block.
 pub trait CatalogClient: Send + Sync {
@@ -19,23 +37,4 @@ pub trait CatalogClient: Send + Sync {
 
     /// Returns once `snapshot` includes every command committed before the call.
     fn barrier(&self) -> Result<()>;
-}
-
-impl CatalogClient for Catalog {
-    fn snapshot(&self) -> Arc<State> {
-        Catalog::snapshot(self)
-    }
-
-    fn operation(&self) -> OperationId {
-        Catalog::operation(self)
-    }
-
-    fn propose(&self, command: Command) -> Result<Applied> {
-        Catalog::propose(self, command)
-    }
-
-    fn barrier(&self) -> Result<()> {
-        // Fails after a failed write, when the log may hold more than the state.
-        self.raise_floor()
-    }
 }

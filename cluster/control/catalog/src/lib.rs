@@ -5,8 +5,8 @@
 //! ```
 //!
 //! [`state`], [`command`] and [`apply`] are a pure state machine: no file, clock, thread or random number, so that the same
-//! log gives the same state on every node and for years (R-4). [`log`] is an append-only file behind the [`log::Disk`] seam
-//! (R-3). [`Catalog`] ties both together for one voter; Raft takes its place behind the same `propose` and `apply`.
+//! log gives the same state on every node and for years (R-4). [`log::Disk`] is the seam to the files (R-3).
+//! `cluster-consensus` replicates the commands behind [`CatalogClient`]; [`legacy`] is the released catalog of one voter.
 //!
 //! Rules kept here: names at the edge and numbers inside (R-1), one version a table (R-9), nothing goes because it is absent
 //! (R-10): a file may be deleted only for a [`state::Tombstone`] that is older than its window.
@@ -14,7 +14,6 @@
 #![forbid(unsafe_code)]
 
 pub mod apply;
-mod catalog;
 mod check;
 mod client;
 pub mod command;
@@ -23,6 +22,7 @@ pub mod deletion;
 pub mod epoch;
 mod error;
 pub mod jobs;
+pub mod legacy;
 pub mod log;
 pub mod realtime;
 pub mod records;
@@ -31,8 +31,8 @@ pub mod snapshot;
 pub mod state;
 pub mod topology;
 
-pub use catalog::{Applied, Catalog, ClusterInit, Options, Recovery, Subscription};
-pub use client::CatalogClient;
+pub use client::{Applied, CatalogClient, Recovery};
 pub use command::{Body, Command, NewSegment, Outcome, PushMode, Rejection, SegmentPartition};
 pub use error::{Error, Result};
+pub use legacy::{Catalog, ClusterInit, Options, Subscription};
 pub use state::{Segment, State, Table, Tombstone};

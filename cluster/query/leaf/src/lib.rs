@@ -5,13 +5,13 @@
 pub mod counters;
 pub mod dead_letters;
 pub mod deleted_rows;
+mod legacy;
 pub mod metadata;
 pub mod protocol;
 pub mod ranking;
 mod served;
 mod source;
-mod suspects;
 
-pub use served::{ServedTable, ServedTables, Unavailable};
+pub use legacy::{ServedTables, Suspects};
+pub use served::{ServedTable, Unavailable};
 pub use source::{SegmentSource, StreamSource};
-pub use suspects::Suspects;

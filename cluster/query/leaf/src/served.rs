@@ -1,24 +1,11 @@
 //! The open segments of each table, as a server hands them to a broker in the same process.
 
 use crate::Suspects;
-use cluster_catalog::{Segment, State, Table};
-use cluster_types::{Generation, SegmentOrdinal, TableIncarnation};
+use cluster_catalog::{Segment, Table};
+use cluster_types::{Generation, SegmentOrdinal};
 use shard::{SegmentHandle, TableSnapshot};
 use std::collections::HashMap;
 use std::sync::Arc;
-
-/// One catalog version and the segments that serve it.
-pub struct ServedTables {
-    pub state: Arc<State>,
-    pub tables: HashMap<TableIncarnation, Arc<ServedTable>>,
-}
-
-impl ServedTables {
-    /// Whether every segment of every table is open.
-    pub fn is_complete(&self) -> bool {
-        self.tables.len() == self.state.tables().len() && self.tables.values().all(|table| table.unavailable.is_empty())
-    }
-}
 
 /// A segment that should be served and cannot be.
 #[derive(Debug, Clone, PartialEq, Eq)]

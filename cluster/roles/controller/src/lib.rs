@@ -21,6 +21,7 @@ pub mod ingest;
 pub mod jobs;
 pub mod join;
 pub mod leads;
+mod legacy;
 pub mod lineage;
 mod postfix_names;
 pub mod purge;
@@ -49,7 +50,8 @@ pub mod uploads;
 
 pub use coordinator::Coordinator;
 pub use error::Error;
-pub use segment_host::{LocalHost, SegmentHost, Servers};
+pub use legacy::LocalHost;
+pub use segment_host::{SegmentHost, Servers};
 
 use cluster_base::data_dir::DataDir;
 use cluster_catalog::command::SetConfig;

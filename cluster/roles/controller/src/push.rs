@@ -9,15 +9,13 @@
 //! the record ([`super::unfinished`]). The last step is one fsynced entry of the log (several under one operation above 1,000
 //! segments, of which only the last one shows).
 
-use super::tables::REPLACE_WINDOW_MS;
 use super::unfinished::Unfinished;
-use super::{Controller, Error, LocalHost, Result, Servers};
+use super::{Controller, Error, Result, Servers};
 use crate::realtime::rules;
 use cluster_base::crash_point;
-use cluster_catalog::command::{AbortPush, PushSegments, ROWS_MAX, ReserveSegments};
+use cluster_catalog::command::{ROWS_MAX, ReserveSegments};
 use cluster_catalog::{Body, NewSegment, Outcome, PushMode, SegmentPartition, Table};
 use cluster_deepstore as deepstore;
-use cluster_deepstore::PreparedSegment;
 use cluster_ingest::TimeColumn;
 use cluster_types::{Generation, OperationId, Schema, SegmentOrdinal, did_you_mean};
 use segfmt::stats::RowSet;
@@ -184,86 +182,16 @@ impl Controller {
         Ok(numbered.collect())
     }
 
-    fn store_and_commit(
-        &self,
-        host: &dyn LocalHost,
-        table: &Table,
-        segments: &[Verified],
-        rows: Vec<NewSegment>,
-        mode: PushMode,
-        operation: OperationId,
-    ) -> Result<Outcome> {
-        let objects: Vec<_> = segments.iter().map(|segment| (&*segment.file.path, &*segment.key)).collect();
-        self.deep_store().put(&objects)?;
-        crash_point::reached(crash_point::PUSH_STORED);
-
-        let prepared: Vec<_> = segments
-            .iter()
-            .map(|segment| PreparedSegment {
-                table: table.incarnation,
-                ordinal: segment.slot.0,
-                generation: segment.slot.1,
-                key: &segment.key,
-            })
-            .collect();
-        host.prepare(&prepared).map_err(|(i, source)| Error::Open { name: segments[i].file.name.clone(), source })?;
-        crash_point::reached(crash_point::PUSH_OPENED);
-
-        self.commit(table, rows, mode, operation)
-    }
-
-    fn commit(&self, table: &Table, segments: Vec<NewSegment>, mode: PushMode, push: OperationId) -> Result<Outcome> {
-        // A row of a segment is at most a few hundred bytes, so that a part fits an entry of the log.
-        let parts: Vec<_> = segments.chunks(ROWS_MAX).map(<[_]>::to_vec).collect();
-        let parts = if parts.is_empty() { vec![Vec::new()] } else { parts };
-        let count = parts.len();
-        let mut outcome = Outcome::Done;
-        for (part, segments) in parts.into_iter().enumerate() {
-            let body = PushSegments {
-                table: table.incarnation,
-                push,
-                part: u32::try_from(part).expect("a push has at most a thousand parts"),
-                last: part + 1 == count,
-                mode,
-                segments,
-                window_ms: REPLACE_WINDOW_MS,
-            };
-            let operation = if part == 0 { push } else { self.next_operation() };
-            outcome = self.propose_as(operation, Body::PushSegments(body))?;
-        }
-        Ok(outcome)
-    }
-
     /// After a failure: objects that this very push may have written and that no command names are deleted. When the catalog cannot say
     /// whether it has them, they stay. Returns whether the push has left nothing that nobody names.
     pub(super) fn take_back(&self, table: &Table, segments: &[Verified], push: OperationId) -> bool {
-        let host = match &self.server {
-            Servers::Local(host) => host,
+        match &self.server {
+            Servers::Local(host) => self.take_back_local(&**host, table, segments, push),
             Servers::Cluster(cluster) => {
                 let aborted = cluster.abort(table.incarnation, push);
-                return aborted.inspect_err(|error| tracing::warn!(%error, "abort a push")).is_ok();
-            }
-        };
-        let staged = self.state().table(table.incarnation).is_some_and(|t| t.staged().any(|(id, _)| *id == push));
-        if staged
-            && let Err(error) =
-                self.propose(Body::AbortPush(AbortPush { table: table.incarnation, push, window_ms: 0 }))
-        {
-            tracing::warn!(%error, "abort a push");
-        }
-        let mut settled = true;
-        for segment in segments {
-            host.forget(table.incarnation, segment.slot.0, segment.slot.1);
-            if self.catalog.barrier().is_err() {
-                settled = false;
-            } else if !self.state().knows_key(&segment.key)
-                && let Err(error) = self.deep_store().delete(&segment.key)
-            {
-                tracing::warn!(%error, "delete an object of a failed push");
-                settled = false;
+                aborted.inspect_err(|error| tracing::warn!(%error, "abort a push")).is_ok()
             }
         }
-        settled
     }
 }
 

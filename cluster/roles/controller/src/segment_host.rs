@@ -1,25 +1,16 @@
 //! What the controller needs from the servers.
 
 use crate::distribution::Distribution;
+use crate::legacy::LocalHost;
 use cluster_catalog::{State, Tombstone};
-use cluster_deepstore::PreparedSegment;
-use cluster_types::{Generation, SegmentOrdinal, TableIncarnation};
-use shard_plan::scan_error;
+use cluster_types::TableIncarnation;
 use std::io;
 use std::sync::Arc;
 
 pub enum Servers {
+    /// The one-node engine of the first release. No node uses it.
     Local(Arc<dyn LocalHost>),
     Cluster(Arc<Distribution>),
-}
-
-/// A server in this process that holds every segment, and that the controller drives directly.
-pub trait LocalHost: SegmentHost {
-    /// Loads segments before they become visible. The error holds the index of the segment that failed.
-    fn prepare(&self, segments: &[PreparedSegment<'_>]) -> Result<(), (usize, scan_error::Error)>;
-
-    /// Unloads a prepared segment whose push failed.
-    fn forget(&self, table: TableIncarnation, ordinal: SegmentOrdinal, generation: Generation);
 }
 
 /// The servers of all tables. Calls may block.

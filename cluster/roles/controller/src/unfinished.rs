@@ -5,9 +5,8 @@
 //! catalog that is older than the record proves nothing, and then all stays.
 
 use super::push::Verified;
-use super::{Controller, Error, Result, Servers};
+use super::{Controller, Error, Result, Servers, legacy};
 use cluster_base::data_dir::sync_dir;
-use cluster_catalog::state::SegmentState;
 use cluster_types::{Generation, OperationId, SegmentOrdinal, TableIncarnation};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
@@ -92,10 +91,8 @@ impl Controller {
         }
         for (ordinal, generation, key) in record.objects.iter().filter(|(_, _, key)| !state.knows_key(key)) {
             self.deep_store().delete(key)?;
-            if let Servers::Local(host) = &self.server
-                && state.segment_state(record.table, *ordinal, *generation) != Some(SegmentState::Visible)
-            {
-                host.forget(record.table, *ordinal, *generation);
+            if let Servers::Local(host) = &self.server {
+                legacy::forget_unless_visible(&**host, &state, record.table, *ordinal, *generation);
             }
         }
         Ok(true)

@@ -5,8 +5,9 @@
 
 use std::sync::Arc;
 
-use cluster_catalog::log::{Disk, Log, LogOptions};
-use cluster_catalog::{Catalog, ClusterInit, Error, Options, Result, State};
+use cluster_catalog::legacy::{Catalog, ClusterInit, Log, LogOptions, Options};
+use cluster_catalog::log::Disk;
+use cluster_catalog::{Error, Result, State};
 use cluster_types::{ClusterId, NodeId};
 
 use super::log_file::LogFile;

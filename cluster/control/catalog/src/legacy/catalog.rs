@@ -16,9 +16,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use arc_swap::ArcSwap;
 use cluster_types::{ClusterId, OperationId};
 
+use super::log::{Log, LogOptions, Opened};
 use crate::command::{Body, Command, Outcome, StateDigest};
-use crate::log::{Disk, FileDisk, Log, LogOptions, Opened};
-use crate::{Error, Result, State};
+use crate::log::{Disk, FileDisk};
+use crate::{Applied, Error, Recovery, Result, State};
 
 /// What to do about a directory's cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,24 +63,6 @@ impl Default for Options {
             }),
         }
     }
-}
-
-/// A command's place in the log and what it did.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Applied {
-    pub index: u64,
-    pub outcome: Outcome,
-}
-
-/// What opening found.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Recovery {
-    /// The index of the snapshot that was read; 0 for none.
-    pub snapshot_index: u64,
-    /// Entries of the log that were applied after it.
-    pub replayed: u64,
-    /// What an operator should know, one line each.
-    pub notes: Vec<String>,
 }
 
 type Callback = Arc<dyn Fn(&Arc<State>) + Send + Sync>;

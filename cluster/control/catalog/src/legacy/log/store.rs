@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cluster_types::ClusterId;
 
-use super::disk::{Disk, DiskFile};
+use crate::log::{Disk, DiskFile};
 use super::record::{self, Bad, Record};
 use super::resync;
 use super::slots::{self, Slot, Slots};

@@ -7,7 +7,7 @@
 
 use cluster_types::ClusterId;
 
-use super::disk::{Disk, DiskFile};
+use crate::log::{Disk, DiskFile};
 use crate::{Error, Result};
 
 pub(super) const FILE: &str = "slots";

@@ -16,7 +16,7 @@
 
 use cluster_types::ClusterId;
 
-use super::disk::Disk;
+use crate::log::Disk;
 use crate::snapshot::{CHUNK_BYTES_MAX, Decoder};
 use crate::{Error, Result, State};
 
