@@ -3,8 +3,10 @@ use crate::Permission::{Delete, Read};
 use crate::records::{Account, Stored, Token};
 use crate::sessions::Sessions;
 use crate::{Accounts, Authenticator, Error, InitialAdmin, Principal, User, password, redact};
+use cluster_base::rpc::LocalNetwork;
 use cluster_catalog::log::FileDisk;
-use cluster_catalog::{Catalog, ClusterInit};
+use cluster_consensus::{Mode, ReplicatedCatalog};
+use cluster_types::{ClusterId, NodeId, Roles};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -19,11 +21,12 @@ fn user(mut fields: Value) -> User {
 
 fn setup() -> (Authenticator, InitialAdmin, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();
-    let init = ClusterInit::CreateIfMissing(cluster_types::ClusterId(Default::default()));
-    let catalog = Catalog::open_with(Arc::new(FileDisk::open(dir.path()).unwrap()), init, Default::default()).unwrap();
+    let disk = Arc::new(FileDisk::open(dir.path()).unwrap());
+    let link = LocalNetwork::default().attach(NodeId(1), Roles::CONTROLLER);
+    let catalog = ReplicatedCatalog::open(disk, link, Mode::Bootstrap { cluster: ClusterId([1; 16]) }).unwrap();
     let admin = InitialAdmin::generate();
-    Accounts::local(&catalog).install_admin(&admin).unwrap();
-    (Authenticator::new(Arc::new(catalog)), admin, dir)
+    Accounts::local(&*catalog).install_admin(&admin).unwrap();
+    (Authenticator::new(catalog), admin, dir)
 }
 
 fn accounts(auth: &Authenticator) -> Accounts<'_> {

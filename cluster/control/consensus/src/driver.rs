@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::mpsc::{self, Receiver, Sender, SyncSender};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use cluster_base::rpc::Link;
 use cluster_catalog::{Applied, Command, Result, State};
@@ -18,6 +18,9 @@ use crate::protocol::{Core, Input, Output, Response, Status, TICK};
 /// Events that share one log sync.
 const GROUP_MAX: usize = 256;
 const HANDOVER_TIMEOUT: Duration = Duration::from_millis(1_500);
+
+/// Milliseconds since 1970.
+type Clock = Box<dyn Fn() -> i64 + Send>;
 
 pub enum Event {
     Input(Input),
@@ -61,6 +64,7 @@ impl Handle {
 struct Driver {
     node: NodeId,
     core: Core,
+    clock: Clock,
     network: Network<Event>,
     /// Runs calls and jobs, so that neither waits for queries or for the log's syncs.
     runtime: Runtime,
@@ -74,6 +78,7 @@ struct Driver {
 
 pub fn spawn(
     core: Core,
+    clock: Clock,
     link: Arc<dyn Link>,
     controller: bool,
     published: Published,
@@ -90,6 +95,7 @@ pub fn spawn(
         callers: HashMap::new(),
         stop_by: None,
         core,
+        clock,
         runtime,
         published,
     };
@@ -138,8 +144,7 @@ impl Driver {
         let mut inputs = Vec::new();
         events.into_iter().for_each(|event| self.accept(event, &mut inputs));
         inputs.extend(tick.then_some(Input::Tick));
-        let wall_ms = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as i64);
-        let outputs = self.core.step(inputs, wall_ms);
+        let outputs = self.core.step(inputs, (self.clock)());
         self.publish();
         outputs.into_iter().for_each(|output| self.perform(output));
     }

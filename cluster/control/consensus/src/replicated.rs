@@ -42,13 +42,25 @@ pub struct ReplicatedCatalog {
 impl ReplicatedCatalog {
     /// Starts from the saved state without waiting for other nodes. A sole voter is leader when this returns.
     pub fn open(disk: Arc<dyn Disk>, link: Arc<dyn Link>, mode: Mode) -> Result<Arc<ReplicatedCatalog>> {
-        let (node, controller) = (link.local(), mode.is_controller());
-        let random = || RandomState::new().hash_one(node);
+        let config = Config::new(link.local(), mode, RandomState::new().hash_one(link.local()));
+        ReplicatedCatalog::open_with(disk, link, config, cluster_types::clock::now_ms)
+    }
+
+    /// Like [`ReplicatedCatalog::open`], with the protocol's settings and the clock that stamps log time, in milliseconds
+    /// since 1970. `config.node` must be the node of `link`.
+    pub fn open_with(
+        disk: Arc<dyn Disk>,
+        link: Arc<dyn Link>,
+        config: Config,
+        clock: impl Fn() -> i64 + Send + 'static,
+    ) -> Result<Arc<ReplicatedCatalog>> {
+        assert_eq!(config.node, link.local(), "the config is for another node than the link");
+        let (node, controller) = (config.node, config.mode.is_controller());
         let weak_disk = Arc::downgrade(&disk);
-        let (core, recovery) = Core::open(disk, Config::new(node, mode, random()))?;
+        let (core, recovery) = Core::open(disk, config)?;
         let published =
             Published { state: watch::Sender::new(core.state().clone()), status: watch::Sender::new(core.status()) };
-        let (driver, thread) = driver::spawn(core, link, controller, published.clone())
+        let (driver, thread) = driver::spawn(core, Box::new(clock), link, controller, published.clone())
             .map_err(|e| Error::io("start the thread", "catalog", e))?;
         let (thread, sequence) = (Mutex::new(Some(thread)), AtomicU64::new(0));
         Ok(Arc::new(ReplicatedCatalog {
@@ -58,7 +70,7 @@ impl ReplicatedCatalog {
             published,
             recovery,
             disk: weak_disk,
-            session: random(),
+            session: RandomState::new().hash_one(node),
             sequence,
         }))
     }

@@ -3,6 +3,7 @@
 mod crash;
 mod damage;
 mod deletion;
+mod engines;
 mod faulty_disk;
 mod golden;
 mod group;

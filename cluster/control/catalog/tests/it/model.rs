@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use cluster_catalog::command::*;
-use cluster_catalog::{Catalog, ClusterInit, Error, State};
+use cluster_catalog::{Error, State};
 use cluster_types::TableIncarnation;
 use proptest::prelude::*;
 
-use crate::faulty_disk::FaultyDisk;
+use crate::engines::{Engine, Legacy, Replicated};
 use crate::support::*;
 
 #[derive(Debug, Clone)]
@@ -125,9 +125,8 @@ impl Model {
     }
 }
 
-struct Run {
-    disk: FaultyDisk,
-    catalog: Catalog,
+struct Run<E> {
+    engine: E,
     clock: Arc<std::sync::atomic::AtomicI64>,
     model: Model,
     keys: u64,
@@ -138,21 +137,19 @@ struct Run {
 
 const WINDOW: i64 = 1_000;
 
-impl Run {
-    fn new() -> Run {
-        let (disk, clock) = (FaultyDisk::new(), clock());
-        let catalog =
-            Catalog::open_with(Arc::new(disk.clone()), ClusterInit::CreateIfMissing(CLUSTER), options(&clock)).unwrap();
-        Run { disk, catalog, clock, model: Model::default(), keys: 0, pushes: 0, log: Vec::new(), sequence: 0 }
+impl<E: Engine> Run<E> {
+    fn new() -> Run<E> {
+        let clock = clock();
+        Run { engine: E::create(&clock), clock, model: Model::default(), keys: 0, pushes: 0, log: Vec::new(), sequence: 0 }
     }
 
     /// Whether the catalog took the command.
     fn propose(&mut self, body: Body) -> Option<Outcome> {
         self.sequence += 1;
         let command = Command::new(operation(self.sequence), body);
-        match self.catalog.propose(command.clone()) {
+        match self.engine.catalog().propose(command.clone()) {
             Ok(applied) => {
-                self.log.push((self.catalog.snapshot().log_time_ms(), command));
+                self.log.push((self.engine.catalog().snapshot().log_time_ms(), command));
                 assert_eq!(applied.index, self.log.len() as u64);
                 Some(applied.outcome)
             }
@@ -262,14 +259,11 @@ impl Run {
             Step::Wait(ms) => {
                 self.clock.fetch_add(i64::from(*ms), Ordering::Relaxed);
             }
-            Step::Snapshot => self.catalog.save_snapshot().unwrap(),
+            Step::Snapshot => self.engine.save_snapshot(),
             Step::Reopen => {
-                let digest = self.catalog.snapshot().digest();
-                self.disk = self.disk.settled();
-                self.catalog =
-                    Catalog::open_with(Arc::new(self.disk.clone()), ClusterInit::Existing, options(&self.clock))
-                        .unwrap();
-                assert_eq!(self.catalog.snapshot().digest(), digest);
+                let digest = self.engine.catalog().snapshot().digest();
+                self.engine.reopen();
+                assert_eq!(self.engine.catalog().snapshot().digest(), digest);
             }
         }
     }
@@ -362,7 +356,7 @@ impl Run {
     }
 
     fn check(&self) {
-        let state = self.catalog.snapshot();
+        let state = self.engine.catalog().snapshot();
         let schemas: Vec<&str> = state.schemas().map(|row| row.name.as_str()).collect();
         assert_eq!(schemas, self.model.schemas.iter().map(String::as_str).collect::<Vec<_>>());
         assert_eq!(state.tables().count(), self.model.tables.len());
@@ -396,42 +390,52 @@ impl Run {
     }
 }
 
+fn check_against_model<E: Engine>(steps: &[Step]) -> Result<(), TestCaseError> {
+    let mut run = Run::<E>::new();
+    for step in steps {
+        run.step(step);
+        run.check();
+    }
+    // The same log gives the same state, and a snapshot is the whole of it.
+    let state = run.engine.catalog().snapshot();
+    let mut replayed = State::new(CLUSTER);
+    for (i, (time, command)) in run.log.iter().enumerate() {
+        let bytes = command.encode(*time).unwrap();
+        let (time, command) = Command::decode(i as u64 + 1, &bytes).unwrap();
+        replayed.apply(i as u64 + 1, time, &command).unwrap();
+    }
+    prop_assert_eq!(replayed.digest(), state.digest());
+    let chunks: Vec<Vec<u8>> = state.encode().collect();
+    let decoded = State::decode(chunks.iter().map(Vec::as_slice)).unwrap();
+    prop_assert_eq!(decoded.digest(), state.digest());
+    for key in (0..=run.keys).map(|n| format!("k{n}")) {
+        prop_assert_eq!(decoded.knows_key(&key), state.knows_key(&key));
+    }
+    Ok(())
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
     #[test]
     fn the_catalog_does_what_a_plain_model_does(steps in steps()) {
-        let mut run = Run::new();
-        for step in &steps {
-            run.step(step);
-            run.check();
-        }
-        // The same log gives the same state, and a snapshot is the whole of it.
-        let state = run.catalog.snapshot();
-        let mut replayed = State::new(CLUSTER);
-        for (i, (time, command)) in run.log.iter().enumerate() {
-            let bytes = command.encode(*time).unwrap();
-            let (time, command) = Command::decode(i as u64 + 1, &bytes).unwrap();
-            replayed.apply(i as u64 + 1, time, &command).unwrap();
-        }
-        prop_assert_eq!(replayed.digest(), state.digest());
-        let chunks: Vec<Vec<u8>> = state.encode().collect();
-        let decoded = State::decode(chunks.iter().map(Vec::as_slice)).unwrap();
-        prop_assert_eq!(decoded.digest(), state.digest());
-        for key in (0..=run.keys).map(|n| format!("k{n}")) {
-            prop_assert_eq!(decoded.knows_key(&key), state.knows_key(&key));
-        }
+        check_against_model::<Replicated>(&steps)?;
+    }
+
+    #[test]
+    fn the_legacy_catalog_does_what_a_plain_model_does(steps in steps()) {
+        check_against_model::<Legacy>(&steps)?;
     }
 
     /// Chunks of anything are a state or an error.
     #[test]
     fn hostile_snapshots_do_not_panic(cut in 0usize..4000, byte in any::<u8>(), chunk in 0usize..6) {
-        let mut run = Run::new();
+        let mut run = Run::<Replicated>::new();
         for step in [Step::PutSchema(0), Step::CreateTable(0), Step::Reserve { table: 0, names: vec![1, 2] }] {
             run.step(&step);
         }
         run.push(0, PushMode::Append, &[3, 4], true);
-        let mut chunks: Vec<Vec<u8>> = run.catalog.snapshot().encode().collect();
+        let mut chunks: Vec<Vec<u8>> = run.engine.catalog().snapshot().encode().collect();
         let at = chunk % chunks.len();
         let length = chunks[at].len();
         chunks[at][cut % length] = byte;
