@@ -13,7 +13,19 @@ OPTIONS = {
     "debian": "the folder with the .deb; a small Debian is kept there to install it in",
 }
 
-# One worker runs each group, one test after the other. An entry is a module, or a test in it.
+# An entry of these lists is a module, or a test in it.
+
+# These get the marker `exclusive`. Each keeps two cores busy by itself, so running it alone costs little time.
+EXCLUSIVE = [
+    # Small queries must meet their timeouts beside 16 extreme ones.
+    "memory_limit.test_one_node_under_every_kind_of_pressure",
+    # A rebalance must make progress every 4 seconds.
+    "rebalance.test_tables_and_tenants_under_load",
+    # Eleven nodes must answer 200 queries in time during each fault.
+    "cluster_faults.test_short_form",
+]
+
+# One worker runs each group, one test after the other.
 GROUPS = {
     # These occupy the default ports, and the containers share a name and a root directory.
     "host": ["packages", "quickstart.test_binary_alone"],
@@ -23,19 +35,24 @@ GROUPS = {
 
 # The longest tests start first, so that the workers finish together.
 LONGEST = [
-    "random_requests",
-    "rebalance",
-    "reloads",
+    "console",
     "distributed_joins",
+    "random_requests",
+    "packages",
+    "reloads",
+    "maintenance",
+    "random_sql",
     "disaster_recovery",
     "drivers",
-    "packages",
-    "cluster_faults",
-    "maintenance",
-    "minion_tasks",
     "indexes",
-    "console",
+    "realtime_cluster",
+    "console_cluster",
+    "console_operations",
+    "pinot_functions",
+    "documents",
     "analytical_queries",
+    "minion_tasks",
+    "memory_limit",
 ]
 
 
@@ -65,6 +82,8 @@ def names(item):
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items):
     for item in items:
+        if names(item).intersection(EXCLUSIVE):
+            item.add_marker(pytest.mark.exclusive)
         for group, members in GROUPS.items():
             if names(item).intersection(members):
                 item.add_marker(pytest.mark.xdist_group(group))

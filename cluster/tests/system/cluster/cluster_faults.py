@@ -149,7 +149,8 @@ def deep_store(args):
 
 def partitions(args):
     if not args.isolated:
-        command = [sys.executable, "-m", "system.cluster.cluster_faults", "--gamay", args.gamay, "--isolated", "partitions"]
+        module = "system.cluster.cluster_faults"
+        command = [sys.executable, "-m", module, "--gamay", args.gamay, "--isolated", "partitions"]
         subprocess.run(["unshare", "--net", *(["--map-root-user"] if os.geteuid() else []), *command], check=True)
         return
     with Hosts(args.gamay) as cluster, CheckedLoad(cluster) as load:

@@ -13,7 +13,6 @@ import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
-import pytest
 from harness import request
 
 from system.query.memory_node import ROWS, LimitedNode, write_rows
@@ -281,8 +280,6 @@ CHECKS = [
 ]
 
 
-# It saturates every core itself, and small queries must still meet their timeouts.
-@pytest.mark.exclusive
 def test_one_node_under_every_kind_of_pressure(args):
     with LimitedNode(args.gamay) as node:
         node.load()
