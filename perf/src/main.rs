@@ -14,6 +14,7 @@ mod kernels;
 mod limits;
 mod load;
 mod machine;
+mod quic_vs_https;
 mod self_check;
 mod series;
 mod template;
@@ -51,6 +52,8 @@ enum Command {
     InProcess(in_process::Options),
     /// Runs the statements of a file over HTTP, some times each, and prints their medians as JSON.
     Series(series::Options),
+    /// Compares QUIC with HTTPS on a temporary node, as JSON.
+    QuicVsHttps(quic_vs_https::Options),
     /// Makes a baseline for this machine class from runs of one build.
     Baseline(gate::BaselineOptions),
     /// Compares runs with a baseline; exit code 1 where something became slower than noise allows.
@@ -72,6 +75,7 @@ fn main() -> Result<ExitCode> {
         Command::Front(options) => front::run(&options).map(|()| true)?,
         Command::InProcess(options) => in_process::run(&options).map(|()| true)?,
         Command::Series(options) => series::run(&options).map(|()| true)?,
+        Command::QuicVsHttps(options) => quic_vs_https::run(&options).map(|()| true)?,
         Command::Baseline(options) => gate::make_baseline(&options).map(|()| true)?,
         Command::Gate(options) => gate::gate(&options)?,
         Command::SelfCheck(options) => self_check::run(&options)?,

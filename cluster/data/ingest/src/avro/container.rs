@@ -1,14 +1,13 @@
 //! The file around the rows: a header with the schema, then blocks of rows, each packed alone.
 
 use std::collections::HashMap;
-use std::str::FromStr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use apache_avro::Codec;
 use serde_json::Value as Json;
 
 use super::bytes::Bytes;
+use super::codec::Codec;
 use super::schema::Rows;
 use crate::error::{Error, Result, Shown};
 use crate::guard::guarded;
@@ -22,16 +21,10 @@ pub(super) struct Container {
     input: Input,
     name: String,
     schema: Json,
-    packing: Packing,
+    packing: Codec,
     /// Stands behind the header and every block.
     mark: [u8; 16],
     blocks: u64,
-}
-
-enum Packing {
-    Of(Codec),
-    /// Not in Avro's specification; fastavro and others write it, with the unpacked length in front.
-    Lz4,
 }
 
 /// Rows as they are encoded.
@@ -78,15 +71,9 @@ impl Container {
         let schema =
             serde_json::from_slice(schema).map_err(|e| bad(&format!("the schema in its header is not JSON: {e}")))?;
         let packing = match metadata.get(b"avro.codec".as_slice()).map(Vec::as_slice) {
-            None | Some(b"") => Packing::Of(Codec::Null),
-            Some(b"lz4") => Packing::Lz4,
-            Some(codec) => match std::str::from_utf8(codec).ok().and_then(|codec| Codec::from_str(codec).ok()) {
-                Some(codec) => Packing::Of(codec),
-                None => {
-                    let known = "null, deflate, snappy, zstandard, bzip2, xz, lz4";
-                    return Err(bad(&format!("its codec {} is none of {known}", Shown(codec))));
-                }
-            },
+            None => Codec::Null,
+            Some(codec) => Codec::named(codec)
+                .ok_or_else(|| bad(&format!("its codec {} is none of {}", Shown(codec), Codec::NAMES)))?,
         };
         Ok(Self { input, name, schema, packing, mark, blocks: 0 })
     }
@@ -121,19 +108,7 @@ impl Container {
             if rows == 0 {
                 continue;
             }
-            match &self.packing {
-                Packing::Of(codec) => {
-                    guarded(&self.name, "Avro", || codec.decompress(&mut bytes))?;
-                }
-                Packing::Lz4 => {
-                    let unpacked = bytes.first_chunk().map_or(0, |n| u32::from_le_bytes(*n)) as usize;
-                    if unpacked > BLOCK_MAX {
-                        return Err(bad("it is too large unpacked"));
-                    }
-                    bytes = lz4_flex::block::decompress_size_prepended(&bytes)
-                        .map_err(|e| bad(&format!("it cannot be unpacked: {e}")))?;
-                }
-            }
+            bytes = guarded(&self.name, "Avro", || self.packing.decompress(bytes))?;
             // Rows of nothing but nulls take no bytes, and a number alone must not make them endless.
             const EMPTY_ROWS_MAX: u64 = 1 << 20;
             if rows > (bytes.len() as u64).max(EMPTY_ROWS_MAX) {

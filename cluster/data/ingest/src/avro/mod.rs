@@ -1,10 +1,11 @@
 //! Avro's object container files.
 //!
-//! The rows are decoded here, straight into Arrow arrays, so that they take Parquet's way from then on; the blocks are
-//! unpacked by the `apache-avro` crate. Its own reader takes a block of no rows for the end of the file, gives maps in no
+//! The rows are decoded here, straight into Arrow arrays, so that they take Parquet's way from then on. The
+//! `apache-avro` crate's reader takes a block of no rows for the end of the file, gives maps in no
 //! order and refuses schemas whose defaults or names break the rules, which files that people have do.
 
 mod bytes;
+mod codec;
 mod column;
 mod container;
 mod defaults;

@@ -5,7 +5,7 @@
 use anyhow::{Context, Result, ensure};
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Float64Type, Int64Type};
-use clap::Parser;
+use clap::Args;
 use cluster_client::{Client, Rows};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -19,8 +19,8 @@ use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 const SELECT: &str = "SELECT id, name, price FROM items";
 
-#[derive(Parser)]
-struct Args {
+#[derive(Args)]
+pub struct Options {
     /// The gamay binary
     gamay: PathBuf,
     /// Rows in the table
@@ -114,8 +114,7 @@ fn compare(rounds: i64, ids: impl Fn(i64) -> Range<i64>, contenders: &[Contender
     Ok(contenders.iter().zip(times).map(|((name, _), times)| (*name, times[times.len() / 2] as f64 / 1e3)).collect())
 }
 
-fn main() -> Result<()> {
-    let args = Args::parse();
+pub fn run(args: &Options) -> Result<()> {
     let folder = tempfile::tempdir()?;
     let (data, csv) = (folder.path().join("data"), folder.path().join("items.csv"));
     let (_node, urls) = start(&args.gamay, &data)?;
