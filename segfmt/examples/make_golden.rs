@@ -3,9 +3,9 @@
 //! `cargo run --release -p segfmt --example make_golden` for a new edition only: files of a
 //! released one are never written again, since they prove that old segments stay readable.
 
-#[path = "../tests/support/star_tree.rs"]
+#[path = "../tests/it/support/star_tree.rs"]
 mod star_tree;
-#[path = "../tests/support/mod.rs"]
+#[path = "../tests/it/support/mod.rs"]
 mod support;
 
 use std::fs;

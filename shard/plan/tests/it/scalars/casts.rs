@@ -1,6 +1,6 @@
 //! The conversion matrix: what fits, what is an error that names the value, what is NULL when lenient.
 
-use crate::check::{cast, column, decimal, registry, text, value};
+use super::check::{cast, column, decimal, registry, text, value};
 use segfmt::DataType;
 use shard_plan::cast::{cast_array, cast_scalar, scalar_to_text};
 use shard_plan::eval::value::from_scalars;

@@ -1,6 +1,6 @@
 //! Files of format version 1 stay readable, and say what they said when they were written.
 
-mod support;
+use crate::support;
 
 use segfmt::fuzzing::{decode_column, read};
 use segfmt::{EDITION, Encoding, RegionKind, Segment, verify};

@@ -1,6 +1,6 @@
 //! Comparisons, logic and LIKE against models that look at one row, or one character, at a time.
 
-use crate::check::{call, column, registry};
+use super::check::{call, column, registry};
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Int32Type, Int64Type};
 use arrow_array::{Array, ArrayRef, Float64Array, Int32Array, Int64Array, StringArray};

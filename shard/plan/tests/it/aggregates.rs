@@ -1,9 +1,7 @@
 //! Aggregates against DuckDB's answers and against themselves: however rows are cut, merged and ordered, the answer stays.
 
-#[path = "common/columns.rs"]
-mod columns;
-#[path = "common/run.rs"]
-mod run;
+use crate::columns;
+use crate::run;
 
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Float64Type, Int64Type};

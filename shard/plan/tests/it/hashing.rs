@@ -1,11 +1,8 @@
 //! Packed group keys, top-k thresholds and shared subexpressions against simple models.
 
-#[path = "common/columns.rs"]
-mod columns;
-
+use crate::columns::{TYPES, column, registry};
 use arrow_array::{Array, ArrayRef, BinaryArray, Int32Array, Int64Array, UInt32Array};
 use arrow_buffer::NullBuffer;
-use columns::{TYPES, column, registry};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use shard_plan::eval::{SharedExprs, SharedValues};

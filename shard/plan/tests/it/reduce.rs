@@ -1,7 +1,6 @@
 //! Groups, merges, sorts and whole reduces against models.
 
-#[path = "common/columns.rs"]
-mod columns;
+use crate::columns;
 
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Float64Type, Int32Type, Int64Type};

@@ -1,6 +1,6 @@
 //! A step that cannot be interrupted must not start on a thread that others wait for.
 
-use crate::check::{call, column, registry, text};
+use super::check::{call, column, registry, text};
 use arrow_array::{ArrayRef, StringArray};
 use shard_plan::limits::with_work_limit;
 use shard_plan::{BoundExpr, Error, Expr, Result, Scalar, Type, scalar_at};

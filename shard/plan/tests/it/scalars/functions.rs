@@ -1,7 +1,7 @@
 //! Functions against expected answers. `duckdb.txt` holds answers that DuckDB gave to the same question
 //! (`make_duckdb.py`); the tables here hold what is Pinot's own, from its documentation and source.
 
-use crate::check::check;
+use super::check::check;
 
 fn table(rows: &[(&str, &str)]) {
     for (source, want) in rows {

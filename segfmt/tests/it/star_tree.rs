@@ -1,7 +1,6 @@
 //! Star-trees: the golden file, what queries find in it, and damage.
 
-#[path = "support/star_tree.rs"]
-mod support;
+use crate::star_tree_support as support;
 
 use segfmt::fuzzing::{decode_column, read};
 use segfmt::index::{Picked, StarTree, StateColumn, Want};

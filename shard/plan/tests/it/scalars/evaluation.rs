@@ -1,6 +1,6 @@
 //! NULL logic, which rows are evaluated, error texts, depth, folding.
 
-use crate::check::{call, cast, column, registry, text};
+use super::check::{call, cast, column, registry, text};
 use arrow_array::cast::AsArray;
 use arrow_array::types::Int32Type;
 use arrow_array::{Array, ArrayRef, BooleanArray, Float64Array, Int32Array, ListArray, StringArray};

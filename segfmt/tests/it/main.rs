@@ -1,0 +1,10 @@
+//! The integration tests, in one binary because each binary takes seconds to link.
+
+mod corruption;
+mod decimals;
+mod golden;
+mod roundtrip;
+mod star_tree;
+#[path = "support/star_tree.rs"]
+mod star_tree_support;
+mod support;
