@@ -7,6 +7,7 @@ use crate::catalog::{TableCatalog, TableInfo};
 use crate::checkpoint::{copy, interruptible, planning_bytes, when_slow};
 use crate::depth;
 use crate::error::{Result, SqlError, from_datafusion};
+use crate::opaque::Opaque;
 use crate::optimizer::cardinality::Estimator;
 use crate::optimizer::parameters::{has_unbound, parameterized};
 use crate::plan::{Body, Explain, First, LeafQuery, Plan, Profile, ResultColumn, SqlRequest};
@@ -31,7 +32,6 @@ use shard_plan::{LeafOptions, Registry, Scalar, Type};
 use std::any::Any;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 pub use crate::plan::Planned;
 
@@ -65,7 +65,7 @@ impl Default for PlannerOptions {
 pub struct Planner {
     registry: Arc<Registry>,
     options: PlannerOptions,
-    cache: PlanCache<Plan>,
+    cache: Opaque<PlanCache<Plan>>,
 }
 
 /// What [`Planner::begin`] found.
@@ -119,7 +119,7 @@ impl Planner {
     }
 
     pub fn with_options(registry: Arc<Registry>, options: PlannerOptions) -> Planner {
-        let cache = PlanCache::new(options.cache_entries);
+        let cache = Opaque::new(PlanCache::new(options.cache_entries));
         Planner { registry, options, cache }
     }
 
@@ -194,7 +194,7 @@ impl Planner {
         if let Some(plan) = self.cache.get(&mut shape)
             && current(&plan, catalog)?
         {
-            let params = params::bind(&plan.params, &shape, clock)?;
+            let params = params::bind(&plan.params, &shape, cluster_types::clock::now_ms)?;
             let Statement { sql, options, .. } = statement;
             return Ok(Begun::Planned(Planned { plan, params, options, explain: None, sql, cached: true, kept: true }));
         }
@@ -211,7 +211,7 @@ impl Planner {
     fn plan_and_cache(&self, query: Unplanned, catalog: &dyn TableCatalog) -> Result<Planned> {
         when_slow(query.when_slow);
         let Unplanned { mut statement, profile, .. } = query;
-        let now_ms = clock();
+        let now_ms = cluster_types::clock::now_ms();
         let options = std::mem::take(&mut statement.options);
         let text = statement.sql.clone();
         let mut shape = Shape::of(&text, &statement.tokens, context(&options, profile));
@@ -399,11 +399,6 @@ impl Planner {
         }
         above(logical, columns, tables, &[])
     }
-}
-
-/// Milliseconds since 1970.
-fn clock() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| i64::try_from(d.as_millis()).unwrap_or(i64::MAX))
 }
 
 fn parser_options() -> ParserOptions {
