@@ -19,7 +19,9 @@ use crate::runtimes::Runtimes;
 use crate::server::leaf_service::LeafLimits;
 use crate::server::shard_metrics::ShardCollector;
 use crate::system::NodeFacts;
+use cluster_base::tasks::{self, FailureCounts, Task};
 use cluster_sql::{SpillDisk, SqlError};
+use cluster_types::clock::now_ms;
 use cluster_types::{NodeRole, Roles};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use shard::{ShardOptions, Shards, SpillSpace};
@@ -158,6 +160,7 @@ impl Node {
 
         let mut metrics = Metrics::new();
         metrics.collect(ShardCollector(shards.clone()));
+        metrics.collect(FailureCounts::default());
         let memory_bytes = limits.memory_bytes;
         let query_memory_bytes = options.query_memory_bytes.unwrap_or(memory_bytes / 4);
         let spill_bytes = options.spill_bytes.unwrap_or(memory_bytes.saturating_mul(2));
@@ -211,8 +214,8 @@ impl Node {
         let broker = broker.with_dialect(extra.dialect);
         control.controller.set_node_dialect(extra.dialect);
         let catalog = Arc::downgrade(&member.catalog);
-        let broker =
-            Arc::new(broker.with_health_check(move || Some(format!("catalog: {}", catalog.upgrade()?.problem()?))));
+        let catalog_problem = move || Some(format!("catalog: {}", catalog.upgrade()?.problem()?));
+        let broker = Arc::new(broker.with_health_check(move || catalog_problem().or_else(tasks::problem)));
         broker.serve_peers();
         let minion = control.start_minion(&member, &data, broker.clone());
         let app = AppState(Arc::new(App {
@@ -239,26 +242,30 @@ impl Node {
                 security::protect(security.as_ref(), role, routes.layer(minion.clone()), &app, &member.link);
             let serving =
                 serve::serve_with(socket, hosts.guard(routes), http_limits(memory_bytes), tls, stopping.clone());
-            listeners.push((role, runtimes.edge().spawn(serving)));
+            listeners.push((role, runtimes.edge().spawn(listen(role, &stopping, serving))));
         }
         if let Some(socket) = postgres_socket {
             let waiting_max = usize::try_from(limits.memory_bytes / 32).unwrap_or(usize::MAX);
             let serving = Postgres::with_security(broker.clone(), waiting_max, security.clone())
                 .spilling_to(data_dir.work())
                 .serve(socket, stopping.clone());
-            listeners.push(("postgres", runtimes.edge().spawn(serving)));
+            listeners.push(("postgres", runtimes.edge().spawn(listen("postgres", &stopping, serving))));
         }
         if let Some(socket) = flight_socket {
             let serving = flight::serve_with(broker.clone(), socket, security.clone(), stopping.clone());
-            listeners.push(("flight", runtimes.edge().spawn(serving)));
+            listeners.push(("flight", runtimes.edge().spawn(listen("flight", &stopping, serving))));
         }
         if let Some(listener) = quic_listener {
             let login = security.as_ref().map(|security| security.authenticator.clone());
-            listeners.push(("quic", runtimes.edge().spawn(listener.serve(broker.clone(), login, stopping.clone()))));
+            let serving = listener.serve(broker.clone(), login, stopping.clone());
+            listeners.push(("quic", runtimes.edge().spawn(listen("quic", &stopping, serving))));
         }
+        let (swept, sweeping, measuring) = (broker.clone(), stopping.clone(), stopping.clone());
+        let sweep = move || sweep_cursors(swept.clone(), sweeping.clone());
+        let measure = move || measure_wakeups(metrics.clone(), measuring.clone());
         let background = vec![
-            runtimes.bulk().spawn(sweep_cursors(broker.clone(), stopping.clone())),
-            runtimes.edge().spawn(measure_wakeups(metrics, stopping)),
+            runtimes.bulk().spawn(task("cursor-sweeper", &stopping).restart_on_failure(sweep)),
+            runtimes.edge().spawn(task("wakeup-meter", &stopping).restart_on_failure(measure)),
         ];
         tracing::info!(
             controller = %shown(controller_address),
@@ -398,6 +405,22 @@ impl Node {
     }
 }
 
+/// A background task that may end once the node stops or is dropped.
+fn task(name: &'static str, stop: &watch::Receiver<bool>) -> Task {
+    let stop = stop.clone();
+    Task::new(name).until(move || *stop.borrow() || stop.has_changed().is_err())
+}
+
+/// A listener owns its socket, so only a new process can replace one that has ended.
+fn listen<F: Future<Output = io::Result<()>>>(
+    role: &'static str,
+    stop: &watch::Receiver<bool>,
+    serving: F,
+) -> impl Future<Output = io::Result<()>> + use<F> {
+    let logged = async move { serving.await.inspect_err(|error| tracing::error!(role, %error, "a listener failed")) };
+    task(role, stop).exit_on_failure(logged)
+}
+
 /// A socket for a door beside HTTP. A taken port closes the door, unless it was asked for by name.
 fn open_door(role: &'static str, listen: IpAddr, port: DoorPort) -> Result<Option<TcpListener>, Error> {
     match port {
@@ -454,11 +477,6 @@ fn shard_options(options: &NodeOptions, hardware: &Hardware) -> ShardOptions {
         caller_time: options.caller_time.unwrap_or(defaults.caller_time),
         ..defaults
     }
-}
-
-fn now_ms() -> i64 {
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(now.as_millis()).unwrap_or(i64::MAX)
 }
 
 /// Lets go each minute of query results whose time is over.

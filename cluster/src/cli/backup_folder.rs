@@ -3,15 +3,15 @@
 use crate::controller::push;
 use anyhow::{Context, Result, bail};
 use cluster_base::data_dir::sync_dir;
+use cluster_base::durable;
 use cluster_controller::realtime::Checkpoint;
 use cluster_deepstore::Expected;
 use cluster_types::hex;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::{BTreeMap, HashSet};
-use std::fs::{self, File, Permissions, TryLockError};
-use std::io::{self, Write};
-use std::os::unix::fs::PermissionsExt;
+use std::fs::{self, File, TryLockError};
+use std::io;
 use std::path::{Path, PathBuf};
 
 pub(super) const MANIFEST: &str = "backup.json";
@@ -144,18 +144,8 @@ pub(super) fn check_unclaimed(folder: &Path, documents: &Value) -> Result<()> {
 /// Replaces a file atomically. Earlier renames in its folder become durable first.
 pub(super) fn write(folder: &Path, name: &str, document: &impl Serialize) -> Result<()> {
     let (path, bytes) = (folder.join(name), serde_json::to_vec_pretty(document)?);
-    let replace = || -> io::Result<()> {
-        sync_dir(folder)?;
-        let mut file = tempfile::Builder::new()
-            .prefix(".gamay-")
-            .permissions(Permissions::from_mode(0o666))
-            .tempfile_in(folder)?;
-        file.write_all(&bytes)?;
-        file.as_file().sync_all()?;
-        file.persist(&path)?;
-        sync_dir(folder)
-    };
-    replace().with_context(|| format!("write {}", path.display()))
+    let replaced = sync_dir(folder).and_then(|()| durable::replace(&path, &bytes, durable::SHARED));
+    replaced.with_context(|| format!("write {}", path.display()))
 }
 
 /// Removes the files of segments that the table no longer has.

@@ -44,7 +44,7 @@ pub(super) fn start(controller: Client, broker: &Client) -> Result<()> {
     }
     let replay = move || {
         for hour in flights.chunk_by(|a, b| a[0] == b[0]).cycle() {
-            let now = json!(chrono::Utc::now().timestamp_millis());
+            let now = json!(cluster_types::clock::now_ms());
             let line = |flight: &Vec<Value>| {
                 let fields = names.into_iter().zip(flight[1..].iter().cloned()).chain([("ts", now.clone())]);
                 fields.collect::<Value>().to_string()

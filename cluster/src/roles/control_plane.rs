@@ -13,6 +13,7 @@ use cluster_deepstore::DeepStore;
 use cluster_minion::{Minion, Services};
 use cluster_types::{NodeRole, Roles, error_chain};
 use std::sync::Arc;
+use tokio::task::JoinError;
 
 const WORKER_ROLES: Roles = Roles::CONTROLLER.with(NodeRole::Minion);
 
@@ -37,7 +38,7 @@ impl ControlPlane {
             Coordinator::new(controller.clone(), member.catalog.clone(), member.link.clone(), data.observed.clone());
         if member.roles().contains(NodeRole::Controller) {
             coordinator.add_runners(cluster_minion::runners);
-            member.control.spawn(coordinator.clone().run());
+            member.supervise(&member.control, "coordinator", &coordinator, Coordinator::run);
         }
         if member.roles().intersects(WORKER_ROLES) {
             let settling = controller.clone();
@@ -47,7 +48,21 @@ impl ControlPlane {
                 }
             };
             // It needs a quorum, which a start does not wait for.
-            if member.has_cluster_ports() { drop(member.control.spawn_blocking(settle)) } else { settle() }
+            if member.has_cluster_ports() {
+                let run = move || {
+                    let settle = settle.clone();
+                    async move {
+                        if let Err(Ok(panic)) =
+                            tokio::task::spawn_blocking(settle).await.map_err(JoinError::try_into_panic)
+                        {
+                            std::panic::resume_unwind(panic);
+                        }
+                    }
+                };
+                member.control.spawn(member.task("push-recovery").may_finish().restart_on_failure(run));
+            } else {
+                settle();
+            }
         }
         ControlPlane { controller, coordinator }
     }
@@ -62,7 +77,7 @@ impl ControlPlane {
             runtime: member.storage.clone(),
         });
         if member.roles().intersects(WORKER_ROLES) {
-            member.storage.spawn(minion.clone().run());
+            member.supervise(&member.storage, "minion", &minion, Minion::run);
         }
         Extension(minion)
     }

@@ -4,7 +4,7 @@ use super::Member;
 use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::get;
-use cluster_api::{AppState, health};
+use cluster_api::{AppState, health, require_healthy_tasks};
 use cluster_base::data_dir::DataDir;
 use cluster_base::gauges::OnScrape;
 use cluster_base::metrics::Metrics;
@@ -86,17 +86,20 @@ impl DataPlane {
             let service = LeafServer::serve(&**link, replicas.clone(), shards.clone(), limits);
             metrics.collect(service.metrics());
             metrics.register("segment_download_bytes", "Bytes of segments downloaded", replicas.downloaded_bytes());
-            storage.spawn(replicas.clone().run());
-            storage.spawn(replicas.clone().maintain_side_indexes());
+            // A restart would abort the loads in flight, and the reconciler would wait for them forever.
+            storage.spawn(member.task("replica-loader").exit_on_failure(replicas.clone().run()));
+            member.supervise(storage, "side-indexes", &replicas, Replicas::maintain_side_indexes);
             let measured = Arc::downgrade(&replicas);
             metrics.collect(OnScrape(move || measured.upgrade().map(|replicas| replicas.gauges()).unwrap_or_default()));
             service.report_latency_to(replicas.throttles().clone());
-            storage.spawn(replicas.throttles().clone().run());
-            storage.spawn(service.clone().run());
+            member.supervise(storage, "throttles", replicas.throttles(), |throttles| throttles.run());
+            member.supervise(storage, "snapshot-sweeper", &service, LeafServer::run);
             (replicas, service)
         });
         if member.roles() != Roles::SERVER {
-            control.spawn(watch_servers(link.clone(), catalog.watch(), reports));
+            // A restart would keep the report of a server that was removed meanwhile.
+            let watching = watch_servers(link.clone(), catalog.watch(), reports);
+            control.spawn(member.task("server-reports").exit_on_failure(watching));
             let servers = || state.topology().nodes_with(NodeRole::Server).filter(|node| node.up);
             let heard = observed.wait_for(|observed| servers().all(|node| observed.servers.contains_key(&node.id)));
             if control.block_on(async { tokio::time::timeout(REPORTS_TIMEOUT, heard).await.is_err() }) {
@@ -108,7 +111,7 @@ impl DataPlane {
         let leaves =
             ClusterLeaves::new(link.clone(), catalog.watch(), observed.clone(), shards.clone(), local, queries.clone());
         metrics.collect(leaves.metrics());
-        storage.spawn(leaves.clone().run());
+        member.supervise(storage, "routing", &leaves, ClusterLeaves::run);
         let start_logs = || {
             cluster_stream::LogHost::start(dir.root(), link.clone(), catalog.clone(), catalog.watch(), storage.clone())
         };
@@ -150,10 +153,13 @@ impl DataPlane {
             },
         );
         if server.is_some() {
-            storage.spawn(distribution.clone().upload_consumed());
+            member.supervise(storage, "segment-upload", &distribution, Distribution::upload_consumed);
         }
         let uploader = distribution.clone();
-        storage.spawn(async move { uploader.backfill().await });
+        storage.spawn(member.task("deep-store-backfill").may_finish().restart_on_failure(move || {
+            let uploader = uploader.clone();
+            async move { uploader.backfill().await }
+        }));
         DataPlane { leaves, distribution, observed, server, consumers, logs }
     }
 
@@ -184,6 +190,7 @@ impl DataPlane {
         Router::new()
             .route("/health", get(health::health))
             .route("/health/liveness", get(health::liveness))
+            .route_layer(axum::middleware::from_fn(require_healthy_tasks))
             .route("/health/readiness", get(readiness))
             .route("/metrics", get(health::metrics))
             .with_state(app)

@@ -2,12 +2,14 @@
 
 use super::options::ClusterOptions;
 use anyhow::{Context, Result, bail, ensure};
-use cluster_base::data_dir::{DataDir, sync_dir};
+use cluster_base::data_dir::DataDir;
+use cluster_base::durable;
 use cluster_controller::join::{Applicant, Membership, new_node_id};
 use cluster_transport::{Authority, JoinToken, NodeKey};
+use cluster_types::retry::RetryPolicy;
 use cluster_types::{ClusterId, NodeAddress, NodeId, NodeRole, Roles};
 use serde::{Deserialize, Serialize};
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::path::Path;
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
@@ -16,6 +18,7 @@ const FILE: &str = "identity";
 pub(super) const DEFAULT_ZONE: &str = "default";
 pub(crate) const TLS_DIR: &str = "tls";
 pub(super) const JOIN_PATIENCE: Duration = Duration::from_secs(60);
+const JOIN_RETRY: RetryPolicy = RetryPolicy::constant_millis(500);
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -82,15 +85,7 @@ pub(crate) fn replace_file(path: &Path, content: &str) -> Result<()> {
     if std::fs::read(path).is_ok_and(|present| present == content.as_bytes()) {
         return Ok(());
     }
-    let folder = path.parent().context("a file has a folder")?;
-    let write = || {
-        let mut file = tempfile::NamedTempFile::new_in(folder)?;
-        file.write_all(content.as_bytes())?;
-        file.as_file().sync_all()?;
-        file.persist(path)?;
-        sync_dir(folder)
-    };
-    write().with_context(|| format!("write {}", path.display()))
+    durable::replace(path, content.as_bytes(), durable::PRIVATE).with_context(|| format!("write {}", path.display()))
 }
 
 pub(super) fn has_catalog(dir: &DataDir) -> io::Result<bool> {
@@ -130,11 +125,12 @@ async fn join(dir: &DataDir, token: &JoinToken, options: &ClusterOptions, hosts:
     let key = NodeKey::load_or_generate(&tls)?;
     let applicant = Applicant { hosts: hosts.to_vec(), roles: options.roles, zone: options.zone.clone() };
     let started = Instant::now();
+    let mut backoff = JOIN_RETRY.backoff();
     let (credentials, membership) = loop {
         match cluster_transport::join(token, key.clone(), &applicant).await {
             Err(error @ cluster_transport::Error::JoinUnavailable(_)) if started.elapsed() < JOIN_PATIENCE => {
                 tracing::warn!("{error}; trying again");
-                tokio::time::sleep(Duration::from_millis(500)).await;
+                tokio::time::sleep(backoff.next_delay()).await;
             }
             joined => break joined?,
         }

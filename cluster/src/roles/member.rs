@@ -6,6 +6,7 @@ use super::removal;
 use anyhow::{Context, Result, bail, ensure};
 use cluster_base::data_dir::DataDir;
 use cluster_base::rpc::{Link, LocalNetwork, RpcError};
+use cluster_base::tasks::{Task, report_join};
 use cluster_catalog::log::FileDisk;
 use cluster_catalog::records::PutRecord;
 use cluster_catalog::topology::{NodeSpec, TopologyChange};
@@ -16,11 +17,15 @@ use cluster_controller::join::{JoinService, controllers};
 use cluster_controller::recovery::peers;
 use cluster_deepstore::{SHARED_STORE_RECORD, SharedStore, shared_store_url};
 use cluster_transport::{Authority, Credentials, NodeKey, QuicLink, Signer, renewal};
+use cluster_types::retry::RetryPolicy;
 use cluster_types::{NodeAddress, NodeRole, Roles};
 use std::net::{IpAddr, UdpSocket};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tokio::runtime::{Builder, Handle, Runtime};
+
+const REGISTER_RETRY: RetryPolicy = RetryPolicy::constant_millis(5_000);
 
 enum Network {
     /// A single node opens no cluster ports.
@@ -42,6 +47,7 @@ pub(crate) struct Member {
     /// Runs downloads and loads. Pushes wait for these on the background runtime, so they cannot share its threads.
     pub storage: Handle,
     runtimes: Vec<Runtime>,
+    stopping: Arc<AtomicBool>,
 }
 
 impl Member {
@@ -56,11 +62,16 @@ impl Member {
         let runtime = |name: &str| Builder::new_multi_thread().worker_threads(1).thread_name(name).enable_all().build();
         let runtimes = vec![runtime("storage")?, runtime("control")?];
         let (storage, control) = (runtimes[0].handle().clone(), runtimes[1].handle().clone());
+        let stopping = Arc::<AtomicBool>::default();
         let mut identity = Identity::establish(dir, options, &hosts, &control)?;
         if identity.seeds.is_empty() && !has_catalog(dir)? {
             dir.check_has_no_segments()?;
         }
         let mut address = NodeAddress { ip, query: 8098, control: 8095, bulk: 8096 };
+        // After a restart it could miss a rollback.
+        let watch_history = |catalog: &ReplicatedCatalog| {
+            task("catalog-history", &stopping).exit_on_failure(follow_history(catalog.watch(), dir.root().to_owned()))
+        };
         if identity.zone.is_none() {
             let network = LocalNetwork::default();
             let link = network.attach(identity.node, identity.roles);
@@ -68,7 +79,7 @@ impl Member {
             // A migrated catalog keeps its own cluster id.
             identity.cluster = catalog.snapshot().cluster();
             if *options == ClusterOptions::default() && ip.is_loopback() {
-                control.spawn(follow_history(catalog.watch(), dir.root().to_owned()));
+                control.spawn(watch_history(&catalog));
                 let network = Network::InProcess(network);
                 return Ok(Member {
                     identity,
@@ -81,6 +92,7 @@ impl Member {
                     control,
                     storage,
                     runtimes,
+                    stopping,
                 });
             }
             catalog.stop();
@@ -108,17 +120,22 @@ impl Member {
         let catalog = open_catalog(dir, &identity, link.clone())?;
         let join = signer.clone().map(|signer| serve_joins(&quic, JoinService { catalog: catalog.clone(), signer }));
         let (announced, root) = (peers::serve(&link, &catalog), dir.root().to_owned());
-        control.spawn(follow_history(catalog.watch(), root.clone()));
-        control.spawn(follow_addresses(quic.clone(), catalog.watch(), announced, identity.clone(), root));
+        control.spawn(watch_history(&catalog));
+        let (book, states, saved) = (quic.clone(), catalog.watch(), identity.clone());
+        let follow =
+            move || follow_addresses(book.clone(), states.clone(), announced.clone(), saved.clone(), root.clone());
+        control.spawn(task("address-book", &stopping).restart_on_failure(follow));
         // A node that has just joined knows only its seeds.
         let (states, seeds, own) = (catalog.watch(), identity.seeds.clone(), signer.as_ref().map(|_| identity.node));
         let renewal =
             renewal::Renewal { link: quic.clone(), credentials: credentials.clone(), signer, dir: tls, hosts };
-        control.spawn(renewal.run(move || {
+        let cluster = move || {
             let state = states.borrow().clone();
             let others = controllers(&state).into_iter().chain(seeds.clone()).map(|(id, _)| id);
             (own.into_iter().chain(others).collect(), trust_policy(&state))
-        }));
+        };
+        let renew = move || renewal.clone().run(cluster.clone());
+        control.spawn(task("certificate-renewal", &stopping).restart_on_failure(renew));
         Ok(Member {
             identity,
             address: quic.address(),
@@ -130,7 +147,25 @@ impl Member {
             control,
             storage,
             runtimes,
+            stopping,
         })
+    }
+
+    /// A background task that may end when this member is dropped.
+    pub fn task(&self, name: &'static str) -> Task {
+        task(name, &self.stopping)
+    }
+
+    /// Spawns a task that restarts from its owner's state after a failure.
+    pub fn supervise<T: Send + Sync + 'static, F: Future<Output = ()> + Send + 'static>(
+        &self,
+        runtime: &Handle,
+        name: &'static str,
+        owner: &Arc<T>,
+        run: fn(Arc<T>) -> F,
+    ) {
+        let owner = owner.clone();
+        runtime.spawn(self.task(name).restart_on_failure(move || run(owner.clone())));
     }
 
     pub fn roles(&self) -> Roles {
@@ -181,7 +216,9 @@ impl Member {
             let only_sku = known.is_some_and(|node| NodeSpec { sku: spec.sku.clone(), ..node.spec.clone() } == spec);
             let command = Command::new(self.catalog.operation(), Body::Topology(TopologyChange::RegisterNode(spec)));
             if only_sku || (known.is_some() && !self.identity.seeds.is_empty()) {
-                self.control.spawn(propose_until_done(self.catalog.clone(), command));
+                let catalog = self.catalog.clone();
+                let propose = move || propose_until_done(catalog.clone(), command.clone());
+                self.control.spawn(self.task("node-registration").may_finish().restart_on_failure(propose));
             } else {
                 self.propose_patiently(&command).context("register this node")?;
             }
@@ -238,6 +275,7 @@ impl Member {
 
 impl Drop for Member {
     fn drop(&mut self) {
+        self.stopping.store(true, Ordering::Release);
         self.catalog.stop();
         self.runtimes.drain(..).for_each(|runtime| runtime.shutdown_timeout(Duration::from_secs(5)));
         match &self.network {
@@ -248,6 +286,11 @@ impl Drop for Member {
             },
         }
     }
+}
+
+fn task(name: &'static str, stopping: &Arc<AtomicBool>) -> Task {
+    let stopping = stopping.clone();
+    Task::new(name).until(move || stopping.load(Ordering::Acquire))
 }
 
 fn open_catalog(
@@ -352,10 +395,14 @@ async fn follow_history(mut states: tokio::sync::watch::Receiver<Arc<State>>, ro
 }
 
 async fn propose_until_done(catalog: Arc<ReplicatedCatalog>, command: Command) {
+    let mut backoff = REGISTER_RETRY.backoff();
     loop {
         let (catalog, command) = (catalog.clone(), command.clone());
-        let Ok(Err(error)) = tokio::task::spawn_blocking(move || catalog.propose(command)).await else { return };
-        tracing::warn!(%error, "the node's new settings are not registered yet");
-        tokio::time::sleep(Duration::from_secs(5)).await;
+        match report_join("node-registration", tokio::task::spawn_blocking(move || catalog.propose(command)).await) {
+            Some(Ok(_)) => return,
+            Some(Err(error)) => tracing::warn!(%error, "the node's new settings are not registered yet"),
+            None => {}
+        }
+        tokio::time::sleep(backoff.next_delay()).await;
     }
 }

@@ -10,7 +10,7 @@ use tracing_subscriber::layer::{Context, Layer};
 
 pub(super) fn serve(member: &Member, server: Option<&Arc<LeafServer>>) {
     let (catalog, server) = (member.catalog.watch(), server.map(Arc::downgrade));
-    let started_ms = chrono::DateTime::<chrono::Utc>::from(std::time::SystemTime::now()).timestamp_millis();
+    let started_ms = cluster_types::clock::now_ms();
     cluster_api::logs::serve(&member.link);
     member.link.serve_json(&VITALS, move |_, detailed: bool| {
         let measured = if detailed { vitals::measure() } else { Vitals::default() };

@@ -2,6 +2,7 @@
 
 mod aggregates;
 mod answers;
+mod background_tasks;
 mod backup;
 mod bad_input;
 mod batch_jobs;

@@ -9,7 +9,8 @@ use crate::sessions::{self, Sessions};
 use crate::user::Component;
 use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine};
 use cluster_catalog::{CatalogClient, State};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use cluster_types::sync::lock;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// Credentials that another node has just created get this long to arrive.
@@ -104,7 +105,7 @@ impl Authenticator {
     }
 
     fn sessions(&self) -> MutexGuard<'_, Sessions> {
-        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.sessions)
     }
 }
 

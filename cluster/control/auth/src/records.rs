@@ -6,7 +6,6 @@ use cluster_catalog::records::PutRecord;
 use cluster_catalog::{Body, CatalogClient, Command, State};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 pub(crate) trait Stored: Serialize + DeserializeOwned {
     const NAMESPACE: &'static str;
@@ -88,5 +87,5 @@ impl Token {
 }
 
 pub(crate) fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+    cluster_types::clock::now_ms() as u64
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use cluster_types::feature_level;
 use cluster_types::{Generation, SegmentOrdinal, TableIncarnation, TableVersion};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
@@ -165,7 +166,7 @@ impl State {
     }
 
     pub(crate) fn hide_rows(&mut self, body: &HideRows) -> Result<Outcome, Rejection> {
-        self.require_level(3, "DELETE")?;
+        self.require_level(feature_level::DELETE, "DELETE")?;
         let job = self.jobs.get(&body.job).filter(|job| !job.status.is_finished()).cloned();
         let job = job.ok_or_else(|| invalid("DELETE", format!("its job `{}` has ended; run it again", body.job)))?;
         let mut unstage = Transaction::default();

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cluster_types::feature_level;
 use cluster_types::{TableIncarnation, TableVersion};
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
@@ -122,7 +123,7 @@ impl State {
                 self.drop_table(body)
             }
             Deletion::EndRecovery { tombstones } => {
-                self.require_level(2, "purge")?;
+                self.require_level(feature_level::TABLE_PURGE, "purge")?;
                 check_count("the number of tombstones", tombstones.len(), ROWS_MAX)?;
                 for id in tombstones {
                     let tombstone = self.tombstones.get_mut(id).ok_or(Rejection::NoTombstone { id: *id })?;
@@ -140,7 +141,7 @@ impl State {
                 None => Ok(Outcome::Done),
             },
             Deletion::ExpectUnchanged { table, segments } => {
-                self.require_level(3, "minion tasks")?;
+                self.require_level(feature_level::MINIONS, "minion tasks")?;
                 segments.iter().try_for_each(|read| self.expect_unchanged(*table, read)).map(|()| Outcome::Done)
             }
             Deletion::UndeleteTable { tombstone, schema } => self.undelete_table(*tombstone, schema),

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
+use cluster_types::sync::lock;
 use serde::{Deserialize, Deserializer};
 
 use crate::command::Rejection;
@@ -49,7 +50,7 @@ pub enum Error {
     OtherCluster { found: String, expected: String },
 
     /// There is no catalog, and none was to be made.
-    #[error("there is no catalog here; `gamay cluster init` makes one")]
+    #[error("there is no catalog here; `gamay start` creates one in an empty data directory")]
     Missing,
 
     /// Another process has the store open.
@@ -94,7 +95,7 @@ pub(crate) fn limit_name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<&
     const NAMES_MAX: usize = 256;
     static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
     let name = String::deserialize(deserializer)?;
-    let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut names = lock(&NAMES);
     if let Some(known) = names.get(name.as_str()) {
         return Ok(known);
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use cluster_types::feature_level;
 use cluster_types::{Generation, OperationId, SegmentOrdinal, TableIncarnation};
 use serde::{Deserialize, Serialize};
 
@@ -42,7 +43,7 @@ impl StagedPush {
 
 impl State {
     pub(crate) fn replace_segments(&mut self, body: &ReplaceSegments) -> Result<Outcome, Rejection> {
-        self.require_level(3, "segment replacement")?;
+        self.require_level(feature_level::SEGMENT_REPLACEMENT, "segment replacement")?;
         check_count("the number of replaced segments", body.inputs.len().max(body.pushes.len()), INPUTS_MAX)?;
         let mut inputs = self.require_inputs(body)?;
         let (replaced, mut outputs) = (inputs.len() as u64, Vec::new());

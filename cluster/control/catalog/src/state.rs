@@ -6,6 +6,7 @@
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
+use cluster_types::feature_level;
 use cluster_types::{
     ClusterId, Generation, OperationId, Schema, SegmentOrdinal, TableConfig, TableIncarnation, TableName, TableType,
     TableVersion,
@@ -15,7 +16,7 @@ use imbl::{OrdMap, OrdSet};
 use crate::command::{NewSegment, Outcome, PushMode, SegmentPartition};
 
 /// The feature levels that this version can apply.
-pub const LEVEL_MAX: u32 = 4;
+pub const LEVEL_MAX: u32 = feature_level::LATEST;
 
 /// All that the log has led to, up to [`State::applied_index`].
 #[derive(Debug, Clone)]
@@ -333,7 +334,7 @@ impl State {
         State {
             cluster,
             recovery_epoch: 0,
-            feature_level: 1,
+            feature_level: feature_level::INITIAL,
             applied_index: 0,
             log_time_ms: 0,
             next_incarnation: 1,

@@ -2,13 +2,15 @@
 
 use std::collections::HashMap;
 use std::sync::mpsc::{self, Receiver, Sender, SyncSender};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use cluster_base::rpc::Link;
+use cluster_base::tasks::report_permanent_panic;
 use cluster_catalog::{Applied, Command, Result, State};
 use cluster_types::NodeId;
+use cluster_types::sync::lock;
 use tokio::runtime::Runtime;
 use tokio::sync::{oneshot, watch};
 
@@ -106,8 +108,10 @@ pub fn spawn(
     let shared = Arc::new(Mutex::new(Some(driver)));
     let handle = Handle { inbox, driver: shared.clone() };
     let thread = std::thread::Builder::new().name("catalog".to_owned()).spawn(move || {
-        let panicked = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| run(&shared, &events))).is_err();
-        let driver = shared.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| run(&shared, &events)));
+        // The process stays up for queries: a command that cannot be applied would otherwise end every node at once.
+        let panicked = outcome.inspect_err(|panic| report_permanent_panic("catalog", &**panic)).is_err();
+        let driver = lock(&shared).take();
         if let Some(Err(error)) = driver.filter(|_| !panicked).map(|driver| driver.core.close()) {
             tracing::warn!(error = error.chain(), "cannot record the end of the catalog's log");
         }

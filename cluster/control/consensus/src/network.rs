@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cluster_base::rpc::{self, Link, Method, RpcError};
+use cluster_base::tasks::Task;
 use cluster_types::{NodeId, Plane, Roles};
 use futures_util::stream::{self, StreamExt};
 use prost::Message as _;
 use raft::eraftpb::Message;
 use tokio::runtime::Handle;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use crate::protocol::{Input, Request, Response};
 
@@ -100,7 +101,9 @@ impl<E: From<Received> + Send + 'static> Network<E> {
         let to = NodeId(message.to);
         let outbox = self.outboxes.entry(to).or_insert_with(|| {
             let (outbox, queued) = mpsc::channel(OUTBOX_MAX);
-            self.runtime.spawn(send_in_order(self.link.clone(), to, queued, self.inbox.clone()));
+            let (link, queued, inbox) = (self.link.clone(), Arc::new(Mutex::new(queued)), self.inbox.clone());
+            let send = move || send_in_order(link.clone(), to, queued.clone(), inbox.clone());
+            self.runtime.spawn(Task::new("raft-sender").may_finish().restart_on_failure(send));
             outbox
         });
         // Raft resends what a full outbox drops.
@@ -121,9 +124,10 @@ impl<E: From<Received> + Send + 'static> Network<E> {
 async fn send_in_order<E: From<Received>>(
     link: Arc<dyn Link>,
     to: NodeId,
-    mut queued: mpsc::Receiver<Message>,
+    queued: Arc<Mutex<mpsc::Receiver<Message>>>,
     inbox: Sender<E>,
 ) {
+    let mut queued = queued.lock().await;
     let mut batch = Messages::default();
     while queued.recv_many(&mut batch.messages, BATCH_MAX).await > 0 {
         let body = std::mem::take(&mut batch).encode_to_vec();

@@ -3,13 +3,14 @@
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use cluster_base::rpc::Link;
 use cluster_catalog::log::Disk;
 use cluster_catalog::{Applied, Body, CatalogClient, Command, Error, Recovery, Result, State};
+use cluster_types::sync::lock;
 use cluster_types::{NodeId, OperationId};
 use tokio::sync::watch;
 
@@ -124,7 +125,7 @@ impl ReplicatedCatalog {
 
     /// Hands over leadership, ends the threads and releases the disk. The last state stays readable.
     pub fn stop(&self) {
-        if let Some(thread) = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        if let Some(thread) = lock(&self.thread).take() {
             self.driver.inbox.send(Event::Stop).ok();
             thread.join().ok();
         }

@@ -7,6 +7,7 @@
 
 pub mod explain;
 pub mod health;
+mod invariants;
 mod picker;
 mod plan;
 mod policy;
@@ -16,6 +17,7 @@ mod slots;
 pub mod tenants;
 pub mod tiers;
 
+pub use invariants::Violation;
 pub use plan::{Plan, Repair, plan_table};
 pub use policy::{Policy, ReplicaGroups, Strategy};
 

@@ -8,10 +8,11 @@ use cluster_catalog::topology::{Assign, SlotId, TableAssignment, Target};
 use cluster_catalog::{SegmentPartition, State, Table};
 use cluster_types::{Generation, NodeId, NodeRole, SegmentOrdinal, TableType};
 
+use crate::invariants::check_change;
 use crate::picker::Picker;
 use crate::replicas::Replicator;
 use crate::slots::{self, SlotQueue, Slots};
-use crate::{IsLoaded, Policy, ReplicaGroups, Strategy};
+use crate::{IsLoaded, Policy, ReplicaGroups, Strategy, Violation};
 
 /// Keeps a command within the size limit of a log entry.
 const SERVER_IDS_PER_COMMAND: usize = 40_000;
@@ -33,6 +34,8 @@ pub struct Plan {
     pub unplaced: usize,
     /// More will be possible once servers have loaded their segments.
     pub waiting: bool,
+    /// The planner broke an invariant. The plan then has no commands.
+    pub violation: Option<Violation>,
 }
 
 /// Assigns the staged and visible segments that have no replicas. With `repair`, also adds missing replicas and
@@ -72,7 +75,10 @@ pub fn plan_table(state: &State, table: &Table, repair: Option<Repair<'_>>) -> P
         Strategy::ReplicaGroups(shape) => planner.place_in_slots(shape, &by_slot, &unassigned),
     }
     let unplaced = unplaced_partitions + unassigned.len() - (planner.segments.len() - repaired);
-    Plan { unplaced, waiting: planner.waiting, commands: planner.commands(&current) }
+    if let Err(violation) = planner.check(state, &current, &generations, &by_slot, repair) {
+        return Plan { violation: Some(violation), ..Plan::default() };
+    }
+    Plan { unplaced, waiting: planner.waiting, commands: planner.commands(&current), violation: None }
 }
 
 struct SegmentGeneration<'a> {
@@ -255,6 +261,36 @@ impl<'a> Planner<'a> {
             let slot = queue.take(slots::partition_of(shape, segment.ordinal, segment.partition));
             self.segments.extend(slot.map(|slot| (segment.ordinal, Target::Slot(slot))));
         }
+    }
+
+    /// Checks every changed server list against I-3 and I-4.
+    fn check(
+        &self,
+        state: &State,
+        current: &TableAssignment,
+        generations: &[SegmentGeneration<'_>],
+        by_slot: &BySlot<'_>,
+        repair: Option<Repair<'_>>,
+    ) -> Result<(), Violation> {
+        let (topology, table, replication) = (state.topology(), self.table.incarnation, self.replicator.replication);
+        let has = |id, segment: &SegmentGeneration<'_>| {
+            !segment.stored
+                || repair.is_some_and(|repair| (repair.is_loaded)(id, table, segment.ordinal, segment.generation))
+        };
+        let slots: BTreeMap<_, _> = current.slots().collect();
+        for (slot, after) in &self.slots {
+            let serves = |id| by_slot.get(slot).into_iter().flatten().all(|segment| has(id, segment));
+            check_change(topology, replication, slots.get(slot).copied().unwrap_or_default(), after, serves)?;
+        }
+        for (ordinal, target) in &self.segments {
+            let Target::Servers(after) = target else { continue };
+            let serves = |id| {
+                let own = &generations[generations.partition_point(|segment| segment.ordinal < *ordinal)..];
+                own.iter().take_while(|segment| segment.ordinal == *ordinal).all(|segment| has(id, segment))
+            };
+            check_change(topology, replication, current.replicas(*ordinal), after, serves)?;
+        }
+        Ok(())
     }
 
     /// Slots come first, because segments refer to them.

@@ -2,7 +2,9 @@
 
 use crate::observed::{Observed, ServerReport};
 use cluster_base::rpc::{self, Link, Method, RpcError};
+use cluster_base::tasks::Task;
 use cluster_catalog::State;
+use cluster_types::retry::RetryPolicy;
 use cluster_types::{NodeId, NodeRole, Plane, Roles};
 use futures_util::stream::{self, StreamExt};
 use std::collections::BTreeMap;
@@ -21,6 +23,7 @@ static WATCH: Method = Method {
 pub static RELOAD: Method = Method { name: "server.reload", plane: Plane::Control, callers: Roles::CONTROLLER };
 
 const HEARTBEAT: Duration = Duration::from_millis(200);
+const RECONNECT: RetryPolicy = RetryPolicy::constant_millis(200);
 /// After this long without a frame a server counts as silent.
 const SILENCE: Duration = Duration::from_millis(800);
 
@@ -61,9 +64,11 @@ pub async fn watch_servers(
         }
         while tasks.try_join_next().is_some() {}
         for node in state.topology().nodes_with(NodeRole::Server).filter(|node| node.id != link.local()) {
-            watched
-                .entry(node.id)
-                .or_insert_with(|| tasks.spawn(watch_server(link.clone(), node.id, observed.clone())));
+            watched.entry(node.id).or_insert_with(|| {
+                let (link, id, observed) = (link.clone(), node.id, observed.clone());
+                let watch = move || watch_server(link.clone(), id, observed.clone());
+                tasks.spawn(Task::new("server-watch").restart_on_failure(watch))
+            });
         }
         if catalog.changed().await.is_err() {
             return;
@@ -72,6 +77,7 @@ pub async fn watch_servers(
 }
 
 async fn watch_server(link: Arc<dyn Link>, node: NodeId, observed: watch::Sender<Arc<Observed>>) {
+    let mut backoff = RECONNECT.backoff();
     loop {
         let error = read_reports(&*link, node, &observed).await;
         observed.send_if_modified(|observed| {
@@ -82,7 +88,7 @@ async fn watch_server(link: Arc<dyn Link>, node: NodeId, observed: watch::Sender
             observed.silent.insert(node, last);
             true
         });
-        tokio::time::sleep(HEARTBEAT).await;
+        tokio::time::sleep(backoff.next_delay()).await;
     }
 }
 

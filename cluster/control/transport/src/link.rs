@@ -10,6 +10,7 @@ use crate::tls::{ClientVerifier, client_verifier};
 use crate::wire;
 use bytes::Bytes;
 use cluster_base::rpc::{Frames, Handler, Link, LocalNetwork, Method, RpcError, from_json, to_json, with_deadline};
+use cluster_base::tasks::Task;
 use cluster_types::{NodeAddress, NodeId, Plane};
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
@@ -49,8 +50,13 @@ impl QuicLink {
         let verifier = watch::Sender::new(client_verifier(credentials, false)?);
         let planes = [(Plane::Query, query), (Plane::Control, control), (Plane::Bulk, bulk)].map(|(plane, bound)| {
             let inbound = Inbound::new(plane, handlers.clone(), removed.subscribe(), verifier.subscribe());
-            bound.runtime.spawn(inbound.accept(bound.endpoint.clone()));
-            (plane, Arc::new(Outbound::new(bound)))
+            let (runtime, accepting) = (bound.runtime.clone(), inbound.accept(bound.endpoint.clone()));
+            let outbound = Arc::new(Outbound::new(bound));
+            let weak = Arc::downgrade(&outbound);
+            let is_closed = move || weak.upgrade().is_none_or(|outbound| outbound.runtime().is_none());
+            // An endpoint that has stopped accepting cannot be reopened.
+            runtime.spawn(Task::new("cluster-listener").until(is_closed).exit_on_failure(accepting));
+            (plane, outbound)
         });
         let identity = credentials.identity();
         let in_process = LocalNetwork::default();

@@ -5,12 +5,13 @@ use crate::endpoint::PlaneEndpoint;
 use crate::wire::{CLOSED, connection_error};
 use cluster_base::rpc::RpcError;
 use cluster_types::NodeId;
+use cluster_types::sync::lock;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use quinn::{Connection, Endpoint};
 use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -123,7 +124,7 @@ impl Outbound {
     }
 
     fn pool(&self) -> MutexGuard<'_, Pool> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

@@ -5,6 +5,7 @@ use crate::credentials::{Credentials, NodeKey};
 use crate::error::{Error, invalid};
 use crate::{Certificate, QuicLink, Signer, TrustPolicy};
 use cluster_base::rpc::{Link, Method, Request, RpcError, from_json, to_json};
+use cluster_types::retry::RetryPolicy;
 use cluster_types::{NodeId, Plane, Roles, error_chain};
 use futures_util::stream::{self, StreamExt};
 use serde::de::DeserializeOwned;
@@ -18,7 +19,7 @@ static RENEW: Method = Method { name: "certificate.renew", plane: Plane::Control
 static CA_KEY: Method = Method { name: "certificate.caKey", plane: Plane::Control, callers: Roles::CONTROLLER };
 static STATUS: Method = Method { name: "certificate.status", plane: Plane::Control, callers: Roles::CONTROLLER };
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(16);
+const RETRY: RetryPolicy = RetryPolicy::from_millis(2_000, 16_000);
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What a node presents and trusts.
@@ -54,6 +55,7 @@ pub fn serve(link: &(dyn Link + 'static), signer: Signer) {
 }
 
 /// Runs on every node.
+#[derive(Clone)]
 pub struct Renewal {
     pub link: Arc<QuicLink>,
     pub credentials: Credentials,
@@ -69,16 +71,19 @@ impl Renewal {
         self.rpc().serve_json(&STATUS, move |_, (): ()| {
             std::future::ready(Ok(describe(&credentials, signer.as_ref(), &hosts)))
         });
-        let mut interval = CHECK_INTERVAL;
+        let mut backoff = RETRY.backoff();
         loop {
             let (controllers, policy) = cluster();
-            match self.step(&controllers, policy).await {
-                Ok(()) => interval = CHECK_INTERVAL,
+            let interval = match self.step(&controllers, policy).await {
+                Ok(()) => {
+                    backoff.reset();
+                    CHECK_INTERVAL
+                }
                 Err(error) => {
                     tracing::warn!(error = %error_chain(&error), "cannot update the certificates; will retry");
-                    interval = RETRY_INTERVAL_MAX.min(interval * 2);
+                    backoff.next_delay()
                 }
-            }
+            };
             tokio::time::sleep(interval).await;
         }
     }

@@ -2,8 +2,9 @@
 
 use crate::authority::{AUTHORITY_FILE, Authority, read, rename, write};
 use crate::error::Error;
+use cluster_types::sync::lock;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 const NEXT_FILE: &str = "ca-key-next.pem";
 
@@ -61,8 +62,4 @@ impl Signer {
         }
         Ok(())
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

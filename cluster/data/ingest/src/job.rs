@@ -124,7 +124,7 @@ impl IngestJob {
         on_progress: &OnProgress<'_>,
         cancel: &Cancel,
     ) -> Result<(IngestReport, Vec<String>)> {
-        self.run_at_level(1, parse, on_segment, on_progress, cancel)
+        self.run_at_level(cluster_types::feature_level::INITIAL, parse, on_segment, on_progress, cancel)
     }
 
     /// As [`IngestJob::run_with`], with the encodings that a cluster at this feature level can read.

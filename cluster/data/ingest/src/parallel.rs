@@ -1,5 +1,6 @@
 //! The same work on many things at once.
 
+use cluster_types::sync::lock;
 use std::cmp::Ordering;
 use std::sync::{Mutex, PoisonError};
 
@@ -10,10 +11,10 @@ pub(crate) fn map<T: Send, R: Send>(threads: usize, items: Vec<T>, f: impl Fn(T)
     let rest = Mutex::new(items.into_iter().enumerate());
     let work = || {
         loop {
-            let next = rest.lock().unwrap_or_else(PoisonError::into_inner).next();
+            let next = lock(&rest).next();
             let Some((i, item)) = next else { return };
             let answer = f(item);
-            answers.lock().unwrap_or_else(PoisonError::into_inner).push((i, answer));
+            lock(&answers).push((i, answer));
         }
     };
     std::thread::scope(|scope| {

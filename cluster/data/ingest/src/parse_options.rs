@@ -1,8 +1,9 @@
 //! Options that settle what detection cannot, and the notes that report what it decided.
 
+use cluster_types::sync::lock;
 use std::collections::BTreeMap;
 use std::str::FromStr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// How cells and rows are interpreted. [`crate::ReadOptions`] describes the syntax of the file.
 #[derive(Debug, Clone, Default)]
@@ -108,7 +109,7 @@ pub(crate) struct Notes(Arc<Mutex<Vec<String>>>);
 
 impl Notes {
     pub(crate) fn add(&self, note: String) {
-        let mut notes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut notes = lock(&self.0);
         if notes.len() <= NOTES_MAX && !notes.contains(&note) {
             let is_full = notes.len() == NOTES_MAX;
             notes.push(if is_full { format!("only the first {NOTES_MAX} notes are shown") } else { note });
@@ -116,7 +117,7 @@ impl Notes {
     }
 
     pub(crate) fn take(&self) -> Vec<String> {
-        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut lock(&self.0))
     }
 }
 

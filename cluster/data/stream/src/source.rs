@@ -55,6 +55,6 @@ pub(crate) fn start_time_ms(at: StartOffset) -> Option<i64> {
     match at {
         StartOffset::Smallest | StartOffset::Largest => None,
         StartOffset::Time(time_ms) => Some(time_ms),
-        StartOffset::Age(age) => Some(chrono::Utc::now().timestamp_millis() - age.as_millis() as i64),
+        StartOffset::Age(age) => Some(cluster_types::clock::now_ms() - age.as_millis() as i64),
     }
 }

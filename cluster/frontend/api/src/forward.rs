@@ -10,12 +10,13 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use cluster_base::rpc::{self, Link, Method, RpcError};
+use cluster_types::sync::lock;
 use cluster_types::{NodeId, NodeRole, Plane, Roles};
 use futures_util::future::select_ok;
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tower::ServiceExt;
 
@@ -115,7 +116,7 @@ impl Forwarder {
     }
 
     fn bodies(&self) -> MutexGuard<'_, HashMap<String, Body>> {
-        self.bodies.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.bodies)
     }
 }
 

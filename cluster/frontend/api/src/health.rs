@@ -5,17 +5,19 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
+use cluster_types::clock::{epoch_ms, now_ms};
 use serde_json::{Value, json};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 /// `OK` while the node serves
-#[utoipa::path(get, path = "/health", tag = "Health", responses((status = 200, description = "OK")))]
+#[utoipa::path(get, path = "/health", tag = "Health",
+    responses((status = 200, description = "OK"), (status = 503, description = "a background task has failed")))]
 pub async fn health() -> &'static str {
     "OK"
 }
 
 /// `GOOD` while the controller serves
-#[utoipa::path(get, path = "/pinot-controller/admin", tag = "Health", responses((status = 200, description = "GOOD")))]
+#[utoipa::path(get, path = "/pinot-controller/admin", tag = "Health",
+    responses((status = 200, description = "GOOD"), (status = 503, description = "a background task has failed")))]
 pub async fn admin() -> &'static str {
     "GOOD"
 }
@@ -45,11 +47,12 @@ pub async fn readiness(State(app): State<AppState>) -> impl IntoResponse {
 /// Load balancers must drop a claimed node. Once it has restarted, tools wait for its readiness to end the claim.
 fn claim_before_restart<'a>(app: &AppState, view: &'a cluster_broker::view::View) -> Option<&'a str> {
     let claim = view.state().topology().claim_on(view.local_node()?)?;
-    (chrono::DateTime::<chrono::Utc>::from(app.started).timestamp_millis() < claim.created_ms).then_some(&claim.id)
+    (epoch_ms(app.started) < claim.created_ms).then_some(&claim.id)
 }
 
 /// `OK` while the process runs
-#[utoipa::path(get, path = "/health/liveness", tag = "Health", responses((status = 200, description = "OK")))]
+#[utoipa::path(get, path = "/health/liveness", tag = "Health",
+    responses((status = 200, description = "OK"), (status = 503, description = "a background task has failed")))]
 pub async fn liveness() -> &'static str {
     "OK"
 }
@@ -70,8 +73,7 @@ pub async fn start_time(State(app): State<AppState>) -> String {
 /// Seconds since the node started
 #[utoipa::path(get, path = "/uptime", tag = "Health", responses((status = 200, description = "a number")))]
 pub async fn uptime(State(app): State<AppState>) -> String {
-    let seconds = |time: SystemTime| time.duration_since(UNIX_EPOCH).map_or(0, |d| d.as_secs());
-    seconds(SystemTime::now()).saturating_sub(seconds(app.started)).to_string()
+    (now_ms() / 1000 - epoch_ms(app.started) / 1000).max(0).to_string()
 }
 
 /// Metrics in Prometheus' format

@@ -4,6 +4,8 @@
 //! Errors become statuses in [`error`] and nowhere else. The OpenAPI document is made from the handlers ([`openapi`]).
 
 #![forbid(unsafe_code)]
+// Proving that a query handler is `Send` walks the whole SQL syntax tree.
+#![recursion_limit = "256"]
 #![allow(unused_qualifications, reason = "what utoipa's macro writes for parameters is qualified")]
 
 mod aliases;
@@ -57,6 +59,7 @@ mod table_list;
 pub mod table_metadata;
 pub mod table_views;
 pub mod tables;
+mod task_health;
 mod tasks;
 mod undelete;
 mod unsupported;
@@ -66,3 +69,4 @@ pub mod uploads;
 pub use app::{App, AppState};
 pub use cluster::{ClusterContext, await_archive};
 pub use error::ApiError;
+pub use task_health::require_healthy_tasks;

@@ -8,10 +8,11 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use cluster_base::rpc::{Link, Method};
+use cluster_types::sync::lock;
 use cluster_types::{Plane, Roles};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tracing::level_filters::LevelFilter;
 use utoipa_axum::router::OpenApiRouter;
@@ -76,10 +77,6 @@ pub(crate) fn node_routes() -> OpenApiRouter<AppState> {
 
 pub(crate) fn cluster_routes() -> OpenApiRouter<AppState> {
     OpenApiRouter::new().routes(routes!(all_files)).routes(routes!(files_of)).routes(routes!(download_from))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn recent() -> String {

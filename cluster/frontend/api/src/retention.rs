@@ -7,7 +7,6 @@ use axum::Json;
 use axum::extract::State;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::time::{SystemTime, UNIX_EPOCH};
 use utoipa::IntoParams;
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -29,8 +28,7 @@ pub async fn run(
     Tables(tables): Tables,
     Query(parameter): Query<ApproveParameter>,
 ) -> Result<Json<Value>, ApiError> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let now_ms = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
+    let now_ms = cluster_types::clock::now_ms();
     let approved = parameter.approve == Some(true);
     let dropped = app
         .control(move |controller| {

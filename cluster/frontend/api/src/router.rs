@@ -7,7 +7,7 @@ use super::{
     table_views, tables, uploads,
 };
 use crate::{aliases, config_checks, logs, node_info, query_tools, recommender};
-use crate::{list_filters, request_check, table_list, undelete};
+use crate::{list_filters, request_check, require_healthy_tasks, table_list, undelete};
 use axum::extract::DefaultBodyLimit;
 use axum::routing::get;
 use axum::{Extension, Router, middleware};
@@ -128,7 +128,7 @@ pub fn controller(app: AppState) -> Router {
         .routes(routes!(cluster_configs::drop))
         .routes(routes!(leader::tables))
         .routes(routes!(leader::table_in_database))
-        .routes(routes!(health::admin))
+        .routes(routes!(health::admin).layer(middleware::from_fn(require_healthy_tasks)))
         .routes(routes!(aliases::aggregate_metadata))
         .routes(routes!(aliases::tune))
         .routes(routes!(config_checks::field_spec))
@@ -151,8 +151,8 @@ pub fn controller(app: AppState) -> Router {
 /// Paths that are on either port.
 fn both() -> OpenApiRouter<AppState> {
     OpenApiRouter::new()
-        .routes(routes!(health::health))
-        .routes(routes!(health::liveness))
+        .routes(routes!(health::health).layer(middleware::from_fn(require_healthy_tasks)))
+        .routes(routes!(health::liveness).layer(middleware::from_fn(require_healthy_tasks)))
         .routes(routes!(health::readiness))
         .routes(routes!(health::version))
         .routes(routes!(crate::unused_settings::table))

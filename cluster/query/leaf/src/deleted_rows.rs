@@ -2,10 +2,11 @@
 
 use cluster_base::rpc::Method;
 use cluster_catalog::State;
+use cluster_types::sync::lock;
 use cluster_types::{Generation, NodeRole, Plane, Roles, SegmentOrdinal, TableIncarnation};
 use shard::{SegmentHandle, SegmentKey, TableSnapshot, Validity};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// Takes a table and its cutoffs. Returns whether the server reads all rows before them from files.
 pub static READS_FILES: Method =
@@ -22,7 +23,7 @@ impl DeletedRows {
         if parts == 0 {
             return handle;
         }
-        let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = lock(&self.0);
         let cached = cache.entry(handle.key()).or_default();
         if cached.0 != parts {
             *cached = (parts, state.deleted_rows(table, ordinal, generation).into_iter().collect());
@@ -39,7 +40,7 @@ impl DeletedRows {
 
     /// Frees the bitmaps of erased files.
     pub fn sweep(&self, state: &State) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).retain(|key, _| {
+        lock(&self.0).retain(|key, _| {
             let (table, ordinal, generation) = ids(*key);
             state.deleted_parts(table, ordinal, generation) > 0
         });

@@ -4,9 +4,10 @@
 use crate::ServedTable;
 use cluster_catalog::State;
 use cluster_types::TableIncarnation;
+use cluster_types::sync::lock;
 use shard::SegmentKey;
 use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// One catalog version and the segments that serve it.
 pub struct ServedTables {
@@ -43,6 +44,6 @@ impl Suspects {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashSet<SegmentKey>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }

@@ -6,10 +6,11 @@
 use crate::params::ParamSlot;
 use crate::shape::Shape;
 use arc_swap::ArcSwap;
+use cluster_types::sync::lock;
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Plans of type `P`.
@@ -95,7 +96,7 @@ impl<P> PlanCache<P> {
             }
         }
         let key: Arc<[u8]> = shape.with_fixed(&is_param, |key| key.into());
-        let _adding = self.adding.lock().unwrap_or_else(PoisonError::into_inner);
+        let _adding = lock(&self.adding);
         let used = self.clock.fetch_add(1, Ordering::Relaxed) + 1;
         let mut known = Known::clone(&self.known.load());
         let shape = known.shapes.get_key_value(shape.key()).map_or_else(|| shape.key().into(), |(key, _)| key.clone());
@@ -106,7 +107,7 @@ impl<P> PlanCache<P> {
 
     /// Evicts plans until those left take at most `bytes_max`.
     pub fn trim(&self, bytes_max: usize) {
-        let _adding = self.adding.lock().unwrap_or_else(PoisonError::into_inner);
+        let _adding = lock(&self.adding);
         if self.known.load().bytes() > bytes_max {
             self.evict_and_store(Known::clone(&self.known.load()), bytes_max);
         }

@@ -1,10 +1,11 @@
 //! A query's memory above the leaves, counted where it is reserved, in the budget that its shards count in (E-17).
 
+use cluster_types::sync::lock;
 use shard::SpillSpace;
 use shard::memory::{Budget, Charge, charge};
 use shard_plan::memory::{MemoryBudget, ThreadMeter};
 use shard_plan::spill::SpillFile;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
@@ -66,7 +67,7 @@ impl MemoryBudget for QueryBudget {
 
     fn meter_thread(&self) -> Option<Box<dyn ThreadMeter>> {
         let (deadline, cancelled) = self.interrupt.clone()?;
-        let mut shared = self.meter.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shared = lock(&self.meter);
         let budget = shared.upgrade().unwrap_or_else(|| Budget::meter(&self.query).interrupted_by(deadline, cancelled));
         *shared = Arc::downgrade(&budget);
         Some(Box::new(Meter { _charge: charge(Some(budget.clone())), budget }))

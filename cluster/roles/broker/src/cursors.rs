@@ -5,11 +5,12 @@
 
 use super::answer::{Answer, AnswerRows};
 use cluster_types::response::CursorResponse;
+use cluster_types::sync::lock;
 use cluster_types::{BrokerResponse, ErrorCode};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 /// Rows of a page where the client says nothing, as Pinot's `pinot.broker.cursor.fetch.rows`.
 pub const PAGE_ROWS: u64 = 10_000;
@@ -56,7 +57,7 @@ impl Cursors {
         let Answer { rows: Some(rows), response, error: None } = answer else { return answer };
         let started = Instant::now();
         let bytes = rows.batches.iter().map(|batch| batch.get_array_memory_size()).sum();
-        let now = millis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
+        let now = cluster_types::clock::now_ms() as u64;
         let cursor = CursorResponse {
             submission_time_ms: now.saturating_sub(response.time_used_ms),
             expiration_time_ms: now.saturating_add(millis(KEPT_FOR)),
@@ -126,7 +127,7 @@ impl Cursors {
 
     fn swept(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Kept>>> {
         // Each change is one insert or remove, so that the map is whole after a panic elsewhere.
-        let mut all = self.kept.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut all = lock(&self.kept);
         let now = Instant::now();
         all.retain(|_, kept| kept.until > now);
         all

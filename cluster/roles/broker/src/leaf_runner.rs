@@ -5,11 +5,12 @@ use crate::system::Node;
 use crate::view::View;
 use cluster_sql::{LeafFuture, LeafRunner, LeafStats, Portion, SqlError, Step};
 use cluster_types::ErrorCode;
+use cluster_types::sync::lock;
 use shard::memory::Budget;
 use shard::{CancelToken, Shards};
 use shard_plan::{LeafPlan, Output, Scalar};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 /// Rows of a table that are read at once for what stands above its leaf: enough to keep every shard busy, and fewer where they
@@ -37,7 +38,7 @@ pub struct QueryLeaves {
 impl QueryLeaves {
     /// The unavailable segments that were met.
     pub fn take_unavailable(&self) -> Vec<String> {
-        let mut all = std::mem::take(&mut *self.unavailable.lock().unwrap_or_else(PoisonError::into_inner));
+        let mut all = std::mem::take(&mut *lock(&self.unavailable));
         all.sort();
         all.dedup();
         all

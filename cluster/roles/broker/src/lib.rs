@@ -47,8 +47,8 @@ use running::RunningQueries;
 use shard::SpillSpace;
 use shard_plan::Registry;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::Semaphore;
 use turns::Turns;
 
@@ -114,7 +114,7 @@ impl Broker {
         threads: tokio::runtime::Handle,
     ) -> Broker {
         // Ids of two runs of a process differ, so that a late cancel never meets another query.
-        let base = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs() * 1_000_000);
+        let base = cluster_types::clock::now_ms() as u64 / 1000 * 1_000_000;
         // Brokers that start together use different ranges, all below 2^53.
         let base = base + server.view().cluster().map_or(0, |view| view.cluster.link.local().0 % (1 << 52));
         let running = RunningQueries::new(options.queries_max, base);
@@ -185,10 +185,6 @@ impl Broker {
         answer.response.request_id = self.running().next_id().to_string();
         answer
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// All functions that plans may name.

@@ -1,7 +1,6 @@
 //! Scans a pinned snapshot on the shards of this process, without encoding a request or a response.
 
 use crate::leaf_runner::{QueryLeaves, portion_rows, sql_error, statistics};
-use crate::lock;
 use crate::system::{self, Known};
 use crate::time_boundary::TimeBoundary;
 use arrow_array::RecordBatch;
@@ -9,6 +8,7 @@ use cluster_catalog::Table;
 use cluster_leaf::ServedTable;
 use cluster_leaf::protocol::ConsumingStats;
 use cluster_sql::{LeafAnswer, Portion, SqlError};
+use cluster_types::sync::lock;
 use cluster_types::{ErrorCode, SegmentOrdinal, TableIncarnation};
 use shard::{LeafRequest, TableSnapshot};
 use shard_plan::{LeafPlan, Output, Scalar, wire};

@@ -1,11 +1,11 @@
 //! Per-table query quotas: `quota.maxQueriesPerSecond`, divided evenly among the table's brokers.
 
-use crate::lock;
 use crate::view::View;
 use cluster_catalog::State;
 use cluster_catalog::topology::DEFAULT_TENANT;
 use cluster_routing::RateLimiter;
 use cluster_sql::{Plan, SqlError};
+use cluster_types::sync::lock;
 use cluster_types::{ErrorCode, NodeRole, TableConfig, TableIncarnation};
 use std::collections::HashMap;
 use std::sync::Mutex;

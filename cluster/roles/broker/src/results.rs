@@ -3,13 +3,13 @@
 //! A large result gets a schema of its own, which all of its batches and their slices share. It counts for as long as that
 //! schema lives, whichever protocol or cursor holds the rows.
 
-use crate::lock;
 use arrow_array::cast::AsArray;
 use arrow_array::{Array, RecordBatch};
 use arrow_schema::{DataType, Schema};
 use cluster_base::net::shed_stalled_clients;
 use cluster_sql::SqlError;
 use cluster_types::ErrorCode;
+use cluster_types::sync::lock;
 use shard::memory::{MemoryPool, Purpose, Reservation};
 use shard_plan::gather::{array_bytes, widest};
 use std::sync::{Arc, Mutex, Weak};

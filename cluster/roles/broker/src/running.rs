@@ -1,6 +1,7 @@
 //! The queries that run now: listed, counted against the limit, and cancelled by id.
 
 use super::slots::{Slot, Slots};
+use cluster_types::sync::lock;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -140,11 +141,6 @@ impl RunningQueries {
             lock(list).iter().for_each(|(id, entry)| look(*id, entry));
         }
     }
-}
-
-fn lock(list: &Mutex<HashMap<u64, Entry>>) -> MutexGuard<'_, HashMap<u64, Entry>> {
-    // A panic elsewhere leaves the map whole: every change to it is one insert or remove.
-    list.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }
 
 /// What is shown of a long statement.

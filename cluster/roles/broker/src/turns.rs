@@ -1,9 +1,10 @@
 //! Of queries that would do the same work at once, one does it, and the others find what it leaves.
 
+use cluster_types::sync::lock;
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::Semaphore;
 
 /// Works that are remembered for having left nothing.
@@ -53,7 +54,7 @@ impl Turns {
 
     fn lock(&self) -> MutexGuard<'_, HashMap<u64, Arc<Semaphore>>> {
         // Each change is one insert or remove.
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.taken)
     }
 }
 

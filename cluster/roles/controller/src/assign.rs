@@ -16,6 +16,9 @@ pub fn assign_table(catalog: &dyn CatalogClient, table: TableIncarnation) -> Res
         let state = catalog.snapshot();
         let table = state.table(table).ok_or(cluster_catalog::Error::Rejected(Rejection::NoTable { table }))?;
         let plan = plan_table(&state, table, None);
+        if let Some(violation) = plan.violation {
+            return Err(Error::Refused(format!("cannot place table `{}`: {violation}", table.name)));
+        }
         if plan.unplaced > 0 {
             return Err(Error::Busy(format!(
                 "table `{}` has no enabled server with the tag `{}`; add, tag or enable one",

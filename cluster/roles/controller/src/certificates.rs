@@ -6,6 +6,8 @@ use std::time::Duration;
 use cluster_catalog::records::PutRecord;
 use cluster_catalog::{Body, CatalogClient, Command, State};
 use cluster_transport::{Authority, Signer, TrustPolicy, renewal};
+use cluster_types::clock::now_ms;
+use cluster_types::feature_level;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
@@ -103,7 +105,9 @@ impl Coordinator {
         let catalog = self.catalog().clone();
         blocking(move || Ok(catalog.barrier()?)).await?;
         let state = self.state();
-        state.require_level(3, "certificate rotation").map_err(cluster_catalog::Error::from)?;
+        state
+            .require_level(feature_level::CERTIFICATE_ROTATION, "certificate rotation")
+            .map_err(cluster_catalog::Error::from)?;
         let needed =
             is_needed(step, &effective_policy(&state, &service.signer), &self.certificates(&state, &service).await)?;
         if needed && !dry_run {
@@ -141,7 +145,7 @@ fn take(step: Step, state: &State, service: &JoinService) -> Result<()> {
     match step {
         Step::Nodes => {
             // Certificates state their age in whole seconds.
-            policy.renew_before = crate::purge::now_ms() as u64 / 1000 + 1;
+            policy.renew_before = now_ms() as u64 / 1000 + 1;
             std::thread::sleep(Duration::from_secs(1));
         }
         Step::Prepare => {

@@ -1,6 +1,7 @@
 //! The dialect that tables inherit.
 
 use crate::{Controller, Result};
+use cluster_types::feature_level;
 use cluster_types::{Dialect, Schema, TableConfig};
 
 impl Controller {
@@ -22,7 +23,9 @@ impl Controller {
             config.inherit_dialect(dialect);
         }
         if config.dialect() == Some(Dialect::Pinot) {
-            state.require_level(3, "tables in the Pinot dialect").map_err(cluster_catalog::Error::from)?;
+            state
+                .require_level(feature_level::PINOT_DIALECT, "tables in the Pinot dialect")
+                .map_err(cluster_catalog::Error::from)?;
         }
         Ok(config)
     }
@@ -30,7 +33,9 @@ impl Controller {
     /// Older nodes would leave MAP and UUID columns out.
     pub(crate) fn check_logical_types(&self, schema: &Schema) -> Result<()> {
         if schema.columns().iter().any(|column| schema.logical_type(&column.name).is_some()) {
-            self.state().require_level(3, "MAP and UUID columns").map_err(cluster_catalog::Error::from)?;
+            self.state()
+                .require_level(feature_level::MAP_AND_UUID_COLUMNS, "MAP and UUID columns")
+                .map_err(cluster_catalog::Error::from)?;
         }
         Ok(())
     }

@@ -5,6 +5,8 @@ use cluster_base::rpc::RpcError;
 use cluster_catalog::records::PutRecord;
 use cluster_catalog::{Body, CatalogClient, Command, State};
 use cluster_transport::{Admission, JoinRequest, JoinToken, Signer, TrustPolicy};
+use cluster_types::clock::now_ms;
+use cluster_types::feature_level;
 use cluster_types::{ClusterId, NodeAddress, NodeId, NodeRole, Plane, Roles};
 use serde::{Deserialize, Serialize};
 use std::hash::{BuildHasher, RandomState};
@@ -57,7 +59,10 @@ impl JoinService {
     pub fn issue(&self, roles: Roles, zone: &str, ttl_seconds: u64, dry_run: bool) -> Result<(Option<String>, i64)> {
         let zone = parse_label(zone).map_err(|error| Error::Invalid(format!("zone {error}")))?;
         if roles.contains(NodeRole::Minion) {
-            self.catalog.snapshot().require_level(3, "the minion role").map_err(cluster_catalog::Error::from)?;
+            self.catalog
+                .snapshot()
+                .require_level(feature_level::MINIONS, "the minion role")
+                .map_err(cluster_catalog::Error::from)?;
         }
         if roles == Roles::NONE {
             return Err(Error::Invalid("name at least one role: controller, broker or server".to_owned()));
@@ -65,7 +70,7 @@ impl JoinService {
         if !(1..=TTL_SECONDS_MAX).contains(&ttl_seconds) {
             return Err(Error::Invalid(format!("a token lasts from 1 to {TTL_SECONDS_MAX} seconds")));
         }
-        let (state, now) = (self.catalog.snapshot(), crate::purge::now_ms());
+        let (state, now) = (self.catalog.snapshot(), now_ms());
         let expires_ms = now + 1000 * ttl_seconds as i64;
         if dry_run {
             return Ok((None, expires_ms));
@@ -94,7 +99,7 @@ impl JoinService {
         if grant.used_by.is_some() && grant.used_by != user {
             return Err(refuse("has already been used"));
         }
-        if grant.expires_ms < crate::purge::now_ms() {
+        if grant.expires_ms < now_ms() {
             return Err(refuse("has expired"));
         }
         if applicant.roles.is_some_and(|roles| roles != grant.roles)

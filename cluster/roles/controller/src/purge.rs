@@ -4,8 +4,8 @@ use super::{Controller, Error, Result};
 use cluster_catalog::command::{PurgeTombstones, ROWS_MAX};
 use cluster_catalog::deletion::Deletion;
 use cluster_catalog::{Body, Tombstone};
+use cluster_types::clock::now_ms;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 impl Controller {
     /// Deletes the files of tombstones whose window has passed and then the tombstones. Returns how many tombstones went.
@@ -68,8 +68,4 @@ impl Controller {
         }
         Ok(())
     }
-}
-
-pub(crate) fn now_ms() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| i64::try_from(d.as_millis()).unwrap_or(i64::MAX))
 }

@@ -17,6 +17,7 @@ use cluster_catalog::command::{ROWS_MAX, ReserveSegments};
 use cluster_catalog::{Body, NewSegment, Outcome, PushMode, SegmentPartition, Table};
 use cluster_deepstore as deepstore;
 use cluster_ingest::TimeColumn;
+use cluster_types::feature_level;
 use cluster_types::{Generation, OperationId, Schema, SegmentOrdinal, did_you_mean};
 use segfmt::stats::RowSet;
 use segfmt::{Segment, Value};
@@ -112,7 +113,7 @@ impl Controller {
         key_suffix: &str,
     ) -> Result<(Vec<Verified>, Vec<NewSegment>)> {
         let schema = self.schema_of(table)?;
-        let can_cast = self.state().feature_level() >= 3;
+        let can_cast = self.state().feature_level() >= feature_level::SEGMENT_CASTS;
         let verified = files.into_iter().map(|file| verify(file, &schema, can_cast)).collect::<Result<Vec<_>>>()?;
         let is_scaled = |footer: &Segment| footer.edition() >= segfmt::SCALED_DECIMALS_EDITION;
         if let Some((file, ..)) = verified.iter().find(|(_, footer, _)| is_scaled(footer)) {

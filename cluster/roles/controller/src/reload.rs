@@ -2,9 +2,9 @@
 
 use super::{Controller, Error, Result};
 use cluster_catalog::{Segment, Table};
+use cluster_types::sync::lock;
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::sync::{Arc, Mutex};
 
 /// Reloads that are remembered for their callers; the oldest goes first.
 const REMEMBERED: usize = 1_000;
@@ -28,7 +28,7 @@ pub struct Reloads(Mutex<VecDeque<Arc<Reload>>>);
 impl Controller {
     /// Opens again what could not be opened of a table, and counts its segments, or the one that is asked for.
     pub fn reload(&self, table: &Table, segment: Option<&Segment>) -> Arc<Reload> {
-        let submitted = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let submitted = cluster_types::clock::now_ms();
         self.server().reload(&self.state());
         let asked = |name: &str| segment.is_none_or(|segment| *segment.name == *name);
         let failed = self.server().unavailable(table.incarnation).iter().filter(|name| asked(name)).count();
@@ -37,10 +37,10 @@ impl Controller {
             table: table.name.clone(),
             segments: segment.map_or(table.segment_count(), |_| 1),
             failed,
-            submitted_ms: u64::try_from(submitted.as_millis()).unwrap_or(u64::MAX),
+            submitted_ms: submitted as u64,
         });
         // Each change is one push or pop, so that the list is whole after a panic elsewhere.
-        let mut reloads = self.reloads.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reloads = lock(&self.reloads.0);
         if reloads.len() == REMEMBERED {
             reloads.pop_front();
         }
@@ -50,7 +50,7 @@ impl Controller {
 
     /// A reload that is remembered.
     pub fn reloaded(&self, id: &str) -> Result<Arc<Reload>> {
-        let reloads = self.reloads.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let reloads = lock(&self.reloads.0);
         let found = reloads.iter().find(|reload| reload.id == id).cloned();
         found.ok_or_else(|| Error::not_found("reload job", id, None))
     }

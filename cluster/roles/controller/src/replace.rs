@@ -10,6 +10,7 @@ use cluster_catalog::command::INPUTS_MAX;
 use cluster_catalog::jobs::Transaction;
 use cluster_catalog::replacement::{REWRITE_KEY_SUFFIX, ReplaceSegments};
 use cluster_catalog::{Body, PushMode, Segment, Table};
+use cluster_types::feature_level;
 use segfmt::Identity;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -100,7 +101,9 @@ impl Controller {
     }
 
     pub(crate) fn replacing_cluster(&self) -> Result<&Distribution> {
-        self.state().require_level(3, "rewriting and replacing segments").map_err(cluster_catalog::Error::from)?;
+        self.state()
+            .require_level(feature_level::SEGMENT_REPLACEMENT, "rewriting and replacing segments")
+            .map_err(cluster_catalog::Error::from)?;
         self.distribution().ok_or_else(|| Error::Unsupported("an embedded controller cannot replace segments".into()))
     }
 }

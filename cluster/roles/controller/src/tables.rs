@@ -5,6 +5,7 @@ use super::{Controller, Error, Result};
 use cluster_catalog::command::{CreateTable, DropSegments, DropTable, SetTableState, UpdateTable};
 use cluster_catalog::deletion::Deletion;
 use cluster_catalog::{Body, Outcome, State, Table};
+use cluster_types::feature_level;
 pub(crate) use cluster_types::period::parse_period;
 use cluster_types::{Schema, TableConfig, TableName, TableType, did_you_mean};
 use std::sync::Arc;
@@ -89,7 +90,9 @@ impl Controller {
             schema.require("segmentsConfig.timeColumnName", column)?;
         }
         if config.has_inverted_raw_column(schema) {
-            self.state().require_level(3, "an inverted index on a RAW column").map_err(cluster_catalog::Error::from)?;
+            self.state()
+                .require_level(feature_level::RAW_INVERTED_INDEX, "an inverted index on a RAW column")
+                .map_err(cluster_catalog::Error::from)?;
         }
         retention_ms(&config)?;
         self.check_realtime(&config, schema)?;

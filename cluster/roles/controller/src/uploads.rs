@@ -7,6 +7,7 @@
 use super::{Error, Result};
 use cluster_catalog::PushMode;
 use cluster_types::TableIncarnation;
+use cluster_types::sync::lock;
 use std::collections::{BTreeMap, HashMap};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -156,7 +157,7 @@ impl Uploads {
 
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Upload>> {
         // Each change is one insert or remove, so that the map is whole after a panic elsewhere.
-        self.open.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+        lock(&self.open)
     }
 }
 

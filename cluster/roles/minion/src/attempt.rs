@@ -1,7 +1,7 @@
 //! One run of a subtask: what it reads from, and how it commits.
 
+use crate::Minion;
 use crate::subtask::{Status, Subtask};
-use crate::{Minion, now_ms};
 use anyhow::{Context, Result, ensure};
 use cluster_base::crash_point;
 use cluster_catalog::deletion::Deletion;
@@ -11,6 +11,7 @@ use cluster_controller::push::SegmentFile;
 use cluster_controller::replace::Replacement;
 use cluster_ingest::rewrite::{SegmentBuilder, StoredSegment};
 use cluster_ingest::{Cancel, Transforms};
+use cluster_types::clock::now_ms;
 use cluster_types::{Schema, TableConfig};
 use roaring::RoaringBitmap;
 use shard::memory::{MemoryPool, Purpose, Reservation};

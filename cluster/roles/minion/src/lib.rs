@@ -29,8 +29,9 @@ use cluster_catalog::jobs::Transaction;
 use cluster_catalog::{Body, CatalogClient, Command, State};
 use cluster_controller::{Controller, Coordinator};
 use cluster_types::TableIncarnation;
+use cluster_types::sync::lock;
 use std::ops::Deref;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::runtime::Handle;
 
 /// The server in this process, if there is one. Both methods block.
@@ -103,12 +104,8 @@ impl Minion {
     }
 
     fn running(&self) -> MutexGuard<'_, Vec<Arc<attempt::Claim>>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.running)
     }
-}
-
-fn now_ms() -> i64 {
-    chrono::Utc::now().timestamp_millis()
 }
 
 /// Whether the catalog changed after the work was planned, so that it is worth planning again.

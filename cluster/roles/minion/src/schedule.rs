@@ -1,14 +1,17 @@
 //! Creates tasks, on request and from the cron expressions in table configs.
 
+use crate::Minion;
 use crate::config::{Settings, TaskConfig, TaskType};
 use crate::metadata::{self, LAST_RUN, Metadata, Run};
 use crate::subtask::{PREFIX, Params, Subtask, Work};
 use crate::tasks::{Planning, Task};
-use crate::{Minion, now_ms};
+use cluster_base::tasks::report_join;
 use cluster_catalog::command::ENTRY_BYTES_MAX;
 use cluster_catalog::jobs::{JobSpec, Transaction};
 use cluster_catalog::{State, Table};
 use cluster_controller::{Error, Result};
+use cluster_types::clock::now_ms;
+use cluster_types::feature_level;
 use cluster_types::{TableIncarnation, error_chain};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -71,7 +74,7 @@ impl Minion {
     /// Plans a task and queues it. Blocks.
     pub fn schedule(&self, request: &Request) -> Result<Scheduled> {
         let state = self.latest_state()?;
-        state.require_level(3, "minion tasks").map_err(cluster_catalog::Error::from)?;
+        state.require_level(feature_level::MINIONS, "minion tasks").map_err(cluster_catalog::Error::from)?;
         let result = self.generate(&state, request);
         let (metadata, error) =
             (Metadata::of(request.table, request.kind), result.as_ref().err().map(|error| error_chain(error)));
@@ -152,13 +155,15 @@ impl Minion {
         let mut fired = BTreeMap::new();
         loop {
             tokio::time::sleep(TICK).await;
-            if self.coordinator.catalog().status().leader != Some(self.link.local()) || self.state().feature_level() < 3
+            if self.coordinator.catalog().status().leader != Some(self.link.local())
+                || self.state().feature_level() < feature_level::MINIONS
             {
                 fired.clear();
                 continue;
             }
             let this = self.clone();
-            fired = self.runtime.spawn_blocking(move || this.fire_due(&fired)).await.unwrap_or_default();
+            let joined = self.runtime.spawn_blocking(move || this.fire_due(&fired)).await;
+            fired = report_join("minion", joined).unwrap_or_default();
         }
     }
 

@@ -2,13 +2,13 @@
 
 use crate::config::TaskConfig;
 use cluster_catalog::jobs::Job;
+use cluster_types::retry::RetryPolicy;
 use cluster_types::{NodeId, SegmentOrdinal, TableIncarnation};
 use serde::{Deserialize, Serialize};
 
 pub(crate) const PREFIX: &str = "subtask/";
 const FAILURES_MAX: u32 = 3;
-const BACKOFF_MS_MIN: i64 = 500;
-const BACKOFF_MS_MAX: i64 = 10_000;
+const RETRY: RetryPolicy = RetryPolicy::from_millis(500, 10_000);
 
 /// The parameters of a task's job.
 #[derive(Default, Serialize, Deserialize)]
@@ -110,7 +110,7 @@ impl Subtask {
     pub(crate) fn failed(&self, reason: &str, now_ms: i64) -> Subtask {
         let failures = self.failures.saturating_add(1);
         let retries = failures < FAILURES_MAX || matches!(self.work, Work::Rewrite { .. } | Work::Erase);
-        let not_before_ms = now_ms + (BACKOFF_MS_MIN << self.failures.min(16)).min(BACKOFF_MS_MAX);
+        let not_before_ms = now_ms + RETRY.delay(self.failures, now_ms as u64).as_millis() as i64;
         let status = if retries { Status::Init } else { Status::TaskError };
         Subtask { failures, not_before_ms, ..self.ended(status, reason, now_ms) }
     }

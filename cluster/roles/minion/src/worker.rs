@@ -3,18 +3,22 @@
 use crate::attempt::{Attempt, Claim};
 use crate::config::TaskType;
 use crate::subtask::{Params, Status, Subtask, Work};
-use crate::{Minion, delete, is_conflict, metadata, now_ms, tasks};
+use crate::{Minion, delete, is_conflict, metadata, tasks};
 use anyhow::{Result, anyhow};
+use cluster_base::tasks::report_join;
 use cluster_catalog::State;
 use cluster_catalog::jobs::{Job, JobStatus, Transaction};
 use cluster_catalog::topology::Node;
+use cluster_controller::assign::is_stale;
+use cluster_types::clock::now_ms;
+use cluster_types::retry::RetryPolicy;
 use cluster_types::{NodeRole, error_chain};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-const CONFLICT_DELAY_MS: i64 = 500;
+const CONFLICT_RETRY: RetryPolicy = RetryPolicy::constant_millis(500);
 
 /// The nodes that run tasks: the enabled minions, or the controllers if there are none.
 pub fn workers(state: &State) -> (NodeRole, Vec<&Node>) {
@@ -77,7 +81,8 @@ impl Minion {
                 return;
             }
             let this = self.clone();
-            if let Ok(Err(error)) = self.runtime.spawn_blocking(move || this.claim_subtasks()).await
+            let joined = self.runtime.spawn_blocking(move || this.claim_subtasks()).await;
+            if let Some(Err(error)) = report_join("minion", joined)
                 && !is_conflict(&error)
             {
                 tracing::warn!(error = error_chain(&*error), "cannot claim a subtask");
@@ -149,13 +154,30 @@ impl Minion {
                 && lost_segments(&before, &self.state(), &claim.subtask);
             let next = match is_outdated || is_conflict(&error) || claim.cancel.is_cancelled() {
                 true => Subtask {
-                    not_before_ms: now + CONFLICT_DELAY_MS,
+                    not_before_ms: now + CONFLICT_RETRY.delay(0, now as u64).as_millis() as i64,
                     ..claim.subtask.ended(Status::Init, &reason, now)
                 },
                 false => claim.subtask.failed(&reason, now),
             };
             // If this is lost, the next round finds the subtask without a thread.
-            self.commit(claim.update(&next)).unwrap_or_default();
+            if let Err(error) = self.commit(claim.update(&next)) {
+                let (job, subtask) = (&claim.job.id, &claim.key);
+                if is_stale(&error) {
+                    tracing::info!(
+                        job,
+                        subtask,
+                        error = error_chain(&error),
+                        "a subtask was cancelled or reassigned before it ended"
+                    );
+                } else {
+                    tracing::warn!(
+                        job,
+                        subtask,
+                        error = error_chain(&error),
+                        "cannot record that a subtask did not complete"
+                    );
+                }
+            }
         }
         self.running().retain(|other| !Arc::ptr_eq(other, claim));
     }

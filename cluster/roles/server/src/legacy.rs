@@ -10,6 +10,7 @@ use arc_swap::ArcSwap;
 use cluster_catalog::{Segment, State, Table};
 use cluster_deepstore::{Expected, PreparedSegment};
 use cluster_leaf::{ServedTable, ServedTables, Unavailable};
+use cluster_types::sync::lock;
 use cluster_types::{Generation, SegmentOrdinal, TableIncarnation};
 use shard::SegmentHandle;
 use std::collections::HashMap;
@@ -124,7 +125,7 @@ impl Server {
 
     fn lock(&self) -> MutexGuard<'_, HashMap<Slot, Arc<SegmentHandle>>> {
         // Each change is one insert or remove, so that the map is whole after a panic elsewhere.
-        self.legacy.prepared.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+        lock(&self.legacy.prepared)
     }
 }
 

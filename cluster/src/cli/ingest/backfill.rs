@@ -25,7 +25,7 @@ impl Backfill {
         let bounds = range.split_once("..").and_then(|(start, end)| millis(start).zip(millis(end)));
         let (start, end) =
             bounds.filter(|(start, end)| start < end).ok_or("expected a range such as 2026-01-01..2026-01-03")?;
-        Ok(Backfill { start, end, suffix: format!("_{}", chrono::Utc::now().timestamp_millis()) })
+        Ok(Backfill { start, end, suffix: format!("_{}", cluster_types::clock::now_ms()) })
     }
 
     /// Rows outside the range would be added to those that are there.

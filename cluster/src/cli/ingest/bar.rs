@@ -2,9 +2,10 @@
 
 use crate::cli::sql::grouped;
 use cluster_ingest::{Phase, Progress};
+use cluster_types::sync::lock;
 use indicatif::{ProgressBar, ProgressStyle};
 use std::collections::HashSet;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 /// The progress bar on stderr; nothing where stderr is not a terminal.
 #[derive(Debug)]
@@ -45,7 +46,7 @@ impl Bar {
 
     /// Prints a note once, though inference and each build report it.
     pub(in crate::cli) fn note(&self, text: &str) {
-        if self.1.lock().unwrap_or_else(PoisonError::into_inner).insert(text.to_owned()) {
+        if lock(&self.1).insert(text.to_owned()) {
             self.print(text);
         }
     }

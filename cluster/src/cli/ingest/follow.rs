@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use cluster_ingest::{Cancel, Format, InferOptions, Source, infer_schema};
 use cluster_stream::APPEND_BYTES_MAX;
+use cluster_types::retry::RetryPolicy;
 use cluster_types::{Schema, StreamConfig, TableConfig};
 use serde_json::{Value, json};
 
@@ -20,6 +21,7 @@ const BATCH_BYTES: usize = 1 << 20;
 const LINE_BYTES_MAX: usize = APPEND_BYTES_MAX / 2;
 /// How long a node may be unavailable. Backpressure is waited out without a limit.
 const OUTAGE_MAX: Duration = Duration::from_secs(600);
+const RETRY: RetryPolicy = RetryPolicy::constant_millis(250);
 
 pub(super) fn run(args: &IngestArgs) -> Result<()> {
     ensure!(args.files == ["-"], "--follow reads standard input: tail -F FILE | gamay ingest - --table NAME --follow");
@@ -111,6 +113,7 @@ fn next_batch(chunks: &Receiver<Vec<u8>>, cancel: &Cancel) -> Option<Vec<u8>> {
 /// Retries under one idempotency key, so the lines are stored exactly once.
 fn send(controller: &Client, table: &str, lines: &[u8], cancel: &Cancel) -> Result<()> {
     let (key, mut last_answer, mut warned) = (uuid::Uuid::new_v4().to_string(), Instant::now(), false);
+    let mut backoff = RETRY.backoff();
     loop {
         let answer = controller.post_rows(table, Some(&key), lines);
         let status = answer.as_ref().map_or(503, |answer| answer.status);
@@ -124,7 +127,7 @@ fn send(controller: &Client, table: &str, lines: &[u8], cancel: &Cancel) -> Resu
         if !std::mem::replace(&mut warned, true) {
             eprintln!("retrying: {error:#}");
         }
-        std::thread::sleep(Duration::from_millis(250));
+        std::thread::sleep(backoff.next_delay());
     }
 }
 

@@ -180,7 +180,7 @@ impl Load<'_> {
             ..Identity::default()
         };
         // An older controller does not report its level.
-        let level = number(&begun["featureLevel"]).unwrap_or(1);
+        let level = number(&begun["featureLevel"]).unwrap_or(cluster_types::feature_level::INITIAL);
         // Each segment goes as soon as it is built: the node verifies and stores it while the next ones are made.
         let report =
             self.build(self.folder, &self.args.sort, names, identity, level, &|segment| Ok(self.send(id, segment)?))?;

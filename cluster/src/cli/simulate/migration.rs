@@ -15,10 +15,11 @@ use cluster_controller::fleet::{FleetRunner, Gate, Probes, Reading, ReplicaSets}
 use cluster_controller::jobs::Engine;
 use cluster_placement::Policy;
 use cluster_routing::observed::ServerReport;
+use cluster_types::sync::lock;
 use cluster_types::{Generation, NodeId};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 const TICK_MS: i64 = 15_000;
@@ -118,7 +119,7 @@ impl Simulation<'_> {
             );
             self.fleet.advance(TICK_MS as u64, DOWNLOAD_BYTES_PER_SECOND);
             self.fail_and_recover()?;
-            self.answer(&mut probes.lock().unwrap_or_else(PoisonError::into_inner));
+            self.answer(&mut lock(&probes));
             for changes in engine.step(self.fleet.context()) {
                 match self.fleet.commit(changes) {
                     Err(error)

@@ -132,6 +132,9 @@ fn add_table(fleet: &mut Fleet, exported: ExportedTable) -> Result<()> {
     }
     restore_assignment(fleet, table, exported)?;
     let plan = cluster_placement::plan_table(&fleet.state, fleet.state.table(table).expect("it was created"), None);
+    if let Some(violation) = plan.violation {
+        return Err(violation.into());
+    }
     plan.commands.into_iter().try_for_each(|assign| fleet.change(TopologyChange::Assign(assign)))
 }
 

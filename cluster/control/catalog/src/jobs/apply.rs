@@ -1,5 +1,6 @@
 //! Validates and applies transactions. The caller discards the state after a rejection.
 
+use cluster_types::feature_level;
 use std::sync::Arc;
 
 use super::{
@@ -13,7 +14,7 @@ type Checked<T = ()> = Result<T, Rejection>;
 
 impl State {
     pub(crate) fn transact(&mut self, transaction: &Transaction) -> Checked<Outcome> {
-        self.require_level(2, "jobs and maintenance claims")?;
+        self.require_level(feature_level::JOBS, "jobs and maintenance claims")?;
         transaction.ops.iter().try_for_each(|op| self.apply_op(op))?;
         Ok(Outcome::Done)
     }

@@ -11,9 +11,10 @@
 
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use arc_swap::ArcSwap;
+use cluster_types::sync::lock;
 use cluster_types::{ClusterId, OperationId};
 
 use super::log::{Log, LogOptions, Opened};
@@ -57,10 +58,7 @@ impl Default for Options {
             snapshot_bytes: 64 << 20,
             floor_every_ms: 1_000,
             maintained: false,
-            clock: Box::new(|| {
-                let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-                since.map_or(0, |d| i64::try_from(d.as_millis()).unwrap_or(i64::MAX))
-            }),
+            clock: Box::new(cluster_types::clock::now_ms),
         }
     }
 }
@@ -376,11 +374,6 @@ fn compare(state: &State, command: &Command) -> Result<()> {
         }
         _ => Ok(()),
     }
-}
-
-/// A lock whose holder panicked guards data that is changed only in whole steps.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A number that no other process draws: the standard library seeds its hasher from the system.

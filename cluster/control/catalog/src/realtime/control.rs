@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cluster_types::feature_level;
 use cluster_types::{NodeId, TableIncarnation, TableType};
 
 use super::commit::{open_segment, require_partition};
@@ -16,7 +17,7 @@ const COMMENT_BYTES_MAX: usize = 1_024;
 
 impl State {
     pub(crate) fn change_realtime(&mut self, change: &RealtimeChange) -> Result<Outcome, Rejection> {
-        self.require_level(2, "real-time tables")?;
+        self.require_level(feature_level::REALTIME_TABLES, "real-time tables")?;
         let now = self.log_time_ms;
         match change {
             RealtimeChange::Seal(seal) => self.seal(seal)?,

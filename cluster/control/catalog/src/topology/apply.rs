@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use cluster_types::feature_level;
 use cluster_types::{Generation, NodeId, NodeRole, SegmentOrdinal, TableIncarnation};
 
 use super::{
@@ -17,7 +18,7 @@ use crate::{Body, Outcome, Rejection, State, Table, Tombstone};
 impl State {
     pub(crate) fn change_topology(&mut self, change: &TopologyChange) -> Result<Outcome, Rejection> {
         if matches!(change, TopologyChange::RegisterNode(spec) if spec.roles.contains(NodeRole::Minion)) {
-            self.require_level(3, "the minion role")?;
+            self.require_level(feature_level::MINIONS, "the minion role")?;
         }
         let (topology, now_ms) = (&mut self.topology, self.log_time_ms);
         match change {

@@ -8,6 +8,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 
+use crate::Violation;
 use crate::picker::relative_load;
 
 /// Zones and hosts are numbered from 0, and a host is in one zone.
@@ -52,7 +53,7 @@ pub(super) struct Balancer<'a> {
 
 impl<'a> Balancer<'a> {
     /// Makes only the changes that the rules require. There must be at least `replication` hosts.
-    pub fn new(servers: &'a [Server], before: &'a [Vec<usize>], replication: usize) -> Balancer<'a> {
+    pub fn new(servers: &'a [Server], before: &'a [Vec<usize>], replication: usize) -> Result<Balancer<'a>, Violation> {
         let spread = Spread::new(servers, replication);
         let mut loads = vec![0; servers.len()];
         before.iter().flatten().for_each(|server| loads[*server] += 1);
@@ -62,14 +63,26 @@ impl<'a> Balancer<'a> {
         let mut this = Balancer { servers, before, after: Vec::new(), spread, excess, price, held };
         let mut after: Vec<_> = before.iter().map(|replicas| this.keep(replicas)).collect();
         for (item, replicas) in after.iter_mut().enumerate() {
-            (replicas.len()..replication).for_each(|_| this.add(replicas));
+            while replicas.len() < replication {
+                this.add(replicas)?;
+            }
             replicas.iter().for_each(|server| this.held[*server].push(item));
         }
-        Balancer { after, ..this }
+        Ok(Balancer { after, ..this })
     }
 
-    pub fn finish(self) -> Vec<Vec<usize>> {
-        self.after
+    /// The servers of each item, after a check of their hosts and zones.
+    pub fn finish(self) -> Result<Vec<Vec<usize>>, Violation> {
+        let zones = self.spread.max.len();
+        for replicas in &self.after {
+            if (1..replicas.len()).any(|at| self.shares_host(&replicas[..at], replicas[at])) {
+                return Err(Violation::spread("the balancer put two replicas on one host"));
+            }
+            if (0..zones).filter(|zone| self.in_zone(replicas, *zone) > 0).count() < zones.min(replicas.len()) {
+                return Err(Violation::spread("the balancer left a zone unused"));
+            }
+        }
+        Ok(self.after)
     }
 
     /// Brings every server to its quota.
@@ -104,16 +117,18 @@ impl<'a> Balancer<'a> {
         kept
     }
 
-    fn add(&mut self, replicas: &mut Vec<usize>) {
+    fn add(&mut self, replicas: &mut Vec<usize>) -> Result<(), Violation> {
         let has_room: Vec<bool> = (0..self.spread.max.len()).map(|zone| self.zone_has_room(replicas, zone)).collect();
-        let mut best = (i64::MAX, 0);
+        let mut best = (i64::MAX, None);
         for (at, server) in self.servers.iter().enumerate() {
             if self.excess[at] < best.0 && has_room[server.zone] && !self.shares_host(replicas, at) {
-                best = (self.excess[at], at);
+                best = (self.excess[at], Some(at));
             }
         }
-        self.excess[best.1] += 1;
-        replicas.push(best.1);
+        let server = best.1.ok_or_else(|| Violation::spread("the balancer found no host for a replica"))?;
+        self.excess[server] += 1;
+        replicas.push(server);
+        Ok(())
     }
 
     fn in_zone(&self, replicas: &[usize], zone: usize) -> usize {
@@ -226,4 +241,30 @@ fn quotas(servers: &[Server], spread: &Spread, loads: &[usize], items: usize) ->
         }
     }
     quotas
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn servers(places: &[(usize, usize)]) -> Vec<Server> {
+        places.iter().map(|&(zone, host)| Server { zone, host, weight: 1 }).collect()
+    }
+
+    #[test]
+    fn too_few_hosts_are_an_error() {
+        let (servers, before) = (servers(&[(0, 0), (0, 0)]), [Vec::new()]);
+        let violation = Balancer::new(&servers, &before, 2).and_then(Balancer::finish).unwrap_err();
+        assert!(violation.to_string().contains("no host"), "{violation}");
+    }
+
+    #[test]
+    fn a_result_is_checked_for_hosts_and_zones() {
+        let (servers, before) = (servers(&[(0, 0), (0, 0), (0, 1), (1, 2)]), [Vec::new()]);
+        let finish =
+            |replicas| Balancer { after: vec![replicas], ..Balancer::new(&servers, &before, 2).unwrap() }.finish();
+        assert!(finish(vec![0, 1]).unwrap_err().to_string().contains("one host"));
+        assert!(finish(vec![0, 2]).unwrap_err().to_string().contains("zone"));
+        assert_eq!(finish(vec![0, 3]), Ok(vec![vec![0, 3]]));
+    }
 }

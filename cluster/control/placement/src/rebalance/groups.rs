@@ -8,8 +8,8 @@ use cluster_types::NodeId;
 
 use super::balancer::{Balancer, Server};
 use super::pool::Pool;
-use crate::ReplicaGroups;
 use crate::slots::{SLOTS_MAX, Slots, mirror_sets, of_partition};
+use crate::{ReplicaGroups, Violation};
 
 pub(super) struct MirrorSets {
     sets: Vec<Vec<NodeId>>,
@@ -31,12 +31,12 @@ impl MirrorSets {
     }
 
     /// One set for each of the server lists, such as the partitions of a stream.
-    pub fn assign(&self, before: &[&[NodeId]]) -> Vec<Vec<NodeId>> {
-        self.spread(&self.sets, before).into_iter().map(|set| self.sets[set].clone()).collect()
+    pub fn assign(&self, before: &[&[NodeId]]) -> Result<Vec<Vec<NodeId>>, Violation> {
+        Ok(self.spread(&self.sets, before)?.into_iter().map(|set| self.sets[set].clone()).collect())
     }
 
     /// The sets of each partition, in the order of its slots.
-    pub fn by_partition(&self, shape: &ReplicaGroups, slots: &Slots) -> Vec<Vec<Vec<NodeId>>> {
+    pub fn by_partition(&self, shape: &ReplicaGroups, slots: &Slots) -> Result<Vec<Vec<Vec<NodeId>>>, Violation> {
         let count = self.sets.len();
         let width = shape.servers_per_partition.unwrap_or(count).min(count).min(SLOTS_MAX / shape.partitions);
         let nearest = |partition| {
@@ -45,20 +45,20 @@ impl MirrorSets {
             sets.filter(|set| seen.insert(*set)).collect()
         };
         let before: Vec<Vec<usize>> = (0..shape.partitions as u32).map(nearest).collect();
-        let after = Balancer::new(&self.as_servers(&self.sets), &before, width).level().finish();
+        let after = Balancer::new(&self.as_servers(&self.sets), &before, width)?.level().finish()?;
         let in_slot_order = |(mut sets, before): (Vec<usize>, &Vec<usize>)| {
             sets.sort_by_key(|set| before.iter().position(|other| other == set).unwrap_or(usize::MAX));
             sets.into_iter().map(|set| self.sets[set].clone()).collect()
         };
-        after.into_iter().zip(&before).map(in_slot_order).collect()
+        Ok(after.into_iter().zip(&before).map(in_slot_order).collect())
     }
 
     /// A position in `sets` for each of the server lists.
-    pub fn spread(&self, sets: &[Vec<NodeId>], before: &[&[NodeId]]) -> Vec<usize> {
+    pub fn spread(&self, sets: &[Vec<NodeId>], before: &[&[NodeId]]) -> Result<Vec<usize>, Violation> {
         let mut known = BTreeMap::new();
         let before: Vec<_> =
             before.iter().map(|ids| known.entry(ids).or_insert_with(|| closest(sets, ids)).clone()).collect();
-        Balancer::new(&self.as_servers(sets), &before, 1).level().finish().concat()
+        Ok(Balancer::new(&self.as_servers(sets), &before, 1)?.level().finish()?.concat())
     }
 
     fn as_servers(&self, sets: &[Vec<NodeId>]) -> Vec<Server> {

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 pub use evacuate::Evacuation;
 pub use layout::{Item, Move};
 
+use crate::invariants::check_hosts;
 use crate::replicas::REPLICATION_MAX;
 use crate::slots::{Slots, partition_of};
 use crate::{Policy, ReplicaGroups, Strategy};
@@ -64,6 +65,9 @@ pub fn plan(state: &State, table: &Table, request: &Request) -> Result<Vec<Move>
         Goal::Relocate => planner.tiered()?,
         Goal::Evacuate(evacuation) => evacuation.plan(&planner.layout, &request.excluded)?,
     };
+    for step in &moves {
+        check_hosts(state.topology(), &step.from, &step.to)?;
+    }
     moves.sort_unstable_by_key(|step| step.item);
     Ok(moves)
 }
@@ -153,14 +157,14 @@ impl<'a> Planner<'a> {
         let before = self.origins(slots.values().map(Vec::as_slice));
         let after = match &self.layout.policy.strategy {
             Strategy::Balanced { .. } => pool.assign(&before, true)?,
-            Strategy::ReplicaGroups(shape) => self.mirror_sets(pool, shape)?.assign(&before),
+            Strategy::ReplicaGroups(shape) => self.mirror_sets(pool, shape)?.assign(&before)?,
         };
         Ok(self.layout.slot_moves(&slots.keys().copied().zip(after).collect()).collect())
     }
 
     fn in_groups(&self, pool: &Pool<'_>, shape: &ReplicaGroups, segments: &[&Placed<'_>]) -> Result<Vec<Move>, String> {
         let mirror_sets = self.mirror_sets(pool, shape)?;
-        let sets = mirror_sets.by_partition(shape, &self.layout.slots);
+        let sets = mirror_sets.by_partition(shape, &self.layout.slots)?;
         let mut moves: Vec<Move> = self.layout.slot_moves(&groups::slots_for(&sets, &self.layout.slots)).collect();
         let mut by_partition = vec![Vec::new(); sets.len()];
         for placed in segments {
@@ -169,7 +173,7 @@ impl<'a> Planner<'a> {
         }
         for ((sets, segments), partition) in sets.iter().zip(by_partition).zip(0..) {
             let before = self.origins(segments.iter().map(|placed| placed.servers));
-            for (placed, index) in segments.iter().zip(mirror_sets.spread(sets, &before)) {
+            for (placed, index) in segments.iter().zip(mirror_sets.spread(sets, &before)?) {
                 moves.extend(placed.move_to(Some(SlotId { partition, index: index as u32 }), &sets[index]));
             }
         }

@@ -52,8 +52,8 @@ impl<'a> Pool<'a> {
         let positions: BTreeMap<NodeId, usize> = self.nodes.iter().map(|node| node.id).zip(0..).collect();
         let numbered: Vec<Vec<usize>> =
             before.iter().map(|ids| ids.iter().filter_map(|id| positions.get(id).copied()).collect()).collect();
-        let balancer = Balancer::new(&servers, &numbered, self.replication);
-        let after = if level { balancer.level() } else { balancer }.finish();
+        let balancer = Balancer::new(&servers, &numbered, self.replication)?;
+        let after = if level { balancer.level() } else { balancer }.finish()?;
         let ids = after.into_iter().map(|servers| servers.into_iter().map(|at| self.nodes[at].id).collect());
         Ok(ids.zip(before).map(|(after, before)| self.in_group_order(before, after)).collect())
     }

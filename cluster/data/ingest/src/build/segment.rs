@@ -17,7 +17,7 @@ use crate::progress::Cancel;
 use crate::star_tree;
 
 /// The cluster feature level from which segments may have [`segfmt::SCALED_DECIMALS_EDITION`].
-pub const SCALED_DECIMALS_LEVEL: u32 = 4;
+pub const SCALED_DECIMALS_LEVEL: u32 = cluster_types::feature_level::SCALED_DECIMALS;
 
 /// Ending of a segment file's name.
 pub const SEGMENT_ENDING: &str = "segment";

@@ -1,5 +1,6 @@
 //! Builds the segments of a job on some threads.
 
+use cluster_types::sync::lock;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError, mpsc};
@@ -35,7 +36,7 @@ impl Gate {
 
     pub(super) fn enter(&self, bytes: u64) -> Permit<'_> {
         let bytes = bytes.min(self.capacity);
-        let mut used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut used = lock(&self.used);
         while *used + bytes > self.capacity {
             used = self.freed.wait(used).unwrap_or_else(PoisonError::into_inner);
         }
@@ -58,7 +59,7 @@ impl<'a> Permit<'a> {
 
 impl Drop for Permit<'_> {
     fn drop(&mut self) {
-        *self.gate.used.lock().unwrap_or_else(PoisonError::into_inner) -= self.bytes;
+        *lock(&self.gate.used) -= self.bytes;
         self.gate.freed.notify_all();
     }
 }
@@ -105,16 +106,16 @@ pub(crate) fn build_all(stored: Stored, building: &Building<'_>) -> Result<Vec<B
     let (give, take) = mpsc::sync_channel::<Task>(0);
     let take = Arc::new(Mutex::new(take));
     let fail = |k: u64, e: Error| {
-        let mut failed = failed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failed = lock(&failed);
         if failed.as_ref().is_none_or(|(other, _)| k < *other) {
             *failed = Some((k, e));
         }
     };
-    let has_failed = || failed.lock().unwrap_or_else(PoisonError::into_inner).is_some();
+    let has_failed = || lock(&failed).is_some();
     let hand_over = |k: u64, segment: BuiltSegment| match (building.on_segment)(&segment) {
         Ok(()) => {
             (building.on_built)(rows_built.fetch_add(segment.rows, Ordering::Relaxed) + segment.rows);
-            built.lock().unwrap_or_else(PoisonError::into_inner).push((k, segment));
+            lock(&built).push((k, segment));
         }
         Err(source) => fail(k, Error::NotTaken { segment: segment.name, source }),
     };
@@ -126,7 +127,7 @@ pub(crate) fn build_all(stored: Stored, building: &Building<'_>) -> Result<Vec<B
                 // Whoever takes a segment may wait for a disk or a network: the next one is built meanwhile, and one waits at most.
                 let mut handed: Option<ScopedJoinHandle<'_, ()>> = None;
                 loop {
-                    let task = take.lock().unwrap_or_else(PoisonError::into_inner).recv();
+                    let task = lock(&take).recv();
                     let Ok((k, rows)) = task else { return };
                     if has_failed() {
                         continue;
@@ -138,7 +139,7 @@ pub(crate) fn build_all(stored: Stored, building: &Building<'_>) -> Result<Vec<B
                     }
                     match segment {
                         Ok(segment) => {
-                            made_so_far.lock().unwrap_or_else(PoisonError::into_inner).push(segment.path.clone());
+                            lock(&made_so_far).push(segment.path.clone());
                             handed = Some(scope.spawn(move || hand_over(k, segment)));
                         }
                         Err(e) => fail(k, e),

@@ -2,35 +2,36 @@
 
 use std::time::Duration;
 
+use cluster_types::retry::{self, RetryPolicy};
 use reqwest::StatusCode;
 use reqwest::header::{HeaderMap, RETRY_AFTER};
 
-const FIRST_WAIT: Duration = Duration::from_millis(100);
-const WAIT_MAX: Duration = Duration::from_secs(8);
+const RETRY: RetryPolicy = RetryPolicy::from_millis(100, 8_000);
 
 /// Exponential backoff within a budget of total waiting time.
 pub(super) struct Backoff {
-    next: Duration,
+    delays: retry::Backoff,
     left: Duration,
 }
 
 impl Backoff {
     /// For a server that reports overload or a temporary fault.
     pub(super) fn for_throttling() -> Backoff {
-        Backoff { next: FIRST_WAIT, left: Duration::from_secs(60) }
+        Backoff { delays: RETRY.backoff(), left: Duration::from_secs(60) }
     }
 
     /// For connections that fail without progress: five more attempts.
     pub(super) fn for_connections() -> Backoff {
-        Backoff { next: FIRST_WAIT, left: FIRST_WAIT * 31 }
+        Backoff { delays: RETRY.backoff(), left: (0..5).map(|retry| RETRY.delay_max(retry)).sum() }
     }
 
     /// Returns false at once if the budget is used up.
     pub(super) async fn wait(&mut self, at_least: Duration) -> bool {
-        let wait = self.next.max(at_least);
+        // Jitter must not change the number of attempts.
+        let wait = self.delays.next_delay_max().max(at_least);
         let Some(left) = self.left.checked_sub(wait) else { return false };
-        (self.left, self.next) = (left, WAIT_MAX.min(self.next * 2));
-        tokio::time::sleep(wait).await;
+        self.left = left;
+        tokio::time::sleep(self.delays.next_delay().max(at_least)).await;
         true
     }
 

@@ -8,6 +8,7 @@ use cluster_base::rpc::Link;
 use cluster_catalog::State;
 use cluster_catalog::realtime::StreamLog;
 use cluster_types::TableIncarnation;
+use cluster_types::retry::RetryPolicy;
 use cluster_types::stream_config::StartOffset;
 use futures_util::StreamExt;
 use serde::de::DeserializeOwned;
@@ -23,6 +24,7 @@ use crate::{Message, Messages, PartitionReader, Result, Stream, StreamError, Top
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a call waits for a log that is being created or moved.
 const APPEND_PATIENCE: Duration = Duration::from_secs(15);
+const RETRY: RetryPolicy = RetryPolicy::from_millis(10, 250);
 const READ_PATIENCE: Duration = Duration::from_secs(2);
 const TOPIC_ID: &str = "embedded";
 
@@ -64,7 +66,8 @@ impl LogClient {
         body: &[u8],
         patience: Duration,
     ) -> Result<(T, Bytes), LogError> {
-        let (started, mut pause) = (Instant::now(), Duration::from_millis(10));
+        let started = Instant::now();
+        let mut backoff = RETRY.backoff();
         while started.elapsed() < patience {
             if let Some(log) = self.location() {
                 match call(&*self.link, self.table, log, request.clone(), body).await {
@@ -72,8 +75,7 @@ impl LogClient {
                     done => return done,
                 }
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(Duration::from_millis(250));
+            tokio::time::sleep(backoff.next_delay()).await;
         }
         Err(LogError::Moving)
     }

@@ -5,17 +5,19 @@
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 use std::{fs, io};
 
 use bytes::Bytes;
 use cluster_base::data_dir::sync_dir;
 use cluster_base::rpc::{self, Link};
+use cluster_base::tasks::{Task, report_join};
 use cluster_catalog::realtime::{RealtimeChange, StreamLog};
 use cluster_catalog::state::Subject;
 use cluster_catalog::{Body, CatalogClient, Command, State, Table, Tombstone};
 use cluster_types::stream_config::StreamSource;
+use cluster_types::sync::lock;
 use cluster_types::{StreamConfig, TableIncarnation};
 use futures_util::{FutureExt, StreamExt};
 use serde::Serialize;
@@ -60,7 +62,10 @@ impl LogHost {
             answer.map(|done| Ok(done.unwrap_or_else(|error| pack(&Err::<(), _>(error), &[])))).into_stream().boxed()
         };
         host.link.serve(&LOG, Arc::new(handler));
-        host.runtime.spawn(host.clone().run(changes));
+        let states = changes.clone();
+        let task = Task::new("stream-logs").until(move || states.has_changed().is_err());
+        // A restart would forget which logs are being copied.
+        host.runtime.spawn(task.exit_on_failure(host.clone().run(changes)));
         host
     }
 
@@ -87,7 +92,7 @@ impl LogHost {
     }
 
     fn logs(&self) -> MutexGuard<'_, HashMap<TableIncarnation, Opened>> {
-        self.logs.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.logs)
     }
 
     fn log(&self, table: TableIncarnation, epoch: u64) -> Result<Arc<Log>, LogError> {
@@ -111,7 +116,7 @@ impl LogHost {
         let work = move || match call {
             Call::Append { key } => {
                 let backlog_max = state.table(table).and_then(|table| backlog_max(table)).ok_or(LogError::Moving)?;
-                Ok(reply(log.append(key, &body, chrono::Utc::now().timestamp_millis(), backlog_max)?, &[]))
+                Ok(reply(log.append(key, &body, cluster_types::clock::now_ms(), backlog_max)?, &[]))
             }
             // A frozen log's end may no longer be the stream's.
             Call::Read { offset, .. } if log.is_frozen() && offset > *log.durable.borrow() => Err(LogError::Moving),
@@ -130,7 +135,9 @@ impl LogHost {
     async fn run(self: Arc<Self>, mut changes: watch::Receiver<Arc<State>>) {
         let mut running = HashMap::<TableIncarnation, JoinHandle<()>>::new();
         loop {
-            running.retain(|_, task| !task.is_finished());
+            for (_, task) in running.extract_if(|_, task| task.is_finished()).collect::<Vec<_>>() {
+                report_join("stream-log-maintenance", task.await);
+            }
             let state = changes.borrow_and_update().clone();
             let embedded =
                 state.tables().filter(|table| table.stream().partition(0).is_some() && backlog_max(table).is_some());

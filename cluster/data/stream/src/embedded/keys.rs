@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
 
-use cluster_base::data_dir::sync_dir;
+use cluster_base::durable;
 
 use super::frame::{self, Header};
 
@@ -52,9 +52,7 @@ impl Keys {
 
     pub fn save_before(&self, offset: u64, dir: &Path) -> io::Result<()> {
         let frames: Vec<_> = self.appends.iter().take_while(|h| h.offset < offset).map(|h| h.encode(&[])).collect();
-        write_synced(&dir.join("keys.new"), &frames.concat())?;
-        fs::rename(dir.join("keys.new"), dir.join(FILE))?;
-        sync_dir(dir)
+        durable::replace(&dir.join(FILE), &frames.concat(), durable::SHARED)
     }
 }
 

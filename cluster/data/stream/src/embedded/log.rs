@@ -5,9 +5,10 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use cluster_base::data_dir::sync_dir;
+use cluster_types::sync::lock;
 use tokio::sync::watch;
 
 use super::frame::{self, Header};
@@ -137,7 +138,7 @@ impl Log {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     pub fn append(&self, key: u128, lines: &[u8], now_ms: i64, backlog_max: u64) -> Result<Appended, LogError> {
@@ -167,7 +168,7 @@ impl Log {
     }
 
     fn sync(&self, offset: u64) -> io::Result<()> {
-        let _turn = self.syncing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = lock(&self.syncing);
         if *self.durable.borrow() >= offset {
             return Ok(());
         }
@@ -184,7 +185,7 @@ impl Log {
     /// Starts a new file.
     fn roll_if(&self, condition: impl Fn(&State) -> bool) -> io::Result<()> {
         // Of two concurrent fsyncs of a file, only one would see a write error.
-        let _turn = self.syncing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = lock(&self.syncing);
         let state = &mut *self.state();
         if !state.frozen && condition(state) {
             state.check()?;

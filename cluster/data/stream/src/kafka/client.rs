@@ -1,10 +1,11 @@
 //! A librdkafka handle that remembers why its connections fail.
 
 use std::fmt::Display;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use cluster_types::stream_config::KafkaConfig;
+use cluster_types::sync::lock;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
@@ -20,7 +21,7 @@ impl rdkafka::ClientContext for LastError {
         // "All brokers are down" follows the error that gives the cause.
         if error.rdkafka_error_code() != Some(RDKafkaErrorCode::AllBrokersDown) {
             let cause = reason.split(" (after ").next().unwrap_or(reason);
-            *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(cause.to_owned());
+            *lock(&self.0) = Some(cause.to_owned());
         }
     }
 }
@@ -48,12 +49,12 @@ impl Client {
     /// Empties the queue of connection errors, which would otherwise grow.
     pub fn forget_errors(&self) {
         while self.consumer.poll(Duration::ZERO).is_some() {}
-        *self.consumer.context().0.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *lock(&self.consumer.context().0) = None;
     }
 
     pub fn unavailable(&self, error: impl Display) -> StreamError {
         while self.consumer.poll(Duration::from_millis(5)).is_some() {}
-        let cause = self.consumer.context().0.lock().unwrap_or_else(PoisonError::into_inner);
+        let cause = lock(&self.consumer.context().0);
         let cause = cause.as_ref().map(|cause| format!(" ({cause})")).unwrap_or_default();
         StreamError::Unavailable(format!("cannot read Kafka topic {}: {error}{cause}", self.topic))
     }

@@ -6,8 +6,9 @@ use cluster_auth::{Authenticator, Component, Error, Principal};
 use cluster_base::rpc::Link;
 use cluster_broker::Broker;
 use cluster_broker::answer::Answer;
+use cluster_types::sync::lock;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 tokio::task_local! {
@@ -43,7 +44,7 @@ pub(super) struct Running {
 
 impl Port {
     pub(super) fn running(&self) -> MutexGuard<'_, Vec<Running>> {
-        let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut running = lock(&self.running);
         running.retain(|query| !query.cancel.is_closed());
         running
     }
@@ -60,7 +61,7 @@ impl Port {
     }
 
     pub(super) fn is_cursor_owner(&self, id: &str, principal: &Principal) -> bool {
-        self.cursor_owners.lock().unwrap_or_else(PoisonError::into_inner).get(id) == Some(&principal.version())
+        lock(&self.cursor_owners).get(id) == Some(&principal.version())
     }
 }
 
@@ -83,7 +84,7 @@ pub(crate) fn claim_cursor(first_page: Answer) -> Answer {
     if let Ok(Caller { port, principal: Some(principal) }) = current()
         && first_page.response.cursor.is_some()
     {
-        let mut owners = port.cursor_owners.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut owners = lock(&port.cursor_owners);
         // Before the map grows, forget the cursors that are gone.
         if owners.len() == owners.capacity() {
             let open = port.app.broker.cursors().list().into_iter();

@@ -13,6 +13,7 @@ use cluster_catalog::{Body, CatalogClient, Command};
 use cluster_placement::Policy;
 use cluster_placement::tenants::parse_tag;
 use cluster_types::NodeRole;
+use cluster_types::feature_level;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -184,7 +185,10 @@ async fn switch_quotas(cluster: Cluster, Path(name): Path<String>, Query(switch)
     let record = PutRecord { namespace, key: id.to_string(), value: (!enabled).then(String::new), if_version: None };
     cluster
         .blocking(move |context| {
-            context.state().require_level(3, "switching quotas").map_err(cluster_catalog::Error::from)?;
+            context
+                .state()
+                .require_level(feature_level::QUOTA_SWITCH, "switching quotas")
+                .map_err(cluster_catalog::Error::from)?;
             Ok(context.catalog().propose(Command::new(context.catalog().operation(), Body::PutRecord(record)))?)
         })
         .await?;

@@ -9,11 +9,12 @@ use cluster_broker::view::View;
 use cluster_catalog::{Catalog, State, Tombstone};
 use cluster_controller::{LocalHost, SegmentHost, Servers};
 use cluster_deepstore::{DeepStore, PreparedSegment};
+use cluster_types::sync::lock;
 use cluster_types::{Generation, SegmentOrdinal, TableIncarnation};
 use shard::{Residency, Shards};
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// A server that holds every segment, and the broker's view of it.
 pub struct Server {
@@ -56,7 +57,7 @@ impl Server {
 
     /// Loads the segments of `state` and publishes them to the broker.
     pub fn follow(&self, state: &Arc<State>) {
-        let _ordered = self.publishing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _ordered = lock(&self.publishing);
         self.role.follow(state);
         let served = self.role.view();
         self.view.store(Arc::new(View::new(served.state.clone(), served.tables.clone(), &self.view())));

@@ -174,7 +174,7 @@ fn tiers<'a>(
     table: &Table,
     segments: impl Iterator<Item = &'a Arc<Segment>>,
 ) -> Json<Value> {
-    let (policy, now_ms) = (Policy::of_table(table), chrono::Utc::now().timestamp_millis());
+    let (policy, now_ms) = (Policy::of_table(table), cluster_types::clock::now_ms());
     let usable = policy.tiers_in(state.topology());
     let segments = segments.map(|segment| {
         let target = usable.of(segment, now_ms);

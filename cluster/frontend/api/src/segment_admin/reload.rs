@@ -130,7 +130,7 @@ pub(crate) fn status(state: &cluster_catalog::State, id: &str) -> Option<Value> 
     let pending = u64::from(job.status != JobStatus::Done);
     let total = job.total.max(pending);
     let done = job.done.min(total - pending);
-    let end_ms = if is_finished { job.updated_ms } else { chrono::Utc::now().timestamp_millis() };
+    let end_ms = if is_finished { job.updated_ms } else { cluster_types::clock::now_ms() };
     let minutes = (end_ms - job.created_ms).max(0) as f64 / 60_000.0;
     let remaining = match done {
         _ if is_finished => 0.0,

@@ -18,7 +18,7 @@ const FIRST_OWN_OID: u32 = 15_000;
 fn now() -> String {
     let mut text = BytesMut::new();
     // The clock of a machine is within PostgreSQL's range.
-    let _ = timestamp(chrono::Utc::now().timestamp_millis(), &mut text);
+    let _ = timestamp(cluster_types::clock::now_ms(), &mut text);
     String::from_utf8_lossy(&text).into_owned()
 }
 

@@ -25,6 +25,7 @@ mod wire;
 use crate::Security;
 use cluster_base::net::serve::stopped;
 use cluster_broker::Broker;
+use cluster_types::sync::lock;
 use error::{PgError, no_room};
 use rows::Rows;
 use std::collections::{HashMap, VecDeque};
@@ -32,7 +33,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::net::TcpListener;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore, oneshot, watch};
 use tokio::task::JoinSet;
@@ -153,7 +154,7 @@ impl Postgres {
 
     fn lock(&self) -> MutexGuard<'_, HashMap<(i32, i32), Arc<Cancel>>> {
         // Each change is one insert or remove.
-        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.connections)
     }
 
     /// Keeps the rows of an open cursor in memory if they fit, otherwise on disk.

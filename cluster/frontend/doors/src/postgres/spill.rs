@@ -4,9 +4,10 @@ use arrow_array::RecordBatch;
 use arrow_ipc::reader::FileReader;
 use arrow_ipc::writer::FileWriter;
 use arrow_schema::{ArrowError, Field, Schema};
+use cluster_types::sync::lock;
 use std::fs::File;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 /// The approximate size of a page, which is all that a cursor keeps in memory.
 pub const PAGE_BYTES: usize = 256 << 10;
@@ -48,7 +49,7 @@ impl SpillFile {
     /// Up to `limit` rows from `row` to the end of its page.
     pub fn read(&self, row: usize, limit: usize) -> Result<RecordBatch, ArrowError> {
         let index = self.starts.partition_point(|start| *start <= row).saturating_sub(1);
-        let mut reader = self.reader.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reader = lock(&self.reader);
         let page = match reader.cached.take() {
             Some((cached, page)) if cached == index => page,
             _ => {

@@ -14,11 +14,12 @@ use cluster_client::protocol::message::{self, Close, Execute, Options, Prepare, 
 use cluster_client::{Column, ErrorKind, Refusal};
 use cluster_sql::{Profile, SqlError};
 use cluster_types::ErrorCode;
+use cluster_types::sync::lock;
 use quinn::RecvStream;
 use shard_plan::Scalar;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::OwnedSemaphorePermit;
 
 const STATEMENTS_MAX: usize = 1024;
@@ -148,7 +149,7 @@ impl Session {
     }
 
     fn statements(&self) -> MutexGuard<'_, HashMap<u64, Arc<Statement>>> {
-        self.statements.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.statements)
     }
 }
 

@@ -399,7 +399,7 @@ impl Lowering<'_> {
             }
             let mut texts = [self.cast(value, Type::STRING)?, self.cast(pattern, Type::STRING)?];
             // Servers below level 4 do not have the function, and this keeps it on the broker.
-            if self.session.feature_level < 4 {
+            if self.session.feature_level < cluster_types::feature_level::ROW_PATTERNS {
                 texts = texts.map(|text| ScalarUDF::from(Internal::Opaque).call(vec![text]));
             }
             let flags = [like.escape_char.is_some(), like.case_insensitive];

@@ -37,7 +37,3 @@ pub use coordinator::execute;
 pub use sessions::Sessions;
 
 type Node = std::sync::Arc<dyn datafusion::physical_plan::ExecutionPlan>;
-
-fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-}

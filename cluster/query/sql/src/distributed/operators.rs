@@ -1,6 +1,6 @@
 //! Operators that only the stages of a distributed plan have.
 
-use super::{Node, lock};
+use super::Node;
 use crate::error::{Result, SqlError, external};
 use crate::execution::execute::{LeafRunner, Portion};
 use crate::execution::leaves::LeafContext;
@@ -8,6 +8,7 @@ use crate::functions::watch;
 use crate::plan::LeafQuery;
 use crate::stats::LeafStats;
 use crate::typing::conform;
+use cluster_types::sync::lock;
 use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, UInt32Array, new_null_array};
 use datafusion::arrow::compute::take_record_batch;
 use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};

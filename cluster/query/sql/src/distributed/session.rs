@@ -2,11 +2,11 @@
 //!
 //! This takes the place of datafusion-distributed's `Worker`, whose cache frees a cancelled task's memory at no set time.
 
+use super::Node;
 use super::cluster::{Call, Network, ServerScans};
 use super::codec::Codec;
 use super::operators::StateScans;
 use super::protocol::{self, CHUNK_BYTES, Report, Request, Setup};
-use super::{Node, lock};
 use crate::context::ExecuteContext;
 use crate::error::{Result, SqlError, external, from_datafusion};
 use crate::execution::execute::LeafRunner;
@@ -18,6 +18,7 @@ use crate::functions::batch_memory::batch_rows;
 use crate::functions::watch::{self, WatchPlan};
 use async_trait::async_trait;
 use bytes::Bytes;
+use cluster_types::sync::lock;
 use cluster_types::{ErrorCode, NodeId};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::ipc::writer::StreamWriter;

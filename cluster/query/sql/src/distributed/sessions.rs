@@ -1,7 +1,6 @@
 //! The sessions of a node: starts them on threads of their own, and hands them the calls that arrive.
 
 use super::cluster::{Call, Network, ServerScans};
-use super::lock;
 use super::protocol::{self, Request, Setup};
 use super::session::{Job, Role, Session, failed};
 use crate::context::ExecuteContext;
@@ -9,6 +8,7 @@ use crate::error::{Result, SqlError};
 use crate::functions::{batch_memory, watch};
 use bytes::Bytes;
 use cluster_types::ErrorCode;
+use cluster_types::sync::lock;
 use datafusion::logical_expr::LogicalPlan;
 use futures::future::{AbortHandle, abortable};
 use futures::stream::{self, BoxStream, StreamExt};

@@ -7,6 +7,7 @@ use crate::execution::shared_state::SharedState;
 use crate::optimizer::estimate::{Estimate, UNKNOWN_ROWS};
 use crate::plan::LeafQuery;
 use crate::typing::conform;
+use cluster_types::sync::lock;
 use async_trait::async_trait;
 use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, new_null_array};
 use datafusion::arrow::datatypes::SchemaRef;
@@ -26,7 +27,7 @@ use shard_plan::eval::key_set::KeySet;
 use shard_plan::memory::Reservation;
 use shard_plan::{Expr as Ir, LeafPlan, Output, Scalar, Type};
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// One leaf of a plan.
 #[derive(Debug, Clone)]
@@ -122,7 +123,7 @@ impl LeafExec {
     }
 
     fn filters(&self) -> MutexGuard<'_, Vec<KeyFilter>> {
-        self.filters.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.filters)
     }
 
     /// With the runtime filters so far.

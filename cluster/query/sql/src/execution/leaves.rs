@@ -5,6 +5,7 @@ use crate::error::{Result, SqlError, external};
 use crate::execution::execute::{LeafRunner, Portion, reduced};
 use crate::plan::LeafQuery;
 use crate::stats::LeafStats;
+use cluster_types::sync::lock;
 use datafusion::arrow::array::{ArrayRef, RecordBatch};
 use datafusion::common::Result as DfResult;
 use datafusion::execution::TaskContext;
@@ -12,7 +13,7 @@ use shard_plan::memory::{MemoryBudget, Reservation, column_bytes};
 use shard_plan::reduce::ReduceInput;
 use shard_plan::{Expr, LeafPlan, ReducePlan, Scalar};
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
 /// What a [`crate::execution::leaf_table::LeafExec`] finds in its session.
@@ -82,7 +83,7 @@ impl LeafContext {
     }
 
     fn runs(&self) -> MutexGuard<'_, Vec<LeafRun>> {
-        self.runs.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.runs)
     }
 
     /// Plain rows come portion by portion, so that none is a whole table; groups, orders and limits need all rows first.

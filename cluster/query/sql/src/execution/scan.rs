@@ -6,6 +6,7 @@ use crate::error::Result;
 use crate::execution::execute::Portion;
 use crate::execution::leaves::{LeafContext, LeafRows};
 use crate::plan::LeafQuery;
+use cluster_types::sync::lock;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::common::runtime::SpawnedTask;
 use futures::FutureExt;
@@ -13,7 +14,7 @@ use futures::future::{BoxFuture, Shared};
 use shard_plan::Scalar;
 use std::collections::VecDeque;
 use std::ops::{Range, RangeInclusive};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// Portions on their way at once: one for each partition, within these bounds.
 const PORTIONS_AHEAD: RangeInclusive<usize> = 2..=8;
@@ -31,10 +32,6 @@ pub struct Scan {
 struct Queue {
     waiting: Range<usize>,
     running: VecDeque<(usize, Scanned)>,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Scan {

@@ -1,6 +1,5 @@
 //! What all queries of a broker share: the link, the newest cluster state and what was measured of each server.
 
-use crate::lock;
 use cluster_base::rpc::{Handler, Link};
 use cluster_catalog::State;
 use cluster_leaf::counters::{Counter, Counters};
@@ -8,6 +7,7 @@ use cluster_leaf::{SegmentSource, StreamSource};
 use cluster_routing::observed::Observed;
 use cluster_routing::{RetryBudget, ServerLoad};
 use cluster_sql::distributed::Sessions;
+use cluster_types::sync::lock;
 use cluster_types::{NodeId, NodeRole};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, OnceLock};

@@ -2,7 +2,6 @@
 
 use super::scatter::{Gathered, Scatter, transport_failure, truncated};
 use super::table::{ClusterView, RoutedTable, SegmentStatistics, set_of};
-use crate::lock;
 use arrow_array::RecordBatch;
 use cluster_base::rpc::{Method, from_json, to_json};
 use cluster_leaf::metadata::{ColumnStatistics, SegmentDetails};
@@ -10,6 +9,7 @@ use cluster_leaf::protocol::{Failure, MetadataRequest, STATISTICS};
 use cluster_routing::observed::SegmentSet;
 use cluster_routing::partitions::PartitionStatus;
 use cluster_sql::{ColumnFacts, SqlError};
+use cluster_types::sync::lock;
 use cluster_types::{NodeId, SegmentOrdinal, TableIncarnation};
 use futures_util::{FutureExt, StreamExt};
 use serde::Serialize;

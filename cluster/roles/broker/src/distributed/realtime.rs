@@ -1,9 +1,9 @@
 //! The statistics of a response that only real-time tables have.
 
 use super::call::Response;
-use crate::lock;
 use cluster_base::rpc::{from_json, to_json};
 use cluster_types::BrokerResponse;
+use cluster_types::sync::lock;
 use serde::{Deserialize, Serialize};
 use std::sync::Mutex;
 

@@ -2,8 +2,8 @@
 
 use super::cluster::Cluster;
 use super::table::{ClusterView, RoutedTable};
+use crate::LeafService;
 use crate::view::View;
-use crate::{LeafService, lock};
 use arc_swap::ArcSwap;
 use cluster_base::rpc::{Handler, Link};
 use cluster_catalog::realtime::partition_ordinal;
@@ -12,6 +12,7 @@ use cluster_leaf::counters::Counters;
 use cluster_leaf::deleted_rows::DeletedRows;
 use cluster_leaf::{SegmentSource, ServedTable, StreamSource, Unavailable};
 use cluster_routing::observed::{Observed, SegmentSet, TableReport};
+use cluster_types::sync::lock;
 use cluster_types::{Generation, NodeId, TableIncarnation};
 use shard::Shards;
 use std::collections::HashMap;

@@ -2,7 +2,6 @@
 
 use super::cluster::Cluster;
 use crate::local_scan::split_by_rows;
-use crate::lock;
 use crate::time_boundary::TimeBoundary;
 use cluster_catalog::realtime::{ordinal_partition, partition_ordinal};
 use cluster_catalog::{Segment, State, Table};
@@ -10,6 +9,7 @@ use cluster_leaf::metadata::ColumnStatistics;
 use cluster_leaf::protocol::PartitionRead;
 use cluster_routing::observed::{Observed, SegmentSet};
 use cluster_routing::{PlacedSegment, Route, RoutingTable, Selection, Strategy, Tails};
+use cluster_types::sync::lock;
 use cluster_types::{Generation, NodeId, SegmentOrdinal, TableConfig, TableIncarnation, TableType};
 use std::collections::HashMap;
 use std::ops::Range;

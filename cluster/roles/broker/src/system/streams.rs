@@ -50,7 +50,7 @@ pub const TABLES: &[Definition] = &[
 
 fn partitions(known: &Known<'_>, rows: &mut Rows) {
     let Some(remote) = known.view.remote_rows() else { return };
-    let now_ms = chrono::Utc::now().timestamp_millis();
+    let now_ms = cluster_types::clock::now_ms();
     for table in known.view.tables().map(|served| served.table()) {
         for replica in replicas(known.view.state(), table, &remote.partitions) {
             let (partition, status) = (replica.partition, replica.status);

@@ -9,12 +9,13 @@ use cluster_catalog::State;
 use cluster_catalog::jobs::Transaction;
 use cluster_catalog::topology::ClaimPhase;
 use cluster_routing::partitions::PARTITION_STATUS;
+use cluster_types::sync::lock;
 use cluster_types::{NodeId, NodeRole, Roles, TableIncarnation};
 use futures_util::future::join_all;
 
 use super::Coordinator;
 use crate::fleet::claims::{self, ClaimRequest, ClaimResponse, Decision, DeniedInstance};
-use crate::fleet::{Cause, Denial, FleetRunner, Gate, Probe, Probes, Reading, ReplicaSets, lock, migration, resolve};
+use crate::fleet::{Cause, Denial, FleetRunner, Gate, Probe, Probes, Reading, ReplicaSets, migration, resolve};
 use crate::{Error, Result};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);

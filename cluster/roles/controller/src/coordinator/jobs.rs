@@ -1,10 +1,12 @@
 //! Drives the job [`Engine`] while this node is the Raft leader.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::Instant;
 
+use cluster_base::tasks::report_join;
 use cluster_catalog::jobs::Transaction;
 use cluster_catalog::{Body, CatalogClient, Command};
+use cluster_types::clock::now_ms;
 use cluster_types::error_chain;
 
 use super::Coordinator;
@@ -36,7 +38,7 @@ impl Coordinator {
     pub fn transact<T>(&self, mut plan: impl FnMut(Context<'_>) -> Result<(Transaction, T)>) -> Result<T> {
         for _ in 0..ATTEMPTS_MAX {
             self.catalog.barrier()?;
-            let (changes, value) = plan(Context::new(&self.state(), &self.observed(), wall_ms()))?;
+            let (changes, value) = plan(Context::new(&self.state(), &self.observed(), now_ms()))?;
             match self.commit_transaction(changes) {
                 Err(error) if is_stale(&error) => {}
                 result => return result.map(|()| value),
@@ -60,17 +62,14 @@ impl Coordinator {
                 this.step_jobs(&mut engine, term);
                 engine
             });
-            engine = step.await.unwrap_or_else(|error| {
-                tracing::error!(%error, "the job engine stopped and starts again");
-                Engine::new(self.runners())
-            });
+            engine = report_join("job-engine", step.await).unwrap_or_else(|| Engine::new(self.runners()));
             tokio::time::sleep(STEP_INTERVAL).await;
         }
     }
 
     fn step_jobs(self: &Arc<Self>, engine: &mut Engine, term: u64) {
         let (state, observed) = (self.state(), self.observed());
-        let context = Context::new(&state, &observed, wall_ms());
+        let context = Context::new(&state, &observed, now_ms());
         self.update_voters();
         let all = engine.step(context);
         self.send_probes(context.now_ms);
@@ -86,8 +85,4 @@ impl Coordinator {
             }
         }
     }
-}
-
-pub(super) fn wall_ms() -> i64 {
-    SystemTime::UNIX_EPOCH.elapsed().unwrap_or(Duration::ZERO).as_millis() as i64
 }

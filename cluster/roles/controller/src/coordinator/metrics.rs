@@ -1,16 +1,17 @@
 //! A controller's metrics. Only the leader exports those of the whole cluster, so that sums count nothing twice.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use cluster_base::gauges::Gauges;
 use cluster_catalog::State;
 use cluster_catalog::jobs::JobStatus;
+use cluster_types::clock::now_ms;
+use cluster_types::sync::lock;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
 use super::Coordinator;
-use super::jobs::wall_ms;
 use crate::rebalance::{Progress, TableParams, status};
 
 /// How long a finished job keeps its series.
@@ -25,7 +26,7 @@ impl Coordinator {
             let Some(this) = weak.upgrade() else { return Gauges::default() };
             let (state, leads, mut out) = (this.state(), this.catalog.is_leader(), Gauges::default());
             if leads {
-                let mut refresh = refresh.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut refresh = lock(&refresh);
                 if refresh.as_ref().is_none_or(JoinHandle::is_finished) {
                     let (this, health) = (this.clone(), health.clone());
                     *refresh = Some(runtime.spawn_blocking(move || health.send_replace(this.health_gauges())));
@@ -79,7 +80,7 @@ fn add_nodes(state: &State, out: &mut Gauges) {
 }
 
 fn add_jobs(state: &State, out: &mut Gauges) {
-    let (mut counts, now_ms) = (BTreeMap::<_, u32>::new(), wall_ms());
+    let (mut counts, now_ms) = (BTreeMap::<_, u32>::new(), now_ms());
     for job in state.jobs().all().filter(|job| !job.status.is_finished() || now_ms - job.updated_ms < FINISHED_JOB_MS) {
         *counts.entry((&job.kind, job.status)).or_default() += 1;
         let (Some(params), Ok(progress)) = (TableParams::of(job), Progress::of(job)) else { continue };

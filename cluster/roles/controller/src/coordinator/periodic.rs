@@ -1,12 +1,15 @@
 //! Periodic tasks. Each controller runs them for the lead partitions that it holds.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use cluster_base::rpc::{Method, RpcError};
+use cluster_base::tasks::report_join;
 use cluster_catalog::topology::LEAD_PARTITIONS;
 use cluster_catalog::{CatalogClient, State, Table};
+use cluster_types::clock::now_ms;
+use cluster_types::sync::lock;
 use cluster_types::{NodeId, NodeRole, Plane, Roles, error_chain};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -152,9 +155,10 @@ impl Coordinator {
                 }
                 let (this, mut targets) = (self.clone(), task.targets(&state));
                 targets.retain(|target| due.contains(&target.partition));
-                if let Err(error) = tokio::task::spawn_blocking(move || this.run_locally(task, targets)).await {
-                    tracing::error!(?task, %error, "periodic task ended early");
-                }
+                report_join(
+                    "periodic-tasks",
+                    tokio::task::spawn_blocking(move || this.run_locally(task, targets)).await,
+                );
             }
         }
     }
@@ -205,7 +209,7 @@ impl Coordinator {
     }
 
     fn local_runs(&self) -> Vec<TaskRun> {
-        self.tasks.latest.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+        lock(&self.tasks.latest).values().cloned().collect()
     }
 
     fn lead_epoch(&self, state: &State, partition: u32) -> Option<u64> {
@@ -213,7 +217,7 @@ impl Coordinator {
     }
 
     fn run_locally(&self, task: PeriodicTask, targets: Vec<Target>) -> Vec<TaskRun> {
-        let _running = self.tasks.running.lock().unwrap_or_else(PoisonError::into_inner);
+        let _running = lock(&self.tasks.running);
         let (mut runs, mut recorded_ms) = (Vec::new(), None);
         for target in targets {
             let state = self.state();
@@ -230,7 +234,7 @@ impl Coordinator {
             }
             runs.push(TaskRun::new(&state, task, target, Some(self.link.local()), result));
         }
-        remember(&mut self.tasks.latest.lock().unwrap_or_else(PoisonError::into_inner), &self.state(), runs.clone());
+        remember(&mut lock(&self.tasks.latest), &self.state(), runs.clone());
         runs
     }
 
@@ -272,8 +276,4 @@ impl Coordinator {
 fn remember(latest: &mut LatestRuns, state: &State, runs: Vec<TaskRun>) {
     latest.extend(runs.into_iter().map(|run| ((run.task, run.table.clone()), run)));
     latest.retain(|(_, table), _| table.as_ref().is_none_or(|name| state.table_by_name(name).is_some()));
-}
-
-fn now_ms() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cluster_base::tasks::report_join;
 use cluster_catalog::Table;
 use cluster_routing::partitions::{PartitionStatus, fetch_statuses};
 use cluster_types::stream_config::StreamConfig;
@@ -34,7 +35,9 @@ impl Coordinator {
             }
             let state = self.state();
             let period = Duration::from_millis(Settings::of(state.configs()).partition_discovery_ms);
-            running.retain(|_, lookup| !lookup.is_finished());
+            for (_, lookup) in running.extract_if(.., |_, lookup| lookup.is_finished()).collect::<Vec<_>>() {
+                report_join("partition-discovery", lookup.await);
+            }
             last_lookups.retain(|table, _| state.table(*table).is_some());
             let mut due: Vec<_> = state
                 .tables()

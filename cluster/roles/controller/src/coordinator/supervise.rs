@@ -1,11 +1,13 @@
 //! Drives the [`Supervisor`] while this node is the Raft leader.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use cluster_base::rpc::Method;
+use cluster_base::tasks::report_join;
 use cluster_catalog::topology::TopologyChange;
+use cluster_types::sync::lock;
 use cluster_types::{NodeId, Plane, Roles, error_chain};
 use tokio::task::JoinSet;
 
@@ -64,7 +66,7 @@ impl Coordinator {
                 let (this, answers) = (self.clone(), answers.clone());
                 probes.spawn(async move {
                     if this.probe(node).await {
-                        answers.lock().unwrap_or_else(PoisonError::into_inner).insert(node);
+                        lock(&answers).insert(node);
                     }
                 });
             }
@@ -80,15 +82,13 @@ impl Coordinator {
             let (this, answers) = (self.clone(), answers.clone());
             let step = tokio::task::spawn_blocking(move || {
                 let now_ms = started.elapsed().as_millis() as u64;
-                let answered = std::mem::take(&mut *answers.lock().unwrap_or_else(PoisonError::into_inner));
+                let answered = std::mem::take(&mut *lock(&answers));
                 answered.into_iter().for_each(|node| supervisor.renew(node, now_ms));
                 this.propose_changes(term, supervisor.step(&this.state(), &this.observed(), now_ms));
                 supervisor
             });
-            match step.await {
-                Ok(stepped) => supervisor = stepped,
-                Err(error) => return tracing::error!(%error, "the cluster supervisor stopped and starts again"),
-            }
+            let Some(stepped) = report_join("cluster-supervisor", step.await) else { return };
+            supervisor = stepped;
             tokio::time::sleep(STEP_INTERVAL).await;
         }
     }

@@ -5,16 +5,16 @@ use crate::{Controller, Error, Result, push};
 use cluster_catalog::Segment;
 use cluster_deepstore::{Chunks, Expected};
 use cluster_types::NodeId;
+use cluster_types::retry::RetryPolicy;
 use futures_util::TryStreamExt;
 use std::io::{self, Write};
 use std::ops::Range;
 use std::path::PathBuf;
-use std::time::Duration;
 use tempfile::NamedTempFile;
 
 /// Holds the whole footer of most segments.
 const TAIL_BYTES: u64 = 64 << 10;
-const BACKFILL_RETRY: Duration = Duration::from_secs(30);
+const BACKFILL_RETRY: RetryPolicy = RetryPolicy::constant_millis(30_000);
 
 /// A segment file on this node. A downloaded one is removed when this is dropped.
 pub struct LocalCopy {
@@ -111,13 +111,14 @@ impl Distribution {
 
     /// Once the cluster has a shared deep store, uploads this node's segments from before that time. Then returns.
     pub async fn backfill(&self) {
+        let mut backoff = BACKFILL_RETRY.backoff();
         loop {
             match self.upload_older_segments().await {
                 Ok(true) => return,
                 Ok(false) => {}
                 Err(error) => tracing::warn!(%error, "cannot copy existing segments to the deep store; will retry"),
             }
-            tokio::time::sleep(BACKFILL_RETRY).await;
+            tokio::time::sleep(backoff.next_delay()).await;
         }
     }
 

@@ -12,10 +12,11 @@ mod tests;
 mod validation;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use cluster_catalog::jobs::{Job, Transaction};
 use cluster_catalog::topology::{Node, Topology};
+use cluster_types::sync::lock;
 use cluster_types::{NodeId, NodeRole};
 
 pub use gate::{Cause, Denial, Gate, Verdict, Waivers};
@@ -71,10 +72,6 @@ impl Runner for FleetRunner {
         let gate = Gate::new(context, &mut sets, &probes.voters);
         context.state.topology().claims().map(|claim| claims::maintain(&gate, &mut probes, claim)).collect()
     }
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The name of the node's first role, as in `gamay cluster status`.

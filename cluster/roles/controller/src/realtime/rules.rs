@@ -3,6 +3,7 @@
 use crate::{Controller, Error, Result};
 use cluster_catalog::{State, Table};
 use cluster_ingest::TimeColumn;
+use cluster_types::feature_level;
 use cluster_types::stream_config::StreamConfig;
 use cluster_types::{Schema, TableConfig, TableType};
 use std::collections::BTreeSet;
@@ -12,7 +13,9 @@ impl Controller {
     pub(crate) fn check_realtime(&self, config: &TableConfig, schema: &Schema) -> Result<()> {
         let (state, name) = (self.state(), config.name()?);
         if config.table_type == TableType::Realtime {
-            state.require_level(2, "real-time tables").map_err(cluster_catalog::Error::from)?;
+            state
+                .require_level(feature_level::REALTIME_TABLES, "real-time tables")
+                .map_err(cluster_catalog::Error::from)?;
             cluster_stream::Decoder::new(&StreamConfig::of(config)?, schema, config, self.transforms.clone())?;
             fixed_settings(config, schema)?;
             if let Some(stored) = state.table_by_name(&name.to_string()) {

@@ -10,6 +10,7 @@ use cluster_catalog::realtime::RealtimeChange;
 use cluster_catalog::topology::{Assign, Node, SlotId, TableAssignment, Target, Topology, TopologyChange};
 use cluster_catalog::{Body, Table};
 use cluster_deepstore::shared_store_url;
+use cluster_placement::Violation;
 use cluster_placement::rebalance::{Item, Move};
 use cluster_types::{Generation, NodeId, NodeRole, SegmentOrdinal};
 
@@ -34,6 +35,8 @@ pub(super) struct Survey {
     /// The most serious reason why a move waits.
     pub wait: Option<Wait>,
     pub force_committed: Vec<u32>,
+    /// A release that was not made because it would break I-4.
+    pub violation: Option<Violation>,
 }
 
 pub(super) struct Mover<'a> {
@@ -200,14 +203,14 @@ impl<'a> Mover<'a> {
         for moving in assigned {
             if !self.is_written(&moving) && (moving.current.len() == moving.plan.to.len() || self.may_release(&moving))
             {
-                self.write(moving.plan.item, moving.current, &moving.plan.to);
+                self.reassign(&moving, &moving.plan.to);
             }
         }
         waiting.retain(|moving| !self.start(moving));
         for moving in waiting.iter().filter(|_| self.options.low_disk_mode).collect::<Vec<_>>() {
             let full = moving.plan.removed().find(|id| self.full.contains(id) && moving.current.contains(id));
             if let Some(rest) = full.and_then(|id| self.without(moving, moving.current, id)) {
-                self.write(moving.plan.item, moving.current, &rest);
+                self.reassign(moving, &rest);
             }
         }
     }
@@ -235,7 +238,7 @@ impl<'a> Mover<'a> {
             return false;
         }
         let servers = if self.skips_waiting(moving.plan.item) { moving.plan.to.clone() } else { self.extended(moving) };
-        if servers == moving.current || !self.write(moving.plan.item, moving.current, &servers) {
+        if servers == moving.current || !self.reassign(moving, &servers) {
             return false;
         }
         for id in servers.into_iter().filter(|id| !moving.current.contains(id)) {
@@ -349,6 +352,28 @@ impl<'a> Mover<'a> {
         if self.survey.wait.as_ref().is_none_or(|known| cause < known.cause) {
             self.survey.wait = Some(Wait::new(cause, server_name(self.context, id), subject));
         }
+    }
+
+    /// Writes the new servers of a move, unless that breaks I-4.
+    fn reassign(&mut self, moving: &Moving<'a, '_>, after: &[NodeId]) -> bool {
+        if !self.keeps_serving(moving, after) {
+            self.survey.violation = Some(Violation::release(moving.current, after));
+            return false;
+        }
+        self.write(moving.plan.item, moving.current, after)
+    }
+
+    /// A replica goes only once its replacement serves. The exceptions are `downtime`, and, down to
+    /// `minAvailableReplicas`, `lowDiskMode` and moves within a host.
+    fn keeps_serving(&self, moving: &Moving<'a, '_>, after: &[NodeId]) -> bool {
+        if moving.current.iter().all(|id| after.contains(id)) || self.skips_waiting(moving.plan.item) {
+            return true;
+        }
+        let serving = self.count_serving(moving, after);
+        let is_replaced = moving.plan.added().all(|id| after.contains(&id) && self.unserved(moving, id).is_none());
+        let may_go_first =
+            self.options.low_disk_mode || moving.missing().any(|id| self.on_host_of(id, moving.current).is_some());
+        (is_replaced && serving > 0) || (may_go_first && serving >= self.options.min_available(moving.plan.to.len()))
     }
 
     fn write(&mut self, item: Item, before: &[NodeId], after: &[NodeId]) -> bool {

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cluster_catalog::jobs::{Job, JobSpec, JobStatus, Transaction};
 use cluster_catalog::{State, Table};
 use cluster_placement::rebalance::{Goal, Move};
+use cluster_types::retry::RetryPolicy;
 use cluster_types::{NodeId, TableIncarnation};
 use serde::{Deserialize, Serialize};
 
@@ -28,6 +29,7 @@ const MOVE_OVERHEAD: usize = 5;
 const PROGRESS_INTERVAL_MS: i64 = 1_000;
 /// A longer gap between two steps is a pause or a clock jump, and does not count as running time.
 const STEP_GAP_MS_MAX: i64 = 5_000;
+const RETRY_DELAY_MS_MAX: u64 = 3_600_000;
 /// How long without progress a job counts as stuck: after a fault, and at least when servers are merely slow.
 const STUCK_AFTER_FAULT_MS: u64 = 3_000;
 const STUCK_AFTER_MS_MIN: u64 = 60_000;
@@ -213,6 +215,9 @@ impl Step<'_> {
         }
         if let Some(mover) = Mover::new(self.context, table, &self.params.options, &lost) {
             let survey = mover.step(&mut self.run.pending, self.changes);
+            if let Some(violation) = &survey.violation {
+                return self.finish(JobStatus::Failed, violation.to_string());
+            }
             self.measure(survey);
         }
         if self.run.pending.is_empty() {
@@ -273,7 +278,9 @@ impl Step<'_> {
             }
             0 => self.finish(JobStatus::Failed, failure),
             attempt => {
-                let delay_ms = i64::from(options.retry_initial_delay_in_ms) << (attempt - 1);
+                let first_ms = u64::from(options.retry_initial_delay_in_ms);
+                let retry = RetryPolicy::from_millis(first_ms, first_ms.max(RETRY_DELAY_MS_MAX));
+                let delay_ms = retry.delay(attempt - 1, self.context.now_ms as u64).as_millis() as i64;
                 self.progress.retry_at_ms = self.context.now_ms + delay_ms;
                 self.changes.event(&self.job.id, format!("{failure}; trying again in {} s", delay_ms / 1000));
                 self.discard_plan();

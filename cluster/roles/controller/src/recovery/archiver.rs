@@ -8,6 +8,7 @@ use cluster_base::rpc::{Link, Method};
 use cluster_catalog::CatalogClient;
 use cluster_consensus::ReplicatedCatalog;
 use cluster_deepstore::{SharedStore, shared_store_url};
+use cluster_types::retry::RetryPolicy;
 use cluster_types::{Plane, Roles};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
@@ -20,7 +21,7 @@ static FLUSH: Method = Method { name: "archive.flush", plane: Plane::Control, ca
 
 /// Commands that nobody waits for are batched for this long.
 const INTERVAL: Duration = Duration::from_secs(1);
-const RETRY_INTERVAL: Duration = Duration::from_secs(3);
+const RETRY: RetryPolicy = RetryPolicy::constant_millis(3_000);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 /// A snapshot follows after this many log files, or after this time if there is any.
 const LOG_FILES_MAX: u32 = 1_000;
@@ -71,6 +72,7 @@ impl Archiver {
     /// Runs for one term as leader, until it is dropped.
     pub(crate) async fn run(&self) {
         self.status.send_modify(|status| status.error = None);
+        let mut backoff = RETRY.backoff();
         loop {
             let state =
                 self.catalog.watch().wait_for(|state| shared_store_url(state).is_some()).await.map(|s| s.clone());
@@ -82,7 +84,7 @@ impl Archiver {
                 }
                 self.status.send_modify(|status| status.error = Some(error.to_string()));
             }
-            sleep(RETRY_INTERVAL).await;
+            sleep(backoff.next_delay()).await;
         }
     }
 

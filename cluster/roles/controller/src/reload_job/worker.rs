@@ -10,11 +10,13 @@ use cluster_catalog::jobs::Transaction;
 use cluster_catalog::{Body, Segment, Table};
 use cluster_ingest::Cancel;
 use cluster_routing::rewrites::{DIFFERENCES, INSPECT, Inspection, REWRITE, SIDE_INDEXES};
+use cluster_types::retry::RetryPolicy;
+use cluster_types::sync::lock;
 use cluster_types::{SegmentOrdinal, error_chain};
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -22,8 +24,7 @@ use std::time::{Duration, Instant};
 const PASSES: usize = 3;
 /// How long a segment may stay unavailable, or a partition uncommitted.
 const PATIENCE: Duration = Duration::from_secs(600);
-const RETRY_DELAY_MIN: Duration = Duration::from_millis(200);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
+const RETRY: RetryPolicy = RetryPolicy::from_millis(200, 30_000);
 /// Includes the wait for a build permit.
 const REWRITE_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 const ERRORS_MAX: usize = 20;
@@ -51,7 +52,7 @@ impl Worker {
     }
 
     pub fn progress(&self) -> MutexGuard<'_, Progress> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.progress)
     }
 
     pub fn run(&self, controller: &Controller) -> Result<()> {
@@ -115,7 +116,8 @@ impl Worker {
 
     /// Outlasts restarts of servers, and conflicts with pushes and tasks.
     fn retrying<T>(&self, attempt: impl Fn() -> Result<T>) -> Result<T> {
-        let (mut first_failure, mut delay) = (None, RETRY_DELAY_MIN);
+        let mut first_failure = None;
+        let mut backoff = RETRY.backoff();
         loop {
             match attempt() {
                 Err(error @ (Error::Busy(_) | Error::Catalog(_)))
@@ -125,11 +127,10 @@ impl Worker {
                 }
                 result => return result,
             }
-            let until = Instant::now() + delay;
+            let until = Instant::now() + backoff.next_delay();
             while Instant::now() < until && !self.cancel.is_cancelled() {
                 thread::sleep(POLL);
             }
-            delay = RETRY_DELAY_MAX.min(delay * 3 / 2);
         }
     }
 

@@ -7,9 +7,9 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_catalog::State;
 use cluster_catalog::topology::{Node, TableAssignment, TopologyChange};
-use cluster_placement::{Repair, plan_table};
+use cluster_catalog::{State, Table};
+use cluster_placement::{Plan, Repair, plan_table};
 use cluster_routing::observed::Observed;
 use cluster_types::{NodeId, OperationId, TableIncarnation, TableVersion};
 
@@ -94,15 +94,22 @@ impl Supervisor {
                 // The job decides which replicas are surplus. Repair only replaces those of lost servers.
                 let repair = Repair { lost: &self.lost, is_loaded: &|_, _, _, _| false };
                 let plan = plan_table(state, table, (!self.lost.is_empty()).then_some(repair));
-                changes.extend(plan.commands.into_iter().map(TopologyChange::Assign));
+                changes.extend(changes_of(table, plan));
                 continue;
             }
             let plan = plan_table(state, table, Some(Repair { lost: &self.lost, is_loaded: &is_loaded }));
             if plan.commands.is_empty() && !plan.waiting {
                 self.settled.insert(table.incarnation, inputs);
             }
-            changes.extend(plan.commands.into_iter().map(TopologyChange::Assign));
+            changes.extend(changes_of(table, plan));
         }
         changes
     }
+}
+
+fn changes_of(table: &Table, plan: Plan) -> impl Iterator<Item = TopologyChange> + use<> {
+    if let Some(violation) = &plan.violation {
+        tracing::error!(table = %table.name, %violation, "cannot place or repair a table");
+    }
+    plan.commands.into_iter().map(TopologyChange::Assign)
 }

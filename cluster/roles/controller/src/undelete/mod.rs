@@ -9,8 +9,8 @@ pub use segments::SegmentSelection;
 pub use tables::SchemaSource;
 
 use crate::Controller;
-use crate::purge::now_ms;
 use cluster_catalog::Tombstone;
+use cluster_types::clock::now_ms;
 use std::sync::Arc;
 
 impl Controller {

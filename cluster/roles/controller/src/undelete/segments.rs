@@ -8,6 +8,7 @@ use cluster_catalog::deletion::Deletion;
 use cluster_catalog::replacement::REWRITE_KEY_SUFFIX;
 use cluster_catalog::state::{Subject, TombstoneReason};
 use cluster_catalog::{Body, NewSegment, Table, Tombstone};
+use cluster_types::feature_level;
 use cluster_types::{Generation, Schema, SegmentOrdinal};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -102,7 +103,7 @@ impl Controller {
         let copy = self.local_copy(name, key, deleted.bytes)?;
         let path = copy.path.clone();
         let (segment, bytes) = open(&path, name)?;
-        let can_cast = self.state().feature_level() >= 3;
+        let can_cast = self.state().feature_level() >= feature_level::SEGMENT_CASTS;
         for column in segment.columns() {
             if schema.column(column.name()).is_some_and(|field| !is_readable_as(column, field, can_cast)) {
                 return Err(Error::Invalid(format!(

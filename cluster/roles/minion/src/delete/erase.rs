@@ -2,9 +2,9 @@
 
 use super::job::Params;
 use super::{poll, streams};
+use crate::Minion;
 use crate::attempt::Attempt;
 use crate::subtask::Work;
-use crate::{Minion, now_ms};
 use anyhow::{Context, Result, bail, ensure};
 use cluster_base::crash_point;
 use cluster_base::rpc::Method;
@@ -13,10 +13,11 @@ use cluster_catalog::command::AbortPush;
 use cluster_catalog::deleted_rows::{ERASE_WINDOW_MS, HIDDEN_AT};
 use cluster_catalog::state::TombstoneReason;
 use cluster_controller::realtime::pending_segments;
+use cluster_types::clock::now_ms;
 use cluster_types::{NodeRole, Plane, Roles, SegmentOrdinal, TableIncarnation};
 use futures_util::future::try_join_all;
 use roaring::RoaringBitmap;
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 /// Takes a table and the log index and time of a `DELETE`. Returns the oldest offset in the node's stream log.
 pub(super) static ERASE: Method = Method { name: "delete.erase", plane: Plane::Bulk, callers: Roles::CONTROLLER };
@@ -110,8 +111,8 @@ pub(super) fn erase_here(
     for entry in std::fs::read_dir(minion.controller.work())? {
         let entry = entry?;
         if let Some(kind @ ("reload" | "revert")) = entry.file_name().to_string_lossy().split('-').next() {
-            let started = entry.metadata()?.modified()?.duration_since(UNIX_EPOCH)?;
-            ensure!(started.as_millis() as i64 > time_ms, "a {kind} may still have a copy of the rows");
+            let started = cluster_types::clock::epoch_ms(entry.metadata()?.modified()?);
+            ensure!(started > time_ms, "a {kind} may still have a copy of the rows");
         }
     }
     Ok(minion.server.as_ref().map(|server| server.erase(&state, table)).transpose()?.flatten())

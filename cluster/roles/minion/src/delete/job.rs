@@ -13,6 +13,7 @@ use cluster_catalog::jobs::{Job, JobSpec, JobStatus, Op, Transaction};
 use cluster_catalog::{Body, Table};
 use cluster_controller::jobs::{Context, StepResult};
 use cluster_types::TableIncarnation;
+use cluster_types::error_chain;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -51,7 +52,9 @@ pub(super) fn start(minion: &Minion, tables: &[Arc<Table>], found: Found, task: 
     let hidden = minion.commit(changes);
     if hidden.is_err() && is_created {
         // The leader does it later if this fails.
-        minion.commit(Transaction { ops: abandon(&id) }).unwrap_or_default();
+        if let Err(error) = minion.commit(Transaction { ops: abandon(&id) }) {
+            tracing::warn!(job = id, error = error_chain(&error), "cannot remove the job of a failed DELETE");
+        }
     }
     Ok(hidden.map(|()| id)?)
 }

@@ -7,7 +7,7 @@ mod search;
 mod streams;
 
 use crate::attempt::Claim;
-use crate::{Minion, is_conflict, now_ms};
+use crate::{Minion, is_conflict};
 use anyhow::{Context, Result, ensure};
 use arrow_array::cast::AsArray;
 use arrow_array::types::Int64Type;
@@ -19,6 +19,9 @@ use cluster_broker::{Broker, RowFilter};
 use cluster_catalog::State;
 use cluster_sql::{Profile, QueryOptions, SqlError};
 use cluster_statement::delete::Delete;
+use cluster_types::clock::now_ms;
+use cluster_types::feature_level;
+use cluster_types::retry::RetryPolicy;
 use cluster_types::{ErrorCode, NodeRole, Plane, Roles, TableIncarnation, error_chain};
 use search::Search;
 use serde::de::DeserializeOwned;
@@ -35,7 +38,7 @@ const TIMEOUT_MS: u64 = 60_000;
 const TIMEOUT_MS_MAX: u64 = 24 * 3600 * 1000;
 /// Lets the controller's own error arrive first, which says whether rows were deleted.
 const CALL_SLACK: Duration = Duration::from_secs(30);
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const RETRY: RetryPolicy = RetryPolicy::constant_millis(50);
 
 #[derive(Serialize, Deserialize)]
 pub struct DeleteRequest {
@@ -117,7 +120,9 @@ impl DeleteRequest {
 impl Minion {
     /// Returns once no query sees the rows.
     pub async fn delete(&self, request: &DeleteRequest) -> Result<Deleted, SqlError> {
-        self.state().require_level(3, "DELETE").map_err(|error| SqlError::validation(error.to_string()))?;
+        self.state()
+            .require_level(feature_level::DELETE, "DELETE")
+            .map_err(|error| SqlError::validation(error.to_string()))?;
         let leader = self.coordinator.catalog().status().leader;
         let leader = leader
             .ok_or_else(|| SqlError::execution("DELETE needs a controller quorum; see `gamay cluster status`"))?;
@@ -178,6 +183,7 @@ impl Minion {
             .try_for_each(|table| streams::commit(self, table, deadline))
             .context("nothing was deleted")?;
         let mut search = Search::new(self, &filter, deadline);
+        let mut backoff = RETRY.backoff();
         loop {
             let view = self.broker.view();
             let found = search.run(&view).context("nothing was deleted");
@@ -194,7 +200,7 @@ impl Minion {
                     return Ok(Deleted { rows, recoverable_segments: recoverable(before, &filter), job: Some(job) });
                 }
                 Err(error) if may_retry && (is_conflict(&error) || (is_unsearched && has_changed)) => {
-                    std::thread::sleep(POLL_INTERVAL)
+                    std::thread::sleep(backoff.next_delay())
                 }
                 Err(error) if is_conflict(&error) => {
                     return Err(error.context("nothing was deleted, because the table kept changing; raise timeoutMs"));
@@ -212,9 +218,10 @@ fn recoverable(state: &State, filter: &RowFilter) -> u64 {
 
 /// Returns the last error at the deadline.
 fn poll<T>(deadline: Instant, mut step: impl FnMut() -> Result<T>) -> Result<T> {
+    let mut backoff = RETRY.backoff();
     loop {
         match step() {
-            Err(_) if Instant::now() < deadline => std::thread::sleep(POLL_INTERVAL),
+            Err(_) if Instant::now() < deadline => std::thread::sleep(backoff.next_delay()),
             result => return result,
         }
     }

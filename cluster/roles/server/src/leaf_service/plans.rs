@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use cluster_leaf::protocol::{EncodedPlan, Failure};
+use cluster_types::sync::lock;
 use shard_plan::LeafPlan;
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 const PLANS_MAX: usize = 4096;
 const ENCODED_BYTES_MAX: usize = 8 << 20;
@@ -23,8 +24,7 @@ struct Plans {
 impl PlanCache {
     /// `bytes` is empty if the broker expects a hit.
     pub fn resolve(&self, hash: u128, bytes: Bytes) -> Result<Arc<LeafPlan>, Failure> {
-        let lock = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(plan) = lock().by_hash.get(&hash) {
+        if let Some(plan) = lock(&self.0).by_hash.get(&hash) {
             return Ok(plan.clone());
         }
         if bytes.is_empty() {
@@ -32,7 +32,7 @@ impl PlanCache {
         }
         let size = bytes.len();
         let plan = Arc::new(EncodedPlan { hash, bytes }.decode()?);
-        let mut plans = lock();
+        let mut plans = lock(&self.0);
         if size <= ENCODED_BYTES_MAX && plans.by_hash.insert(hash, plan.clone()).is_none() {
             plans.queue.push_back((hash, size));
             plans.bytes += size;

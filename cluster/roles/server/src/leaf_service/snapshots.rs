@@ -3,10 +3,11 @@
 use cluster_leaf::SegmentSource;
 use cluster_leaf::protocol::Failure;
 use cluster_routing::observed::SegmentSet;
+use cluster_types::sync::lock;
 use cluster_types::{Generation, SegmentOrdinal, TableIncarnation, TableVersion};
 use shard::{SegmentHandle, TableSnapshot};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 const SETS_PER_TABLE_MAX: usize = 64;
 
@@ -38,7 +39,7 @@ impl SnapshotCache {
     ) -> Result<Arc<TableSnapshot>, Failure> {
         let open = || handles(&*self.source, table, segments).map(TableSnapshot::new);
         let Some(version) = version else { return open() };
-        let mut tables = self.tables.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tables = lock(&self.tables);
         let entries = tables.entry(table).or_default();
         let cached = entries.iter().rposition(|entry| entry.segments == *segments).map(|at| entries.remove(at));
         let entry = match cached.and_then(|mut entry| self.revalidate(table, &mut entry).then_some(entry)) {
@@ -61,7 +62,7 @@ impl SnapshotCache {
     pub fn sweep(&self) {
         // Closing segments is slow, so they are dropped after the lock.
         let mut stale = Vec::new();
-        self.tables.lock().unwrap_or_else(PoisonError::into_inner).retain(|table, entries| {
+        lock(&self.tables).retain(|table, entries| {
             stale.extend(entries.extract_if(.., |entry| !self.revalidate(*table, entry)));
             !entries.is_empty()
         });

@@ -2,7 +2,7 @@
 
 use super::consuming::Sealed;
 use super::error::{Error, Result};
-use super::lock;
+use super::invariants;
 use super::partition::Partition;
 use crate::replica::plan::Replica;
 use cluster_base::crash_point;
@@ -12,13 +12,16 @@ use cluster_catalog::{NewSegment, State};
 use cluster_deepstore::Expected;
 use cluster_ingest::TimeColumn;
 use cluster_ingest::stream_segment::StreamSegment;
+use cluster_types::retry::RetryPolicy;
+use cluster_types::sync::lock;
 use cluster_types::{Generation, Schema, error_chain, hex};
 use segfmt::{Identity, RowSet, Segment, Value};
 use shard::memory::{MemoryPool, Purpose, Reservation};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-const RETRY_DELAY: Duration = Duration::from_millis(500);
+const RETRY: RetryPolicy = RetryPolicy::constant_millis(500);
+const IDLE_WAIT: Duration = Duration::from_millis(500);
 /// After this, plus the file's size at the lowest expected rate, the segment commits without the shared deep store.
 const UPLOAD_PATIENCE: Duration = Duration::from_secs(2);
 const UPLOAD_BYTES_PER_SECOND_MIN: u64 = 10 << 20;
@@ -35,6 +38,7 @@ pub(super) async fn run(partition: Arc<Partition>) {
     let (mut states, mut sealed) = (partition.services.states.clone(), partition.sealed.subscribe());
     // The files of the oldest sealed segment. The last one is proposed.
     let mut files = Vec::<Stored>::new();
+    let mut backoff = RETRY.backoff();
     while !partition.is_stopped() {
         let state = states.borrow_and_update().clone();
         sealed.mark_unchanged();
@@ -54,13 +58,13 @@ pub(super) async fn run(partition: Arc<Partition>) {
             if before.is_none() {
                 tracing::warn!(table = %partition.table_name, %reason, "retrying a commit");
             }
-            tokio::time::sleep(RETRY_DELAY).await;
+            tokio::time::sleep(backoff.next_delay()).await;
             continue;
         }
         tokio::select! {
             changed = states.changed() => if changed.is_err() { return },
             _ = sealed.changed() => {}
-            () = tokio::time::sleep(RETRY_DELAY) => {}
+            () = tokio::time::sleep(IDLE_WAIT) => {}
         }
     }
 }
@@ -139,6 +143,7 @@ fn is_stored(partition: &Partition, file: &NewSegment) -> bool {
 
 fn build(partition: &Partition, segment: &OpenSegment, end: u64, rows: &Sealed) -> Result<NewSegment> {
     crash_point::reached("commit.sealed");
+    invariants::check_source(segment.start.offset..end, &rows.offsets, rows.rows, rows.snapshot.rows())?;
     let (services, definition) = (&partition.services, &rows.definition);
     let _memory = reserve(4 * rows.largest_column_bytes);
     let check_pending =
@@ -173,6 +178,7 @@ fn build(partition: &Partition, segment: &OpenSegment, end: u64, rows: &Sealed) 
         Ok(rows.snapshot.read_block(column, range)?)
     })?;
     crash_point::reached("commit.built");
+    invariants::check_file(rows.rows, footer.rows())?;
 
     let digest = hex::encode(&footer.digest());
     let (min_time_ms, max_time_ms) = time_range(&footer, schema).unzip();

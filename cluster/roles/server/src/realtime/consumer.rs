@@ -10,13 +10,16 @@ use super::readiness::{Progress, Readiness};
 use super::seal::{self, Limits, Sealer};
 use super::segments::Segments;
 use super::stall::Stall;
-use super::{lock, now_ms};
+use cluster_base::tasks::report_panic;
 use cluster_catalog::{State, Table};
 use cluster_leaf::SegmentSource;
 use cluster_leaf::dead_letters::DeadLetter;
 use cluster_routing::partitions::Freshness;
 use cluster_stream::{Decoded, Rejected, StreamError};
+use cluster_types::clock::now_ms;
+use cluster_types::retry::RetryPolicy;
 use cluster_types::stream_config::{BadMessagePolicy, LostOffsetPolicy};
+use cluster_types::sync::lock;
 use cluster_types::{error_chain, hex};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -26,7 +29,7 @@ use std::time::{Duration, Instant};
 
 /// Batches and catalog changes wake the thread. This is for timers, and for files that are being loaded.
 const IDLE_WAIT: Duration = Duration::from_millis(100);
-const RESTART_DELAY: Duration = Duration::from_secs(1);
+const RESTART: RetryPolicy = RetryPolicy::constant_millis(1_000);
 /// While there is a backlog, views are this far apart: each makes the next update copy the bitmaps that it touches.
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a replica that is behind leaves a requested seal to the others, or uses to catch up.
@@ -36,6 +39,7 @@ const SKIP_MAX: u64 = 10_000;
 
 /// `recovering`: queries may already have seen uncommitted rows, which must be read again first.
 pub(super) fn run(partition: &Arc<Partition>, mut recovering: bool) {
+    let mut backoff = RESTART.backoff();
     while !partition.is_stopped() {
         let failure = match catch_unwind(AssertUnwindSafe(|| Consumer::run(partition, recovering))) {
             Ok(Ok(())) => return,
@@ -61,9 +65,12 @@ pub(super) fn run(partition: &Arc<Partition>, mut recovering: bool) {
                 }
                 Some(error_chain(&error))
             }
-            Err(_) => Some("the consumer crashed; see the server's log".to_owned()),
+            Err(panic) => {
+                report_panic("stream-consumer", &*panic);
+                Some("the consumer crashed; see the server's log".to_owned())
+            }
         };
-        let delay = if failure.is_some() { RESTART_DELAY } else { IDLE_WAIT };
+        let delay = if failure.is_some() { backoff.next_delay() } else { IDLE_WAIT };
         partition.update_status(|status| (status.freshness, status.stalled) = (Freshness::Loading, failure));
         partition.view.store(None);
         partition.sealed.send_replace(Vec::new());

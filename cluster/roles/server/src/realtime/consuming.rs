@@ -7,6 +7,7 @@ use arrow_array::{Array, RecordBatch};
 use shard::memory::{MemoryPool, Purpose, Reservation};
 use shard::{ConsumingSegment, ConsumingSnapshot, Validity};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The weight of a list element in a column's size. It makes 1 GiB equal to the format's limit on values per block.
@@ -53,6 +54,7 @@ pub(super) struct Consuming {
 /// A segment whose end is fixed. Queries read it from memory until its file is loaded.
 pub(super) struct Sealed {
     pub sequence: u64,
+    pub offsets: Range<u64>,
     pub rows: u32,
     pub snapshot: ConsumingSnapshot,
     /// Hides the rows of `snapshot` that moved to the next segment.
@@ -99,9 +101,10 @@ impl Consuming {
         Ok(())
     }
 
-    pub fn seal(self, rows: u32, out_of_order: Vec<u32>, definition: Arc<Definition>) -> Sealed {
+    pub fn seal(self, end: u64, rows: u32, out_of_order: Vec<u32>, definition: Arc<Definition>) -> Sealed {
         Sealed {
             sequence: self.sequence,
+            offsets: self.start..end,
             rows,
             snapshot: self.segment.snapshot(),
             validity: (rows..self.rows()).collect(),

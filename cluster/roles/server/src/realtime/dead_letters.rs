@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use cluster_base::data_dir::sync_dir;
+use cluster_base::durable;
 use cluster_base::rpc::to_json;
 use cluster_leaf::dead_letters::DeadLetter;
 use std::collections::HashSet;
@@ -68,13 +69,9 @@ pub(super) fn sync(dir: &Path) -> io::Result<()> {
 pub(super) fn rewrite(dir: &Path, change: impl Fn(DeadLetter) -> DeadLetter) -> io::Result<()> {
     for (name, old) in FILES.into_iter().zip(read(dir)?) {
         let lines = DeadLetter::parse_lines(&old).flat_map(|letter| [b"\n", &to_json(&change(letter))[..]].concat());
-        let (new, partial): (Vec<u8>, _) = (lines.collect(), dir.join("dead-letters.new"));
+        let new: Vec<u8> = lines.collect();
         if new != old {
-            let mut file = File::create(&partial)?;
-            file.write_all(&new)?;
-            file.sync_all()?;
-            fs::rename(&partial, dir.join(name))?;
-            sync_dir(dir)?;
+            durable::replace(&dir.join(name), &new, durable::SHARED)?;
         }
     }
     Ok(())

@@ -1,12 +1,13 @@
 //! The part of consumers in a `DELETE`.
 
 use super::partition::table_dir;
-use super::{Consumers, READ_PATIENCE, dead_letters, lock};
+use super::{Consumers, READ_PATIENCE, dead_letters};
 use cluster_catalog::State;
 use cluster_catalog::deleted_rows::Cutoff;
 use cluster_leaf::dead_letters::DeadLetter;
 use cluster_leaf::protocol::{ExecuteHeader, Failure};
 use cluster_types::TableIncarnation;
+use cluster_types::sync::lock;
 use std::sync::Arc;
 use std::{fs, io};
 

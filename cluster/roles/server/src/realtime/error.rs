@@ -9,6 +9,8 @@ pub(super) enum Error {
     KeysDeleted,
     #[error("segment {0} of the partition is not loaded")]
     NotLoaded(u64),
+    #[error("invariant violated: {0}; restart the server and report this")]
+    Invariant(String),
     #[error(transparent)]
     Config(#[from] cluster_types::Error),
     #[error(transparent)]

@@ -1,13 +1,16 @@
 //! Reads and decodes a partition on a thread of its own, so that a slow stream or schema registry cannot hold up a seal.
 
 use super::definition::Definition;
-use super::lock;
 use super::partition::Partition;
+use cluster_base::tasks::report_panic;
 use cluster_catalog::realtime::Position;
 use cluster_stream::{Decoded, Decoder, Stream, StreamError};
+use cluster_types::retry::RetryPolicy;
 use cluster_types::stream_config::StartOffset;
+use cluster_types::sync::lock;
 use flume::{Receiver, SendTimeoutError, Sender, TryRecvError};
 use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, Thread};
 use std::time::Duration;
@@ -16,7 +19,7 @@ const BATCH_MESSAGES: usize = 8192;
 /// A partial update can be far smaller than the row that it becomes.
 const PARTIAL_BATCH_MESSAGES: usize = 1024;
 const POLL_WAIT: Duration = Duration::from_millis(250);
-const RETRY_DELAY: Duration = Duration::from_millis(200);
+const RETRY: RetryPolicy = RetryPolicy::constant_millis(200);
 /// How often the end of the stream is looked up while nothing is read.
 const LAG_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -51,7 +54,14 @@ impl Fetcher {
     ) -> io::Result<Fetcher> {
         let ((sender, batches), status) = (flume::bounded(1), Arc::<Mutex<Status>>::default());
         let worker = Worker { partition, definition, sender, status: status.clone(), consumer: thread::current() };
-        thread::Builder::new().name("fetch".to_owned()).spawn(move || worker.run(from, paused))?;
+        thread::Builder::new().name("fetch".to_owned()).spawn(move || {
+            // The consumer sees the channel close, and restarts with a new fetcher.
+            if let Err(panic) = catch_unwind(AssertUnwindSafe(|| worker.run(from, paused)))
+                && !worker.partition.is_stopped()
+            {
+                report_panic("stream-fetcher", &*panic);
+            }
+        })?;
         Ok(Fetcher { batches, status, paused })
     }
 
@@ -82,7 +92,7 @@ struct Worker {
 
 impl Worker {
     /// Returns once the fetcher has been dropped.
-    fn run(self, from: Position, paused: bool) -> Option<()> {
+    fn run(&self, from: Position, paused: bool) -> Option<()> {
         let _running = self.partition.fetchers.clone();
         let (Partition { services, table, id, .. }, definition) = (&*self.partition, &*self.definition);
         let stream = self.retry(|| services.streams.open(*table, &definition.stream))?;
@@ -113,12 +123,13 @@ impl Worker {
     }
 
     fn retry<T>(&self, mut attempt: impl FnMut() -> Result<T, StreamError>) -> Option<T> {
+        let mut backoff = RETRY.backoff();
         while !self.sender.is_disconnected() && !self.partition.is_stopped() {
             match attempt() {
                 Ok(value) => return Some(value),
                 Err(error) => lock(&self.status).error = Some(error),
             }
-            thread::sleep(RETRY_DELAY);
+            thread::sleep(backoff.next_delay());
         }
         None
     }

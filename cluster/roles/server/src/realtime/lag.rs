@@ -1,7 +1,8 @@
 //! Lag and freshness of this server's partitions, as gauges.
 
-use super::{Consumers, now_ms};
+use super::Consumers;
 use cluster_base::gauges::Gauges;
+use cluster_types::clock::now_ms;
 
 impl Consumers {
     pub(super) fn lag_gauges(&self) -> Gauges {

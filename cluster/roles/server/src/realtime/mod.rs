@@ -16,6 +16,7 @@ mod definition;
 mod erase;
 mod error;
 mod fetcher;
+mod invariants;
 mod lag;
 mod metrics;
 mod partition;
@@ -35,6 +36,7 @@ pub(crate) use upsert::key_index_columns;
 use cluster_base::gauges::OnScrape;
 use cluster_base::metrics::Metrics;
 use cluster_base::rpc::{Request, RpcError, from_json, to_json};
+use cluster_base::tasks::Task;
 use cluster_catalog::deleted_rows::Cutoff;
 use cluster_catalog::realtime::{Seal, partition_ordinal};
 use cluster_leaf::dead_letters::{DeadLetter, READ};
@@ -42,6 +44,7 @@ use cluster_leaf::deleted_rows::READS_FILES;
 use cluster_leaf::protocol::{ExecuteHeader, Failure, PartitionRead};
 use cluster_routing::observed::SegmentSet;
 use cluster_routing::partitions::{Freshness, PARTITION_STATUS, PartitionStatus};
+use cluster_types::sync::lock;
 use cluster_types::{Generation, TableIncarnation};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use metrics::Families;
@@ -49,9 +52,9 @@ use partition::Partition;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 use view::Pinned;
 
 /// How long a query waits for a server whose catalog is older than the broker's.
@@ -88,13 +91,21 @@ impl Consumers {
         consumers.serve_valid_rows();
         crate::rewrite::serve(&consumers.services);
         let this = consumers.clone();
-        consumers.services.runtime.spawn(async move {
-            let mut states = this.services.states.clone();
-            while !matches!(tokio::time::timeout(TICK, states.changed()).await, Ok(Err(_))) {
-                this.reconcile(false);
-            }
-        });
+        let task = Task::new("consumer-assignment").until(move || this.is_stopping());
+        let this = consumers.clone();
+        consumers.services.runtime.spawn(task.restart_on_failure(move || this.clone().follow_catalog()));
         consumers
+    }
+
+    async fn follow_catalog(self: Arc<Self>) {
+        let mut states = self.services.states.clone();
+        while !matches!(tokio::time::timeout(TICK, states.changed()).await, Ok(Err(_))) {
+            self.reconcile(false);
+        }
+    }
+
+    fn is_stopping(&self) -> bool {
+        lock(&self.running).is_none() || self.services.states.has_changed().is_err()
     }
 
     pub fn stop(&self) {
@@ -230,7 +241,11 @@ impl Running {
         let owned = partition.clone();
         let consumer =
             thread::Builder::new().name("consume".to_owned()).spawn(move || consumer::run(&owned, recovering))?;
-        partition.services.runtime.spawn(commit::run(partition.clone()));
+        let owned = partition.clone();
+        let task = Task::new("segment-commit")
+            .until(move || owned.is_stopped() || owned.services.states.has_changed().is_err());
+        let owned = partition.clone();
+        partition.services.runtime.spawn(task.restart_on_failure(move || commit::run(owned.clone())));
         Ok(Running { partition, consumer, retired: None, copied_dead_letters: None })
     }
 
@@ -270,12 +285,4 @@ async fn copy_dead_letters(partition: &Arc<Partition>) -> io::Result<()> {
         tokio::task::spawn_blocking(store).await??;
     }
     Ok(())
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-fn now_ms() -> i64 {
-    SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as i64)
 }

@@ -3,7 +3,6 @@
 use super::consuming::Sealed;
 use super::dead_letters::DeadLetters;
 use super::error::Result;
-use super::lock;
 use super::metrics::PartitionMetrics;
 use super::view::View;
 use crate::replica::Replicas;
@@ -15,6 +14,7 @@ use cluster_deepstore::Objects;
 use cluster_ingest::TransformPlanner;
 use cluster_routing::partitions::{Freshness, PartitionStatus};
 use cluster_stream::Streams;
+use cluster_types::sync::lock;
 use cluster_types::{NodeId, TableIncarnation};
 use shard::Shards;
 use std::path::{Path, PathBuf};

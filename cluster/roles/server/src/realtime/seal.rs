@@ -1,11 +1,14 @@
 //! Decides when the consuming segment ends, and proposes that in the background while consumption goes on.
 
+use super::dead_letters;
 use super::error::Result;
+use super::invariants;
 use super::partition::Partition;
 use super::segments::Segments;
-use super::{dead_letters, now_ms};
 use cluster_base::rpc::Method;
 use cluster_catalog::realtime::{RealtimeChange, SEALED_MAX, Seal};
+use cluster_types::clock::now_ms;
+use cluster_types::retry::RetryPolicy;
 use cluster_types::{Plane, Roles, error_chain};
 use futures_util::FutureExt;
 use shard::memory::{MemoryPool, Purpose};
@@ -18,7 +21,7 @@ use tokio::task::JoinHandle;
 pub(super) static RESCUE: Method =
     Method { name: "server.rescue_offsets", plane: Plane::Control, callers: Roles::SERVER };
 
-const RETRY_DELAY: Duration = Duration::from_millis(200);
+const RETRY: RetryPolicy = RetryPolicy::constant_millis(200);
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Half of what the segment format can always hold.
 const COLUMN_BYTES_MAX: u64 = 512 << 20;
@@ -81,6 +84,7 @@ pub(super) fn is_due(partition: &Partition, segments: &Segments) -> bool {
 /// Keeps at most one proposal in flight.
 #[derive(Default)]
 pub(super) struct Sealer {
+    /// The sequence, the earliest time for the next proposal, and the proposal.
     running: Option<(u64, Instant, JoinHandle<Result<()>>)>,
     failure: Option<(u64, String)>,
 }
@@ -89,8 +93,8 @@ impl Sealer {
     /// Call it again until the catalog shows a seal.
     pub fn propose(&mut self, partition: &Arc<Partition>, segments: &Segments, end: u64, skip_to: Option<u64>) {
         let open = &segments.open;
-        if let Some((_, since, task)) = self.running.as_mut().filter(|(sequence, ..)| *sequence == open.sequence) {
-            if since.elapsed() < RETRY_DELAY {
+        if let Some((_, retry_at, task)) = self.running.as_mut().filter(|(sequence, ..)| *sequence == open.sequence) {
+            if Instant::now() < *retry_at {
                 return;
             }
             let Some(outcome) = task.now_or_never() else { return };
@@ -113,8 +117,13 @@ impl Sealer {
             rows: open.offsets.rows_before(end).into(),
             skip_to,
         };
-        self.running =
-            Some((open.sequence, Instant::now(), partition.services.runtime.spawn(send(partition.clone(), seal))));
+        let checked = invariants::check_seal(&seal, segments.position.offset, open.rows(), open.segment.rows());
+        let proposal = send(partition.clone(), seal);
+        let task = partition.services.runtime.spawn(async move {
+            checked?;
+            proposal.await
+        });
+        self.running = Some((open.sequence, Instant::now() + RETRY.backoff().next_delay(), task));
     }
 
     pub fn failure(&self, sequence: u64) -> Option<String> {

@@ -241,7 +241,7 @@ impl Segments {
         let out_of_order = self.keys.as_mut().map(|keys| keys.seal(rows, next.sequence)).unwrap_or_default();
         let closed = std::mem::replace(&mut self.open, opened);
         if listed.is_some() {
-            self.sealed.push(Arc::new(closed.seal(rows, out_of_order, self.definition.clone())));
+            self.sealed.push(Arc::new(closed.seal(end, rows, out_of_order, self.definition.clone())));
         }
         Ok(true)
     }

@@ -11,8 +11,10 @@ pub use settings::Settings;
 pub use throttle::{Permit, Throttles};
 
 use crate::Server;
+use cluster_base::crash_point;
 use cluster_base::gauges::Gauges;
 use cluster_base::rpc::{Link, RpcError};
+use cluster_base::tasks::{report_join, report_panic};
 use cluster_catalog::state::Subject;
 use cluster_catalog::{State, Tombstone};
 use cluster_deepstore::{Expected, Objects, PreparedSegment};
@@ -20,22 +22,26 @@ use cluster_leaf::SegmentSource;
 use cluster_routing::observed::{Observed, ServerReport};
 use cluster_routing::partitions::Freshness;
 use cluster_routing::reports;
+use cluster_types::sync::lock;
 use cluster_types::{Generation, NodeId, SegmentOrdinal, TableIncarnation, error_chain};
 use download::Downloader;
+use futures_util::FutureExt;
 use plan::{Action, Reconciler, Replica, ReplicaId};
 use prometheus_client::metrics::counter::Counter;
 use shard::SegmentHandle;
 use std::collections::{BTreeSet, HashMap};
 use std::io;
+use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 use throttle::Lane;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinSet;
 
 const DISK_REPORT_INTERVAL: Duration = Duration::from_secs(5);
+const LOAD_TASK: &str = "segment-load";
 
 type Handles = HashMap<ReplicaId, Arc<SegmentHandle>>;
 
@@ -115,15 +121,16 @@ impl Replicas {
         let (mut catalog, mut loading, mut reloads) = (self.catalog.clone(), JoinSet::new(), Vec::new());
         loop {
             catalog.mark_unchanged();
-            while loading.try_join_next().is_some() {}
+            while let Some(joined) = loading.try_join_next() {
+                report_join(LOAD_TASK, joined);
+            }
             let requested = std::mem::take(&mut *lock(&self.reloads));
             if !requested.is_empty() {
                 lock(&self.reconciler).retry_now();
                 reloads.extend(requested);
             }
             for (replica, suspect) in self.step() {
-                let this = self.clone();
-                loading.spawn(async move { this.finish(&replica, this.load(&replica, suspect).await) });
+                loading.spawn(self.clone().run_load(replica, suspect));
             }
             self.publish();
             if loading.is_empty() {
@@ -133,7 +140,7 @@ impl Replicas {
             let due = self.started + Duration::from_millis(wakeup.unwrap_or(0));
             tokio::select! {
                 changed = catalog.changed() => if changed.is_err() { return },
-                Some(_) = loading.join_next() => {}
+                Some(joined) = loading.join_next() => { report_join(LOAD_TASK, joined); }
                 () = self.wake.notified() => {}
                 () = tokio::time::sleep(DISK_REPORT_INTERVAL) => {}
                 () = tokio::time::sleep_until(due.into()), if wakeup.is_some() => {}
@@ -213,7 +220,7 @@ impl Replicas {
                 Action::Load { replica, suspect } => loads.push((replica, suspect)),
                 Action::Unload(id) => self.set_handle(id, None),
                 Action::Delete(Replica { id: (table, ordinal, generation), key, .. }) => {
-                    self.files.forget(table, ordinal, generation);
+                    self.files.remove_local_file(table, ordinal, generation);
                     if let Err(error) = self.files.deep_store.delete(&key) {
                         tracing::warn!(error = %error_chain(&error), "cannot delete a replica that has moved");
                     }
@@ -223,7 +230,18 @@ impl Replicas {
         loads
     }
 
+    /// A panic fails the load, which is then retried like any other.
+    async fn run_load(self: Arc<Self>, replica: Replica, suspect: bool) {
+        let outcome = AssertUnwindSafe(self.load(&replica, suspect)).catch_unwind().await;
+        let opened = outcome.unwrap_or_else(|panic| {
+            report_panic(LOAD_TASK, &*panic);
+            Err(io::Error::other("the load crashed; see the server's log"))
+        });
+        self.finish(&replica, opened);
+    }
+
     async fn load(self: &Arc<Self>, replica: &Replica, suspect: bool) -> io::Result<Arc<SegmentHandle>> {
+        crash_point::panic_once("replica.load");
         let lane = if lock(&self.reconciler).is_new(replica.id) { Lane::New } else { Lane::Background };
         let _permit = self.throttles().download(lane).await;
         let open = |verify| {
@@ -333,8 +351,4 @@ impl SegmentSource for Replicas {
         self.publish();
         self.wake.notify_one();
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

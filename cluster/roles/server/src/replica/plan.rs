@@ -5,6 +5,7 @@ use cluster_catalog::replacement::REWRITE_KEY_SUFFIX;
 use cluster_catalog::{State, Table};
 use cluster_deepstore::shared_store_url;
 use cluster_routing::observed::ServerReport;
+use cluster_types::retry::RetryPolicy;
 use cluster_types::{Generation, NodeId, NodeRole, SegmentOrdinal, TableIncarnation};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,8 +16,9 @@ pub type ReplicaId = (TableIncarnation, SegmentOrdinal, Generation);
 const RETIRE_MS: u64 = 120_000;
 /// The same on a single node, whose queries pin their segments when they start.
 const RETIRE_ALONE_MS: u64 = 500;
-const RETRY_MS_MIN: u64 = 100;
-const RETRY_MS_MAX: u64 = 30_000;
+/// How soon a table is reconciled again after one of its loads has ended.
+const RECHECK_MS: u64 = 100;
+const RETRY: RetryPolicy = RetryPolicy::from_millis(100, 30_000);
 
 /// A visible or staged segment generation.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -165,12 +167,14 @@ impl Reconciler {
     pub fn finished(&mut self, id: ReplicaId, outcome: Result<(), String>, now: u64) {
         let Some(entry) = self.entries.get_mut(&id) else { return };
         let wakeup = self.wakeups.entry(id.0).or_insert(u64::MAX);
-        *wakeup = (now + RETRY_MS_MIN).min(*wakeup);
+        *wakeup = (now + RECHECK_MS).min(*wakeup);
         entry.reason = outcome.err();
         if entry.reason.is_none() {
             (entry.phase, entry.failures) = (Phase::Loaded { unload_at: None }, 0);
         } else {
-            entry.phase = Phase::Failed { retry_at: now + (RETRY_MS_MIN << entry.failures.min(16)).min(RETRY_MS_MAX) };
+            // Differs between servers and segments, and repeats in the simulator.
+            let seed = self.node.0 ^ (u64::from(id.1.0) << 32) ^ now;
+            entry.phase = Phase::Failed { retry_at: now + RETRY.delay(entry.failures, seed).as_millis() as u64 };
             entry.failures = entry.failures.saturating_add(1);
         }
     }

@@ -3,11 +3,14 @@
 //! A segment has at most one task at a time, which alone writes to its folder. An outdated task is cancelled and awaited.
 
 use super::plan::ReplicaId;
-use super::{Handles, Replicas, lock};
+use super::{Handles, Replicas};
 use crate::side_files;
 use cluster_base::gauges::Gauges;
+use cluster_base::tasks::report_join;
 use cluster_catalog::State;
 use cluster_types::error_chain;
+use cluster_types::retry::RetryPolicy;
+use cluster_types::sync::lock;
 use segfmt::side_index::SideIndexSpec;
 use shard::{CancelToken, SegmentHandle};
 use std::collections::HashMap;
@@ -21,8 +24,8 @@ use tokio::task::spawn_blocking;
 const PASS_INTERVAL: Duration = Duration::from_millis(100);
 /// How often files are checked for changes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-const MEMORY_RETRY: Duration = Duration::from_secs(2);
-const FAILURE_RETRY: Duration = Duration::from_secs(60);
+const MEMORY_RETRY: RetryPolicy = RetryPolicy::constant_millis(2_000);
+const FAILURE_RETRY: RetryPolicy = RetryPolicy::constant_millis(60_000);
 /// Lets other work take the build permit between two indexes.
 const BUILD_PAUSE: Duration = Duration::from_millis(10);
 /// Threads that open files, and threads that build or wait for the build throttle.
@@ -107,7 +110,8 @@ impl Replicas {
             }
             if checked.elapsed() >= CHECK_INTERVAL {
                 let this = self.clone();
-                suspects = spawn_blocking(move || this.damaged_side_indexes()).await.unwrap_or_default();
+                let joined = spawn_blocking(move || this.damaged_side_indexes()).await;
+                suspects = report_join("side-indexes", joined).unwrap_or_default();
                 checked = Instant::now();
             }
         }
@@ -168,8 +172,8 @@ impl Replicas {
             if !task.cancel.is_cancelled() {
                 tracing::warn!(%reason, "side indexes are incomplete; queries scan until a retry succeeds");
             }
-            let delay = if error.kind() == io::ErrorKind::OutOfMemory { MEMORY_RETRY } else { FAILURE_RETRY };
-            Failure { kind: error.kind(), reason, retry_at: Instant::now() + delay }
+            let retry = if error.kind() == io::ErrorKind::OutOfMemory { MEMORY_RETRY } else { FAILURE_RETRY };
+            Failure { kind: error.kind(), reason, retry_at: Instant::now() + retry.backoff().next_delay() }
         });
         task.outcome.get_or_init(|| outcome);
         self.side_indexes.wake.notify_one();

@@ -4,8 +4,9 @@ use super::Settings;
 use super::backoff::Backoff;
 use cluster_base::gauges::Gauges;
 use cluster_catalog::State;
+use cluster_types::sync::lock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
@@ -179,7 +180,7 @@ impl Throttles {
     }
 
     fn backoff(&self) -> MutexGuard<'_, Backoff> {
-        self.backoff.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.backoff)
     }
 
     fn limits(&self, lane: Lane) -> Settings {

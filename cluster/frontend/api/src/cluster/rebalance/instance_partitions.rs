@@ -16,6 +16,7 @@ use cluster_controller::rebalance::{Options, Previewer, TABLE_KIND, TableParams}
 use cluster_placement::rebalance::{Evacuation, Goal, Item, Move};
 use cluster_placement::tenants::tagged;
 use cluster_placement::{Policy, Strategy};
+use cluster_types::feature_level;
 use cluster_types::{NodeId, NodeRole, TableType};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -153,7 +154,7 @@ async fn put(cluster: Cluster, Halves(mut halves): Halves, parameters: Parameter
         (receive::json(request, cluster.app.limits.document).await?, Directory::of(&cluster.app));
     directory
         .state
-        .require_level(3, "setting instance partitions")
+        .require_level(feature_level::INSTANCE_PARTITIONS, "setting instance partitions")
         .map_err(|e| ApiError::bad_request(e.to_string()))?;
     halves.retain(|table| wanted.instance_partitions_name == format!("{}_{}", table.raw_name(), kind(table)));
     if halves.is_empty() {

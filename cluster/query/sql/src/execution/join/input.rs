@@ -2,6 +2,7 @@
 
 use crate::error::{SqlError, external};
 use crate::functions::watch;
+use cluster_types::sync::lock;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::Result as DfResult;
@@ -20,7 +21,7 @@ use shard_plan::memory::{MemoryBudget, Reservation, column_bytes};
 use std::fmt;
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 pub type Batches = BoxStream<'static, DfResult<RecordBatch>>;
 
@@ -223,8 +224,7 @@ impl ExecutionPlan for StreamExec {
     }
 
     fn execute(&self, partition: usize, _context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
-        let stream =
-            self.streams.lock().unwrap_or_else(PoisonError::into_inner).get_mut(partition).and_then(Option::take);
+        let stream = lock(&self.streams).get_mut(partition).and_then(Option::take);
         let stream = stream.ok_or_else(|| external(SqlError::execution("an input of a join was read twice")))?;
         Ok(watch::stream(Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream))))
     }

@@ -15,6 +15,7 @@ mod size;
 mod sort_merge;
 
 use crate::execution::shared_state::SharedState;
+use cluster_types::sync::lock;
 use algorithm::Task;
 use datafusion::common::Result as DfResult;
 use datafusion::common::config::ConfigOptions;
@@ -35,7 +36,7 @@ use futures::future::{BoxFuture, Shared};
 use futures::{FutureExt, TryStreamExt, stream};
 use input::{StreamExec, unordered};
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// Puts a [`ChosenJoin`] in the place of every hash join that need not be one. Before DataFusion looks at orders: the rows of a
 /// chosen join have none.
@@ -109,7 +110,7 @@ impl ChosenJoin {
         let (schema, way) = (self.schema(), self.way.clone());
         let started = async move {
             let (streams, chosen) = task.start().await.map_err(Arc::new)?;
-            *way.lock().unwrap_or_else(PoisonError::into_inner) = chosen;
+            *lock(&way) = chosen;
             Ok(StreamExec::over(schema, streams))
         };
         started.boxed().shared()
@@ -119,7 +120,7 @@ impl ChosenJoin {
 impl DisplayAs for ChosenJoin {
     fn fmt_as(&self, _t: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let on: Vec<String> = self.hash.on().iter().map(|(l, r)| format!("{l} = {r}")).collect();
-        let way = self.way.lock().unwrap_or_else(PoisonError::into_inner);
+        let way = lock(&self.way);
         write!(f, "JoinExec: {}, on=[{}], {way}", self.hash.join_type(), on.join(", "))
     }
 }

@@ -6,19 +6,17 @@ use crate::distributed::cluster::SILENCE_GRACE;
 use crate::distributed::realtime::RealtimeStats;
 use crate::distributed::table::ClusterView;
 use crate::leaf_runner::QueryLeaves;
-use crate::lock;
 use cluster_base::rpc::to_json;
 use cluster_sql::distributed::{self, Assignment, Cluster, Frames, Network, Server};
 use cluster_sql::{Body, ExecuteContext, LeafRunner, Planned, QueryOptions, QueryResult, SqlError};
 use cluster_types::NodeId;
+use cluster_types::feature_level::DISTRIBUTED_JOINS;
+use cluster_types::sync::lock;
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use shard_plan::LeafPlan;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
-
-/// Older nodes do not know the methods.
-const FEATURE_LEVEL: u32 = 4;
 
 /// Runs a plan, with its joins on the servers if that is better or asked for.
 pub(crate) async fn execute(
@@ -34,7 +32,7 @@ pub(crate) async fn execute(
     };
     let calls = Arc::new(Calls { cluster: view.cluster.clone(), deadline: query.deadline });
     let cluster = QueryCluster { query, view, options: &planned.options, realtime, calls, lost: Arc::default() };
-    let is_finalized = query.view.state().feature_level() >= FEATURE_LEVEL;
+    let is_finalized = query.view.state().feature_level() >= DISTRIBUTED_JOINS;
     let servers = if is_finalized { view.cluster.observed.borrow().servers.len() } else { 0 };
     Box::pin(distributed::execute(planned, runner, (&cluster, &view.cluster.join_sessions), servers, context)).await
 }
@@ -57,9 +55,9 @@ impl Cluster for QueryCluster<'_> {
     fn assign<'a>(&'a self, leaves: &'a [&'a LeafPlan]) -> BoxFuture<'a, Result<Assignment, SqlError>> {
         Box::pin(async move {
             let level = self.query.view.state().feature_level();
-            if level < FEATURE_LEVEL {
+            if level < DISTRIBUTED_JOINS {
                 return Err(SqlError::validation(format!(
-                    "runInBroker=false needs feature level {FEATURE_LEVEL}, and the cluster is at {level}; upgrade every \
+                    "runInBroker=false needs feature level {DISTRIBUTED_JOINS}, and the cluster is at {level}; upgrade every \
                      node and run `gamay cluster finalize`"
                 )));
             }
