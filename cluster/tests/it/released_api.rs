@@ -73,3 +73,9 @@ fn a_node_starts_inside_an_async_program() {
     assert_eq!(ureq::get(format!("http://{}/health", node.broker_address())).call().unwrap().status(), 200);
     node.stop().unwrap();
 }
+
+/// Compiles only while the release's public items exist, and its exhaustive types have no new variant or field.
+#[allow(unused, deprecated, clippy::all, reason = "generated code that is checked and never run")]
+fn release_26a625b_compiles() {
+    include!("../api/26a625b.inc");
+}
