@@ -1,42 +1,34 @@
-# make quickstart   build, start one node with sample data, run three queries, keep serving
+# make quickstart   build, start one node with sample data, run three queries, keep serving; GAMAY=PATH skips the build
 # make build        target/release/gamay (honours CARGO_TARGET_DIR)
+# make dist         target/dist: a Debian package, a tarball and checksums, with profile-guided optimisation
 # make dev          target/debug/gamay: incremental, with debug assertions
-# make test         everything that CI runs: lint, lint-ansible, unit, compat and system
-# make test-tasks   kills workers at every step of minion tasks and DELETE
-# make test-realtime 100 kills of servers, controllers and Kafka during ingestion
-# make test-cluster every fault under load: processes, S3 outage, network partitions
-# make test-memory  every function at extreme arguments under a memory limit: [DURATION=600] [ARGS="--seed N"]
-# make test-fleet   rebalances and migrations under load
-# make test-ansible every playbook on six systemd hosts, as root: [OLD_GAMAY=binary] [ARGS="up site"]
-# make fuzz         fuzz each parser: [DURATION=600] [SEED=N] [ARGS=csv]
-# make test-upgrade rolling upgrade and rollback, and recovery from S3: [OLD_GAMAY=binary] [ARGS="--only NAME"]
-# make test-import  gamay import-pinot against a real Pinot
-# make test-crate   the tests of one crate: CRATE=cluster-catalog [TESTS=--lib] [ARGS=name]
-# make pgo          release binaries with profile-guided optimisation, for the three targets below
-# make deb          target/debian/gamay_VERSION.deb: binary, systemd unit, manual pages, completions
-# make bench        compare with other engines and the hardware limits; writes target/bench/report.html
-# make bench-tpch   TPC-H beside DuckDB and Hyper, gated: [ARGS="--scale 10 --shards 1,2"]
-# make bench-generated  the same for generated queries: [SEED=N] [ARGS="--queries 'group-*'"]
-# make bench-load   a sorted load of long strings, and how its CPU time grows with the rows
-# make bench-reload  query p99 during a reload and a merge
-# make bench-rebalance  simulated planning and catalog sizes, then query p99 during a real rebalance
-# make bench-stream only Kafka ingestion, beside ClickHouse's Kafka engine
-# make figures      measure kernels, footer parsing and latency during slow queries
-# make profile      regenerate the PGO profile in perf/profiles (an hour)
-# make docs         regenerate cluster/docs/reference/commands.md and errors.md
-# make slt          regenerate the sqllogictest files (expected results from DuckDB)
+# make opt          target/opt/gamay and gamay-perf: optimised and incremental, for long tests and benchmarks
+# make test         everything that CI runs
+#
+# cluster/docs/internals/development.md describes the other targets.
 
 SHELL := /bin/sh
 TARGET := $(if $(CARGO_TARGET_DIR),$(CARGO_TARGET_DIR),target)
-GAMAY := $(TARGET)/release/gamay
+# Long tests and benchmarks run on this build: opt, or pgo for the one that is packaged.
+BUILD := opt
+GAMAY := $(TARGET)/$(BUILD)/gamay
 GAMAY_DEV := $(TARGET)/debug/gamay
+# GAMAY=PATH replaces the build.
+GIVEN := $(filter command,$(origin GAMAY))
+OPTIMISED := $(if $(GIVEN),,$(BUILD))
+# The last release. Its build is kept outside the checkout, because it takes long and never changes.
+RELEASE := 26a625b
+RELEASES := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/gamay/releases
+OLD_GAMAY ?= $(RELEASES)/gamay-$(RELEASE)
 PGO := $(TARGET)/pgo
+ANSIBLE := $(abspath $(TARGET))/ansible
 VENV := $(TARGET)/python
 NODE := $(TARGET)/node
 LINT := $(TARGET)/lint
 BENCH := $(TARGET)/bench
 WEED ?= $(TARGET)/seaweedfs/bin/weed
 PROMETHEUS := $(TARGET)/prometheus
+TESTS_PATH := PYTHONPATH=cluster/tests:perf
 CONSOLE := cluster/frontend/console
 WITH_NODE := sh $(CONSOLE)/node.sh $(TARGET)/console
 CARGO_DEB_VERSION := 3.8.0
@@ -44,70 +36,97 @@ CARGO_DEB := $(TARGET)/cargo-deb/$(CARGO_DEB_VERSION)
 PROFILE := perf/profiles/$(word 2,$(shell rustc --version 2>/dev/null)).profdata.gz
 WITH_PGO := sh perf/with_pgo.sh $(PROFILE) $(PGO)
 
-.PHONY: quickstart build dev pgo deb deb-dev test test-cluster test-crate lint unit compat system bench figures profile docs slt
+.PHONY: quickstart build dev opt pgo released deb deb-dev dist bench figures profile docs slt
+.PHONY: test test-tools test-cluster test-crate test-api lint deny unit-build unit unit-exclusive compat system system-parallel system-exclusive
 
-quickstart: build
-	exec $(GAMAY) quickstart $(ARGS)
+quickstart: $(if $(GIVEN),,build)
+	exec $(if $(GIVEN),$(GAMAY),$(TARGET)/release/gamay) quickstart $(ARGS)
 
+# --workspace selects the same features in every build, so that builds share their compiled dependencies.
+RELEASE_BUILD := cargo build --release --locked --workspace
 build: $(CONSOLE)/dist/index.html.gz
 	@sh .ci/packages build
-	cargo build --release --locked -p cluster --bin gamay
+	$(RELEASE_BUILD) --bin gamay $(CARGO_ARGS)
 
-# --workspace selects the same features as `make unit`, so that both share their compiled dependencies.
 dev: $(CONSOLE)/dist/index.html.gz
 	@sh .ci/packages build
 	cargo build --locked --workspace --bin gamay
 
-# The binaries are copied to where cargo-deb and the scripts in perf/ look for them.
+# $(call keep,DIR) copies the binaries to DIR, because every release build writes the same two files.
+keep = mkdir -p $1 && cp --remove-destination $(TARGET)/release/gamay $(TARGET)/release/gamay-perf $1
+
+# These settings reach only the workspace's crates: Cargo.toml fixes those of the dependencies.
+opt: $(CONSOLE)/dist/index.html.gz
+	@sh .ci/packages build
+	CARGO_PROFILE_RELEASE_INCREMENTAL=true CARGO_PROFILE_RELEASE_CODEGEN_UNITS=256 $(RELEASE_BUILD) --bins $(CARGO_ARGS)
+	$(call keep,$(TARGET)/opt)
+
 pgo: $(CONSOLE)/dist/index.html.gz
 	@sh .ci/packages build
-	$(WITH_PGO) cargo build --release --locked --workspace --bins
-	-@[ ! -e $(PROFILE) ] || python3 perf/make_profile.py --check $(PGO)/release/gamay --out $(PROFILE)
-	mkdir -p $(TARGET)/release
-	cp --remove-destination $(PGO)/release/gamay $(PGO)/release/gamay-perf $(TARGET)/release
+	$(WITH_PGO) $(RELEASE_BUILD) --bins $(CARGO_ARGS)
+	$(call keep,$(PGO))
+	-@[ ! -e $(PROFILE) ] || python3 perf/make_profile.py --check $(PGO)/gamay --out $(PROFILE)
+
+released: $(RELEASES)/gamay-$(RELEASE)
+
+# In a target directory of its own, where cargo cannot confuse the crates of the two versions.
+$(RELEASES)/gamay-$(RELEASE):
+	mkdir -p $@.build
+	git archive $(RELEASE) | tar -x -C $@.build
+	env -u CARGO_TARGET_DIR -u MAKEFLAGS make -C $@.build build
+	mv $@.build/target/release/gamay $@
+	rm -rf $@.build
 
 $(CONSOLE)/dist/index.html.gz: $(shell find $(CONSOLE) -name node_modules -prune -o -name dist -prune -o -type f -print)
 	-@sh .ci/packages console
 	@sh $(CONSOLE)/build.sh $(TARGET)/console
 
-# $(call package,DIR) packages DIR/release/gamay into DIR/debian.
+# $(call package,BINARY,DIR) writes a package of BINARY to DIR/debian. cargo-deb looks for its files in DIR/release.
 define package
 	@sh .ci/packages deb
-	rm -rf $1/release/package $1/debian/*.deb
-	$1/release/gamay man --out $1/release/package/man
-	for shell in bash zsh fish; do $1/release/gamay completions $$shell >$1/release/package/gamay.$$shell || exit 1; done
-	CARGO_TARGET_DIR=$(abspath $1) \
-	    $(CARGO_DEB)/bin/cargo-deb --package cluster --no-build --locked --compress-type gz --compress-system --fast
+	rm -rf $2/release $2/debian/*.deb
+	mkdir -p $2/release
+	cp $1 $2/release/gamay
+	$1 man --out $2/release/package/man
+	for shell in bash zsh fish; do $1 completions $$shell >$2/release/package/gamay.$$shell || exit 1; done
+	CARGO_TARGET_DIR=$(abspath $2) \
+	    $(CARGO_DEB)/bin/cargo-deb --package cluster --no-build --locked --compress-type gz --compress-system $3
 endef
 
 deb: pgo $(CARGO_DEB)/bin/cargo-deb
-	$(call package,$(TARGET))
+	@[ -e $(CONSOLE)/dist/index.html.gz ] || { echo "gamay: a package needs the web console: install Node.js 20" >&2; exit 1; }
+	$(call package,$(PGO)/gamay,$(PGO)/package)
+	rm -rf $(TARGET)/debian && mkdir -p $(TARGET)/debian && cp $(PGO)/package/debian/*.deb $(TARGET)/debian
+
+dist: deb
+	sh cluster/package/dist.sh $(TARGET)/debian/gamay_*.deb $(TARGET)/dist
 
 # The same package around the development binary, for the system tests.
 deb-dev: dev $(CARGO_DEB)/bin/cargo-deb
-	mkdir -p $(TARGET)/deb-dev/release
-	ln -f $(GAMAY_DEV) $(TARGET)/deb-dev/release/gamay
-	$(call package,$(TARGET)/deb-dev)
+	$(call package,$(GAMAY_DEV),$(TARGET)/deb-dev,--fast)
 
 # Unoptimised, because strip and gzip do its heavy work.
 $(CARGO_DEB)/bin/cargo-deb:
 	env -u CARGO_TARGET_DIR CARGO_PROFILE_DEV_DEBUG=false \
 	    cargo install --debug --quiet --locked --no-default-features --root $(CARGO_DEB) cargo-deb@$(CARGO_DEB_VERSION)
 
-test: lint lint-ansible unit compat system
+# Each quoted group is one step, whose targets run side by side.
+test: $(CONSOLE)/dist/index.html.gz
+	@sh .ci/packages test && sh .ci/packages deb
+	@python3 .ci/stages.py $(TARGET)/test-logs \
+	    "unit-build test-tools" "deb-dev lint lint-ansible compat" "unit system-parallel" unit-exclusive system-exclusive
 
-ANSIBLE := $(abspath $(TARGET))/ansible
-# The last commit at the previous feature level.
-OLD_COMMIT := b7036e9
-OLD_GAMAY ?= $(TARGET)/gamay-$(OLD_COMMIT)
+test-tools: $(LINT)/ready $(ANSIBLE)/ready $(VENV)/ready $(NODE)/ready $(PROMETHEUS)/usr/bin/promtool $(CARGO_DEB)/bin/cargo-deb
+
 .PHONY: lint-ansible test-ansible
 lint-ansible: $(ANSIBLE)/ready dev
 	$(ANSIBLE)/bin/python ansible/tests/static.py $(GAMAY_DEV)
 
-test-ansible: $(ANSIBLE)/ready $(VENV)/ready $(OLD_GAMAY) deb-dev
+test-ansible: $(ANSIBLE)/ready $(VENV)/ready $(OLD_GAMAY) $(OPTIMISED) $(CARGO_DEB)/bin/cargo-deb
 	@sh .ci/packages ansible
-	PYTHONPATH=cluster/tests/system $(ANSIBLE)/bin/python ansible/tests/proof.py --gamay $(GAMAY_DEV) --old-gamay $(OLD_GAMAY) \
-	    --package $(TARGET)/deb-dev/debian/gamay_*.deb --bench-python $(VENV)/bin/python --cache $(TARGET)/ansible-test $(ARGS)
+	$(call package,$(GAMAY),$(TARGET)/deb-opt,--fast)
+	$(TESTS_PATH) $(ANSIBLE)/bin/python ansible/tests/proof.py --gamay $(GAMAY) --old-gamay $(OLD_GAMAY) \
+	    --package $(TARGET)/deb-opt/debian/gamay_*.deb --bench-python $(VENV)/bin/python --cache $(TARGET)/ansible-test $(ARGS)
 
 $(ANSIBLE)/ready: ansible/requirements.txt
 	@sh .ci/packages lint
@@ -115,51 +134,42 @@ $(ANSIBLE)/ready: ansible/requirements.txt
 	$(ANSIBLE)/bin/python -m pip install --quiet --disable-pip-version-check -r $<
 	touch $@
 
-# In a target directory of its own, where cargo cannot confuse the crates of the two versions.
-$(TARGET)/gamay-$(OLD_COMMIT):
-	@sh .ci/packages build
-	mkdir -p $@.build
-	git archive $(OLD_COMMIT) | tar -x -C $@.build
-	cd $@.build && cargo build --locked -p cluster --bin gamay --target-dir target
-	strip -o $@ $@.build/target/debug/gamay
-	rm -rf $@.build
-
-test-cluster: dev $(WEED)
+test-cluster: $(OPTIMISED) $(WEED)
 	@sh .ci/packages cluster
-	python3 cluster/tests/system/cluster_faults.py --gamay $(GAMAY_DEV) --weed $(WEED) $(ARGS)
+	$(TESTS_PATH) python3 -m system.cluster.cluster_faults --gamay $(GAMAY) --weed $(WEED) $(ARGS)
 
 .PHONY: test-upgrade test-import
-test-upgrade: dev $(WEED) $(OLD_GAMAY)
+test-upgrade: $(OPTIMISED) $(WEED) $(OLD_GAMAY)
 	@sh .ci/packages cluster
-	python3 cluster/tests/system/upgrade_faults.py --gamay $(GAMAY_DEV) --previous $(OLD_GAMAY) --weed $(WEED) $(ARGS)
+	$(TESTS_PATH) python3 -m system.fleet.upgrade_faults --gamay $(GAMAY) --previous $(OLD_GAMAY) --weed $(WEED) $(ARGS)
 
-test-import: dev $(VENV)/ready
+test-import: $(OPTIMISED) $(VENV)/ready
 	@sh .ci/packages test && sh .ci/packages cluster
-	$(VENV)/bin/python cluster/tests/system/pinot_import.py --gamay $(GAMAY_DEV)
+	$(TESTS_PATH) $(VENV)/bin/python -m system.fleet.pinot_import --gamay $(GAMAY)
 
 KILLS ?= 100
 .PHONY: test-realtime
-test-realtime: dev $(VENV)/ready
+test-realtime: $(OPTIMISED) $(VENV)/ready
 	@sh .ci/packages test
 	cargo test --locked --workspace --lib ten_million_keys -- --ignored --nocapture
-	$(VENV)/bin/python cluster/tests/system/realtime_faults.py --gamay $(GAMAY_DEV) --kills $(KILLS) $(ARGS)
+	$(TESTS_PATH) $(VENV)/bin/python -m system.streams.realtime_faults --gamay $(GAMAY) --kills $(KILLS) $(ARGS)
 
 .PHONY: test-tasks
-test-tasks: dev $(VENV)/ready $(WEED)
-	$(VENV)/bin/python cluster/tests/system/minion_tasks.py $(GAMAY_DEV) $(WEED) $(ARGS)
+test-tasks: $(OPTIMISED) $(VENV)/ready $(WEED)
+	$(TESTS_PATH) $(VENV)/bin/python -m system.files.minion_tasks $(GAMAY) $(WEED) $(ARGS)
 
 .PHONY: test-fleet
-test-fleet: dev $(VENV)/ready
+test-fleet: $(OPTIMISED) $(VENV)/ready
 	@sh .ci/packages test
-	$(VENV)/bin/python cluster/tests/system/fleet_operations.py --gamay $(GAMAY_DEV) $(ARGS)
+	$(TESTS_PATH) $(VENV)/bin/python -m system.fleet.fleet_operations --gamay $(GAMAY) $(ARGS)
 
 $(TARGET)/seaweedfs/bin/weed:
 	@command -v micromamba >/dev/null || { echo "gamay: install micromamba, or SeaweedFS and set WEED=/path/to/weed" >&2; exit 1; }
 	micromamba create --quiet --yes --prefix $(abspath $(TARGET))/seaweedfs --channel conda-forge seaweedfs
 
 .PHONY: test-memory
-test-memory: build
-	python3 cluster/tests/system/memory_stress.py --gamay $(GAMAY) --seconds $(or $(DURATION),600) $(ARGS)
+test-memory: $(OPTIMISED)
+	$(TESTS_PATH) python3 -m system.query.memory_stress --gamay $(GAMAY) --seconds $(or $(DURATION),600) $(ARGS)
 
 .PHONY: fuzz
 fuzz:
@@ -174,20 +184,54 @@ lint: $(LINT)/ready $(CONSOLE)/dist/index.html.gz
 	$(WITH_NODE) $(LINT)/bin/python .ci/lint/test_lint.py
 	$(WITH_NODE) $(LINT)/bin/python .ci/lint/lint.py $(LINTERS)
 
-unit: $(CONSOLE)/dist/index.html.gz
+DENY ?= $(TARGET)/cargo-deny/bin/cargo-deny
+deny: $(DENY)
+	$(DENY) --locked check $(ARGS)
+
+$(TARGET)/cargo-deny/bin/cargo-deny:
+	@command -v micromamba >/dev/null || { echo "gamay: install micromamba, or cargo-deny and set DENY=/path/to/cargo-deny" >&2; exit 1; }
+	micromamba create --quiet --yes --prefix $(abspath $(TARGET))/cargo-deny --channel conda-forge cargo-deny
+
+# --tests leaves out the examples, which clippy checks without linking them.
+CARGO_TEST := cargo test --locked --workspace --no-fail-fast
+# These bound a measured time, so they need an otherwise idle machine.
+EXCLUSIVE_TESTS := every_kernel_is_measured_in_both_places cores_read_all_rounds_at_a_believable_speed
+unit-build: $(CONSOLE)/dist/index.html.gz
 	@sh .ci/packages test
+	$(CARGO_TEST) --tests --no-run
+
+# Test binaries report times only with this variable. Setting it for cargo too would rebuild every dependency.
+unit: unit-build
 	$(WITH_NODE) sh $(CONSOLE)/test.sh
-	cargo test --locked --workspace --no-fail-fast
+	$(CARGO_TEST) --tests --config 'target."cfg(all())".runner="env RUSTC_BOOTSTRAP=1"' -- \
+	    -Zunstable-options --report-time $(addprefix --skip=,$(EXCLUSIVE_TESTS))
+	$(CARGO_TEST) --doc
+
+unit-exclusive: unit-build
+	$(CARGO_TEST) --tests -- --test-threads=1 $(EXCLUSIVE_TESTS)
+
+test-api: $(CONSOLE)/dist/index.html.gz
+	@sh .ci/packages build
+	python3 cluster/tests/api/check.py $(RELEASE)
 
 compat: dev
 	python3 cluster/tests/compat/check.py --gamay $(GAMAY_DEV)
 
-system: $(PROMETHEUS)/usr/bin/promtool deb-dev $(VENV)/ready $(NODE)/ready
-	@sh .ci/packages test
-	$(VENV)/bin/python perf/test_bench.py
-	$(VENV)/bin/python perf/test_analytics.py
-	$(VENV)/bin/python cluster/tests/system/run.py --gamay $(GAMAY_DEV) --sample-data perf/data/nycflights13 \
-	    --node-modules $(NODE) --debian $(TARGET)/deb-dev/debian --only "$(ONLY)"
+WORKERS ?= 3
+PYTHON_TESTS := cluster/tests/system perf/test_bench.py perf/test_analytics.py
+PYTEST = $(VENV)/bin/python -m pytest --config-file=cluster/tests/pytest.ini --rootdir=. $(PYTHON_TESTS) \
+    --gamay=$(GAMAY_DEV) --sample-data=perf/data/nycflights13 \
+    --node-modules=$(NODE) --debian=$(TARGET)/deb-dev/debian
+system system-parallel system-exclusive: $(PROMETHEUS)/usr/bin/promtool deb-dev $(VENV)/ready $(NODE)/ready
+system:
+	$(if $(ONLY),$(PYTEST) -k "$(ONLY)",$(MAKE) --assume-old=deb-dev --keep-going system-parallel system-exclusive)
+
+system-parallel:
+	$(PYTEST) -n $(WORKERS) -m "not exclusive"
+
+# The tests that need an otherwise idle machine.
+system-exclusive:
+	$(PYTEST) -m exclusive
 
 $(LINT)/ready: .ci/lint/requirements.txt .ci/lint/package.json .ci/lint/eslint.config.mjs
 	@sh .ci/packages lint
@@ -217,19 +261,20 @@ $(NODE)/ready: cluster/tests/system/package.json
 	cd $(NODE) && npm install --silent --no-audit --no-fund --ignore-scripts
 	touch $@
 
-bench: pgo $(BENCH)/ready
+# The baselines were recorded with the packaged build, so only BUILD=pgo is gated against them.
+bench: $(BUILD) $(BENCH)/ready
 	@sh .ci/packages bench
 	mkdir -p $(BENCH)/runs
-	$(BENCH)/bin/python perf/bench.py --target $(PGO)/release --cache $(BENCH)/data --baselines perf/baselines \
+	$(BENCH)/bin/python perf/bench.py --target $(TARGET)/$(BUILD) --cache $(BENCH)/data $(if $(filter pgo,$(BUILD)),--baselines perf/baselines) \
 	    --out $(BENCH)/runs/$$(date -u +%Y%m%dT%H%M%S).json --html $(BENCH)/report.html --history $(BENCH)/runs $(ARGS)
 	$(if $(ARGS),,$(BENCH_LIVE))
 	$(if $(ARGS),,$(BENCH_STREAM))
 
 CLICKHOUSE ?= $(BENCH)/clickhouse/usr/sbin/clickhouse-server
-BENCH_STREAM = $(BENCH)/bin/python perf/stream_bench.py --gamay $(PGO)/release/gamay --clickhouse $(CLICKHOUSE) --out $(BENCH)/stream.json
+BENCH_STREAM = $(BENCH)/bin/python perf/stream_bench.py --gamay $(GAMAY) --clickhouse $(CLICKHOUSE) --out $(BENCH)/stream.json
 .PHONY: bench-stream
 bench: $(CLICKHOUSE)
-bench-stream: pgo $(BENCH)/ready $(CLICKHOUSE)
+bench-stream: $(OPTIMISED) $(BENCH)/ready $(CLICKHOUSE)
 	@sh .ci/packages bench
 	$(BENCH_STREAM) $(ARGS)
 
@@ -246,49 +291,49 @@ $(BENCH)/ready: perf/requirements.txt
 	touch $@
 
 .PHONY: bench-indexes
-bench-indexes: build $(BENCH)/ready
+bench-indexes: $(OPTIMISED) $(BENCH)/ready
 	$(BENCH)/bin/python perf/index_speedup.py --gamay $(GAMAY) $(ARGS)
 
 .PHONY: bench-load
-bench-load: build $(BENCH)/ready
+bench-load: $(OPTIMISED) $(BENCH)/ready
 	$(BENCH)/bin/python perf/sorted_load.py --gamay $(GAMAY) --cache $(BENCH)/data $(ARGS)
 
 .PHONY: bench-reload
-bench-reload: build
+bench-reload: $(OPTIMISED)
 	python3 perf/reload_latency.py --gamay $(GAMAY) $(ARGS)
 
 .PHONY: bench-rebalance
-bench-rebalance: build
+bench-rebalance: $(OPTIMISED)
 	$(GAMAY) simulate rebalance --servers 150 --add-servers 30 --segments 400000
 	$(GAMAY) simulate catalog --servers 10000 --zones 12 --tenants 200 --tables 4500 --segments 10000000
 	for what in migration verdict; do \
 	    $(GAMAY) simulate $$what --servers 14000 --zones 12 --tenants 215 --tables 4500 --segments 450000 || exit 1; done
 	python3 perf/rebalance_latency.py --gamay $(GAMAY) $(ARGS)
 
-BENCH_LIVE = $(BENCH)/bin/python perf/live_queries.py --gamay $(PGO)/release/gamay --cache $(BENCH)/data --out $(BENCH)/live.json
+BENCH_LIVE = $(BENCH)/bin/python perf/live_queries.py --gamay $(GAMAY) --cache $(BENCH)/data --out $(BENCH)/live.json
 .PHONY: bench-live
-bench-live: pgo $(BENCH)/ready
+bench-live: $(OPTIMISED) $(BENCH)/ready
 	$(BENCH_LIVE) $(ARGS)
 
-BENCH_ANALYTICS = $(BENCH)/bin/python perf/analytics.py --gamay $(PGO)/release/gamay --cache $(BENCH)/data
+BENCH_ANALYTICS = $(BENCH)/bin/python perf/analytics.py --gamay $(GAMAY) --cache $(BENCH)/data
 .PHONY: bench-tpch bench-generated
-bench-tpch: pgo $(BENCH)/ready
+bench-tpch: $(OPTIMISED) $(BENCH)/ready
 	$(BENCH_ANALYTICS) tpch --seed $(or $(SEED),0) $(ARGS)
 
-bench-generated: pgo $(BENCH)/ready
+bench-generated: $(OPTIMISED) $(BENCH)/ready
 	$(BENCH_ANALYTICS) generated --seed $(or $(SEED),$$(date +%s)) $(ARGS)
 
-figures: pgo
-	$(WITH_PGO) sh perf/figures.sh
+figures: $(BUILD)
+	sh perf/figures.sh $(TARGET)/$(BUILD)
 
 # Runs a small benchmark with instrumented binaries and keeps their branch and call counts.
-profile: export RUSTFLAGS := -Cprofile-generate=$(abspath $(TARGET))/profile/build
 profile: $(BENCH)/ready $(CONSOLE)/dist/index.html.gz
 	[ -n "$$LLVM_PROFDATA" ] || rustup component add llvm-tools
+	sh perf/with_pgo.sh --record $(TARGET)/profile $(RELEASE_BUILD) --bins
+	$(call keep,$(TARGET)/profile)
 	rm -rf $(TARGET)/profile/counts
-	cargo build --release --locked --workspace --bins --target-dir $(TARGET)/profile
 	LLVM_PROFILE_FILE=$(abspath $(TARGET))/profile/counts/%m-%p.profraw $(BENCH)/bin/python perf/bench.py \
-	    --target $(TARGET)/profile/release --cache $(BENCH)/data --scale 0.3 --peers duckdb --no-limits --runs 5 --load-seconds 1
+	    --target $(TARGET)/profile --cache $(BENCH)/data --scale 0.3 --peers duckdb --no-limits --runs 5 --load-seconds 1
 	$(BENCH)/bin/python perf/make_profile.py --counts $(TARGET)/profile/counts --out $(PROFILE)
 
 docs: dev

@@ -1,24 +1,41 @@
 #!/bin/sh
 # Runs a command with cargo set up for profile-guided optimisation. A missing or stale profile costs speed, never the build.
-#   with_pgo.sh PROFILE TARGET_DIR COMMAND ...
+#   with_pgo.sh PROFILE FOLDER COMMAND ...      optimise with the profile
+#   with_pgo.sh --record FOLDER COMMAND ...     instrument, to record one
+#
+# Only the workspace's crates are affected, with the generic code that they instantiate, so the dependencies of `make build` are reused.
 set -eu
 profile=$1
-# A target directory of its own, because changing RUSTFLAGS recompiles every dependency.
 mkdir -p "$2"
-CARGO_TARGET_DIR=$(cd "$2" && pwd)
-export CARGO_TARGET_DIR
+folder=$(cd "$2" && pwd)
 shift 2
 # Starts functions on cache lines. Otherwise an unrelated change can shift a kernel and slow it by a tenth.
-export RUSTFLAGS="${RUSTFLAGS:+$RUSTFLAGS }-Cllvm-args=-align-all-functions=6"
-if [ -e "$profile" ]; then
-    # Named by content: cargo notices changed flags, but not a changed file.
-    counts=$CARGO_TARGET_DIR/$(cksum <"$profile" | cut -d ' ' -f 1).profdata
+flags="-Cllvm-args=-align-all-functions=6"
+if [ "$profile" = --record ]; then
+    flags="$flags '-Cprofile-generate=$folder/counts'"
+elif [ -e "$profile" ]; then
+    counts=$folder/$(cksum <"$profile" | cut -d ' ' -f 1).profdata
     if [ ! -e "$counts" ]; then
         gunzip -c "$profile" >"$counts.new"
         mv "$counts.new" "$counts"
     fi
-    export RUSTFLAGS="${RUSTFLAGS:+$RUSTFLAGS }-Cprofile-use=$counts -Cllvm-args=-no-pgo-warn-mismatch"
+    flags="$flags '-Cprofile-use=$counts' -Cllvm-args=-no-pgo-warn-mismatch"
 else
     echo "gamay: $profile does not exist, so this build has no profile-guided optimisation; \`make profile\` creates it" >&2
 fi
+# Named by its flags: cargo notices another wrapper, but not a changed one.
+RUSTC_WORKSPACE_WRAPPER=$folder/rustc-$(echo "$flags" | cksum | cut -d ' ' -f 1)
+export RUSTC_WORKSPACE_WRAPPER
+cat >"$RUSTC_WORKSPACE_WRAPPER" <<END
+#!/bin/sh
+[ "\${CARGO_CRATE_NAME:-build_script_build}" != build_script_build ] || exec "\$@"
+# A profile names functions by symbols, which hash this value. Cargo's own changes with a crate's folder and dependencies.
+for argument; do
+    shift
+    case \$argument in metadata=*) argument=metadata=\$CARGO_PKG_NAME ;; esac
+    set -- "\$@" "\$argument"
+done
+exec "\$@" $flags
+END
+chmod +x "$RUSTC_WORKSPACE_WRAPPER"
 exec "$@"

@@ -245,8 +245,7 @@ mod tests {
         for name in names() {
             for place in ["cached", "memory"] {
                 let over = found["kernels"]["each"][name][place]["over_limit"].as_f64().unwrap();
-                // No bounds: other tests share the cores, so either time can be off by any factor.
-                assert!(over > 0.0 && over.is_finite(), "{name} {place}: {over}");
+                assert!(over > 0.2 && over < 1000.0, "{name} {place}: {over}");
             }
         }
     }

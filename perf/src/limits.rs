@@ -148,7 +148,7 @@ mod tests {
         let speeds = read(&pages, 8 << 20, &cpus, 3, &sum).unwrap();
         assert_eq!(speeds.len(), 3);
         assert!(speeds.is_sorted());
-        // Less than any cache. A busy machine can be arbitrarily slow.
-        assert!(speeds[0] > 0.0 && speeds[2] < 1e14, "{speeds:?}");
+        // More than a slow disk, less than any cache.
+        assert!(speeds[0] > 1e8 && speeds[2] < 1e14, "{speeds:?}");
     }
 }

@@ -121,6 +121,22 @@ def test_quickstart(args):
         check_bare_quickstart(command, root.parent)
 
 
+def test_tarball(args, tmp_path):
+    """The files of `make dist` match their checksums, and the tarball installs as the manual says."""
+    if not args.debian:
+        return "no --debian folder was given"
+    (package,) = Path(args.debian).glob("gamay_*.deb")
+    dist, prefix = tmp_path / "dist", tmp_path / "local"
+    run("sh", DOCKERFILE.with_name("dist.sh"), package, dist)
+    (tarball,) = dist.glob("gamay-*-linux-*.tar.gz")
+    assert run("sha256sum", "--check", "SHA256SUMS", cwd=dist) == f"{package.name}: OK\n{tarball.name}: OK\n"
+    prefix.mkdir()
+    run("tar", "--extract", "--file", tarball, "--directory", prefix, "--strip-components", "1", "--no-overwrite-dir")
+    assert (prefix / "share/man/man1/gamay.1").stat().st_size > 0
+    query = "SELECT name FROM 'airlines.parquet' WHERE carrier = 'B6'"
+    assert "JetBlue" in run(prefix / "bin/gamay", "sql", query, cwd=args.sample_data)
+
+
 def last_stage():
     """The Dockerfile's instructions behind its last FROM."""
     text = re.sub(r"^#.*\n", "", DOCKERFILE.read_text(), flags=re.M).replace("\\\n", " ")

@@ -1,0 +1,79 @@
+"""Runs make targets as stages, and prints the time of each and the slowest tests.
+
+  stages.py LOG_FOLDER "build" "unit system" ...
+
+Arguments run in order, and the targets of one argument side by side. A stage's output is printed when it ends, and can
+be followed in LOG_FOLDER until then. A failure in the first argument ends the run, because the others need its results.
+"""
+
+import re
+import subprocess
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor, as_completed
+from dataclasses import dataclass
+from pathlib import Path
+
+SLOWEST = 20
+# As libtest's --report-time and pytest's --durations print them.
+TEST_TIMES = (
+    re.compile(r"^test (?P<name>\S+) .*\.\.\. \w+ <(?P<seconds>[\d.]+)s>$", re.M),
+    re.compile(r"^(?P<seconds>[\d.]+)s call +(?P<name>\S+)$", re.M),
+)
+
+
+@dataclass
+class Stage:
+    target: str
+    passed: bool
+    seconds: float
+    output: str
+
+
+def run(target: str, logs: Path, done: list[str]) -> Stage:
+    log = logs / f"{target}.log"
+    print(f"--- {target}: started, writing to {log}", flush=True)
+    # Stages that run side by side must not remake a prerequisite under each other.
+    command = ["make", "--no-print-directory", *(f"--assume-old={name}" for name in done), target]
+    started = time.monotonic()
+    with log.open("w") as file:
+        code = subprocess.call(command, stdin=subprocess.DEVNULL, stdout=file, stderr=subprocess.STDOUT)
+    return Stage(target, code == 0, time.monotonic() - started, log.read_text(errors="replace"))
+
+
+def minutes(seconds: float) -> str:
+    return f"{int(seconds) // 60:3}:{int(seconds) % 60:02}"
+
+
+def summarize(stages: list[Stage], seconds: float) -> None:
+    found = [match for stage in stages for pattern in TEST_TIMES for match in pattern.finditer(stage.output)]
+    if found:
+        print("\nSlowest tests:")
+    for match in sorted(found, key=lambda match: -float(match["seconds"]))[:SLOWEST]:
+        print(f"{minutes(float(match['seconds']))}  {match['name']}")
+    print("\nStages:")
+    for stage in stages:
+        print(f"{minutes(stage.seconds)}  {'ok  ' if stage.passed else 'FAIL'}  {stage.target}")
+    print(f"{minutes(seconds)}  in all")
+
+
+def main() -> int:
+    logs, groups = Path(sys.argv[1]), [argument.split() for argument in sys.argv[2:]]
+    logs.mkdir(parents=True, exist_ok=True)
+    started = time.monotonic()
+    stages: list[Stage] = []
+    for group in groups:
+        done = [stage.target for stage in stages]
+        with ThreadPoolExecutor(len(group)) as pool:
+            for future in as_completed([pool.submit(run, target, logs, done) for target in group]):
+                stage = future.result()
+                stages.append(stage)
+                print(f"--- {stage.target}: {'passed' if stage.passed else 'FAILED'}\n{stage.output}", flush=True)
+        if group is groups[0] and not all(stage.passed for stage in stages):
+            break
+    summarize(stages, time.monotonic() - started)
+    return int(not all(stage.passed for stage in stages))
+
+
+if __name__ == "__main__":
+    sys.exit(main())
