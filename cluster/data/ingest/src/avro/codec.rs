@@ -49,10 +49,7 @@ impl Codec {
             Self::Zstandard => read_all(zstd::Decoder::with_buffer(input)?, limit),
             Self::Bzip2 => read_all(bzip2::bufread::BzDecoder::new(input), limit),
             Self::Xz => read_all(liblzma::bufread::XzDecoder::new(input), limit),
-            Self::Lz4 => {
-                check_size(input.first_chunk().map_or(0, |size| u32::from_le_bytes(*size)) as usize, limit)?;
-                lz4_flex::block::decompress_size_prepended(input).map_err(io::Error::other)
-            }
+            Self::Lz4 => lz4(input, limit),
         }
     }
 }
@@ -69,6 +66,16 @@ fn read_all(decoder: impl Read, limit: usize) -> io::Result<Vec<u8>> {
     let mut output = Vec::new();
     decoder.take(limit as u64 + 1).read_to_end(&mut output)?;
     check_size(output.len(), limit)?;
+    Ok(output)
+}
+
+fn lz4(block: &[u8], limit: usize) -> io::Result<Vec<u8>> {
+    let (size, compressed) = lz4_flex::block::uncompressed_size(block).map_err(io::Error::other)?;
+    check_size(size, limit)?;
+    let output = lz4_flex::block::decompress(compressed, size).map_err(io::Error::other)?;
+    if output.len() != size {
+        return Err(io::Error::other("a block is shorter than its stated size"));
+    }
     Ok(output)
 }
 
