@@ -7,5 +7,6 @@ use std::process::ExitCode;
 static ALLOCATOR: shard::memory::GamayAllocator = shard::memory::GamayAllocator;
 
 fn main() -> ExitCode {
+    cluster_base::tasks::allow_exit();
     cluster::cli::main()
 }

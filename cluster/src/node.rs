@@ -401,6 +401,7 @@ impl Node {
         self.data.stop_consuming();
         drop(self.member);
         self.runtimes.shutdown(Duration::from_secs(5));
+        tasks::forget_permanent_failures();
         ended
     }
 }

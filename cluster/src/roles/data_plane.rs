@@ -189,8 +189,8 @@ impl DataPlane {
         };
         Router::new()
             .route("/health", get(health::health))
-            .route("/health/liveness", get(health::liveness))
             .route_layer(axum::middleware::from_fn(require_healthy_tasks))
+            .route("/health/liveness", get(health::liveness))
             .route("/health/readiness", get(readiness))
             .route("/metrics", get(health::metrics))
             .with_state(app)

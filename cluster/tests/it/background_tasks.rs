@@ -6,7 +6,7 @@ use std::fs::{self, File};
 use std::process::{Child, Command};
 use tempfile::TempDir;
 
-const HEALTH_CHECKS: [&str; 4] = ["/health", "/health/liveness", "/health/readiness", "/pinot-controller/admin"];
+const HEALTH_CHECKS: [&str; 3] = ["/health", "/health/readiness", "/pinot-controller/admin"];
 
 fn node_with_crash_point(point: &str) -> Node {
     let mut node = Node::start();
@@ -65,6 +65,7 @@ fn a_task_restarts_and_the_node_is_unhealthy_meanwhile() {
         assert!(reply.body.contains("background tasks failed: coordinator"), "{path}: {}", reply.body);
     }
     assert_eq!(node.get(&format!("{}/health", node.broker)).status, 503);
+    assert_eq!(node.get("/health/liveness").status, 200, "a probe must not kill a node that still answers queries");
 
     // A reload is a job, which only a running coordinator completes.
     node.ingest(&node.file("rows.csv", sample_csv(10)), "t", &[]);

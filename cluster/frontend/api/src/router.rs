@@ -152,7 +152,7 @@ pub fn controller(app: AppState) -> Router {
 fn both() -> OpenApiRouter<AppState> {
     OpenApiRouter::new()
         .routes(routes!(health::health).layer(middleware::from_fn(require_healthy_tasks)))
-        .routes(routes!(health::liveness).layer(middleware::from_fn(require_healthy_tasks)))
+        .routes(routes!(health::liveness))
         .routes(routes!(health::readiness))
         .routes(routes!(health::version))
         .routes(routes!(crate::unused_settings::table))

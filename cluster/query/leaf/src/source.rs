@@ -40,4 +40,7 @@ pub trait StreamSource: Send + Sync {
         skip_upsert: bool,
         cache: bool,
     ) -> Option<(Arc<TableSnapshot>, ConsumingStats)>;
+
+    /// Reports how long a scan of such a snapshot took, so that background work can back off when queries slow down.
+    fn observe_scan(&self, _latency: std::time::Duration) {}
 }

@@ -53,9 +53,16 @@ pub fn report_panic(name: &'static str, panic: &(dyn Any + Send)) {
     }
 }
 
-/// Records the panic of a thread that stays down. The health checks fail for the rest of the process's life.
+/// Records the panic of a thread that stays down. The health checks fail until the node is restarted.
 pub fn report_permanent_panic(name: &'static str, panic: &(dyn Any + Send)) {
     record(name, &panic_reason(panic), "restart the node", None);
+}
+
+/// Called when a node stops, so that the next one in this process starts healthy.
+pub fn forget_permanent_failures() {
+    for failures in lock(&TASKS).values_mut() {
+        failures.is_permanent = false;
+    }
 }
 
 /// Returns the result of a spawned step that its owner runs again, and records a panic. Cancellation is not a failure.

@@ -8,17 +8,27 @@ mod failures;
 #[cfg(test)]
 mod tests;
 
-pub use failures::{FailureCounts, problem, report_join, report_panic, report_permanent_panic};
+pub use failures::{
+    FailureCounts, forget_permanent_failures, problem, report_join, report_panic, report_permanent_panic,
+};
 
 use crate::crash_point;
 use cluster_types::retry::RetryPolicy;
 use failures::{RECOVERY_TIME, panic_reason};
 use futures_util::FutureExt;
 use std::panic::{AssertUnwindSafe, resume_unwind};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 const RESTART: RetryPolicy = RetryPolicy::from_millis(100, 10_000);
+
+static MAY_EXIT: AtomicBool = AtomicBool::new(false);
+
+/// Lets a task that cannot restart end the process. A program that embeds a node keeps running unless it calls this.
+pub fn allow_exit() {
+    MAY_EXIT.store(true, Ordering::Relaxed);
+}
 
 /// The name of a background task, and when it may end.
 pub struct Task {
@@ -64,11 +74,15 @@ impl Task {
     }
 
     /// Runs `work`, and exits with status 1 if it fails. For tasks whose state only a new process can rebuild.
+    /// Without [`allow_exit`], the task stays down instead.
     pub async fn exit_on_failure<T>(self, work: impl Future<Output = T>) -> T {
         let outcome = self.run(work).await;
         if let Some(reason) = self.failure(&outcome) {
-            failures::record(self.name, &reason, "the process exits", Some(Duration::ZERO));
-            std::process::exit(1);
+            if MAY_EXIT.load(Ordering::Relaxed) {
+                failures::record(self.name, &reason, "the process exits", None);
+                std::process::exit(1);
+            }
+            failures::record(self.name, &reason, "restart the node", None);
         }
         outcome.unwrap_or_else(|panic| resume_unwind(panic))
     }

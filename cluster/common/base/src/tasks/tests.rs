@@ -5,7 +5,7 @@ use super::*;
 use crate::metrics::Metrics;
 use std::future::{pending, ready};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 fn failures(name: &str) -> u64 {
     let mut metrics = Metrics::new();
@@ -72,6 +72,13 @@ async fn the_panic_of_a_step_is_recorded() {
     assert_eq!(report_join("step", tokio::task::spawn_blocking(|| -> u8 { panic!("in a step") }).await), None);
     assert_eq!(failures("step"), 1);
     assert!(!is_healthy_after("step", Duration::ZERO));
+}
+
+#[tokio::test]
+async fn an_embedding_program_outlives_a_task_that_cannot_restart() {
+    assert_eq!(Task::new("embedded").exit_on_failure(ready(7)).await, 7);
+    assert_eq!(failures("embedded"), 1);
+    assert!(!is_healthy_after("embedded", 100 * RECOVERY_TIME));
 }
 
 #[test]

@@ -14,13 +14,14 @@ use cluster_routing::observed::SegmentSet;
 use cluster_routing::partitions::fetch_statuses;
 use cluster_sql::{LeafAnswer, LeafFuture, LeafRunner, LeafStats, Planned, Portion, SqlError};
 use cluster_types::sync::lock;
-use cluster_types::{ErrorCode, NodeRole, SegmentOrdinal, TableIncarnation, TableType};
+use cluster_types::{ErrorCode, SegmentOrdinal, TableIncarnation, TableType};
 use futures_util::future::try_join_all;
 use shard_plan::memory::MemoryBudget;
 use shard_plan::{LeafPlan, Scalar};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
 /// The most parameter bytes, summed over servers, that a subquery's list may take before the query runs as a join.
 const LIST_BROADCAST_BYTES_MAX: usize = 32 << 20;
@@ -163,19 +164,22 @@ impl ClusterRunner {
     }
 
     async fn run_local(&self, scan: LocalScan, params: Arc<[Scalar]>) -> Result<LeafAnswer, SqlError> {
-        let consuming = scan.consuming;
+        let consuming = scan.consuming.map(|consuming| (consuming, Instant::now()));
         let answer = scan.run(&self.local, params).await?;
-        if let Some(consuming) = consuming {
+        if let Some((consuming, started)) = consuming {
+            if let Some(source) = self.view.cluster.stream_source.get() {
+                source.observe_scan(started.elapsed());
+            }
             self.realtime.record(consuming.min_freshness_ms, answer.stats.thread_cpu_time_ns);
         }
         Ok(answer)
     }
 
-    /// Whether a scan that met a damaged copy is repeated on the servers. The only server of an offline table returns
+    /// Whether a scan that met a damaged copy is repeated on the servers. For an offline table, a single node returns
     /// the error instead, which says what is damaged.
     fn can_fail_over(&self, leaf: &LeafPlan) -> bool {
-        let mut servers = self.local.view.state().topology().nodes_with(NodeRole::Server);
-        !self.local.view.is_offline(&leaf.table) || servers.any(|node| node.id != self.view.cluster.link.local())
+        let mut nodes = self.local.view.state().topology().nodes();
+        !self.local.view.is_offline(&leaf.table) || nodes.any(|node| node.id != self.view.cluster.link.local())
     }
 
     fn scans<'a>(&'a self, leaf: &'a LeafPlan) -> Vec<Scan<'a>> {

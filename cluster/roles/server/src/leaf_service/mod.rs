@@ -128,7 +128,7 @@ impl LeafServer {
         let sent_bytes = self.sent_bytes.clone();
         let execute = async move {
             let (started, response) = (Instant::now(), self.execute(body).await);
-            self.throttles.get().inspect(|throttles| throttles.observe_query(started.elapsed()));
+            self.observe_scan(started.elapsed());
             response.map(Response::into_frames)
         };
         let frames = stream::once(execute).try_flatten();
@@ -218,6 +218,12 @@ impl StreamSource for LeafServer {
         }
         let state = self.consumers.get()?.state();
         Some((self.deleted.hide_all(&state, table.incarnation, snapshot.extended(pinned.handles)), pinned.stats))
+    }
+
+    fn observe_scan(&self, latency: Duration) {
+        if let Some(throttles) = self.throttles.get() {
+            throttles.observe_query(latency);
+        }
     }
 }
 

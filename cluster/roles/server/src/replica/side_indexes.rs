@@ -7,14 +7,17 @@ use super::{Handles, Replicas};
 use crate::side_files;
 use cluster_base::gauges::Gauges;
 use cluster_base::tasks::report_join;
+use cluster_base::tasks::report_panic;
 use cluster_catalog::State;
 use cluster_types::error_chain;
 use cluster_types::retry::RetryPolicy;
 use cluster_types::sync::lock;
+use futures_util::FutureExt;
 use segfmt::side_index::SideIndexSpec;
 use shard::{CancelToken, SegmentHandle};
 use std::collections::HashMap;
 use std::io;
+use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, Semaphore};
@@ -167,7 +170,11 @@ impl Replicas {
     }
 
     async fn run_index_task(self: Arc<Self>, id: ReplicaId, task: Arc<Task>) {
-        let outcome = self.update_folder(id, &task).await.map_err(|error| {
+        let outcome = AssertUnwindSafe(self.update_folder(id, &task)).catch_unwind().await.unwrap_or_else(|panic| {
+            report_panic("side-indexes", &*panic);
+            Err(io::Error::other("the build crashed; see the server's log"))
+        });
+        let outcome = outcome.map_err(|error| {
             let reason = error_chain(&error);
             if !task.cancel.is_cancelled() {
                 tracing::warn!(%reason, "side indexes are incomplete; queries scan until a retry succeeds");
