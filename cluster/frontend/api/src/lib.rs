@@ -4,8 +4,6 @@
 //! Errors become statuses in [`error`] and nowhere else. The OpenAPI document is made from the handlers ([`openapi`]).
 
 #![forbid(unsafe_code)]
-// Proving that a query handler is `Send` walks the whole SQL syntax tree.
-#![recursion_limit = "256"]
 #![allow(unused_qualifications, reason = "what utoipa's macro writes for parameters is qualified")]
 
 mod aliases;

@@ -26,7 +26,6 @@ pub mod distributed;
 pub mod error;
 mod execution;
 mod functions;
-mod opaque;
 mod optimizer;
 pub mod plan;
 pub mod planner;

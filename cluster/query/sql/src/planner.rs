@@ -7,7 +7,6 @@ use crate::catalog::{TableCatalog, TableInfo};
 use crate::checkpoint::{copy, interruptible, planning_bytes, when_slow};
 use crate::depth;
 use crate::error::{Result, SqlError, from_datafusion};
-use crate::opaque::Opaque;
 use crate::optimizer::cardinality::Estimator;
 use crate::optimizer::parameters::{has_unbound, parameterized};
 use crate::plan::{Body, Explain, First, LeafQuery, Plan, Profile, ResultColumn, SqlRequest};
@@ -65,7 +64,7 @@ impl Default for PlannerOptions {
 pub struct Planner {
     registry: Arc<Registry>,
     options: PlannerOptions,
-    cache: Opaque<PlanCache<Plan>>,
+    cache: PlanCache<Plan>,
 }
 
 /// What [`Planner::begin`] found.
@@ -119,7 +118,7 @@ impl Planner {
     }
 
     pub fn with_options(registry: Arc<Registry>, options: PlannerOptions) -> Planner {
-        let cache = Opaque::new(PlanCache::new(options.cache_entries));
+        let cache = PlanCache::new(options.cache_entries);
         Planner { registry, options, cache }
     }
 

@@ -27,7 +27,7 @@ const SHARD: Layers = &[
 ];
 
 const SQL: Layers = &[
-    &["error", "catalog", "plan", "stats", "typing", "spill", "context", "checkpoint", "depth", "opaque"],
+    &["error", "catalog", "plan", "stats", "typing", "spill", "context", "checkpoint", "depth"],
     &["functions"],
     &["syntax"],
     &["analyzer"],
