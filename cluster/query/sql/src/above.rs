@@ -9,6 +9,7 @@ use crate::optimizer::join_order;
 use crate::optimizer::optimize::exactly_optimized;
 use crate::plan::LeafQuery;
 use crate::pushdown::extract::Extractor;
+use crate::traverse::TraversePlan;
 use cluster_types::ErrorCode;
 use datafusion::arrow::datatypes::{DataType, Schema};
 use datafusion::common::config::ConfigOptions;
@@ -42,14 +43,14 @@ pub fn over_leaves(
     let eager = Eager { registry, catalog };
     // A limit on the groups that a query asks for is none on those.
     let plan = match options.num_groups_limit {
-        None => plan.transform_down_with_subqueries(|node| eager.split(node)).map_err(failed)?.data,
+        None => plan.rewrite_down(|node| eager.split(node)).map_err(failed)?.data,
         Some(_) => plan,
     };
-    let plan = plan.transform_up_with_subqueries(each_key_once).map_err(failed)?.data;
+    let plan = plan.rewrite_up(each_key_once).map_err(failed)?.data;
     let leaf_of = |node| leaf_of(node, nulls, options, &estimator, leaves);
-    let plan = plan.transform_down_with_subqueries(leaf_of).map_err(failed)?.data;
-    let plan = plan.transform_up_with_subqueries(crate::analyzer::elements::taken_apart).map_err(failed)?.data;
-    plan.transform_up_with_subqueries(whole_order).map(|t| t.data).map_err(failed)
+    let plan = plan.rewrite_down(leaf_of).map_err(failed)?.data;
+    let plan = plan.rewrite_up(crate::analyzer::elements::taken_apart).map_err(failed)?.data;
+    plan.rewrite_up(whole_order).map(|t| t.data).map_err(failed)
 }
 
 /// Rows that are equal in the order of a LIMIT come in that of their other columns, so that no row is on two pages. Leaves see to

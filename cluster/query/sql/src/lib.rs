@@ -12,8 +12,8 @@
 //! leaf, because both run `shard-plan`'s (E-1).
 //!
 //! The folders are layers. Each imports only the shared types (`error`, `catalog`, `plan`, `stats`, `typing`, `spill`,
-//! `context`, `depth`) and the folders before it: `functions`, `syntax`, `analyzer`, `pushdown`, `optimizer`, `execution`,
-//! `distributed`.
+//! `context`, `depth`, `traverse`) and the folders before it: `functions`, `syntax`, `analyzer`, `pushdown`, `optimizer`,
+//! `execution`, `distributed`.
 //! `above` and `planner` drive them.
 
 mod above;
@@ -33,6 +33,7 @@ mod pushdown;
 mod spill;
 pub mod stats;
 mod syntax;
+mod traverse;
 pub mod typing;
 
 pub use catalog::{ColumnFacts, ColumnInfo, ColumnSummary, TableCatalog, TableInfo};

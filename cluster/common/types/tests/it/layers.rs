@@ -27,7 +27,7 @@ const SHARD: Layers = &[
 ];
 
 const SQL: Layers = &[
-    &["error", "catalog", "plan", "stats", "typing", "spill", "context", "checkpoint", "depth"],
+    &["error", "catalog", "plan", "stats", "typing", "spill", "context", "checkpoint", "depth", "traverse"],
     &["functions"],
     &["syntax"],
     &["analyzer"],

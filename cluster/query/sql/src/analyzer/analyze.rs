@@ -9,10 +9,11 @@ use crate::error::{Result, SqlError, external, from_datafusion};
 use crate::functions::aggregates::BoundAggregate;
 use crate::functions::calls::{BoundCall, Expand};
 use crate::functions::coerce::{Asks, unify};
+use crate::traverse::{Traverse, TraversePlan};
 use crate::typing::{field, literal_of, type_of, type_of_arrow};
 use cluster_types::ErrorCode;
 use datafusion::arrow::datatypes::Fields;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema, ExprSchema, Result as DfResult};
 use datafusion::logical_expr::expr::{Case, ScalarFunction};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
@@ -35,7 +36,7 @@ fn analyze_plan(session: &Session, plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let plan = plan.map_children(|input| analyze_plan(session, input).map(Transformed::yes))?.data;
     let schema = merge_schema(&plan.inputs());
     let typed = plan.map_subqueries(|subquery| {
-        let subquery = subquery.transform_down_with_subqueries(|node| outer_types(node, &schema))?.data;
+        let subquery = subquery.rewrite_down(|node| outer_types(node, &schema))?.data;
         analyze_plan(session, subquery).map(Transformed::yes)
     })?;
     analyze_node(session, typed.data)
@@ -43,7 +44,7 @@ fn analyze_plan(session: &Session, plan: LogicalPlan) -> DfResult<LogicalPlan> {
 
 fn outer_types(node: LogicalPlan, outer: &DFSchema) -> DfResult<Transformed<LogicalPlan>> {
     let typed = |e: Expr| {
-        e.transform(|e| match &e {
+        e.transform_up(|e| match &e {
             Expr::OuterReferenceColumn(_, column) if outer.has_column(column) => {
                 let field = outer.field_from_column(column)?.clone();
                 Ok(Transformed::yes(Expr::OuterReferenceColumn(field, column.clone())))
@@ -57,7 +58,7 @@ fn outer_types(node: LogicalPlan, outer: &DFSchema) -> DfResult<Transformed<Logi
             subquery.outer_ref_columns = columns.collect::<DfResult<_>>()?;
             Ok(Transformed::yes(LogicalPlan::Subquery(subquery)))
         }
-        other => other.map_expressions(typed),
+        other => other.rewrite_expressions(typed),
     }
 }
 
@@ -80,7 +81,7 @@ fn analyze_node(session: &Session, plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let windows = matches!(plan, LogicalPlan::Window(_));
     let names = NamePreserver::new(&plan);
     let plan = plan
-        .map_expressions(|expr| {
+        .rewrite_expressions(|expr| {
             let name = names.save(&expr);
             let lowered = lowering.lower(expr)?;
             let lowered = if windows { crate::analyzer::frames::followed(lowered, &schema)?.data } else { lowered };

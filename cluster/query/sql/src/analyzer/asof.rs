@@ -4,8 +4,8 @@
 use crate::error::{SqlError, external};
 use crate::functions::carry_forward::CarryForward;
 use crate::functions::internal::Internal;
+use crate::traverse::Traverse;
 use datafusion::common::metadata::FieldMetadata;
-use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{JoinType, Result as DfResult};
 use datafusion::logical_expr::expr::WindowFunction;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction};

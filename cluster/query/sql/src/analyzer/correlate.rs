@@ -11,7 +11,8 @@
 //!         SELECT sums.sum FROM o LEFT JOIN sums ON o.b IS NOT DISTINCT FROM sums.b
 //! ```
 
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use crate::traverse::{Traverse, TraversePlan};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, JoinConstraint, JoinType, NullEquality, Result as DfResult};
 use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
@@ -24,7 +25,7 @@ use std::sync::Arc;
 /// Rewrites the subqueries that DataFusion would refuse; what this cannot do either stays as it is.
 pub fn joined(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let mut names = 0;
-    plan.transform_up_with_subqueries(|node| node_joined(node, &mut names)).map(|t| t.data)
+    plan.rewrite_up(|node| node_joined(node, &mut names)).map(|t| t.data)
 }
 
 fn node_joined(node: LogicalPlan, names: &mut usize) -> DfResult<Transformed<LogicalPlan>> {
@@ -166,7 +167,7 @@ impl Correlated<'_> {
 
     /// The expression over the keys instead of the outer columns.
     fn inner(&self, expr: Expr) -> DfResult<Expr> {
-        let inner = expr.transform(|e| match &e {
+        let inner = expr.transform_up(|e| match &e {
             Expr::OuterReferenceColumn(_, column) => match self.keys.iter().find(|(outer, _)| outer == column) {
                 Some((_, key)) => Ok(Transformed::yes(Expr::Column(key.clone()))),
                 None => Ok(Transformed::no(e)),
@@ -308,7 +309,7 @@ impl Correlated<'_> {
         let mut carried: Vec<(Column, Column)> = Vec::new();
         let mut moved = Vec::with_capacity(conditions.len());
         for condition in conditions {
-            let condition = condition.transform(|e| {
+            let condition = condition.transform_up(|e| {
                 let Expr::Column(column) = &e else { return Ok(Transformed::no(e)) };
                 let known = carried.iter().find(|(from, _)| from == column).map(|(_, to)| to.clone());
                 let to = known.unwrap_or_else(|| {
@@ -355,7 +356,7 @@ pub fn as_list(subquery: &Subquery) -> DfResult<Option<(Expr, LogicalPlan)>> {
     if contains_outer(&filter.input)? {
         return Ok(None);
     }
-    let value = value.transform(|e| match e {
+    let value = value.transform_up(|e| match e {
         Expr::OuterReferenceColumn(_, column) => Ok(Transformed::yes(Expr::Column(column))),
         other => Ok(Transformed::no(other)),
     })?;

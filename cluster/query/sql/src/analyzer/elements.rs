@@ -1,7 +1,8 @@
 //! Groups by the elements of a multi-value key above the leaves (E-4): a row for each element, then groups of single values.
 
 use crate::functions::calls::Expand;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use crate::traverse::Traverse;
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, NullHandling, Result as DfResult, UnnestOptions};
 use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, Projection, Unnest};
 use std::sync::Arc;

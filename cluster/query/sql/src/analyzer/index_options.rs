@@ -5,7 +5,8 @@
 use crate::analyzer::provider::RawTable;
 use crate::catalog::{TableCatalog, TableInfo};
 use crate::checkpoint::checkpoint;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use crate::traverse::{Traverse, TraversePlan};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, Result};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
@@ -29,7 +30,7 @@ pub(crate) fn apply(plan: LogicalPlan, tables: &[Arc<TableInfo>], catalog: &dyn 
     if indexes.is_empty() {
         return Ok(plan);
     }
-    let rewritten = plan.transform_up_with_subqueries(|node| {
+    let rewritten = plan.rewrite_up(|node| {
         checkpoint();
         let (original, names) = (node.clone(), NamePreserver::new(&node));
         let complete = |mut expr: Expr| {
@@ -43,7 +44,7 @@ pub(crate) fn apply(plan: LogicalPlan, tables: &[Arc<TableInfo>], catalog: &dyn 
             }
             Ok(Transformed::new_transformed(expr, changed))
         };
-        node.map_expressions(|expr| {
+        node.rewrite_expressions(|expr| {
             let name = names.save(&expr);
             let completed = expr.transform_up(complete)?;
             Ok(if completed.transformed { completed.update_data(|expr| name.restore(expr)) } else { completed })

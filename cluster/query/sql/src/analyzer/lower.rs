@@ -10,10 +10,11 @@ use crate::functions::calls::{Arithmetic, BoundCall, Named, NamedCall, argument_
 use crate::functions::coerce::{Asks, Mark, Side, Typed, comparison, follower, unify};
 use crate::functions::internal::Internal;
 use crate::plan::Profile;
+use crate::traverse::Traverse;
 use crate::typing::{literal_of, scalar_of, type_of};
 use cluster_types::Dialect;
 use datafusion::common::metadata::FieldMetadata;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result as DfResult};
 use datafusion::logical_expr::expr::{Case, InList, InSubquery, Like, ScalarFunction};
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, GroupingSet, LogicalPlan, Operator, Projection, ScalarUDF};

@@ -4,6 +4,7 @@ use crate::analyzer::provider::RawTable;
 use crate::catalog::TableInfo;
 use crate::error::{Result, SqlError};
 use crate::plan::Profile;
+use crate::traverse::TraversePlan;
 use cluster_statement::QueryOptions;
 use cluster_types::Dialect;
 use datafusion::common::Result as DfResult;
@@ -62,7 +63,7 @@ impl Session {
             return Ok(true);
         }
         let (mut tables, mut standard) = (false, false);
-        plan.apply_with_subqueries(|node| {
+        plan.visit_nodes(|node| {
             if let LogicalPlan::TableScan(scan) = node
                 && let Some(table) = scan.source.downcast_ref::<RawTable>()
             {

@@ -16,7 +16,8 @@
 use crate::analyzer::session::Session;
 use crate::error::{SqlError, external};
 use crate::functions::aggregates::{BoundAggregate, NamedAggregate};
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use crate::traverse::Traverse;
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, ExprSchema, JoinType, Result as DfResult};
 use datafusion::logical_expr::expr::{AggregateFunction, Exists, InSubquery};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
@@ -141,7 +142,7 @@ impl Subqueries<'_> {
         let mut outer = subquery.outer_ref_columns.clone();
         let expr = expr
             .clone()
-            .transform(|e| match e {
+            .transform_up(|e| match e {
                 Expr::Column(column) => {
                     let field = self.schema.field_from_column(&column)?.clone();
                     Ok(Transformed::yes(Expr::OuterReferenceColumn(field, column)))

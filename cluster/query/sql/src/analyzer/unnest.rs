@@ -2,8 +2,8 @@
 
 use crate::error::{SqlError, external};
 use crate::functions::internal::Internal;
+use crate::traverse::Traverse;
 use crate::typing::type_of;
-use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{Column, NullHandling, Result as DfResult, TableReference, UnnestOptions};
 use datafusion::logical_expr::planner::{PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning};
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, ScalarUDF};

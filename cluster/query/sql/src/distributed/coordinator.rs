@@ -21,6 +21,7 @@ use crate::functions::batch_memory::{self, BATCH_ROWS, batch_rows};
 use crate::functions::watch::WatchPlan;
 use crate::plan::{Body, Explain, LeafQuery, Plan, Planned};
 use crate::stats::LeafStats;
+use crate::traverse::TraversePlan;
 use cluster_types::ErrorCode;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -114,7 +115,7 @@ fn has_join(plan: &LogicalPlan) -> bool {
         LogicalPlan::Join(_) => Ok(TreeNodeRecursion::Stop),
         _ => Ok(TreeNodeRecursion::Continue),
     };
-    matches!(plan.apply_with_subqueries(stop_at_join), Ok(TreeNodeRecursion::Stop))
+    matches!(plan.visit_nodes(stop_at_join), Ok(TreeNodeRecursion::Stop))
 }
 
 /// From table sizes alone, so that other queries pay nothing. One large table that its leaf aggregates is not enough.

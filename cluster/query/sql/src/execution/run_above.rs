@@ -15,6 +15,7 @@ use crate::functions::batch_memory::{self, BATCH_ROWS, batch_rows};
 use crate::functions::watch::WatchPlan;
 use crate::plan::{Body, Plan};
 use crate::spill::SpillDisk;
+use crate::traverse::TraversePlan;
 use cluster_statement::QueryOptions;
 use cluster_types::ErrorCode;
 use datafusion::arrow::array::RecordBatch;
@@ -111,7 +112,7 @@ pub async fn run(plan: Arc<Plan>, leaves: Arc<LeafContext>, parallelism: Option<
 fn usual_partitions(plan: &LogicalPlan, leaves: &LeafContext) -> DfResult<usize> {
     let (most, mut rows) = (leaves.cores().min(leaves.budget().limit() / PARTITION_BYTES), 0.0);
     if most > 1 {
-        plan.apply_with_subqueries(|node| {
+        plan.visit_nodes(|node| {
             if let LogicalPlan::TableScan(scan) = node
                 && let Some(leaf) = source_as_provider(&scan.source)?.downcast_ref::<LeafTable>()
             {

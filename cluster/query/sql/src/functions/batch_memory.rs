@@ -5,10 +5,11 @@
 //! about to copy is reserved as it accumulates.
 
 use crate::error::{SqlError, external};
+use crate::traverse::{Traverse, TraversePlan};
 use datafusion::arrow::array::{AsArray, RecordBatch, UInt32Array};
 use datafusion::arrow::compute::take_record_batch;
 use datafusion::common::Result as DfResult;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::logical_expr::{Expr, GroupingSet, LogicalPlan};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
@@ -64,7 +65,7 @@ thread_local! {
 pub fn start(plan: &LogicalPlan, memory_limit: usize) -> DfResult<()> {
     let (mut widest_node, mut window_width, mut subqueries) = (1usize, 0usize, 0usize);
     let mut window_subqueries = 0;
-    plan.apply_with_subqueries(|node| {
+    plan.visit_nodes(|node| {
         let (mut width, earlier) = (0, subqueries);
         node.apply_expressions(|root| {
             width += size_of::<u64>();

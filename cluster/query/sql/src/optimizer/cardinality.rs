@@ -7,10 +7,10 @@ use crate::optimizer::estimate::{ColumnEstimate, DEFAULT_SELECTIVITY, DEPTH_MAX,
 use crate::optimizer::selectivity::Selectivity;
 use crate::pushdown::convert::Converter;
 use crate::pushdown::extract::LISTED;
+use crate::traverse::Traverse;
 use crate::typing::type_of;
 use datafusion::arrow::datatypes::FieldRef;
 use datafusion::common::DFSchema;
-use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction};
 use datafusion::logical_expr::{Expr, FetchType, LogicalPlan, TableScan};
 use datafusion::optimizer::optimize_projections::OptimizeProjections;

@@ -8,6 +8,7 @@ use crate::checkpoint::checkpoint;
 use crate::optimizer::cardinality::{Estimator, source};
 use crate::optimizer::eager::exact::may_fail;
 use crate::optimizer::estimate::{ColumnEstimate, DEFAULT_SELECTIVITY, Estimate, key_selectivity};
+use crate::traverse::TraversePlan;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{JoinConstraint, JoinType, NullEquality, Result as DfResult};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction};
@@ -32,7 +33,7 @@ pub fn ordered(plan: LogicalPlan, estimator: &Estimator<'_>) -> DfResult<Logical
 }
 
 fn order_trees(plan: LogicalPlan, estimator: &Estimator<'_>) -> DfResult<Transformed<LogicalPlan>> {
-    plan.transform_down_with_subqueries(|node| {
+    plan.rewrite_down(|node| {
         let Some(mut graph) = Graph::of(&node) else { return Ok(Transformed::no(node)) };
         for input in &mut graph.inputs {
             *input = order_trees(input.clone(), estimator)?.data;

@@ -7,9 +7,10 @@
 
 use crate::functions::calls::BoundCall;
 use crate::pushdown::convert::{Converter, Params, map_columns};
+use crate::traverse::{Traverse, TraversePlan};
 use crate::typing::type_of;
 use datafusion::arrow::datatypes::FieldRef;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, Result as DfResult};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
@@ -32,7 +33,7 @@ pub fn lists_as_calls(node: LogicalPlan, registry: &Arc<Registry>) -> DfResult<T
             }
         })
     };
-    node.map_expressions(|expr| {
+    node.rewrite_expressions(|expr| {
         let name = names.save(&expr);
         let written = if is_condition {
             let has_negated = count(&expr, is_negated_list)? > 1;

@@ -3,8 +3,9 @@
 use crate::checkpoint::checkpoint;
 use crate::functions::calls::Expand;
 use crate::optimizer::lists::lists_as_calls;
+use crate::traverse::{Traverse, TraversePlan};
 use datafusion::common::Result as DfResult;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::split_conjunction;
@@ -21,8 +22,8 @@ const PUSHDOWN_GROWTH_MAX: usize = 100_000;
 
 /// Optimizes a typed plan.
 pub fn exactly_optimized(plan: LogicalPlan, registry: &Arc<Registry>) -> DfResult<LogicalPlan> {
-    let plan = plan.transform_up_with_subqueries(lists_without_null)?.data;
-    let plan = plan.transform_up_with_subqueries(|node| lists_as_calls(node, registry))?.data;
+    let plan = plan.rewrite_up(lists_without_null)?.data;
+    let plan = plan.rewrite_up(|node| lists_as_calls(node, registry))?.data;
     let context = OptimizerContext::new().with_skip_failing_rules(false).with_max_passes(4);
     let mut optimizer = Optimizer::new();
     for rule in &mut optimizer.rules {
@@ -35,7 +36,7 @@ pub fn exactly_optimized(plan: LogicalPlan, registry: &Arc<Registry>) -> DfResul
     optimizer.rules = optimizer.rules.into_iter().map(|rule| Arc::new(Interruptible(rule)) as _).collect();
     let plan = optimizer.optimize(plan, &context, |_, _| {})?;
     let keys = ExtractEquijoinPredicate;
-    plan.transform_up_with_subqueries(|node| keys.rewrite(node, &context)).map(|t| t.data)
+    plan.rewrite_up(|node| keys.rewrite(node, &context)).map(|t| t.data)
 }
 
 /// A rule with a checkpoint at each operator.
@@ -60,7 +61,7 @@ impl OptimizerRule for Interruptible {
 /// `x IN (1, NULL)` as `x IN (1) OR NULL`: lists of one column are joined to one, and the NULL in them would be lost.
 fn lists_without_null(node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
     let names = NamePreserver::new(&node);
-    node.map_expressions(|expr| {
+    node.rewrite_expressions(|expr| {
         let name = names.save(&expr);
         let written = expr.transform_up(|e| {
             let Expr::InList(InList { expr, list, negated }) = e else { return Ok(Transformed::no(e)) };

@@ -8,8 +8,9 @@ use crate::functions::calls::BoundCall;
 use crate::optimizer::eager::origin;
 use crate::optimizer::lists::called_with;
 use crate::pushdown::convert::Params;
+use crate::traverse::{Traverse, TraversePlan};
 use datafusion::common::Result as DfResult;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction};
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan};
 use shard_plan::{Expr as Ir, Registry};
@@ -24,7 +25,7 @@ pub fn parameterized(
     registry: &Arc<Registry>,
     params: &mut Params,
 ) -> DfResult<Option<LogicalPlan>> {
-    let plan = plan.transform_up_with_subqueries(|node| {
+    let plan = plan.rewrite_up(|node| {
         let LogicalPlan::Filter(filter) = &node else { return Ok(Transformed::no(node)) };
         let conditions = split_conjunction(&filter.predicate);
         if conditions.len() > CONDITIONS_MAX {
@@ -65,8 +66,7 @@ fn mark(expr: &Expr) -> Option<u32> {
 
 fn has_expr(plan: &LogicalPlan, wanted: impl Fn(&Expr) -> bool) -> DfResult<bool> {
     let stop_if = |found| if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue };
-    let visit =
-        plan.apply_with_subqueries(|node| node.apply_expressions(|expr| expr.exists(|e| Ok(wanted(e))).map(stop_if)))?;
+    let visit = plan.visit_nodes(|node| node.apply_expressions(|expr| expr.exists(|e| Ok(wanted(e))).map(stop_if)))?;
     Ok(visit == TreeNodeRecursion::Stop)
 }
 

@@ -9,6 +9,7 @@
 //! | `names` | Default names of output columns |
 //! | `scope` | Scopes for name resolution |
 //! | `places` | Source positions of calls, for error messages |
+//! | `visit` | Expression visitors |
 //! | `rewrite` | Name resolution, desugaring and parameterization of literals |
 
 pub(crate) mod commands;
@@ -19,3 +20,4 @@ pub(crate) mod places;
 mod repetition;
 pub(crate) mod rewrite;
 mod scope;
+mod visit;

@@ -3,7 +3,8 @@
 //! query that is refused anyway is planned with them.
 
 use crate::error::Position;
-use datafusion::sql::sqlparser::ast::{Expr, Ident, Query, Spanned, visit_expressions_mut};
+use crate::syntax::visit::visit_expressions_mut;
+use datafusion::sql::sqlparser::ast::{Expr, Ident, Query, Spanned};
 use std::ops::ControlFlow;
 
 /// Writes its place behind the name of every call.

@@ -3,6 +3,7 @@
 //! DataFusion keeps state for each window partition and makes one call for each row, which is several times slower.
 
 use crate::execution::window::functions::{Function, Positions, State};
+use crate::traverse::TraversePlan;
 use datafusion::arrow::array::{ArrayRef, BooleanBufferBuilder, RecordBatch};
 use datafusion::arrow::buffer::BooleanBuffer;
 use datafusion::arrow::compute::kernels::cmp::distinct;
@@ -32,7 +33,7 @@ pub struct StreamWindows {
 impl StreamWindows {
     pub fn for_plan(plan: &LogicalPlan) -> StreamWindows {
         let is_filtered = |expr: &Expr| Ok(matches!(expr, Expr::WindowFunction(call) if call.params.filter.is_some()));
-        let search = plan.apply_with_subqueries(|node| {
+        let search = plan.visit_nodes(|node| {
             let LogicalPlan::Window(window) = node else { return Ok(TreeNodeRecursion::Continue) };
             let found = window.window_expr.iter().any(|expr| !matches!(expr.exists(is_filtered), Ok(false)));
             Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })

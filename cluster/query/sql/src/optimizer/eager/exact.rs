@@ -1,9 +1,9 @@
 //! What may be computed of rows that a join would leave out: values that cannot fail, and how large they get.
 
 use crate::functions::calls::BoundCall;
+use crate::traverse::Traverse;
 use crate::typing::scalar_of;
 use datafusion::common::Column;
-use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::Expr;
 use shard_plan::{Expr as Ir, Scalar, Type};
 

@@ -3,11 +3,11 @@
 use super::expr::{call, case, take, text};
 use crate::error::{Result, SqlError};
 use crate::syntax::dialect::parse;
+use crate::syntax::visit::visit_expressions;
 use cluster_statement::chain::{balanced, flatten};
 use cluster_statement::options::split;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, SetExpr, UnaryOperator, Value,
-    visit_expressions,
 };
 use datafusion::sql::sqlparser::tokenizer::Span;
 use shard_plan::function::canonical_name;

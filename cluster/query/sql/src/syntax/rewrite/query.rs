@@ -7,10 +7,11 @@ use crate::error::{Result, SqlError};
 use crate::plan::Profile;
 use crate::syntax::names::output_name;
 use crate::syntax::scope::{Aliases, Column, Logical, Relation, Scope, quoted};
+use crate::syntax::visit::{visit_expressions, visit_expressions_mut};
 use datafusion::sql::sqlparser::ast::{
     Expr, GroupByExpr, Ident, LimitClause, NamedWindowDefinition, NamedWindowExpr, ObjectName, ObjectNamePart, OrderBy,
     OrderByKind, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, SetOperator, SetQuantifier,
-    Spanned, Value, Values, Visit, WildcardAdditionalOptions, visit_expressions, visit_expressions_mut,
+    Spanned, Value, Values, Visit, WildcardAdditionalOptions,
 };
 use std::ops::ControlFlow;
 

@@ -7,9 +7,10 @@ use super::quantified::binary;
 use super::ties::selected;
 use crate::checkpoint::{copy, too_large};
 use crate::error::{Result, SqlError};
+use crate::syntax::visit::visit_expressions;
 use cluster_statement::chain::balanced;
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Expr, Function, GroupByExpr, GroupByWithModifier, Select, SelectItem, visit_expressions,
+    BinaryOperator, Expr, Function, GroupByExpr, GroupByWithModifier, Select, SelectItem,
 };
 use datafusion::sql::sqlparser::tokenizer::Span;
 use std::ops::ControlFlow;

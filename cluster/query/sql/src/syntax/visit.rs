@@ -1,0 +1,23 @@
+//! sqlparser's expression visitors behind dynamic dispatch.
+//!
+//! sqlparser compiles its traversal of several hundred node types once for each closure type. These functions erase that
+//! type, so the crate holds one copy of each traversal.
+
+use datafusion::sql::sqlparser::ast::{self, Expr, Visit, VisitMut};
+use std::ops::ControlFlow;
+
+/// Calls `visitor` on every expression under `node`, parents first, until it breaks.
+pub(crate) fn visit_expressions(
+    node: &impl Visit,
+    mut visitor: impl FnMut(&Expr) -> ControlFlow<()>,
+) -> ControlFlow<()> {
+    ast::visit_expressions(node, &mut visitor as &mut dyn FnMut(&Expr) -> ControlFlow<()>)
+}
+
+/// Calls `visitor` on every expression under `node`, children first, until it breaks.
+pub(crate) fn visit_expressions_mut(
+    node: &mut impl VisitMut,
+    mut visitor: impl FnMut(&mut Expr) -> ControlFlow<()>,
+) -> ControlFlow<()> {
+    ast::visit_expressions_mut(node, &mut visitor as &mut dyn FnMut(&mut Expr) -> ControlFlow<()>)
+}
