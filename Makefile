@@ -37,7 +37,8 @@ PROFILE := perf/profiles/$(word 2,$(shell rustc --version 2>/dev/null)).profdata
 WITH_PGO := sh perf/with_pgo.sh $(PROFILE) $(PGO)
 
 .PHONY: quickstart build dev opt pgo released deb deb-dev dist bench figures profile docs slt
-.PHONY: test test-tools test-cluster test-crate test-api lint deny unit-build unit unit-exclusive compat system system-parallel system-exclusive
+.PHONY: test test-tools test-cluster test-crate test-api lint deny compat
+.PHONY: unit-build unit unit-crates unit-cluster unit-exclusive system system-parallel system-exclusive
 
 quickstart: $(if $(GIVEN),,build)
 	exec $(if $(GIVEN),$(GAMAY),$(TARGET)/release/gamay) quickstart $(ARGS)
@@ -73,6 +74,7 @@ released: $(RELEASES)/gamay-$(RELEASE)
 $(RELEASES)/gamay-$(RELEASE):
 	mkdir -p $@.build
 	git archive $(RELEASE) | tar -x -C $@.build
+	cp rust-toolchain.toml $@.build
 	env -u CARGO_TARGET_DIR -u MAKEFLAGS make -C $@.build build
 	mv $@.build/target/release/gamay $@
 	rm -rf $@.build
@@ -93,8 +95,13 @@ define package
 	    $(CARGO_DEB)/bin/cargo-deb --package cluster --no-build --locked --compress-type gz --compress-system $3
 endef
 
-deb: pgo $(CARGO_DEB)/bin/cargo-deb
-	@[ -e $(CONSOLE)/dist/index.html.gz ] || { echo "gamay: a package needs the web console: install Node.js 20" >&2; exit 1; }
+# Fails before the long build, not after it.
+.PHONY: deb-ready
+deb-ready: $(CONSOLE)/dist/index.html.gz
+	@sh .ci/packages console && sh .ci/packages deb
+	@[ -e $< ] || { echo "gamay: a package needs the web console: install Node.js 20" >&2; exit 1; }
+
+deb: deb-ready $(CARGO_DEB)/bin/cargo-deb pgo
 	$(call package,$(PGO)/gamay,$(PGO)/package)
 	rm -rf $(TARGET)/debian && mkdir -p $(TARGET)/debian && cp $(PGO)/package/debian/*.deb $(TARGET)/debian
 
@@ -114,7 +121,8 @@ $(CARGO_DEB)/bin/cargo-deb:
 test: $(CONSOLE)/dist/index.html.gz
 	@sh .ci/packages test && sh .ci/packages deb
 	@python3 .ci/stages.py $(TARGET)/test-logs \
-	    "unit-build test-tools" "deb-dev lint lint-ansible compat" "unit system-parallel" unit-exclusive system-exclusive
+	    "unit-build test-tools" "unit-crates deb-dev lint lint-ansible compat" "unit-cluster system-parallel" \
+	    unit-exclusive system-exclusive
 
 test-tools: $(LINT)/ready $(ANSIBLE)/ready $(VENV)/ready $(NODE)/ready $(PROMETHEUS)/usr/bin/promtool $(CARGO_DEB)/bin/cargo-deb
 
@@ -201,11 +209,18 @@ unit-build: $(CONSOLE)/dist/index.html.gz
 	$(CARGO_TEST) --tests --no-run
 
 # Test binaries report times only with this variable. Setting it for cargo too would rebuild every dependency.
-unit: unit-build
+TIMED := --config 'target."cfg(all())".runner="env RUSTC_BOOTSTRAP=1"' -- \
+    -Zunstable-options --report-time $(addprefix --skip=,$(EXCLUSIVE_TESTS))
+unit: unit-crates unit-cluster
+
+unit-crates: unit-build
 	$(WITH_NODE) sh $(CONSOLE)/test.sh
-	$(CARGO_TEST) --tests --config 'target."cfg(all())".runner="env RUSTC_BOOTSTRAP=1"' -- \
-	    -Zunstable-options --report-time $(addprefix --skip=,$(EXCLUSIVE_TESTS))
+	$(CARGO_TEST) --exclude cluster --tests $(TIMED)
 	$(CARGO_TEST) --doc
+
+# These start nodes and often wait, like the system tests. `perf` is selected for its features: see .ci/test-crate.
+unit-cluster: unit-build
+	cargo test --locked --no-fail-fast -p cluster -p perf --lib --bin gamay --test '*' $(TIMED)
 
 unit-exclusive: unit-build
 	$(CARGO_TEST) --tests -- --test-threads=1 $(EXCLUSIVE_TESTS)
@@ -261,11 +276,12 @@ $(NODE)/ready: cluster/tests/system/package.json
 	cd $(NODE) && npm install --silent --no-audit --no-fund --ignore-scripts
 	touch $@
 
+BINARIES = $(if $(filter gamay,$(notdir $(GAMAY))),$(dir $(GAMAY)),$(error GAMAY must be a file named gamay, with gamay-perf beside it))
 # The baselines were recorded with the packaged build, so only BUILD=pgo is gated against them.
-bench: $(BUILD) $(BENCH)/ready
+bench: $(OPTIMISED) $(BENCH)/ready
 	@sh .ci/packages bench
 	mkdir -p $(BENCH)/runs
-	$(BENCH)/bin/python perf/bench.py --target $(TARGET)/$(BUILD) --cache $(BENCH)/data $(if $(filter pgo,$(BUILD)),--baselines perf/baselines) \
+	$(BENCH)/bin/python perf/bench.py --target $(BINARIES) --cache $(BENCH)/data $(if $(filter pgo,$(BUILD)),--baselines perf/baselines) \
 	    --out $(BENCH)/runs/$$(date -u +%Y%m%dT%H%M%S).json --html $(BENCH)/report.html --history $(BENCH)/runs $(ARGS)
 	$(if $(ARGS),,$(BENCH_LIVE))
 	$(if $(ARGS),,$(BENCH_STREAM))
@@ -285,7 +301,7 @@ $(BENCH)/clickhouse/usr/sbin/clickhouse-server:
 	cd $(BENCH)/clickhouse && apt-get download clickhouse-server && dpkg -x clickhouse-server_*.deb .
 
 $(BENCH)/ready: perf/requirements.txt
-	@sh .ci/packages test
+	@sh .ci/packages python
 	python3 -m venv $(BENCH)
 	$(BENCH)/bin/python -m pip install --quiet --disable-pip-version-check -r $<
 	touch $@
@@ -323,15 +339,16 @@ bench-tpch: $(OPTIMISED) $(BENCH)/ready
 bench-generated: $(OPTIMISED) $(BENCH)/ready
 	$(BENCH_ANALYTICS) generated --seed $(or $(SEED),$$(date +%s)) $(ARGS)
 
-figures: $(BUILD)
-	sh perf/figures.sh $(TARGET)/$(BUILD)
+figures: $(OPTIMISED)
+	sh perf/figures.sh $(BINARIES)
 
 # Runs a small benchmark with instrumented binaries and keeps their branch and call counts.
 profile: $(BENCH)/ready $(CONSOLE)/dist/index.html.gz
 	[ -n "$$LLVM_PROFDATA" ] || rustup component add llvm-tools
+	python3 perf/make_profile.py --check-tool --out $(PROFILE)
 	sh perf/with_pgo.sh --record $(TARGET)/profile $(RELEASE_BUILD) --bins
 	$(call keep,$(TARGET)/profile)
-	rm -rf $(TARGET)/profile/counts
+	rm -rf $(TARGET)/profile/counts $(TARGET)/release/gamay $(TARGET)/release/gamay-perf
 	LLVM_PROFILE_FILE=$(abspath $(TARGET))/profile/counts/%m-%p.profraw $(BENCH)/bin/python perf/bench.py \
 	    --target $(TARGET)/profile --cache $(BENCH)/data --scale 0.3 --peers duckdb --no-limits --runs 5 --load-seconds 1
 	$(BENCH)/bin/python perf/make_profile.py --counts $(TARGET)/profile/counts --out $(PROFILE)

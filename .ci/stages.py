@@ -6,6 +6,7 @@ Arguments run in order, and the targets of one argument side by side. A stage's 
 be followed in LOG_FOLDER until then. A failure in the first argument ends the run, because the others need its results.
 """
 
+import os
 import re
 import subprocess
 import sys
@@ -27,6 +28,7 @@ class Stage:
     target: str
     passed: bool
     seconds: float
+    cpu_seconds: float
     output: str
 
 
@@ -37,8 +39,12 @@ def run(target: str, logs: Path, done: list[str]) -> Stage:
     command = ["make", "--no-print-directory", *(f"--assume-old={name}" for name in done), target]
     started = time.monotonic()
     with log.open("w") as file:
-        code = subprocess.call(command, stdin=subprocess.DEVNULL, stdout=file, stderr=subprocess.STDOUT)
-    return Stage(target, code == 0, time.monotonic() - started, log.read_text(errors="replace"))
+        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=file, stderr=subprocess.STDOUT)
+        _, status, usage = os.wait4(process.pid, 0)
+    process.returncode = os.waitstatus_to_exitcode(status)
+    seconds = time.monotonic() - started
+    cpu_seconds = usage.ru_utime + usage.ru_stime
+    return Stage(target, process.returncode == 0, seconds, cpu_seconds, log.read_text(errors="replace"))
 
 
 def minutes(seconds: float) -> str:
@@ -51,10 +57,11 @@ def summarize(stages: list[Stage], seconds: float) -> None:
         print("\nSlowest tests:")
     for match in sorted(found, key=lambda match: -float(match["seconds"]))[:SLOWEST]:
         print(f"{minutes(float(match['seconds']))}  {match['name']}")
-    print("\nStages:")
+    print("\nStages (elapsed time, CPU time):")
     for stage in stages:
-        print(f"{minutes(stage.seconds)}  {'ok  ' if stage.passed else 'FAIL'}  {stage.target}")
-    print(f"{minutes(seconds)}  in all")
+        verdict = "ok  " if stage.passed else "FAIL"
+        print(f"{minutes(stage.seconds)} {minutes(stage.cpu_seconds)}  {verdict}  {stage.target}")
+    print(f"{minutes(seconds)} {minutes(sum(stage.cpu_seconds for stage in stages))}  in all")
 
 
 def main() -> int:

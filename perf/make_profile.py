@@ -1,15 +1,15 @@
 #!/usr/bin/env python3
-"""Makes the profile that `make build` compiles with (perf/profiles) from the counts of an instrumented run.
+"""Makes the profile that `make pgo` compiles with (perf/profiles) from the counts of an instrumented run.
 
   python3 perf/make_profile.py --counts FOLDER --out perf/profiles/1.95.0.profdata.gz
-  python3 perf/make_profile.py --check target/release/gamay --out perf/profiles/1.95.0.profdata.gz
+  python3 perf/make_profile.py --check target/pgo/gamay --out perf/profiles/1.95.0.profdata.gz
 
 `make profile` does all of it. A profile tells the compiler which branches are taken and which calls happen often; that pays
 where code is branches and calls: HTTP, SQL, the way of a query through a shard. The loops over rows are left out. They were
 tuned by hand and get slower with it, and their counts are so large that everything else would pass for code that never runs.
 
-`--check` says whether the compiler still finds a profile's functions: their names contain a hash of what their crate depends
-on, so that one more dependency of a crate takes the profile away from all of it.
+`--check` says whether the compiler still finds a profile's functions: their names contain hashes of their types, which change
+with the compiler and with the versions of dependencies.
 """
 import argparse
 import glob
@@ -39,6 +39,10 @@ def profdata():
     tool = os.environ.get("LLVM_PROFDATA", tool)
     if not os.access(tool, os.X_OK):
         sys.exit(f"{tool} is not there: rustup component add llvm-tools, or set LLVM_PROFDATA to one of the version in rustc -vV")
+    outputs = (subprocess.check_output(command, text=True) for command in (["rustc", "-vV"], [tool, "merge", "--version"]))
+    needed, found = (re.search(r"LLVM version:? (\d+)", output)[1] for output in outputs)
+    if found != needed:
+        sys.exit(f"{tool} is from LLVM {found}, but the compiler's profiles need LLVM {needed}")
     return tool
 
 
@@ -62,6 +66,8 @@ def names(content):
 def lost(counted, built):
     """Crates of which a program has none of the functions that a profile is about."""
     counted, built = names(counted), names(built)
+    # The benchmark client is a program of its own.
+    counted.pop("gamay_perf", None)
     # Many are inlined everywhere and have no name in the program.
     return sorted(crate for crate, of in counted.items() if len(of) >= MANY and not of & built.get(crate, set()))
 
@@ -70,8 +76,12 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--counts", help="folder with what the instrumented programs wrote")
     parser.add_argument("--check", metavar="PROGRAM", help="say which crates of a program the profile does not fit any more")
+    parser.add_argument("--check-tool", action="store_true", help="only check that llvm-profdata fits the compiler")
     parser.add_argument("--out", required=True, metavar="PROFILE")
     args = parser.parse_args()
+    if args.check_tool:
+        profdata()
+        return
     if args.check:
         with gzip.open(args.out) as profile, open(args.check, "rb") as program:
             gone = lost(profile.read(), program.read())

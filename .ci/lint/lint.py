@@ -59,8 +59,11 @@ def rustfmt(files: list[Path]) -> Iterator[str]:
 
 
 def clippy(files: list[Path]) -> Iterator[str]:
-    # Clippy checks whole crates. The cap keeps a denied lint in an exempt file from stopping it.
-    done = run(*"cargo clippy --locked --workspace --all-targets --message-format=json -- --cap-lints=warn".split())
+    target = Path(os.environ.get("CARGO_TARGET_DIR", "target")).resolve()
+    # Dependencies come from the usual folder. The wrapper's empty binaries must not replace the real ones there.
+    folders = (f"CARGO_BUILD_BUILD_DIR={target}", f"CARGO_TARGET_DIR={target}/clippy")
+    build = "cargo build --locked --workspace --all-targets --message-format=json".split()
+    done = run("env", *folders, f"RUSTC_WORKSPACE_WRAPPER={CONFIG}/clippy-wrapper", *build)
     for event in map(json.loads, done.stdout.splitlines()):
         if event["reason"] != "compiler-message":
             continue

@@ -79,6 +79,8 @@ def main():
     shutil.copy(ROOT / "Cargo.lock", release)
 
     command = ["cargo", "check", "--workspace", "--all-targets", "--keep-going", "--target-dir", target]
+    # With other C flags than the checkout's, the shared dependencies would be compiled again.
+    command += ["--config", ROOT / ".cargo/config.toml"]
     if subprocess.run(command, cwd=release).returncode:
         sys.exit(f"code that compiled at release {commit} no longer does: restore the items named above")
     print(f"the {len(workspace['members'])} crates of release {commit} compile against this checkout")
