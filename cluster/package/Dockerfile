@@ -1,4 +1,4 @@
-# docker build -f cluster/package/Dockerfile -t gamay .
+# DOCKER_BUILDKIT=1 docker build -f cluster/package/Dockerfile -t gamay .
 # docker run -d --name gamay --network host -v gamay:/var/lib/gamay gamay
 #
 # A node listens on one address, by default loopback: only with the host's network can anything outside of the
