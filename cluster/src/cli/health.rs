@@ -46,6 +46,6 @@ pub fn run(args: HealthArgs) -> Result<()> {
     if lines.iter().all(|(_, _, healthy, _)| *healthy) {
         Ok(())
     } else {
-        bail!("the node does not serve all of its tables, or cannot record changes")
+        bail!("the node does not answer or is not ready; the output above gives the reason")
     }
 }
