@@ -160,6 +160,7 @@ fn list(controller: &Client, table: &str, half: TableType) -> Result<Vec<SavedSe
                 rows: number(&segment["segment.total.docs"])?,
                 bytes: number(&segment["segment.size.in.bytes"])?,
                 realtime: half == TableType::Realtime,
+                has_deleted_rows: segment["hasDeletedRows"] == true,
                 inputs: serde_json::from_value(segment["inputDigests"].clone()).ok()?,
             })
         };
@@ -181,6 +182,10 @@ fn copy(
     let mut segments = segments.unwrap_or_default();
     if halves.get("offline").is_some() {
         segments.extend(list(controller, table, TableType::Offline)?);
+    }
+    // The controller refuses to send such a file, but the folder may have it from an earlier backup.
+    if let Some(segment) = segments.iter().find(|segment| segment.has_deleted_rows) {
+        bail!("`{}` has deleted rows that are not erased yet; see `gamay jobs list`", segment.name);
     }
     let mut copied = 0;
     for segment in &segments {

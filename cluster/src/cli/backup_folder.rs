@@ -42,6 +42,9 @@ pub(super) struct SavedSegment {
     pub(super) inputs: Vec<String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) realtime: bool,
+    /// The file holds rows that a `DELETE` has hidden and not yet erased. Never true in a manifest.
+    #[serde(skip)]
+    pub(super) has_deleted_rows: bool,
 }
 
 impl SavedSegment {

@@ -28,9 +28,13 @@ pub async fn all(
     let described = app.control(move |controller| {
         let parameters = Query(pairs(query.as_deref()));
         let names = parameters.all("segments");
+        // One state for the segments and their deleted rows, or a backup could take a file that was just erased.
+        let state = controller.state();
+        let current = tables.0.iter().map(|table| state.table(table.incarnation).unwrap_or(table).clone());
+        let tables = Tables(current.collect());
         let selected = tables.segments().filter(|(_, segment)| names.is_empty() || names.contains(&&*segment.name));
         let rows = selected.map(|(table, segment)| {
-            Ok((segment.name.to_string(), Value::Object(described(controller, table, segment, &wanted)?)))
+            Ok((segment.name.to_string(), Value::Object(described(controller, &state, table, segment, &wanted)?)))
         });
         rows.collect::<Result<Map<String, Value>, cluster_controller::Error>>()
     });
@@ -53,18 +57,23 @@ pub async fn one(
     }
     let (table, segment) = app.segment(&in_database(&table, &headers)?, &segment)?;
     let wanted = asked_columns(query.as_deref());
-    let described = app.control(move |controller| described(controller, &table, &segment, &wanted));
+    let described =
+        app.control(move |controller| described(controller, &controller.state(), &table, &segment, &wanted));
     Ok(Json(Value::Object(described.await?)))
 }
 
 /// What the catalog says of a segment, and its footer of the columns that are wanted.
 fn described(
     controller: &Controller,
+    state: &cluster_catalog::State,
     table: &Table,
     segment: &Segment,
     wanted: &[String],
 ) -> Result<Map<String, Value>, cluster_controller::Error> {
     let mut answer = summary(table, segment);
+    if state.deleted_parts(table.incarnation, segment.ordinal, segment.generation) > 0 {
+        answer.insert("hasDeletedRows".to_owned(), Value::Bool(true));
+    }
     if wanted.is_empty() {
         return Ok(answer);
     }

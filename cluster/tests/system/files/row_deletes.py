@@ -110,6 +110,20 @@ def hidden_at_once(site):
     table.expect("id", [[7]], "WHERE name = 'b'")
 
 
+def backups_leave_deleted_rows_out(site):
+    table = Events(site, "OFFLINE")
+    for part in range(8):
+        table.push([row(part * 2, "kept"), row(part * 2 + 1, "deleted")])
+    backup = ["backup", f"backup-{table}", "--table", table.name, "--broker", site.broker.url("broker")]
+    site.controller.gamay(*backup)
+    with hidden_only(site, table, "name = 'deleted'", 8):
+        # The folder has every file already, so no download is refused.
+        assert "not erased yet" in site.controller.gamay(*backup, fails=True)
+    site.controller.gamay(*backup)
+    site.controller.gamay("restore", f"backup-{table}", "--replace")
+    table.expect("name, count(*)", [["kept", 8]], "GROUP BY 1")
+
+
 def upsert_versions(site):
     table = Events(site, "REALTIME", upsertConfig=PARTIAL, tableIndexConfig=SORTED)
     table.append([row(1, "old"), row(2, "old"), row(3, "x"), row(4, "old")], commit=True)
@@ -220,7 +234,13 @@ def large_bitmaps(site):
     table.expect("count(*)", [[1_200_000]])
 
 
-CHECKS = (refusals_and_dry_runs, hidden_at_once, no_file_keeps_the_value, upsert_versions)
+CHECKS = (
+    refusals_and_dry_runs,
+    hidden_at_once,
+    backups_leave_deleted_rows_out,
+    no_file_keeps_the_value,
+    upsert_versions,
+)
 LONG_CHECKS = (killed_controller, random_history, large_bitmaps)
 
 
