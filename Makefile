@@ -146,6 +146,12 @@ test-cluster: $(OPTIMISED) $(WEED)
 	@sh .ci/packages cluster
 	$(TESTS_PATH) python3 -m system.cluster.cluster_faults --gamay $(GAMAY) --weed $(WEED) $(ARGS)
 
+.PHONY: soak
+soak: $(OPTIMISED) $(WEED)
+	@sh .ci/packages cluster
+	$(TESTS_PATH) python3 -m soak --gamay $(GAMAY) --weed $(WEED) --out $(TARGET)/soak \
+	    $(addprefix --seed=,$(SEED)) $(addprefix --seconds=,$(DURATION)) $(ARGS)
+
 .PHONY: test-upgrade test-import
 test-upgrade: $(OPTIMISED) $(WEED) $(OLD_GAMAY)
 	@sh .ci/packages cluster

@@ -1,0 +1,85 @@
+"""Runs random operations and faults on a cluster of real processes, and checks the results against a model."""
+
+import argparse
+import collections
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+from soak.faults import EXCLUSIVE, OVERLAPPING
+from soak.nodes import SHAPES, run
+from soak.runner import DEEP_STORES, Run
+from soak.tables import OPERATIONS
+
+
+def parse_options():
+    parser = argparse.ArgumentParser(prog="soak", description=__doc__)
+    parser.add_argument("--gamay", required=True, type=os.path.abspath, help="the binary to test")
+    parser.add_argument("--weed", required=True, type=os.path.abspath, help="the SeaweedFS binary")
+    parser.add_argument("--out", required=True, type=lambda path: Path(path).absolute(), help="for failed seeds' logs")
+    parser.add_argument("--seed", type=int, default=int(time.time()), help="the first seed (default: the time)")
+    parser.add_argument("--seeds", type=int, default=1, help="how many seeds to run")
+    parser.add_argument("--seconds", type=float, default=300, help="the duration of each seed")
+    parser.add_argument("--json", action="store_true", help="print one JSON object per seed")
+    parser.add_argument("--isolated", action="store_true", help=argparse.SUPPRESS)
+    fixed = parser.add_argument_group("instead of the seed's choice")
+    fixed.add_argument("--shape", choices=SHAPES)
+    fixed.add_argument("--deep-store", choices=sorted(set(DEEP_STORES)))
+    for flag, kinds in (("--faults", EXCLUSIVE + OVERLAPPING), ("--operations", OPERATIONS)):
+        fixed.add_argument(flag, nargs="+", choices=kinds, metavar="KIND", help=", ".join(kinds))
+    return parser.parse_args()
+
+
+def run_isolated():
+    """Runs this command again in namespaces, so that its firewall rules, mounts and processes end with it."""
+    namespaces = ["--net", "--mount-proc", "--pid", "--kill-child", *(["--map-root-user"] if os.geteuid() else [])]
+    command = ["unshare", *namespaces, sys.executable, "-m", "soak", *sys.argv[1:], "--isolated"]
+    # unshare ignores SIGTERM, but subprocess.run kills it on an interrupt.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    with tempfile.TemporaryDirectory(prefix="gamay-soak-", ignore_cleanup_errors=True) as scratch:
+        env = {**os.environ, "TMPDIR": scratch, "PATH": os.environ["PATH"] + ":/usr/sbin"}
+        return subprocess.run(command, env=env).returncode
+
+
+def run_seed(seed, options):
+    shutil.rmtree(options.out / str(seed), ignore_errors=True)
+    soak = Run(seed, options)
+    if not options.json:
+        print(f"seed {seed}: {soak.shape} nodes, {soak.store} deep store", flush=True)
+    soak.execute()
+    timeline = soak.timeline
+    if options.json:
+        violations = {check: event.text for check, event in timeline.violations.items()}
+        print(json.dumps({"seed": seed, "violations": violations, "counts": timeline.counts}), flush=True)
+    elif timeline.violations:
+        print(timeline.report())
+        print(f"seed {seed} FAILED; its logs and timeline are in {soak.folder}\n", flush=True)
+    if not timeline.violations:
+        shutil.rmtree(soak.folder)
+    return timeline
+
+
+def main():
+    options = parse_options()
+    if not options.isolated:
+        sys.exit(run_isolated())
+    run("ip", "link", "set", "lo", "up")
+    timelines = [run_seed(seed, options) for seed in range(options.seed, options.seed + options.seeds)]
+    failed = sum(bool(timeline.violations) for timeline in timelines)
+    if not options.json:
+        counts = sum((timeline.counts for timeline in timelines), collections.Counter())
+        print(*(f"{count:8} {what}" for what, count in sorted(counts.items())), sep="\n")
+        print(f"{len(timelines) - failed} passed, {failed} failed")
+    sys.exit(bool(failed))
+
+
+try:
+    main()
+except KeyboardInterrupt:
+    sys.exit("cancelled")
