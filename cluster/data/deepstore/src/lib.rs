@@ -8,6 +8,7 @@
 
 mod objects;
 mod shared;
+mod throttling;
 mod verify;
 
 pub use objects::{Chunks, Objects, SHARED_STORE_RECORD, STORAGE_ROLES, Source, shared_store_url};

@@ -1,5 +1,6 @@
 //! A deep store that every node reaches: a shared directory or an S3 bucket.
 
+use crate::throttling::{Connector, RETRY_TIMEOUT};
 use bytes::Bytes;
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
@@ -13,7 +14,6 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 
 /// The most bytes that one request reads, so that a throttled download stays within the client's timeout.
@@ -38,11 +38,13 @@ impl SharedStore {
         // Fails only if a provider is installed already.
         #[expect(deprecated, reason = "the other provider is built from C")]
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let retry = RetryConfig { max_retries: 4, retry_timeout: Duration::from_secs(30), ..RetryConfig::default() };
+        // Few retries, so that a store that is down fails fast. The connector waits out throttling.
+        let retry = RetryConfig { max_retries: 4, retry_timeout: RETRY_TIMEOUT, ..RetryConfig::default() };
         let s3 = AmazonS3Builder::from_env()
             .with_bucket_name(bucket)
             .with_config(AmazonS3ConfigKey::Client(ClientConfigKey::AllowHttp), "true")
             .with_retry(retry)
+            .with_http_connector(Connector)
             .build()?;
         Ok(SharedStore(Arc::new(PrefixStore::new(s3, Key::parse(prefix).map_err(io::Error::other)?))))
     }
