@@ -1,5 +1,6 @@
 """A proxy in front of an S3 server, which can answer as a throttled bucket does."""
 
+import collections
 import http.server
 import threading
 
@@ -12,7 +13,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def forward(self):
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         status, headers, content = 503, {"Content-Type": "application/xml"}, SLOW_DOWN
-        if not self.server.throttled:
+        if self.server.throttled:
+            self.server.refusals[self.path] += 1
+        else:
             # The Host header stays, because the signature covers it.
             headers = {name.title(): value for name, value in self.headers.items()}
             reply = request(self.command, self.server.upstream + self.path, body, headers)
@@ -33,9 +36,13 @@ class ThrottlingProxy(http.server.ThreadingHTTPServer):
 
     def __init__(self, upstream):
         super().__init__(("127.0.0.1", 0), Handler)
-        self.upstream, self.throttled = upstream, False
+        self.upstream, self.throttled, self.refusals = upstream, False, collections.Counter()
         self.url = f"http://127.0.0.1:{self.server_port}"
         threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def server_close(self):
+        self.shutdown()
+        super().server_close()
 
     def handle_error(self, *_):
         """Killed nodes leave broken connections behind."""

@@ -50,7 +50,6 @@ class Run:
             # Its first write creates the volumes, which takes longer than a load may.
             s3.wait_until(lambda: s3.s3("PUT", "gamay/first"))
             self.proxy = stack.enter_context(ThrottlingProxy(s3.env["AWS_ENDPOINT"]))
-            stack.callback(self.proxy.shutdown)
             return "s3://gamay/soak", {**s3.env, "AWS_ENDPOINT": self.proxy.url}
         if self.store == "file":
             (self.folder / "deep-store").mkdir()

@@ -1,4 +1,4 @@
-//! An S3 transport that repeats a request while the bucket throttles it.
+//! An S3 transport that repeats an upload while the bucket throttles it.
 
 use cluster_types::retry::RetryPolicy;
 use object_store::ClientOptions;
@@ -26,8 +26,7 @@ struct Transport(HttpClient);
 #[async_trait::async_trait]
 impl HttpService for Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        // A download does better to try another copy.
-        if request.method() == "GET" {
+        if !is_part_of_upload(&request) {
             return self.0.execute(request).await;
         }
         let (started, mut backoff) = (Instant::now(), RETRY.backoff());
@@ -40,4 +39,9 @@ impl HttpService for Transport {
             tokio::time::sleep(backoff.next_delay()).await;
         }
     }
+}
+
+/// An upload ends with a HEAD. A download does better to try another copy, and nothing should wait for a deletion.
+fn is_part_of_upload(request: &HttpRequest) -> bool {
+    matches!(request.method().as_str(), "PUT" | "POST" | "HEAD") && request.uri().query() != Some("delete")
 }

@@ -3,14 +3,18 @@
 import subprocess
 import sys
 import tempfile
-import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from harness import Node, Process, free_ports, request
+from harness import Node, Process, free_ports, request, wait_for
 from soak.deep_store import ThrottlingProxy
 
-# The S3 client's own retries end after about a second.
-THROTTLED_SECONDS = 6
+# The S3 client's own attempts end after five.
+REFUSALS = 7
+
+
+def refused_uploads(proxy):
+    return sum(count for path, count in dict(proxy.refusals).items() if "/catalog/" not in path)
 
 
 def test_a_load_outlasts_throttling(args):
@@ -31,11 +35,13 @@ def test_a_load_outlasts_throttling(args):
 
             assert load().returncode == 0
             proxy.throttled = True
-            threading.Timer(THROTTLED_SECONDS, setattr, (proxy, "throttled", False)).start()
-            throttled = load()
-            assert throttled.returncode == 0, throttled.stderr
+            with ThreadPoolExecutor() as pool:
+                throttled = pool.submit(load)
+                wait_for("repeated uploads", lambda: throttled.done() or refused_uploads(proxy) >= REFUSALS)
+                proxy.throttled = False
+            assert throttled.result().returncode == 0, throttled.result().stderr
+            assert refused_uploads(proxy) >= REFUSALS
 
-            proxy.shutdown()
             proxy.server_close()
             down = load()
             assert down.returncode == 1 and "after 4 retries" in down.stderr, down.stderr
