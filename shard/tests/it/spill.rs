@@ -110,6 +110,8 @@ fn groups_that_do_not_fit_the_memory_are_answered_all_the_same() {
             (small.budget, small.profile) = (budget.clone(), true);
             let answer = shards.run_blocking(small).unwrap();
             assert!(budget.most() <= MEMORY + (1 << 20), "{} bytes at once", budget.most());
+            // One worker's peak does not depend on timing. It must leave room for others that spill at the same moment.
+            assert!(count > 1 || budget.most() <= MEMORY * 2 / 3, "{} bytes in one worker", budget.most());
             let line = answer.stats.profile.iter().find(|o| o.name == "spill").expect("a line about the disk");
             assert!(line.bytes > 0 && space.used() >= line.bytes);
             let file = budget.spill().unwrap();

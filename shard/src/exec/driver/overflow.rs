@@ -20,11 +20,13 @@ pub(super) enum Relief {
 
 impl Worker {
     /// Whether groups must leave the memory before more are made. The other half is for what the query does besides, and
-    /// for the groups of a segment that are still to come. One table is copied as a whole when it goes, so it goes earlier.
+    /// for the groups of a segment that are still to come. A large table is copied as a whole when it goes, so it goes earlier,
+    /// also when it has filled again beside the partitions.
     pub(super) fn is_crowded(&self) -> bool {
         let Sink::Groups { merge, .. } = &self.sink else { return false };
         matches!(self.state, State::Next | State::Scan | State::Flush)
-            && self.job.budget.is_tight(if merge.is_partitioned() { 2 } else { 4 })
+            && self.job.budget.is_tight(4)
+            && (merge.table_bytes() >= self.share || self.job.budget.is_tight(2))
             && merge.is_heavy(self.share)
     }
 

@@ -176,8 +176,13 @@ impl GroupMerge {
 
     /// Whether groups of `bytes` could leave the memory.
     pub fn is_heavy(&self, bytes: usize) -> bool {
-        let tables: usize = self.table.iter().chain(&self.pending.tables).map(Groups::size).sum();
-        self.may_partition() && tables + self.partitions.as_ref().map_or(0, |partitions| partitions.bytes()) >= bytes
+        let partitioned = self.partitions.as_ref().map_or(0, |partitions| partitions.bytes());
+        self.may_partition() && self.table_bytes() + partitioned >= bytes
+    }
+
+    /// The size of the hash tables that are not partitioned yet.
+    pub fn table_bytes(&self) -> usize {
+        self.table.iter().chain(&self.pending.tables).map(Groups::size).sum()
     }
 
     /// Takes some groups of one partition out; the partitions go on empty. Nothing is added until all are out.
