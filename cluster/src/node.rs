@@ -14,7 +14,7 @@ use crate::metrics::Metrics;
 use crate::net::{listener, serve};
 use crate::options::{DoorPort, ExtraOptions, NodeOptions};
 use crate::roles::removal::await_removal;
-use crate::roles::{ControlPlane, DataPlane, Member, quic, security};
+use crate::roles::{ControlPlane, DataPlane, Member, addresses, quic, security};
 use crate::runtimes::Runtimes;
 use crate::server::leaf_service::LeafLimits;
 use crate::server::shard_metrics::ShardCollector;
@@ -33,6 +33,9 @@ use std::time::{Duration, Instant, SystemTime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+
+/// With less free space than this, even the catalog may not fit.
+const DISK_LOW_BYTES: u64 = 1 << 20;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -100,14 +103,22 @@ impl Node {
     }
 
     /// [`Node::start`] with further options.
-    pub fn start_with(options: NodeOptions, extra: ExtraOptions) -> Result<Node, Error> {
+    pub fn start_with(mut options: NodeOptions, mut extra: ExtraOptions) -> Result<Node, Error> {
         if tokio::runtime::Handle::try_current().is_ok() {
             // A start blocks on its own runtimes, which tokio forbids inside the caller's.
             let started = std::thread::spawn(|| Node::start_with(options, extra)).join();
             return started.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         }
         let started = Instant::now();
+        // From here on `options.listen` is the address that others see.
+        let bound = options.listen;
+        if let Some(name) = &extra.cluster.advertise {
+            options.listen = addresses::advertised(bound, name).map_err(cluster_error)?;
+            extra.allowed_hosts.extend(name.parse().ok().filter(|_| name.parse::<IpAddr>().is_err()));
+        }
         listener::check_specific(options.listen)?;
+        // Started here, so that its thread has normal priority.
+        cluster_base::blocking::runtime();
         let hardware = Hardware::of_node(&options).map_err(|error| profile_error(error, &options))?;
         let limits = &hardware.limits;
         allow_descriptors();
@@ -122,10 +133,15 @@ impl Node {
 
         let names = extra.allowed_hosts.iter().map(|name| name.host().to_owned());
         let names: Vec<_> = [options.listen.to_string(), "localhost".to_owned()].into_iter().chain(names).collect();
-        let member = Member::open(&data_dir, options.listen, names.clone(), &extra.cluster, runtimes.edge())
+        let member = Member::open(&data_dir, (bound, options.listen), names.clone(), &extra.cluster, runtimes.edge())
             .map_err(cluster_error)?;
+        if member.has_cluster_ports() {
+            // A broker stores nothing but its catalog.
+            let reserve_bytes = if member.roles() == Roles::BROKER { 0 } else { options.disk_reserve_bytes };
+            member.health.watch_disk(data_dir.work(), reserve_bytes.max(DISK_LOW_BYTES)).map_err(io_error("start a thread"))?;
+        }
         let open = |role, name, port| {
-            open_door(name, options.listen, if member.roles().contains(role) { port } else { DoorPort::Closed })
+            open_door(name, bound, if member.roles().contains(role) { port } else { DoorPort::Closed })
         };
         let controller_socket = open(NodeRole::Controller, "controller", DoorPort::At(options.controller_port))?;
         let broker_socket = open(NodeRole::Broker, "broker", DoorPort::At(options.broker_port))?;
@@ -143,7 +159,8 @@ impl Node {
             None => None,
         };
         let address = |socket: &Option<TcpListener>| {
-            socket.as_ref().map(TcpListener::local_addr).transpose().map_err(io_error("read the address of a listener"))
+            let advertised = |socket: &TcpListener| socket.local_addr().map(|local| SocketAddr::new(options.listen, local.port()));
+            socket.as_ref().map(advertised).transpose().map_err(io_error("read the address of a listener"))
         };
         let closed = SocketAddr::new(options.listen, 0);
         let controller_address = address(&controller_socket)?.unwrap_or(closed);
@@ -154,7 +171,7 @@ impl Node {
         described.sku.get_or_insert_with(|| hardware.sku.clone());
         member.register(&described, controller_address.port(), broker_address.port()).map_err(cluster_error)?;
         let (catalog, credentials) = (member.catalog.clone(), member.credentials.as_ref());
-        let security = security::start(&extra.cluster, options.listen, catalog, credentials, data_dir.root())
+        let security = security::start(&extra.cluster, member.exposed_ip(), catalog, credentials, data_dir.root())
             .map_err(cluster_error)?;
         let name = |preferred| member.instance_name(preferred, controller_address.port(), broker_address.port());
 
@@ -212,6 +229,7 @@ impl Node {
             runtimes.above().clone(),
         );
         let broker = broker.with_dialect(extra.dialect);
+        let broker = if member.has_cluster_ports() { broker.with_health(member.health.clone()) } else { broker };
         control.controller.set_node_dialect(extra.dialect);
         let catalog = Arc::downgrade(&member.catalog);
         let catalog_problem = move || Some(format!("catalog: {}", catalog.upgrade()?.problem()?));

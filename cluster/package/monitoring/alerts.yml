@@ -19,6 +19,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A {{ $labels.role }} in zone {{ $labels.zone }} is down outside maintenance. See `gamay cluster status`."
+      - alert: GamayNodeProblem
+        expr: gamay_node_problem{cause!="no_quorum"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has the problem {{ $labels.cause }}. See `gamay cluster status`."
+      - alert: GamayPortBlocked
+        expr: gamay_blocked_peer_ports > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach a port of a running node. See `gamay cluster status`."
       - alert: GamaySegmentsUnavailable
         expr: max by (job, table) (gamay_table_unavailable_segments) > 0
         for: 1m

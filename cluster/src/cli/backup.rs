@@ -75,7 +75,12 @@ pub struct RestoreArgs {
 pub fn backup(args: BackupArgs) -> Result<()> {
     let (controller, broker) = (Client::controller(&args.controller)?, Client::broker(&args.broker)?);
     let all = ask(&broker, "SELECT DISTINCT name FROM system.tables ORDER BY name")?;
-    let all: Vec<String> = all.texts(0).map(str::to_owned).collect();
+    let mut all: Vec<String> = all.texts(0).map(str::to_owned).collect();
+    // The broker may be behind.
+    let latest = controller.get_latest("/tables")?.success()?;
+    all.extend(latest["tables"].as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned));
+    all.sort_unstable();
+    all.dedup();
     let names = chosen(all.clone(), &args.table)?;
     let info = controller.get("/cluster/info")?.success()?;
     let cluster = info["clusterId"].as_str().context("the controller reported no cluster id")?;
@@ -130,13 +135,14 @@ pub fn backup(args: BackupArgs) -> Result<()> {
     }
     let manifest = Manifest::new(cluster, tables);
     let mut merged = previous.tables;
-    merged.retain(|name, _| {
-        let kept = restricted || !args.table.is_empty() || all.contains(name);
-        if !kept {
-            eprintln!("warning: table `{name}` no longer exists, so a full backup removes it from the manifest");
+    let is_kept = |name: &String| restricted || !args.table.is_empty() || all.contains(name);
+    for name in merged.keys().filter(|name| !is_kept(name)) {
+        if exists(&controller, name)? {
+            bail!("table `{name}` has just been created again; repeat the backup");
         }
-        kept
-    });
+        eprintln!("warning: table `{name}` no longer exists, so a full backup removes it from the manifest");
+    }
+    merged.retain(|name, _| is_kept(name));
     merged.extend(manifest.tables.clone());
     if !args.dry_run {
         configs.iter().try_for_each(|(folder, documents)| write(folder, TABLE_FILE, documents))?;
@@ -148,8 +154,13 @@ pub fn backup(args: BackupArgs) -> Result<()> {
     report(&manifest, copied, &args.folder, args.json, if args.dry_run { "would copy" } else { "copied" })
 }
 
+fn exists(controller: &Client, table: &str) -> Result<bool> {
+    let found = controller.get_latest(&format!("/tableConfigs/{}", encode(table)))?;
+    if found.status >= 500 { found.success().map(|_| true) } else { Ok(found.status != 404) }
+}
+
 fn list(controller: &Client, table: &str, half: TableType) -> Result<Vec<SavedSegment>> {
-    let listed = controller.get(&format!("/segments/{}/metadata?type={half}", encode(table)))?.success()?;
+    let listed = controller.get_latest(&format!("/segments/{}/metadata?type={half}", encode(table)))?.success()?;
     let number = |value: &Value| value.as_str().and_then(|text| text.parse().ok());
     let mut segments = Vec::new();
     for (name, segment) in listed.as_object().context("the controller's list of segments is damaged")? {
@@ -218,7 +229,7 @@ pub fn restore(args: RestoreArgs) -> Result<()> {
     let controller = Client::controller(&args.controller)?;
     let mut there = Vec::new();
     for name in &names {
-        if controller.get(&format!("/tableConfigs/{}", encode(name)))?.status != 404 {
+        if exists(&controller, name)? {
             there.push(name.clone());
         }
     }
@@ -256,7 +267,7 @@ fn send(
     if checkpoint.is_some() {
         backup_stream::drop_existing(controller, table, &documents)?;
     }
-    let (exists, paused) = (controller.get(&path)?.status != 404, checkpoint.map_or("", |_| "?paused=true"));
+    let (exists, paused) = (exists(controller, table)?, checkpoint.map_or("", |_| "?paused=true"));
     if exists {
         controller.put(&format!("{path}{paused}"), &documents)?.success()?;
     } else {

@@ -77,6 +77,11 @@ impl Client {
         self.read(self.agent.get(self.url(path)).call())
     }
 
+    /// A GET that sees every acknowledged change. For reads that decide what is skipped, deleted or overwritten.
+    pub(super) fn get_latest(&self, path: &str) -> Result<Answer> {
+        self.read(self.agent.get(self.url(path)).header(cluster_api::CONSISTENT_READ_HEADER, "true").call())
+    }
+
     /// A GET, or a POST of `body`, that gives up on a frozen node.
     pub(super) fn call_within(&self, path: &str, body: Option<&Value>, limit: std::time::Duration) -> Result<Answer> {
         self.read(match body {

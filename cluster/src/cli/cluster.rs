@@ -152,6 +152,11 @@ fn print_status(status: &Value) -> Result<()> {
         json!([node["zone"], node["instance"], node["roles"], state, node["raft"], replicas, node["sku"], node["id"]])
     });
     print_table(&["zone", "instance", "roles", "state", "raft", "replicas online", "sku", "node id"], nodes)?;
+    for node in items(&status["nodes"]) {
+        for problem in items(&node["problems"]) {
+            println!("problem  {}: {}", text(&node["instance"]), text(&problem["message"]));
+        }
+    }
     super::jobs::print_jobs(&status["jobs"])?;
     let zones = status["zones"].as_object().into_iter().flatten().map(|(zone, loss)| {
         let quorum = if loss["keepsQuorum"] == true { "kept" } else { "lost" };

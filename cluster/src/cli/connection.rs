@@ -1,7 +1,7 @@
 //! Which node the CLI connects to, whom it trusts, and which credentials it sends.
 
 use crate::roles::security;
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -82,7 +82,8 @@ pub(super) fn default_scheme() -> &'static str {
     if variable("GAMAY_CA_FILE").is_some() { "https" } else { "http" }
 }
 
-/// The first healthy one of comma-separated `urls`. A command stays with it, because a push belongs to one controller.
+/// The first healthy one of comma-separated `urls`, or else the first that responds: it can still show the status. A
+/// command stays with it, because a push belongs to one controller.
 pub(super) fn choose(urls: &str, role: &str) -> Result<(String, Agent)> {
     let mut candidates = Vec::new();
     for url in urls.split([',', ' ']).map(|url| url.trim_end_matches('/')).filter(|url| !url.is_empty()) {
@@ -98,15 +99,16 @@ pub(super) fn choose(urls: &str, role: &str) -> Result<(String, Agent)> {
     if candidates.len() == 1 {
         return Ok(candidates.remove(0));
     }
-    let mut failures = Vec::new();
+    let (mut failures, mut sick) = (Vec::new(), None);
     for (base, agent) in candidates {
         let probe = agent.get(format!("{base}/health")).config().timeout_global(Some(PROBE_TIMEOUT));
         match probe.http_status_as_error(true).build().call() {
             Ok(_) => return Ok((base, agent)),
+            Err(ureq::Error::StatusCode(503)) => sick = sick.or(Some((base, agent))),
             Err(error) => failures.push(format!("{base}: {error}")),
         }
     }
-    bail!("no {role} is available ({})", failures.join("; "))
+    sick.with_context(|| format!("no {role} is available ({})", failures.join("; ")))
 }
 
 /// Credentials are sent only over TLS.

@@ -4,10 +4,12 @@ use super::{DataPlane, Member};
 use axum::{Extension, Router};
 use cluster_api::one_node::Controller;
 use cluster_api::{AppState, await_archive, forward, router};
+use cluster_base::blocking;
 use cluster_base::data_dir::DataDir;
 use cluster_base::gauges::{OnScrape, ProcessUsage};
 use cluster_broker::Broker;
 use cluster_broker::transforms::SqlTransformPlanner;
+use cluster_controller::distribution::Distribution;
 use cluster_controller::{Coordinator, Servers};
 use cluster_deepstore::DeepStore;
 use cluster_minion::{Minion, Services};
@@ -38,6 +40,7 @@ impl ControlPlane {
             Coordinator::new(controller.clone(), member.catalog.clone(), member.link.clone(), data.observed.clone());
         if member.roles().contains(NodeRole::Controller) {
             coordinator.add_runners(cluster_minion::runners);
+            member.supervise(&member.storage, "deep-store-probe", &data.distribution, Distribution::probe_deep_store);
             member.supervise(&member.control, "coordinator", &coordinator, Coordinator::run);
         }
         if member.roles().intersects(WORKER_ROLES) {
@@ -84,6 +87,8 @@ impl ControlPlane {
 
     pub fn register_metrics(&self, member: &Member, metrics: &mut cluster_base::metrics::Metrics) {
         metrics.collect(ProcessUsage);
+        let health = member.health.clone();
+        metrics.collect(OnScrape(move || health.gauges()));
         if member.roles().contains(NodeRole::Controller) {
             metrics.collect(OnScrape(self.coordinator.metrics(member.control.clone())));
         }
@@ -91,7 +96,7 @@ impl ControlPlane {
 
     pub fn controller_routes(&self, member: &Member, app: AppState) -> Router {
         let routes = router::controller(app).layer(Extension(self.coordinator.clone()));
-        let streams = cluster_stream::Streams::new(member.link.clone(), member.catalog.watch(), member.storage.clone());
+        let streams = cluster_stream::Streams::new(member.link.clone(), member.catalog.watch(), blocking::runtime());
         let routes = routes.layer(Extension(streams));
         match &member.join {
             Some(join) => {

@@ -4,19 +4,22 @@ use super::Member;
 use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::get;
-use cluster_api::{AppState, health, require_healthy_tasks};
+use cluster_api::{AppState, health, require_health, require_healthy_tasks};
+use cluster_base::blocking;
 use cluster_base::data_dir::DataDir;
 use cluster_base::gauges::OnScrape;
 use cluster_base::metrics::Metrics;
+use cluster_base::tasks::report_join;
 use cluster_broker::ClusterLeaves;
 use cluster_broker::transforms::SqlTransformPlanner;
 use cluster_catalog::CatalogClient;
 use cluster_controller::assign::assign_table;
 use cluster_controller::distribution::Distribution;
 use cluster_deepstore::{DeepStore, Objects};
+use cluster_health::Health;
 use cluster_leaf::SegmentSource;
 use cluster_routing::observed::Observed;
-use cluster_routing::reports::watch_servers;
+use cluster_routing::reports::watch_servers_avoiding;
 use cluster_server::Server;
 use cluster_server::leaf_service::{LeafLimits, LeafServer};
 use cluster_server::realtime::{Consumers, Services};
@@ -94,11 +97,22 @@ impl DataPlane {
             service.report_latency_to(replicas.throttles().clone());
             member.supervise(storage, "throttles", replicas.throttles(), |throttles| throttles.run());
             member.supervise(storage, "snapshot-sweeper", &service, LeafServer::run);
+            if member.has_cluster_ports() {
+                let (health, replicas) = (member.health.clone(), replicas.clone());
+                let report = move || report_sickness(health.clone(), replicas.clone());
+                control.spawn(member.task("server-health").restart_on_failure(report));
+            }
             (replicas, service)
         });
         if member.roles() != Roles::SERVER {
             // A restart would keep the report of a server that was removed meanwhile.
-            let watching = watch_servers(link.clone(), catalog.watch(), reports);
+            let health = member.health.clone();
+            let watching = watch_servers_avoiding(
+                link.clone(),
+                catalog.watch(),
+                reports,
+                Arc::new(move |node| health.avoids(node)),
+            );
             control.spawn(member.task("server-reports").exit_on_failure(watching));
             let servers = || state.topology().nodes_with(NodeRole::Server).filter(|node| node.up);
             let heard = observed.wait_for(|observed| servers().all(|node| observed.servers.contains_key(&node.id)));
@@ -123,7 +137,7 @@ impl DataPlane {
                 states: catalog.watch(),
                 replicas: replicas.clone(),
                 objects: objects.clone(),
-                streams: cluster_stream::Streams::new(link.clone(), catalog.watch(), storage.clone()),
+                streams: cluster_stream::Streams::new(link.clone(), catalog.watch(), blocking::runtime()),
                 planner: Arc::new(SqlTransformPlanner),
                 shards: shards.clone(),
                 segments_dir: dir.segments(),
@@ -152,6 +166,7 @@ impl DataPlane {
                 files.drop_files(tombstone)
             },
         );
+        distribution.use_health(member.health.clone());
         if server.is_some() {
             member.supervise(storage, "segment-upload", &distribution, Distribution::upload_consumed);
         }
@@ -190,8 +205,9 @@ impl DataPlane {
         Router::new()
             .route("/health", get(health::health))
             .route_layer(axum::middleware::from_fn(require_healthy_tasks))
-            .route("/health/liveness", get(health::liveness))
             .route("/health/readiness", get(readiness))
+            .route_layer(axum::middleware::from_fn_with_state((app.clone(), NodeRole::Server), require_health))
+            .route("/health/liveness", get(health::liveness))
             .route("/metrics", get(health::metrics))
             .with_state(app)
     }
@@ -204,6 +220,20 @@ impl DataPlane {
         let started = Instant::now();
         while service.in_flight() > 0 && started.elapsed() < DRAIN_TIMEOUT {
             std::thread::sleep(Duration::from_millis(10));
+        }
+    }
+}
+
+/// Puts the server's sickness into its reports, and its lack of space into its health.
+async fn report_sickness(health: Arc<Health>, replicas: Arc<Replicas>) {
+    let mut problems = health.watch();
+    loop {
+        let (sick, server) =
+            (problems.borrow_and_update().iter().any(|problem| problem.cause.is_local()), replicas.clone());
+        report_join("server-health", tokio::task::spawn_blocking(move || server.set_sick(sick)).await);
+        tokio::select! {
+            Ok(()) = problems.changed() => {}
+            () = replicas.out_of_space() => health.note_out_of_space(),
         }
     }
 }

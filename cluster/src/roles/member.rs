@@ -2,7 +2,7 @@
 
 use super::identity::{DEFAULT_ZONE, Identity, JOIN_PATIENCE, TLS_DIR, has_catalog};
 use super::options::ClusterOptions;
-use super::removal;
+use super::{addresses, removal};
 use anyhow::{Context, Result, bail, ensure};
 use cluster_base::data_dir::DataDir;
 use cluster_base::rpc::{Link, LocalNetwork, RpcError};
@@ -11,14 +11,17 @@ use cluster_catalog::log::FileDisk;
 use cluster_catalog::records::PutRecord;
 use cluster_catalog::topology::{NodeSpec, TopologyChange};
 use cluster_catalog::{Body, CatalogClient, Command, State};
+use cluster_consensus::protocol::Config;
 use cluster_consensus::{Mode, ReplicatedCatalog};
 use cluster_controller::certificates::trust_policy;
 use cluster_controller::join::{JoinService, controllers};
 use cluster_controller::recovery::peers;
 use cluster_deepstore::{SHARED_STORE_RECORD, SharedStore, shared_store_url};
+use cluster_health::{ClusterClock, Health};
 use cluster_transport::{Authority, Credentials, NodeKey, QuicLink, Signer, renewal};
 use cluster_types::retry::RetryPolicy;
 use cluster_types::{NodeAddress, NodeRole, Roles};
+use std::hash::{BuildHasher, RandomState};
 use std::net::{IpAddr, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -37,7 +40,11 @@ enum Network {
 pub(crate) struct Member {
     identity: Identity,
     network: Network,
+    /// The address that the ports are bound to.
+    pub listen: IpAddr,
+    /// As other nodes know it.
     pub address: NodeAddress,
+    pub health: Arc<Health>,
     pub link: Arc<dyn Link>,
     pub catalog: Arc<ReplicatedCatalog>,
     pub credentials: Option<Credentials>,
@@ -51,10 +58,10 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    /// `hosts` are the names and addresses for the node's certificate.
+    /// The addresses are the bound and the advertised one. `hosts` are the names and addresses for the node's certificate.
     pub fn open(
         dir: &DataDir,
-        ip: IpAddr,
+        (listen, ip): (IpAddr, IpAddr),
         hosts: Vec<String>,
         options: &ClusterOptions,
         queries: &Handle,
@@ -62,28 +69,39 @@ impl Member {
         let runtime = |name: &str| Builder::new_multi_thread().worker_threads(1).thread_name(name).enable_all().build();
         let runtimes = vec![runtime("storage")?, runtime("control")?];
         let (storage, control) = (runtimes[0].handle().clone(), runtimes[1].handle().clone());
-        let stopping = Arc::<AtomicBool>::default();
+        let (stopping, clock) = (Arc::<AtomicBool>::default(), Arc::<ClusterClock>::default());
+        ensure!(options.seeds.len() <= addresses::SEEDS_MAX, "--seeds takes at most {}", addresses::SEEDS_MAX);
         let mut identity = Identity::establish(dir, options, &hosts, &control)?;
         if identity.seeds.is_empty() && !has_catalog(dir)? {
             dir.check_has_no_segments()?;
         }
-        let mut address = NodeAddress { ip, query: 8098, control: 8095, bulk: 8096 };
+        let mut address = NodeAddress { ip, query: 8098, control: addresses::CONTROL_PORT, bulk: 8096 };
         // After a restart it could miss a rollback.
         let watch_history = |catalog: &ReplicatedCatalog| {
             task("catalog-history", &stopping).exit_on_failure(follow_history(catalog.watch(), dir.root().to_owned()))
         };
+        let start_health = |link: &Arc<dyn Link>, catalog: &Arc<ReplicatedCatalog>, roles, clock| {
+            let health = Health::serve(link.clone(), catalog.clone(), roles, clock);
+            let running = health.clone();
+            control.spawn(task("health", &stopping).restart_on_failure(move || running.clone().run()));
+            control.block_on(health.await_first_round());
+            health
+        };
         if identity.zone.is_none() {
             let network = LocalNetwork::default();
             let link = network.attach(identity.node, identity.roles);
-            let catalog = open_catalog(dir, &identity, link.clone())?;
+            let catalog = open_catalog(dir, &identity, link.clone(), clock.clone())?;
             // A migrated catalog keeps its own cluster id.
             identity.cluster = catalog.snapshot().cluster();
             if *options == ClusterOptions::default() && ip.is_loopback() {
                 control.spawn(watch_history(&catalog));
+                let health = start_health(&link, &catalog, identity.roles, clock);
                 let network = Network::InProcess(network);
                 return Ok(Member {
                     identity,
                     network,
+                    listen,
+                    health,
                     address,
                     link,
                     catalog,
@@ -107,17 +125,23 @@ impl Member {
         identity.zone = options.zone.clone().or(identity.zone).or_else(|| Some(DEFAULT_ZONE.to_owned()));
         identity.save(dir.root())?;
         let port = |given: Option<u16>, default| {
-            given.unwrap_or_else(|| UdpSocket::bind((ip, default)).map_or(0, |_| default))
+            given.unwrap_or_else(|| UdpSocket::bind((listen, default)).map_or(0, |_| default))
         };
         address.query = port(options.query_port, address.query);
         address.control = port(options.control_port, address.control);
         address.bulk = port(options.bulk_port, address.bulk);
-        let quic = QuicLink::bind(&credentials, address, Some(queries.clone()))?;
+        let quic = QuicLink::bind(&credentials, NodeAddress { ip: listen, ..address }, Some(queries.clone()))?;
+        let address = NodeAddress { ip, ..quic.address() };
         let link: Arc<dyn Link> = quic.clone();
         quic.set_addresses(identity.seeds.clone());
         removal::serve(&link);
         let signer = Signer::load(&tls)?;
-        let catalog = open_catalog(dir, &identity, link.clone())?;
+        let catalog = open_catalog(dir, &identity, link.clone(), clock.clone())?;
+        if let Err(error) = control.block_on(addresses::check_not_duplicate(&quic, &catalog.snapshot(), address)) {
+            catalog.stop();
+            control.block_on(quic.close());
+            return Err(error);
+        }
         let join = signer.clone().map(|signer| serve_joins(&quic, JoinService { catalog: catalog.clone(), signer }));
         let (announced, root) = (peers::serve(&link, &catalog), dir.root().to_owned());
         control.spawn(watch_history(&catalog));
@@ -125,6 +149,10 @@ impl Member {
         let follow =
             move || follow_addresses(book.clone(), states.clone(), announced.clone(), saved.clone(), root.clone());
         control.spawn(task("address-book", &stopping).restart_on_failure(follow));
+        let (book, replicated, seeds) = (quic.clone(), catalog.clone(), options.seeds.clone());
+        let discover = move || addresses::discover(book.clone(), replicated.clone(), seeds.clone());
+        control.spawn(task("address-discovery", &stopping).restart_on_failure(discover));
+        let health = start_health(&link, &catalog, identity.roles, clock.clone());
         // A node that has just joined knows only its seeds.
         let (states, seeds, own) = (catalog.watch(), identity.seeds.clone(), signer.as_ref().map(|_| identity.node));
         let renewal =
@@ -134,11 +162,14 @@ impl Member {
             let others = controllers(&state).into_iter().chain(seeds.clone()).map(|(id, _)| id);
             (own.into_iter().chain(others).collect(), trust_policy(&state))
         };
-        let renew = move || renewal.clone().run(cluster.clone());
+        let is_clock_right = move || clock.error_ms() == 0;
+        let renew = move || renewal.clone().run_while(is_clock_right.clone(), cluster.clone());
         control.spawn(task("certificate-renewal", &stopping).restart_on_failure(renew));
         Ok(Member {
             identity,
-            address: quic.address(),
+            listen,
+            address,
+            health,
             network: Network::Quic(quic),
             link,
             catalog,
@@ -187,6 +218,11 @@ impl Member {
         self.credentials.clone().map_or_else(|| found_authority(&dir.root().join(TLS_DIR), &self.identity, hosts), Ok)
     }
 
+    /// The address that decides whether TLS and login are required: one that is not loopback, if there is any.
+    pub fn exposed_ip(&self) -> IpAddr {
+        if self.listen.is_loopback() { self.address.ip } else { self.listen }
+    }
+
     pub fn has_cluster_ports(&self) -> bool {
         matches!(self.network, Network::Quic(_))
     }
@@ -195,7 +231,7 @@ impl Member {
     pub fn register(&self, options: &ClusterOptions, controller_port: u16, broker_port: u16) -> Result<()> {
         let zone = self.identity.zone.as_deref().unwrap_or(DEFAULT_ZONE);
         let defaults = NodeSpec::new(self.identity.node, self.roles(), zone, self.address);
-        let is_secure = || super::security::is_required(options, self.address.ip, &*self.catalog);
+        let is_secure = || super::security::is_required(options, self.exposed_ip(), &*self.catalog);
         let https = is_secure();
         let spec = NodeSpec {
             https,
@@ -214,7 +250,8 @@ impl Member {
         if known.is_none_or(|node| node.spec != spec) {
             // A newly detected SKU must not stop a start on a full disk.
             let only_sku = known.is_some_and(|node| NodeSpec { sku: spec.sku.clone(), ..node.spec.clone() } == spec);
-            let command = Command::new(self.catalog.operation(), Body::Topology(TopologyChange::RegisterNode(spec)));
+            let command =
+                Command::new(self.catalog.operation(), Body::Topology(TopologyChange::RegisterNode(spec.clone())));
             if only_sku || (known.is_some() && !self.identity.seeds.is_empty()) {
                 let catalog = self.catalog.clone();
                 let propose = move || propose_until_done(catalog.clone(), command.clone());
@@ -226,6 +263,11 @@ impl Member {
         // A joining node has only now learnt whether the cluster has users.
         if is_secure() != https {
             return self.register(options, controller_port, broker_port);
+        }
+        if let Network::Quic(quic) = &self.network {
+            let (quic, catalog) = (quic.clone(), self.catalog.clone());
+            let keep = move || addresses::keep_registered(quic.clone(), catalog.clone(), spec.clone());
+            self.control.spawn(self.task("node-registration").restart_on_failure(keep));
         }
         self.finalize_if_alone();
         options.deep_store.as_deref().map_or(Ok(()), |url| self.set_deep_store(url))
@@ -297,6 +339,7 @@ fn open_catalog(
     dir: &DataDir,
     identity: &Identity,
     link: Arc<dyn Link>,
+    clock: Arc<ClusterClock>,
 ) -> cluster_catalog::Result<Arc<ReplicatedCatalog>> {
     let (cluster, seeds): (_, Vec<_>) = (identity.cluster, identity.seeds.iter().map(|(id, _)| *id).collect());
     let mode = match identity.roles.contains(NodeRole::Controller) {
@@ -304,7 +347,9 @@ fn open_catalog(
         true => Mode::Join { cluster, seeds },
         false => Mode::Subscribe { cluster, seeds },
     };
-    let catalog = ReplicatedCatalog::open(Arc::new(FileDisk::open(&dir.catalog())?.with_reserve()), link, mode)?;
+    let disk = Arc::new(FileDisk::open(&dir.catalog())?.with_reserve());
+    let config = Config::new(identity.node, mode, RandomState::new().hash_one(identity.node));
+    let catalog = ReplicatedCatalog::open_with(disk, link, config, move || clock.now_ms())?;
     catalog.recovery().notes.iter().for_each(|note| tracing::warn!(%note, "catalog"));
     Ok(catalog)
 }

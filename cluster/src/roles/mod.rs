@@ -1,5 +1,6 @@
 //! Wires a node into its cluster. No decisions are made here: they belong to the role crates.
 
+pub(crate) mod addresses;
 mod control_plane;
 mod data_plane;
 pub(crate) mod identity;

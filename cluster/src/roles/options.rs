@@ -15,10 +15,16 @@ pub(crate) struct ClusterOptions {
     /// Join a cluster with a token from `gamay cluster token`; needed on the first start only
     #[arg(long, value_name = "TOKEN", env = "GAMAY_JOIN_TOKEN", hide_env_values = true)]
     pub join: Option<JoinToken>,
+    /// Address or DNS name at which clients and other nodes reach this one; needed with --listen 0.0.0.0 (default: the listen address)
+    #[arg(long, value_name = "HOST")]
+    pub advertise: Option<String>,
+    /// Up to 16 control addresses or DNS names of controllers, tried when the saved addresses do not respond (default port: 8095)
+    #[arg(long, value_name = "HOST[:PORT],...", value_delimiter = ',', value_parser = super::addresses::parse_seed)]
+    pub seeds: Vec<String>,
     /// Any of controller, broker, server and minion, fixed at the first start (default: those of the token, or all)
     #[arg(long, value_name = "ROLE,...")]
     pub roles: Option<Roles>,
-    /// Nodes with the same host id never hold two replicas of a segment (default: the listen address)
+    /// Nodes with the same host id never hold two replicas of a segment (default: the advertised address)
     #[arg(long, value_name = "NAME", value_parser = parse_label)]
     pub host_id: Option<String>,
     /// Hardware type, by which tenants can select nodes (default: the name of the given or best-matching profile)

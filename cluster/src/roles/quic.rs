@@ -19,10 +19,10 @@ pub(crate) fn bind(
 ) -> Result<Option<(Listener, SocketAddr)>> {
     let Some(port) = port.filter(|_| member.roles().contains(NodeRole::Broker)) else { return Ok(None) };
     let tls = Tls::new(member.ensure_credentials(dir, hosts)?.server_config());
-    let address = SocketAddr::new(member.address.ip, port);
+    let address = SocketAddr::new(member.listen, port);
     let _entered = runtime.enter();
     let listener = Listener::bind(address, &tls)
         .with_context(|| format!("cannot listen on UDP {address}; choose another port with --quic-port"))?;
-    let bound = listener.address()?;
-    Ok(Some((listener, bound)))
+    let advertised = SocketAddr::new(member.address.ip, listener.address()?.port());
+    Ok(Some((listener, advertised)))
 }

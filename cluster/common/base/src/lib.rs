@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod blocking;
 pub mod crash_point;
 pub mod data_dir;
 pub mod durable;

@@ -80,7 +80,7 @@ codes! {
     ExecutionTimeout = 250, "EXECUTION_TIMEOUT", "ExecutionTimeoutError", 408,
         "The query timed out during execution. Raise `timeoutMs`, or find the slow operator with `EXPLAIN ANALYZE`.";
     BrokerSegmentUnavailable = 305, "BROKER_SEGMENT_UNAVAILABLE", "", 503,
-        "The result is incomplete because the segments named in the message are unavailable. `gamay status` reports the cause.";
+        "The result is incomplete because the segments named in the message are unavailable, or because the broker may be out of date. `gamay status` or `gamay cluster status` reports the cause.";
     BrokerTimeout = 400, "BROKER_TIMEOUT", "BrokerTimeoutError", 408,
         "The query timed out during planning or while waiting for a stage. Replace long IN lists with a join to a table.";
     BrokerResourceMissing = 410, "BROKER_RESOURCE_MISSING", "BrokerResourceMissingError", 503,

@@ -107,6 +107,11 @@ impl State {
         Some(self.records.get(LATEST)?.get(&format!("{table}/"))?.version)
     }
 
+    /// The log time of the table's latest `DELETE`.
+    pub fn last_delete_ms(&self, table: TableIncarnation) -> Option<i64> {
+        Some(self.records.get(LATEST)?.get(&format!("{table}/"))?.updated_ms)
+    }
+
     /// Where the table's latest `DELETE` ended in a partition, and its log time.
     pub fn delete_cutoff(&self, table: TableIncarnation, partition: u32) -> Option<(Cutoff, i64)> {
         let record = self.records.get(LATEST)?.get(&format!("{table}/{partition}"))?;
@@ -149,7 +154,19 @@ impl State {
         ordinal: SegmentOrdinal,
         generation: Generation,
     ) -> RoaringBitmap {
-        let parts = self.with_prefix(ROWS, prefix(table, ordinal, generation));
+        self.deleted_rows_until(table, ordinal, generation, u64::MAX)
+    }
+
+    /// The rows that the commands up to `index` have hidden.
+    pub fn deleted_rows_until(
+        &self,
+        table: TableIncarnation,
+        ordinal: SegmentOrdinal,
+        generation: Generation,
+        index: u64,
+    ) -> RoaringBitmap {
+        let parts =
+            self.with_prefix(ROWS, prefix(table, ordinal, generation)).filter(|(_, part)| part.version <= index);
         parts.fold(RoaringBitmap::new(), |all, (_, part)| all | decode(&part.value).expect("`hide_rows` checked it"))
     }
 

@@ -34,9 +34,7 @@ pub enum Error {
     Corrupt { file: String, offset: u64, reason: String },
 
     /// An earlier write failed; what is on the disk is unknown until the store is opened again.
-    #[error(
-        "the catalog takes no more changes since an earlier write failed ({reason}); restart the node so that it reads back what is on the disk"
-    )]
+    #[error("the catalog takes no more changes on this node: {reason}")]
     Poisoned { reason: String },
 
     /// Nothing was logged, and changes work again as soon as there is space.

@@ -1,7 +1,7 @@
 //! The thread that runs the core against the real clock and network.
 
 use std::collections::HashMap;
-use std::sync::mpsc::{self, Receiver, Sender, SyncSender};
+use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -10,6 +10,7 @@ use cluster_base::rpc::Link;
 use cluster_base::tasks::report_permanent_panic;
 use cluster_catalog::{Applied, Command, Result, State};
 use cluster_types::NodeId;
+use cluster_types::retry::{Backoff, RetryPolicy};
 use cluster_types::sync::lock;
 use tokio::runtime::Runtime;
 use tokio::sync::{oneshot, watch};
@@ -20,6 +21,12 @@ use crate::protocol::{Core, Input, Output, Response, Status, TICK};
 /// Events that share one log sync.
 const GROUP_MAX: usize = 256;
 const HANDOVER_TIMEOUT: Duration = Duration::from_millis(1_500);
+const REOPEN: RetryPolicy = RetryPolicy::from_millis(1_000, 8_000);
+/// The delays start over once the disk has worked for this long.
+const REOPEN_RESET: Duration = Duration::from_secs(60);
+
+/// Takes the result of a proposal or barrier.
+pub type Done = Box<dyn FnOnce(Result<Applied>) + Send>;
 
 /// Milliseconds since 1970.
 type Clock = Box<dyn Fn() -> i64 + Send>;
@@ -27,7 +34,7 @@ type Clock = Box<dyn Fn() -> i64 + Send>;
 pub enum Event {
     Input(Input),
     Received(Received),
-    Submit(Option<Command>, SyncSender<Result<Applied>>),
+    Submit(Option<Command>, Done),
     Run(Box<dyn FnOnce(&mut Core) + Send>),
     Stop,
 }
@@ -43,6 +50,8 @@ impl From<Received> for Event {
 pub struct Published {
     pub state: watch::Sender<Arc<State>>,
     pub status: watch::Sender<Status>,
+    /// When the last step ended. There is one at every tick.
+    pub stepped: Arc<Mutex<Instant>>,
 }
 
 /// The way in for the node's other threads.
@@ -73,9 +82,12 @@ struct Driver {
     inbox: Sender<Event>,
     published: Published,
     next_token: u64,
-    submitters: HashMap<u64, SyncSender<Result<Applied>>>,
+    submitters: HashMap<u64, Done>,
     callers: HashMap<u64, oneshot::Sender<Response>>,
     stop_by: Option<Instant>,
+    running_jobs: usize,
+    reopen_at: Instant,
+    reopen_backoff: Backoff,
 }
 
 pub fn spawn(
@@ -96,13 +108,17 @@ pub fn spawn(
         submitters: HashMap::new(),
         callers: HashMap::new(),
         stop_by: None,
+        running_jobs: 0,
+        reopen_at: Instant::now(),
+        reopen_backoff: REOPEN.backoff(),
         core,
         clock,
         runtime,
         published,
     };
+    driver.network.serve_requests();
     if controller {
-        driver.network.serve();
+        driver.network.serve_raft();
     }
     let status = driver.published.status.clone();
     let shared = Arc::new(Mutex::new(Some(driver)));
@@ -136,6 +152,7 @@ fn run(driver: &Mutex<Option<Driver>>, events: &Receiver<Event>) {
         if tick {
             next_tick = (next_tick + TICK).max(now + TICK / 2);
         }
+        driver.reopen_if_due();
         driver.step(first.into_iter().chain(events.try_iter()).take(GROUP_MAX), tick);
         if driver.may_stop() {
             return;
@@ -151,6 +168,21 @@ impl Driver {
         let outputs = self.core.step(inputs, (self.clock)());
         self.publish();
         outputs.into_iter().for_each(|output| self.perform(output));
+        *lock(&self.published.stepped) = Instant::now();
+    }
+
+    fn reopen_if_due(&mut self) {
+        if !self.core.has_disk_failure() || self.running_jobs > 0 || Instant::now() < self.reopen_at {
+            return;
+        }
+        if self.reopen_at.elapsed() > REOPEN_RESET {
+            self.reopen_backoff.reset();
+        }
+        match self.core.reopen() {
+            Ok(()) => tracing::info!("the catalog has resumed"),
+            Err(error) => tracing::warn!(error = error.chain(), "the catalog cannot resume yet"),
+        }
+        self.reopen_at = Instant::now() + self.reopen_backoff.next_delay();
     }
 
     /// A leader stays until it hears from its successor, which may need its vote.
@@ -164,7 +196,10 @@ impl Driver {
         self.next_token += 1;
         let token = self.next_token;
         match event {
-            Event::Input(input) | Event::Received(Received::Input(input)) => inputs.push(input),
+            Event::Input(input) | Event::Received(Received::Input(input)) => {
+                self.running_jobs -= usize::from(matches!(input, Input::JobDone(_)));
+                inputs.push(input);
+            }
             Event::Received(Received::Raft(messages, _permit)) => {
                 inputs.extend(messages.into_iter().map(Box::new).map(Input::Raft));
             }
@@ -210,11 +245,12 @@ impl Driver {
                 }
             }
             Output::Done { id, result } => {
-                if let Some(submitter) = self.submitters.remove(&id) {
-                    submitter.send(result).ok();
+                if let Some(done) = self.submitters.remove(&id) {
+                    done(result);
                 }
             }
             Output::Job(job) => {
+                self.running_jobs += 1;
                 let inbox = self.inbox.clone();
                 self.runtime.spawn_blocking(move || inbox.send(Event::Input(Input::JobDone(job.run()))).ok());
             }

@@ -61,8 +61,8 @@ impl<E: From<Received> + Send + 'static> Network<E> {
         Network { link, runtime, inbox, outboxes: HashMap::new() }
     }
 
-    /// Registers a controller's methods.
-    pub fn serve(&self) {
+    /// For a controller.
+    pub fn serve_raft(&self) {
         self.serve_method(&RAFT, |call, permit, inbox| async move {
             let Messages { messages } =
                 Messages::decode(call.body).map_err(|e| RpcError::Refused(format!("malformed frame: {e}")))?;
@@ -72,6 +72,10 @@ impl<E: From<Received> + Send + 'static> Network<E> {
             inbox.send(Received::Raft(messages, permit).into()).map_err(|_| stopped())?;
             Ok(Bytes::new())
         });
+    }
+
+    /// Every node offers its committed entries, so that others can catch up while no controller runs.
+    pub fn serve_requests(&self) {
         for method in [&REQUEST, &SNAPSHOT] {
             self.serve_method(method, |call, permit, inbox| async move {
                 let (request, (reply, response)) = (rpc::from_json(&call.body)?, oneshot::channel());

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex, Weak};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cluster_base::rpc::Link;
 use cluster_catalog::log::Disk;
@@ -59,8 +59,11 @@ impl ReplicatedCatalog {
         let (node, controller) = (config.node, config.mode.is_controller());
         let weak_disk = Arc::downgrade(&disk);
         let (core, recovery) = Core::open(disk, config)?;
-        let published =
-            Published { state: watch::Sender::new(core.state().clone()), status: watch::Sender::new(core.status()) };
+        let published = Published {
+            state: watch::Sender::new(core.state().clone()),
+            status: watch::Sender::new(core.status()),
+            stepped: Arc::new(Mutex::new(Instant::now())),
+        };
         let (driver, thread) = driver::spawn(core, Box::new(clock), link, controller, published.clone())
             .map_err(|e| Error::io("start the thread", "catalog", e))?;
         let (thread, sequence) = (Mutex::new(Some(thread)), AtomicU64::new(0));
@@ -91,17 +94,30 @@ impl ReplicatedCatalog {
 
     /// Why this node cannot record changes, or soon will not.
     pub fn problem(&self) -> Option<String> {
-        if let Some(error) = self.status().error {
-            return Some(format!("{error}; fix the cause, and restart the node if this stays"));
+        self.status().error.or_else(|| (self.free_bytes() < DISK_LOW_BYTES).then(|| Error::DiskFull.to_string()))
+    }
+
+    /// The time since the catalog's thread last ran, normally at most a tick. [`Self::status`] is as old as that.
+    pub fn stalled_for(&self) -> Duration {
+        lock(&self.published.stepped).elapsed()
+    }
+
+    /// [`CatalogClient::barrier`] without blocking a thread.
+    pub async fn await_barrier(&self) -> Result<()> {
+        let (done, result) = tokio::sync::oneshot::channel();
+        let event = Event::Submit(None, Box::new(move |result| drop(done.send(result))));
+        self.driver.inbox.send(event).map_err(|_| Error::Stopped)?;
+        match tokio::time::timeout(Duration::from_secs(STALL_SECONDS), result).await {
+            Ok(result) => result.unwrap_or(Err(Error::Stopped)).map(drop),
+            Err(_) => Err(Error::NoQuorum { seconds: STALL_SECONDS }),
         }
-        (self.free_bytes() < DISK_LOW_BYTES).then(|| Error::DiskFull.to_string())
     }
 
     fn free_bytes(&self) -> u64 {
         self.disk.upgrade().and_then(|disk| disk.free_bytes()).unwrap_or(u64::MAX)
     }
 
-    /// A failed write stops the catalog until a restart, so a command that would not fit is refused first.
+    /// A failed write stops the catalog, so a command that would not fit is refused first.
     fn check_space(&self, command: &Command) -> Result<()> {
         let body = if let Body::Fenced(fenced) = &command.body { &fenced.body } else { &command.body };
         let kept = match body {
@@ -143,6 +159,11 @@ impl ReplicatedCatalog {
         self.on_core(move |core| core.fetch_from(controller));
     }
 
+    /// Fetches the next entries from a node that is known to have them.
+    pub fn catch_up_from(&self, node: NodeId) {
+        self.on_core(move |core| core.catch_up_from(node));
+    }
+
     /// Takes no further part in the group, and reports `reason`. The last state stays readable.
     pub fn halt(&self, reason: &'static str) {
         self.on_core(move |core| core.halt(reason.to_owned()));
@@ -154,7 +175,7 @@ impl ReplicatedCatalog {
 
     fn submit(&self, command: Option<Command>) -> Result<Applied> {
         let (done, result) = mpsc::sync_channel(1);
-        let event = Event::Submit(command, done);
+        let event = Event::Submit(command, Box::new(move |result| drop(done.send(result))));
         // With other voters, heartbeats must never wait for a caller's thread.
         if self.published.status.borrow().voters == [self.node] {
             self.driver.run_or_send(event);

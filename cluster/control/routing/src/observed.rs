@@ -78,7 +78,7 @@ pub struct TableReport {
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct ServerReport {
-    /// The server is about to stop: it still answers, but brokers should prefer any other replica.
+    /// The server is about to stop, or is sick: it still answers, but brokers should prefer any other replica.
     pub draining: bool,
     pub tables: BTreeMap<TableIncarnation, TableReport>,
     #[serde(default)]

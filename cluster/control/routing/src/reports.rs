@@ -9,7 +9,7 @@ use cluster_types::{NodeId, NodeRole, Plane, Roles};
 use futures_util::stream::{self, StreamExt};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
@@ -26,6 +26,11 @@ const HEARTBEAT: Duration = Duration::from_millis(200);
 const RECONNECT: RetryPolicy = RetryPolicy::constant_millis(200);
 /// After this long without a frame a server counts as silent.
 const SILENCE: Duration = Duration::from_millis(800);
+/// What was known of a server before it reconnected is outdated after this long.
+const SETTLING: Duration = Duration::from_secs(2);
+
+/// Whether this node should avoid a server whose reports still arrive.
+pub type IsAvoided = Arc<dyn Fn(NodeId) -> bool + Send + Sync>;
 
 /// Streams this server's report on every change, and empty frames in between.
 pub fn serve(link: &dyn Link, mut reports: watch::Receiver<Arc<ServerReport>>) {
@@ -47,8 +52,18 @@ pub fn serve(link: &dyn Link, mut reports: watch::Receiver<Arc<ServerReport>>) {
 /// Follows every other server in the catalog. A server in this process writes its own report to `observed`.
 pub async fn watch_servers(
     link: Arc<dyn Link>,
+    catalog: watch::Receiver<Arc<State>>,
+    observed: watch::Sender<Arc<Observed>>,
+) {
+    watch_servers_avoiding(link, catalog, observed, Arc::new(|_| false)).await;
+}
+
+/// Like [`watch_servers`]. An avoided server is recorded as draining.
+pub async fn watch_servers_avoiding(
+    link: Arc<dyn Link>,
     mut catalog: watch::Receiver<Arc<State>>,
     observed: watch::Sender<Arc<Observed>>,
+    is_avoided: IsAvoided,
 ) {
     let mut tasks = JoinSet::new();
     let mut watched: BTreeMap<NodeId, AbortHandle> = BTreeMap::new();
@@ -65,8 +80,8 @@ pub async fn watch_servers(
         while tasks.try_join_next().is_some() {}
         for node in state.topology().nodes_with(NodeRole::Server).filter(|node| node.id != link.local()) {
             watched.entry(node.id).or_insert_with(|| {
-                let (link, id, observed) = (link.clone(), node.id, observed.clone());
-                let watch = move || watch_server(link.clone(), id, observed.clone());
+                let (link, id, observed, is_avoided) = (link.clone(), node.id, observed.clone(), is_avoided.clone());
+                let watch = move || watch_server(link.clone(), id, observed.clone(), is_avoided.clone());
                 tasks.spawn(Task::new("server-watch").restart_on_failure(watch))
             });
         }
@@ -76,10 +91,15 @@ pub async fn watch_servers(
     }
 }
 
-async fn watch_server(link: Arc<dyn Link>, node: NodeId, observed: watch::Sender<Arc<Observed>>) {
+async fn watch_server(
+    link: Arc<dyn Link>,
+    node: NodeId,
+    observed: watch::Sender<Arc<Observed>>,
+    is_avoided: IsAvoided,
+) {
     let mut backoff = RECONNECT.backoff();
     loop {
-        let error = read_reports(&*link, node, &observed).await;
+        let error = read_reports(&*link, node, &observed, &is_avoided).await;
         observed.send_if_modified(|observed| {
             let Some(last) = observed.servers.get(&node).cloned() else { return false };
             tracing::info!(%node, %error, "a server went silent");
@@ -92,21 +112,36 @@ async fn watch_server(link: Arc<dyn Link>, node: NodeId, observed: watch::Sender
     }
 }
 
-async fn read_reports(link: &dyn Link, node: NodeId, observed: &watch::Sender<Arc<Observed>>) -> RpcError {
+async fn read_reports(
+    link: &dyn Link,
+    node: NodeId,
+    observed: &watch::Sender<Arc<Observed>>,
+    is_avoided: &IsAvoided,
+) -> RpcError {
     let mut frames = link.call(node, &WATCH, Default::default(), None);
     // The first frame may need a handshake.
     let mut patience = SILENCE * 4;
+    let (started, mut report, mut was_avoided) = (Instant::now(), Arc::<ServerReport>::default(), false);
     loop {
-        match timeout(patience, frames.next()).await {
+        let is_new = match timeout(patience, frames.next()).await {
             Err(_) => return RpcError::Timeout,
             Ok(None) => return RpcError::Unreachable("the server stopped".to_owned()),
             Ok(Some(Err(error))) => return error,
-            Ok(Some(Ok(frame))) if frame.is_empty() => {}
+            Ok(Some(Ok(frame))) if frame.is_empty() => false,
             Ok(Some(Ok(frame))) => match rpc::from_json(&frame) {
-                Ok(report) => record(observed, node, Arc::new(report)),
+                Ok(new) => {
+                    report = Arc::new(new);
+                    true
+                }
                 Err(error) => return error,
             },
+        };
+        let avoided = started.elapsed() > SETTLING && is_avoided(node);
+        if is_new || avoided != was_avoided {
+            let draining = || Arc::new(ServerReport { draining: true, ..ServerReport::clone(&report) });
+            record(observed, node, if avoided { draining() } else { report.clone() });
         }
+        was_avoided = avoided;
         patience = SILENCE;
     }
 }

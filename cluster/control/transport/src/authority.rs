@@ -22,6 +22,8 @@ use std::time::Duration;
 pub const CA_FILE: &str = "ca.pem";
 pub(crate) const AUTHORITY_FILE: &str = "ca-key.pem";
 const DAY: u64 = 86_400;
+/// A certificate is valid from this long before it was issued, to allow for clock skew.
+pub(crate) const BACKDATED_SECONDS: u64 = DAY;
 /// Apple's TLS clients refuse more than 825 days.
 pub(crate) const NODE_VALIDITY_SECONDS: u64 = 730 * DAY;
 const CA_VALIDITY_SECONDS: u64 = 20 * 365 * DAY;
@@ -178,8 +180,7 @@ fn params(common_name: String, identity: &str, hosts: Vec<String>, seconds: u64)
     // The default derives from the key, and browsers refuse a renewed certificate with the same serial number.
     params.serial_number = Some(random::<16>().to_vec().into());
     let now = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(UnixTime::now().as_secs());
-    // Allows for clock skew.
-    params.not_before = now - Duration::from_secs(DAY);
+    params.not_before = now - Duration::from_secs(BACKDATED_SECONDS);
     params.not_after = now + Duration::from_secs(seconds);
     Ok(params)
 }

@@ -1,6 +1,8 @@
 //! A node's private key and its current certificate.
 
-use crate::authority::{CA_FILE, Certificate, Identity, NODE_VALIDITY_SECONDS, PublicKey, parse, read, rename, write};
+use crate::authority::{
+    BACKDATED_SECONDS, CA_FILE, Certificate, Identity, NODE_VALIDITY_SECONDS, PublicKey, parse, read, rename, write,
+};
 use crate::error::{Error, invalid};
 use crate::trust::TrustPolicy;
 use cluster_base::rpc::{from_json, to_json};
@@ -134,15 +136,23 @@ impl Credentials {
         self.current().policy.clone()
     }
 
-    /// Whether two thirds of the validity have passed, a rotation is due, or the certificate does not name all of `hosts`.
+    /// Whether the certificate is valid already, and at most two thirds of its validity have passed.
+    pub(crate) fn is_timely(&self) -> bool {
+        let issued = self.current().identity.issued;
+        (issued.saturating_sub(BACKDATED_SECONDS)..=issued + NODE_VALIDITY_SECONDS * 2 / 3)
+            .contains(&UnixTime::now().as_secs())
+    }
+
+    /// Whether the certificate is old or not valid yet, a rotation is due, or it does not name all of `hosts`.
     pub fn needs_renewal(&self, hosts: &[String]) -> bool {
+        let is_timely = self.is_timely();
         let current = self.current();
         let Ok(certificate) = webpki::EndEntityCert::try_from(&current.signer.cert[0]) else { return true };
         let named = |host: &String| {
             ServerName::try_from(host.as_str())
                 .is_ok_and(|name| certificate.verify_is_valid_for_subject_name(&name).is_ok())
         };
-        UnixTime::now().as_secs() > current.identity.issued + NODE_VALIDITY_SECONDS * 2 / 3
+        !is_timely
             || current.identity.issued < current.policy.renew_before
             || current.certificate.ca != current.policy.current
             || !hosts.iter().all(named)

@@ -7,13 +7,15 @@ use crate::tls::ClientVerifier;
 use crate::wire::{self, CLOSED, DATA, END, ERROR, REFUSED};
 use bytes::Bytes;
 use cluster_base::rpc::{Frames, Handler, Method, Request, RpcError, to_json, with_deadline};
+use cluster_types::sync::lock;
 use cluster_types::{NodeId, Plane};
 use futures_util::{FutureExt, StreamExt};
 use quinn::{Connection, Endpoint, Incoming, RecvStream, SendStream};
 use rustls::pki_types::{CertificateDer, UnixTime};
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::timeout;
@@ -40,6 +42,8 @@ pub(crate) struct Inbound {
     verifier: watch::Receiver<ClientVerifier>,
     receiving: Semaphore,
     joiners: Semaphore,
+    /// Where each member last connected from. A node sends from the port on which it listens.
+    pub(crate) callers: Mutex<BTreeMap<NodeId, SocketAddr>>,
 }
 
 impl Inbound {
@@ -50,7 +54,7 @@ impl Inbound {
         verifier: watch::Receiver<ClientVerifier>,
     ) -> Arc<Inbound> {
         let (receiving, joiners) = (Semaphore::new(RECEIVING_BYTES_MAX), Semaphore::new(JOINERS_MAX));
-        Arc::new(Inbound { plane, handlers, removed, verifier, receiving, joiners })
+        Arc::new(Inbound { plane, handlers, removed, verifier, receiving, joiners, callers: Mutex::default() })
     }
 
     /// Runs until the endpoint is closed, which also ends every task started here.
@@ -95,6 +99,7 @@ impl Inbound {
         caller: Arc<Identity>,
         leaf: CertificateDer<'static>,
     ) {
+        lock(&self.callers).insert(caller.node, connection.remote_address());
         let limits = Limits::of(self.plane);
         connection.set_max_concurrent_bi_streams(limits.calls.into());
         connection.set_receive_window(limits.connection_window.into());

@@ -1,5 +1,6 @@
 //! `Link` over QUIC.
 
+use crate::authority::random;
 use crate::credentials::Credentials;
 use crate::endpoint::{PlaneEndpoint, quic_configs};
 use crate::error::Error;
@@ -11,21 +12,29 @@ use crate::wire;
 use bytes::Bytes;
 use cluster_base::rpc::{Frames, Handler, Link, LocalNetwork, Method, RpcError, from_json, to_json, with_deadline};
 use cluster_base::tasks::Task;
-use cluster_types::{NodeAddress, NodeId, Plane};
+use cluster_types::sync::lock;
+use cluster_types::{NodeAddress, NodeId, Plane, Roles};
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
+static BOOT_ID: Method = Method { name: "node.bootId", plane: Plane::Control, callers: Roles::ANY };
+
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+const DUPLICATE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub struct QuicLink {
     address: NodeAddress,
+    /// Tells this process from another with the same identity.
+    boot_id: Bytes,
+    control_inbound: Arc<Inbound>,
     planes: BTreeMap<Plane, Arc<Outbound>>,
     handlers: Arc<RwLock<Handlers>>,
     removed: watch::Sender<BTreeSet<NodeId>>,
@@ -48,8 +57,10 @@ impl QuicLink {
         let handlers = Arc::new(RwLock::new(Handlers::default()));
         let removed = watch::Sender::new(BTreeSet::new());
         let verifier = watch::Sender::new(client_verifier(credentials, false)?);
+        let new_inbound = |plane| Inbound::new(plane, handlers.clone(), removed.subscribe(), verifier.subscribe());
+        let control_inbound = new_inbound(Plane::Control);
         let planes = [(Plane::Query, query), (Plane::Control, control), (Plane::Bulk, bulk)].map(|(plane, bound)| {
-            let inbound = Inbound::new(plane, handlers.clone(), removed.subscribe(), verifier.subscribe());
+            let inbound = if plane == Plane::Control { control_inbound.clone() } else { new_inbound(plane) };
             let (runtime, accepting) = (bound.runtime.clone(), inbound.accept(bound.endpoint.clone()));
             let outbound = Arc::new(Outbound::new(bound));
             let weak = Arc::downgrade(&outbound);
@@ -61,7 +72,12 @@ impl QuicLink {
         let identity = credentials.identity();
         let in_process = LocalNetwork::default();
         let to_self = in_process.attach(identity.node, identity.roles);
-        Ok(Arc::new(QuicLink { address, planes: planes.into(), handlers, removed, verifier, in_process, to_self }))
+        let (boot_id, planes) = (Bytes::copy_from_slice(&random::<16>()), planes.into());
+        let link =
+            QuicLink { address, boot_id, control_inbound, planes, handlers, removed, verifier, in_process, to_self };
+        let boot_id = link.boot_id.clone();
+        link.serve(&BOOT_ID, Arc::new(move |_| stream::iter([Ok(boot_id.clone())]).boxed()));
+        Ok(Arc::new(link))
     }
 
     /// The bound ports.
@@ -79,6 +95,35 @@ impl QuicLink {
         let nodes: Vec<_> = nodes.into_iter().collect();
         for (plane, outbound) in &self.planes {
             outbound.set_addresses(nodes.iter().map(|(node, address)| (*node, address.socket(*plane))).collect());
+        }
+    }
+
+    /// Replaces the further addresses that are tried when a node does not respond at the one in the address book.
+    pub fn set_alternatives(&self, nodes: &BTreeMap<NodeId, Vec<NodeAddress>>) {
+        for (plane, outbound) in &self.planes {
+            let sockets = |addresses: &[NodeAddress]| addresses.iter().map(|address| address.socket(*plane)).collect();
+            outbound.set_alternatives(nodes.iter().map(|(node, addresses)| (*node, sockets(addresses))).collect());
+        }
+    }
+
+    /// The control-plane address at which each node was last authenticated.
+    pub fn seen_addresses(&self) -> BTreeMap<NodeId, SocketAddr> {
+        let mut seen = lock(&self.control_inbound.callers).clone();
+        seen.extend(self.planes[&Plane::Control].connected());
+        seen.remove(&self.local());
+        seen
+    }
+
+    /// Whether another process with this node's identity runs at a control-plane address.
+    pub async fn has_duplicate_at(&self, address: SocketAddr) -> bool {
+        let boot_id = async {
+            let connection = self.planes[&Plane::Control].connect_at(self.local(), address).await?;
+            wire::read_response(&mut wire::send_request(&connection, BOOT_ID.name, Bytes::new(), None).await?).await
+        };
+        match tokio::time::timeout(DUPLICATE_TIMEOUT, boot_id).await {
+            Ok(Ok(Some(boot_id))) => boot_id != self.boot_id,
+            Ok(Err(error)) => error.is_unknown_method(),
+            _ => false,
         }
     }
 

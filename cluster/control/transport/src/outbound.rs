@@ -7,10 +7,11 @@ use cluster_base::rpc::RpcError;
 use cluster_types::NodeId;
 use cluster_types::sync::lock;
 use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, Shared};
+use futures_util::future::{BoxFuture, Shared, select_ok};
 use quinn::{Connection, Endpoint};
 use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -18,6 +19,8 @@ use tokio::time::timeout;
 /// Several short attempts find a restarted peer sooner than one with exponential backoff.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 const ATTEMPTS: usize = 3;
+/// How long the registered address is tried alone.
+const HEAD_START: Duration = Duration::from_millis(200);
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Spreads the handshakes of a rotation.
 const RECONNECT_ROUNDS: usize = 16;
@@ -30,12 +33,14 @@ struct Pool {
     /// `None` once closed.
     plane: Option<PlaneEndpoint>,
     addresses: BTreeMap<NodeId, SocketAddr>,
+    alternatives: BTreeMap<NodeId, Vec<SocketAddr>>,
     connections: HashMap<NodeId, Attempt>,
 }
 
 impl Outbound {
     pub(crate) fn new(plane: PlaneEndpoint) -> Outbound {
-        Outbound(Mutex::new(Pool { plane: Some(plane), addresses: BTreeMap::new(), connections: HashMap::new() }))
+        let (addresses, alternatives, connections) = Default::default();
+        Outbound(Mutex::new(Pool { plane: Some(plane), addresses, alternatives, connections }))
     }
 
     pub(crate) fn runtime(&self) -> Option<tokio::runtime::Handle> {
@@ -46,6 +51,24 @@ impl Outbound {
         let pool = &mut *self.pool();
         pool.connections.retain(|node, _| addresses.get(node) == pool.addresses.get(node));
         pool.addresses = addresses;
+    }
+
+    pub(crate) fn set_alternatives(&self, alternatives: BTreeMap<NodeId, Vec<SocketAddr>>) {
+        self.pool().alternatives = alternatives;
+    }
+
+    /// The addresses of the open connections.
+    pub(crate) fn connected(&self) -> Vec<(NodeId, SocketAddr)> {
+        let address = |attempt: &Attempt| Some(attempt.peek()?.as_ref().ok()?.remote_address());
+        let pool = self.pool();
+        let open = pool.connections.iter().filter(|(_, attempt)| is_usable(attempt));
+        open.filter_map(|(node, attempt)| Some((*node, address(attempt)?))).collect()
+    }
+
+    /// A connection outside the pool.
+    pub(crate) async fn connect_at(&self, node: NodeId, address: SocketAddr) -> Result<Connection, RpcError> {
+        let endpoint = self.pool().plane.as_ref().ok_or_else(stopping)?.endpoint.clone();
+        connect(endpoint, node, address, ATTEMPT_TIMEOUT).await
     }
 
     /// Applies to connections that are opened from now on.
@@ -133,8 +156,10 @@ impl Pool {
         let plane = self.plane.as_ref().ok_or_else(stopping)?;
         let address = self.addresses.get(&node).copied();
         let address = address.ok_or_else(|| RpcError::Unreachable(format!("node {node} has no known address")))?;
+        let mut alternatives = self.alternatives.get(&node).cloned().unwrap_or_default();
+        alternatives.retain(|other| *other != address);
         // A task, so that the connection runs on the plane's threads and outlives a caller with a short deadline.
-        let task = plane.runtime.spawn(connect(plane.endpoint.clone(), node, address, limit));
+        let task = plane.runtime.spawn(connect_any(plane.endpoint.clone(), node, address, alternatives, limit));
         let attempt = task.map(|joined| joined.unwrap_or_else(|_| Err(stopping()))).boxed().shared();
         // Records the outcome for `peek` even if every caller has left.
         plane.runtime.spawn(attempt.clone());
@@ -148,6 +173,36 @@ fn is_usable(attempt: &Attempt) -> bool {
 
 fn stopping() -> RpcError {
     RpcError::Unreachable("this node is stopping".to_owned())
+}
+
+/// The handshake proves the node's identity, so a wrong alternative does no harm. Fails with the error of `address`.
+async fn connect_any(
+    endpoint: Endpoint,
+    node: NodeId,
+    address: SocketAddr,
+    alternatives: Vec<SocketAddr>,
+    limit: Duration,
+) -> Result<Connection, RpcError> {
+    let mut registered = pin!(connect(endpoint.clone(), node, address, limit));
+    if alternatives.is_empty() {
+        return registered.await;
+    }
+    let mut others = pin!(async {
+        tokio::time::sleep(HEAD_START).await;
+        let attempts: Vec<_> =
+            alternatives.iter().map(|at| connect(endpoint.clone(), node, *at, limit).boxed()).collect();
+        select_ok(attempts).await.ok().map(|(connection, _)| connection)
+    });
+    tokio::select! {
+        result = &mut registered => match result {
+            Err(error) => others.await.ok_or(error),
+            connected => connected,
+        },
+        found = &mut others => match found {
+            Some(connection) => Ok(connection),
+            None => registered.await,
+        },
+    }
 }
 
 pub(crate) async fn connect(

@@ -67,12 +67,25 @@ pub struct Renewal {
 impl Renewal {
     /// Runs until dropped. `cluster` returns the controllers, and the policy if it was ever changed.
     pub async fn run(self, cluster: impl Fn() -> (Vec<NodeId>, Option<TrustPolicy>)) {
+        self.run_while(|| true, cluster).await;
+    }
+
+    /// Like [`Renewal::run`], but waits while the clock is wrong: a certificate with a wrong date locks the node out.
+    pub async fn run_while(
+        self,
+        is_clock_right: impl Fn() -> bool,
+        cluster: impl Fn() -> (Vec<NodeId>, Option<TrustPolicy>),
+    ) {
         let (credentials, signer, hosts) = (self.credentials.clone(), self.signer.clone(), self.hosts.clone());
         self.rpc().serve_json(&STATUS, move |_, (): ()| {
             std::future::ready(Ok(describe(&credentials, signer.as_ref(), &hosts)))
         });
         let mut backoff = RETRY.backoff();
         loop {
+            if !is_clock_right() {
+                tokio::time::sleep(CHECK_INTERVAL).await;
+                continue;
+            }
             let (controllers, policy) = cluster();
             let interval = match self.step(&controllers, policy).await {
                 Ok(()) => {
@@ -103,7 +116,11 @@ impl Renewal {
             let certificate: Certificate = self.call_any(controllers, &RENEW, (key.public_key(), &self.hosts)).await?;
             // A controller may be a moment behind the policy.
             if certificate.ca == policy.current {
-                self.install(Credentials::new(key, certificate)?.with_policy(policy.clone())?).await?;
+                let renewed = Credentials::new(key, certificate)?.with_policy(policy.clone())?;
+                if !renewed.is_timely() {
+                    return Err(invalid("the new certificate has a wrong date; compare the controllers' clocks"));
+                }
+                self.install(renewed).await?;
                 tracing::info!("renewed the node certificate");
             }
         }

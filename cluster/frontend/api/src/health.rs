@@ -10,21 +10,21 @@ use serde_json::{Value, json};
 
 /// `OK` while the node serves
 #[utoipa::path(get, path = "/health", tag = "Health",
-    responses((status = 200, description = "OK"), (status = 503, description = "a background task has failed")))]
+    responses((status = 200, description = "OK"), (status = 503, description = "the node is sick; the body has the cause")))]
 pub async fn health() -> &'static str {
     "OK"
 }
 
 /// `GOOD` while the controller serves
 #[utoipa::path(get, path = "/pinot-controller/admin", tag = "Health",
-    responses((status = 200, description = "GOOD"), (status = 503, description = "a background task has failed")))]
+    responses((status = 200, description = "GOOD"), (status = 503, description = "the node is sick; the body has the cause")))]
 pub async fn admin() -> &'static str {
     "GOOD"
 }
 
 /// `OK` when all segments of all tables can be asked and the catalog can be written
 #[utoipa::path(get, path = "/health/readiness", tag = "Health",
-    responses((status = 200, description = "OK"), (status = 503, description = "some segments cannot be asked, or the disk is full or has failed")))]
+    responses((status = 200, description = "OK"), (status = 503, description = "some segments cannot be asked, or the node is sick")))]
 pub async fn readiness(State(app): State<AppState>) -> impl IntoResponse {
     let view = app.broker.view();
     if let Some(claim) = claim_before_restart(&app, &view) {
@@ -52,7 +52,7 @@ fn claim_before_restart<'a>(app: &AppState, view: &'a cluster_broker::view::View
 
 /// `OK` while the process runs
 #[utoipa::path(get, path = "/health/liveness", tag = "Health",
-    responses((status = 200, description = "OK"), (status = 503, description = "a background task has failed")))]
+    responses((status = 200, description = "OK")))]
 pub async fn liveness() -> &'static str {
     "OK"
 }

@@ -28,7 +28,7 @@ pub async fn run(
     Tables(tables): Tables,
     Query(parameter): Query<ApproveParameter>,
 ) -> Result<Json<Value>, ApiError> {
-    let now_ms = cluster_types::clock::now_ms();
+    let now_ms = app.controller.now_ms();
     let approved = parameter.approve == Some(true);
     let dropped = app
         .control(move |controller| {

@@ -7,10 +7,11 @@ use super::{
     table_views, tables, uploads,
 };
 use crate::{aliases, config_checks, logs, node_info, query_tools, recommender};
-use crate::{list_filters, request_check, require_healthy_tasks, table_list, undelete};
+use crate::{list_filters, node_health, request_check, require_health, require_healthy_tasks, table_list, undelete};
 use axum::extract::DefaultBodyLimit;
 use axum::routing::get;
 use axum::{Extension, Router, middleware};
+use cluster_types::NodeRole;
 use std::sync::Arc;
 use tower_http::compression::CompressionLayer;
 use tower_http::compression::predicate::SizeAbove;
@@ -44,12 +45,13 @@ pub fn broker(app: AppState) -> Router {
         .routes(routes!(node_info::thread_usage))
         .routes(routes!(query_tools::fingerprint))
         .routes(routes!(query_tools::compare))
-        .merge(both());
+        .merge(both(&app, NodeRole::Broker));
     finish(routes, app)
 }
 
 /// The controller's port.
 pub fn controller(app: AppState) -> Router {
+    let healthy = middleware::from_fn_with_state((app.clone(), NodeRole::Controller), require_health);
     let routes = OpenApiRouter::with_openapi(openapi::info("Gamay controller"))
         .routes(routes!(console::page))
         .routes(routes!(console::file))
@@ -128,7 +130,7 @@ pub fn controller(app: AppState) -> Router {
         .routes(routes!(cluster_configs::drop))
         .routes(routes!(leader::tables))
         .routes(routes!(leader::table_in_database))
-        .routes(routes!(health::admin).layer(middleware::from_fn(require_healthy_tasks)))
+        .routes(routes!(health::admin).layer(middleware::from_fn(require_healthy_tasks)).layer(healthy))
         .routes(routes!(aliases::aggregate_metadata))
         .routes(routes!(aliases::tune))
         .routes(routes!(config_checks::field_spec))
@@ -144,16 +146,18 @@ pub fn controller(app: AppState) -> Router {
         .routes(routes!(running::cancel_client_at_broker))
         .merge(crate::cluster::routes())
         .merge(crate::tasks::routes())
-        .merge(both());
-    finish(routes, app).layer(middleware::from_fn(other_sites::refuse))
+        .merge(both(&app, NodeRole::Controller));
+    let consistent_read = middleware::from_fn_with_state(app.clone(), node_health::consistent_read);
+    finish(routes, app).layer(consistent_read).layer(middleware::from_fn(other_sites::refuse))
 }
 
 /// Paths that are on either port.
-fn both() -> OpenApiRouter<AppState> {
+fn both(app: &AppState, role: NodeRole) -> OpenApiRouter<AppState> {
+    let healthy = middleware::from_fn_with_state((app.clone(), role), require_health);
     OpenApiRouter::new()
-        .routes(routes!(health::health).layer(middleware::from_fn(require_healthy_tasks)))
+        .routes(routes!(health::health).layer(middleware::from_fn(require_healthy_tasks)).layer(healthy.clone()))
         .routes(routes!(health::liveness))
-        .routes(routes!(health::readiness))
+        .routes(routes!(health::readiness).layer(healthy))
         .routes(routes!(health::version))
         .routes(routes!(crate::unused_settings::table))
         .routes(routes!(health::start_time))

@@ -66,6 +66,7 @@ pub async fn begin(
                 "schemaVersion": controller.schema(&table.schema)?.version,
                 "indexVersion": table.config_version,
                 "featureLevel": controller.state().feature_level(),
+                "supportsOnlyNewInputs": controller.can_push_new(),
             }))
         })
         .await?;
@@ -155,12 +156,15 @@ pub struct Commit {
     /// Digests of the files that the rows come from, hexadecimal
     #[serde(default)]
     inputs: Vec<String>,
+    /// Refuse an append if the table has rows from one of these files
+    #[serde(default, rename = "onlyNewInputs")]
+    only_new_inputs: bool,
 }
 
 /// Make the segments of a push visible, all of them or none
 #[utoipa::path(post, path = "/pushes/{pushId}/commit", tag = "Push", params(("pushId" = String, Path)), request_body = Option<Commit>, responses(
     (status = 200, description = "`{\"segments\", \"rows\", \"bytes\", \"replaced\"}`"), (status = 400, description = "a segment does not fit the schema"),
-    (status = 404, description = "no such push"), (status = 409, description = "a segment of that name exists")))]
+    (status = 404, description = "no such push"), (status = 409, description = "a segment of that name exists, or an input is not new")))]
 pub async fn commit(
     State(app): State<AppState>,
     Path(id): Path<String>,
@@ -169,7 +173,7 @@ pub async fn commit(
     let text = receive::document(request, app.limits.document).await?;
     let said = if text.is_empty() { Ok(None) } else { serde_json::from_str::<Option<Commit>>(&text) };
     let said = said.map_err(|e| ApiError::bad_request(format!("the body is not what is taken here: {e}")))?;
-    let inputs = said.unwrap_or_default().inputs;
+    let Commit { inputs, only_new_inputs } = said.unwrap_or_default();
     let pushed = app
         .control(move |controller| {
             let upload = controller.uploads().take(&id)?;
@@ -180,7 +184,11 @@ pub async fn commit(
             });
             let state = controller.state();
             let table = state.table(upload.table).cloned().ok_or_else(|| dropped(&id));
-            let pushed = table.and_then(|table| controller.push(&table, files.collect(), inputs, upload.mode));
+            let pushed = table.and_then(|table| match (only_new_inputs, upload.mode) {
+                (false, mode) => controller.push(&table, files.collect(), inputs, mode),
+                (true, PushMode::Append) => controller.push_new(&table, files.collect(), inputs),
+                (true, _) => Err(cluster_controller::Error::Invalid("onlyNewInputs needs mode=append".to_owned())),
+            });
             controller.uploads().finish(&upload);
             pushed
         })

@@ -2,6 +2,7 @@
 
 use cluster_base::rpc::Method;
 use cluster_catalog::State;
+use cluster_types::clock::now_ms;
 use cluster_types::sync::lock;
 use cluster_types::{Generation, NodeRole, Plane, Roles, SegmentOrdinal, TableIncarnation};
 use shard::{SegmentHandle, SegmentKey, TableSnapshot, Validity};
@@ -11,6 +12,9 @@ use std::sync::{Arc, Mutex};
 /// Takes a table and its cutoffs. Returns whether the server reads all rows before them from files.
 pub static READS_FILES: Method =
     Method { name: "delete.readsFiles", plane: Plane::Bulk, callers: Roles::CONTROLLER.with(NodeRole::Minion) };
+
+/// By then a broker has applied a `DELETE` or flags its results. An older version may do neither, and must not see the rows.
+const PROPAGATION_MS: i64 = 15_000;
 
 /// Decoded bitmaps, with the number of parts that each was made of.
 #[derive(Default)]
@@ -36,6 +40,26 @@ impl DeletedRows {
             return all;
         }
         TableSnapshot::new(all.segments.iter().map(|handle| self.hide(state, handle.clone())).collect())
+    }
+
+    /// Leaves out a recent `DELETE` after `last_delete`. Other servers of the query may not have applied it yet.
+    pub fn hide_until(
+        &self,
+        state: &State,
+        table: TableIncarnation,
+        last_delete: Option<u64>,
+        all: Arc<TableSnapshot>,
+    ) -> Arc<TableSnapshot> {
+        let is_old = |time_ms: i64| now_ms() - time_ms > PROPAGATION_MS;
+        if state.last_delete(table) <= last_delete || state.last_delete_ms(table).is_some_and(is_old) {
+            return self.hide_all(state, table, all);
+        }
+        let hide = |handle: &Arc<SegmentHandle>| {
+            let (table, ordinal, generation) = ids(handle.key());
+            let rows = state.deleted_rows_until(table, ordinal, generation, last_delete.unwrap_or(0));
+            if rows.is_empty() { handle.clone() } else { handle.without_rows(&rows.into_iter().collect::<Validity>()) }
+        };
+        TableSnapshot::new(all.segments.iter().map(hide).collect())
     }
 
     /// Frees the bitmaps of erased files.

@@ -95,6 +95,7 @@ pub struct Broker {
     cursors: Arc<Cursors>,
     unsent: Arc<results::UnsentResults>,
     health_check: Option<Arc<dyn Fn() -> Option<String> + Send + Sync>>,
+    health: Option<Arc<cluster_health::Health>>,
     quotas: Arc<quota::Quotas>,
     metrics: Arc<Metrics>,
     /// Run what takes long, a query each.
@@ -136,6 +137,7 @@ impl Broker {
             cursors,
             unsent: Arc::default(),
             health_check: None,
+            health: None,
             quotas,
             metrics,
             threads,
@@ -146,6 +148,11 @@ impl Broker {
     /// `check` says what is wrong with the node apart from its segments.
     pub fn with_health_check(self, check: impl Fn() -> Option<String> + Send + Sync + 'static) -> Broker {
         Broker { health_check: Some(Arc::new(check)), ..self }
+    }
+
+    /// Makes queries wait for a catalog that is behind, and flags their results if it stays so.
+    pub fn with_health(self, health: Arc<cluster_health::Health>) -> Broker {
+        Broker { health: Some(health), ..self }
     }
 
     pub fn node_problem(&self) -> Option<String> {

@@ -79,10 +79,17 @@ impl Broker {
         let started = Instant::now();
         let id = self.running().next_id();
         let mut client_id = query.options.get("clientQueryId").map(str::to_owned);
+        let stale = match &self.health {
+            Some(health) if !health.is_current() => Box::pin(health.catch_up()).await.err(),
+            _ => None,
+        };
         let mut answer = match self.run(id, query, door, database, started, &mut client_id).await {
             Ok(answer) => answer,
             Err(error) => Answer::failed(error),
         };
+        if let Some(problem) = stale {
+            flag_stale(&mut answer, &problem.message);
+        }
         let response = &mut answer.response;
         response.request_id = id.to_string();
         response.broker_id.clone_from(&self.options.id);
@@ -453,6 +460,17 @@ fn complete(planned: &Planned, result: QueryResult, unavailable: Vec<String>, tr
     }
     let rows = AnswerRows { columns: result.columns, batches: result.batches };
     Answer { rows: Some(rows), response, error: None }
+}
+
+/// System tables describe this node, and an operator needs them most when it is sick.
+fn flag_stale(answer: &mut Answer, reason: &str) {
+    let message = format!("this broker may be out of date, so ask another one: {reason}");
+    if let Some(error) = &mut answer.error {
+        error.message = format!("{}; {message}", error.message);
+    } else if answer.response.tables_queried.iter().all(|table| crate::system::find(table).is_some()) {
+        return;
+    }
+    answer.response.add_exception(QueryException::new(ErrorCode::BrokerSegmentUnavailable, message));
 }
 
 fn outcome(error: Option<ErrorCode>) -> QueryOutcome {

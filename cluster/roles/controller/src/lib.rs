@@ -122,6 +122,16 @@ impl Controller {
         if let Servers::Cluster(cluster) = &self.server { Some(cluster) } else { None }
     }
 
+    /// `None` for an embedded controller.
+    pub fn health(&self) -> Option<&Arc<cluster_health::Health>> {
+        self.distribution()?.health.get()
+    }
+
+    /// The cluster's time, by which retention and recovery windows end. One host's wrong clock does not move it.
+    pub fn now_ms(&self) -> i64 {
+        self.distribution().map_or_else(cluster_types::clock::now_ms, distribution::Distribution::now_ms)
+    }
+
     pub fn deep_store(&self) -> &DeepStore {
         &self.deep_store
     }

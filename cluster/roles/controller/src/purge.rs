@@ -4,7 +4,6 @@ use super::{Controller, Error, Result};
 use cluster_catalog::command::{PurgeTombstones, ROWS_MAX};
 use cluster_catalog::deletion::Deletion;
 use cluster_catalog::{Body, Tombstone};
-use cluster_types::clock::now_ms;
 use std::sync::Arc;
 
 impl Controller {
@@ -63,7 +62,7 @@ impl Controller {
     /// Logs an empty entry if the clock has passed a window that log time has not.
     pub fn advance_log_time(&self) -> Result<()> {
         let state = self.state();
-        if state.deletable(now_ms()).any(|tombstone| tombstone.delete_after_ms > state.log_time_ms()) {
+        if state.deletable(self.now_ms()).any(|tombstone| tombstone.delete_after_ms > state.log_time_ms()) {
             self.propose(Body::PurgeTombstones(PurgeTombstones { ids: Vec::new() }))?;
         }
         Ok(())

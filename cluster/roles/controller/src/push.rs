@@ -71,6 +71,22 @@ impl Controller {
     /// Makes finished segment files visible together. Files that were taken are gone from their paths. `inputs`: digests of
     /// the files that the rows come from, where they are known.
     pub fn push(&self, table: &Table, files: Vec<SegmentFile>, inputs: Vec<String>, mode: PushMode) -> Result<Pushed> {
+        self.push_files(table, files, inputs, mode, false)
+    }
+
+    /// Appends, unless the table has rows from one of `inputs` at the moment of publishing.
+    pub fn push_new(&self, table: &Table, files: Vec<SegmentFile>, inputs: Vec<String>) -> Result<Pushed> {
+        if !self.can_push_new() {
+            return Err(Error::Unsupported("checking the inputs of a push needs a cluster at feature level 2".to_owned()));
+        }
+        self.push_files(table, files, inputs, PushMode::Append, true)
+    }
+
+    pub fn can_push_new(&self) -> bool {
+        self.distribution().is_some() && self.state().feature_level() >= feature_level::JOBS
+    }
+
+    fn push_files(&self, table: &Table, files: Vec<SegmentFile>, inputs: Vec<String>, mode: PushMode, only_new: bool) -> Result<Pushed> {
         if files.is_empty() && mode != PushMode::ReplaceAll {
             return Err(Error::Invalid("the push has no segments".to_owned()));
         }
@@ -88,7 +104,7 @@ impl Controller {
             Servers::Cluster(cluster) if is_hidden => {
                 cluster.stage(table.incarnation, &verified, &rows, mode, operation).map(|_| Outcome::Done)
             }
-            Servers::Cluster(cluster) => cluster.publish(table.incarnation, &verified, &rows, mode, operation),
+            Servers::Cluster(cluster) => cluster.publish(table.incarnation, &verified, &rows, mode, operation, only_new),
         };
         if done.is_ok() {
             crash_point::reached(crash_point::PUSH_COMMITTED);

@@ -105,7 +105,8 @@ impl Minion {
         let plan = || {
             crate::known_keys::check(kind, &params.config, &request.overrides)?;
             let (metadata, subtasks_max) = (Metadata::of(request.table, kind), params.config.subtasks_max()?);
-            let planning = Planning { minion: self, state, table, metadata, subtasks_max, now_ms: now_ms() };
+            let planning =
+                Planning { minion: self, state, table, metadata, subtasks_max, now_ms: self.controller.now_ms() };
             Task::new(kind, &params.config, table_config, &schema)?.plan(&planning)
         };
         let mut work = plan().map_err(|error| Error::Invalid(format!("{}: {error:#}", spec.title)))?;

@@ -19,6 +19,9 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+const SEGMENTS: &str = "segments";
+const SPILL: &str = "spill";
+
 /// One run, from the plan to the answer.
 pub struct Load<'a> {
     pub args: &'a IngestArgs,
@@ -37,6 +40,12 @@ pub struct Load<'a> {
 }
 
 impl Load<'_> {
+    /// Deletes what a failed load has left in its folder.
+    pub(super) fn remove_leftovers(folder: &Path) -> std::io::Result<()> {
+        let left = [SEGMENTS, SPILL].map(|name| folder.join(name));
+        left.iter().filter(|path| path.exists()).try_for_each(std::fs::remove_dir_all)
+    }
+
     fn names(&self, push: &str) -> SegmentNames {
         let prefix = file_push::name_prefix(&self.table.raw_name, &self.fingerprint);
         SegmentNames { prefix, first: 0, postfix: self.args.append.then(|| push.to_owned()) }
@@ -51,7 +60,7 @@ impl Load<'_> {
         level: u32,
         on_segment: &OnSegment<'_>,
     ) -> Result<IngestReport> {
-        let mut options = IngestOptions::new(&self.table.raw_name, folder.join("segments"), folder.join("spill"));
+        let mut options = IngestOptions::new(&self.table.raw_name, folder.join(SEGMENTS), folder.join(SPILL));
         options.sort = sort.to_vec();
         options.rows_per_segment = self.args.rows_per_segment;
         options.threads = std::thread::available_parallelism().map_or(1, usize::from);
@@ -147,7 +156,11 @@ impl Load<'_> {
         let sent = self.controller.renewing_push(&id, || self.build_and_send(&begun, &id));
         match sent {
             Ok(report) => {
-                let said = json!({"inputs": file_push::input_names(&report.contents)});
+                let mut said = json!({"inputs": file_push::input_names(&report.contents)});
+                // Another load may have added the same files since this one looked.
+                if !self.args.append && !self.args.replace && begun["supportsOnlyNewInputs"] == true {
+                    said["onlyNewInputs"] = true.into();
+                }
                 let pushed = self.controller.post(&format!("/pushes/{id}/commit"), &said)?.success()?;
                 Ok((report, pushed["bytes"].as_u64().unwrap_or(0)))
             }

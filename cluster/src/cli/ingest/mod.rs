@@ -211,104 +211,117 @@ pub fn ingest(args: &IngestArgs) -> Result<Outcome> {
         bail!("{} files, and one push takes {INPUTS_MAX}; load them in parts", places.len());
     }
     let on_bytes = |progress: &Progress| bar.show(progress);
-    let mut sources = locate::open(&places, args.format, folder.path(), &S3Access::default(), &on_bytes, &cancel)?;
+    let sources = locate::open(&places, args.format, folder.path(), &S3Access::default(), &on_bytes, &cancel)?;
     let on_error = args.on_error(&sources)?;
     let table = TablePlan::make(args, &controller, &sources, &|progress| bar.show(progress), &cancel)?;
     if !args.json && table.inferred {
         bar.print(&format!("columns of `{}`, found by reading the files:\n{}", table.raw_name, table.describe()));
     }
     table.notes.iter().for_each(|note| bar.note(note));
-    if args.skip_loaded {
-        sources = new_sources(sources, &controller, &table, &bar, &cancel)?;
-        if sources.is_empty() {
-            bar.finish();
-            return Ok(Outcome {
-                table: table.raw_name.clone(),
-                schema: serde_json::to_value(&table.schema).context("write the schema")?,
-                segments: 0,
-                rows: 0,
-                bytes: 0,
-                rows_rejected: 0,
-                reject_files: Vec::new(),
-                seconds: started.elapsed().as_secs_f64(),
-                advice: None,
-            });
-        }
-    }
-    let fingerprint = file_push::fingerprint(&sources, &cancel).context("read the files")?;
-    let loaded = match (args.append, args.replace || !table.exists) {
-        (true, _) => None,
-        (false, true) => Some(HashMap::new()),
-        (false, false) => Some(loaded(&controller, &table.raw_name, Some(&fingerprint))?),
-    };
-    for setting in super::unused_settings::of_documents(&table.config, &table.schema) {
-        bar.print(&format!("warning: {setting}"));
-    }
-    let read = args.reading.options();
-    let functions = transforms::plan(&table.schema, &table.config, &sources, &read, &on_bytes, &cancel)?;
-    if !functions.absent.is_empty() {
-        let names = functions.absent.join("`, `");
-        bar.print(&format!("ingestionConfig reads `{names}`, which no file was seen to have: NULL"));
-    }
-    let load = Load {
-        args,
-        functions,
-        controller: &controller,
-        table: &table,
-        folder: folder.path(),
-        sources,
-        fingerprint,
-        on_error,
-        loaded,
-        bar: &bar,
-        cancel: &cancel,
-    };
-    let (report, bytes, advice) = if args.dry_run {
-        load.dry_run()?
-    } else {
-        let (report, bytes) = load.push()?;
-        (report, bytes, None)
-    };
+    let run = Run { args, controller: &controller, table: &table, folder: folder.path(), on_error, bar: &bar, cancel: &cancel, started };
+    let outcome = if args.skip_loaded { run.load_new(sources) } else { run.load(sources) }?;
     bar.finish();
-    Ok(Outcome {
-        table: table.raw_name.clone(),
-        schema: serde_json::from_str(&table.schema.to_json()).context("write the schema")?,
-        segments: report.segments.len() as u64,
-        rows: report.rows,
-        bytes,
-        rows_rejected: report.rows_rejected,
-        reject_files: report.reject_files,
-        seconds: started.elapsed().as_secs_f64(),
-        advice,
-    })
+    Ok(outcome)
 }
 
-/// Drops the files that the table has, and copies of earlier files in the list.
-fn new_sources(
-    sources: Vec<Source>,
-    controller: &Client,
-    table: &TablePlan,
-    bar: &Bar,
-    cancel: &Cancel,
-) -> Result<Vec<Source>> {
-    let mut known = if table.exists { loaded(controller, &table.raw_name, None)? } else { HashMap::new() };
-    let (mut new, mut skipped) = (Vec::new(), Vec::new());
-    for source in sources {
-        let columns = table.schema.columns().iter().map(|column| column.name.clone()).collect();
-        match known.insert(file_push::content_digest(&source, columns, cancel)?, source.name.clone()) {
-            None => new.push(source),
-            Some(_) => skipped.push(source.name),
+/// What the attempts of one command share.
+struct Run<'a> {
+    args: &'a IngestArgs,
+    controller: &'a Client,
+    table: &'a TablePlan,
+    folder: &'a Path,
+    on_error: Option<PathBuf>,
+    bar: &'a Bar,
+    cancel: &'a Cancel,
+    started: Instant,
+}
+
+impl Run<'_> {
+    fn load(&self, sources: Vec<Source>) -> Result<Outcome> {
+        let Run { args, controller, table, folder, bar, cancel, .. } = *self;
+        let fingerprint = file_push::fingerprint(&sources, cancel).context("read the files")?;
+        let loaded = match (args.append, args.replace || !table.exists) {
+            (true, _) => None,
+            (false, true) => Some(HashMap::new()),
+            (false, false) => Some(loaded(controller, &table.raw_name, Some(&fingerprint))?),
+        };
+        for setting in super::unused_settings::of_documents(&table.config, &table.schema) {
+            bar.print(&format!("warning: {setting}"));
+        }
+        let (read, on_bytes) = (args.reading.options(), |progress: &Progress| bar.show(progress));
+        let functions = transforms::plan(&table.schema, &table.config, &sources, &read, &on_bytes, cancel)?;
+        if !functions.absent.is_empty() {
+            let names = functions.absent.join("`, `");
+            bar.print(&format!("ingestionConfig reads `{names}`, which no file was seen to have: NULL"));
+        }
+        let on_error = self.on_error.clone();
+        let load = Load { args, functions, controller, table, folder, sources, fingerprint, on_error, loaded, bar, cancel };
+        let (report, bytes, advice) = if args.dry_run {
+            load.dry_run()?
+        } else {
+            let (report, bytes) = load.push()?;
+            (report, bytes, None)
+        };
+        Ok(Outcome {
+            segments: report.segments.len() as u64,
+            rows: report.rows,
+            bytes,
+            rows_rejected: report.rows_rejected,
+            reject_files: report.reject_files,
+            advice,
+            ..self.nothing_loaded()?
+        })
+    }
+
+    /// Leaves out the files that the table has, and copies of earlier files in the list. If another load adds some of
+    /// the rest meanwhile, this one starts again without them.
+    fn load_new(&self, sources: Vec<Source>) -> Result<Outcome> {
+        let Run { controller, table, bar, cancel, .. } = *self;
+        let mut files = Vec::new();
+        for source in sources {
+            let columns = table.schema.columns().iter().map(|column| column.name.clone()).collect();
+            files.push((file_push::content_digest(&source, columns, cancel)?, source));
+        }
+        let mut known = if table.exists { loaded(controller, &table.raw_name, None)? } else { HashMap::new() };
+        loop {
+            let is_known = |(digest, source): &mut (u64, Source)| known.insert(*digest, source.name.clone()).is_some();
+            let skipped: Vec<_> = files.extract_if(.., is_known).map(|(_, source)| source.name).collect();
+            find::left_out(&skipped, "rows are loaded already", &|text| bar.print(text));
+            if files.is_empty() {
+                return self.nothing_loaded();
+            }
+            let error = match self.load(files.iter().map(|(_, source)| source.clone()).collect()) {
+                Err(error) if !cancel.is_cancelled() => error,
+                outcome => return outcome,
+            };
+            match loaded(controller, &table.raw_name, None) {
+                Ok(now) if files.iter().any(|(digest, _)| now.contains_key(digest)) => known = now,
+                _ => return Err(error),
+            }
+            Load::remove_leftovers(self.folder).context("clear the temporary folder")?;
         }
     }
-    find::left_out(&skipped, "rows are loaded already", &|text| bar.print(text));
-    Ok(new)
+
+    fn nothing_loaded(&self) -> Result<Outcome> {
+        Ok(Outcome {
+            table: self.table.raw_name.clone(),
+            schema: serde_json::from_str(&self.table.schema.to_json()).context("write the schema")?,
+            segments: 0,
+            rows: 0,
+            bytes: 0,
+            rows_rejected: 0,
+            reject_files: Vec::new(),
+            seconds: self.started.elapsed().as_secs_f64(),
+            advice: None,
+        })
+    }
 }
 
 /// The files whose rows are in the table, by the digest of what they hold, and where. The very same files are refused at once:
 /// the catalog would do it as well, when all is built.
 fn loaded(controller: &Client, raw_name: &str, fingerprint: Option<&str>) -> Result<HashMap<u64, String>> {
     let prefix = fingerprint.map(|fingerprint| format!("{}_", file_push::name_prefix(raw_name, fingerprint)));
-    let segments = controller.get(&format!("/segments/{}/metadata?type=OFFLINE", encode(raw_name)))?.success()?;
+    let segments = controller.get_latest(&format!("/segments/{}/metadata?type=OFFLINE", encode(raw_name)))?.success()?;
     let mut loaded = HashMap::new();
     for (name, segment) in segments.as_object().context("the controller's list of segments is damaged")? {
         if prefix.as_ref().is_some_and(|prefix| name.starts_with(prefix)) {

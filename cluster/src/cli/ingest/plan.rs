@@ -143,7 +143,7 @@ impl TablePlan {
 
     /// Takes back a table that this run made and could not fill, unless others have filled it.
     pub fn take_back(&self, controller: &Client) -> Result<()> {
-        let segments = || controller.get(&format!("/segments/{}/metadata", encode(&self.raw_name)))?.success();
+        let segments = || controller.get_latest(&format!("/segments/{}/metadata", encode(&self.raw_name)))?.success();
         if self.made.load(Ordering::Relaxed) && segments()?.as_object().is_some_and(Map::is_empty) {
             controller.delete(&format!("/tables/{}?type=OFFLINE&retention=0d", encode(&self.raw_name)))?.success()?;
             controller.delete(&format!("/schemas/{}", encode(&self.raw_name)))?.success()?;

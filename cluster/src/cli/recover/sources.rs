@@ -1,6 +1,7 @@
 //! Finds the newest copy of the catalog, and makes sure that the quorum really is lost.
 //!
 //! Committed copies of one epoch are prefixes of one history, so the one with the highest index contains all others.
+//! The exception is a controller that was restored from an old copy and went on from there.
 
 use super::{RecoverArgs, is_other_store};
 use crate::roles::identity::Identity;
@@ -130,12 +131,28 @@ impl Sources {
         };
         let quic = QuicLink::bind(credentials, NodeAddress { ip, query: 0, control: 0, bulk: 0 }, None)?;
         let link: Arc<dyn Link> = quic.clone();
+        // A restored controller may have logged more commands than it lost.
+        quic.set_addresses(self.state.topology().nodes().map(|node| (node.id, node.address)));
+        let first_source = self.name.clone();
+        if let Some((id, name)) = find_other_history(&link, &self.state).await {
+            self.warnings.push(format!("{} has another history than {name}; its own changes are dropped", self.name));
+            self.state = peers::copy(&link, id).await.with_context(|| format!("copy the catalog of {name}"))?;
+            self.name = name;
+        }
         // A newer copy may list further nodes.
         loop {
             quic.set_addresses(self.state.topology().nodes().map(|node| (node.id, node.address)));
             let alive = positions(args, &link, &self.state).await?;
             let newest = alive.iter().map(|(id, peer)| ((peer.epoch, peer.index), *id)).max();
             let Some((_, id)) = newest.filter(|(reached, _)| *reached > position(&self.state)) else {
+                if self.name != first_source
+                    && let Some((_, other)) = find_other_history(&link, &self.state).await
+                {
+                    bail!(
+                        "{} and {other} have different histories; stop the nodes whose changes are to be dropped",
+                        self.name
+                    );
+                }
                 return Ok(alive);
             };
             self.name = self.state.topology().node(id).map(|node| node.name()).unwrap_or_default();
@@ -155,6 +172,19 @@ async fn read_archive(url: &str, cluster: Option<String>, warnings: &mut Vec<Str
     };
     let archive = Archive::of(store.clone(), cluster);
     Ok(Archived { store, end: archive.end().await?.unwrap_or_default(), state: archive.read(warnings).await? })
+}
+
+/// A running node that has applied other commands than `state`.
+async fn find_other_history(link: &Arc<dyn Link>, state: &State) -> Option<(NodeId, String)> {
+    let others = state.topology().nodes().filter(|node| node.id != link.local());
+    let calls = others.map(|node| async move { (node, cluster_health::log_position(link, node.id).await) });
+    let mut answers = stream::iter(calls).buffer_unordered(CALLS_MAX);
+    while let Some((node, position)) = answers.next().await {
+        if position.is_ok_and(|position| state.contradicts(position)) {
+            return Some((node.id, node.name()));
+        }
+    }
+    None
 }
 
 /// Fails if a node still has a leader, or runs but cannot be asked.

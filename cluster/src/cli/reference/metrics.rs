@@ -34,6 +34,8 @@ const GROUPS: &[Group] = &[
             (Gauge, "process_resident_memory_bytes", &[], "Resident memory"),
             (Histogram, "edge_wakeup_delay_seconds", &[], "Delay of a timer on the edge runtime, measured each second"),
             (Counter, "background_task_failures", &["task"], "Background tasks that panicked or ended early"),
+            (Gauge, "node_problem", &["cause"], "1 while the node has this problem"),
+            (Gauge, "blocked_peer_ports", &[], "Ports of running nodes that this node cannot reach"),
             (Counter, "shard_slices", &["shard"], "Slices of work run"),
             (Counter, "shard_busy_seconds", &["shard"], "Time in slices"),
             (Counter, "shard_slice_overruns", &["shard"], "Slices of more than 500 µs"),

@@ -100,7 +100,9 @@ def rolling_restart(load):
 
 
 def test_short_form(args):
-    with Playground(args.gamay) as cluster, CheckedLoad(cluster) as load:
+    # With the third broker, most brokers and servers survive the last fault. A minority flags its results.
+    shape = {"controller": 3, "broker": 3, "server": 6}
+    with Playground(args.gamay, shape=shape) as cluster, CheckedLoad(cluster) as load:
         outage(load, zone_of_leader(cluster), SIGKILL)
         outage(load, ["server-3"], SIGSTOP)
         replace_with_a_server_killed(load)

@@ -21,6 +21,8 @@ ALERTS = {
     "NoLeader": ("controller_leader", "1", "0"),
     "NoController": ("controller_leader", "1", "_"),
     "NodeDown": ('nodes{state="down"}', "0", "1"),
+    "NodeProblem": ('node_problem{cause="disk_failed"}', "0", "1"),
+    "PortBlocked": ("blocked_peer_ports", "0", "1"),
     "SegmentsUnavailable": ("table_unavailable_segments", "0", "1"),
     "UnderReplicated": ("table_under_replicated_segments", "0", "1"),
     "PoorZoneSpread": ("table_poorly_spread_segments", "0", "1"),

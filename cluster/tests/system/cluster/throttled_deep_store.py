@@ -46,3 +46,9 @@ def test_a_load_outlasts_throttling(args):
             down = load()
             assert down.returncode == 1 and "after 4 retries" in down.stderr, down.stderr
             assert node.rows("SELECT count(*) FROM t") == [[4]]
+
+            def causes():
+                (entry,) = request("GET", node.controller + "/cluster/status").checked().ok()["nodes"]
+                return [problem["cause"] for problem in entry["problems"]]
+
+            wait_for("the status to name the deep store", lambda: causes() == ["deep_store"])

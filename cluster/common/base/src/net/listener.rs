@@ -20,8 +20,8 @@ pub enum Error {
         source: io::Error,
     },
     #[error(
-        "will not listen on {0}: give --listen a loopback address, or the one address at which clients and other nodes \
-         reach this host, which turns on TLS and login"
+        "will not listen on {0}: give --listen a loopback address, or give --listen or --advertise the one address at which \
+         clients and other nodes reach this host, which turns on TLS and login"
     )]
     NotLoopback(IpAddr),
 }

@@ -41,6 +41,13 @@ pub enum RpcError {
     Failed(String),
 }
 
+impl RpcError {
+    /// Whether the node was reached, but runs an older version or has not finished starting.
+    pub fn is_unknown_method(&self) -> bool {
+        matches!(self, RpcError::Refused(reason) if reason.starts_with("unknown method"))
+    }
+}
+
 /// Response frames, produced only as fast as they are read. An error is the last item. Dropping the stream cancels the call.
 pub type Frames = BoxStream<'static, Result<Bytes, RpcError>>;
 

@@ -8,11 +8,13 @@ use prost::Message;
 
 use super::config::TICKS_PER_SECOND;
 use super::message::Answer;
-use super::{Core, Output, Request, Response, SnapshotRequest};
+use super::{Core, FORKED, Output, Request, Response, SnapshotRequest};
 use crate::store::{Batch, Snapshot};
 
 /// A download resumes after this many failed calls in a row, and starts over elsewhere after more.
 const RESUMES_MAX: u32 = 1;
+/// How long a fork is reported after it was last seen.
+const FORKED_TICKS: u64 = 5 * TICKS_PER_SECOND;
 
 #[derive(Default)]
 pub(super) struct Fetcher {
@@ -47,6 +49,22 @@ impl Core {
         self.fetch_despite_leader();
     }
 
+    /// Leaves a download alone, because it would start over.
+    pub(crate) fn catch_up_from(&mut self, node: NodeId) {
+        if self.fetcher.download.is_none() {
+            self.fetch_from(node);
+        }
+    }
+
+    /// Keeps this node's history: a recovery may need it, and its segment files are numbered by it.
+    pub(super) fn refuse_fork(&mut self) {
+        if std::mem::replace(&mut self.forked_until, self.ticks + FORKED_TICKS) <= self.ticks {
+            tracing::error!("{FORKED}");
+        }
+        self.switch_source();
+        self.fetcher.not_before = self.ticks + TICKS_PER_SECOND;
+    }
+
     pub(super) fn fetch(&mut self) {
         let fetcher = &self.fetcher;
         let replicated = self.direct_leader().is_some() && self.ticks >= fetcher.despite_leader_until;
@@ -77,7 +95,7 @@ impl Core {
 
     pub(super) fn on_fetched(&mut self, response: Option<Response>) -> Result<()> {
         self.fetcher.call = None;
-        let Some(Response { term, leader, answer, payload }) = response else {
+        let Some(Response { term, leader, answer, previous, payload }) = response else {
             match &mut self.fetcher.download {
                 Some(Download::Partial { failures, .. }) if *failures < RESUMES_MAX => *failures += 1,
                 _ => self.switch_source(),
@@ -86,6 +104,9 @@ impl Core {
         };
         self.fetcher.source_leader = leader;
         match answer {
+            Answer::Entries if previous.is_some_and(|previous| self.applied.state.lacks(previous)) => {
+                self.refuse_fork()
+            }
             Answer::Entries => match Batch::decode(&payload[..]) {
                 Ok(batch) if !batch.entries.is_empty() => self.append_committed(term, batch.entries),
                 Ok(batch) if leader.is_some() && batch.commit >= self.applied.index.max(self.awaited_index()) => {}
@@ -117,6 +138,10 @@ impl Core {
                 self.fetcher.damaged.extend(self.fetcher.source.map(|source| (source, generation)));
                 self.switch_source();
                 self.fetcher.not_before = self.ticks + TICKS_PER_SECOND;
+                Ok(())
+            }
+            Ok(snapshot) if snapshot.state.contradicts(self.published.position_at(self.published.applied_index())) => {
+                self.refuse_fork();
                 Ok(())
             }
             read => self.install(term, read?),

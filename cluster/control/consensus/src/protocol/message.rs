@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_catalog::{Applied, Body, Command, Outcome, Rejection, Result};
+use cluster_catalog::{Applied, Body, Command, LogPosition, Outcome, Rejection, Result};
 use cluster_types::{NodeId, OperationId, Roles};
 use raft::eraftpb::Message;
 use serde::{Deserialize, Serialize};
@@ -105,6 +105,9 @@ pub struct Response {
     /// Set only if the sender is in contact with it.
     pub(super) leader: Option<NodeId>,
     pub(super) answer: Answer,
+    /// With entries: where the sender's history stands before them. Older versions do not send it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) previous: Option<LogPosition>,
     #[serde(skip)]
     pub(super) payload: Vec<u8>,
 }

@@ -10,6 +10,7 @@ mod jobs;
 mod leader;
 mod message;
 mod reconfigure;
+mod reopen;
 mod replication;
 mod serve;
 #[cfg(test)]
@@ -34,6 +35,9 @@ pub use message::{Input, Output, Request, Response, SnapshotRequest};
 /// How long another node's word on who leads is believed.
 const HINT_TICKS: u64 = 3 * TICKS_PER_SECOND;
 
+const FORKED: &str = "this node's history differs from a controller's, which may have been restored from an old copy; \
+                      stop the controllers and run `gamay catalog recover`";
+
 /// The Raft group as one node sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -49,6 +53,9 @@ pub struct Status {
     /// This node's copy is new or was damaged, and has not caught up yet.
     pub recovering: bool,
     pub error: Option<String>,
+    /// The node has stopped for another reason than its disk, so its copy cannot be trusted.
+    #[serde(skip)]
+    pub halted: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -79,8 +86,12 @@ pub struct Core {
     election_timeout: usize,
     wall_ms: i64,
     resigning: bool,
-    /// After a failed write the disk's contents are unknown, so the node takes no further part.
+    /// After a failed write the disk's contents are unknown, so the node takes no part until it has read them again.
     failure: Option<String>,
+    /// Set if the failure is one that [`Core::reopen`] can end.
+    disk_failure: Option<reopen::DiskFailure>,
+    /// Up to this tick, the node reports that it was offered entries or a snapshot of another history.
+    forked_until: u64,
 }
 
 impl Core {
@@ -112,6 +123,8 @@ impl Core {
             wall_ms: 0,
             resigning: false,
             failure: None,
+            disk_failure: None,
+            forked_until: 0,
             config,
             store,
             rng,
@@ -161,6 +174,7 @@ impl Core {
     pub fn status(&self) -> Status {
         let leader = self.leader();
         let removed = self.fetcher.removed.then(|| Rejection::NodeRemoved { node: self.config.node }.to_string());
+        let forked = (self.ticks < self.forked_until).then(|| FORKED.to_owned());
         // New voters are shown only once their promotion is complete: until then the old majority is still needed.
         let old = &self.applied.members.voters_outgoing;
         let (voters, mut learners): (Vec<_>, Vec<_>) =
@@ -173,7 +187,8 @@ impl Core {
             learners,
             applied_index: self.published.applied_index(),
             recovering: !self.is_intact(),
-            error: self.failure.clone().or(removed).or_else(|| self.jobs.snapshot_error.clone()),
+            error: self.failure.clone().or(removed).or(forked).or_else(|| self.jobs.snapshot_error.clone()),
+            halted: self.failure.is_some() && self.disk_failure.is_none(),
         }
     }
 
@@ -240,15 +255,18 @@ impl Core {
     }
 
     fn publish(&mut self) {
-        if self.jobs.diverged_at.is_none() {
+        // A reopened log may be behind what was published before.
+        if self.jobs.diverged_at.is_none() && self.applied.state.progress() >= self.published.progress() {
             self.published = self.applied.state.clone();
         }
     }
 
     fn fail_on(&mut self, result: Result<()>) {
         if let Err(error) = result {
-            tracing::error!(error = error.chain(), "the catalog stopped on this node; fix the cause and restart it");
-            self.failure = Some(error.chain());
+            tracing::error!(error = error.chain(), "the catalog stopped on this node");
+            self.disk_failure = reopen::DiskFailure::of(&error);
+            let advice = if self.disk_failure.is_some() { "; it resumes once the disk works again" } else { "" };
+            self.failure = Some(error.chain() + advice);
             self.update_leadership();
         }
     }
@@ -284,8 +302,12 @@ impl Core {
         OperationId { session: self.session, sequence: self.sequence }
     }
 
+    fn response(&self, answer: Answer, payload: Vec<u8>) -> Response {
+        Response { term: self.raft.raft.term, leader: self.direct_leader(), answer, previous: None, payload }
+    }
+
     fn reply(&mut self, token: u64, answer: Answer, payload: Vec<u8>) {
-        let response = Response { term: self.raft.raft.term, leader: self.direct_leader(), answer, payload };
+        let response = self.response(answer, payload);
         self.outputs.push(Output::Reply { token, response });
     }
 }

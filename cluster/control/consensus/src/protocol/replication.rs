@@ -140,7 +140,7 @@ impl Core {
         log.initial.hard_state.commit = commit;
         self.raft = start_raft(&self.store, log);
         self.applied = snapshot;
-        self.jobs = Default::default();
+        (self.jobs, self.forked_until) = Default::default();
         self.process_ready()
     }
 

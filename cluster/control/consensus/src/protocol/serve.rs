@@ -1,4 +1,4 @@
-//! A controller's answers to other nodes.
+//! Answers to other nodes.
 
 use cluster_catalog::Command;
 use cluster_types::{NodeId, Roles};
@@ -6,7 +6,7 @@ use prost::Message;
 
 use super::leader::Caller;
 use super::message::Answer;
-use super::{Core, Request, SnapshotRequest};
+use super::{Core, Output, Request, Response, SnapshotRequest};
 use crate::store::Batch;
 
 /// An empty answer after this time shows the caller that its controller is alive.
@@ -50,8 +50,13 @@ impl Core {
         for (_, HeldFetch { token, after, .. }) in due {
             match self.applied_after(after) {
                 Some(entries) => {
+                    let previous = (!entries.is_empty()).then(|| {
+                        let (state, later) = (&self.applied.state, self.raft.store().count_commands(after, index));
+                        state.position_at(state.applied_index() - later)
+                    });
                     let batch = Batch { entries, commit: index, ..Batch::default() };
-                    self.reply(token, Answer::Entries, batch.encode_to_vec());
+                    let response = Response { previous, ..self.response(Answer::Entries, batch.encode_to_vec()) };
+                    self.outputs.push(Output::Reply { token, response });
                 }
                 None => self.reply(token, Answer::Compacted, Vec::new()),
             }

@@ -108,3 +108,38 @@ fn a_delayed_duplicate_of_a_rejected_request_changes_nothing() {
     pair.request(0, duplicate);
     assert!(pair.cores[0].state().schema("s").is_some());
 }
+
+#[test]
+fn entries_of_another_history_are_refused() {
+    let (mut pair, mut other) = (Pair::new(), Pair::new());
+    pair.propose(0, put_schema("kept"));
+    pair.converge();
+    other.cores[0].session += 1;
+    ["a", "b"].into_iter().for_each(|name| other.propose(0, put_schema(name)));
+    std::mem::swap(&mut pair.cores[0], &mut other.cores[0]);
+
+    pair.cores[1].fetcher = Default::default();
+    (0..100).for_each(|turn| pair.deliver(turn % 2, Input::Tick));
+    assert_eq!(pair.cores[1].status().error.as_deref(), Some(FORKED));
+    assert_eq!(pair.cores[1].state().digest(), other.cores[0].state().digest());
+}
+
+#[test]
+fn a_core_resumes_from_new_files_after_a_failed_sync() {
+    let mut pair = Pair::new();
+    pair.propose(0, put_schema("before"));
+    pair.converge();
+    for core in &mut pair.cores {
+        let generation = core.store.snapshot_generation;
+        core.fail_on(Err(Error::io("sync", "log", std::io::Error::other("injected"))));
+        core.reopen().unwrap();
+        assert_eq!(core.status().error, None);
+        assert!(core.store.snapshot_generation > generation);
+    }
+    pair.propose(0, put_schema("after"));
+    pair.converge();
+    assert_eq!(pair.cores[1].state().schemas().count(), 2);
+
+    pair.cores[0].halt("recover".to_owned());
+    assert!(!pair.cores[0].has_disk_failure(), "a halt is permanent");
+}

@@ -109,6 +109,18 @@ impl Store {
         Ok(generation)
     }
 
+    /// Copies everything to new files. After a failed sync, the kernel may hold pages that it will never write.
+    pub fn rewrite(&mut self, snapshot: &Snapshot, later: &[Entry]) -> Result<()> {
+        snapshot.write(&*self.disk, self.tail.position().0 + 1)?;
+        let generation = self.start_generation(snapshot, later, snapshot.index)?;
+        self.snapshot_written(generation, snapshot.index)
+    }
+
+    /// Fails if the directory has lost its catalog, where [`Store::open`] would create an empty one.
+    pub fn check_exists(&self) -> Result<()> {
+        if MetaFile::is_current_format(&*self.disk)? { Ok(()) } else { Err(Error::Missing) }
+    }
+
     pub fn snapshot_written(&mut self, generation: u64, index: u64) -> Result<()> {
         let previous = std::mem::replace(&mut self.snapshot_generation, generation);
         self.snapshot_index = index;

@@ -10,6 +10,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use bytes::Bytes;
+use cluster_base::blocking::block_on;
 use cluster_base::data_dir::sync_dir;
 use cluster_base::rpc::{self, Link};
 use cluster_base::tasks::{Task, report_join};
@@ -225,10 +226,10 @@ impl LogHost {
     }
 
     fn copy(&self, table: TableIncarnation, from: StreamLog, to: &Path) -> Result<(), LogError> {
-        let (names, _) = self.runtime.block_on(call::<Vec<String>>(&*self.link, table, from, Call::Freeze, &[]))?;
+        let (names, _) = block_on(call::<Vec<String>>(&*self.link, table, from, Call::Freeze, &[]))?;
         for name in names {
             let path = log_file(to, &name)?;
-            let ((), bytes) = self.runtime.block_on(call(&*self.link, table, from, Call::File { name }, &[]))?;
+            let ((), bytes) = block_on(call(&*self.link, table, from, Call::File { name }, &[]))?;
             write_synced(&path, &bytes)?;
         }
         Ok(())

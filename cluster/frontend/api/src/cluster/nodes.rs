@@ -15,7 +15,9 @@ use utoipa::IntoParams;
 #[utoipa::path(get, path = "/cluster/status", tag = "Cluster",
     responses((status = 200, description = "`{\"healthy\", \"leader\", \"nodes\", \"zones\", \"tables\"}`")))]
 pub(super) async fn status(cluster: Cluster) -> Result<Json<ClusterStatus>, ApiError> {
-    cluster.blocking(|context| Ok(Json(context.status()))).await
+    // Not on the threads of loads, which may all be waiting for the node that the operator is looking for.
+    let status = tokio::task::spawn_blocking(move || cluster.context.status()).await;
+    status.map(Json).map_err(|error| ApiError::internal(format!("the call ended early: {error}")))
 }
 
 #[derive(Default, Deserialize, IntoParams)]

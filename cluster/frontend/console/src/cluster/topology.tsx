@@ -50,6 +50,9 @@ function NodeRow({ node, claims }: { node: ClusterNode; claims: Claim[] }): JSX.
             {[claim.reason, waitingFor, claim.expiresAtMs && `expires in ${duration(Math.max(0, claim.expiresAtMs - Date.now()))}`].filter(Boolean).join(" · ")}
           </p>
         )))}
+        {node.problems?.map(({ message }) => (
+          <p key={message} class="health-bad">{message}</p>
+        ))}
       </div>
       {node.raft === "leader" && <span class="tag strong">leader</span>}
       {!node.enabled && <span class="tag">disabled</span>}

@@ -5,7 +5,9 @@ export interface ClusterNode {
   instance: string;
   roles: string[];
   zone: string;
-  state: "up" | "draining" | "unresponsive" | "down";
+  /** Absent before an upgrade of the controller. */
+  problems?: { cause: string; message: string }[];
+  state: "up" | "sick" | "draining" | "unresponsive" | "down";
   enabled: boolean;
   raft: "leader" | "voter" | "observer" | null;
   leadPartitions: number;

@@ -5,10 +5,11 @@ use cluster_catalog::State;
 use cluster_leaf::counters::{Counter, Counters};
 use cluster_leaf::{SegmentSource, StreamSource};
 use cluster_routing::observed::Observed;
+use cluster_routing::partitions::Freshness;
 use cluster_routing::{RetryBudget, ServerLoad};
 use cluster_sql::distributed::Sessions;
 use cluster_types::sync::lock;
-use cluster_types::{NodeId, NodeRole};
+use cluster_types::{NodeId, NodeRole, TableIncarnation};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
@@ -101,6 +102,25 @@ impl Cluster {
         if observed.wait_for(|observed| observed.servers.contains_key(&node) == live).await.is_err() {
             std::future::pending().await
         }
+    }
+
+    /// Resolves when `node` is silent, or starts to drain. A call to a blocked port would otherwise wait until it times out.
+    pub async fn wait_for_doubt(&self, node: NodeId, was_draining: bool) {
+        let is_doubtful = |observed: &Arc<Observed>| {
+            observed.servers.get(&node).is_none_or(|report| report.draining && !was_draining)
+        };
+        if self.observed.clone().wait_for(is_doubtful).await.is_err() {
+            std::future::pending().await
+        }
+    }
+
+    pub fn is_draining(&self, node: NodeId) -> bool {
+        self.observed.borrow().servers.get(&node).is_some_and(|report| report.draining)
+    }
+
+    pub fn is_lagging(&self, node: NodeId, table: TableIncarnation, partition: u32) -> bool {
+        let observed = self.observed.borrow();
+        observed.servers.get(&node).and_then(|report| report.freshness(table, partition)) == Some(Freshness::Lagging)
     }
 
     /// Resolves when a call to `node` should be given up, early enough to return a flagged result by `deadline`.

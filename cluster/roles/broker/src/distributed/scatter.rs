@@ -5,6 +5,7 @@
 
 use super::table::RoutedTable;
 use cluster_base::rpc::RpcError;
+use cluster_catalog::realtime::ordinal_partition;
 use cluster_leaf::protocol::Failure;
 use cluster_routing::Route;
 use cluster_routing::observed::SegmentSet;
@@ -118,7 +119,7 @@ impl<T: Send> Scatter<'_, T> {
         }
     }
 
-    /// Resolves with a replacement route when `node` is silent, or is slow and the budget allows a hedge.
+    /// Resolves with a replacement route when `node` is silent or turns sick, or is slow and the budget allows a hedge.
     async fn wait_for_backup(
         &self,
         node: NodeId,
@@ -126,18 +127,27 @@ impl<T: Send> Scatter<'_, T> {
         attempts: &[Attempt],
     ) -> (Route, Vec<Attempt>) {
         let cluster = &self.table.cluster;
+        let was_draining = cluster.is_draining(node);
         tokio::time::sleep(HEAD_START).await;
         if let Some(usual) = self.usual_latency {
             let delay = (usual * HEDGE_FACTOR).saturating_sub(HEAD_START);
-            if tokio::time::timeout(delay, cluster.wait_for_liveness(node, false)).await.is_err() {
+            if tokio::time::timeout(delay, cluster.wait_for_doubt(node, was_draining)).await.is_err() {
                 let (route, attempts) = self.replace(node, None, "no response", segments, attempts);
-                if self.may_retry(&route) {
+                if self.may_retry(node, &route) {
                     cluster.hedges.inc();
                     return (route, attempts);
                 }
             }
         }
-        cluster.wait_for_liveness(node, false).await;
+        cluster.wait_for_doubt(node, was_draining).await;
+        // Overloaded servers miss pings too. When the others are no better, a second call would only add to that.
+        let (route, _) = self.replace(node, None, SILENT, segments, attempts);
+        if !route.unroutable.is_empty()
+            || self.is_staler(&route, node)
+            || route.servers.keys().any(|other| cluster.is_draining(*other))
+        {
+            cluster.wait_for_liveness(node, false).await;
+        }
         cluster.failovers.inc();
         self.replace(node, None, SILENT, segments, attempts)
     }
@@ -174,7 +184,7 @@ impl<T: Send> Scatter<'_, T> {
             }
             Err(Failure::Overloaded(reason)) => {
                 let (route, attempts) = replace(None, &reason);
-                if !self.may_retry(&route) {
+                if !self.may_retry(node, &route) {
                     let message = format!("{} is overloaded: {reason}; retry later", cluster.server_name(node));
                     return Err(SqlError::new(ErrorCode::ServerOutOfCapacity, message));
                 }
@@ -185,11 +195,21 @@ impl<T: Send> Scatter<'_, T> {
         self.gather(&route, &attempts).await
     }
 
-    fn may_retry(&self, route: &Route) -> bool {
+    fn may_retry(&self, replaced: NodeId, route: &Route) -> bool {
         let cluster = &self.table.cluster;
         route.unroutable.is_empty()
+            && !self.is_staler(route, replaced)
             && route.servers.keys().all(|node| cluster.is_live(*node))
             && cluster.may_retry(&self.table.tenant, route.servers.len())
+    }
+
+    /// Whether the route has a consumer that is behind its stream while `replaced` is not, and so may lack rows.
+    fn is_staler(&self, route: &Route, replaced: NodeId) -> bool {
+        let lags = |node, partition| self.table.cluster.is_lagging(node, self.table.table.incarnation, partition);
+        route.servers.iter().any(|(node, segments)| {
+            let mut partitions = segments.iter().filter_map(|(ordinal, _)| ordinal_partition(ordinal));
+            partitions.any(|partition| lags(*node, partition) && !lags(replaced, partition))
+        })
     }
 
     /// Routes `segments` around the earlier attempts and around `node`, or only its `failed` replicas.

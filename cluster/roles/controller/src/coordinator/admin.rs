@@ -1,9 +1,11 @@
 //! Operator changes to nodes and tenants. All of them block.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use cluster_catalog::State;
 use cluster_catalog::topology::{Node, TopologyChange};
+use cluster_catalog::{State, Table};
+use cluster_deepstore::shared_store_url;
 use cluster_placement::tenants::{parse_tag, tagged};
 use cluster_placement::{Policy, health};
 use cluster_types::{NodeId, NodeRole};
@@ -81,6 +83,16 @@ impl Coordinator {
                 "no other server has {} of its segments online ({}); raise the replication or wait for the repair",
                 loss.unavailable_segments,
                 loss.tables.join(", ")
+            ));
+        }
+        let is_offline = |table: &Arc<Table>| self.table_health(state, table).unavailable_segments > 0;
+        if node.roles.contains(NodeRole::Controller)
+            && shared_store_url(state).is_none()
+            && let Some(table) = state.tables().find(|table| is_offline(table))
+        {
+            risks.push(format!(
+                "it may hold the last copies of segments of `{}` that no server has online; wait for their servers or the repair",
+                table.name
             ));
         }
         let others: Vec<_> = state.topology().nodes_with(NodeRole::Controller).filter(|n| n.id != node.id).collect();

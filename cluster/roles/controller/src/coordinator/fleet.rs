@@ -14,6 +14,7 @@ use cluster_types::{NodeId, NodeRole, Roles, TableIncarnation};
 use futures_util::future::join_all;
 
 use super::Coordinator;
+use super::health::is_sick;
 use crate::fleet::claims::{self, ClaimRequest, ClaimResponse, Decision, DeniedInstance};
 use crate::fleet::{Cause, Denial, FleetRunner, Gate, Probe, Probes, Reading, ReplicaSets, migration, resolve};
 use crate::{Error, Result};
@@ -60,7 +61,11 @@ pub(super) fn add_gauges(state: &State, out: &mut Gauges) {
 impl Coordinator {
     /// Like [`transact`](Coordinator::transact), with the maintenance gate. Blocks.
     pub fn transact_with_gate<T>(&self, mut plan: impl FnMut(Gate<'_>) -> Result<(Transaction, T)>) -> Result<T> {
-        self.transact(|context| plan(Gate::new(context, &mut lock(&self.fleet.sets), &self.catalog.status().voters)))
+        self.transact(|context| {
+            let problems = self.problems();
+            let sick: Vec<NodeId> = problems.keys().copied().filter(|node| is_sick(&problems, *node)).collect();
+            plan(Gate::new(context, &mut lock(&self.fleet.sets), &self.catalog.status().voters).without(&sick))
+        })
     }
 
     /// Claims the largest safe subset, and returns once it may stop.

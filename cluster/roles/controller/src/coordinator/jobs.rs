@@ -6,7 +6,6 @@ use std::time::Instant;
 use cluster_base::tasks::report_join;
 use cluster_catalog::jobs::Transaction;
 use cluster_catalog::{Body, CatalogClient, Command};
-use cluster_types::clock::now_ms;
 use cluster_types::error_chain;
 
 use super::Coordinator;
@@ -38,7 +37,7 @@ impl Coordinator {
     pub fn transact<T>(&self, mut plan: impl FnMut(Context<'_>) -> Result<(Transaction, T)>) -> Result<T> {
         for _ in 0..ATTEMPTS_MAX {
             self.catalog.barrier()?;
-            let (changes, value) = plan(Context::new(&self.state(), &self.observed(), now_ms()))?;
+            let (changes, value) = plan(Context::new(&self.state(), &self.observed(), self.controller.now_ms()))?;
             match self.commit_transaction(changes) {
                 Err(error) if is_stale(&error) => {}
                 result => return result.map(|()| value),
@@ -69,7 +68,7 @@ impl Coordinator {
 
     fn step_jobs(self: &Arc<Self>, engine: &mut Engine, term: u64) {
         let (state, observed) = (self.state(), self.observed());
-        let context = Context::new(&state, &observed, now_ms());
+        let context = Context::new(&state, &observed, self.controller.now_ms());
         self.update_voters();
         let all = engine.step(context);
         self.send_probes(context.now_ms);

@@ -3,6 +3,7 @@
 mod admin;
 mod feature_level;
 mod fleet;
+mod health;
 mod jobs;
 mod metrics;
 mod periodic;
@@ -64,7 +65,7 @@ impl Coordinator {
 
     /// Runs until it is dropped. Blocking work goes to the runtime's blocking threads.
     pub async fn run(self: Arc<Self>) {
-        tokio::join!(self.supervise(), self.schedule_tasks(), self.watch_streams());
+        tokio::join!(self.supervise(), self.schedule_tasks(), self.watch_streams(), self.repair_deep_store());
     }
 
     pub fn state(&self) -> Arc<State> {

@@ -250,7 +250,7 @@ impl Coordinator {
             (PeriodicTask::DeletedSegmentPurger, _) => Ok(format!("tombstones purged: {}", self.controller.purge()?)),
             (_, None) => Ok("the table was dropped".to_owned()),
             (PeriodicTask::RetentionManager, Some(table)) => {
-                let time_ms = recorded_ms.unwrap_or_else(now_ms);
+                let time_ms = recorded_ms.unwrap_or_else(|| self.controller.now_ms());
                 if recorded_ms.is_none() {
                     self.controller.record_retention_run(time_ms, None)?;
                     *recorded_ms = Some(time_ms);

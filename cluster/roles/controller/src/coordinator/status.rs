@@ -5,17 +5,19 @@ use std::net::SocketAddr;
 
 use cluster_catalog::topology::{ControllerMode, LEAD_PARTITIONS, Node};
 use cluster_catalog::{State, Table};
+use cluster_health::Problem;
 use cluster_placement::health::{self, Loss, TableHealth};
 use cluster_types::{ClusterId, NodeId, NodeRole, Roles};
 use serde::Serialize;
 
 use super::Coordinator;
+use super::health::is_sick;
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterStatus {
     cluster_id: ClusterId,
-    /// There is a leader, every node is up and every segment has all its replicas online.
+    /// There is a leader, every node is up without a problem, and every segment has all its replicas online.
     healthy: bool,
     leader: Option<String>,
     term: u64,
@@ -45,8 +47,9 @@ struct NodeStatus {
     weight: u32,
     tags: BTreeSet<String>,
     url: Option<String>,
-    /// `up`, `draining`, `unresponsive` (a server whose lease has not expired yet) or `down`.
+    /// `up`, `sick`, `draining`, `unresponsive` (a server whose lease has not expired yet) or `down`.
     state: &'static str,
+    problems: Vec<Problem>,
     enabled: bool,
     claim_id: Option<String>,
     since_ms: i64,
@@ -87,7 +90,7 @@ impl Coordinator {
             .map(|table| table.table.clone())
             .collect();
         let leader = nodes.iter().find(|node| Some(node.id) == raft.leader).map(|node| node.instance.clone());
-        let all_up = nodes.iter().all(|node| node.state == "up");
+        let all_up = nodes.iter().all(|node| node.state == "up" && node.problems.is_empty());
         ClusterStatus {
             cluster_id: state.cluster(),
             healthy: leader.is_some() && raft.error.is_none() && all_up && under_replicated_tables.is_empty(),
@@ -112,10 +115,13 @@ impl Coordinator {
 
     pub fn zone_loss(&self, state: &State) -> BTreeMap<String, ZoneLoss> {
         let (observed, cluster_consensus::Status { voters, leader, .. }) = (self.observed(), self.catalog.status());
+        let problems = self.problems();
         let describe = |(zone, segments): (&str, Loss)| {
             // Without a quorum no node is recorded as down, but a server's silence still shows.
             let alive = |node: &Node| {
-                node.up && (!node.roles.contains(NodeRole::Server) || observed.servers.contains_key(&node.id))
+                node.up
+                    && !is_sick(&problems, node.id)
+                    && (!node.roles.contains(NodeRole::Server) || observed.servers.contains_key(&node.id))
             };
             let remaining =
                 |role| state.topology().nodes_with(role).filter(move |node| alive(node) && node.zone != zone);
@@ -148,6 +154,9 @@ impl Coordinator {
                     u64::from(observed.has(*node, table.incarnation, segment.ordinal, segment.generation));
             }
         }
+        let own_problems = self.problems();
+        let mut problems = own_problems.clone();
+        self.add_broken_links(topology, &mut problems);
         let describe = |node: &Node| {
             let role = node.roles.iter().next().unwrap_or(NodeRole::Server);
             let scheme = if node.https { "https" } else { "http" };
@@ -164,11 +173,13 @@ impl Coordinator {
                 url: matches!(role, NodeRole::Controller | NodeRole::Broker)
                     .then(|| format!("{scheme}://{}", SocketAddr::new(node.address.ip, node.port(role)))),
                 state: match observed.servers.get(&node.id) {
+                    _ if is_sick(&own_problems, node.id) => "sick",
                     _ if !node.up => "down",
                     Some(report) if report.draining => "draining",
                     None if node.roles.contains(NodeRole::Server) => "unresponsive",
                     _ => "up",
                 },
+                problems: problems.get(&node.id).cloned().unwrap_or_default(),
                 enabled: node.enabled,
                 claim_id: topology.claim_on(node.id).map(|claim| claim.id.clone()),
                 since_ms: node.since_ms,

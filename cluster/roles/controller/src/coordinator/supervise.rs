@@ -11,7 +11,7 @@ use cluster_types::sync::lock;
 use cluster_types::{NodeId, Plane, Roles, error_chain};
 use tokio::task::JoinSet;
 
-use super::Coordinator;
+use super::{Coordinator, health};
 use crate::assign::{is_stale, propose};
 use crate::supervisor::Supervisor;
 
@@ -83,6 +83,7 @@ impl Coordinator {
             let step = tokio::task::spawn_blocking(move || {
                 let now_ms = started.elapsed().as_millis() as u64;
                 let answered = std::mem::take(&mut *lock(&answers));
+                supervisor.set_sick(health::left_out(this.state().topology(), &this.problems()));
                 answered.into_iter().for_each(|node| supervisor.renew(node, now_ms));
                 this.propose_changes(term, supervisor.step(&this.state(), &this.observed(), now_ms));
                 supervisor

@@ -1,6 +1,7 @@
 //! Follows the consumers of real-time tables, and uploads the segments that they committed during a deep-store outage.
 
 use super::{Distribution, FILES_TIMEOUT};
+use cluster_base::blocking::block_on;
 use cluster_catalog::realtime::RealtimeChange;
 use cluster_catalog::{Body, Command, Segment};
 use cluster_deepstore::{Expected, SharedStore};
@@ -26,7 +27,7 @@ impl Distribution {
         };
         let mut observed = self.observed.clone();
         let wait = async { tokio::time::timeout(FILES_TIMEOUT, observed.wait_for(readable)).await.is_ok() };
-        if !self.runtime.block_on(wait) {
+        if !block_on(wait) {
             tracing::warn!("stream partitions are still loading; results are flagged as partial until then");
         }
     }

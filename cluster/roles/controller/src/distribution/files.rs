@@ -2,6 +2,7 @@
 
 use super::Distribution;
 use crate::{Controller, Error, Result, push};
+use cluster_base::blocking::block_on;
 use cluster_catalog::Segment;
 use cluster_deepstore::{Chunks, Expected};
 use cluster_types::NodeId;
@@ -47,10 +48,10 @@ impl Controller {
         let failed = |error| Error::Busy(format!("cannot write to the deep store: {error}"));
         let copy = || self.local_copy(&segment.name, key, segment.bytes);
         if let Some(shared) = cluster.objects.shared().map_err(failed)? {
-            if !force && cluster.runtime.block_on(shared.length(key)).map_err(failed)? == Some(segment.bytes) {
+            if !force && block_on(shared.length(key)).map_err(failed)? == Some(segment.bytes) {
                 return Ok(false);
             }
-            return cluster.runtime.block_on(shared.upload(&copy()?.path, key)).map(|()| true).map_err(failed);
+            return block_on(shared.upload(&copy()?.path, key)).map(|()| true).map_err(failed);
         }
         let copy = copy()?;
         if copy.path == self.deep_store().path(key)? {
@@ -89,7 +90,7 @@ impl Distribution {
     ) -> Result<T> {
         let mut sources = self.objects.sources(&self.replicas_of(name, key));
         loop {
-            match self.runtime.block_on(self.objects.open(&mut sources, key, range.clone())).and_then(&consume) {
+            match block_on(self.objects.open(&mut sources, key, range.clone())).and_then(&consume) {
                 Err(error) if !sources.is_empty() => tracing::warn!(segment = name, %error, "trying another copy"),
                 done => return done.map_err(|error| Error::Busy(format!("cannot read segment `{name}`: {error}"))),
             }
@@ -97,7 +98,7 @@ impl Distribution {
     }
 
     fn copy(&self, mut chunks: Chunks, target: &mut impl Write) -> io::Result<()> {
-        while let Some(chunk) = self.runtime.block_on(chunks.try_next())? {
+        while let Some(chunk) = block_on(chunks.try_next())? {
             target.write_all(&chunk)?;
         }
         Ok(())

@@ -2,6 +2,7 @@
 //! reads segments that are stored elsewhere, and this file keeps the other nodes in step.
 
 mod consumed;
+pub(crate) mod deep_store;
 mod files;
 mod publish;
 mod replicas;
@@ -9,9 +10,12 @@ pub mod rule;
 
 use crate::SegmentHost;
 use crate::assign::assign_table;
+use cluster_base::blocking::block_on;
 use cluster_base::rpc::{Link, Method, RpcError};
+use cluster_catalog::topology::Node;
 use cluster_catalog::{CatalogClient, State, Table, Tombstone};
 use cluster_deepstore::Objects;
+use cluster_health::Health;
 use cluster_routing::observed::Observed;
 use cluster_routing::reports::RELOAD;
 use cluster_types::{NodeRole, Plane, Roles, TableIncarnation};
@@ -19,7 +23,7 @@ use futures_util::future::join_all;
 use rule::{Readiness, readiness};
 use serde::Serialize;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -31,6 +35,8 @@ static PURGE: Method = Method { name: "object.purge", plane: Plane::Bulk, caller
 
 /// How long a change waits for a broker or controller that is not yet recorded as down.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long after it was recorded as down a node may still not know that it is behind.
+const DOWN_NOTICE_MS: i64 = 2_500;
 /// How long a request waits for servers to load or delete files.
 const FILES_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -39,7 +45,9 @@ pub struct Distribution {
     link: Arc<dyn Link>,
     objects: Arc<Objects>,
     observed: watch::Receiver<Arc<Observed>>,
+    /// Its shutdown ends the waits of pushes.
     runtime: Handle,
+    pub(crate) health: OnceLock<Arc<Health>>,
     pub(crate) streams: cluster_stream::Streams,
 }
 
@@ -55,13 +63,14 @@ impl Distribution {
         runtime: Handle,
         drop_links: impl Fn(&Tombstone) -> io::Result<()> + Clone + Send + Sync + 'static,
     ) -> Arc<Distribution> {
-        let streams = cluster_stream::Streams::new(link.clone(), states.clone(), runtime.clone());
+        let streams = cluster_stream::Streams::new(link.clone(), states.clone(), cluster_base::blocking::runtime());
         let awaited = states.clone();
         link.serve_json(&AWAIT_INDEX, move |_, index: u64| {
             let state = state_at(awaited.clone(), index);
             async { state.await.map(drop) }
         });
         let store = objects.local().clone();
+        deep_store::serve(&link, store.clone());
         link.serve_json(&PURGE, move |_, (index, ids): (u64, Vec<u64>)| {
             let (state, store, drop_links) = (state_at(states.clone(), index), store.clone(), drop_links.clone());
             async move {
@@ -80,26 +89,48 @@ impl Distribution {
                 purged.map_err(|error| RpcError::Failed(error.to_string()))
             }
         });
-        Arc::new(Distribution { catalog, link, objects, observed, runtime, streams })
+        Arc::new(Distribution { catalog, link, objects, observed, runtime, health: OnceLock::new(), streams })
     }
 
-    /// Calls every node that has one of `roles`, and returns one line per node that is down or failed.
+    /// Gives the controller the node's health and the cluster's clock.
+    pub fn use_health(&self, health: Arc<Health>) {
+        self.health.get_or_init(|| health);
+    }
+
+    pub(crate) fn now_ms(&self) -> i64 {
+        self.health.get().map_or_else(cluster_types::clock::now_ms, |health| health.clock().now_ms())
+    }
+
+    /// A sick node is recorded as down, but must still delete files: that may be its cure.
+    fn files_timeout(&self, node: &Node) -> Option<Duration> {
+        (node.up || self.health.get().is_some_and(|health| health.hears(node.id))).then_some(FILES_TIMEOUT)
+    }
+
+    fn sync_timeout(&self, node: &Node) -> Option<Duration> {
+        if node.up {
+            return Some(SYNC_TIMEOUT);
+        }
+        let left_ms = node.since_ms + DOWN_NOTICE_MS - self.now_ms();
+        (1..=2 * DOWN_NOTICE_MS).contains(&left_ms).then(|| Duration::from_millis(left_ms.min(DOWN_NOTICE_MS) as u64))
+    }
+
+    /// Calls every node that has one of `roles`, and returns one line per node that failed or has no `timeout`.
     fn broadcast(
         &self,
         roles: Roles,
         method: &'static Method,
         request: &impl Serialize,
-        limit: Duration,
+        timeout: fn(&Self, &Node) -> Option<Duration>,
     ) -> Vec<String> {
         let state = self.catalog.snapshot();
         let calls = state.topology().nodes().filter(|node| node.roles.intersects(roles)).map(|node| async move {
-            let error = match node.up {
-                true => self.link.call_json::<_, ()>(node.id, method, request, limit).await.err()?.to_string(),
-                false => "the node is down".to_owned(),
+            let error = match timeout(self, node) {
+                Some(limit) => self.link.call_json::<_, ()>(node.id, method, request, limit).await.err()?.to_string(),
+                None => "the node is down".to_owned(),
             };
             Some(format!("{}: {error}", node.instance_name(node.roles.iter().next()?)))
         });
-        self.runtime.block_on(join_all(calls)).into_iter().flatten().collect()
+        block_on(join_all(calls)).into_iter().flatten().collect()
     }
 
     /// Waits for segments that became visible without a push, as an undelete makes them.
@@ -121,7 +152,7 @@ impl Distribution {
             })
         };
         let mut observed = self.observed.clone();
-        if self.runtime.block_on(async { timeout(FILES_TIMEOUT, observed.wait_for(settled)).await.is_err() }) {
+        if block_on(async { timeout(FILES_TIMEOUT, observed.wait_for(settled)).await.is_err() }) {
             tracing::warn!(table = %table.name, "segments are still loading; results are flagged as partial until then");
         }
     }
@@ -130,13 +161,13 @@ impl Distribution {
 impl SegmentHost for Distribution {
     fn follow(&self, _: &Arc<State>) {
         let index = self.catalog.snapshot().applied_index();
-        for late in self.broadcast(Roles::BROKER.with(NodeRole::Controller), &AWAIT_INDEX, &index, SYNC_TIMEOUT) {
+        for late in self.broadcast(Roles::BROKER.with(NodeRole::Controller), &AWAIT_INDEX, &index, Self::sync_timeout) {
             tracing::debug!(%late, "a node has not seen the latest change");
         }
     }
 
     fn reload(&self, _: &Arc<State>) {
-        for failure in self.broadcast(Roles::SERVER, &RELOAD, &(), FILES_TIMEOUT) {
+        for failure in self.broadcast(Roles::SERVER, &RELOAD, &(), Self::files_timeout) {
             tracing::warn!(%failure, "a server did not reload");
         }
     }
@@ -144,10 +175,10 @@ impl SegmentHost for Distribution {
     /// Fails while a node is down, so that the tombstones stay until it is back or removed.
     fn drop_files(&self, tombstones: &[Arc<Tombstone>]) -> io::Result<()> {
         let request = (self.catalog.snapshot().applied_index(), tombstones.iter().map(|t| t.id).collect::<Vec<_>>());
-        let failures = self.broadcast(cluster_deepstore::STORAGE_ROLES, &PURGE, &request, FILES_TIMEOUT);
+        let failures = self.broadcast(cluster_deepstore::STORAGE_ROLES, &PURGE, &request, Self::files_timeout);
         if let Some(shared) = self.objects.shared()? {
             let mut keys = tombstones.iter().flat_map(|tombstone| tombstone.keys());
-            keys.try_for_each(|key| self.runtime.block_on(shared.delete(&key)))?;
+            keys.try_for_each(|key| block_on(shared.delete(&key)))?;
         }
         if failures.is_empty() { Ok(()) } else { Err(io::Error::other(failures.join("; "))) }
     }

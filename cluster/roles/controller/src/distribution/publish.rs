@@ -9,18 +9,28 @@ use crate::assign::assign_table;
 use crate::push::Verified;
 use crate::tables::REPLACE_WINDOW_MS;
 use crate::{Error, Result, SegmentHost};
+use cluster_base::blocking::{block_on, block_on_until_shutdown};
 use cluster_base::crash_point;
-use cluster_catalog::command::{AbortPush, PushSegments, ROWS_MAX};
+use cluster_catalog::command::{AbortPush, PushSegments, ROWS_MAX, UpdateTable};
+use cluster_catalog::jobs::Transaction;
 use cluster_catalog::{Body, Command, NewSegment, Outcome, PushMode, Rejection};
 use cluster_types::{OperationId, TableIncarnation};
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 /// A push fails once a segment has had too few working servers for this long.
 const BLOCKED_MAX: Duration = Duration::from_secs(20);
 /// A push fails once a single segment has been loading for this long.
 const LOADING_MAX: Duration = Duration::from_secs(1800);
+/// Each conflict means that another change of the table has succeeded.
+const PUBLISH_ATTEMPTS_MAX: usize = 1_000;
+
+fn stopping() -> Error {
+    Error::Busy("the controller is stopping; nothing was changed, push again".to_owned())
+}
 
 impl Distribution {
+    /// With `only_new`, fails if the table has rows from one of the files that these were built from.
     pub(crate) fn publish(
         &self,
         table: TableIncarnation,
@@ -28,12 +38,46 @@ impl Distribution {
         rows: &[NewSegment],
         mode: PushMode,
         push: OperationId,
+        only_new: bool,
     ) -> Result<Outcome> {
         let (part, window_ms) = (self.stage(table, files, rows, mode, push)?, REPLACE_WINDOW_MS);
         let last = PushSegments { table, push, part, last: true, mode, segments: Vec::new(), window_ms };
-        let outcome = self.propose(Body::PushSegments(last))?;
+        let outcome = if only_new { self.publish_new(last, rows)? } else { self.propose(Body::PushSegments(last))? };
         self.follow(&self.catalog.snapshot());
         Ok(outcome)
+    }
+
+    fn publish_new(&self, last: PushSegments, rows: &[NewSegment]) -> Result<Outcome> {
+        let inputs: BTreeSet<&String> = rows.iter().flat_map(|row| &row.inputs).collect();
+        for _ in 0..PUBLISH_ATTEMPTS_MAX {
+            let state = self.catalog.snapshot();
+            let table = state
+                .table(last.table)
+                .ok_or(cluster_catalog::Error::Rejected(Rejection::NoTable { table: last.table }))?;
+            if let Some(segment) =
+                table.segments().find(|segment| segment.inputs.iter().any(|input| inputs.contains(input)))
+            {
+                return Err(Error::Refused(format!(
+                    "another load has added some of these files to table `{}` (segment {}); nothing was changed, leave \
+                     them out with --skip-loaded",
+                    table.name, segment.name
+                )));
+            }
+            // Changes nothing, but rejects the transaction if the table is no longer the one that was searched.
+            let guard = UpdateTable {
+                table: last.table,
+                document: table.document().to_owned(),
+                if_version: Some(table.version),
+            };
+            let mut changes = Transaction::default();
+            changes.command(Body::UpdateTable(guard));
+            changes.command(Body::PushSegments(last.clone()));
+            match self.propose(Body::Transaction(changes)) {
+                Err(cluster_catalog::Error::Rejected(Rejection::TableVersion { .. })) => {}
+                outcome => return Ok(outcome?),
+            }
+        }
+        Err(Error::Busy("the table keeps changing; nothing was changed, push again".to_owned()))
     }
 
     /// Everything but the last step, so queries see no change. Returns the number of parts so far.
@@ -74,7 +118,7 @@ impl Distribution {
     /// Blocks until staged segments may become visible.
     pub(crate) fn await_staged(&self, table: TableIncarnation, segments: &[NewSegment]) -> Result<()> {
         assign_table(&*self.catalog, table)?;
-        self.runtime.block_on(self.await_ready(table, segments))
+        block_on_until_shutdown(&self.runtime, self.await_ready(table, segments)).unwrap_or_else(|| Err(stopping()))
     }
 
     /// Afterwards the push is either published or can never be.
@@ -99,10 +143,7 @@ impl Distribution {
             let objects: Vec<_> = files.iter().map(|segment| (&*segment.file.path, &*segment.key)).collect();
             return Ok(self.objects.local().put(&objects)?);
         };
-        files
-            .iter()
-            .try_for_each(|segment| self.runtime.block_on(shared.upload(&segment.file.path, &segment.key)))
-            .map_err(failed)
+        files.iter().try_for_each(|segment| block_on(shared.upload(&segment.file.path, &segment.key))).map_err(failed)
     }
 
     async fn await_ready(&self, table: TableIncarnation, segments: &[NewSegment]) -> Result<()> {
@@ -138,7 +179,7 @@ impl Distribution {
             }
             // The timeout picks up changes of the assignment.
             if let Ok(Err(_)) = tokio::time::timeout(Duration::from_millis(200), reports.changed()).await {
-                return Err(Error::Busy("the controller is stopping; nothing was changed, push again".to_owned()));
+                return Err(stopping());
             }
         }
     }

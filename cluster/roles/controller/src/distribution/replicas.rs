@@ -2,6 +2,7 @@
 
 use super::Distribution;
 use crate::{Controller, Error, Result};
+use cluster_base::blocking::block_on;
 use cluster_base::rpc::{Method, RpcError, from_json, to_json};
 use cluster_catalog::{Segment, Table};
 use cluster_ingest::Cancel;
@@ -110,7 +111,7 @@ impl Distribution {
         cancel: &Cancel,
         out: &mut impl Write,
     ) -> Result<(), RpcError> {
-        self.runtime.block_on(async {
+        block_on(async {
             let mut frames = self.link.call(node, method, to_json(request), Some(limit));
             while !cancel.is_cancelled() {
                 let Ok(frame) = tokio::time::timeout(CANCEL_POLL, frames.try_next()).await else { continue };

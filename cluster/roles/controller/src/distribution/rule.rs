@@ -15,8 +15,8 @@ pub enum Readiness {
     Blocked(String),
 }
 
-/// A segment is ready when every live replica has loaded it or failed, one has loaded it, and, if it has two replicas or
-/// more, it survives the loss of any host. Without a shared deep store, `uploader` holds a copy too.
+/// A segment is ready when every live replica has loaded it, failed or is draining, one has loaded it, and, if it has two
+/// replicas or more, it survives the loss of any host. Without a shared deep store, `uploader` holds a copy too.
 pub fn readiness(
     state: &State,
     observed: &Observed,
@@ -34,7 +34,7 @@ pub fn readiness(
             hosts.extend(host(*node));
         } else if let Some((.., reason)) = failed.find(|failed| (failed.0, failed.1) == (ordinal, generation)) {
             failure = Some(reason.as_str());
-        } else {
+        } else if !report.draining {
             return Readiness::Loading;
         }
     }

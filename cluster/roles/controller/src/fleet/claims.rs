@@ -235,7 +235,7 @@ pub(super) fn drains<'a>(gate: &'a Gate<'_>, claim: &'a Claim) -> impl Iterator<
 
 pub(super) fn sole_holders(gate: &Gate<'_>, nodes: impl Iterator<Item = NodeId>) -> BTreeSet<NodeId> {
     let holds = |id: &NodeId| gate.sets.of(*id).any(|(_, set)| set.servers.len() == 1 && !set.is_only_a_log());
-    nodes.filter(|id| gate.topology.node(*id).is_some_and(|node| node.up)).filter(holds).collect()
+    nodes.filter(|id| gate.topology.node(*id).is_some_and(|node| gate.is_running(node))).filter(holds).collect()
 }
 
 fn drain_id(claim: &Claim, number: usize) -> String {
@@ -263,7 +263,7 @@ fn is_idle(gate: &Gate<'_>, probes: &mut Probes, claim: &Claim, node: &Node) -> 
     let finished = age_ms >= IN_FLIGHT_WAIT_MS
         || probes.confirm(node.id, claim.created_ms, |vitals| vitals.leaf_requests_in_flight == 0);
     let still_votes = claim.retire && gate.voters.contains(&node.id);
-    !node.up || (finished && !still_votes && age_ms >= PROOF_MS.max(notice_ms as i64))
+    !gate.is_running(node) || (finished && !still_votes && age_ms >= PROOF_MS.max(notice_ms as i64))
 }
 
 fn operators_claim<'a>(state: &'a State, id: &str) -> Result<&'a Claim> {

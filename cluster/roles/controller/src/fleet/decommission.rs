@@ -124,7 +124,7 @@ impl Decommission {
 
     /// Two replicas cannot share a host, so such a node is removed first and the repair fills its successor.
     fn is_reinstalled(&self, gate: &Gate<'_>, old: &Node) -> bool {
-        !old.up && self.replacement(gate).is_some_and(|new| new.host_id == old.host_id)
+        !gate.is_running(old) && self.replacement(gate).is_some_and(|new| new.host_id == old.host_id)
     }
 
     /// Keeps new segments off the old servers, and gives their tags to the replacements.
@@ -166,7 +166,7 @@ impl Decommission {
             );
         }
         // The embedded log of a dead server cannot move. It is replaced after the removal.
-        let is_up = |id: NodeId| gate.topology.node(id).is_some_and(|node| node.up);
+        let is_up = |id: NodeId| gate.topology.node(id).is_some_and(|node| gate.is_running(node));
         let held = self
             .nodes
             .iter()
@@ -175,7 +175,7 @@ impl Decommission {
     }
 
     fn retire(&self, gate: &Gate<'_>, job: &Job, changes: &mut Transaction) -> String {
-        let (running, stopped): (Vec<&Node>, Vec<&Node>) = self.present(gate).partition(|node| node.up);
+        let (running, stopped): (Vec<&Node>, Vec<&Node>) = self.present(gate).partition(|node| gate.is_running(node));
         stopped.iter().for_each(|node| remove(job, node, changes));
         let (retiring, serving): (Vec<&Node>, Vec<&Node>) =
             running.into_iter().partition(|node| gate.topology.is_retiring(node.id));

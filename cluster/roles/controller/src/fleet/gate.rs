@@ -118,6 +118,11 @@ impl<'a> Gate<'a> {
         self
     }
 
+    /// A sick server is recorded as down, but it still has its data and serves what no other server has.
+    pub(super) fn is_running(&self, node: &Node) -> bool {
+        node.up || self.context.observed.servers.get(&node.id).is_some_and(|report| report.draining)
+    }
+
     pub(super) fn is_available(&self, node: NodeId) -> bool {
         !self.unavailable.contains(&node)
     }
@@ -211,12 +216,12 @@ impl<'a> Gate<'a> {
 
     /// The rules that stopping the node could break. Stopping one that is down already breaks none.
     fn rules(&self, node: &Node, waivers: Waivers) -> Vec<Rule<'_>> {
-        if !node.up {
+        if !self.is_running(node) {
             return Vec::new();
         }
         let mut rules = self.role_rules(node, waivers);
-        // A server that this controller does not hear may still be serving brokers.
-        let unknown = !self.context.observed.servers.contains_key(&node.id);
+        // A server that this controller does not hear, or that is sick, may still be serving brokers.
+        let unknown = self.context.observed.servers.get(&node.id).is_none_or(|report| report.draining);
         for (table, set) in self.sets.of(node.id) {
             let replication = table.replication.min(set.servers.len());
             let (cause, required) = match self.settings.min_available_replicas {

@@ -51,6 +51,6 @@ pub(super) fn start(
 pub(super) fn local_store_warning(gate: &Gate<'_>) -> Option<String> {
     let state = gate.context.state;
     (state.record(SHARED_STORE_RECORD.0, SHARED_STORE_RECORD.1).is_none() && state.tables().next().is_some()).then(|| {
-        "without a shared --deep-store, a controller's copies of segments leave with it, and only the servers' replicas remain".to_owned()
+        "without a shared --deep-store, a controller's copies of segments leave with it; the other controllers copy them again from the servers".to_owned()
     })
 }

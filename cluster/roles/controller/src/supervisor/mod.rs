@@ -30,6 +30,7 @@ pub struct Supervisor {
     nodes: Vec<Node>,
     lost: BTreeSet<NodeId>,
     claimed: Vec<NodeId>,
+    sick: BTreeMap<NodeId, bool>,
 }
 
 impl Supervisor {
@@ -42,19 +43,27 @@ impl Supervisor {
             nodes: Vec::new(),
             lost: BTreeSet::new(),
             claimed: Vec::new(),
+            sick: BTreeMap::new(),
         }
+    }
+
+    /// The leases of these nodes run out although they answer. The value says whether to replace a node's replicas.
+    pub(crate) fn set_sick(&mut self, sick: BTreeMap<NodeId, bool>) {
+        self.sick = sick;
     }
 
     /// Records that a node has answered.
     pub fn renew(&mut self, node: NodeId, now_ms: u64) {
-        self.leases.renew(node, now_ms);
+        if !self.sick.contains_key(&node) {
+            self.leases.renew(node, now_ms);
+        }
     }
 
     /// The changes to propose, in order. Call it at least once a second; what was not applied is planned again.
     pub fn step(&mut self, state: &State, observed: &Observed, now_ms: u64) -> Vec<TopologyChange> {
         let settings = Settings::of(state.configs());
-        for node in observed.servers.keys().chain([&self.leader]) {
-            self.leases.renew(*node, now_ms);
+        for node in observed.servers.keys().copied().chain([self.leader]) {
+            self.renew(node, now_ms);
         }
         let transitions = self.leases.step(state.topology(), settings.lease_ms, now_ms);
         if !transitions.is_empty() {
@@ -66,7 +75,7 @@ impl Supervisor {
         let moves = (!moves.is_empty()).then_some(TopologyChange::SetLeads(moves));
         let mut lost = self.leases.down_for(settings.repair_delay_ms, settings.mass_failure_delay_ms);
         // A server under maintenance is expected back with its data.
-        lost.retain(|node| !state.topology().is_claimed(*node));
+        lost.retain(|node| !state.topology().is_claimed(*node) && self.sick.get(node) != Some(&false));
         moves.into_iter().chain(self.repair(state, observed, lost)).collect()
     }
 

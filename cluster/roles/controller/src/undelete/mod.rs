@@ -10,14 +10,13 @@ pub use tables::SchemaSource;
 
 use crate::Controller;
 use cluster_catalog::Tombstone;
-use cluster_types::clock::now_ms;
 use std::sync::Arc;
 
 impl Controller {
     /// The tombstones still within their recovery window, oldest first.
     pub fn recoverable(&self) -> Vec<Arc<Tombstone>> {
         let state = self.state();
-        let now = now_ms().max(state.log_time_ms());
+        let now = self.now_ms().max(state.log_time_ms());
         state.tombstones().filter(|tombstone| tombstone.is_recoverable(now)).cloned().collect()
     }
 }

@@ -6,6 +6,7 @@ use crate::Minion;
 use crate::attempt::Attempt;
 use crate::subtask::Work;
 use anyhow::{Context, Result, bail, ensure};
+use cluster_base::blocking::block_on;
 use cluster_base::crash_point;
 use cluster_base::rpc::Method;
 use cluster_catalog::Body;
@@ -13,7 +14,6 @@ use cluster_catalog::command::AbortPush;
 use cluster_catalog::deleted_rows::{ERASE_WINDOW_MS, HIDDEN_AT};
 use cluster_catalog::state::TombstoneReason;
 use cluster_controller::realtime::pending_segments;
-use cluster_types::clock::now_ms;
 use cluster_types::{NodeRole, Plane, Roles, SegmentOrdinal, TableIncarnation};
 use futures_util::future::try_join_all;
 use roaring::RoaringBitmap;
@@ -59,7 +59,8 @@ pub(crate) fn finish(attempt: &Attempt<'_>) -> Result<()> {
     let latest_ms = state.log_time_ms() + ERASE_WINDOW_MS as i64;
     let own = state.tombstones().filter(|of| of.table == table && of.reason == TombstoneReason::Abandoned);
     let files: Vec<_> = own.filter(|tombstone| tombstone.delete_after_ms <= latest_ms).collect();
-    let wait_ms = files.iter().map(|tombstone| tombstone.delete_after_ms + 1 - now_ms()).max().unwrap_or(0);
+    let wait_ms =
+        files.iter().map(|tombstone| tombstone.delete_after_ms + 1 - minion.controller.now_ms()).max().unwrap_or(0);
     std::thread::sleep(Duration::from_millis(wait_ms.clamp(0, ERASE_WINDOW_MS as i64) as u64));
     attempt.check_cancelled()?;
     crash_point::reached("delete.rewritten");
@@ -79,7 +80,7 @@ fn settle_rewrites(attempt: &Attempt<'_>) -> Result<()> {
     let (state, table, mut aborts) = (attempt.minion.latest_state()?, attempt.table.incarnation, attempt.claim.fence());
     for (&push, staged) in state.table(table).context("the table was dropped")?.staged() {
         if staged.is_rewrite() && attempt.table.staged().any(|(earlier, _)| *earlier == push) {
-            let may_wait = now_ms() - attempt.claim.job.created_ms < REWRITE_WAIT_MS;
+            let may_wait = attempt.minion.controller.now_ms() - attempt.claim.job.created_ms < REWRITE_WAIT_MS;
             ensure!(!may_wait, "servers are loading another rewrite of the table");
             aborts.command(Body::AbortPush(AbortPush { table, push, window_ms: 0 }));
         }
@@ -92,10 +93,11 @@ fn erase_everywhere(minion: &Minion, table: TableIncarnation, delete: (u64, i64)
     let nodes = state.topology().nodes().filter(|node| node.roles.intersects(cluster_deepstore::STORAGE_ROLES));
     let calls = nodes.map(|node| async move {
         let name = node.instance_name(node.roles.iter().next().unwrap_or(NodeRole::Server));
-        ensure!(node.up, "{name} is down; start it, or remove it from the cluster and wipe its disk");
+        let is_running = node.up || minion.controller.health().is_some_and(|health| health.hears(node.id));
+        ensure!(is_running, "{name} is down; start it, or remove it from the cluster and wipe its disk");
         minion.link.call_json::<_, Option<u64>>(node.id, &ERASE, &(table, delete), CALL_TIMEOUT).await.context(name)
     });
-    Ok(minion.runtime.block_on(try_join_all(calls))?.into_iter().flatten().min())
+    Ok(block_on(try_join_all(calls))?.into_iter().flatten().min())
 }
 
 pub(super) fn erase_here(

@@ -12,6 +12,7 @@ use anyhow::{Context, Result, ensure};
 use arrow_array::cast::AsArray;
 use arrow_array::types::Int64Type;
 use cluster_auth::audit::Entry;
+use cluster_base::blocking::block_on;
 use cluster_base::crash_point;
 use cluster_base::rpc::{Method, RpcError};
 use cluster_broker::request::QueryRequest;
@@ -171,7 +172,7 @@ impl Minion {
     pub(crate) fn delete_here(&self, request: &DeleteRequest, task: Option<&Claim>) -> Result<Deleted> {
         let deadline = Instant::now() + request.timeout()?;
         self.latest_state()?;
-        let filter = self.runtime.block_on(request.plan(&self.broker))?;
+        let filter = block_on(request.plan(&self.broker))?;
         let tables: Vec<_> = filter.tables.iter().map(|table| table.incarnation).collect();
         ensure!(
             request.tables.as_ref().is_none_or(|checked| *checked == tables),

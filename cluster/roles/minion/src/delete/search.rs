@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 use arrow_array::RecordBatch;
 use arrow_array::cast::AsArray;
 use arrow_array::types::Int32Type;
+use cluster_base::blocking::block_on;
 use cluster_broker::RowFilter;
 use cluster_broker::time_boundary::TimeBoundary;
 use cluster_broker::view::View;
@@ -205,7 +206,7 @@ impl<'a> Search<'a> {
             (segment, self.minion.broker.scan_segment(view, file, plan, &self.filter.params, self.deadline).await)
         });
         let mut scans = scans.buffered(CONCURRENT_SCANS);
-        while let Some((segment, batches)) = self.minion.runtime.block_on(scans.next()) {
+        while let Some((segment, batches)) = block_on(scans.next()) {
             let batches = batches?;
             if batches.iter().any(|batch| batch.num_rows() > 0) {
                 visit(segment, &batches)?;

@@ -3,6 +3,7 @@
 use super::poll;
 use crate::Minion;
 use anyhow::{Context, Result, bail, ensure};
+use cluster_base::blocking::block_on;
 use cluster_catalog::Table;
 use cluster_catalog::deleted_rows::Cutoff;
 use cluster_controller::realtime::{ResetTarget, pending_segments};
@@ -56,7 +57,7 @@ pub(super) fn commit(minion: &Minion, table: &Table, deadline: Instant) -> Resul
 /// The next offset of each partition's most advanced replica.
 fn consumed(minion: &Minion, table: &Table) -> Result<BTreeMap<u32, u64>> {
     let observed = minion.coordinator.observed();
-    let statuses = minion.runtime.block_on(fetch_statuses(&minion.link, &observed, Some(table.incarnation)));
+    let statuses = block_on(fetch_statuses(&minion.link, &observed, Some(table.incarnation)));
     let end = |id| {
         let ready = statuses.iter().filter(|(_, of)| of.partition == id && of.freshness != Freshness::Loading);
         ready
@@ -77,8 +78,7 @@ pub(super) fn cutoffs(minion: &Minion, table: &Table, deadline: Instant) -> Resu
     for server in servers {
         poll(deadline, || {
             let call = async { minion.link.call_json::<_, bool>(*server, &READS_FILES, &request, CALL_TIMEOUT).await };
-            let is_ready =
-                !minion.coordinator.observed().servers.contains_key(server) || minion.runtime.block_on(call)?;
+            let is_ready = !minion.coordinator.observed().servers.contains_key(server) || block_on(call)?;
             ensure!(is_ready, "a server is still loading segments or keys; {STATUS_HINT}");
             Ok(())
         })?;

@@ -8,6 +8,7 @@ use crate::counted;
 use crate::metadata::Metadata;
 use crate::subtask::Work;
 use anyhow::{Context, Result};
+use cluster_base::blocking::block_on;
 use cluster_catalog::Table;
 use cluster_statement::QueryOptions;
 use cluster_statement::delete::Delete;
@@ -50,7 +51,7 @@ impl Purge {
 
     pub fn plan(&self, planning: &Planning<'_>) -> Result<Vec<Work>> {
         let minion = planning.minion;
-        minion.runtime.block_on(self.request(planning.table)?.plan(&minion.broker))?;
+        block_on(self.request(planning.table)?.plan(&minion.broker))?;
         let is_recent = planning.metadata.get(planning.state, LAST_PURGE).is_some_and(|last: LastPurge| {
             last.condition_hash == xxh3_64(self.condition.as_bytes())
                 && planning.now_ms - last.time_ms < self.threshold_ms
@@ -61,7 +62,7 @@ impl Purge {
 
     pub fn run(&self, attempt: &Attempt<'_>, metadata: &Metadata) -> Result<()> {
         let (minion, request) = (attempt.minion, self.request(&attempt.table)?);
-        let mut rows = minion.runtime.block_on(request.count(&minion.broker, true))?;
+        let mut rows = block_on(request.count(&minion.broker, true))?;
         if rows > 0 {
             rows = minion.delete_here(&request, Some(attempt.claim))?.rows;
         }

@@ -157,7 +157,7 @@ impl LeafServer {
             (snapshot, consuming) = (snapshot.extended(pinned.handles), Some(pinned.stats));
         }
         if let Some(consumers) = self.consumers.get() {
-            snapshot = self.deleted.hide_all(&consumers.state(), header.table, snapshot);
+            snapshot = self.deleted.hide_until(&consumers.state(), header.table, header.last_delete, snapshot);
         }
         let permit = self.admission.admit(deadline).await?;
         let request = LeafRequest {

@@ -59,6 +59,8 @@ pub struct Replicas {
     wake: Notify,
     side_indexes: side_indexes::SideIndexTasks,
     draining: AtomicBool,
+    sick: AtomicBool,
+    out_of_space: Notify,
     partitions: Mutex<HashMap<(TableIncarnation, u32), Freshness>>,
     reloads: Mutex<Vec<oneshot::Sender<()>>>,
     report: watch::Sender<Arc<ServerReport>>,
@@ -89,6 +91,8 @@ impl Replicas {
             wake: Notify::new(),
             side_indexes: side_indexes::SideIndexTasks::new(),
             draining: AtomicBool::new(false),
+            sick: AtomicBool::new(false),
+            out_of_space: Notify::new(),
             partitions: Mutex::default(),
             reloads: Mutex::default(),
             report: watch::Sender::default(),
@@ -152,6 +156,20 @@ impl Replicas {
     pub fn drain(&self) {
         self.draining.store(true, Ordering::Relaxed);
         self.publish();
+    }
+
+    /// While a server is sick, brokers prefer other replicas and loads do not wait for it. Blocks.
+    pub fn set_sick(&self, sick: bool) {
+        if self.sick.swap(sick, Ordering::Relaxed) && !sick {
+            lock(&self.reconciler).retry_now();
+            self.wake.notify_one();
+        }
+        self.publish();
+    }
+
+    /// Resolves when a download has filled the disk.
+    pub async fn out_of_space(&self) {
+        self.out_of_space.notified().await;
     }
 
     /// Closes the table's segments whose files are due for deletion. Fails until they are closed.
@@ -255,7 +273,12 @@ impl Replicas {
         if !self.catalog.borrow().topology().replicas(replica.id.0, replica.id.1).contains(&self.node) {
             return Err(io::Error::new(io::ErrorKind::Interrupted, "its move was cancelled"));
         }
-        self.downloader.fetch(replica, lane).await.map_err(|error| io::Error::other(format!("{local}; {error}")))?;
+        if let Err(error) = self.downloader.fetch(replica, lane).await {
+            if error.kind() == io::ErrorKind::StorageFull {
+                self.out_of_space.notify_one();
+            }
+            return Err(io::Error::other(format!("{local}; {error}")));
+        }
         let _permit = self.throttles().build(lane).await;
         open(false).await?
     }
@@ -303,7 +326,8 @@ impl Replicas {
         // Held to the end, so that reports are sent in order.
         let reconciler = lock(&self.reconciler);
         let disk = self.downloader.disk_usage(self.report.borrow().disk);
-        let mut report = ServerReport { draining: self.draining.load(Ordering::Relaxed), disk, ..reconciler.report() };
+        let draining = self.draining.load(Ordering::Relaxed) || self.sick.load(Ordering::Relaxed);
+        let mut report = ServerReport { draining, disk, ..reconciler.report() };
         for (&(table, partition), freshness) in lock(&self.partitions).iter() {
             report.tables.entry(table).or_default().partitions.insert(partition, *freshness);
         }

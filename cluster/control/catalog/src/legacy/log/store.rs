@@ -185,7 +185,9 @@ impl Log {
     pub fn check(&self) -> Result<()> {
         match &self.poisoned {
             None => Ok(()),
-            Some(reason) => Err(Error::Poisoned { reason: reason.clone() }),
+            Some(reason) => Err(Error::Poisoned {
+                reason: format!("a write failed ({reason}); restart the node so that it reads back what is on the disk"),
+            }),
         }
     }
 

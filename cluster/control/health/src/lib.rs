@@ -1,0 +1,237 @@
+//! What is wrong with a node, from its own checks and from heartbeats with other nodes.
+//!
+//! Routing, publishing, placement, the maintenance gate, the status and the health routes all read one [`Health`].
+
+#![forbid(unsafe_code)]
+
+mod assess;
+mod clock;
+mod disk;
+mod freshness;
+mod peers;
+mod probes;
+mod problem;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use cluster_base::gauges::Gauges;
+use cluster_base::rpc::Link;
+use cluster_catalog::{CatalogClient, LogPosition};
+use cluster_consensus::ReplicatedCatalog;
+use cluster_types::sync::lock;
+use cluster_types::{NodeId, NodeRole, Roles};
+use tokio::sync::watch;
+
+pub use clock::ClusterClock;
+use freshness::Freshness;
+use peers::{Peer, Port};
+pub use probes::log_position;
+pub use problem::{Cause, Problem};
+
+/// How often a query that waits for the catalog looks again.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// Outlasts this node's belief in a leader that has stopped.
+const BARRIER_PATIENCE: Duration = Duration::from_secs(4);
+
+pub struct Health {
+    link: Arc<dyn Link>,
+    catalog: Arc<ReplicatedCatalog>,
+    roles: Roles,
+    clock: Arc<ClusterClock>,
+    started: Instant,
+    /// Milliseconds after `started` up to which queries need no further check.
+    current_until_ms: AtomicU64,
+    findings: Mutex<Findings>,
+    problems: watch::Sender<Vec<Problem>>,
+}
+
+#[derive(Default)]
+struct Findings {
+    peers: BTreeMap<NodeId, Peer>,
+    freshness: Freshness,
+    disk: disk::DiskStatus,
+    deep_store_error: Option<String>,
+    no_leader_since: Option<Instant>,
+    /// The nodes that answer heartbeats but not on another port, unless this node's own port is to blame.
+    blocked: Vec<(NodeId, Port)>,
+    /// The end of the catalog at the last heartbeat.
+    position: Option<LogPosition>,
+}
+
+impl Health {
+    /// Starts answering heartbeats. `clock` must be the one that stamps the catalog's log.
+    pub fn serve(
+        link: Arc<dyn Link>,
+        catalog: Arc<ReplicatedCatalog>,
+        roles: Roles,
+        clock: Arc<ClusterClock>,
+    ) -> Arc<Health> {
+        let (current_until_ms, findings, problems) = Default::default();
+        let health = Arc::new(Health {
+            link,
+            catalog,
+            roles,
+            clock,
+            started: Instant::now(),
+            current_until_ms,
+            findings,
+            problems,
+        });
+        health.serve_probes();
+        health
+    }
+
+    /// Checks the disk of `folder` from a thread of its own. It counts as full with less than `reserve_bytes` free.
+    pub fn watch_disk(self: &Arc<Self>, folder: PathBuf, reserve_bytes: u64) -> std::io::Result<()> {
+        disk::watch(Arc::downgrade(self), folder, reserve_bytes)
+    }
+
+    /// Records that a segment did not fit on the disk.
+    pub fn note_out_of_space(&self) {
+        lock(&self.findings).disk.out_of_space = Some(Instant::now());
+    }
+
+    pub fn set_deep_store_error(&self, error: Option<String>) {
+        lock(&self.findings).deep_store_error = error;
+    }
+
+    pub fn clock(&self) -> &ClusterClock {
+        &self.clock
+    }
+
+    /// This node's own problems.
+    pub fn watch(&self) -> watch::Receiver<Vec<Problem>> {
+        self.problems.subscribe()
+    }
+
+    /// The problems of this node that keep it from serving in a role.
+    pub fn problems_as(&self, role: NodeRole) -> Vec<Problem> {
+        self.problems.borrow().iter().filter(|problem| problem.cause.affects(role)).cloned().collect()
+    }
+
+    /// What each node reports of itself, and what this node finds wrong with it. Only a controller hears from all.
+    pub fn problems_by_node(&self) -> BTreeMap<NodeId, Vec<Problem>> {
+        let (findings, now) = (lock(&self.findings), Instant::now());
+        let heard = findings.peers.iter().filter_map(|(node, peer)| Some((*node, peer.recent(now)?.problems.clone())));
+        let mut all: BTreeMap<_, _> = heard.collect();
+        all.insert(self.link.local(), self.problems.borrow().clone());
+        for (node, port) in findings.blocked.iter().filter(|blocked| self.is_confirmed(&findings, **blocked, now)) {
+            let message = format!("its {port} port does not respond; check the firewall");
+            all.entry(*node).or_default().push(Problem::new(Cause::Unreachable, message));
+        }
+        all.retain(|_, problems| !problems.is_empty());
+        all
+    }
+
+    /// Whether another controller finds the port blocked too, or there is none that could.
+    fn is_confirmed(&self, findings: &Findings, blocked: (NodeId, Port), now: Instant) -> bool {
+        let state = self.catalog.snapshot();
+        let others = state.topology().nodes_with(NodeRole::Controller).filter(|node| node.id != blocked.0);
+        let heard: Vec<_> = others.filter_map(|node| findings.peers.get(&node.id)?.recent(now)).collect();
+        heard.is_empty() || heard.iter().any(|heartbeat| heartbeat.blocked.contains(&blocked))
+    }
+
+    /// The links that this or another node finds broken: the caller, the callee and the name of the port.
+    pub fn broken_links(&self) -> Vec<(NodeId, NodeId, String)> {
+        let (findings, now) = (lock(&self.findings), Instant::now());
+        let heard = findings.peers.iter().filter_map(|(node, peer)| Some((*node, peer.recent(now)?)));
+        let lists =
+            heard.map(|(node, heartbeat)| (node, &heartbeat.blocked)).chain([(self.link.local(), &findings.blocked)]);
+        lists.flat_map(|(from, blocked)| blocked.iter().map(move |(to, port)| (from, *to, port.to_string()))).collect()
+    }
+
+    /// Whether a node has just answered a heartbeat.
+    pub fn hears(&self, node: NodeId) -> bool {
+        node == self.link.local()
+            || lock(&self.findings).peers.get(&node).is_some_and(|peer| peer.is_heard(Instant::now()))
+    }
+
+    /// Whether queries and loads should do without another node. A broker needs only one failed probe for that.
+    pub fn avoids(&self, node: NodeId) -> bool {
+        let findings = lock(&self.findings);
+        let Some(peer) = findings.peers.get(&node) else { return false };
+        let reported = peer.recent(Instant::now()).map_or(&[][..], |heartbeat| &heartbeat.problems);
+        (self.roles.contains(NodeRole::Broker) && peer.is_failing(Port::Query))
+            || reported.iter().any(|problem| problem.cause.is_local())
+            || findings.blocked.iter().any(|(blocked, _)| *blocked == node)
+    }
+
+    /// Whether the catalog is known to be recent enough for a query. If not, call [`Health::catch_up`].
+    pub fn is_current(&self) -> bool {
+        (self.started.elapsed().as_millis() as u64) < self.current_until_ms.load(Ordering::Acquire)
+    }
+
+    /// Waits briefly until the catalog is recent enough for a query, or says why it may not be.
+    pub async fn catch_up(&self) -> Result<(), Problem> {
+        self.await_freshness().await?;
+        // Changes do not wait for a node that is recorded as down, so it has to ask.
+        let may_change = || {
+            let status = self.catalog.status();
+            status.leader.is_some() || status.error.is_some()
+        };
+        if !self.is_recorded_down() || !may_change() {
+            return Ok(());
+        }
+        match tokio::time::timeout(BARRIER_PATIENCE, self.catalog.await_barrier()).await {
+            Ok(Ok(())) => Ok(()),
+            _ if may_change() => {
+                Err(Problem::new(Cause::Behind, "it is recorded as down, and cannot confirm that it has every change"))
+            }
+            _ => self.await_freshness().await,
+        }
+    }
+
+    async fn await_freshness(&self) -> Result<(), Problem> {
+        let mut waited = Duration::ZERO;
+        loop {
+            let (progress, now) = (self.catalog.snapshot().progress(), Instant::now());
+            let (problem, stale_for) = {
+                let findings = lock(&self.findings);
+                (findings.freshness.problem(progress, now), findings.freshness.stale_for)
+            };
+            match problem {
+                None => return Ok(()),
+                Some(problem) if waited.max(stale_for.unwrap_or_default()) >= freshness::PATIENCE => {
+                    return Err(problem);
+                }
+                Some(_) => tokio::time::sleep(POLL_INTERVAL).await,
+            }
+            waited += freshness::without_stall(now.elapsed());
+        }
+    }
+
+    /// Returns once the catalog includes every change that was acknowledged before the call.
+    pub async fn barrier(&self) -> Result<(), String> {
+        if !self.is_sole_voter() || self.catalog.status().halted {
+            return self.catalog.await_barrier().await.map_err(|error| match error {
+                cluster_catalog::Error::NoQuorum { .. } => "no quorum of controllers answered".to_owned(),
+                error => error.chain(),
+            });
+        }
+        // A sole voter whose disk has failed still has every change, and must allow a backup.
+        self.await_freshness().await.map_err(|problem| problem.message)
+    }
+
+    pub fn gauges(&self) -> Gauges {
+        let (problems, mut out) = (self.problems.borrow().clone(), Gauges::default());
+        for cause in Cause::ALL {
+            let found = problems.iter().any(|problem| problem.cause == cause);
+            out.set("node_problem", "1 while the node has this problem", &[("cause", cause.name())], found.into());
+        }
+        let blocked = lock(&self.findings).blocked.len() as f64;
+        out.set("blocked_peer_ports", "Ports of running nodes that this node cannot reach", &[], blocked);
+        out
+    }
+
+    fn is_sole_voter(&self) -> bool {
+        self.catalog.status().voters == [self.link.local()]
+    }
+
+    fn is_recorded_down(&self) -> bool {
+        self.catalog.snapshot().topology().node(self.link.local()).is_some_and(|node| !node.up)
+    }
+}

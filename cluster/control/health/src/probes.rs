@@ -1,0 +1,188 @@
+//! Who probes whom, and how often.
+//!
+//! Every node asks the controllers for heartbeats, and controllers ask everyone. Other nodes ask each other only while
+//! they hear of no leader. Pings test the query and bulk ports in the direction in which they are used.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use cluster_base::rpc::{Link, Method, RpcError};
+use cluster_base::tasks::report_join;
+use cluster_catalog::{CatalogClient, LogPosition, State};
+use cluster_types::clock::now_ms;
+use cluster_types::sync::lock;
+use cluster_types::{NodeId, NodeRole, Plane, Roles};
+use tokio::task::JoinSet;
+
+use crate::Health;
+use crate::assess::witnesses;
+use crate::peers::{Heartbeat, Port};
+
+static HEARTBEAT: Method = Method { name: "health.heartbeat", plane: Plane::Control, callers: Roles::ANY };
+static PING_QUERY: Method = Method { name: "health.pingQuery", plane: Plane::Query, callers: Roles::ANY };
+static PING_BULK: Method = Method { name: "health.pingBulk", plane: Plane::Bulk, callers: Roles::ANY };
+
+const TICK: Duration = Duration::from_millis(250);
+/// An interval between probes, and the timeout of each.
+type Pace = (Duration, Duration);
+const NORMAL: Pace = (Duration::from_secs(1), Duration::from_secs(2));
+/// For probes that queries depend on.
+const FAST: Pace = (Duration::from_millis(500), Duration::from_secs(1));
+/// How long a start waits for the first heartbeats.
+const FIRST_ROUND: Duration = Duration::from_secs(1);
+
+const HISTORY_LOST: &str = "another node has changes that this controller lacks, as after a restore from an old copy; \
+                            stop the controllers and run `gamay catalog recover`";
+
+/// A node, and the port to ping. Without a port it is a heartbeat.
+type Probe = (NodeId, Option<Port>);
+
+/// The end of another node's catalog.
+pub async fn log_position(link: &Arc<dyn Link>, node: NodeId) -> Result<LogPosition, RpcError> {
+    link.call_json(node, &HEARTBEAT, &(), NORMAL.1).await.map(|heartbeat: Heartbeat| heartbeat.position)
+}
+
+impl Health {
+    pub(crate) fn serve_probes(self: &Arc<Self>) {
+        for method in [&PING_QUERY, &PING_BULK] {
+            self.link.serve_json(method, |_, (): ()| async { Ok(()) });
+        }
+        // The link owns its handlers.
+        let weak = Arc::downgrade(self);
+        self.link.serve_json(&HEARTBEAT, move |_, (): ()| {
+            let heartbeat = weak.upgrade().map(|health| health.heartbeat());
+            std::future::ready(heartbeat.ok_or_else(|| RpcError::Failed("the node is stopping".to_owned())))
+        });
+    }
+
+    fn heartbeat(&self) -> Heartbeat {
+        let (state, mut findings) = (self.catalog.snapshot(), lock(&self.findings));
+        let known = findings.position.filter(|position| position.progress() == state.progress());
+        let position = *findings.position.insert(known.unwrap_or_else(|| state.position_at(state.applied_index())));
+        Heartbeat {
+            position,
+            clock_ms: now_ms(),
+            cluster_time_ms: self.clock.now_ms(),
+            has_leader: self.has_leader(&state, &findings, Instant::now()),
+            halted: self.catalog.status().halted,
+            problems: self.problems.borrow().clone(),
+            blocked: findings.blocked.clone(),
+        }
+    }
+
+    /// Probes and assesses until it is dropped.
+    pub async fn run(self: Arc<Self>) {
+        let (mut running, mut in_flight, mut next_at) = (JoinSet::new(), BTreeSet::new(), BTreeMap::new());
+        loop {
+            while let Some(joined) = running.try_join_next() {
+                // The restart forgets the probe that panicked.
+                let Some(probe) = report_join("health-probe", joined) else { return };
+                in_flight.remove(&probe);
+            }
+            self.assess();
+            let now = Instant::now();
+            next_at.retain(|_, due| *due > now);
+            for (probe, (interval, timeout)) in self.wanted_probes(&self.catalog.snapshot(), now) {
+                if !next_at.contains_key(&probe) && in_flight.insert(probe) {
+                    next_at.insert(probe, now + interval - TICK / 2);
+                    running.spawn(self.clone().probe(probe, timeout));
+                }
+            }
+            tokio::time::sleep(TICK).await;
+        }
+    }
+
+    /// Waits briefly for the first heartbeats, so that a wrong clock or an old catalog shows before the node acts.
+    pub async fn await_first_round(&self) {
+        let (started, state) = (Instant::now(), self.catalog.snapshot());
+        let heartbeats: Vec<_> =
+            self.wanted_probes(&state, started).into_iter().filter(|((_, port), _)| port.is_none()).collect();
+        let is_done = || {
+            heartbeats.iter().all(|((node, _), _)| self.hears(*node))
+                || self.leader_contact(&state, &lock(&self.findings)).is_some()
+        };
+        while !is_done() && started.elapsed() < FIRST_ROUND {
+            tokio::time::sleep(crate::POLL_INTERVAL).await;
+        }
+        self.assess();
+    }
+
+    fn wanted_probes(&self, state: &State, now: Instant) -> Vec<(Probe, Pace)> {
+        let (findings, local) = (lock(&self.findings), self.link.local());
+        let (is_controller, is_broker) =
+            (self.roles.contains(NodeRole::Controller), self.roles.contains(NodeRole::Broker));
+        let mut wanted = Vec::new();
+        if !is_controller && !self.has_leader(state, &findings, now) {
+            wanted.extend(witnesses(state, local).into_iter().map(|node| ((node, None), FAST)));
+        }
+        for node in state.topology().nodes().filter(|node| node.id != local) {
+            let peer = findings.peers.get(&node.id);
+            // A heartbeat tells a blocked port from a stopped node.
+            let is_suspect = peer.is_some_and(|peer| peer.is_failing(Port::Query));
+            if is_controller || node.roles.contains(NodeRole::Controller) || is_suspect {
+                wanted.push(((node.id, None), NORMAL));
+            }
+            let checks_ports = is_controller && peer.is_some_and(|peer| peer.is_heard(now));
+            if node.roles.contains(NodeRole::Server) && (is_broker || checks_ports) {
+                wanted.push(((node.id, Some(Port::Query)), if is_broker { FAST } else { NORMAL }));
+            }
+            if checks_ports && node.roles != Roles::BROKER {
+                wanted.push(((node.id, Some(Port::Bulk)), NORMAL));
+            }
+        }
+        wanted
+    }
+
+    async fn probe(self: Arc<Self>, probe @ (node, port): Probe, timeout: Duration) -> Probe {
+        let sent = Instant::now();
+        if let Some(port) = port {
+            let method = if port == Port::Query { &PING_QUERY } else { &PING_BULK };
+            let failure = self.link.call_json::<(), ()>(node, method, &(), timeout).await.err();
+            let answered = failure.is_none_or(|error| error.is_unknown_method());
+            lock(&self.findings).peers.entry(node).or_default().record_ping(port, sent, answered);
+            return probe;
+        }
+        let heartbeat = match self.link.call_json::<(), Heartbeat>(node, &HEARTBEAT, &(), timeout).await {
+            Ok(heartbeat) => Some(heartbeat),
+            Err(error) if error.is_unknown_method() => None,
+            Err(_) => return probe,
+        };
+        let position = heartbeat.as_ref().filter(|heartbeat| !heartbeat.halted).map(|heartbeat| heartbeat.position);
+        let previous = self.record_heartbeat(node, sent, heartbeat);
+        // A restored controller may believe that it leads too. Then it gets the time to notice and stop.
+        let has_voters = self.catalog.status().voters.len() > 1;
+        if let Some(position) = position.and(if has_voters { previous } else { position }) {
+            self.verify_history(node, position).await;
+        }
+        probe
+    }
+
+    /// Returns the node's position in its previous heartbeat.
+    fn record_heartbeat(&self, node: NodeId, sent: Instant, heartbeat: Option<Heartbeat>) -> Option<LogPosition> {
+        let (findings, now) = (&mut *lock(&self.findings), Instant::now());
+        let peer = findings.peers.entry(node).or_default();
+        let previous = peer.recent(now).filter(|previous| !previous.halted).map(|previous| previous.position);
+        match &heartbeat {
+            Some(new) if !new.halted => findings.freshness.hear(new.position.progress(), previous.is_none(), now),
+            Some(_) if peer.heartbeat.as_ref().is_some_and(|before| !before.halted) => findings.freshness.forget(),
+            _ => {}
+        }
+        peer.record_heartbeat(sent, heartbeat);
+        if findings.freshness.is_behind(self.catalog.snapshot().progress()) {
+            self.current_until_ms.store(0, Ordering::Release);
+        }
+        previous
+    }
+
+    /// After a barrier the leader has every committed change. If a node has more, the controllers have lost some, and
+    /// would give out their table and segment numbers again.
+    async fn verify_history(&self, node: NodeId, position: LogPosition) {
+        let is_lost = || self.catalog.is_leader() && self.catalog.snapshot().lacks(position);
+        if is_lost() && self.catalog.await_barrier().await.is_ok() && is_lost() {
+            tracing::error!(%node, index = position.index, "a node has changes that the leader lacks");
+            self.catalog.halt(HISTORY_LOST);
+        }
+    }
+}
