@@ -37,6 +37,7 @@ use cluster_base::gauges::OnScrape;
 use cluster_base::metrics::Metrics;
 use cluster_base::rpc::{Request, RpcError, from_json, to_json};
 use cluster_base::tasks::Task;
+use cluster_catalog::State;
 use cluster_catalog::deleted_rows::Cutoff;
 use cluster_catalog::realtime::{Seal, partition_ordinal};
 use cluster_leaf::dead_letters::{DeadLetter, READ};
@@ -78,15 +79,18 @@ pub struct Consumers {
     metrics: Families,
     /// `None` once the server stops.
     running: Mutex<Option<BTreeMap<(TableIncarnation, u32), Running>>>,
+    /// The catalog at the last `reconcile`.
+    reconciled: Mutex<Option<Arc<State>>>,
 }
 
 impl Consumers {
     pub fn start(services: Services, metrics: &mut Metrics) -> Arc<Consumers> {
         let (services, families) = (Arc::new(services), Families::register(metrics));
-        let consumers = Arc::new(Consumers { services, metrics: families, running: Mutex::new(Some(BTreeMap::new())) });
+        let running = Mutex::new(Some(BTreeMap::new()));
+        let consumers = Arc::new(Consumers { services, metrics: families, running, reconciled: Mutex::default() });
         let measured = Arc::downgrade(&consumers);
         metrics.collect(OnScrape(move || measured.upgrade().map(|this| this.lag_gauges()).unwrap_or_default()));
-        consumers.reconcile(true);
+        consumers.reconcile();
         consumers.serve();
         consumers.serve_valid_rows();
         crate::rewrite::serve(&consumers.services);
@@ -100,7 +104,7 @@ impl Consumers {
     async fn follow_catalog(self: Arc<Self>) {
         let mut states = self.services.states.clone();
         while !matches!(tokio::time::timeout(TICK, states.changed()).await, Ok(Err(_))) {
-            self.reconcile(false);
+            self.reconcile();
         }
     }
 
@@ -172,11 +176,14 @@ impl Consumers {
     }
 
     /// Starts, stops and wakes consumers.
-    fn reconcile(&self, at_startup: bool) {
+    fn reconcile(&self) {
         let (state, node) = (self.services.state(), self.services.link.local());
         let is_assigned = |table, id| state.table(table).is_some() && state.consumers(table, id).contains(&node);
         let mut running = lock(&self.running);
         let Some(running) = running.as_mut() else { return };
+        let before = lock(&self.reconciled).replace(state.clone());
+        // Before a restart, or from another replica, queries may have seen uncommitted rows.
+        let was_served = |table, id| before.as_ref().is_none_or(|before| !before.consumers(table, id).is_empty());
         running.retain(|&(table, id), running| {
             if running.retired.is_none() && !is_assigned(table, id) {
                 running.partition.stop();
@@ -193,7 +200,7 @@ impl Consumers {
                     continue;
                 }
                 let partition = Partition::new(self.services.clone(), table, id, self.metrics.add(&table.name, id));
-                match Running::start(Arc::new(partition), at_startup) {
+                match Running::start(Arc::new(partition), was_served(table.incarnation, id)) {
                     Ok(started) => drop(running.insert((table.incarnation, id), started)),
                     Err(error) => {
                         tracing::error!(table = %table.name, partition = id, %error, "cannot start a consumer")

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 /// A replica is fresh if it has everything that the stream held this long ago.
 const FRESH_WITHIN: Duration = Duration::from_secs(5);
-/// After a restart, a replica that cannot read its uncommitted rows again serves the others after this long.
+/// After a restart or a move, a replica that cannot read its uncommitted rows again serves the others after this long.
 const RECOVERY_PATIENCE: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
