@@ -146,7 +146,11 @@ test-cluster: $(OPTIMISED) $(WEED)
 	@sh .ci/packages cluster
 	$(TESTS_PATH) python3 -m system.cluster.cluster_faults --gamay $(GAMAY) --weed $(WEED) $(ARGS)
 
-.PHONY: soak
+.PHONY: soak test-faults
+test-faults: $(OPTIMISED)
+	@sh .ci/packages cluster
+	$(TESTS_PATH) python3 -m soak --gamay $(GAMAY) --out $(TARGET)/soak --scenarios $(ARGS)
+
 soak: $(OPTIMISED) $(WEED)
 	@sh .ci/packages cluster
 	$(TESTS_PATH) python3 -m soak --gamay $(GAMAY) --weed $(WEED) --out $(TARGET)/soak \

@@ -10,30 +10,37 @@ import subprocess
 import sys
 import tempfile
 import time
+import traceback
 from pathlib import Path
 
 from soak.faults import EXCLUSIVE, OVERLAPPING
 from soak.nodes import SHAPES, run
 from soak.runner import DEEP_STORES, Run
+from soak.scenarios import SCENARIOS, run_scenario
 from soak.tables import OPERATIONS
 
 
 def parse_options():
     parser = argparse.ArgumentParser(prog="soak", description=__doc__)
     parser.add_argument("--gamay", required=True, type=os.path.abspath, help="the binary to test")
-    parser.add_argument("--weed", required=True, type=os.path.abspath, help="the SeaweedFS binary")
+    parser.add_argument("--weed", type=os.path.abspath, help="the SeaweedFS binary, for an S3 deep store")
     parser.add_argument("--out", required=True, type=lambda path: Path(path).absolute(), help="for failed seeds' logs")
     parser.add_argument("--seed", type=int, default=int(time.time()), help="the first seed (default: the time)")
     parser.add_argument("--seeds", type=int, default=1, help="how many seeds to run")
     parser.add_argument("--seconds", type=float, default=300, help="the duration of each seed")
     parser.add_argument("--json", action="store_true", help="print one JSON object per seed")
+    names = "run these fixed scenarios instead of seeds (default: all): " + ", ".join(SCENARIOS)
+    parser.add_argument("--scenarios", nargs="*", choices=list(SCENARIOS), metavar="NAME", help=names)
     parser.add_argument("--isolated", action="store_true", help=argparse.SUPPRESS)
     fixed = parser.add_argument_group("instead of the seed's choice")
     fixed.add_argument("--shape", choices=SHAPES)
     fixed.add_argument("--deep-store", choices=sorted(set(DEEP_STORES)))
     for flag, kinds in (("--faults", EXCLUSIVE + OVERLAPPING), ("--operations", OPERATIONS)):
         fixed.add_argument(flag, nargs="+", choices=kinds, metavar="KIND", help=", ".join(kinds))
-    return parser.parse_args()
+    options = parser.parse_args()
+    if not options.weed and options.scenarios is None and options.deep_store in (None, "s3"):
+        parser.error("give --weed, or --deep-store default or file")
+    return options
 
 
 def run_isolated():
@@ -65,11 +72,32 @@ def run_seed(seed, options):
     return timeline
 
 
+def passes(name, options):
+    folder, started, error = options.out / name, time.monotonic(), None
+    shutil.rmtree(folder, ignore_errors=True)
+    try:
+        run_scenario(name, options.gamay, folder)
+        shutil.rmtree(folder)
+    except Exception:
+        error = traceback.format_exc()
+    if options.json:
+        print(json.dumps({"scenario": name, "error": error}), flush=True)
+    else:
+        outcome = f"FAILED; its logs are in {folder}\n{error}" if error else f"ok, {time.monotonic() - started:.0f} s"
+        print(f"{name}: {outcome}", flush=True)
+    return not error
+
+
 def main():
     options = parse_options()
     if not options.isolated:
         sys.exit(run_isolated())
     run("ip", "link", "set", "lo", "up")
+    if options.scenarios is not None:
+        results = [passes(name, options) for name in options.scenarios or SCENARIOS]
+        if not options.json:
+            print(f"{sum(results)} passed, {results.count(False)} failed")
+        sys.exit(not all(results))
     timelines = [run_seed(seed, options) for seed in range(options.seed, options.seed + options.seeds)]
     failed = sum(bool(timeline.violations) for timeline in timelines)
     if not options.json:

@@ -213,6 +213,7 @@ def problems(status):
     if not status:
         return "nothing"
     found = [f"{node['hostId']} is {node['state']}" for node in status["nodes"] if node["state"] != "up"]
+    found += [f"{node['hostId']}: {of['message']}" for node in status["nodes"] for of in node.get("problems", [])]
     found += [f"{table} lacks replicas" for table in status["underReplicatedTables"][:3]]
     found += [text for text in (status["catalogError"], not status["leader"] and "no leader") if text]
     return ", ".join(found) or "no health, and no cause"

@@ -79,7 +79,7 @@ class Faults:
 
     def isolate(self):
         node = self.pick()
-        with cut_off(node), dropped([node], self.peers(node)), dropped(self.peers(node), [node]):
+        with cut_off(node), isolated(node, self.peers(node)):
             yield Fault(f"isolate {node}", [node], lambda: True)
 
     def one_way(self):
@@ -92,7 +92,7 @@ class Faults:
         node = self.pick()
         controllers = self.peers(node, "controller")
         alone = cut_off(node) if controllers == self.peers(node) else contextlib.nullcontext()
-        with alone, dropped([node], controllers), dropped(controllers, [node]):
+        with alone, isolated(node, controllers):
             yield Fault(f"cut {node} from the controllers", [node], lambda: True)
 
     def block_port(self):
@@ -103,13 +103,7 @@ class Faults:
 
     def full_disk(self):
         node = self.pick()
-        filler = node.disk / "filler"
-        with filler.open("wb", buffering=0) as file:
-            try:
-                while file.write(bytes(1 << 20)):
-                    pass
-            except OSError as error:
-                assert error.errno == errno.ENOSPC, error
+        filler = fill_disk(node)
         yield Fault(f"fill the disk of {node}", [node])
         filler.unlink()
 
@@ -179,7 +173,8 @@ class Faults:
                 node.kill()
                 node.address = self.cluster.new_address()
             for node in nodes:
-                node.start()
+                # Nodes find each other through any one that has kept its address.
+                node.start(*(self.cluster.seeds() if len(nodes) == len(self.cluster.members) else []))
             yield Fault(f"restart {', '.join(map(str, nodes))} on new addresses", nodes)
 
     def throttle(self):
@@ -264,6 +259,24 @@ def dropped(senders, receivers, port=None):
         yield
     finally:
         run("nft", "delete", "table", "ip", name)
+
+
+@contextlib.contextmanager
+def isolated(node, peers):
+    with dropped([node], peers), dropped(peers, [node]):
+        yield
+
+
+def fill_disk(node):
+    """Returns the file that fills it."""
+    filler = node.disk / "filler"
+    with filler.open("wb", buffering=0) as file:
+        try:
+            while file.write(bytes(1 << 20)):
+                pass
+        except OSError as error:
+            assert error.errno == errno.ENOSPC, error
+    return filler
 
 
 def copy_running(node, target):

@@ -115,6 +115,9 @@ class SoakCluster(Cluster):
         number = next(self.addresses)
         return f"127.0.{1 + number // 250}.{1 + number % 250}"
 
+    def seeds(self):
+        return ["--seeds", ",".join(node.address for node in self.having("controller"))]
+
     def create(self, roles, zone):
         name = f"{'node' if ',' in roles else roles}-{len(self.created) + 1}"
         self.created.append(SoakNode(self, name, roles, zone))

@@ -1,0 +1,454 @@
+"""Fixed scenarios, each of one fault that the soak test can also draw."""
+
+import contextlib
+import json
+import os
+import random
+import shutil
+import signal
+import subprocess
+import threading
+import time
+
+from harness import Process, request, wait_for
+
+from soak.faults import DAY, copy_running, dropped, fill_disk, isolated
+from soak.nodes import PLANES, REQUEST_ERRORS, SoakCluster, run
+from soak.tables import Flagged, Table, select_ids
+from soak.timeline import Timeline
+
+# By name: the shape of the cluster, and the test.
+SCENARIOS = {}
+
+
+def scenario(shape):
+    def register(test):
+        SCENARIOS[test.__name__] = shape, test
+        return test
+
+    return register
+
+
+def run_scenario(name, gamay, folder):
+    shape, test = SCENARIOS[name]
+    folder.mkdir(parents=True)
+    with SoakCluster(gamay, folder, shape) as cluster:
+        lab = Lab(cluster)
+        lab.await_health()
+        test(lab)
+        assert not lab.timeline.violations, lab.timeline.report()
+    for process in cluster.processes:
+        assert "panicked at" not in process.output(), f"{process.log} has a panic"
+
+
+def failure(action):
+    try:
+        action()
+    except REQUEST_ERRORS as error:
+        return str(error)
+    raise AssertionError("it succeeded")
+
+
+def soon(what, condition, seconds=30):
+    return wait_for(what, condition, seconds, REQUEST_ERRORS, pause=0.1)
+
+
+class Lab:
+    def __init__(self, cluster):
+        self.cluster, self.timeline = cluster, Timeline(cluster.folder / "timeline.txt")
+        self.controllers, self.brokers, self.servers = map(cluster.having, ("controller", "broker", "server"))
+
+    def table(self, name, replication=3, controller=None):
+        """A table with one segment."""
+        table = Table(name, self.cluster, self.timeline, random.Random(0))
+        table.controller, table.timeout = controller or self.controllers[0], 20
+        table.create(replication)
+        table.push()
+        return table
+
+    def is_whole(self, table, brokers=None):
+        """Whether the brokers return exactly the acknowledged rows. Raises Flagged."""
+        found = [select_ids(broker, table.name) for broker in brokers or self.cluster.having("broker")]
+        return all(ids is not None and sorted(ids) == sorted(min(table.model.states(), key=len)) for ids in found)
+
+    def await_health(self):
+        controllers = self.cluster.having("controller")
+        soon("a healthy cluster", lambda: all(self.cluster.status(node)["healthy"] for node in controllers), 60)
+
+    def await_cause(self, node, *causes):
+        """Until another controller shows the node as sick."""
+
+        def is_shown():
+            entry = self.cluster.registration(node)
+            return entry["state"] == "sick" and {problem["cause"] for problem in entry["problems"]} & set(causes)
+
+        soon(f"{node} to be shown with one of {causes}", is_shown, 15)
+
+    def leader_first(self):
+        return sorted(self.controllers, key=lambda node: self.cluster.registration(node)["raft"] != "leader")
+
+    def check(self, node, role, route="/health"):
+        return request("GET", node.url(role) + route, timeout=5).status
+
+    def holder(self, table):
+        """The server of a table with one replica and one segment."""
+        (segment,) = table.call("GET", f"/tables/{table.name}/idealstate")["OFFLINE"].values()
+        return next(node for node in self.servers if f"Server_{node.address}_{PLANES['query']}" in segment)
+
+
+def restore_controller(lab, table, while_alone):
+    """Restores the only controller from before a load, and recovers the cluster as the status says."""
+    (controller,), copy = lab.controllers, lab.cluster.folder / "old-data"
+    others = [node for node in lab.cluster.members if node is not controller]
+    copy_running(controller, copy)
+    table.push()
+    controller.kill()
+    shutil.rmtree(controller.data)
+    run("mv", copy, controller.data)
+    with isolated(controller, others) if while_alone else contextlib.nullcontext():
+        controller.start()
+        controller.await_ready()
+        for number in range(while_alone):
+            table.call("POST", "/cluster/configs", {"key": str(number)})
+
+    soon("the remedy", lambda: "gamay catalog recover" in json.dumps(lab.cluster.status(controller)))
+    assert not lab.cluster.status(controller)["healthy"] and lab.check(controller, "controller") == 503
+    assert "gamay catalog recover" in failure(lambda: table.call("POST", "/cluster/configs", {"key": "refused"}))
+
+    controller.kill()
+    lab.cluster.command([controller], "catalog", "recover", "--data-dir", controller.data, timeout=60)
+    controller.start()
+    lab.await_health()
+    table.push()
+    assert lab.is_whole(table)
+
+
+@scenario("one-controller")
+def a_restored_controller_refuses_changes(lab):
+    restore_controller(lab, lab.table("t"), while_alone=0)
+
+
+@scenario("one-controller")
+def a_restored_controller_that_has_logged_more_is_noticed(lab):
+    restore_controller(lab, lab.table("t"), while_alone=20)
+
+
+@scenario("combined")
+def a_wrong_clock_ends_no_recovery_window(lab):
+    leader, table = lab.leader_first()[0], lab.table("t")
+    (rows,) = table.model.states()
+    table.drop()
+    table.controller, leader.control.clock_offset_seconds = leader, 8 * DAY
+    table.call("POST", "/cluster/configs", {"key": "value"})
+    table.call("POST", "/periodictask/run?taskname=DeletedSegmentPurger")
+    table.undelete("tables", rows)
+    lab.await_cause(leader, "clock")
+    leader.control.clock_offset_seconds = 0
+    lab.await_health()
+    assert lab.is_whole(table)
+
+
+@scenario("combined")
+def a_wrong_clock_expires_no_segment(lab):
+    tables = [lab.table(f"t{number}") for number in range(6)]
+    for node in lab.controllers:
+        node.control.clock_offset_seconds = 60 * DAY
+        for _ in range(3):
+            tables[0].retention()
+        node.control.clock_offset_seconds = 0
+        time.sleep(2)
+        lab.await_health()
+    assert all(map(lab.is_whole, tables))
+
+
+@scenario("combined")
+def a_wrong_clock_signs_no_certificate(lab):
+    node = lab.controllers[1]
+    certificate = (node.data / "tls/node.pem").read_text()
+    node.control.clock_offset_seconds = 500 * DAY
+    time.sleep(4)
+    node.control.clock_offset_seconds = 0
+    assert (node.data / "tls/node.pem").read_text() == certificate
+
+    # Without peers it cannot know better, so it must replace that certificate afterwards.
+    with isolated(node, [other for other in lab.controllers if other is not node]):
+        node.kill()
+        node.control.clock_offset_seconds = 500 * DAY
+        node.start()
+        soon("a certificate from the future", lambda: (node.data / "tls/node.pem").read_text() != certificate)
+        node.control.clock_offset_seconds = 0
+    lab.await_health()
+
+
+@scenario("one-controller")
+def the_default_deep_store_outlives_its_controller(lab):
+    cluster, (old,), table = lab.cluster, lab.controllers, lab.table("t", replication=1)
+    server, new = lab.holder(table), cluster.join("controller", "b")
+    soon("the removal", lambda: cluster.administer("cluster", "remove", cluster.registration(old)["id"]))
+    old.kill()
+    cluster.forget(old)
+    soon("a new copy", lambda: any(path.is_file() for path in (new.data / "deepstore").rglob("*")))
+
+    server.kill()
+    cluster.forget(server)
+    cluster.administer("cluster", "remove", cluster.registration(server)["id"], "--force")
+    soon("the repair", lambda: lab.is_whole(table))
+
+
+@scenario("combined")
+def a_backup_through_a_stale_node_fails(lab):
+    stale, *others = lab.controllers
+    table = lab.table("t", controller=others[0])
+
+    def back_up(node):
+        flags = ["--broker", node.url("broker"), "--json"]
+        return json.loads(lab.cluster.command([node], "backup", "saved", *flags, timeout=30))["rows"]
+
+    with isolated(stale, others):
+        table.push()
+        assert back_up(others[0]) == 20
+        manifest = (lab.cluster.folder / "saved/backup.json").read_text()
+        assert "out of date" in failure(lambda: back_up(stale))
+        assert (lab.cluster.folder / "saved/backup.json").read_text() == manifest
+
+
+@scenario("one-controller")
+def a_broker_that_is_behind_flags_its_answers_or_catches_up(lab):
+    (controller,), (broker,), table = lab.controllers, lab.brokers, lab.table("t")
+    with isolated(broker, [controller]):
+        table.push()
+        assert "out of date" in failure(lambda: lab.is_whole(table))
+        soon("failed readiness", lambda: lab.check(broker, "broker", "/health/readiness") == 503)
+
+        # Now nothing can change, so the servers' copies are the newest.
+        controller.kill()
+        soon("the broker to catch up", lambda: lab.is_whole(table))
+        for _ in range(30):
+            assert lab.is_whole(table)
+            time.sleep(0.5)
+        assert lab.check(broker, "broker") == 200
+
+
+@scenario("one-controller")
+def a_broker_with_a_hung_disk_flags_its_answers(lab):
+    (broker,), table = lab.brokers, lab.table("t")
+    broker.control.hang_syncs = 1
+    table.push()
+    assert "out of date" in failure(lambda: lab.is_whole(table))
+    broker.control.hang_syncs = 0
+    soon("the broker to catch up", lambda: lab.is_whole(table))
+
+
+@scenario("combined")
+def an_isolated_node_flags_its_answers_and_is_not_chosen(lab):
+    alone, *others = lab.controllers
+    table = lab.table("t", controller=others[0])
+
+    def is_flagged():
+        with contextlib.suppress(Flagged):
+            return select_ids(alone, table.name) is None
+        return True
+
+    with isolated(alone, others):
+        soon("a failed health check", lambda: lab.check(alone, "controller") == 503, 10)
+        lab.cluster.command(lab.controllers, "ingest", table.new_file()[0], "--table", "other", timeout=20)
+        soon("flagged answers", is_flagged, 15)
+        soon("failed readiness", lambda: lab.check(alone, "broker", "/health/readiness") == 503, 5)
+        assert lab.check(alone, "broker", "/health/liveness") == 200
+    lab.await_health()
+    assert lab.is_whole(table)
+
+
+@scenario("combined")
+def concurrent_loads_add_each_file_once(lab):
+    table = lab.table("t")
+    for _ in range(5):
+        table.ingest_twice()
+    assert lab.is_whole(table)
+
+
+@scenario("one-controller")
+def loads_go_on_without_a_server_whose_disk_fails(lab):
+    server, table = lab.servers[0], lab.table("t")
+    for field, value in (("syncs_to_fail", 1 << 60), ("hang_syncs", 1)):
+        setattr(server.control, field, value)
+        started = time.monotonic()
+        table.push()
+        print(f"     with {field}, a load took {time.monotonic() - started:.1f} s", flush=True)
+        assert lab.is_whole(table)
+        lab.await_cause(server, "catalog", "disk_failed", "behind")
+        assert lab.check(server, "server") == 503
+        setattr(server.control, field, 0)
+        lab.await_health()
+
+
+@scenario("combined")
+def a_controller_with_a_failed_log_is_no_vote_and_resumes(lab):
+    leader, follower, third = lab.leader_first()
+    table = lab.table("t", controller=leader)
+    follower.control.syncs_to_fail = 1 << 60
+    table.call("POST", "/cluster/configs", {"key": "value"})
+    lab.await_cause(follower, "catalog")
+    soon("the risk to show", lambda: not lab.cluster.status(leader)["zones"][third.zone]["keepsQuorum"], 5)
+    assert "QUORUM" in json.dumps(table.call("POST", "/maintenance/claims", claim_of(lab, third))["denied"])
+
+    follower.control.syncs_to_fail = 0
+    lab.await_health()
+    third.kill()
+    table.push()
+
+
+def claim_of(lab, node):
+    return {"instances": [lab.cluster.registration(node)["instance"]], "reason": "test", "dryRun": True}
+
+
+@scenario("one-controller")
+def a_full_server_gets_no_segments(lab):
+    full, table = lab.servers[0], lab.table("t", replication=1)
+    filler = fill_disk(full)
+    for _ in range(6):
+        table.push()
+    assert lab.is_whole(table)
+    lab.await_cause(full, "disk_full")
+    filler.unlink()
+    lab.await_health()
+
+
+@scenario("one-controller")
+def a_segment_that_does_not_fit_goes_to_another_server(lab):
+    full, rows = lab.servers[0], lab.cluster.folder / "large.csv"
+    filler = fill_disk(full)
+    # Above the reserve, and below the size of a segment.
+    os.truncate(filler, filler.stat().st_size - (9 << 20))
+    rows.write_text("word\n" + "".join(f"w{os.urandom(1000).hex()}\n" for _ in range(30_000)))
+    lab.await_health()
+    lab.cluster.command(lab.controllers, "ingest", rows, "--table=t", "--rows-per-segment=10000", timeout=90)
+    lab.await_cause(full, "disk_full")
+    assert "30000" in lab.cluster.administer("sql", "--csv", "SELECT count(*) FROM t")
+
+
+@scenario("one-controller")
+def queries_avoid_a_blocked_port(lab):
+    server, table = lab.servers[0], lab.table("t")
+    time.sleep(2)
+    with dropped(lab.brokers, [server], PLANES["query"]):
+        blocked, last_slow = time.monotonic(), 0.0
+        while (started := time.monotonic()) < blocked + 8:
+            assert lab.is_whole(table)
+            if time.monotonic() - started > 1:
+                last_slow = time.monotonic() - blocked
+        print(f"     the last slow query ended {last_slow:.1f} s after the block", flush=True)
+        assert last_slow < 5
+        soon("the link to show", lambda: "query port" in json.dumps(lab.cluster.registration(lab.brokers[0])))
+        assert not lab.cluster.status(lab.controllers[0])["healthy"]
+    lab.await_health()
+
+
+@scenario("one-controller")
+def a_blocked_port_is_shown_before_any_query(lab):
+    server = lab.servers[0]
+    for plane in ("query", "bulk"):
+        with dropped([node for node in lab.cluster.members if node is not server], [server], PLANES[plane]):
+            lab.await_cause(server, "unreachable")
+            assert f"its {plane} port" in lab.cluster.administer("cluster", "status")
+        lab.await_health()
+
+
+def move(lab, nodes, with_seeds=False):
+    table = lab.table("t")
+    for node in nodes:
+        node.kill()
+        node.address = lab.cluster.new_address()
+    for node in nodes:
+        node.start(*(lab.cluster.seeds() if with_seeds else []))
+    lab.await_health()
+    table.push()
+    assert lab.is_whole(table)
+
+
+@scenario("combined")
+def most_controllers_get_new_addresses(lab):
+    move(lab, lab.controllers[:2])
+
+
+@scenario("separate")
+def all_controllers_get_new_addresses(lab):
+    move(lab, lab.controllers)
+
+
+@scenario("combined")
+def all_nodes_get_new_addresses_and_seeds(lab):
+    move(lab, lab.cluster.members, with_seeds=True)
+
+
+@scenario("combined")
+def a_node_listens_on_all_addresses_and_advertises_a_name(lab):
+    lab.cluster.down()
+    data = lab.cluster.folder / "wildcard"
+    command = [lab.cluster.binary, "start", "--data-dir", data, "--listen=0.0.0.0"]
+    assert "--advertise" in subprocess.run(command, capture_output=True, text=True, timeout=30).stderr
+    with Process(lab.cluster.folder / "wildcard.log").launch([*command, "--advertise=localhost"]) as node:
+        node.wait_for_output(r"(?m)^ready$")
+        assert "https://127.0.0.1:9000" in node.output()
+        lab.cluster.command([], "health", "--data-dir", data, timeout=20)
+
+
+@scenario("one-controller")
+def a_copied_data_directory_displaces_no_node(lab):
+    cluster, original, table = lab.cluster, lab.servers[0], lab.table("t")
+    clone = cluster.create("server", original.zone)
+    copy_running(original, clone.data)
+    clone.start()
+    soon("the copy to be refused", lambda: clone.exit_code() == 1)
+    assert f"already running at {original.address}" in clone.process.output()
+
+    # A copy cannot tell a paused node from one that has moved.
+    original.signal(signal.SIGSTOP)
+    clone.start()
+    soon("the copy to register", lambda: clone.address in cluster.registration(original)["instance"])
+    clone.kill()
+    original.signal(signal.SIGCONT)
+    soon("the original to register again", lambda: original.address in cluster.registration(original)["instance"])
+    lab.await_health()
+    assert lab.is_whole(table)
+
+
+@scenario("one-controller")
+def a_controller_stops_while_a_load_waits(lab):
+    (controller,), table = lab.controllers, lab.table("t")
+    for server in lab.servers:
+        server.control.hang_syncs = 1
+    table.timeout = 1
+    failure(table.push)
+    assert controller.process.terminate() == 0
+
+
+@scenario("one-controller")
+def a_slow_consumer_is_not_hedged_to_one_without_the_rows(lab):
+    (broker,), table = lab.brokers, lab.table("t")
+    # An embedded stream takes rows only on a larger disk.
+    for server in lab.servers:
+        run("mount", "-o", "remount,size=8g", server.disk)
+    schema = {"schemaName": "s", "dimensionFieldSpecs": [{"name": "id", "dataType": "LONG"}]}
+    config = {"tableName": "s", "tableType": "REALTIME", "tableIndexConfig": {"streamConfigs": {"streamType": "http"}}}
+    table.call("POST", "/schemas", schema)
+    table.call("POST", "/tables", config | {"segmentsConfig": {"replication": "1"}})
+    table.call("POST", "/tables/s/rows", {"id": 7})
+
+    def consumers():
+        (segment,) = table.call("GET", "/tables/s/idealstate")["REALTIME"].values()
+        return [node for node in lab.servers if f"Server_{node.address}_{PLANES['query']}" in segment]
+
+    soon("the row", lambda: select_ids(broker, "s") == [7])
+    (host,) = consumers()
+    with isolated(host, [node for node in lab.servers if node is not host]):
+        table.call("PUT", "/tables/s", config | {"segmentsConfig": {"replication": "2"}})
+        table.call("POST", "/tables/s/rebalance?type=REALTIME")
+        soon("a second consumer", lambda: len(consumers()) == 2)
+        # The new consumer cannot read the log. It gives up waiting for it after five seconds.
+        until = time.monotonic() + 8
+        while time.monotonic() < until:
+            assert all(select_ids(broker, "s") == [7] for _ in range(30))
+            host.signal(signal.SIGSTOP)
+            threading.Timer(0.2, host.signal, [signal.SIGCONT]).start()
+            assert select_ids(broker, "s") == [7]
