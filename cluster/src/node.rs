@@ -178,6 +178,7 @@ impl Node {
         let mut metrics = Metrics::new();
         metrics.collect(ShardCollector(shards.clone()));
         metrics.collect(FailureCounts::default());
+        metrics.collect(cluster_base::invariants::ViolationCounts::default());
         let memory_bytes = limits.memory_bytes;
         let query_memory_bytes = options.query_memory_bytes.unwrap_or(memory_bytes / 4);
         let spill_bytes = options.spill_bytes.unwrap_or(memory_bytes.saturating_mul(2));

@@ -25,6 +25,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has the problem {{ $labels.cause }}. See `gamay cluster status`."
+      - alert: GamayInvariantViolated
+        # Not increase(): most violations happen at a start, before the first scrape.
+        expr: gamay_invariant_violations_total > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} found the invariant {{ $labels.invariant }} violated. See its log."
       - alert: GamayPortBlocked
         expr: gamay_blocked_peer_ports > 0
         for: 1m

@@ -19,12 +19,12 @@ use cluster_deepstore::{DeepStore, Objects};
 use cluster_health::Health;
 use cluster_leaf::SegmentSource;
 use cluster_routing::observed::Observed;
-use cluster_routing::reports::watch_servers_avoiding;
+use cluster_routing::reports::{Policy, watch_servers_with};
 use cluster_server::Server;
 use cluster_server::leaf_service::{LeafLimits, LeafServer};
 use cluster_server::realtime::{Consumers, Services};
 use cluster_server::replica::Replicas;
-use cluster_types::{NodeRole, Roles};
+use cluster_types::{NodeId, NodeRole, Roles};
 use shard::{Residency, Shards};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -106,13 +106,8 @@ impl DataPlane {
         });
         if member.roles() != Roles::SERVER {
             // A restart would keep the report of a server that was removed meanwhile.
-            let health = member.health.clone();
-            let watching = watch_servers_avoiding(
-                link.clone(),
-                catalog.watch(),
-                reports,
-                Arc::new(move |node| health.avoids(node)),
-            );
+            let policy = Arc::new(ReportPolicy(member.health.clone()));
+            let watching = watch_servers_with(link.clone(), catalog.watch(), reports, policy);
             control.spawn(member.task("server-reports").exit_on_failure(watching));
             let servers = || state.topology().nodes_with(NodeRole::Server).filter(|node| node.up);
             let heard = observed.wait_for(|observed| servers().all(|node| observed.servers.contains_key(&node.id)));
@@ -235,5 +230,17 @@ async fn report_sickness(health: Arc<Health>, replicas: Arc<Replicas>) {
             Ok(()) = problems.changed() => {}
             () = replicas.out_of_space() => health.note_out_of_space(),
         }
+    }
+}
+
+struct ReportPolicy(Arc<Health>);
+
+impl Policy for ReportPolicy {
+    fn avoids(&self, server: NodeId) -> bool {
+        self.0.avoids(server)
+    }
+
+    fn can_change_catalog(&self) -> bool {
+        self.0.can_change_catalog()
     }
 }

@@ -81,7 +81,7 @@ impl Member {
             task("catalog-history", &stopping).exit_on_failure(follow_history(catalog.watch(), dir.root().to_owned()))
         };
         let start_health = |link: &Arc<dyn Link>, catalog: &Arc<ReplicatedCatalog>, roles, clock| {
-            let health = Health::serve(link.clone(), catalog.clone(), roles, clock);
+            let health = Health::serve(link.clone(), catalog.clone(), roles, clock, dir.root());
             let running = health.clone();
             control.spawn(task("health", &stopping).restart_on_failure(move || running.clone().run()));
             control.block_on(health.await_first_round());
@@ -137,6 +137,8 @@ impl Member {
         removal::serve(&link);
         let signer = Signer::load(&tls)?;
         let catalog = open_catalog(dir, &identity, link.clone(), clock.clone())?;
+        // Until the first heartbeats have verified the boot count.
+        catalog.withhold_votes(true);
         if let Err(error) = control.block_on(addresses::check_not_duplicate(&quic, &catalog.snapshot(), address)) {
             catalog.stop();
             control.block_on(quic.close());
@@ -153,6 +155,7 @@ impl Member {
         let discover = move || addresses::discover(book.clone(), replicated.clone(), seeds.clone());
         control.spawn(task("address-discovery", &stopping).restart_on_failure(discover));
         let health = start_health(&link, &catalog, identity.roles, clock.clone());
+        catalog.withhold_votes(false);
         // A node that has just joined knows only its seeds.
         let (states, seeds, own) = (catalog.watch(), identity.seeds.clone(), signer.as_ref().map(|_| identity.node));
         let renewal =

@@ -197,6 +197,9 @@ class Checks:
         for process in self.cluster.processes:
             if panic := re.search(r"panicked at.*\n.*", process.output()):
                 self.timeline.violate("panic", f"{process.log.name}: {panic[0]}")
+            # Restored and copied directories break the other two by design.
+            if broken := re.search(r"invariant is violated.*(state_digest|deletion).*", process.output()):
+                self.timeline.violate("invariant", f"{process.log.name}: {broken[0]}")
             code = process.process.poll() or 0
             if code < 0 and -code not in (signal.SIGKILL, signal.SIGTERM):
                 self.timeline.violate("crash", f"{process.log.name}: died of signal {-code}")

@@ -9,6 +9,7 @@ import signal
 import subprocess
 import threading
 import time
+import urllib.request
 
 from harness import Process, request, wait_for
 
@@ -90,6 +91,10 @@ class Lab:
     def check(self, node, role, route="/health"):
         return request("GET", node.url(role) + route, timeout=5).status
 
+    def metrics(self, node):
+        with urllib.request.urlopen(node.url("controller") + "/metrics", timeout=5) as response:
+            return response.read().decode()
+
     def holder(self, table):
         """The server of a table with one replica and one segment."""
         (segment,) = table.call("GET", f"/tables/{table.name}/idealstate")["OFFLINE"].values()
@@ -131,6 +136,34 @@ def a_restored_controller_refuses_changes(lab):
 @scenario("one-controller")
 def a_restored_controller_that_has_logged_more_is_noticed(lab):
     restore_controller(lab, lab.table("t"), while_alone=20)
+
+
+@scenario("combined")
+def a_restored_voter_does_not_vote_before_it_has_caught_up(lab):
+    leader, restored, lagging = lab.leader_first()
+    table, copy = lab.table("t", controller=leader), lab.cluster.folder / "old-data"
+    copy_running(restored, copy)
+    restored.kill()
+    restored.start()
+    restored.await_ready()
+    lab.await_health()
+    # The others have seen the second start by now.
+    time.sleep(2)
+    with isolated(lagging, [leader, restored]):
+        table.push()
+        leader.kill()
+        restored.kill()
+    shutil.rmtree(restored.data)
+    run("mv", copy, restored.data)
+    restored.start()
+    restored.await_ready()
+
+    # These two are a majority, but neither has the load.
+    soon("the remedy", lambda: "gamay catalog recover" in json.dumps(lab.cluster.status(restored)))
+    assert 'invariant_violations_total{invariant="boot_count"} 1' in lab.metrics(restored)
+    leader.start()
+    lab.await_health()
+    assert lab.is_whole(table)
 
 
 @scenario("combined")

@@ -8,6 +8,7 @@ pub mod crash_point;
 pub mod data_dir;
 pub mod durable;
 pub mod gauges;
+pub mod invariants;
 pub mod metrics;
 pub mod net;
 mod ownership;

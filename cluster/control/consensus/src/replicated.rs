@@ -169,6 +169,19 @@ impl ReplicatedCatalog {
         self.on_core(move |core| core.halt(reason.to_owned()));
     }
 
+    /// While set, this node ignores requests for its vote.
+    pub fn withhold_votes(&self, withheld: bool) {
+        self.on_core(move |core| core.votes_withheld = withheld);
+    }
+
+    /// For a directory that may lack votes and entries which this node gave: it does not vote until it has caught up.
+    /// Returns whether that would outlast a restart.
+    pub async fn distrust_log(&self) -> bool {
+        let (reply, recorded) = tokio::sync::oneshot::channel();
+        self.on_core(move |core| reply.send(core.distrust_log()).unwrap_or_default());
+        recorded.await.unwrap_or(false)
+    }
+
     fn on_core(&self, call: impl FnOnce(&mut Core) + Send + 'static) {
         self.driver.inbox.send(Event::Run(Box::new(call))).ok();
     }

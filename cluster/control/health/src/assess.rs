@@ -92,7 +92,12 @@ impl Health {
     fn quorum_problem(&self, findings: &mut Findings, now: Instant) -> Option<Problem> {
         let lacks_leader = self.roles.contains(NodeRole::Controller) && self.catalog.status().leader.is_none();
         findings.no_leader_since = lacks_leader.then(|| findings.no_leader_since.unwrap_or(now));
-        let message = "it reaches no quorum of controllers, so it cannot make changes";
+        let message = if self.catalog.status().recovering {
+            "it cannot vote before it has caught up with a quorum of controllers; if most of them have lost data or were \
+             restored from a copy, stop them and run `gamay catalog recover`"
+        } else {
+            "it reaches no quorum of controllers, so it cannot make changes"
+        };
         findings
             .no_leader_since
             .filter(|since| now >= *since + NO_QUORUM_AFTER)

@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 mod assess;
+mod boot;
 mod clock;
 mod disk;
 mod freshness;
@@ -13,7 +14,7 @@ mod probes;
 mod problem;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -26,6 +27,7 @@ use cluster_types::sync::lock;
 use cluster_types::{NodeId, NodeRole, Roles};
 use tokio::sync::watch;
 
+use boot::BootCounter;
 pub use clock::ClusterClock;
 use freshness::Freshness;
 use peers::{Peer, Port};
@@ -42,6 +44,7 @@ pub struct Health {
     catalog: Arc<ReplicatedCatalog>,
     roles: Roles,
     clock: Arc<ClusterClock>,
+    boot: Mutex<BootCounter>,
     started: Instant,
     /// Milliseconds after `started` up to which queries need no further check.
     current_until_ms: AtomicU64,
@@ -63,12 +66,13 @@ struct Findings {
 }
 
 impl Health {
-    /// Starts answering heartbeats. `clock` must be the one that stamps the catalog's log.
+    /// Counts a start in `data_dir` and answers heartbeats. `clock` must be the one that stamps the catalog's log.
     pub fn serve(
         link: Arc<dyn Link>,
         catalog: Arc<ReplicatedCatalog>,
         roles: Roles,
         clock: Arc<ClusterClock>,
+        data_dir: &Path,
     ) -> Arc<Health> {
         let (current_until_ms, findings, problems) = Default::default();
         let health = Arc::new(Health {
@@ -76,6 +80,7 @@ impl Health {
             catalog,
             roles,
             clock,
+            boot: Mutex::new(BootCounter::start(data_dir)),
             started: Instant::now(),
             current_until_ms,
             findings,
@@ -160,6 +165,11 @@ impl Health {
             || findings.blocked.iter().any(|(blocked, _)| *blocked == node)
     }
 
+    /// Whether this is a controller that knows a leader.
+    pub fn can_change_catalog(&self) -> bool {
+        self.roles.contains(NodeRole::Controller) && self.catalog.status().leader.is_some()
+    }
+
     /// Whether the catalog is known to be recent enough for a query. If not, call [`Health::catch_up`].
     pub fn is_current(&self) -> bool {
         (self.started.elapsed().as_millis() as u64) < self.current_until_ms.load(Ordering::Acquire)
@@ -222,6 +232,8 @@ impl Health {
             let found = problems.iter().any(|problem| problem.cause == cause);
             out.set("node_problem", "1 while the node has this problem", &[("cause", cause.name())], found.into());
         }
+        let boots = lock(&self.boot).current.map_or(0, |boot| boot.count) as f64;
+        out.set("node_boot_count", "How often this node has started; 0 if it could not record that", &[], boots);
         let blocked = lock(&self.findings).blocked.len() as f64;
         out.set("blocked_peer_ports", "Ports of running nodes that this node cannot reach", &[], blocked);
         out

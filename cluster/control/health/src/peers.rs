@@ -9,6 +9,7 @@ use cluster_types::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::Problem;
+use crate::boot::Boot;
 
 /// A heartbeat is outdated after this long.
 const SILENCE: Duration = Duration::from_millis(2_500);
@@ -42,6 +43,9 @@ pub(crate) struct Heartbeat {
     pub halted: bool,
     pub problems: Vec<Problem>,
     pub blocked: Vec<(NodeId, Port)>,
+    pub boot: Option<Boot>,
+    /// The caller's start with the highest count that the sender has seen.
+    pub caller_boot: Option<Boot>,
 }
 
 /// Times are those at which calls were sent, so that a response which waited out a pause does not count as new.
@@ -52,6 +56,8 @@ pub(crate) struct Peer {
     heard_since: Option<Instant>,
     /// `None` for a version without heartbeats.
     pub heartbeat: Option<Heartbeat>,
+    /// The first start that was seen with the highest count.
+    pub highest_boot: Option<Boot>,
     /// For each probed port, the time since which it fails.
     ports: BTreeMap<Port, Option<Instant>>,
 }
@@ -60,6 +66,10 @@ impl Peer {
     pub fn record_heartbeat(&mut self, sent: Instant, heartbeat: Option<Heartbeat>) {
         if !self.is_heard(sent) {
             self.heard_since = Some(sent);
+        }
+        let boot = heartbeat.as_ref().and_then(|heartbeat| heartbeat.boot);
+        if boot.map(|boot| boot.count) > self.highest_boot.map(|boot| boot.count) {
+            self.highest_boot = boot;
         }
         (self.heard, self.heartbeat) = (Some(sent), heartbeat);
     }

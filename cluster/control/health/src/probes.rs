@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use cluster_base::invariants::Invariant;
 use cluster_base::rpc::{Link, Method, RpcError};
 use cluster_base::tasks::report_join;
 use cluster_catalog::{CatalogClient, LogPosition, State};
@@ -18,6 +19,7 @@ use tokio::task::JoinSet;
 
 use crate::Health;
 use crate::assess::witnesses;
+use crate::boot::Boot;
 use crate::peers::{Heartbeat, Port};
 
 static HEARTBEAT: Method = Method { name: "health.heartbeat", plane: Plane::Control, callers: Roles::ANY };
@@ -51,13 +53,13 @@ impl Health {
         }
         // The link owns its handlers.
         let weak = Arc::downgrade(self);
-        self.link.serve_json(&HEARTBEAT, move |_, (): ()| {
-            let heartbeat = weak.upgrade().map(|health| health.heartbeat());
+        self.link.serve_json(&HEARTBEAT, move |caller, (): ()| {
+            let heartbeat = weak.upgrade().map(|health| health.heartbeat(caller));
             std::future::ready(heartbeat.ok_or_else(|| RpcError::Failed("the node is stopping".to_owned())))
         });
     }
 
-    fn heartbeat(&self) -> Heartbeat {
+    fn heartbeat(&self, caller: NodeId) -> Heartbeat {
         let (state, mut findings) = (self.catalog.snapshot(), lock(&self.findings));
         let known = findings.position.filter(|position| position.progress() == state.progress());
         let position = *findings.position.insert(known.unwrap_or_else(|| state.position_at(state.applied_index())));
@@ -69,6 +71,8 @@ impl Health {
             halted: self.catalog.status().halted,
             problems: self.problems.borrow().clone(),
             blocked: findings.blocked.clone(),
+            boot: lock(&self.boot).current,
+            caller_boot: findings.peers.get(&caller).and_then(|peer| peer.highest_boot),
         }
     }
 
@@ -149,6 +153,9 @@ impl Health {
             Err(error) if error.is_unknown_method() => None,
             Err(_) => return probe,
         };
+        if let Some(seen) = heartbeat.as_ref().and_then(|heartbeat| heartbeat.caller_boot) {
+            self.verify_boot(seen).await;
+        }
         let position = heartbeat.as_ref().filter(|heartbeat| !heartbeat.halted).map(|heartbeat| heartbeat.position);
         let previous = self.record_heartbeat(node, sent, heartbeat);
         // A restored controller may believe that it leads too. Then it gets the time to notice and stop.
@@ -176,12 +183,25 @@ impl Health {
         previous
     }
 
+    /// An old copy of a voter's directory has forgotten votes and entries that the others count on.
+    async fn verify_boot(&self, seen: Boot) {
+        let has_missed = lock(&self.boot).has_missed(seen);
+        // The low count is the evidence, so it stays until the catalog has recorded the doubt.
+        if !has_missed || tokio::time::timeout(FAST.1, self.catalog.distrust_log()).await != Ok(true) {
+            return;
+        }
+        let Some(save) = lock(&self.boot).overtake(seen) else { return };
+        let detail = "another process has run as this node since its data directory was copied";
+        Invariant::BootCount.violated(detail);
+        tokio::task::spawn_blocking(save);
+    }
+
     /// After a barrier the leader has every committed change. If a node has more, the controllers have lost some, and
     /// would give out their table and segment numbers again.
     async fn verify_history(&self, node: NodeId, position: LogPosition) {
         let is_lost = || self.catalog.is_leader() && self.catalog.snapshot().lacks(position);
         if is_lost() && self.catalog.await_barrier().await.is_ok() && is_lost() {
-            tracing::error!(%node, index = position.index, "a node has changes that the leader lacks");
+            Invariant::History.violated(format_args!("the leader lacks change {} of node {node}", position.index));
             self.catalog.halt(HISTORY_LOST);
         }
     }

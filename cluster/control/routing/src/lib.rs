@@ -5,6 +5,7 @@
 mod load;
 pub mod observed;
 pub mod partitions;
+mod provenance;
 mod rate;
 pub mod reports;
 pub mod rewrites;

@@ -1,12 +1,15 @@
 //! Carries server reports to brokers and controllers. The stream's heartbeats double as the failure detector.
 
 use crate::observed::{Observed, ServerReport};
+use crate::provenance::{Provenance, Verifier};
+use cluster_base::invariants::Invariant;
 use cluster_base::rpc::{self, Link, Method, RpcError};
 use cluster_base::tasks::Task;
-use cluster_catalog::State;
+use cluster_catalog::{LogPosition, State};
 use cluster_types::retry::RetryPolicy;
 use cluster_types::{NodeId, NodeRole, Plane, Roles};
 use futures_util::stream::{self, StreamExt};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -29,24 +32,71 @@ const SILENCE: Duration = Duration::from_millis(800);
 /// What was known of a server before it reconnected is outdated after this long.
 const SETTLING: Duration = Duration::from_secs(2);
 
-/// Whether this node should avoid a server whose reports still arrive.
-pub type IsAvoided = Arc<dyn Fn(NodeId) -> bool + Send + Sync>;
+/// How the receiving node treats the reports that arrive.
+pub trait Policy: Send + Sync {
+    /// An avoided server is recorded as draining.
+    fn avoids(&self, _server: NodeId) -> bool {
+        false
+    }
+
+    /// Whether this node can publish or move segments now, and so must not believe what it cannot verify yet.
+    fn can_change_catalog(&self) -> bool {
+        false
+    }
+}
+
+struct Trusting;
+
+impl Policy for Trusting {}
+
+#[derive(Serialize)]
+struct Frame<'a> {
+    #[serde(flatten)]
+    report: &'a ServerReport,
+    #[serde(flatten)]
+    origin: Origin,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Origin {
+    /// Identifies the catalog, and with it the digest of each segment, that the server checked its files against.
+    position: Option<LogPosition>,
+}
 
 /// Streams this server's report on every change, and empty frames in between.
-pub fn serve(link: &dyn Link, mut reports: watch::Receiver<Arc<ServerReport>>) {
+pub fn serve(link: &dyn Link, reports: watch::Receiver<Arc<ServerReport>>) {
+    serve_frames(link, reports, None);
+}
+
+/// Like [`serve`]. Each report names the history of `catalog`, so that receivers can verify it.
+pub fn serve_verifiable(
+    link: &dyn Link,
+    reports: watch::Receiver<Arc<ServerReport>>,
+    catalog: watch::Receiver<Arc<State>>,
+) {
+    serve_frames(link, reports, Some(catalog));
+}
+
+fn serve_frames(
+    link: &dyn Link,
+    mut reports: watch::Receiver<Arc<ServerReport>>,
+    catalog: Option<watch::Receiver<Arc<State>>>,
+) {
     reports.mark_changed();
-    let next = |mut reports: watch::Receiver<Arc<ServerReport>>| async move {
+    let next = |(mut reports, catalog): (watch::Receiver<Arc<ServerReport>>, Option<watch::Receiver<Arc<State>>>)| async move {
         let frame = match timeout(HEARTBEAT, reports.changed()).await {
             Ok(changed) => {
                 changed.ok()?;
                 let report = reports.borrow_and_update().clone();
-                rpc::to_json(&*report)
+                let state = catalog.as_ref().map(|catalog| catalog.borrow().clone());
+                let position = state.map(|state| state.position_at(state.applied_index()));
+                rpc::to_json(&Frame { report: &report, origin: Origin { position } })
             }
             Err(_) => Default::default(),
         };
-        Some((Ok(frame), reports))
+        Some((Ok(frame), (reports, catalog)))
     };
-    link.serve(&WATCH, Arc::new(move |_| stream::unfold(reports.clone(), next).boxed()));
+    link.serve(&WATCH, Arc::new(move |_| stream::unfold((reports.clone(), catalog.clone()), next).boxed()));
 }
 
 /// Follows every other server in the catalog. A server in this process writes its own report to `observed`.
@@ -55,15 +105,15 @@ pub async fn watch_servers(
     catalog: watch::Receiver<Arc<State>>,
     observed: watch::Sender<Arc<Observed>>,
 ) {
-    watch_servers_avoiding(link, catalog, observed, Arc::new(|_| false)).await;
+    watch_servers_with(link, catalog, observed, Arc::new(Trusting)).await;
 }
 
-/// Like [`watch_servers`]. An avoided server is recorded as draining.
-pub async fn watch_servers_avoiding(
+/// Like [`watch_servers`], with a policy.
+pub async fn watch_servers_with(
     link: Arc<dyn Link>,
     mut catalog: watch::Receiver<Arc<State>>,
     observed: watch::Sender<Arc<Observed>>,
-    is_avoided: IsAvoided,
+    policy: Arc<dyn Policy>,
 ) {
     let mut tasks = JoinSet::new();
     let mut watched: BTreeMap<NodeId, AbortHandle> = BTreeMap::new();
@@ -80,8 +130,9 @@ pub async fn watch_servers_avoiding(
         while tasks.try_join_next().is_some() {}
         for node in state.topology().nodes_with(NodeRole::Server).filter(|node| node.id != link.local()) {
             watched.entry(node.id).or_insert_with(|| {
-                let (link, id, observed, is_avoided) = (link.clone(), node.id, observed.clone(), is_avoided.clone());
-                let watch = move || watch_server(link.clone(), id, observed.clone(), is_avoided.clone());
+                let (link, id, observed, policy) = (link.clone(), node.id, observed.clone(), policy.clone());
+                let catalog = catalog.clone();
+                let watch = move || watch_server(link.clone(), id, catalog.clone(), observed.clone(), policy.clone());
                 tasks.spawn(Task::new("server-watch").restart_on_failure(watch))
             });
         }
@@ -94,12 +145,13 @@ pub async fn watch_servers_avoiding(
 async fn watch_server(
     link: Arc<dyn Link>,
     node: NodeId,
+    catalog: watch::Receiver<Arc<State>>,
     observed: watch::Sender<Arc<Observed>>,
-    is_avoided: IsAvoided,
+    policy: Arc<dyn Policy>,
 ) {
     let mut backoff = RECONNECT.backoff();
     loop {
-        let error = read_reports(&*link, node, &observed, &is_avoided).await;
+        let error = read_reports(&*link, node, &catalog, &observed, &*policy).await;
         observed.send_if_modified(|observed| {
             let Some(last) = observed.servers.get(&node).cloned() else { return false };
             tracing::info!(%node, %error, "a server went silent");
@@ -115,35 +167,61 @@ async fn watch_server(
 async fn read_reports(
     link: &dyn Link,
     node: NodeId,
+    catalog: &watch::Receiver<Arc<State>>,
     observed: &watch::Sender<Arc<Observed>>,
-    is_avoided: &IsAvoided,
+    policy: &dyn Policy,
 ) -> RpcError {
     let mut frames = link.call(node, &WATCH, Default::default(), None);
     // The first frame may need a handshake.
     let mut patience = SILENCE * 4;
-    let (started, mut report, mut was_avoided) = (Instant::now(), Arc::<ServerReport>::default(), false);
+    let (started, mut report, mut verifier) = (Instant::now(), Arc::<ServerReport>::default(), Verifier::default());
+    let (mut was_avoided, mut last_provenance) = (false, None);
     loop {
-        let is_new = match timeout(patience, frames.next()).await {
+        let origin: Option<Origin> = match timeout(patience, frames.next()).await {
             Err(_) => return RpcError::Timeout,
             Ok(None) => return RpcError::Unreachable("the server stopped".to_owned()),
             Ok(Some(Err(error))) => return error,
-            Ok(Some(Ok(frame))) if frame.is_empty() => false,
-            Ok(Some(Ok(frame))) => match rpc::from_json(&frame) {
-                Ok(new) => {
+            Ok(Some(Ok(frame))) if frame.is_empty() => None,
+            Ok(Some(Ok(frame))) => match (rpc::from_json(&frame), rpc::from_json(&frame)) {
+                (Ok(new), Ok(origin)) => {
                     report = Arc::new(new);
-                    true
+                    Some(origin)
                 }
-                Err(error) => return error,
+                (Err(error), _) | (_, Err(error)) => return error,
             },
         };
-        let avoided = started.elapsed() > SETTLING && is_avoided(node);
-        if is_new || avoided != was_avoided {
+        let (state, avoided) = (catalog.borrow().clone(), started.elapsed() > SETTLING && policy.avoids(node));
+        let provenance = match verifier.check(&state, origin.as_ref().and_then(|origin| origin.position)) {
+            // A broker that is behind flags its answers anyway.
+            Provenance::Unverified if !policy.can_change_catalog() => Provenance::SameHistory,
+            provenance => provenance,
+        };
+        let has_changed = last_provenance.replace(provenance) != Some(provenance);
+        if origin.is_some() || avoided != was_avoided || has_changed {
             let draining = || Arc::new(ServerReport { draining: true, ..ServerReport::clone(&report) });
-            record(observed, node, if avoided { draining() } else { report.clone() });
+            match provenance {
+                Provenance::OtherHistory if has_changed => {
+                    Invariant::History
+                        .violated(format_args!("server {node} has another history; its reports are ignored"));
+                    set_aside(observed, node, Arc::default());
+                }
+                Provenance::OtherHistory => {}
+                Provenance::Unverified => set_aside(observed, node, report.clone()),
+                Provenance::SameHistory => record(observed, node, if avoided { draining() } else { report.clone() }),
+            }
         }
         was_avoided = avoided;
         patience = SILENCE;
     }
+}
+
+/// Stores a report that only queries may use, and only as a last resort.
+fn set_aside(observed: &watch::Sender<Arc<Observed>>, node: NodeId, report: Arc<ServerReport>) {
+    observed.send_modify(|observed| {
+        let observed = Arc::make_mut(observed);
+        observed.servers.remove(&node);
+        observed.silent.insert(node, report);
+    });
 }
 
 /// Stores the report of a live server.

@@ -1,6 +1,7 @@
 //! Purge and the hourly retention run, on a real catalog and deep store with a clock that the test moves.
 
 use crate::distribution::Distribution;
+use crate::purge::is_visible;
 use crate::{Controller, SegmentHost, Servers};
 use cluster_base::data_dir::DataDir;
 use cluster_base::rpc::LocalNetwork;
@@ -159,6 +160,19 @@ fn check_purge(engine: Engine) {
         assert_eq!(controller.deep_store().path("key").unwrap().exists(), purged == 0);
         assert_eq!(node.server.purged.load(Ordering::Relaxed), purged);
     }
+}
+
+#[test]
+fn a_tombstone_counts_as_visible_only_in_a_state_that_still_serves_its_data() {
+    let (_node, controller) = setup(cluster);
+    let (serving, table) = (controller.state(), controller.table_named("t", None).unwrap());
+    for day in 1..5 {
+        controller.expire_all(day * DAY_MS);
+    }
+    controller.drop_table(&table, Some("1d")).unwrap();
+    let state = controller.state();
+    assert_eq!(state.tombstones().count(), 2);
+    assert!(state.tombstones().all(|tombstone| is_visible(&serving, tombstone) && !is_visible(&state, tombstone)));
 }
 
 #[test]

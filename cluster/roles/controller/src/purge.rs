@@ -1,10 +1,24 @@
 //! Deleting what a tombstone allows, once its window has passed.
 
 use super::{Controller, Error, Result};
+use cluster_base::invariants::Invariant;
 use cluster_catalog::command::{PurgeTombstones, ROWS_MAX};
 use cluster_catalog::deletion::Deletion;
-use cluster_catalog::{Body, Tombstone};
+use cluster_catalog::state::Subject;
+use cluster_catalog::{Body, State, Tombstone};
 use std::sync::Arc;
+
+pub(crate) fn is_visible(state: &State, tombstone: &Tombstone) -> bool {
+    state.table(tombstone.table).is_some_and(|table| match &tombstone.subject {
+        Subject::Table(_) => true,
+        Subject::Segment { name, key, slot, .. } => {
+            let is_live = |(ordinal, generation)| {
+                table.segment_by_ordinal(ordinal).is_some_and(|live| live.generation == generation)
+            };
+            slot.is_some_and(is_live) || table.segment(name).is_some_and(|live| key.as_ref() == Some(&live.key))
+        }
+    })
+}
 
 impl Controller {
     /// Deletes the files of tombstones whose window has passed and then the tombstones. Returns how many tombstones went.
@@ -17,7 +31,12 @@ impl Controller {
         // written, what was already due is still deleted, which may free the disk.
         let advanced = self.advance_log_time();
         let state = self.state();
-        let due: Vec<_> = state.deletable(state.log_time_ms()).cloned().collect();
+        let (kept, due): (Vec<_>, Vec<_>) =
+            state.deletable(state.log_time_ms()).cloned().partition(|tombstone| is_visible(&state, tombstone));
+        for tombstone in kept {
+            let (id, table) = (tombstone.id, &tombstone.table_name);
+            Invariant::Deletion.violated(format_args!("tombstone {id} names visible data of {table}, which is kept"));
+        }
         // Every batch is tried, so that a node that is down does not keep the others from freeing their disks.
         due.chunks(ROWS_MAX).map(|batch| self.purge_batch(batch)).fold(advanced, Result::and)?;
         Ok(due.len())

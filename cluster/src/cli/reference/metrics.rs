@@ -34,6 +34,13 @@ const GROUPS: &[Group] = &[
             (Gauge, "process_resident_memory_bytes", &[], "Resident memory"),
             (Histogram, "edge_wakeup_delay_seconds", &[], "Delay of a timer on the edge runtime, measured each second"),
             (Counter, "background_task_failures", &["task"], "Background tasks that panicked or ended early"),
+            (
+                Counter,
+                "invariant_violations",
+                &["invariant"],
+                "Operations that were stopped because an invariant did not hold",
+            ),
+            (Gauge, "node_boot_count", &[], "How often this node has started; 0 if it could not record that"),
             (Gauge, "node_problem", &["cause"], "1 while the node has this problem"),
             (Gauge, "blocked_peer_ports", &[], "Ports of running nodes that this node cannot reach"),
             (Counter, "shard_slices", &["shard"], "Slices of work run"),

@@ -22,6 +22,7 @@ ALERTS = {
     "NoController": ("controller_leader", "1", "_"),
     "NodeDown": ('nodes{state="down"}', "0", "1"),
     "NodeProblem": ('node_problem{cause="disk_failed"}', "0", "1"),
+    "InvariantViolated": ('invariant_violations_total{invariant="history"}', "0", "1"),
     "PortBlocked": ("blocked_peer_ports", "0", "1"),
     "SegmentsUnavailable": ("table_unavailable_segments", "0", "1"),
     "UnderReplicated": ("table_under_replicated_segments", "0", "1"),

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cluster_base::invariants::Invariant;
 use cluster_catalog::{Error, Result};
 use cluster_types::{NodeId, NodeRole};
 use prost::Message;
@@ -59,7 +60,7 @@ impl Core {
     /// Keeps this node's history: a recovery may need it, and its segment files are numbered by it.
     pub(super) fn refuse_fork(&mut self) {
         if std::mem::replace(&mut self.forked_until, self.ticks + FORKED_TICKS) <= self.ticks {
-            tracing::error!("{FORKED}");
+            Invariant::History.violated(FORKED);
         }
         self.switch_source();
         self.fetcher.not_before = self.ticks + TICKS_PER_SECOND;
@@ -95,7 +96,7 @@ impl Core {
 
     pub(super) fn on_fetched(&mut self, response: Option<Response>) -> Result<()> {
         self.fetcher.call = None;
-        let Some(Response { term, leader, answer, previous, payload }) = response else {
+        let Some(Response { term, leader, answer, chain, payload }) = response else {
             match &mut self.fetcher.download {
                 Some(Download::Partial { failures, .. }) if *failures < RESUMES_MAX => *failures += 1,
                 _ => self.switch_source(),
@@ -104,10 +105,12 @@ impl Core {
         };
         self.fetcher.source_leader = leader;
         match answer {
-            Answer::Entries if previous.is_some_and(|previous| self.applied.state.lacks(previous)) => {
-                self.refuse_fork()
-            }
             Answer::Entries => match Batch::decode(&payload[..]) {
+                // Raft may have delivered later commands since the request.
+                Ok(batch) if batch.commit > self.applied.index && self.applied.chain.differs_from(&chain) => {
+                    self.refuse_fork()
+                }
+                Ok(batch) if self.is_forked_from(&batch.entries) => self.refuse_fork(),
                 Ok(batch) if !batch.entries.is_empty() => self.append_committed(term, batch.entries),
                 Ok(batch) if leader.is_some() && batch.commit >= self.applied.index.max(self.awaited_index()) => {}
                 _ => self.switch_source(),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cluster_base::invariants::Invariant;
 use cluster_catalog::command::StateDigest;
 use cluster_catalog::log::Disk;
 use cluster_catalog::{Body, Command, Error, Result, State};
@@ -167,13 +168,19 @@ impl Core {
         }
     }
 
-    /// Stops publishing and leading until a snapshot replaces the state. The log is intact, so the node still votes.
     pub(super) fn diverged(&mut self, error: Error) -> Result<()> {
+        self.stop_publishing(Invariant::StateDigest, error)
+    }
+
+    /// Stops publishing and leading until a snapshot replaces the state. The log is intact, so the node still votes.
+    pub(super) fn stop_publishing(&mut self, invariant: Invariant, error: Error) -> Result<()> {
         if self.store.meta.get().voters == [self.config.node] {
             return Err(error);
         }
         if self.jobs.diverged_at.is_none() {
-            tracing::error!(%error, "this node's catalog differs from the leader's; downloading a snapshot");
+            invariant.violated(format_args!(
+                "this node's catalog differs from the leader's; downloading a snapshot: {error}"
+            ));
             self.jobs.diverged_at = Some(self.applied.index);
             self.follow(0);
             self.update_leadership();

@@ -13,6 +13,7 @@ use raft::eraftpb::Entry;
 
 use super::Core;
 use super::message::{Answer, Decision};
+use crate::store::ChainHash;
 
 /// Further requests are told to retry.
 const WAITING_MAX: usize = 10_000;
@@ -36,6 +37,8 @@ pub(super) struct Leadership {
     pub leaving: BTreeMap<NodeId, u64>,
     /// The state after each command that is logged but not yet applied, by Raft index.
     speculative: VecDeque<(u64, Arc<State>)>,
+    /// Of the last command in the log.
+    chain: ChainHash,
     waiting: VecDeque<Waiting>,
     /// Rejections are not logged, so this keeps a delayed duplicate of a rejected request from being applied.
     rejections: VecDeque<(OperationId, Decision)>,
@@ -74,7 +77,12 @@ impl Core {
             ended.waiting.into_iter().for_each(|waiting| self.answer(waiting.caller, Answer::Retry));
         }
         if leads && self.leadership.is_none() {
-            self.leadership = Some(Leadership { term, since: self.ticks, ..Leadership::default() });
+            self.leadership = Some(Leadership {
+                term,
+                since: self.ticks,
+                chain: self.applied.chain.clone(),
+                ..Leadership::default()
+            });
         }
     }
 
@@ -150,8 +158,10 @@ impl Core {
             Err(rejection) => return Some(Decision::Rejected(rejection)),
         };
         let leadership = self.leadership.as_mut()?;
+        let chain = ChainHash::of(&leadership.chain.0, &data);
         // Fails during a handover, or when too much is uncommitted.
-        self.raft.propose(Vec::new(), data).ok()?;
+        self.raft.propose(leadership.chain.0.clone(), data).ok()?;
+        leadership.chain = chain;
         leadership.speculative.push_back((self.raft.raft.raft_log.last_index(), Arc::new(next)));
         Some(Decision::Applied { index, outcome })
     }

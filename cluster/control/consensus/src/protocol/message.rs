@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_catalog::{Applied, Body, Command, LogPosition, Outcome, Rejection, Result};
+use cluster_catalog::{Applied, Body, Command, Outcome, Rejection, Result};
 use cluster_types::{NodeId, OperationId, Roles};
 use raft::eraftpb::Message;
 use serde::{Deserialize, Serialize};
@@ -105,9 +105,9 @@ pub struct Response {
     /// Set only if the sender is in contact with it.
     pub(super) leader: Option<NodeId>,
     pub(super) answer: Answer,
-    /// With entries: where the sender's history stands before them. Older versions do not send it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) previous: Option<LogPosition>,
+    /// With entries that hold no command, and so no hash: that of the sender's last command.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) chain: Vec<u8>,
     #[serde(skip)]
     pub(super) payload: Vec<u8>,
 }

@@ -86,6 +86,8 @@ pub struct Core {
     election_timeout: usize,
     wall_ms: i64,
     resigning: bool,
+    pub(crate) votes_withheld: bool,
+    distrust_pending: bool,
     /// After a failed write the disk's contents are unknown, so the node takes no part until it has read them again.
     failure: Option<String>,
     /// Set if the failure is one that [`Core::reopen`] can end.
@@ -122,6 +124,8 @@ impl Core {
             election_timeout: ELECTION_TICKS.start,
             wall_ms: 0,
             resigning: false,
+            votes_withheld: false,
+            distrust_pending: false,
             failure: None,
             disk_failure: None,
             forked_until: 0,
@@ -169,6 +173,22 @@ impl Core {
 
     pub(crate) fn halt(&mut self, reason: String) {
         self.fail_on(Err(Error::Refused { reason }));
+    }
+
+    /// Stops voting until the leader confirms that this node has every entry. A sole voter has nobody to ask.
+    /// Returns false if that is not on the disk yet.
+    pub(crate) fn distrust_log(&mut self) -> bool {
+        if !self.config.mode.is_controller() || self.is_sole_voter() {
+            return true;
+        }
+        if self.failure.is_none() {
+            self.follow(0);
+            self.update_leadership();
+            let recorded = self.store.meta.update(|meta| meta.recovering = true);
+            self.fail_on(recorded);
+        }
+        self.distrust_pending = self.failure.is_some();
+        !self.distrust_pending
     }
 
     pub fn status(&self) -> Status {
@@ -303,7 +323,7 @@ impl Core {
     }
 
     fn response(&self, answer: Answer, payload: Vec<u8>) -> Response {
-        Response { term: self.raft.raft.term, leader: self.direct_leader(), answer, previous: None, payload }
+        Response { term: self.raft.raft.term, leader: self.direct_leader(), answer, chain: Vec::new(), payload }
     }
 
     fn reply(&mut self, token: u64, answer: Answer, payload: Vec<u8>) {

@@ -35,6 +35,10 @@ impl Core {
         })?;
         // Responses to earlier calls may still arrive, so call ids must not repeat.
         (core.sequence, core.ticks, core.resigning) = (self.sequence, self.ticks, self.resigning);
+        core.votes_withheld = self.votes_withheld;
+        if self.distrust_pending {
+            core.distrust_log();
+        }
         core.held_fetches = std::mem::take(&mut self.held_fetches);
         core.published = self.published.clone();
         core.publish();

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cluster_base::invariants::Invariant;
 use cluster_catalog::{Command, Error, Result};
 use cluster_types::NodeId;
 use prost::Message as _;
@@ -9,8 +10,8 @@ use raft::eraftpb::{ConfChangeV2, Entry, EntryType, Message, MessageType};
 use raft::{RawNode, SnapshotStatus, StateRole, Storage};
 
 use super::config::{ELECTION_TICKS, HEARTBEAT_TICKS, MESSAGE_BYTES_MAX};
-use super::{Core, Output};
-use crate::store::{Batch, MemoryLog, Snapshot, Store};
+use super::{Core, FORKED, Output};
+use crate::store::{Batch, ChainHash, MemoryLog, Snapshot, Store};
 
 const MESSAGES_IN_FLIGHT_MAX: usize = 64;
 const UNCOMMITTED_BYTES_MAX: u64 = 64 << 20;
@@ -55,7 +56,8 @@ impl Core {
     }
 
     fn may_lead(&self) -> bool {
-        self.config.mode.is_controller() && self.is_intact() && !self.resigning
+        let may_vote = !self.votes_withheld || self.is_sole_voter();
+        self.config.mode.is_controller() && self.is_intact() && !self.resigning && may_vote
     }
 
     pub(super) fn receive(&mut self, message: Message) -> Result<()> {
@@ -80,6 +82,12 @@ impl Core {
                     leadership.last_heard.insert(NodeId(message.from), self.ticks);
                 }
             }
+            // A leader of this term or a later one has every entry that this node has applied.
+            Some(MsgAppend) if message.term >= raft.term && self.is_forked_from(&message.entries) => {
+                self.refuse_fork();
+                return Ok(());
+            }
+            Some(MsgRequestPreVote | MsgRequestVote) if self.votes_withheld => return Ok(()),
             Some(MsgTimeoutNow) if self.may_lead() => {}
             Some(MsgAppend | MsgHeartbeat) => {}
             Some(MsgRequestPreVote | MsgRequestPreVoteResponse | MsgRequestVote | MsgRequestVoteResponse) => {}
@@ -89,6 +97,13 @@ impl Core {
             tracing::debug!(%error, "dropped a Raft message");
         }
         Ok(())
+    }
+
+    /// Whether `entries` would continue this node's applied entries, but belong to another history.
+    pub(super) fn is_forked_from(&self, entries: &[Entry]) -> bool {
+        let next = self.applied.index + 1;
+        entries.first().is_some_and(|first| first.index <= next)
+            && self.applied.chain.conflicts_with(entries.iter().filter(|entry| entry.index >= next))
     }
 
     pub(super) fn peer_unreachable(&mut self, node: NodeId) {
@@ -220,6 +235,10 @@ impl Core {
     }
 
     fn apply_command(&mut self, entry: &Entry) -> Result<()> {
+        if self.applied.chain.conflicts_with([entry]) {
+            self.stop_publishing(Invariant::History, Error::Refused { reason: FORKED.to_owned() })?;
+        }
+        self.applied.chain = ChainHash::of(&entry.context, &entry.data);
         if let Some(state) = self.leadership.as_mut().and_then(|leadership| leadership.take_state_after(entry)) {
             self.applied.state = state;
             return Ok(());

@@ -7,7 +7,7 @@ use prost::Message;
 use super::leader::Caller;
 use super::message::Answer;
 use super::{Core, Output, Request, Response, SnapshotRequest};
-use crate::store::Batch;
+use crate::store::{Batch, holds_command};
 
 /// An empty answer after this time shows the caller that its controller is alive.
 const HOLD_TICKS: u64 = 5;
@@ -50,12 +50,11 @@ impl Core {
         for (_, HeldFetch { token, after, .. }) in due {
             match self.applied_after(after) {
                 Some(entries) => {
-                    let previous = (!entries.is_empty()).then(|| {
-                        let (state, later) = (&self.applied.state, self.raft.store().count_commands(after, index));
-                        state.position_at(state.applied_index() - later)
-                    });
+                    let is_complete = entries.last().is_some_and(|last| last.index == index);
+                    let lacks_hash = is_complete && !entries.iter().any(holds_command);
+                    let chain = if lacks_hash { self.applied.chain.0.clone() } else { Vec::new() };
                     let batch = Batch { entries, commit: index, ..Batch::default() };
-                    let response = Response { previous, ..self.response(Answer::Entries, batch.encode_to_vec()) };
+                    let response = Response { chain, ..self.response(Answer::Entries, batch.encode_to_vec()) };
                     self.outputs.push(Output::Reply { token, response });
                 }
                 None => self.reply(token, Answer::Compacted, Vec::new()),

@@ -1,10 +1,11 @@
 //! Cases that need to reach into the core or to hold back a message.
 
-use cluster_catalog::apply::DIGEST_EVERY;
+use cluster_catalog::apply::{DIGEST_EVERY, OPERATION_MS};
 use cluster_catalog::command::{DropSchema, PutSchema};
 use cluster_catalog::log::FileDisk;
 use cluster_catalog::{Body, Command};
 use cluster_types::{ClusterId, Roles};
+use raft::eraftpb::{Message, MessageType};
 
 use super::*;
 
@@ -92,7 +93,7 @@ fn a_source_replaces_its_damaged_snapshot() {
     let mut pair = Pair::new();
     pair.propose(0, put_schema("s"));
     let mut file = pair.cores[0].store.disk.open("raft-snapshot-00000000000000000001", false).unwrap();
-    file.write_at(50, b"\0").unwrap();
+    file.write_at(50, b"\xfe").unwrap();
     pair.converge();
     assert_eq!(pair.cores[0].store.snapshot_generation, 2);
 }
@@ -109,19 +110,105 @@ fn a_delayed_duplicate_of_a_rejected_request_changes_nothing() {
     assert!(pair.cores[0].state().schema("s").is_some());
 }
 
-#[test]
-fn entries_of_another_history_are_refused() {
+/// A pair whose voter has logged two other commands in place of the follower's one, and the original voter.
+fn forked() -> (Pair, Pair) {
     let (mut pair, mut other) = (Pair::new(), Pair::new());
     pair.propose(0, put_schema("kept"));
     pair.converge();
     other.cores[0].session += 1;
-    ["a", "b"].into_iter().for_each(|name| other.propose(0, put_schema(name)));
+    other.propose(0, put_schema("a"));
+    // By then the operation id of the first command is forgotten.
+    let command = Command::new(other.cores[0].next_id(), put_schema("b"));
+    other.cores[0].step([Input::Submit { id: u64::MAX, command: Some(command) }], 2 * OPERATION_MS);
     std::mem::swap(&mut pair.cores[0], &mut other.cores[0]);
+    pair.cores[1].fetcher = Default::default();
+    (pair, other)
+}
 
+#[test]
+fn fetched_entries_of_another_history_are_refused() {
+    for from_snapshot in [false, true] {
+        let (mut pair, original) = forked();
+        if from_snapshot {
+            pair.cores[1].fail_on(Err(Error::io("sync", "log", std::io::Error::other("injected"))));
+            pair.cores[1].reopen().unwrap();
+            pair.cores[1].fail_on(Err(Error::io("write", "log", std::io::Error::other("injected"))));
+            pair.cores[1].reopen().unwrap();
+            assert_eq!(pair.cores[1].store.snapshot_index, pair.cores[1].applied.index);
+        }
+        (0..100).for_each(|turn| pair.deliver(turn % 2, Input::Tick));
+        assert_eq!(pair.cores[1].status().error.as_deref(), Some(FORKED));
+        assert_eq!(pair.cores[1].state().digest(), original.cores[0].state().digest());
+    }
+}
+
+#[test]
+fn an_election_in_another_history_is_refused_before_any_command() {
+    let (mut pair, mut other) = (Pair::new(), Pair::new());
+    pair.propose(0, put_schema("kept"));
+    pair.converge();
+    other.propose(0, put_schema("lost"));
+    other.cores[0].reopen().unwrap();
+    std::mem::swap(&mut pair.cores[0], &mut other.cores[0]);
     pair.cores[1].fetcher = Default::default();
     (0..100).for_each(|turn| pair.deliver(turn % 2, Input::Tick));
     assert_eq!(pair.cores[1].status().error.as_deref(), Some(FORKED));
-    assert_eq!(pair.cores[1].state().digest(), other.cores[0].state().digest());
+    assert_eq!(pair.cores[1].applied.index, other.cores[0].applied.index);
+}
+
+#[test]
+fn distrust_of_the_log_outlasts_a_failed_disk() {
+    let mut pair = Pair::new();
+    pair.converge();
+    let core = &mut pair.cores[1];
+    core.fail_on(Err(Error::io("write", "log", std::io::Error::other("injected"))));
+    assert!(!core.distrust_log());
+    core.reopen().unwrap();
+    assert!(core.status().recovering);
+    pair.converge();
+}
+
+#[test]
+fn replicated_entries_of_another_history_are_refused_although_index_and_term_match() {
+    let (mut pair, original) = forked();
+    let [leader, follower] = &mut pair.cores;
+    let (index, term) = (follower.applied.index, follower.applied.term);
+    assert!(leader.raft.store().contains(index, term));
+    let entries = leader.applied_after(index).unwrap();
+    let mut append =
+        Message { from: 1, to: 2, term, index, log_term: term, commit: index + 1, entries, ..Message::default() };
+    append.set_msg_type(MessageType::MsgAppend);
+    follower.step([Input::Raft(Box::new(append))], 0);
+    assert_eq!(follower.status().error.as_deref(), Some(FORKED));
+    assert_eq!(follower.raft.store().last(), index);
+    assert_eq!(follower.state().digest(), original.cores[0].state().digest());
+}
+
+#[test]
+fn an_entry_of_another_history_that_reached_the_log_is_never_published() {
+    let (mut pair, original) = forked();
+    let [leader, follower] = &mut pair.cores;
+    follower.append_committed(leader.applied.term, leader.applied_after(follower.applied.index).unwrap());
+    follower.step([], 0);
+    assert!(follower.status().recovering);
+    assert_eq!(follower.state().digest(), original.cores[0].state().digest());
+}
+
+#[test]
+fn the_chain_starts_anew_after_a_snapshot_without_a_hash() {
+    for unknown in [0, 1] {
+        let mut pair = Pair::new();
+        pair.propose(0, put_schema("before"));
+        pair.converge();
+        let core = &mut pair.cores[unknown];
+        core.applied.chain = Default::default();
+        core.leadership = None;
+        core.update_leadership();
+        ["a", "b"].into_iter().for_each(|name| pair.propose(0, put_schema(name)));
+        pair.converge();
+        assert_eq!(pair.cores[1].state().schemas().count(), 3);
+        assert_eq!(pair.cores[0].applied.chain, pair.cores[1].applied.chain);
+    }
 }
 
 #[test]

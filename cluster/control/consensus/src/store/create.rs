@@ -12,7 +12,7 @@ use cluster_types::{ClusterId, NodeId};
 
 use super::log_file::LogFile;
 use super::meta::{self, Meta, MetaFile};
-use super::{Snapshot, files, first_batch};
+use super::{ChainHash, Snapshot, files, first_batch};
 
 const NEW_META: &str = "new-slots";
 const FORMAT_1_PREFIXES: [&str; 2] = ["log-", "snapshot-"];
@@ -48,6 +48,7 @@ pub fn ensure_format(disk: &Arc<dyn Disk>, cluster: ClusterId, node: NodeId, boo
         // Above 0, so that every node that joins starts from a snapshot.
         snapshot.index = snapshot.state.applied_index() + 1;
         snapshot.term = 1;
+        snapshot.chain = ChainHash::genesis();
         snapshot.members.voters = vec![node.0];
     }
     create(&**disk, node, &snapshot)?;
@@ -58,7 +59,7 @@ pub fn ensure_format(disk: &Arc<dyn Disk>, cluster: ClusterId, node: NodeId, boo
 pub fn create_with_state(disk: &dyn Disk, node: NodeId, state: Arc<State>) -> Result<()> {
     let epoch = state.recovery_epoch();
     let (index, term) = (epoch * EPOCH_ENTRIES + state.applied_index() + 1, epoch * EPOCH_TERMS + 1);
-    let mut snapshot = Snapshot { index, term, members: Default::default(), state };
+    let mut snapshot = Snapshot { index, term, members: Default::default(), state, chain: ChainHash::genesis() };
     snapshot.members.voters = vec![node.0];
     create(disk, node, &snapshot)
 }

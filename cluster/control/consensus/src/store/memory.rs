@@ -47,11 +47,6 @@ impl MemoryLog {
         (found.len() == count).then(|| found.iter().rev().map(|entry| entry.data.clone()).collect())
     }
 
-    /// The number of commands in the entries after `index`, up to entry `last`.
-    pub fn count_commands(&self, index: u64, last: u64) -> u64 {
-        self.entries_after(index).iter().filter(|entry| entry.index <= last && holds_command(entry)).count() as u64
-    }
-
     /// Whether `entries` leave no gap, and the log then reaches its commit index.
     pub fn can_append(&self, entries: &[Entry], commit: u64) -> bool {
         let first = entries.first().map_or(self.last() + 1, |entry| entry.index);
@@ -92,7 +87,7 @@ impl Storage for MemoryLog {
         }
         let (limit, mut bytes) = (max_size.into().unwrap_or(u64::MAX), 0);
         let fits = |entry: &&Entry| {
-            bytes += entry.data.len() as u64 + ENTRY_OVERHEAD_BYTES;
+            bytes += (entry.data.len() + entry.context.len()) as u64 + ENTRY_OVERHEAD_BYTES;
             entry.index < high && (entry.index == low || bytes <= limit)
         };
         Ok(self.entries_after(low - 1).iter().take_while(fits).cloned().collect())

@@ -8,6 +8,7 @@
 //!
 //! A generation exists once its log file does. The previous one is kept in case the newest snapshot is damaged.
 
+mod chain;
 mod create;
 mod files;
 mod frame;
@@ -25,10 +26,11 @@ use cluster_catalog::{Error, Result};
 use cluster_types::{ClusterId, NodeId};
 use raft::eraftpb::Entry;
 
+pub use chain::ChainHash;
 pub use create::create_with_state;
 pub use log_file::Batch;
 use log_file::LogFile;
-pub use memory::MemoryLog;
+pub use memory::{MemoryLog, holds_command};
 use meta::MetaFile;
 pub use salvage::{Salvaged, replay, salvage};
 pub use snapshot::Snapshot;

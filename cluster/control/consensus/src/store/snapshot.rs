@@ -7,9 +7,9 @@ use cluster_catalog::snapshot::{CHUNK_BYTES_MAX, Decoder};
 use cluster_catalog::{Error, Result, State};
 use cluster_types::{ClusterId, NodeId};
 use prost::Message;
-use raft::eraftpb::{ConfState, SnapshotMetadata};
+use raft::eraftpb::ConfState;
 
-use super::{files, frame};
+use super::{ChainHash, files, frame};
 
 const NEW_FILE: &str = "new-raft-snapshot";
 
@@ -21,12 +21,27 @@ pub struct Snapshot {
     pub term: u64,
     pub members: ConfState,
     pub state: Arc<State>,
+    pub chain: ChainHash,
+}
+
+/// Raft's `SnapshotMetadata`, and a field that earlier versions skip.
+#[derive(Clone, PartialEq, Message)]
+struct Head {
+    #[prost(message, optional, tag = "1")]
+    members: Option<ConfState>,
+    #[prost(uint64, tag = "2")]
+    index: u64,
+    #[prost(uint64, tag = "3")]
+    term: u64,
+    #[prost(bytes = "vec", tag = "15")]
+    chain: Vec<u8>,
 }
 
 impl Snapshot {
     /// What a node has before it hears from the cluster.
     pub fn empty(cluster: ClusterId) -> Snapshot {
-        Snapshot { index: 0, term: 0, members: ConfState::default(), state: Arc::new(State::new(cluster)) }
+        let (state, chain) = (Arc::new(State::new(cluster)), ChainHash::default());
+        Snapshot { index: 0, term: 0, members: ConfState::default(), state, chain }
     }
 
     /// During a membership change, the old and the new voters.
@@ -40,7 +55,12 @@ impl Snapshot {
 
     pub fn write(&self, disk: &dyn Disk, generation: u64) -> Result<()> {
         let cluster = self.state.cluster();
-        let head = SnapshotMetadata { conf_state: Some(self.members.clone()), index: self.index, term: self.term };
+        let head = Head {
+            members: Some(self.members.clone()),
+            index: self.index,
+            term: self.term,
+            chain: self.chain.0.clone(),
+        };
         let mut file = files::create_empty(disk, NEW_FILE)?;
         let mut offset = 0;
         for payload in [head.encode_to_vec()].into_iter().chain(self.state.encode()).chain([Vec::new()]) {
@@ -60,12 +80,12 @@ impl Snapshot {
             if head.is_some() {
                 return decoder.add(payload);
             }
-            head = Some(SnapshotMetadata::decode(payload).map_err(|e| e.to_string())?);
+            head = Some(Head::decode(payload).map_err(|e| e.to_string())?);
             Ok(())
         })?;
         let state = Arc::new(decoder.finish().map_err(|reason| Error::corrupt(name, 0, reason))?);
-        let head = head.expect("the metadata precedes the state");
-        Ok(Snapshot { index: head.index, term: head.term, members: head.conf_state.unwrap_or_default(), state })
+        let Head { members, index, term, chain } = head.expect("the metadata precedes the state");
+        Ok(Snapshot { index, term, members: members.unwrap_or_default(), state, chain: ChainHash(chain) })
     }
 }
 

@@ -110,7 +110,7 @@ impl Replicas {
         });
         reports::record(&replicas.observed, replicas.node, Arc::default());
         replicas.publish();
-        reports::serve(&**link, replicas.report.subscribe());
+        reports::serve_verifiable(&**link, replicas.report.subscribe(), replicas.catalog.clone());
         let this = replicas.clone();
         link.serve_json(&reports::RELOAD, move |_, (): ()| {
             let (done, tried) = oneshot::channel();
