@@ -80,9 +80,11 @@ class Workload:
         while not self.done.wait(0.1):
             # Mostly the tables that are being written.
             recent = [table for table in self.tables if table.writable()]
-            if tables := recent if rng.random() < 0.8 else self.tables:
+            tables, brokers = recent if rng.random() < 0.8 else self.tables, self.cluster.having("broker")
+            # There is no broker while the only one is being replaced.
+            if tables and brokers:
                 with contextlib.suppress(*REQUEST_ERRORS):
-                    self.query(rng.choice(self.cluster.having("broker")), rng.choice(tables), timeout=4)
+                    self.query(rng.choice(brokers), rng.choice(tables), timeout=4)
 
     def query(self, broker, table, timeout=12):
         """Checks one answer against the model. Raises OSError if there is none, or if it is flagged."""

@@ -5,6 +5,7 @@
 
 import argparse
 import os
+import random
 import subprocess
 import sys
 import time
@@ -149,6 +150,20 @@ def deep_store(args):
         s3.kill()
 
 
+def answers_until_flagged(load, broker):
+    """A broker that is cut off with a minority gives correct results, and then says that it may be out of date."""
+    rng, deadline = random.Random(0), time.monotonic() + 30
+    while time.monotonic() < deadline:
+        sql, correct = load.draw(rng)
+        try:
+            assert load.rows(broker, sql) in correct(), f"wrong result from {broker}: {sql}"
+        except OSError as error:
+            assert "out of date" in str(error), error
+            return
+        time.sleep(0.01)
+    raise AssertionError(f"{broker} never flagged its results")
+
+
 def partitions(args):
     if not args.isolated:
         module = "system.cluster.cluster_faults"
@@ -156,15 +171,20 @@ def partitions(args):
         subprocess.run(["unshare", "--net", *(["--map-root-user"] if os.geteuid() else []), *command], check=True)
         return
     with Hosts(args.gamay) as cluster, CheckedLoad(cluster) as load:
-        for whole_zone in (False, True):
+        # The first leader's zone has a broker.
+        for whole_zone in (True, False):
             leader = wait_for("a leader", cluster.leader)
             names = zone_of_leader(cluster) if whole_zone else [leader]
-            with load.fault(f"{', '.join(names)} partitioned"):
-                load.avoid([leader])
+            brokers = [name for name in names if name in cluster.named("broker")]
+            with load.fault(f"{', '.join(names)} partitioned"), ThreadPoolExecutor() as pool:
+                load.avoid([leader, *brokers])
                 cluster.partition(names, cut=True)
+                cut_off = [pool.submit(answers_until_flagged, load, broker) for broker in brokers]
                 await_election(cluster, leader)
                 refused(lambda leader=leader: load.write(leader), "quorum")
                 load.endure()
+                for check in cut_off:
+                    check.result()
                 cluster.partition(names, cut=False)
 
 
