@@ -118,9 +118,9 @@ impl Cluster {
         self.observed.borrow().servers.get(&node).is_some_and(|report| report.draining)
     }
 
-    pub fn is_lagging(&self, node: NodeId, table: TableIncarnation, partition: u32) -> bool {
-        let observed = self.observed.borrow();
-        observed.servers.get(&node).and_then(|report| report.freshness(table, partition)) == Some(Freshness::Lagging)
+    /// `None` for a server that is silent, or has not reported the partition.
+    pub fn freshness(&self, node: NodeId, table: TableIncarnation, partition: u32) -> Option<Freshness> {
+        self.observed.borrow().servers.get(&node)?.freshness(table, partition)
     }
 
     /// Resolves when a call to `node` should be given up, early enough to return a flagged result by `deadline`.

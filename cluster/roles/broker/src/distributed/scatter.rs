@@ -9,6 +9,7 @@ use cluster_catalog::realtime::ordinal_partition;
 use cluster_leaf::protocol::Failure;
 use cluster_routing::Route;
 use cluster_routing::observed::SegmentSet;
+use cluster_routing::partitions::Freshness;
 use cluster_sql::SqlError;
 use cluster_types::{ErrorCode, Generation, NodeId, SegmentOrdinal};
 use futures_util::future::{BoxFuture, try_join_all};
@@ -203,12 +204,16 @@ impl<T: Send> Scatter<'_, T> {
             && cluster.may_retry(&self.table.tenant, route.servers.len())
     }
 
-    /// Whether the route has a consumer that is behind its stream while `replaced` is not, and so may lack rows.
+    /// Whether the route has a consumer that is further behind than `replaced`, and so may lack rows. One that is still
+    /// loading counts too: it may give up on its stream during the call, and answer with what it has.
     fn is_staler(&self, route: &Route, replaced: NodeId) -> bool {
-        let lags = |node, partition| self.table.cluster.is_lagging(node, self.table.table.incarnation, partition);
+        let freshness = |node, partition| self.table.cluster.freshness(node, self.table.table.incarnation, partition);
         route.servers.iter().any(|(node, segments)| {
             let mut partitions = segments.iter().filter_map(|(ordinal, _)| ordinal_partition(ordinal));
-            partitions.any(|partition| lags(*node, partition) && !lags(replaced, partition))
+            partitions.any(|partition| {
+                freshness(*node, partition).unwrap_or(Freshness::Loading)
+                    > freshness(replaced, partition).unwrap_or(Freshness::Fresh)
+            })
         })
     }
 
