@@ -41,7 +41,9 @@ pub fn run(args: HealthArgs) -> Result<()> {
             .map(|(role, url, healthy, text)| json!({"role": role, "url": url, "healthy": healthy, "message": text}));
         println!("{}", serde_json::to_string_pretty(&roles.collect::<Vec<_>>())?);
     } else {
-        lines.iter().for_each(|(role, url, _, text)| println!("{role} {url}: {text}"));
+        for (role, url, _, text) in &lines {
+            text.split('\n').for_each(|line| println!("{role} {url}: {line}"));
+        }
     }
     if lines.iter().all(|(_, _, healthy, _)| *healthy) {
         Ok(())

@@ -36,7 +36,7 @@ export function Topology({ status, claims }: { status: ClusterStatus; claims: Cl
 function NodeRow({ node, claims }: { node: ClusterNode; claims: Claim[] }): JSX.Element {
   const details = [
     node.raft !== null && `${node.raft === "observer" ? "observer" : "voter"}, leads ${counted(node.leadPartitions, "partition")}`,
-    node.roles.includes("broker") && "routes queries",
+    node.roles.includes("broker") && node.state === "up" && "routes queries",
     node.roles.includes("server") && `${count(node.onlineReplicas)} of ${counted(node.assignedReplicas, "replica")} online, ${bytes(node.assignedBytes)}`,
   ];
   return (
