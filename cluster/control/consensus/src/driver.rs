@@ -172,7 +172,7 @@ impl Driver {
     }
 
     fn reopen_if_due(&mut self) {
-        if !self.core.has_disk_failure() || self.running_jobs > 0 || Instant::now() < self.reopen_at {
+        if !self.core.can_reopen() || self.running_jobs > 0 || Instant::now() < self.reopen_at {
             return;
         }
         if self.reopen_at.elapsed() > REOPEN_RESET {

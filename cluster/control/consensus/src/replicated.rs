@@ -169,6 +169,11 @@ impl ReplicatedCatalog {
         self.on_core(move |core| core.halt(reason.to_owned()));
     }
 
+    /// Ends a halt once the cluster has been recovered. The node does not vote until it has caught up.
+    pub fn end_halt(&self) {
+        self.on_core(Core::end_halt);
+    }
+
     /// While set, this node ignores requests for its vote.
     pub fn withhold_votes(&self, withheld: bool) {
         self.on_core(move |core| core.votes_withheld = withheld);
@@ -176,9 +181,9 @@ impl ReplicatedCatalog {
 
     /// For a directory that may lack votes and entries which this node gave: it does not vote until it has caught up.
     /// Returns whether that would outlast a restart.
-    pub async fn distrust_log(&self) -> bool {
+    pub async fn mark_recovering(&self) -> bool {
         let (reply, recorded) = tokio::sync::oneshot::channel();
-        self.on_core(move |core| reply.send(core.distrust_log()).unwrap_or_default());
+        self.on_core(move |core| reply.send(core.mark_recovering()).unwrap_or_default());
         recorded.await.unwrap_or(false)
     }
 

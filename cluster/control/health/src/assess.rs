@@ -68,7 +68,7 @@ impl Health {
         });
     }
 
-    fn catalog_problem(&self) -> Option<Problem> {
+    pub(crate) fn catalog_problem(&self) -> Option<Problem> {
         let hangs = || (self.catalog.stalled_for() > STALL).then(|| "it hangs; check the disk".to_owned());
         let reason = self.catalog.status().error.or_else(hangs)?;
         Some(Problem::new(Cause::Catalog, format!("catalog: {reason}")))
@@ -94,7 +94,7 @@ impl Health {
         findings.no_leader_since = lacks_leader.then(|| findings.no_leader_since.unwrap_or(now));
         let message = if self.catalog.status().recovering {
             "it cannot vote before it has caught up with a quorum of controllers; if most of them have lost data or were \
-             restored from a copy, stop them and run `gamay catalog recover`"
+             restored from a copy, stop one and run `gamay catalog recover` on it, while the other nodes run"
         } else {
             "it reaches no quorum of controllers, so it cannot make changes"
         };

@@ -43,7 +43,7 @@ impl BootCounter {
     }
 
     /// Moves past a missed start, and returns the work to record that.
-    pub fn overtake(&mut self, seen: Boot) -> Option<impl FnOnce() + use<>> {
+    pub fn advance_past(&mut self, seen: Boot) -> Option<impl FnOnce() + use<>> {
         let has_missed = self.has_missed(seen);
         let own = self.current.as_mut().filter(|_| has_missed)?;
         own.count = seen.count.saturating_add(1);
@@ -72,19 +72,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_start_from_an_old_copy_is_overtaken() {
+    fn only_a_start_from_an_old_copy_advances_the_count() {
         let folder = tempfile::tempdir().unwrap();
         let start = || BootCounter::start(folder.path());
         let first = start().current.unwrap();
         let copy = std::fs::read(folder.path().join(FILE)).unwrap();
         let mut second = start();
         let seen = second.current.unwrap();
-        assert!(second.overtake(first).is_none() && second.overtake(seen).is_none());
+        assert!(second.advance_past(first).is_none() && second.advance_past(seen).is_none());
 
         std::fs::write(folder.path().join(FILE), copy).unwrap();
         let mut restored = start();
-        restored.overtake(seen).expect("the count repeats")();
-        assert!(restored.overtake(seen).is_none());
+        restored.advance_past(seen).expect("the count repeats")();
+        assert!(restored.advance_past(seen).is_none());
         assert_eq!(start().current.unwrap().count, 4);
     }
 }

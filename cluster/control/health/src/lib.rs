@@ -31,7 +31,7 @@ use boot::BootCounter;
 pub use clock::ClusterClock;
 use freshness::Freshness;
 use peers::{Peer, Port};
-pub use probes::log_position;
+pub use probes::{is_halted, log_position};
 pub use problem::{Cause, Problem};
 
 /// How often a query that waits for the catalog looks again.
@@ -115,7 +115,13 @@ impl Health {
 
     /// The problems of this node that keep it from serving in a role.
     pub fn problems_as(&self, role: NodeRole) -> Vec<Problem> {
-        self.problems.borrow().iter().filter(|problem| problem.cause.affects(role)).cloned().collect()
+        self.own_problems().into_iter().filter(|problem| problem.cause.affects(role)).collect()
+    }
+
+    /// The status shows a failed catalog at once, so health checks must not wait for the next assessment.
+    fn own_problems(&self) -> Vec<Problem> {
+        let assessed = self.problems.borrow().clone().into_iter().filter(|problem| problem.cause != Cause::Catalog);
+        self.catalog_problem().into_iter().chain(assessed).collect()
     }
 
     /// What each node reports of itself, and what this node finds wrong with it. Only a controller hears from all.
@@ -123,10 +129,17 @@ impl Health {
         let (findings, now) = (lock(&self.findings), Instant::now());
         let heard = findings.peers.iter().filter_map(|(node, peer)| Some((*node, peer.recent(now)?.problems.clone())));
         let mut all: BTreeMap<_, _> = heard.collect();
-        all.insert(self.link.local(), self.problems.borrow().clone());
-        for (node, port) in findings.blocked.iter().filter(|blocked| self.is_confirmed(&findings, **blocked, now)) {
-            let message = format!("its {port} port does not respond; check the firewall");
-            all.entry(*node).or_default().push(Problem::new(Cause::Unreachable, message));
+        all.insert(self.link.local(), self.own_problems());
+        let (state, mut blocked) = (self.catalog.snapshot(), findings.blocked.clone());
+        blocked.retain(|blocked| self.is_confirmed(&findings, *blocked, now));
+        // A node gets no answers on a blocked port either, which is the same fault.
+        for (node, _) in &blocked {
+            all.entry(*node).or_default().retain(|problem| problem.cause != Cause::Unreachable);
+        }
+        for (node, port) in blocked.into_iter().filter_map(|(node, port)| Some((state.topology().node(node)?, port))) {
+            let number = port.number(node.address);
+            let message = format!("its {port} port (UDP {number}) does not respond; check the firewall");
+            all.entry(node.id).or_default().push(Problem::new(Cause::Unreachable, message));
         }
         all.retain(|_, problems| !problems.is_empty());
         all
@@ -183,16 +196,15 @@ impl Health {
             let status = self.catalog.status();
             status.leader.is_some() || status.error.is_some()
         };
-        if !self.is_recorded_down() || !may_change() {
+        let barrier = || tokio::time::timeout(BARRIER_PATIENCE, self.catalog.await_barrier());
+        if !self.is_recorded_down() || (may_change() && matches!(barrier().await, Ok(Ok(())))) {
             return Ok(());
         }
-        match tokio::time::timeout(BARRIER_PATIENCE, self.catalog.await_barrier()).await {
-            Ok(Ok(())) => Ok(()),
-            _ if may_change() => {
-                Err(Problem::new(Cause::Behind, "it is recorded as down, and cannot confirm that it has every change"))
-            }
-            _ => self.await_freshness().await,
+        // Half of the witnesses have every acknowledged change to a table.
+        if !may_change() && self.poll_witnesses().await {
+            return self.await_freshness().await;
         }
+        Err(Problem::new(Cause::Behind, "it is recorded as down, and cannot confirm that it has every change"))
     }
 
     async fn await_freshness(&self) -> Result<(), Problem> {

@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use cluster_catalog::LogPosition;
-use cluster_types::NodeId;
+use cluster_types::{NodeAddress, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::Problem;
@@ -22,6 +22,12 @@ const BLOCKED_AFTER: Duration = Duration::from_secs(5);
 pub(crate) enum Port {
     Query,
     Bulk,
+}
+
+impl Port {
+    pub fn number(self, address: NodeAddress) -> u16 {
+        if self == Port::Query { address.query } else { address.bulk }
+    }
 }
 
 impl fmt::Display for Port {

@@ -1,7 +1,8 @@
 //! Who probes whom, and how often.
 //!
 //! Every node asks the controllers for heartbeats, and controllers ask everyone. Other nodes ask each other only while
-//! they hear of no leader. Pings test the query and bulk ports in the direction in which they are used.
+//! they hear of no leader. Pings test the query and bulk ports in the direction in which they are used. Their answers
+//! carry the catalog's progress, so that a broker without a working control port still learns that it is behind.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,10 +18,11 @@ use cluster_types::sync::lock;
 use cluster_types::{NodeId, NodeRole, Plane, Roles};
 use tokio::task::JoinSet;
 
-use crate::Health;
 use crate::assess::witnesses;
 use crate::boot::Boot;
+use crate::freshness::Progress;
 use crate::peers::{Heartbeat, Port};
+use crate::{Findings, Health};
 
 static HEARTBEAT: Method = Method { name: "health.heartbeat", plane: Plane::Control, callers: Roles::ANY };
 static PING_QUERY: Method = Method { name: "health.pingQuery", plane: Plane::Query, callers: Roles::ANY };
@@ -36,7 +38,7 @@ const FAST: Pace = (Duration::from_millis(500), Duration::from_secs(1));
 const FIRST_ROUND: Duration = Duration::from_secs(1);
 
 const HISTORY_LOST: &str = "another node has changes that this controller lacks, as after a restore from an old copy; \
-                            stop the controllers and run `gamay catalog recover`";
+                            stop one controller and run `gamay catalog recover` on it, while the other nodes run";
 
 /// A node, and the port to ping. Without a port it is a heartbeat.
 type Probe = (NodeId, Option<Port>);
@@ -46,13 +48,31 @@ pub async fn log_position(link: &Arc<dyn Link>, node: NodeId) -> Result<LogPosit
     link.call_json(node, &HEARTBEAT, &(), NORMAL.1).await.map(|heartbeat: Heartbeat| heartbeat.position)
 }
 
+/// Whether another node has stopped its catalog because it cannot be trusted.
+pub async fn is_halted(link: &Arc<dyn Link>, node: NodeId) -> Result<bool, RpcError> {
+    link.call_json(node, &HEARTBEAT, &(), NORMAL.1).await.map(|heartbeat: Heartbeat| heartbeat.halted)
+}
+
+/// The progress is unknown for a halted catalog, and for a version without pings.
+async fn ping(link: Arc<dyn Link>, node: NodeId, port: Port, timeout: Duration) -> Result<Option<Progress>, RpcError> {
+    let method = if port == Port::Query { &PING_QUERY } else { &PING_BULK };
+    match link.call_json(node, method, &(), timeout).await {
+        Err(error) if error.is_unknown_method() => Ok(None),
+        answer => answer,
+    }
+}
+
 impl Health {
     pub(crate) fn serve_probes(self: &Arc<Self>) {
-        for method in [&PING_QUERY, &PING_BULK] {
-            self.link.serve_json(method, |_, (): ()| async { Ok(()) });
-        }
         // The link owns its handlers.
         let weak = Arc::downgrade(self);
+        for method in [&PING_QUERY, &PING_BULK] {
+            let weak = weak.clone();
+            self.link.serve_json(method, move |_, (): ()| {
+                let health = weak.upgrade().filter(|health| !health.catalog.status().halted);
+                std::future::ready(Ok(health.map(|health| health.catalog.snapshot().progress())))
+            });
+        }
         self.link.serve_json(&HEARTBEAT, move |caller, (): ()| {
             let heartbeat = weak.upgrade().map(|health| health.heartbeat(caller));
             std::future::ready(heartbeat.ok_or_else(|| RpcError::Failed("the node is stopping".to_owned())))
@@ -142,10 +162,8 @@ impl Health {
     async fn probe(self: Arc<Self>, probe @ (node, port): Probe, timeout: Duration) -> Probe {
         let sent = Instant::now();
         if let Some(port) = port {
-            let method = if port == Port::Query { &PING_QUERY } else { &PING_BULK };
-            let failure = self.link.call_json::<(), ()>(node, method, &(), timeout).await.err();
-            let answered = failure.is_none_or(|error| error.is_unknown_method());
-            lock(&self.findings).peers.entry(node).or_default().record_ping(port, sent, answered);
+            let answer = ping(self.link.clone(), node, port, timeout).await;
+            self.record_ping(node, port, sent, answer);
             return probe;
         }
         let heartbeat = match self.link.call_json::<(), Heartbeat>(node, &HEARTBEAT, &(), timeout).await {
@@ -166,19 +184,51 @@ impl Health {
         probe
     }
 
+    /// Asks the witnesses for their progress now. Returns whether most of them have answered.
+    pub(crate) async fn poll_witnesses(&self) -> bool {
+        let nodes = witnesses(&self.catalog.snapshot(), self.link.local());
+        let mut pings: JoinSet<_> =
+            nodes.iter().map(|node| ping(self.link.clone(), *node, Port::Query, FAST.1)).collect();
+        let mut answers = 0;
+        while 2 * answers <= nodes.len() {
+            let Some(joined) = pings.join_next().await else { return nodes.is_empty() };
+            if let Some(Ok(progress)) = report_join("health-probe", joined) {
+                answers += 1;
+                self.hear(&mut lock(&self.findings), progress.unwrap_or_default(), true);
+            }
+        }
+        true
+    }
+
+    fn record_ping(&self, node: NodeId, port: Port, sent: Instant, answer: Result<Option<Progress>, RpcError>) {
+        let findings = &mut *lock(&self.findings);
+        let peer = findings.peers.entry(node).or_default();
+        let after_gap = !peer.is_answering(port);
+        peer.record_ping(port, sent, answer.is_ok());
+        if let Ok(Some(progress)) = answer {
+            self.hear(findings, progress, after_gap);
+        }
+    }
+
+    fn hear(&self, findings: &mut Findings, progress: Progress, after_gap: bool) {
+        findings.freshness.hear(progress, after_gap, Instant::now());
+        if findings.freshness.is_behind(self.catalog.snapshot().progress()) {
+            self.current_until_ms.store(0, Ordering::Release);
+        }
+    }
+
     /// Returns the node's position in its previous heartbeat.
     fn record_heartbeat(&self, node: NodeId, sent: Instant, heartbeat: Option<Heartbeat>) -> Option<LogPosition> {
         let (findings, now) = (&mut *lock(&self.findings), Instant::now());
         let peer = findings.peers.entry(node).or_default();
         let previous = peer.recent(now).filter(|previous| !previous.halted).map(|previous| previous.position);
-        match &heartbeat {
-            Some(new) if !new.halted => findings.freshness.hear(new.position.progress(), previous.is_none(), now),
-            Some(_) if peer.heartbeat.as_ref().is_some_and(|before| !before.halted) => findings.freshness.forget(),
-            _ => {}
-        }
+        let was_running = peer.heartbeat.as_ref().is_some_and(|before| !before.halted);
+        let news = heartbeat.as_ref().map(|new| (new.halted, new.position.progress()));
         peer.record_heartbeat(sent, heartbeat);
-        if findings.freshness.is_behind(self.catalog.snapshot().progress()) {
-            self.current_until_ms.store(0, Ordering::Release);
+        match news {
+            Some((false, progress)) => self.hear(findings, progress, previous.is_none()),
+            Some((true, _)) if was_running => findings.freshness.forget(),
+            _ => {}
         }
         previous
     }
@@ -187,11 +237,12 @@ impl Health {
     async fn verify_boot(&self, seen: Boot) {
         let has_missed = lock(&self.boot).has_missed(seen);
         // The low count is the evidence, so it stays until the catalog has recorded the doubt.
-        if !has_missed || tokio::time::timeout(FAST.1, self.catalog.distrust_log()).await != Ok(true) {
+        if !has_missed || tokio::time::timeout(FAST.1, self.catalog.mark_recovering()).await != Ok(true) {
             return;
         }
-        let Some(save) = lock(&self.boot).overtake(seen) else { return };
-        let detail = "another process has run as this node since its data directory was copied";
+        let Some(save) = lock(&self.boot).advance_past(seen) else { return };
+        let detail =
+            "another process has run as this node since its data directory was copied, as is expected after a restore";
         Invariant::BootCount.violated(detail);
         tokio::task::spawn_blocking(save);
     }

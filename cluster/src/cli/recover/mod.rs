@@ -259,7 +259,8 @@ impl Report {
         if self.dry_run {
             println!("\nThis was a dry run.");
         } else {
-            println!("\nStart this node, replace the removed ones, check the data, then run `gamay catalog resume`.");
+            let replace = if self.removed.is_empty() { "" } else { "replace the removed ones, " };
+            println!("\nStart this node, {replace}check the data, then run `gamay catalog resume`.");
         }
     }
 }

@@ -15,7 +15,7 @@ use cluster_controller::recovery::Archive;
 use cluster_controller::recovery::peers::{self, Position};
 use cluster_deepstore::{SharedStore, shared_store_url};
 use cluster_transport::{Credentials, QuicLink};
-use cluster_types::{NodeAddress, NodeId};
+use cluster_types::{NodeAddress, NodeId, NodeRole};
 use futures_util::stream::{self, StreamExt};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -37,6 +37,8 @@ pub(super) struct Sources {
     pub warnings: Vec<String>,
     own: Option<Salvaged>,
     archive_end: (u64, u64),
+    /// A running controller has stopped its catalog, as a leader does that finds changes which it lacks.
+    has_halted_controller: bool,
 }
 
 struct Archived {
@@ -78,7 +80,16 @@ impl Sources {
             warnings.push("check --data-dir and --deep-store".to_owned());
             bail!("no readable catalog was found; {}", warnings.join("; "));
         };
-        Ok(Sources { state, name: name.to_owned(), epoch: 0, store, warnings, own, archive_end })
+        Ok(Sources {
+            state,
+            name: name.to_owned(),
+            epoch: 0,
+            store,
+            warnings,
+            own,
+            archive_end,
+            has_halted_controller: false,
+        })
     }
 
     /// Takes a newer copy from a running node, if there is one. Returns the nodes that answered.
@@ -104,8 +115,13 @@ impl Sources {
             let mut states = [&own.committed].into_iter().chain(&own.unconfirmed);
             let continues =
                 states.any(|own| position(own) == position(&self.state) && own.digest() == self.state.digest());
-            let others = own.voters.iter().filter(|id| alive.get(id).is_some_and(|peer| peer.intact)).count();
-            let votes = own.voters.contains(&node) && own.damage.is_none() && (continues || others > 0);
+            let intact = || own.voters.iter().filter_map(|id| alive.get(id)).filter(|peer| peer.intact);
+            let others = intact().count();
+            // Another voter may hold the missing changes without having applied them. That is ruled out once a leader
+            // has halted, and with two voters, which both log every change.
+            let may_catch_up = intact().any(|peer| (peer.epoch, peer.index) >= position(&self.state))
+                || (others > 0 && own.voters.len() > 2 && !self.has_halted_controller);
+            let votes = own.voters.contains(&node) && own.damage.is_none() && (continues || may_catch_up);
             ensure!(
                 2 * (others + usize::from(votes)) <= own.voters.len(),
                 "the quorum is not lost; start this controller as usual"
@@ -152,6 +168,10 @@ impl Sources {
                         "{} and {other} have different histories; stop the nodes whose changes are to be dropped",
                         self.name
                     );
+                }
+                let controllers = self.state.topology().nodes_with(NodeRole::Controller).map(|node| node.id);
+                for id in controllers.filter(|id| alive.contains_key(id)) {
+                    self.has_halted_controller |= cluster_health::is_halted(&link, id).await == Ok(true);
                 }
                 return Ok(alive);
             };

@@ -36,7 +36,7 @@ pub use message::{Input, Output, Request, Response, SnapshotRequest};
 const HINT_TICKS: u64 = 3 * TICKS_PER_SECOND;
 
 const FORKED: &str = "this node's history differs from a controller's, which may have been restored from an old copy; \
-                      stop the controllers and run `gamay catalog recover`";
+                      stop one controller and run `gamay catalog recover` on it, while the other nodes run";
 
 /// The Raft group as one node sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -87,7 +87,8 @@ pub struct Core {
     wall_ms: i64,
     resigning: bool,
     pub(crate) votes_withheld: bool,
-    distrust_pending: bool,
+    recovery_mark_pending: bool,
+    halt_ended: bool,
     /// After a failed write the disk's contents are unknown, so the node takes no part until it has read them again.
     failure: Option<String>,
     /// Set if the failure is one that [`Core::reopen`] can end.
@@ -125,7 +126,8 @@ impl Core {
             wall_ms: 0,
             resigning: false,
             votes_withheld: false,
-            distrust_pending: false,
+            recovery_mark_pending: false,
+            halt_ended: false,
             failure: None,
             disk_failure: None,
             forked_until: 0,
@@ -177,7 +179,7 @@ impl Core {
 
     /// Stops voting until the leader confirms that this node has every entry. A sole voter has nobody to ask.
     /// Returns false if that is not on the disk yet.
-    pub(crate) fn distrust_log(&mut self) -> bool {
+    pub(crate) fn mark_recovering(&mut self) -> bool {
         if !self.config.mode.is_controller() || self.is_sole_voter() {
             return true;
         }
@@ -187,8 +189,8 @@ impl Core {
             let recorded = self.store.meta.update(|meta| meta.recovering = true);
             self.fail_on(recorded);
         }
-        self.distrust_pending = self.failure.is_some();
-        !self.distrust_pending
+        self.recovery_mark_pending = self.failure.is_some();
+        !self.recovery_mark_pending
     }
 
     pub fn status(&self) -> Status {

@@ -1,4 +1,4 @@
-//! Resumes after a failed write, as a restart would.
+//! Resumes after a failed write or a recovery, as a restart would.
 
 use cluster_catalog::{Error, Result};
 
@@ -22,8 +22,15 @@ impl DiskFailure {
 }
 
 impl Core {
-    pub(crate) fn has_disk_failure(&self) -> bool {
-        self.disk_failure.is_some()
+    pub(crate) fn can_reopen(&self) -> bool {
+        self.disk_failure.is_some() || self.halt_ended
+    }
+
+    /// Lets a halted node follow a recovered cluster. It must not vote in the old one meanwhile, which a sole voter would.
+    pub(crate) fn end_halt(&mut self) {
+        if self.status().halted && !self.is_sole_voter() {
+            (self.halt_ended, self.recovery_mark_pending) = (true, true);
+        }
     }
 
     /// Reads the directory again. No job may be running. After an error the core is still failed.
@@ -36,8 +43,8 @@ impl Core {
         // Responses to earlier calls may still arrive, so call ids must not repeat.
         (core.sequence, core.ticks, core.resigning) = (self.sequence, self.ticks, self.resigning);
         core.votes_withheld = self.votes_withheld;
-        if self.distrust_pending {
-            core.distrust_log();
+        if self.recovery_mark_pending {
+            core.mark_recovering();
         }
         core.held_fetches = std::mem::take(&mut self.held_fetches);
         core.published = self.published.clone();

@@ -157,15 +157,29 @@ fn an_election_in_another_history_is_refused_before_any_command() {
 }
 
 #[test]
-fn distrust_of_the_log_outlasts_a_failed_disk() {
+fn the_recovery_mark_outlasts_a_failed_disk() {
     let mut pair = Pair::new();
     pair.converge();
     let core = &mut pair.cores[1];
     core.fail_on(Err(Error::io("write", "log", std::io::Error::other("injected"))));
-    assert!(!core.distrust_log());
+    assert!(!core.mark_recovering());
     core.reopen().unwrap();
     assert!(core.status().recovering);
     pair.converge();
+}
+
+#[test]
+fn a_recovery_ends_a_halt_unless_the_node_would_lead_again() {
+    let mut pair = Pair::new();
+    pair.converge();
+    for core in &mut pair.cores {
+        core.halt("its history is lost".to_owned());
+        core.end_halt();
+    }
+    let [sole_voter, other] = &mut pair.cores;
+    assert!(!sole_voter.can_reopen() && other.can_reopen());
+    other.reopen().unwrap();
+    assert!(other.status().recovering && !other.status().halted && !other.can_reopen());
 }
 
 #[test]
@@ -228,5 +242,5 @@ fn a_core_resumes_from_new_files_after_a_failed_sync() {
     assert_eq!(pair.cores[1].state().schemas().count(), 2);
 
     pair.cores[0].halt("recover".to_owned());
-    assert!(!pair.cores[0].has_disk_failure(), "a halt is permanent");
+    assert!(!pair.cores[0].can_reopen(), "only a recovery ends a halt");
 }

@@ -33,7 +33,7 @@ pub struct Position {
     pub epoch: u64,
     pub index: u64,
     pub has_leader: bool,
-    /// It has lost no entries, so it can vote.
+    /// It has lost no entries and has not halted, so it can vote.
     pub intact: bool,
 }
 
@@ -42,7 +42,7 @@ pub fn serve(link: &Arc<dyn Link>, catalog: &Arc<ReplicatedCatalog>) -> watch::R
     let own = catalog.clone();
     link.serve_json(&POSITION, move |_, (): ()| {
         let (state, status) = (own.snapshot(), own.status());
-        let (has_leader, intact) = (status.leader.is_some(), !status.recovering);
+        let (has_leader, intact) = (status.leader.is_some(), !status.recovering && !status.halted);
         async move { Ok(Position { epoch: state.recovery_epoch(), index: state.applied_index(), has_leader, intact }) }
     });
     let own = catalog.clone();
@@ -62,6 +62,7 @@ pub fn serve(link: &Arc<dyn Link>, catalog: &Arc<ReplicatedCatalog>) -> watch::R
         let follows = own.snapshot().recovery_epoch() >= epoch;
         if !follows {
             announce.send_replace((epoch, controllers));
+            own.end_halt();
             own.fetch_from(leader);
         }
         async move { Ok(follows) }
