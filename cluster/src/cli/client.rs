@@ -82,6 +82,12 @@ impl Client {
         self.read(self.agent.get(self.url(path)).header(cluster_api::CONSISTENT_READ_HEADER, "true").call())
     }
 
+    /// Waits until queries see every segment that the controller has for a table.
+    pub(super) fn await_brokers(&self, table: &str) -> Result<()> {
+        let request = self.agent.get(self.url(&format!("/segments/{}/metadata?type=OFFLINE", encode(table))));
+        self.read(request.header(cluster_api::AWAIT_BROKERS_HEADER, "true").call())?.success().map(drop)
+    }
+
     /// A GET, or a POST of `body`, that gives up on a frozen node.
     pub(super) fn call_within(&self, path: &str, body: Option<&Value>, limit: std::time::Duration) -> Result<Answer> {
         self.read(match body {

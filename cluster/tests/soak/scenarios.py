@@ -116,7 +116,8 @@ def restore_controller(lab, table, while_alone):
         for number in range(while_alone):
             table.call("POST", "/cluster/configs", {"key": str(number)})
 
-    soon("the remedy", lambda: "gamay catalog recover" in json.dumps(lab.cluster.status(controller)))
+    # Other nodes may name the remedy a moment before the controller has stopped.
+    soon("the remedy", lambda: "gamay catalog recover" in (lab.cluster.status(controller)["catalogError"] or ""))
     assert not lab.cluster.status(controller)["healthy"] and lab.check(controller, "controller") == 503
     assert "gamay catalog recover" in failure(lambda: table.call("POST", "/cluster/configs", {"key": "refused"}))
 
@@ -136,6 +137,32 @@ def a_restored_controller_refuses_changes(lab):
 @scenario("one-controller")
 def a_restored_controller_that_has_logged_more_is_noticed(lab):
     restore_controller(lab, lab.table("t"), while_alone=20)
+
+
+@scenario("separate")
+def restored_controllers_are_recovered_through_one_of_them(lab):
+    cluster, table, first = lab.cluster, lab.table("t"), lab.controllers[0]
+    for node in lab.controllers:
+        copy_running(node, cluster.folder / f"old-{node}")
+    lab.await_health()
+    table.push()
+    for node in lab.controllers:
+        node.kill()
+        shutil.rmtree(node.data)
+        run("mv", cluster.folder / f"old-{node}", node.data)
+    for node in lab.controllers:
+        node.start()
+    remedy = "stop one controller and run `gamay catalog recover`"
+    soon("the remedy", lambda: remedy in json.dumps(cluster.status(first)))
+
+    first.kill()
+    recover = ["catalog", "recover", "--data-dir", first.data, "--json"]
+    report = soon("the recovery", lambda: cluster.command([first], *recover, timeout=60))
+    assert json.loads(report)["removed"] == []
+    first.start()
+    lab.await_health()
+    table.push()
+    assert lab.is_whole(table)
 
 
 @scenario("combined")
@@ -262,6 +289,67 @@ def a_broker_that_is_behind_flags_its_answers_or_catches_up(lab):
         assert lab.check(broker, "broker") == 200
 
 
+@scenario("combined")
+def a_broker_with_a_blocked_control_port_flags_its_answers(lab):
+    leader, other, blocked = lab.leader_first()
+    table = lab.table("t", controller=leader)
+    with dropped([leader, other], [blocked], PLANES["control"]):
+        table.push()
+        assert "out of date" in failure(lambda: lab.is_whole(table, [blocked]))
+    lab.await_health()
+    assert lab.is_whole(table)
+
+
+@scenario("one-controller")
+def a_controller_that_is_cut_from_most_nodes_acknowledges_no_change(lab):
+    (controller,), (broker,) = lab.controllers, lab.brokers
+    first, second, third = (lab.table(name) for name in ("first", "second", "third"))
+    (rows,) = second.model.states()
+    load_again = ["ingest", third.new_file()[0], "--table=third", "--skip-loaded"]
+    lab.cluster.administer(*load_again)
+    with isolated(controller, [broker]):
+        with isolated(controller, lab.servers):
+            assert "queries may not see it" in failure(first.drop)
+            assert "cannot be changed" in failure(second.drop)
+            soon("the broker's lease to end", lambda: lab.cluster.registration(broker)["state"] == "down")
+            assert "cannot be changed" in failure(second.drop)
+            assert set(select_ids(broker, "second")) == rows
+            # The controller cannot tell whether the load that added the file was acknowledged.
+            assert "queries may not see it" in failure(lambda: lab.cluster.administer(*load_again))
+
+        # The broker has not heard that it is recorded as down, so the first change must still wait for it.
+        soon("a change", lambda: third.drop() is None)
+        with contextlib.suppress(Flagged):
+            assert select_ids(broker, "third") is None
+    lab.await_health()
+    assert select_ids(broker, "first") is None and set(select_ids(broker, "second")) == rows
+
+
+@scenario("one-controller")
+def a_broker_that_no_change_waits_for_asks_its_peers(lab):
+    (controller,), (broker,), table = lab.controllers, lab.brokers, lab.table("t")
+    with isolated(broker, [controller]):
+        soon("the broker's lease to end", lambda: lab.cluster.registration(broker)["state"] == "down")
+        table.push()
+        controller.signal(signal.SIGSTOP)
+        soon("the broker to catch up", lambda: lab.is_whole(table))
+        controller.signal(signal.SIGCONT)
+        soon("a change", lambda: table.drop() is None)
+        with contextlib.suppress(Flagged):
+            assert select_ids(broker, table.name) is None
+
+
+@scenario("one-controller")
+def a_table_can_be_dropped_while_all_other_nodes_are_stopped_on_purpose(lab):
+    table = lab.table("t")
+    for node in lab.brokers + lab.servers:
+        node.kill()
+    time.sleep(3)
+    assert "controller.tableChanges.requireMajority" in failure(table.drop)
+    table.call("POST", "/cluster/configs", {"controller.tableChanges.requireMajority": "false"})
+    table.drop()
+
+
 @scenario("one-controller")
 def a_broker_with_a_hung_disk_flags_its_answers(lab):
     (broker,), table = lab.brokers, lab.table("t")
@@ -383,7 +471,7 @@ def a_blocked_port_is_shown_before_any_query(lab):
     for plane in ("query", "bulk"):
         with dropped([node for node in lab.cluster.members if node is not server], [server], PLANES[plane]):
             lab.await_cause(server, "unreachable")
-            assert f"its {plane} port" in lab.cluster.administer("cluster", "status")
+            assert f"its {plane} port (UDP {PLANES[plane]})" in lab.cluster.administer("cluster", "status")
         lab.await_health()
 
 

@@ -68,5 +68,5 @@ pub mod uploads;
 pub use app::{App, AppState};
 pub use cluster::{ClusterContext, await_archive};
 pub use error::ApiError;
-pub use node_health::{CONSISTENT_READ_HEADER, require_health};
+pub use node_health::{AWAIT_BROKERS_HEADER, CONSISTENT_READ_HEADER, require_health};
 pub use task_health::require_healthy_tasks;

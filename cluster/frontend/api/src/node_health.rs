@@ -11,6 +11,9 @@ use cluster_types::NodeRole;
 /// With the value `true`, a controller answers only once it has every acknowledged change.
 pub const CONSISTENT_READ_HEADER: &str = "x-gamay-consistent-read";
 
+/// With the value `true`, a table's segment metadata is returned only once queries see what it lists.
+pub const AWAIT_BROKERS_HEADER: &str = "x-gamay-await-brokers";
+
 /// Fails a health check while the node should not be used in `role`.
 pub async fn require_health(State((app, role)): State<(AppState, NodeRole)>, request: Request, next: Next) -> Response {
     let response = next.run(request).await;
@@ -25,10 +28,9 @@ pub async fn require_health(State((app, role)): State<(AppState, NodeRole)>, req
 }
 
 pub(crate) async fn consistent_read(State(app): State<AppState>, request: Request, next: Next) -> Response {
-    let is_wanted = match request.headers().get(CONSISTENT_READ_HEADER).map(|value| value.as_bytes()) {
-        None | Some(b"false") => false,
-        Some(b"true") => true,
-        Some(_) => return ApiError::bad_request(format!("{CONSISTENT_READ_HEADER} is true or false")).into_response(),
+    let is_wanted = match is_set(&request, CONSISTENT_READ_HEADER) {
+        Ok(is_wanted) => is_wanted,
+        Err(error) => return error.into_response(),
     };
     if let Some(health) = app.controller.health().filter(|_| is_wanted)
         && let Err(reason) = health.barrier().await
@@ -37,4 +39,25 @@ pub(crate) async fn consistent_read(State(app): State<AppState>, request: Reques
         return ApiError::new(StatusCode::SERVICE_UNAVAILABLE, message).into_response();
     }
     next.run(request).await
+}
+
+pub(crate) async fn await_brokers(
+    State(app): State<AppState>,
+    request: Request,
+    next: Next,
+) -> Result<Response, ApiError> {
+    let is_wanted = is_set(&request, AWAIT_BROKERS_HEADER)?;
+    let response = next.run(request).await;
+    if is_wanted && response.status().is_success() {
+        app.control(|controller| controller.await_visible()).await?;
+    }
+    Ok(response)
+}
+
+fn is_set(request: &Request, header: &str) -> Result<bool, ApiError> {
+    match request.headers().get(header).map(|value| value.as_bytes()) {
+        None | Some(b"false") => Ok(false),
+        Some(b"true") => Ok(true),
+        Some(_) => Err(ApiError::bad_request(format!("{header} is true or false"))),
+    }
 }

@@ -52,6 +52,7 @@ pub fn broker(app: AppState) -> Router {
 /// The controller's port.
 pub fn controller(app: AppState) -> Router {
     let healthy = middleware::from_fn_with_state((app.clone(), NodeRole::Controller), require_health);
+    let await_brokers = middleware::from_fn_with_state(app.clone(), node_health::await_brokers);
     let routes = OpenApiRouter::with_openapi(openapi::info("Gamay controller"))
         .routes(routes!(console::page))
         .routes(routes!(console::file))
@@ -94,7 +95,7 @@ pub fn controller(app: AppState) -> Router {
         .routes(routes!(segments::push).layer(DefaultBodyLimit::disable()))
         .routes(routes!(segments::push_v1).layer(DefaultBodyLimit::disable()))
         .routes(routes!(segments::download, segments::drop_one))
-        .routes(routes!(segment_metadata::all))
+        .routes(routes!(segment_metadata::all).layer(await_brokers))
         .routes(routes!(segment_metadata::crc))
         .routes(routes!(segment_metadata::zk_metadata))
         .routes(routes!(segment_metadata::one))

@@ -163,13 +163,37 @@ impl Controller {
             }
             _ => None,
         };
+        let affects_tables = distribution::visibility::affects_tables(&body);
+        if affects_tables {
+            self.check_majority()?;
+        }
+        // The push that a reservation starts has its own wait.
+        let must_be_visible = affects_tables && !matches!(body, Body::ReserveSegments(_));
         let applied = self.catalog.propose(Command::new(operation, fence::wrap(body)))?;
         if let (Some(cluster), Some(table)) =
             (self.distribution(), restored.and_then(|id| self.state().table(id).cloned()))
         {
             cluster.await_loaded(&table);
         }
-        self.server().follow(&self.catalog.snapshot());
+        if must_be_visible {
+            self.await_visible()?;
+        } else {
+            self.await_brokers();
+        }
         Ok(applied.outcome)
+    }
+
+    /// Fails if a change to a table could not be made visible to the brokers now.
+    pub fn check_majority(&self) -> Result<()> {
+        self.distribution().map_or(Ok(()), distribution::Distribution::check_majority)
+    }
+
+    /// Returns once no broker answers without this node's changes and without a flag. The changes stay if it fails.
+    pub fn await_visible(&self) -> Result<()> {
+        if let Some(cluster) = self.distribution() {
+            return cluster.await_visible();
+        }
+        self.await_brokers();
+        Ok(())
     }
 }

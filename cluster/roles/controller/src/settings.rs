@@ -5,6 +5,7 @@ use crate::{Error, Result};
 
 const SECOND: u64 = 1000;
 const MINUTE: u64 = 60 * SECOND;
+pub(crate) const REQUIRE_MAJORITY: &str = "controller.tableChanges.requireMajority";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
@@ -18,6 +19,7 @@ pub struct Settings {
     pub(crate) max_unavailable_percent: usize,
     pub(crate) broker_notice_ms: u64,
     pub lead_partitions_enabled: bool,
+    pub(crate) require_majority: bool,
     /// `None` for a task that runs only on request.
     pub(crate) retention_period_ms: Option<u64>,
     pub(crate) purge_period_ms: Option<u64>,
@@ -38,6 +40,7 @@ impl Default for Settings {
             max_unavailable_percent: 100,
             broker_notice_ms: 3 * SECOND,
             lead_partitions_enabled: true,
+            require_majority: true,
             retention_period_ms: Some(60 * MINUTE),
             purge_period_ms: Some(MINUTE),
             status_period_ms: Some(5 * MINUTE),
@@ -92,6 +95,7 @@ impl Settings {
                     period(0).ok().filter(|ms| *ms <= 5 * MINUTE).ok_or("a period of at most 5m")?;
             }
             "controller.lead.enabled" => self.lead_partitions_enabled = value.parse().or(Err("true or false"))?,
+            REQUIRE_MAJORITY => self.require_majority = value.parse().or(Err("true or false"))?,
             "controller.retention.frequencyPeriod" => self.retention_period_ms = frequency()?,
             "controller.purge.frequencyPeriod" => self.purge_period_ms = frequency()?,
             "controller.statuschecker.frequencyPeriod" => self.status_period_ms = frequency()?,

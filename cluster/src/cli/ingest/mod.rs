@@ -288,6 +288,10 @@ impl Run<'_> {
             let skipped: Vec<_> = files.extract_if(.., is_known).map(|(_, source)| source.name).collect();
             find::left_out(&skipped, "rows are loaded already", &|text| bar.print(text));
             if files.is_empty() {
+                // The load that added them may not have been acknowledged.
+                if !self.args.dry_run {
+                    controller.await_brokers(&table.raw_name)?;
+                }
                 return self.nothing_loaded();
             }
             let error = match self.load(files.iter().map(|(_, source)| source.clone()).collect()) {

@@ -44,6 +44,11 @@ const CONTROLLER_CONFIGS: &[Setting] = &[
         "Downtime after which a server's replicas are [rebuilt](../internals/placement.md#failures)",
     ],
     ["controller.repair.massFailureDelay", "`5m`", "The further wait if many servers fail together"],
+    [
+        "controller.tableChanges.requireMajority",
+        "`true`",
+        "Whether changes to tables need [all brokers or half of the nodes](../operate/health.md#changes-during-a-partition)",
+    ],
     ["controller.lead.enabled", "`true`", "With `false`, the Raft leader runs the periodic tasks of all tables"],
     [
         "controller.lead.moveDelay",

@@ -1,5 +1,5 @@
 //! The controller's side of replicated segments: `publish` runs a push, `rule` says when it may become visible, `files`
-//! reads segments that are stored elsewhere, and this file keeps the other nodes in step.
+//! reads segments that are stored elsewhere, `visibility` waits for the brokers, and this file keeps the servers in step.
 
 mod consumed;
 pub(crate) mod deep_store;
@@ -7,6 +7,7 @@ mod files;
 mod publish;
 mod replicas;
 pub mod rule;
+pub(crate) mod visibility;
 
 use crate::SegmentHost;
 use crate::assign::assign_table;
@@ -18,25 +19,21 @@ use cluster_deepstore::Objects;
 use cluster_health::Health;
 use cluster_routing::observed::Observed;
 use cluster_routing::reports::RELOAD;
-use cluster_types::{NodeRole, Plane, Roles, TableIncarnation};
+use cluster_types::{NodeId, Plane, Roles, TableIncarnation};
 use futures_util::future::join_all;
 use rule::{Readiness, readiness};
 use serde::Serialize;
+use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::timeout;
+use visibility::AWAIT_INDEX;
 
-static AWAIT_INDEX: Method =
-    Method { name: "catalog.awaitIndex", plane: Plane::Control, callers: Roles::CONTROLLER.with(NodeRole::Minion) };
 static PURGE: Method = Method { name: "object.purge", plane: Plane::Bulk, callers: Roles::CONTROLLER };
 
-/// How long a change waits for a broker or controller that is not yet recorded as down.
-const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long after it was recorded as down a node may still not know that it is behind.
-const DOWN_NOTICE_MS: i64 = 2_500;
 /// How long a request waits for servers to load or delete files.
 const FILES_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -49,6 +46,8 @@ pub struct Distribution {
     runtime: Handle,
     pub(crate) health: OnceLock<Arc<Health>>,
     pub(crate) streams: cluster_stream::Streams,
+    /// For each broker that is down and its `since_ms`, when half of its peers were first known to have recorded that.
+    announced_down: Mutex<BTreeMap<(NodeId, i64), Instant>>,
 }
 
 impl Distribution {
@@ -89,7 +88,8 @@ impl Distribution {
                 purged.map_err(|error| RpcError::Failed(error.to_string()))
             }
         });
-        Arc::new(Distribution { catalog, link, objects, observed, runtime, health: OnceLock::new(), streams })
+        let (health, announced_down) = Default::default();
+        Arc::new(Distribution { catalog, link, objects, observed, runtime, health, streams, announced_down })
     }
 
     /// Gives the controller the node's health and the cluster's clock.
@@ -106,25 +106,11 @@ impl Distribution {
         (node.up || self.health.get().is_some_and(|health| health.hears(node.id))).then_some(FILES_TIMEOUT)
     }
 
-    fn sync_timeout(&self, node: &Node) -> Option<Duration> {
-        if node.up {
-            return Some(SYNC_TIMEOUT);
-        }
-        let left_ms = node.since_ms + DOWN_NOTICE_MS - self.now_ms();
-        (1..=2 * DOWN_NOTICE_MS).contains(&left_ms).then(|| Duration::from_millis(left_ms.min(DOWN_NOTICE_MS) as u64))
-    }
-
-    /// Calls every node that has one of `roles`, and returns one line per node that failed or has no `timeout`.
-    fn broadcast(
-        &self,
-        roles: Roles,
-        method: &'static Method,
-        request: &impl Serialize,
-        timeout: fn(&Self, &Node) -> Option<Duration>,
-    ) -> Vec<String> {
+    /// Calls every node that has one of `roles`, and returns one line per node that failed or is down.
+    fn broadcast(&self, roles: Roles, method: &'static Method, request: &impl Serialize) -> Vec<String> {
         let state = self.catalog.snapshot();
         let calls = state.topology().nodes().filter(|node| node.roles.intersects(roles)).map(|node| async move {
-            let error = match timeout(self, node) {
+            let error = match self.files_timeout(node) {
                 Some(limit) => self.link.call_json::<_, ()>(node.id, method, request, limit).await.err()?.to_string(),
                 None => "the node is down".to_owned(),
             };
@@ -160,14 +146,11 @@ impl Distribution {
 
 impl SegmentHost for Distribution {
     fn follow(&self, _: &Arc<State>) {
-        let index = self.catalog.snapshot().applied_index();
-        for late in self.broadcast(Roles::BROKER.with(NodeRole::Controller), &AWAIT_INDEX, &index, Self::sync_timeout) {
-            tracing::debug!(%late, "a node has not seen the latest change");
-        }
+        self.await_brokers();
     }
 
     fn reload(&self, _: &Arc<State>) {
-        for failure in self.broadcast(Roles::SERVER, &RELOAD, &(), Self::files_timeout) {
+        for failure in self.broadcast(Roles::SERVER, &RELOAD, &()) {
             tracing::warn!(%failure, "a server did not reload");
         }
     }
@@ -175,7 +158,7 @@ impl SegmentHost for Distribution {
     /// Fails while a node is down, so that the tombstones stay until it is back or removed.
     fn drop_files(&self, tombstones: &[Arc<Tombstone>]) -> io::Result<()> {
         let request = (self.catalog.snapshot().applied_index(), tombstones.iter().map(|t| t.id).collect::<Vec<_>>());
-        let failures = self.broadcast(cluster_deepstore::STORAGE_ROLES, &PURGE, &request, Self::files_timeout);
+        let failures = self.broadcast(cluster_deepstore::STORAGE_ROLES, &PURGE, &request);
         if let Some(shared) = self.objects.shared()? {
             let mut keys = tombstones.iter().flat_map(|tombstone| tombstone.keys());
             keys.try_for_each(|key| block_on(shared.delete(&key)))?;

@@ -8,7 +8,7 @@ use super::rule::{Readiness, readiness};
 use crate::assign::assign_table;
 use crate::push::Verified;
 use crate::tables::REPLACE_WINDOW_MS;
-use crate::{Error, Result, SegmentHost};
+use crate::{Error, Result};
 use cluster_base::blocking::{block_on, block_on_until_shutdown};
 use cluster_base::crash_point;
 use cluster_catalog::command::{AbortPush, PushSegments, ROWS_MAX, UpdateTable};
@@ -43,7 +43,7 @@ impl Distribution {
         let (part, window_ms) = (self.stage(table, files, rows, mode, push)?, REPLACE_WINDOW_MS);
         let last = PushSegments { table, push, part, last: true, mode, segments: Vec::new(), window_ms };
         let outcome = if only_new { self.publish_new(last, rows)? } else { self.propose(Body::PushSegments(last))? };
-        self.follow(&self.catalog.snapshot());
+        self.await_visible()?;
         Ok(outcome)
     }
 

@@ -172,6 +172,7 @@ impl Minion {
     pub(crate) fn delete_here(&self, request: &DeleteRequest, task: Option<&Claim>) -> Result<Deleted> {
         let deadline = Instant::now() + request.timeout()?;
         self.latest_state()?;
+        self.controller.check_majority()?;
         let filter = block_on(request.plan(&self.broker))?;
         let tables: Vec<_> = filter.tables.iter().map(|table| table.incarnation).collect();
         ensure!(
@@ -197,7 +198,7 @@ impl Minion {
             match hidden {
                 Ok((rows, job)) => {
                     crash_point::reached("delete.hidden");
-                    self.controller.await_brokers();
+                    self.controller.await_visible()?;
                     return Ok(Deleted { rows, recoverable_segments: recoverable(before, &filter), job: Some(job) });
                 }
                 Err(error) if may_retry && (is_conflict(&error) || (is_unsearched && has_changed)) => {
