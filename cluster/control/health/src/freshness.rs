@@ -68,8 +68,8 @@ impl Freshness {
 
     pub fn problem(&self, own: Progress, now: Instant) -> Option<Problem> {
         if self.is_behind(own) {
-            let message =
-                "its catalog lacks changes that other nodes have; check its disk and its links to the controllers";
+            let message = "its catalog lacks changes that other nodes have; unless a controller was restored from a copy, \
+                           check its disk and its links to the controllers";
             return Some(Problem::new(Cause::Behind, message));
         }
         let message = "it reaches neither a quorum of controllers nor most other nodes; check the network";

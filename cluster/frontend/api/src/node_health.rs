@@ -35,7 +35,9 @@ pub(crate) async fn consistent_read(State(app): State<AppState>, request: Reques
     if let Some(health) = app.controller.health().filter(|_| is_wanted)
         && let Err(reason) = health.barrier().await
     {
-        let message = format!("this controller may be out of date ({reason}); nothing was changed, try another one");
+        let message = format!(
+            "this controller may be out of date ({reason}); nothing was changed, try another one or see `gamay cluster status`"
+        );
         return ApiError::new(StatusCode::SERVICE_UNAVAILABLE, message).into_response();
     }
     next.run(request).await

@@ -145,8 +145,9 @@ fn has_lost_majority(reached: usize, mut lost_at_ms: Vec<i64>, outage_ms: u64) -
 fn no_majority(consequence: &str) -> Error {
     Error::Busy(format!(
         "{consequence}: a broker and most brokers and servers are out of this controller's reach, and may be answering \
-         queries without it. See `gamay cluster status`, and reconnect, start or remove them. If they are stopped on \
-         purpose, set the cluster config {REQUIRE_MAJORITY} to false"
+         queries without it. See `gamay cluster status`, reconnect, start or remove them, and repeat the request. For a \
+         change that needs no server while they are stopped on purpose, set {REQUIRE_MAJORITY} to false with POST \
+         /cluster/configs, and back afterwards"
     ))
 }
 
