@@ -120,6 +120,8 @@ def restore_controller(lab, table, while_alone):
     soon("the remedy", lambda: "gamay catalog recover" in (lab.cluster.status(controller)["catalogError"] or ""))
     assert not lab.cluster.status(controller)["healthy"] and lab.check(controller, "controller") == 503
     assert "gamay catalog recover" in failure(lambda: table.call("POST", "/cluster/configs", {"key": "refused"}))
+    # It cannot know that no such table was dropped.
+    assert "out of date" in failure(lambda: table.call("POST", "/deleted/tables/other/undelete"))
 
     controller.kill()
     lab.cluster.command([controller], "catalog", "recover", "--data-dir", controller.data, timeout=60)

@@ -1,7 +1,7 @@
 //! Middleware that acts on the node's health.
 
 use crate::{ApiError, AppState};
-use axum::extract::{Request, State};
+use axum::extract::{MatchedPath, Request, State};
 use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
@@ -32,15 +32,29 @@ pub(crate) async fn consistent_read(State(app): State<AppState>, request: Reques
         Ok(is_wanted) => is_wanted,
         Err(error) => return error.into_response(),
     };
-    if let Some(health) = app.controller.health().filter(|_| is_wanted)
-        && let Err(reason) = health.barrier().await
-    {
-        let message = format!(
-            "this controller may be out of date ({reason}); nothing was changed, try another one or see `gamay cluster status`"
-        );
-        return ApiError::new(StatusCode::SERVICE_UNAVAILABLE, message).into_response();
+    if is_wanted && let Err(error) = confirm_current(&app).await {
+        return error.into_response();
     }
-    next.run(request).await
+    let is_change = !request.method().is_safe() && request.extensions().get::<MatchedPath>().is_some();
+    let response = next.run(request).await;
+    // That something is missing or exists is final for a client, so it must not come from an old catalog.
+    let is_refusal = matches!(response.status(), StatusCode::NOT_FOUND | StatusCode::CONFLICT);
+    if is_change
+        && is_refusal
+        && let Err(error) = confirm_current(&app).await
+    {
+        return error.into_response();
+    }
+    response
+}
+
+async fn confirm_current(app: &AppState) -> Result<(), ApiError> {
+    let Some(health) = app.controller.health() else { return Ok(()) };
+    health.barrier().await.map_err(|reason| {
+        let advice = "nothing was changed, try another one or see `gamay cluster status`";
+        let message = format!("this controller may be out of date ({reason}); {advice}");
+        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, message)
+    })
 }
 
 pub(crate) async fn await_brokers(

@@ -46,6 +46,12 @@ pub(crate) fn affects_tables(body: &Body) -> bool {
 impl Distribution {
     /// Call it before a change to a table, so that one which could not be acknowledged is not made.
     pub(crate) fn check_majority(&self) -> Result<()> {
+        // A restored controller knows that it is behind a moment before it halts.
+        if let Some(health) = self.health.get().filter(|health| !health.is_current()) {
+            block_on(health.barrier()).map_err(|reason| {
+                Error::Busy(format!("this controller may be out of date ({reason}); see `gamay cluster status`"))
+            })?;
+        }
         let state = self.catalog.snapshot();
         let hears = |node| self.health.get().is_none_or(|health| health.hears(node));
         if !self.may_be_split(&state, hears) || self.await_majority(&state) {
