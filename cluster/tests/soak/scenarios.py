@@ -13,7 +13,7 @@ import urllib.request
 
 from harness import Process, request, wait_for
 
-from soak.faults import DAY, copy_running, dropped, fill_disk, isolated
+from soak.faults import DAY, Faults, copy_running, dropped, fill_disk, isolated
 from soak.nodes import PLANES, REQUEST_ERRORS, SoakCluster, run
 from soak.tables import Flagged, Table, select_ids
 from soak.timeline import Timeline
@@ -246,7 +246,7 @@ def a_wrong_clock_signs_no_certificate(lab):
 def the_default_deep_store_outlives_its_controller(lab):
     cluster, (old,), table = lab.cluster, lab.controllers, lab.table("t", replication=1)
     server, new = lab.holder(table), cluster.join("controller", "b")
-    soon("the removal", lambda: cluster.administer("cluster", "remove", cluster.registration(old)["id"]))
+    Faults(cluster, rng=None, proxy=None).remove(old)
     old.kill()
     cluster.forget(old)
     soon("a new copy", lambda: any(path.is_file() for path in (new.data / "deepstore").rglob("*")))
