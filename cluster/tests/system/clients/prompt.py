@@ -137,6 +137,8 @@ def test_settings(args):
             terminal.expect("gamay> ")
             ask("\\nothing")
             terminal.expect(r"error: there is no \\nothing; \\\? lists")
+            # Before the prompt the terminal is in line mode, and drops the key when it leaves it.
+            terminal.expect("gamay> ")
             terminal.type(CTRL_D)
             assert terminal.process.wait(30) == 0
         finally:
