@@ -76,11 +76,7 @@ fn long_chains_above_leaves() {
     // Unoptimised frames are several times larger, so fewer terms need as much stack.
     let terms = if cfg!(debug_assertions) { 2_000 } else { 6_000 };
     let chain: Vec<String> = (10..terms).map(|id| format!("id <> {id}")).collect();
-    // The planner's time grows with the square of it: a slow machine may need more than the usual 10 s.
-    let sql = format!(
-        "SET timeoutMs = 60000; SELECT count(*) FROM (SELECT * FROM r LIMIT 100) q WHERE {}",
-        chain.join(" AND ")
-    );
+    let sql = format!("SELECT count(*) FROM (SELECT * FROM r LIMIT 100) q WHERE {}", chain.join(" AND "));
     assert_eq!(node.rows(&sql), json!([[3]]));
 }
 

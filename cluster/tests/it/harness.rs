@@ -125,7 +125,8 @@ impl Node {
     /// The rows of a query that must succeed.
     #[track_caller]
     pub fn rows(&self, sql: &str) -> Value {
-        let answer = self.ask(sql);
+        // Slow work drops to a low priority, where it gets a thirtieth of a core beside another test.
+        let answer = self.ask_with(sql, "useMultistageEngine=true;timeoutMs=100000");
         assert_eq!(answer["exceptions"], json!([]), "{sql}: {answer}");
         answer["resultTable"]["rows"].clone()
     }

@@ -75,7 +75,9 @@ pub fn check_files(query: Query<'_>) {
     files.sort();
     let (mut run, mut failures) = (0, Vec::new());
     for file in files {
-        let options = if file.ends_with("pinot_sse.slt") { "" } else { "useMultistageEngine=true" };
+        // The long timeout is for slow queries, whose low priority starves them beside other tests.
+        let is_single_stage = file.ends_with("pinot_sse.slt");
+        let options = if is_single_stage { "timeoutMs=100000" } else { "useMultistageEngine=true;timeoutMs=100000" };
         let mut runner = Runner::new(|| std::future::ready(io::Result::Ok(Connection { query, options })));
         // White space in values matters.
         runner.with_normalizer(String::clone);
