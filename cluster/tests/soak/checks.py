@@ -24,7 +24,7 @@ ATTEMPTS_MIN = 15
 
 
 class OperatorNeeded(Exception):
-    """The cluster rightly asks for a recovery, which ends the run."""
+    """The status asks for the remedy of a fault, which is the argument."""
 
 
 class Checks:
@@ -135,7 +135,7 @@ class Checks:
             self.timeline.violate("unavailable", f"a load does not outlast `{fault.text}`: {error}")
 
     def healed(self, faults):
-        """Waits until every table is whole on every broker, and the cluster takes loads."""
+        """Waits until every table is whole on every broker, and the cluster takes loads. Does what the status asks."""
 
         def whole():
             self.restart_stopped_nodes()
@@ -143,7 +143,7 @@ class Checks:
                 return True
             statuses = self.statuses()
             for fault in faults:
-                if fault.remedy and fault.remedy in json.dumps(list(statuses.values())):
+                if fault.remedy and fault.remedy.command in json.dumps(list(statuses.values())):
                     raise OperatorNeeded(fault.remedy)
             for controller in self.cluster.having("controller"):
                 if not (controller in statuses and statuses[controller]["healthy"]):
@@ -164,6 +164,12 @@ class Checks:
             wait_for("the cluster to heal", whole, HEALING_SECONDS, REQUEST_ERRORS, pause=0.5)
         except AssertionError as error:
             self.timeline.violate("not healed", str(error))
+        except OperatorNeeded as needed:
+            (remedy,) = needed.args
+            self.timeline.note(f"the status asks for `{remedy.command}`")
+            self.timeline.count(f"remedy `{remedy.command}`")
+            remedy.apply()
+            self.healed([])
 
     def restart_stopped_nodes(self):
         """As a service manager would."""

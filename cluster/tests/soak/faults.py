@@ -20,14 +20,21 @@ rule_sets = itertools.count()
 
 
 @dataclass
+class Remedy:
+    # As the status names it.
+    command: str
+    apply: object
+
+
+@dataclass
 class Fault:
     text: str
     # The nodes that are not expected to work.
     victims: list = field(default_factory=list)
     # Whether the cluster must now report that it is not healthy.
     must_show: object = lambda: False
-    # The command that the status may ask for, instead of healing by itself.
-    remedy: str | None = None
+    # What the status may ask for, instead of healing by itself.
+    remedy: Remedy | None = None
 
 
 class NotApplicable(Exception):
@@ -150,7 +157,8 @@ class Faults:
             shutil.rmtree(node.data)
             run("mv", copy, node.data)
             node.start()
-            remedy = "gamay catalog recover" if self.cluster.having("controller") == [node] else None
+            is_only = self.cluster.having("controller") == [node]
+            remedy = Remedy("gamay catalog recover", lambda: self.recover(node)) if is_only else None
             yield Fault(f"restart {node} from an older copy of its directory", [node], remedy=remedy)
 
     def clone_directory(self):
@@ -207,6 +215,15 @@ class Faults:
         node.kill()
         yield Fault(f"replace {node}")
 
+    def recover(self, controller):
+        """Follows the manual's steps for a restored controller."""
+        controller.signal(signal.SIGTERM)
+        wait_for(f"{controller} to stop after SIGTERM", lambda: controller.exit_code() is not None, 60)
+        self.cluster.command([controller], "catalog", "recover", "--data-dir", controller.data, timeout=60)
+        controller.start()
+        controller.await_ready()
+        self.cluster.administer("catalog", "resume")
+
     def join_like(self, node):
         # The token needs a quorum, which another fault may have just given back.
         roles = ",".join(node.roles)
@@ -249,16 +266,31 @@ def cut_off(node):
 
 
 @contextlib.contextmanager
-def dropped(senders, receivers, port=None):
+def dropping(packets, port=None):
     """Nodes talk over UDP, so clients still reach them."""
     name = f"soak{next(rule_sets)}"
-    source, destination = ("{" + ",".join(node.address for node in nodes) + "}" for nodes in (senders, receivers))
-    rule = f"ip saddr {source} ip daddr {destination} {f'udp dport {port}' if port else 'meta l4proto udp'} drop"
+    rule = f"{packets} {f'udp dport {port}' if port else 'meta l4proto udp'} drop"
     run("nft", "-f", "-", input=f"table ip {name} {{ chain input {{ type filter hook input priority 0; {rule}; }}; }}")
     try:
         yield
     finally:
         run("nft", "delete", "table", "ip", name)
+
+
+def addresses(nodes):
+    return "{" + ",".join(node.address for node in nodes) + "}"
+
+
+def dropped(senders, receivers, port=None):
+    return dropping(f"ip saddr {addresses(senders)} ip daddr {addresses(receivers)}", port)
+
+
+@contextlib.contextmanager
+def only_each_other(nodes):
+    """Cuts them from all other nodes, also from those that join later."""
+    group = addresses(nodes)
+    with dropping(f"ip saddr {group} ip daddr != {group}"), dropping(f"ip saddr != {group} ip daddr {group}"):
+        yield
 
 
 @contextlib.contextmanager

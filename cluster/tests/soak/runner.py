@@ -7,7 +7,7 @@ import traceback
 
 from harness import SeaweedFS
 
-from soak.checks import DETECTION_SECONDS, Checks, OperatorNeeded
+from soak.checks import DETECTION_SECONDS, Checks
 from soak.deep_store import ThrottlingProxy
 from soak.faults import EXCLUSIVE, OVERLAPPING, Faults, NotApplicable
 from soak.nodes import REQUEST_ERRORS, SHAPES, SoakCluster
@@ -67,8 +67,6 @@ class Run:
                 self.rounds(cluster, checks)
             except Failed:
                 pass
-            except OperatorNeeded as remedy:
-                self.timeline.count(f"runs ended by a request for `{remedy}`")
             except (AssertionError, *REQUEST_ERRORS) as error:
                 self.timeline.violate("operator step", f"{type(error).__name__}: {error}")
             except Exception:
