@@ -13,13 +13,14 @@ import urllib.request
 
 from harness import Process, request, wait_for
 
-from soak.faults import DAY, Faults, copy_running, dropped, fill_disk, isolated
+from soak.faults import DAY, Faults, copy_running, dropped, fill_disk, isolated, only_each_other
 from soak.nodes import PLANES, REQUEST_ERRORS, SoakCluster, run
 from soak.tables import Flagged, Table, select_ids
 from soak.timeline import Timeline
 
 # By name: the shape of the cluster, and the test.
 SCENARIOS = {}
+UNDELETE_ALL = "/deleted/segments/t/undelete?all=true"
 
 
 def scenario(shape):
@@ -122,6 +123,7 @@ def restore_controller(lab, table, while_alone):
     assert "gamay catalog recover" in failure(lambda: table.call("POST", "/cluster/configs", {"key": "refused"}))
     # It cannot know that no such table was dropped.
     assert "out of date" in failure(lambda: table.call("POST", "/deleted/tables/other/undelete"))
+    assert "out of date" in failure(lambda: table.call("POST", UNDELETE_ALL))
 
     controller.kill()
     lab.cluster.command([controller], "catalog", "recover", "--data-dir", controller.data, timeout=60)
@@ -274,6 +276,30 @@ def a_backup_through_a_stale_node_fails(lab):
         assert (lab.cluster.folder / "saved/backup.json").read_text() == manifest
 
 
+@scenario("combined")
+def a_stale_controller_does_not_report_that_there_was_nothing_to_do(lab):
+    leader, other, stale = lab.leader_first()
+    table = lab.table("t", controller=leader)
+    with isolated(stale, [leader, other]):
+        table.call("DELETE", "/segments/t")
+        table.controller = stale
+        assert "nothing was changed" in failure(lambda: table.call("POST", UNDELETE_ALL))
+        # A dry run needs no quorum.
+        table.call("POST", UNDELETE_ALL + "&dryRun=true")
+
+
+@scenario("one-controller")
+def a_repeated_change_is_not_acknowledged_before_queries_see_it(lab):
+    (controller,), table = lab.controllers, lab.table("t")
+    table.call("DELETE", "/segments/t")
+    with only_each_other([controller]):
+        for _ in range(2):
+            assert "queries may not see it" in failure(lambda: table.call("POST", UNDELETE_ALL))
+    lab.await_health()
+    table.call("POST", UNDELETE_ALL)
+    assert lab.is_whole(table)
+
+
 @scenario("one-controller")
 def a_broker_that_is_behind_flags_its_answers_or_catches_up(lab):
     (controller,), (broker,), table = lab.controllers, lab.brokers, lab.table("t")
@@ -325,6 +351,61 @@ def a_controller_that_is_cut_from_most_nodes_acknowledges_no_change(lab):
             assert select_ids(broker, "third") is None
     lab.await_health()
     assert select_ids(broker, "first") is None and set(select_ids(broker, "second")) == rows
+
+
+def assert_split_stays_refused(lab, table, cut_off, add_nodes):
+    """Most witnesses are cut from the controller, whose side then grows to outnumber them."""
+    (broker,), (rows,) = lab.brokers, table.model.states()
+    with only_each_other(cut_off):
+        soon("the broker's lease to end", lambda: lab.cluster.registration(broker)["state"] == "down")
+        for node in add_nodes():
+            soon(f"{node} to be up", lambda node=node: lab.cluster.registration(node)["state"] == "up")
+        time.sleep(2)
+        assert "cannot be changed" in failure(table.drop)
+        assert set(select_ids(broker, table.name)) == rows
+    lab.await_health()
+    table.drop()
+    assert select_ids(broker, table.name) is None
+
+
+@scenario("one-controller")
+def nodes_that_join_during_a_partition_do_not_outvote_the_others(lab):
+    cut_off = lab.brokers + lab.servers[:2]
+    assert_split_stays_refused(lab, lab.table("t"), cut_off, lambda: [lab.cluster.join("server", z) for z in "abc"])
+
+
+@scenario("one-controller")
+def nodes_that_return_during_a_partition_do_not_outvote_the_others(lab):
+    table, (stays, *stopped) = lab.table("t"), lab.servers
+    for node in stopped:
+        node.kill()
+    soon("their leases to end", lambda: all(lab.cluster.registration(node)["state"] == "down" for node in stopped))
+    time.sleep(2)
+
+    def start_again():
+        for node in stopped:
+            node.start()
+        return stopped
+
+    assert_split_stays_refused(lab, table, [*lab.brokers, stays], start_again)
+
+
+@scenario("one-controller")
+def nodes_that_fail_one_by_one_or_are_removed_stop_no_change(lab):
+    first, second, third = lab.servers
+    tables = [lab.table(f"t{number}") for number in range(3)]
+    for node in (*lab.brokers, first, second):
+        node.kill()
+        soon(f"the lease of {node} to end", lambda node=node: lab.cluster.registration(node)["state"] == "down")
+        time.sleep(2)
+        tables.pop().drop()
+
+    third.kill()
+    lab.cluster.join("server", "a")
+    time.sleep(3)
+    assert "cannot be changed" in failure(lambda: lab.table("refused", replication=1))
+    Faults(lab.cluster, rng=None, proxy=None).remove(third, "--force")
+    lab.table("accepted", replication=1)
 
 
 @scenario("one-controller")

@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 use cluster_catalog::topology::Node;
 use cluster_catalog::{CatalogClient, State};
 use cluster_types::sync::lock;
-use cluster_types::{NodeId, NodeRole, Roles};
+use cluster_types::{NodeId, NodeRole};
 
 use crate::clock::Bounds;
 use crate::disk::STALL;
 use crate::freshness::PATIENCE;
 use crate::peers::{Heartbeat, Port};
-use crate::{Cause, Findings, Health, Problem};
+use crate::{Cause, Findings, Health, Problem, Witnesses};
 
 /// An election takes less.
 const NO_QUORUM_AFTER: Duration = Duration::from_secs(3);
@@ -21,15 +21,6 @@ const NO_QUORUM_AFTER: Duration = Duration::from_secs(3);
 const LEADER_CONTACT: Duration = Duration::from_millis(1_500);
 /// The clock of a silent node still votes for this long.
 const CLOCK_LIFETIME: Duration = Duration::from_secs(600);
-const WITNESSES_MAX: usize = 32;
-const DATA_ROLES: Roles = Roles::BROKER.with(NodeRole::Server);
-
-/// The brokers and servers that a node asks while it hears of no leader. Ids are random, so the next ones are a sample.
-pub(crate) fn witnesses(state: &State, local: NodeId) -> Vec<NodeId> {
-    let nodes =
-        || state.topology().nodes().filter(|node| node.up && node.roles.intersects(DATA_ROLES)).map(|node| node.id);
-    nodes().filter(|id| *id > local).chain(nodes().filter(|id| *id < local)).take(WITNESSES_MAX).collect()
-}
 
 impl Health {
     pub(crate) fn assess(&self) {
@@ -142,12 +133,13 @@ impl Health {
         self.leader_contact(state, findings).is_some_and(|contact| now < contact + LEADER_CONTACT)
     }
 
-    /// When this node last heard from so many brokers and servers that they form a majority with it.
+    /// When this node last heard from most witnesses.
     fn majority_contact(&self, state: &State, findings: &Findings, now: Instant) -> Option<Instant> {
-        let heard = |node: NodeId| findings.peers.get(&node).and_then(|peer| peer.heard);
-        let mut times: Vec<_> = witnesses(state, self.link.local()).into_iter().map(heard).chain([Some(now)]).collect();
+        let witnesses = Witnesses::of(state);
+        let heard = |node| if node == self.link.local() { Some(now) } else { findings.peers.get(&node)?.heard };
+        let mut times: Vec<_> = witnesses.current().map(heard).collect();
         times.sort_unstable();
-        times[(times.len() - 1) / 2]
+        times.into_iter().rev().take(witnesses.majority()).min().unwrap_or(Some(now))
     }
 
     fn update_freshness(&self, state: &State, findings: &mut Findings, now: Instant) {

@@ -22,7 +22,7 @@ pub(crate) struct Freshness {
     required: Progress,
     /// What is required later, and from when on. Both ascend.
     pending: VecDeque<(Instant, Progress)>,
-    /// When a quorum or most peers were last reached.
+    /// When a quorum or most witnesses were last reached.
     pub contact: Option<Instant>,
     /// How long the catalog has been stale, without the time in which this process did not run.
     pub stale_for: Option<Duration>,
@@ -72,7 +72,8 @@ impl Freshness {
                            check its disk and its links to the controllers";
             return Some(Problem::new(Cause::Behind, message));
         }
-        let message = "it reaches neither a quorum of controllers nor most other nodes; check the network";
+        let message =
+            "it reaches neither a quorum of controllers nor most witnesses (brokers and servers); check the network";
         self.current_until(own).is_none_or(|until| now >= until).then(|| Problem::new(Cause::Isolated, message))
     }
 }

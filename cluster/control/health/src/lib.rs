@@ -12,6 +12,7 @@ mod freshness;
 mod peers;
 mod probes;
 mod problem;
+mod witnesses;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -33,6 +34,7 @@ use freshness::Freshness;
 use peers::{Peer, Port};
 pub use probes::{is_halted, log_position};
 pub use problem::{Cause, Problem};
+pub use witnesses::Witnesses;
 
 /// How often a query that waits for the catalog looks again.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);

@@ -1,6 +1,6 @@
 //! Who probes whom, and how often.
 //!
-//! Every node asks the controllers for heartbeats, and controllers ask everyone. Other nodes ask each other only while
+//! Every node asks the controllers for heartbeats, and controllers ask everyone. Other nodes ask the witnesses only while
 //! they hear of no leader. Pings test the query and bulk ports in the direction in which they are used. Their answers
 //! carry the catalog's progress, so that a broker without a working control port still learns that it is behind.
 
@@ -18,11 +18,10 @@ use cluster_types::sync::lock;
 use cluster_types::{NodeId, NodeRole, Plane, Roles};
 use tokio::task::JoinSet;
 
-use crate::assess::witnesses;
 use crate::boot::Boot;
 use crate::freshness::Progress;
 use crate::peers::{Heartbeat, Port};
-use crate::{Findings, Health};
+use crate::{Findings, Health, Witnesses};
 
 static HEARTBEAT: Method = Method { name: "health.heartbeat", plane: Plane::Control, callers: Roles::ANY };
 static PING_QUERY: Method = Method { name: "health.pingQuery", plane: Plane::Query, callers: Roles::ANY };
@@ -45,12 +44,16 @@ type Probe = (NodeId, Option<Port>);
 
 /// The end of another node's catalog.
 pub async fn log_position(link: &Arc<dyn Link>, node: NodeId) -> Result<LogPosition, RpcError> {
-    link.call_json(node, &HEARTBEAT, &(), NORMAL.1).await.map(|heartbeat: Heartbeat| heartbeat.position)
+    Ok(heartbeat_of(link, node).await?.position)
 }
 
 /// Whether another node has stopped its catalog because it cannot be trusted.
 pub async fn is_halted(link: &Arc<dyn Link>, node: NodeId) -> Result<bool, RpcError> {
-    link.call_json(node, &HEARTBEAT, &(), NORMAL.1).await.map(|heartbeat: Heartbeat| heartbeat.halted)
+    Ok(heartbeat_of(link, node).await?.halted)
+}
+
+async fn heartbeat_of(link: &Arc<dyn Link>, node: NodeId) -> Result<Heartbeat, RpcError> {
+    link.call_json(node, &HEARTBEAT, &(), NORMAL.1).await
 }
 
 /// The progress is unknown for a halted catalog, and for a version without pings.
@@ -139,7 +142,8 @@ impl Health {
             (self.roles.contains(NodeRole::Controller), self.roles.contains(NodeRole::Broker));
         let mut wanted = Vec::new();
         if !is_controller && !self.has_leader(state, &findings, now) {
-            wanted.extend(witnesses(state, local).into_iter().map(|node| ((node, None), FAST)));
+            let witnesses = Witnesses::of(state);
+            wanted.extend(witnesses.current().filter(|node| *node != local).map(|node| ((node, None), FAST)));
         }
         for node in state.topology().nodes().filter(|node| node.id != local) {
             let peer = findings.peers.get(&node.id);
@@ -186,12 +190,12 @@ impl Health {
 
     /// Asks the witnesses for their progress now. Returns whether most of them have answered.
     pub(crate) async fn poll_witnesses(&self) -> bool {
-        let nodes = witnesses(&self.catalog.snapshot(), self.link.local());
-        let mut pings: JoinSet<_> =
-            nodes.iter().map(|node| ping(self.link.clone(), *node, Port::Query, FAST.1)).collect();
-        let mut answers = 0;
-        while 2 * answers <= nodes.len() {
-            let Some(joined) = pings.join_next().await else { return nodes.is_empty() };
+        let (witnesses, local) = (Witnesses::of(&self.catalog.snapshot()), self.link.local());
+        let others = witnesses.current().filter(|node| *node != local);
+        let mut pings: JoinSet<_> = others.map(|node| ping(self.link.clone(), node, Port::Query, FAST.1)).collect();
+        let mut answers = usize::from(witnesses.current().any(|node| node == local));
+        while answers < witnesses.majority() {
+            let Some(joined) = pings.join_next().await else { return false };
             if let Some(Ok(progress)) = report_join("health-probe", joined) {
                 answers += 1;
                 self.hear(&mut lock(&self.findings), progress.unwrap_or_default(), true);

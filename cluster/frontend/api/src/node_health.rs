@@ -1,8 +1,9 @@
 //! Middleware that acts on the node's health.
 
-use crate::{ApiError, AppState};
+use crate::parameters::{flag, pairs};
+use crate::{ApiError, AppState, auth, receive};
 use axum::extract::{MatchedPath, Request, State};
-use axum::http::StatusCode;
+use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use cluster_health::Cause;
@@ -46,6 +47,37 @@ pub(crate) async fn consistent_read(State(app): State<AppState>, request: Reques
         return error.into_response();
     }
     response
+}
+
+/// A change works from a current catalog, and is acknowledged only once queries see the result. That includes one which
+/// finds nothing to do, and so proposes nothing.
+pub(crate) async fn guard_table_change(
+    State(app): State<AppState>,
+    request: Request,
+    next: Next,
+) -> Result<Response, ApiError> {
+    let path = request.extensions().get::<MatchedPath>().map_or("", MatchedPath::as_str);
+    let must_be_visible = !request.method().is_safe() && auth::changes_table(request.method().as_str(), path);
+    let is_purge = request.method() == Method::DELETE && path.starts_with("/deleted/");
+    if !(must_be_visible || is_purge) || is_dry_run(path, request.uri().query()) {
+        return Ok(next.run(request).await);
+    }
+    if let Err(error) = confirm_current(&app).await {
+        receive::drain(request).await;
+        return Err(error);
+    }
+    let before = app.controller.state().progress();
+    let response = next.run(request).await;
+    if must_be_visible && response.status().is_success() && !app.controller.is_visible_beyond(before) {
+        app.control(|controller| controller.await_visible()).await?;
+    }
+    Ok(response)
+}
+
+/// The route itself refuses a value that is not valid.
+fn is_dry_run(path: &str, query: Option<&str>) -> bool {
+    let value = pairs(query).into_iter().find(|(name, _)| name == "dryRun").map(|(_, value)| value);
+    flag("dryRun", value.as_deref(), path.starts_with("/deleteSegmentsFromSequenceNum/")).unwrap_or(false)
 }
 
 async fn confirm_current(app: &AppState) -> Result<(), ApiError> {

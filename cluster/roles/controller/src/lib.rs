@@ -188,6 +188,11 @@ impl Controller {
         self.distribution().map_or(Ok(()), distribution::Distribution::check_majority)
     }
 
+    /// Whether [`Controller::await_visible`] has succeeded for a catalog that is past this [`State::progress`].
+    pub fn is_visible_beyond(&self, progress: (u64, u64)) -> bool {
+        self.distribution().is_none_or(|cluster| cluster.visible_progress() > progress)
+    }
+
     /// Returns once no broker answers without this node's changes and without a flag. The changes stay if it fails.
     pub fn await_visible(&self) -> Result<()> {
         if let Some(cluster) = self.distribution() {

@@ -47,7 +47,7 @@ const CONTROLLER_CONFIGS: &[Setting] = &[
     [
         "controller.tableChanges.requireMajority",
         "`true`",
-        "Whether changes to tables need [all brokers or half of the nodes](../operate/health.md#changes-during-a-partition)",
+        "Whether changes to tables need [all brokers or half of the witnesses](../operate/health.md#changes-during-a-partition)",
     ],
     ["controller.lead.enabled", "`true`", "With `false`, the Raft leader runs the periodic tasks of all tables"],
     [

@@ -114,6 +114,16 @@ impl Route<'_> {
     }
 }
 
+/// Whether a route changes what queries see, and may find that there is nothing to change.
+pub(crate) fn changes_table(method: &str, path: &str) -> bool {
+    match (Route { method, path }).access() {
+        Access::Table(Read) => false,
+        // These act on the servers, and need no quorum.
+        Access::Table(_) => !["/rows", "/reload", "/reset", "ToDeepstore"].iter().any(|end| path.ends_with(end)),
+        _ => path.ends_with("/undelete"),
+    }
+}
+
 fn read_access(path: &str) -> Access {
     match path {
         "/" | "/console/{fileName}" | "/auth/info" | "/auth/verify" => Access::Public,

@@ -6,12 +6,15 @@ use std::time::{Duration, Instant};
 
 use cluster_base::tasks::report_join;
 use cluster_catalog::topology::{Node, Topology};
-use cluster_health::{Cause, Problem};
+use cluster_catalog::{Body, CatalogClient, Command};
+use cluster_health::{Cause, Problem, Witnesses};
 use cluster_types::{NodeId, error_chain};
 
 use super::Coordinator;
+use super::supervise::STEP_INTERVAL;
 use crate::distribution::deep_store::holders;
 
+const WITNESSES_RETRY: Duration = Duration::from_secs(2);
 const REPAIR_POLL: Duration = Duration::from_secs(1);
 const REPAIR_RETRY: Duration = Duration::from_secs(10);
 const REPAIR_INTERVAL: Duration = Duration::from_secs(600);
@@ -36,6 +39,25 @@ pub(super) fn left_out(topology: &Topology, problems: &Problems) -> BTreeMap<Nod
 }
 
 impl Coordinator {
+    /// Keeps the recorded witnesses in step with the nodes that are up. The leader runs it until it is dropped.
+    pub(super) async fn update_witnesses(&self) {
+        loop {
+            tokio::time::sleep(STEP_INTERVAL).await;
+            let state = self.state();
+            let Some(distribution) = self.controller.distribution() else { continue };
+            let Some(record) = Witnesses::next_record(&state) else { continue };
+            if self.catalog.status().error.is_some() || distribution.await_majority(&state).await.is_err() {
+                continue;
+            }
+            let catalog = self.catalog.clone();
+            let propose = move || catalog.propose(Command::new(catalog.operation(), Body::PutRecord(record)));
+            if let Some(Err(error)) = report_join("witness-update", tokio::task::spawn_blocking(propose).await) {
+                tracing::warn!(error = %error_chain(&error), "cannot record the witnesses; will retry");
+                tokio::time::sleep(WITNESSES_RETRY).await;
+            }
+        }
+    }
+
     pub(super) fn problems(&self) -> Problems {
         self.controller.health().map(|health| health.problems_by_node()).unwrap_or_default()
     }

@@ -43,6 +43,7 @@ impl Coordinator {
                 tokio::select! {
                     () = self.run_jobs(term) => {}
                     () = self.probe_nodes(&answers) => {}
+                    () = self.update_witnesses() => {}
                     () = self.archiver.run() => {}
                     () = crate::recovery::peers::announce(&self.link, &self.catalog) => {}
                     () = self.lead(term, &answers) => {}

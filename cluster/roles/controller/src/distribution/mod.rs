@@ -48,6 +48,8 @@ pub struct Distribution {
     pub(crate) streams: cluster_stream::Streams,
     /// For each broker that is down and its `since_ms`, when half of its peers were first known to have recorded that.
     announced_down: Mutex<BTreeMap<(NodeId, i64), Instant>>,
+    /// The progress of the newest catalog that queries are known to see.
+    visible: Mutex<(u64, u64)>,
 }
 
 impl Distribution {
@@ -88,8 +90,8 @@ impl Distribution {
                 purged.map_err(|error| RpcError::Failed(error.to_string()))
             }
         });
-        let (health, announced_down) = Default::default();
-        Arc::new(Distribution { catalog, link, objects, observed, runtime, health, streams, announced_down })
+        let (health, announced_down, visible) = Default::default();
+        Arc::new(Distribution { catalog, link, objects, observed, runtime, health, streams, announced_down, visible })
     }
 
     /// Gives the controller the node's health and the cluster's clock.

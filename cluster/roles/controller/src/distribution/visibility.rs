@@ -1,9 +1,7 @@
 //! Keeps a change from being acknowledged while a broker could answer without it and without a flag.
 //!
-//! A broker that hears of no leader trusts its catalog while it reaches most brokers and servers. So a change to a table
-//! must reach all brokers, or half of those nodes: any majority then includes one that tells the broker.
+//! A change to a table must reach all brokers, or half of the [`Witnesses`].
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -11,6 +9,7 @@ use cluster_base::blocking::block_on;
 use cluster_base::rpc::Method;
 use cluster_catalog::topology::Node;
 use cluster_catalog::{Body, State, deletion::Deletion};
+use cluster_health::Witnesses;
 use cluster_types::sync::lock;
 use cluster_types::{NodeId, NodeRole, Plane, Roles};
 use futures_util::future::join_all;
@@ -23,12 +22,12 @@ use crate::{Error, Result};
 pub(super) static AWAIT_INDEX: Method =
     Method { name: "catalog.awaitIndex", plane: Plane::Control, callers: Roles::CONTROLLER.with(NodeRole::Minion) };
 
-const DATA_ROLES: Roles = Roles::BROKER.with(NodeRole::Server);
 const READER_ROLES: Roles = Roles::BROKER.with(NodeRole::Controller);
 /// How long a change waits for a node that is not yet recorded as down.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long after it was recorded as down a node may still not know that it is behind.
 const DOWN_NOTICE: Duration = Duration::from_millis(2_500);
+const HEARTBEAT_POLL: Duration = Duration::from_millis(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Whether queries could depend on the command. The others must work in any outage, to repair the cluster.
@@ -46,26 +45,49 @@ pub(crate) fn affects_tables(body: &Body) -> bool {
 impl Distribution {
     /// Call it before a change to a table, so that one which could not be acknowledged is not made.
     pub(crate) fn check_majority(&self) -> Result<()> {
-        // A restored controller knows that it is behind a moment before it halts.
-        if let Some(health) = self.health.get().filter(|health| !health.is_current()) {
-            block_on(health.barrier()).map_err(|reason| {
-                Error::Busy(format!("this controller may be out of date ({reason}); see `gamay cluster status`"))
-            })?;
-        }
+        self.check_current()?;
         let state = self.catalog.snapshot();
-        let hears = |node| self.health.get().is_none_or(|health| health.hears(node));
-        if !self.may_be_split(&state, hears) || self.await_majority(&state) {
+        if self.hears_majority(&state) {
             return Ok(());
         }
-        Err(no_majority("tables cannot be changed now"))
+        self.confirm_majority(&state, "tables cannot be changed now")
+    }
+
+    /// A restored controller knows that it is behind a moment before it halts.
+    fn check_current(&self) -> Result<()> {
+        let Some(health) = self.health.get().filter(|health| !health.is_current()) else { return Ok(()) };
+        block_on(health.barrier()).map_err(|reason| {
+            Error::Busy(format!("this controller may be out of date ({reason}); see `gamay cluster status`"))
+        })
+    }
+
+    /// Whether enough nodes for a change have just answered heartbeats.
+    fn hears_majority(&self, state: &State) -> bool {
+        let hears = |node| self.health.get().is_none_or(|health| health.hears(node));
+        brokers(state).all(hears)
+            || Witnesses::of(state).missing(hears).is_empty()
+            || !Settings::of(state.configs()).require_majority
+    }
+
+    fn confirm_majority(&self, state: &State, consequence: &str) -> Result<()> {
+        block_on(self.await_majority(state)).map_err(|missing| no_majority(consequence, state, &missing))?;
+        // Nodes that are ahead of a restored controller confirm its index too. Only their heartbeats show that.
+        let deadline = Instant::now() + SYNC_TIMEOUT;
+        let is_controller = self.health.get().is_some_and(|health| health.can_change_catalog());
+        while is_controller && !self.hears_majority(state) && Instant::now() < deadline {
+            std::thread::sleep(HEARTBEAT_POLL);
+        }
+        self.check_current()
+    }
+
+    pub(crate) fn visible_progress(&self) -> (u64, u64) {
+        *lock(&self.visible)
     }
 
     /// Returns once every broker has this node's changes, or knows that it is behind.
     pub(crate) fn await_visible(&self) -> Result<()> {
         let state = self.catalog.snapshot();
-        if !self.await_majority(&state) {
-            return Err(no_majority("the request took effect in whole or in part, but queries may not see it yet"));
-        }
+        self.confirm_majority(&state, "the request took effect in whole or in part, but queries may not see it yet")?;
         {
             // Only now can a broker learn from its peers that it is recorded as down.
             let mut announced = lock(&self.announced_down);
@@ -74,6 +96,8 @@ impl Distribution {
             *announced = keys.map(|key| (key, announced.get(&key).copied().unwrap_or_else(Instant::now))).collect();
         }
         self.await_brokers();
+        let mut visible = lock(&self.visible);
+        *visible = state.progress().max(*visible);
         Ok(())
     }
 
@@ -109,76 +133,41 @@ impl Distribution {
         DOWN_NOTICE.checked_sub(down_for)
     }
 
-    /// Returns whether enough nodes have applied `state` in time.
-    fn await_majority(&self, state: &State) -> bool {
-        let local = self.link.local();
-        let others = state.topology().nodes().filter(|node| node.roles.intersects(DATA_ROLES) && node.id != local);
-        block_on(async {
-            let mut calls: FuturesUnordered<_> =
-                others.map(|node| self.await_index(node.id, state, SYNC_TIMEOUT)).collect();
-            let mut informed = BTreeSet::from([local]);
-            while self.may_be_split(state, |node| informed.contains(&node)) {
-                let Some(answered) = calls.next().await else { return false };
-                informed.extend(answered);
-            }
-            true
-        })
-    }
-
-    fn may_be_split(&self, state: &State, is_reached: impl Fn(NodeId) -> bool) -> bool {
-        let nodes = state.topology().nodes().filter(|node| node.roles.intersects(DATA_ROLES));
-        let (reached, lost): (Vec<_>, Vec<_>) = nodes.partition(|node| is_reached(node.id));
-        if !lost.iter().any(|node| node.roles.contains(NodeRole::Broker)) {
-            return false;
+    /// Waits until all brokers or half of the witnesses have applied `state`. Fails with the witnesses that have not.
+    pub(crate) async fn await_majority(&self, state: &State) -> Result<(), BTreeSet<NodeId>> {
+        if !Settings::of(state.configs()).require_majority {
+            return Ok(());
         }
-        let (settings, now_ms) = (Settings::of(state.configs()), self.now_ms());
-        let lost_at_ms = lost.iter().map(|node| if node.up { now_ms } else { node.since_ms }).collect();
-        // Brokers leave the others out of their count.
-        let reached = reached.iter().filter(|node| node.up).count();
-        settings.require_majority && has_lost_majority(reached, lost_at_ms, 2 * settings.lease_ms)
+        let (witnesses, local) = (Witnesses::of(state), self.link.local());
+        let mut brokers: BTreeSet<_> = brokers(state).filter(|node| *node != local).collect();
+        let mut lacking: BTreeSet<_> = witnesses.all().filter(|node| *node != local).collect();
+        let mut calls: FuturesUnordered<_> =
+            brokers.union(&lacking).map(|node| self.await_index(*node, state, SYNC_TIMEOUT)).collect();
+        loop {
+            let missing = witnesses.missing(|node| !lacking.contains(&node));
+            if brokers.is_empty() || missing.is_empty() {
+                return Ok(());
+            }
+            let Some(answered) = calls.next().await else { return Err(missing) };
+            if let Some(node) = answered {
+                brokers.remove(&node);
+                lacking.remove(&node);
+            }
+        }
     }
 }
 
-/// Whether the nodes of one outage outnumber those that outlasted it. Brokers count only nodes that are recorded as
-/// up, so nodes that failed one by one form no majority, however many they are.
-fn has_lost_majority(reached: usize, mut lost_at_ms: Vec<i64>, outage_ms: u64) -> bool {
-    lost_at_ms.sort_unstable_by_key(|time| Reverse(*time));
-    lost_at_ms.iter().enumerate().any(|(lost_later, time)| {
-        lost_at_ms[lost_later..].partition_point(|other| time.abs_diff(*other) <= outage_ms) > reached + lost_later
-    })
+fn brokers(state: &State) -> impl Iterator<Item = NodeId> {
+    state.topology().nodes_with(NodeRole::Broker).map(|node| node.id)
 }
 
-fn no_majority(consequence: &str) -> Error {
+fn no_majority(consequence: &str, state: &State, missing: &BTreeSet<NodeId>) -> Error {
+    let names: Vec<_> = missing.iter().filter_map(|node| Some(state.topology().node(*node)?.name())).collect();
     Error::Busy(format!(
-        "{consequence}: a broker and most brokers and servers are out of this controller's reach, and may be answering \
-         queries without it. See `gamay cluster status`, reconnect, start or remove them, and repeat the request. For a \
-         change that needs no server while they are stopped on purpose, set {REQUIRE_MAJORITY} to false with POST \
-         /cluster/configs, and back afterwards"
+        "{consequence}: a broker and most witnesses ({}) are out of this controller's reach, and may be answering \
+         queries without it. See `gamay cluster status`. Reconnect or start them, or remove those that are lost for \
+         good, and repeat the request. For a change that needs no server while they are stopped on purpose, set \
+         {REQUIRE_MAJORITY} to false with POST /cluster/configs, and back afterwards",
+        names.join(", ")
     ))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn half_of_the_nodes_are_enough() {
-        for nodes in 1..8 {
-            for reached in 0..=nodes {
-                assert_eq!(has_lost_majority(reached, vec![0; nodes - reached], 10), 2 * reached < nodes);
-            }
-        }
-    }
-
-    #[test]
-    fn nodes_that_failed_one_by_one_are_no_majority() {
-        assert!(!has_lost_majority(1, vec![0, 100, 200, 300], 10));
-        assert!(has_lost_majority(1, vec![0, 100, 295, 300], 10));
-    }
-
-    #[test]
-    fn an_earlier_outage_counts_until_enough_nodes_have_joined() {
-        assert!(has_lost_majority(1, vec![0, 1, 2, 300], 10));
-        assert!(!has_lost_majority(2, vec![0, 1, 2, 300], 10));
-    }
 }
