@@ -286,6 +286,8 @@ def a_stale_controller_does_not_report_that_there_was_nothing_to_do(lab):
         assert "nothing was changed" in failure(lambda: table.call("POST", UNDELETE_ALL))
         # A dry run needs no quorum.
         table.call("POST", UNDELETE_ALL + "&dryRun=true")
+        # Nor does cancelling a query.
+        assert request("DELETE", stale.url("controller") + "/clientQuery/none", timeout=5).status == 404
 
 
 @scenario("one-controller")
@@ -391,6 +393,34 @@ def nodes_that_return_during_a_partition_do_not_outvote_the_others(lab):
 
 
 @scenario("one-controller")
+def a_decommission_during_a_partition_outvotes_no_node(lab):
+    table, leaving = lab.table("t"), [lab.cluster.join("server", zone) for zone in "bc"]
+    time.sleep(2)
+
+    def decommission():
+        ids = [lab.cluster.registration(node)["id"] for node in leaving]
+        lab.cluster.administer("decommission", *ids, "--no-wait")
+        time.sleep(3)
+        return []
+
+    assert_split_stays_refused(lab, table, [*lab.brokers, lab.servers[0], *leaving], decommission)
+    soon("their removal", lambda: not any(map(lab.cluster.registration, leaving)))
+
+
+@scenario("one-controller")
+def most_witnesses_can_be_decommissioned_at_once(lab):
+    table = lab.table("t")
+    leaving = [lab.cluster.join(role, "a") for role in ["broker"] + ["server"] * 4]
+    time.sleep(2)
+    ids = [lab.cluster.registration(node)["id"] for node in leaving]
+    for node in leaving:
+        lab.cluster.forget(node)
+    lab.cluster.command(lab.controllers, "decommission", *ids, timeout=90)
+    table.push()
+    assert lab.is_whole(table)
+
+
+@scenario("one-controller")
 def nodes_that_fail_one_by_one_or_are_removed_stop_no_change(lab):
     first, second, third = lab.servers
     tables = [lab.table(f"t{number}") for number in range(3)]
@@ -431,6 +461,11 @@ def a_table_can_be_dropped_while_all_other_nodes_are_stopped_on_purpose(lab):
     assert "controller.tableChanges.requireMajority" in failure(table.drop)
     table.call("POST", "/cluster/configs", {"controller.tableChanges.requireMajority": "false"})
     table.drop()
+    # The setting does not change who counts, even once their leases have ended.
+    lab.cluster.join("server", "a")
+    time.sleep(5)
+    table.call("POST", "/cluster/configs", {"controller.tableChanges.requireMajority": "true"})
+    assert "cannot be changed" in failure(lambda: table.create(1))
 
 
 @scenario("one-controller")

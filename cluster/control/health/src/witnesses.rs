@@ -51,6 +51,13 @@ impl Witnesses {
         })
     }
 
+    /// Whether a broker may still count on the node. Removing it would then let a smaller half acknowledge changes.
+    pub fn is_needed(state: &State, node: NodeId) -> bool {
+        let topology = state.topology();
+        recorded(state).is_some_and(|witnesses| witnesses.all().any(|witness| witness == node))
+            && topology.nodes_with(NodeRole::Broker).any(|broker| !topology.is_retiring(broker.id))
+    }
+
     /// The nodes that a change should reach.
     pub fn all(&self) -> impl Iterator<Item = NodeId> {
         self.current.union(&self.previous).copied()
@@ -80,11 +87,12 @@ fn recorded(state: &State) -> Option<Witnesses> {
     serde_json::from_str(&state.record(NAMESPACE, KEY)?.value).ok()
 }
 
-/// The brokers and servers that are up. A large cluster takes them from its zones in turn.
+/// The brokers and servers that are up and stay. A large cluster takes them from its zones in turn.
 fn candidates(state: &State) -> BTreeSet<NodeId> {
     let mut taken_by_zone: BTreeMap<&str, usize> = BTreeMap::new();
     let mut turns = Vec::new();
-    for node in state.topology().nodes().filter(|node| node.up && node.roles.intersects(ROLES)) {
+    let staying = state.topology().nodes().filter(|node| !state.topology().is_retiring(node.id));
+    for node in staying.filter(|node| node.up && node.roles.intersects(ROLES)) {
         let taken = taken_by_zone.entry(&node.zone).or_default();
         if *taken < WITNESSES_MAX {
             turns.push((*taken, node.id));
@@ -181,7 +189,12 @@ mod tests {
                         applied.insert(NodeId(new_id), state.applied_index());
                         reached.insert(NodeId(new_id));
                     }
-                    // While a recorded witness is left: without one, the operator has overridden the rule.
+                    // A decommission, which may remove a node that runs behind a partition.
+                    8 if !Witnesses::is_needed(&state, node) && state.topology().node(node).is_some() => {
+                        apply(&mut state, Body::Topology(TopologyChange::RemoveNode(node)));
+                    }
+                    _ if state.topology().node(node).is_none() => {}
+                    // An operator removes a stopped node. Removing the last witness would override the rule.
                     3 if recorded(&state).unwrap().current().any(|id| id != node && applied.contains_key(&id)) => {
                         apply(&mut state, Body::Topology(TopologyChange::RemoveNode(node)));
                         applied.remove(&node);

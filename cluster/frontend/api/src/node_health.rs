@@ -1,19 +1,25 @@
 //! Middleware that acts on the node's health.
 
+use crate::auth::Change;
 use crate::parameters::{flag, pairs};
-use crate::{ApiError, AppState, auth, receive};
+use crate::{ApiError, AppState, receive};
 use axum::extract::{MatchedPath, Request, State};
-use axum::http::{Method, StatusCode};
+use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use cluster_health::Cause;
 use cluster_types::NodeRole;
+use std::time::Duration;
+use tokio::time::timeout;
 
 /// With the value `true`, a controller answers only once it has every acknowledged change.
 pub const CONSISTENT_READ_HEADER: &str = "x-gamay-consistent-read";
 
 /// With the value `true`, a table's segment metadata is returned only once queries see what it lists.
 pub const AWAIT_BROKERS_HEADER: &str = "x-gamay-await-brokers";
+
+/// How long a request that may work without a quorum waits for one.
+const BRIEF_BARRIER: Duration = Duration::from_secs(1);
 
 /// Fails a health check while the node should not be used in `role`.
 pub async fn require_health(State((app, role)): State<(AppState, NodeRole)>, request: Request, next: Next) -> Response {
@@ -36,40 +42,44 @@ pub(crate) async fn consistent_read(State(app): State<AppState>, request: Reques
     if is_wanted && let Err(error) = confirm_current(&app).await {
         return error.into_response();
     }
-    let is_change = !request.method().is_safe() && request.extensions().get::<MatchedPath>().is_some();
-    let response = next.run(request).await;
-    // That something is missing or exists is final for a client, so it must not come from an old catalog.
-    let is_refusal = matches!(response.status(), StatusCode::NOT_FOUND | StatusCode::CONFLICT);
-    if is_change
-        && is_refusal
-        && let Err(error) = confirm_current(&app).await
-    {
-        return error.into_response();
-    }
-    response
+    next.run(request).await
 }
 
-/// A change works from a current catalog, and is acknowledged only once queries see the result. That includes one which
-/// finds nothing to do, and so proposes nothing.
-pub(crate) async fn guard_table_change(
+/// Keeps a change from being decided by an old catalog. A proposal alone does not: a request may be refused, or find
+/// nothing to do, without one.
+pub(crate) async fn guard_change(
     State(app): State<AppState>,
     request: Request,
     next: Next,
 ) -> Result<Response, ApiError> {
     let path = request.extensions().get::<MatchedPath>().map_or("", MatchedPath::as_str);
-    let must_be_visible = !request.method().is_safe() && auth::changes_table(request.method().as_str(), path);
-    let is_purge = request.method() == Method::DELETE && path.starts_with("/deleted/");
-    if !(must_be_visible || is_purge) || is_dry_run(path, request.uri().query()) {
-        return Ok(next.run(request).await);
-    }
-    if let Err(error) = confirm_current(&app).await {
-        receive::drain(request).await;
-        return Err(error);
-    }
-    let before = app.controller.state().progress();
+    let change = Change::of(request.method().as_str(), path).filter(|_| !is_dry_run(path, request.uri().query()));
+    let is_current = match change {
+        None => return Ok(next.run(request).await),
+        Some(Change::Table | Change::Files) => {
+            if let Err(error) = confirm_current(&app).await {
+                receive::drain(request).await;
+                return Err(error);
+            }
+            true
+        }
+        Some(Change::Cluster) => {
+            app.controller.health().is_none_or(|health| health.can_change_catalog())
+                && matches!(timeout(BRIEF_BARRIER, confirm_current(&app)).await, Ok(Ok(())))
+        }
+        Some(Change::Data) => false,
+    };
     let response = next.run(request).await;
-    if must_be_visible && response.status().is_success() && !app.controller.is_visible_beyond(before) {
+    if change == Some(Change::Table) && response.status().is_success() && !app.controller.is_visible() {
         app.control(|controller| controller.await_visible()).await?;
+    }
+    // That something is missing or exists is final for a client.
+    if !is_current && matches!(response.status(), StatusCode::NOT_FOUND | StatusCode::CONFLICT) {
+        let decided = app.controller.state().progress();
+        confirm_current(&app).await?;
+        if app.controller.state().progress() != decided {
+            return Err(out_of_date("it has just caught up"));
+        }
     }
     Ok(response)
 }
@@ -82,11 +92,12 @@ fn is_dry_run(path: &str, query: Option<&str>) -> bool {
 
 async fn confirm_current(app: &AppState) -> Result<(), ApiError> {
     let Some(health) = app.controller.health() else { return Ok(()) };
-    health.barrier().await.map_err(|reason| {
-        let advice = "nothing was changed, try another one or see `gamay cluster status`";
-        let message = format!("this controller may be out of date ({reason}); {advice}");
-        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, message)
-    })
+    health.barrier().await.map_err(|reason| out_of_date(&reason))
+}
+
+fn out_of_date(reason: &str) -> ApiError {
+    let advice = "nothing was changed, try another one or see `gamay cluster status`";
+    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, format!("this controller may be out of date ({reason}); {advice}"))
 }
 
 pub(crate) async fn await_brokers(

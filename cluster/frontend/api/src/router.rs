@@ -148,7 +148,7 @@ pub fn controller(app: AppState) -> Router {
         .merge(crate::cluster::routes())
         .merge(crate::tasks::routes())
         .merge(both(&app, NodeRole::Controller));
-    let routes = routes.route_layer(middleware::from_fn_with_state(app.clone(), node_health::guard_table_change));
+    let routes = routes.route_layer(middleware::from_fn_with_state(app.clone(), node_health::guard_change));
     let consistent_read = middleware::from_fn_with_state(app.clone(), node_health::consistent_read);
     finish(routes, app).layer(consistent_read).layer(middleware::from_fn(other_sites::refuse))
 }

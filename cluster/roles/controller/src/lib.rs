@@ -188,9 +188,9 @@ impl Controller {
         self.distribution().map_or(Ok(()), distribution::Distribution::check_majority)
     }
 
-    /// Whether [`Controller::await_visible`] has succeeded for a catalog that is past this [`State::progress`].
-    pub fn is_visible_beyond(&self, progress: (u64, u64)) -> bool {
-        self.distribution().is_none_or(|cluster| cluster.visible_progress() > progress)
+    /// Whether [`Controller::await_visible`] has nothing new to wait for.
+    pub fn is_visible(&self) -> bool {
+        self.distribution().is_none_or(distribution::Distribution::is_visible)
     }
 
     /// Returns once no broker answers without this node's changes and without a flag. The changes stay if it fails.

@@ -19,7 +19,7 @@ pub(crate) use authorize::authorize_delete;
 pub(crate) use caller::{broker, claim_cursor};
 pub use guard::protect;
 pub(crate) use own_queries::answer;
-pub(crate) use policy::changes_table;
+pub(crate) use policy::Change;
 
 use crate::AppState;
 use utoipa_axum::router::OpenApiRouter;

@@ -114,13 +114,36 @@ impl Route<'_> {
     }
 }
 
-/// Whether a route changes what queries see, and may find that there is nothing to change.
-pub(crate) fn changes_table(method: &str, path: &str) -> bool {
-    match (Route { method, path }).access() {
-        Access::Table(Read) => false,
-        // These act on the servers, and need no quorum.
-        Access::Table(_) => !["/rows", "/reload", "/reset", "ToDeepstore"].iter().any(|end| path.ends_with(end)),
-        _ => path.ends_with("/undelete"),
+/// What a request changes, which decides how current the controller's catalog must be.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Change {
+    /// What queries see. The request may find that there is nothing to do.
+    Table,
+    /// Files of a table, by a load or a purge.
+    Files,
+    /// Rows of a stream, or a push that is open. These are frequent, and may work without a quorum.
+    Data,
+    /// Anything else. Some of these work without a quorum.
+    Cluster,
+}
+
+impl Change {
+    pub(crate) fn of(method: &str, path: &str) -> Option<Change> {
+        let route = Route { method, path };
+        let ends_with = |ends: &[&str]| ends.iter().any(|end| path.ends_with(end));
+        match route.access() {
+            _ if matches!(method, "GET" | "HEAD" | "OPTIONS") => None,
+            Access::Push => Some(Change::Data),
+            _ if path == "/tables/{tableName}/rows" => Some(Change::Data),
+            _ if !route.is_change() => None,
+            // These act on the servers.
+            Access::Table(_) if ends_with(&["/reload", "/reset", "ToDeepstore"]) => Some(Change::Cluster),
+            Access::Table(_) => Some(Change::Table),
+            Access::Load(_) => Some(Change::Files),
+            _ if path.ends_with("/undelete") => Some(Change::Table),
+            _ if path.starts_with("/deleted/") || path == "/ingestFromURI" => Some(Change::Files),
+            _ => Some(Change::Cluster),
+        }
     }
 }
 

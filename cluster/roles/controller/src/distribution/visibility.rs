@@ -45,31 +45,35 @@ pub(crate) fn affects_tables(body: &Body) -> bool {
 impl Distribution {
     /// Call it before a change to a table, so that one which could not be acknowledged is not made.
     pub(crate) fn check_majority(&self) -> Result<()> {
-        self.check_current()?;
+        let consequence = "tables cannot be changed now";
+        self.check_current(consequence)?;
         let state = self.catalog.snapshot();
         if self.hears_majority(&state) {
             return Ok(());
         }
-        self.confirm_majority(&state, "tables cannot be changed now")
+        self.confirm_majority(&state, consequence)
     }
 
     /// A restored controller knows that it is behind a moment before it halts.
-    fn check_current(&self) -> Result<()> {
+    fn check_current(&self, consequence: &str) -> Result<()> {
         let Some(health) = self.health.get().filter(|health| !health.is_current()) else { return Ok(()) };
         block_on(health.barrier()).map_err(|reason| {
-            Error::Busy(format!("this controller may be out of date ({reason}); see `gamay cluster status`"))
+            Error::Busy(format!(
+                "{consequence}: this controller may be out of date ({reason}); see `gamay cluster status`"
+            ))
         })
     }
 
     /// Whether enough nodes for a change have just answered heartbeats.
     fn hears_majority(&self, state: &State) -> bool {
         let hears = |node| self.health.get().is_none_or(|health| health.hears(node));
-        brokers(state).all(hears)
-            || Witnesses::of(state).missing(hears).is_empty()
-            || !Settings::of(state.configs()).require_majority
+        brokers(state).all(hears) || Witnesses::of(state).missing(hears).is_empty()
     }
 
     fn confirm_majority(&self, state: &State, consequence: &str) -> Result<()> {
+        if !Settings::of(state.configs()).require_majority {
+            return Ok(());
+        }
         block_on(self.await_majority(state)).map_err(|missing| no_majority(consequence, state, &missing))?;
         // Nodes that are ahead of a restored controller confirm its index too. Only their heartbeats show that.
         let deadline = Instant::now() + SYNC_TIMEOUT;
@@ -77,11 +81,11 @@ impl Distribution {
         while is_controller && !self.hears_majority(state) && Instant::now() < deadline {
             std::thread::sleep(HEARTBEAT_POLL);
         }
-        self.check_current()
+        self.check_current(consequence)
     }
 
-    pub(crate) fn visible_progress(&self) -> (u64, u64) {
-        *lock(&self.visible)
+    pub(crate) fn is_visible(&self) -> bool {
+        self.catalog.snapshot().progress() <= *lock(&self.visible)
     }
 
     /// Returns once every broker has this node's changes, or knows that it is behind.
@@ -135,9 +139,6 @@ impl Distribution {
 
     /// Waits until all brokers or half of the witnesses have applied `state`. Fails with the witnesses that have not.
     pub(crate) async fn await_majority(&self, state: &State) -> Result<(), BTreeSet<NodeId>> {
-        if !Settings::of(state.configs()).require_majority {
-            return Ok(());
-        }
         let (witnesses, local) = (Witnesses::of(state), self.link.local());
         let mut brokers: BTreeSet<_> = brokers(state).filter(|node| *node != local).collect();
         let mut lacking: BTreeSet<_> = witnesses.all().filter(|node| *node != local).collect();
@@ -164,10 +165,11 @@ fn brokers(state: &State) -> impl Iterator<Item = NodeId> {
 fn no_majority(consequence: &str, state: &State, missing: &BTreeSet<NodeId>) -> Error {
     let names: Vec<_> = missing.iter().filter_map(|node| Some(state.topology().node(*node)?.name())).collect();
     Error::Busy(format!(
-        "{consequence}: a broker and most witnesses ({}) are out of this controller's reach, and may be answering \
-         queries without it. See `gamay cluster status`. Reconnect or start them, or remove those that are lost for \
-         good, and repeat the request. For a change that needs no server while they are stopped on purpose, set \
-         {REQUIRE_MAJORITY} to false with POST /cluster/configs, and back afterwards",
+        "{consequence}: a broker and most witnesses are out of this controller's reach, and may be answering queries \
+         without it. Half of the witnesses, or all brokers, must answer; nodes that joined or returned meanwhile do not \
+         count. These do not answer: {}. Reconnect or start them, or use `gamay cluster remove` for those that are \
+         stopped for good, and repeat the request. For a change that needs no server while they are stopped on purpose, \
+         set {REQUIRE_MAJORITY} to false with POST /cluster/configs, and back afterwards",
         names.join(", ")
     ))
 }

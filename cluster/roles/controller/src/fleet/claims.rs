@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use cluster_catalog::State;
 use cluster_catalog::jobs::{Job, JobStatus, Transaction};
 use cluster_catalog::topology::{CLAIM_NODES_MAX, Claim, ClaimChange, ClaimPhase, Grant, Node};
+use cluster_health::Witnesses;
 use cluster_types::{NodeId, NodeRole, Roles};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -163,6 +164,9 @@ pub fn describe(gate: &Gate<'_>, claim: &Claim) -> Value {
     })
 }
 
+pub(super) const STILL_A_WITNESS: &str = "it is a witness until half of the witnesses confirm that it leaves; if most of \
+                                          them are lost for good, use `gamay cluster remove`";
+
 /// Why a claimed node may not stop yet.
 pub(super) fn waiting_for(gate: &Gate<'_>, claim: &Claim, node: &Node) -> Option<String> {
     match (obstacle(gate, claim, node), drains(gate, claim).last()) {
@@ -172,6 +176,7 @@ pub(super) fn waiting_for(gate: &Gate<'_>, claim: &Claim, node: &Node) -> Option
         }
         (Some(denial), _) => Some(denial.reason),
         (None, _) if gate.topology.is_stoppable(node.id) => None,
+        (None, _) if is_leaving_witness(gate, claim, node) => Some(STILL_A_WITNESS.to_owned()),
         (None, _) => Some("not every broker has confirmed that it routes elsewhere".to_owned()),
     }
 }
@@ -208,6 +213,7 @@ pub(super) fn maintain(gate: &Gate<'_>, probes: &mut Probes, claim: &Claim) -> T
     let (mut stoppable, mut suspended) = (Vec::new(), Vec::new());
     for (node, phase) in claim.nodes.iter().filter_map(|(id, phase)| Some((gate.topology.node(*id)?, phase))) {
         match (phase, obstacle(gate, claim, node)) {
+            (ClaimPhase::Draining, None) if is_leaving_witness(gate, claim, node) => {}
             (ClaimPhase::Stoppable, Some(_)) => suspended.push(node.id),
             (ClaimPhase::Suspended, None) => stoppable.push(node.id),
             (ClaimPhase::Draining, None) if rerouted && is_idle(gate, probes, claim, node) => stoppable.push(node.id),
@@ -244,6 +250,11 @@ fn drain_id(claim: &Claim, number: usize) -> String {
 
 fn obstacle(gate: &Gate<'_>, claim: &Claim, node: &Node) -> Option<Denial> {
     gate.obstacle(node, Waivers { downtime: claim.allow_downtime, ..Waivers::default() })
+}
+
+/// Witnesses that stopped together could be a majority, without which they cannot be replaced.
+fn is_leaving_witness(gate: &Gate<'_>, claim: &Claim, node: &Node) -> bool {
+    claim.retire && Witnesses::is_needed(gate.context.state, node.id)
 }
 
 /// Whether every node that routes queries knows of the claim.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use cluster_catalog::jobs::{Job, JobSpec, JobStatus, Transaction};
 use cluster_catalog::topology::{Node, TopologyChange};
+use cluster_health::Witnesses;
 use cluster_placement::rebalance::Evacuation;
 use cluster_placement::tenants::parse_tag;
 use cluster_types::{NodeId, NodeRole};
@@ -176,6 +177,9 @@ impl Decommission {
 
     fn retire(&self, gate: &Gate<'_>, job: &Job, changes: &mut Transaction) -> String {
         let (running, stopped): (Vec<&Node>, Vec<&Node>) = self.present(gate).partition(|node| gate.is_running(node));
+        // A node that seems stopped may be running behind a partition.
+        let (witnesses, stopped): (Vec<&Node>, Vec<&Node>) =
+            stopped.into_iter().partition(|node| Witnesses::is_needed(gate.context.state, node.id));
         stopped.iter().for_each(|node| remove(job, node, changes));
         let (retiring, serving): (Vec<&Node>, Vec<&Node>) =
             running.into_iter().partition(|node| gate.topology.is_retiring(node.id));
@@ -188,6 +192,7 @@ impl Decommission {
             Some((node.id, reason.unwrap_or_else(|| "it is shutting down".to_owned())))
         });
         let waiting = waiting.or_else(|| verdict.denied.pop_first().map(|(id, denial)| (id, denial.reason)));
+        let waiting = waiting.or_else(|| Some((witnesses.first()?.id, claims::STILL_A_WITNESS.to_owned())));
         waiting.map(|(id, reason)| format!("{}: {reason}", name(gate.topology, id))).unwrap_or_default()
     }
 }
