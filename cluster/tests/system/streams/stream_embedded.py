@@ -193,4 +193,8 @@ def test_the_log_follows_its_partition(args):
             wait_for("the restart", lambda: cluster.start([new]) is None)
             await_growth(table)
         table.node.controller = urls["controller-1"]
-        assert post(table, [{"id": "bad"}], "first")[1]["duplicate"]
+        # This controller may still hold a connection to the killed process. A client repeats a 503 with its key.
+        status, response = post(table, [{"id": "bad"}], "first")
+        if status == 503:
+            status, response = post(table, [{"id": "bad"}], "first")
+        assert status == 200 and response["duplicate"]
