@@ -396,15 +396,29 @@ def nodes_that_return_during_a_partition_do_not_outvote_the_others(lab):
 def a_decommission_during_a_partition_outvotes_no_node(lab):
     table, leaving = lab.table("t"), [lab.cluster.join("server", zone) for zone in "bc"]
     time.sleep(2)
-
-    def decommission():
-        ids = [lab.cluster.registration(node)["id"] for node in leaving]
+    ids = [lab.cluster.registration(node)["id"] for node in leaving]
+    with only_each_other([*lab.brokers, lab.servers[0], *leaving]):
+        # Their leases still last.
         lab.cluster.administer("decommission", *ids, "--no-wait")
-        time.sleep(3)
-        return []
-
-    assert_split_stays_refused(lab, table, [*lab.brokers, lab.servers[0], *leaving], decommission)
+        soon("the job to wait", lambda: "gamay cluster remove" in lab.cluster.administer("jobs", "list", "--json"))
+        time.sleep(8)
+        assert "cannot be changed" in failure(table.drop)
     soon("their removal", lambda: not any(map(lab.cluster.registration, leaving)))
+
+
+@scenario("one-controller")
+def most_witnesses_can_be_replaced_once_they_are_down(lab):
+    table, lost = lab.table("t"), lab.brokers + lab.servers[:2]
+    for node in lost:
+        node.kill()
+        lab.cluster.forget(node)
+    soon("their leases to end", lambda: all(lab.cluster.registration(node)["state"] == "down" for node in lost))
+    for node in lost:
+        lab.cluster.join(*node.roles, node.zone)
+    ids = [lab.cluster.registration(node)["id"] for node in lost]
+    lab.cluster.command(lab.controllers, "decommission", *ids, timeout=90)
+    table.push()
+    assert lab.is_whole(table)
 
 
 @scenario("one-controller")

@@ -67,18 +67,19 @@ pub(crate) async fn guard_change(
             app.controller.health().is_none_or(|health| health.can_change_catalog())
                 && matches!(timeout(BRIEF_BARRIER, confirm_current(&app)).await, Ok(Ok(())))
         }
-        Some(Change::Data) => false,
+        Some(Change::Rows) => false,
     };
+    let before = app.controller.state().progress();
     let response = next.run(request).await;
     if change == Some(Change::Table) && response.status().is_success() && !app.controller.is_visible() {
         app.control(|controller| controller.await_visible()).await?;
     }
-    // That something is missing or exists is final for a client.
-    if !is_current && matches!(response.status(), StatusCode::NOT_FOUND | StatusCode::CONFLICT) {
-        let decided = app.controller.state().progress();
+    // That something is missing or exists is final for a client. An append's conflict is with the stream's log.
+    let is_conflict = response.status() == StatusCode::CONFLICT && change != Some(Change::Rows);
+    if !is_current && (is_conflict || response.status() == StatusCode::NOT_FOUND) {
         confirm_current(&app).await?;
-        if app.controller.state().progress() != decided {
-            return Err(out_of_date("it has just caught up"));
+        if app.controller.state().progress() != before {
+            return Err(out_of_date("its catalog changed during the request"));
         }
     }
     Ok(response)

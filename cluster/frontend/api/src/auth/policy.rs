@@ -121,8 +121,8 @@ pub(crate) enum Change {
     Table,
     /// Files of a table, by a load or a purge.
     Files,
-    /// Rows of a stream, or a push that is open. These are frequent, and may work without a quorum.
-    Data,
+    /// Rows of a stream. Appends are frequent, and may work without a quorum.
+    Rows,
     /// Anything else. Some of these work without a quorum.
     Cluster,
 }
@@ -133,13 +133,12 @@ impl Change {
         let ends_with = |ends: &[&str]| ends.iter().any(|end| path.ends_with(end));
         match route.access() {
             _ if matches!(method, "GET" | "HEAD" | "OPTIONS") => None,
-            Access::Push => Some(Change::Data),
-            _ if path == "/tables/{tableName}/rows" => Some(Change::Data),
+            _ if path == "/tables/{tableName}/rows" => Some(Change::Rows),
             _ if !route.is_change() => None,
             // These act on the servers.
             Access::Table(_) if ends_with(&["/reload", "/reset", "ToDeepstore"]) => Some(Change::Cluster),
             Access::Table(_) => Some(Change::Table),
-            Access::Load(_) => Some(Change::Files),
+            Access::Load(_) | Access::Push => Some(Change::Files),
             _ if path.ends_with("/undelete") => Some(Change::Table),
             _ if path.starts_with("/deleted/") || path == "/ingestFromURI" => Some(Change::Files),
             _ => Some(Change::Cluster),

@@ -177,9 +177,11 @@ impl Decommission {
 
     fn retire(&self, gate: &Gate<'_>, job: &Job, changes: &mut Transaction) -> String {
         let (running, stopped): (Vec<&Node>, Vec<&Node>) = self.present(gate).partition(|node| gate.is_running(node));
-        // A node that seems stopped may be running behind a partition.
+        // A node that went down after the operator gave it up may be running behind a partition.
+        let state = gate.context.state;
+        let requested_ms = job.parent.as_ref().and_then(|id| state.jobs().get(id)).unwrap_or(job).created_ms;
         let (witnesses, stopped): (Vec<&Node>, Vec<&Node>) =
-            stopped.into_iter().partition(|node| Witnesses::is_needed(gate.context.state, node.id));
+            stopped.into_iter().partition(|node| node.since_ms > requested_ms && Witnesses::is_needed(state, node.id));
         stopped.iter().for_each(|node| remove(job, node, changes));
         let (retiring, serving): (Vec<&Node>, Vec<&Node>) =
             running.into_iter().partition(|node| gate.topology.is_retiring(node.id));
