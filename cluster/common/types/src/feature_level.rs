@@ -27,5 +27,12 @@ pub const DISTRIBUTED_JOINS: u32 = 4;
 pub const ROW_PATTERNS: u32 = 4;
 pub const SCALED_DECIMALS: u32 = 4;
 
+/// The recorded time up to which a hybrid table's offline half is complete.
+pub const HYBRID_WATERMARK: u32 = 5;
+/// Stream settings that older servers would refuse or read differently.
+pub const STREAM_SETTINGS: u32 = 5;
+/// Upsert rules that every replica must apply alike, and segments loaded into upsert tables.
+pub const UPSERT_HISTORY: u32 = 5;
+
 /// The highest level that this version supports.
-pub const LATEST: u32 = 4;
+pub const LATEST: u32 = 5;
