@@ -2,7 +2,6 @@
 
 #![forbid(unsafe_code)]
 
-pub mod key_index;
 mod load;
 pub mod observed;
 pub mod partitions;

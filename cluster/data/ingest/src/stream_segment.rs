@@ -26,8 +26,6 @@ use crate::transform;
 pub const ARRIVAL_COLUMN: &str = "$arrival";
 /// A hidden BOOLEAN column of an upsert table. It exists where a row was older than its key's latest row on arrival.
 pub const OUT_OF_ORDER_COLUMN: &str = "$outOfOrder";
-/// A hidden DOUBLE column of an upsert or dedup table with a TTL: the watermark that each row met on arrival.
-pub const WATERMARK_COLUMN: &str = "$watermark";
 
 pub struct StreamSegment<'a> {
     pub name: &'a str,
@@ -47,18 +45,8 @@ impl StreamSegment<'_> {
         path: &Path,
         read: impl Fn(&ColumnSpec, Range<u32>) -> Result<ArrayRef, E>,
     ) -> Result<Segment, E> {
-        self.write_with_watermarks(path, None, read)
-    }
-
-    /// Like [`StreamSegment::write`], with the values of [`WATERMARK_COLUMN`].
-    pub fn write_with_watermarks<E: From<Error>>(
-        &self,
-        path: &Path,
-        watermarks: Option<Vec<f64>>,
-        read: impl Fn(&ColumnSpec, Range<u32>) -> Result<ArrayRef, E>,
-    ) -> Result<Segment, E> {
         let specs = self.config.column_specs(self.schema).map_err(|error| Error::Schema(error.to_string()))?;
-        self.write_columns(path, &specs, None, watermarks, read)
+        self.write_columns(path, &specs, None, read)
     }
 
     /// `arrivals` has the rows' numbers in the stream, unless they count up from 0.
@@ -67,7 +55,6 @@ impl StreamSegment<'_> {
         path: &Path,
         specs: &[ColumnSpec],
         arrivals: Option<Vec<i32>>,
-        watermarks: Option<Vec<f64>>,
         read: impl Fn(&ColumnSpec, Range<u32>) -> Result<ArrayRef, E>,
     ) -> Result<Segment, E> {
         let invalid = |error: cluster_types::Error| Error::Schema(error.to_string());
@@ -129,10 +116,6 @@ impl StreamSegment<'_> {
             self.out_of_order.iter().for_each(|row| flags[*row as usize] = 1);
             let flags = Column { data: Data::Bool(flags), nulls: None, lists: None };
             write(&ColumnSpec::new(OUT_OF_ORDER_COLUMN, DataType::Boolean), flags)?;
-        }
-        if let Some(watermarks) = watermarks {
-            let watermarks = Column { data: Data::F64(watermarks), nulls: None, lists: None };
-            write(&ColumnSpec::new(WATERMARK_COLUMN, DataType::Double), watermarks)?;
         }
         writer.finish().map_err(in_file)?;
         add_star_trees(path, &self.config.star_trees(self.schema).map_err(invalid)?, &Cancel::default())?;

@@ -46,7 +46,10 @@ pub(crate) fn expired(table: &Table, now_ms: i64) -> Result<Vec<String>> {
     let Some(retention) = retention_ms(config)? else { return Ok(Vec::new()) };
     let oldest = now_ms.saturating_sub(retention);
     let over = table.segments().filter(|segment| segment.max_time_ms.is_some_and(|last| last < oldest));
-    Ok(over.map(|segment| segment.name.to_string()).collect())
+    let mut names: Vec<_> = over.map(|segment| segment.name.to_string()).collect();
+    let blocked = crate::realtime::rules::blocked_by_older(table, &names);
+    names.retain(|name| !blocked.contains(name.as_str()));
+    Ok(names)
 }
 
 impl Controller {
@@ -69,7 +72,6 @@ impl Controller {
             self.check_not_frozen()?;
         }
         let window_ms = self.window(table, None)?;
-        let names = self.prepare_expiry(table, names, now_ms)?;
         let run = names.len() as u64;
         let mut dropped = 0;
         for names in names.chunks(ROWS_MAX) {

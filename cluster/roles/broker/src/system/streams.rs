@@ -2,9 +2,8 @@
 
 use super::rows::{Cell, Rows, time};
 use super::{Definition, Known};
+use cluster_catalog::Table;
 use cluster_catalog::realtime::{Event, EventKind};
-use cluster_catalog::{Segment, Table};
-use cluster_routing::key_index::retention_blockers;
 use cluster_routing::partitions::replicas;
 use cluster_types::NodeRole;
 use shard_plan::Type;
@@ -53,12 +52,9 @@ fn partitions(known: &Known<'_>, rows: &mut Rows) {
     let Some(remote) = known.view.remote_rows() else { return };
     let now_ms = cluster_types::clock::now_ms();
     for table in known.view.tables().map(|served| served.table()) {
-        let blockers = retention_blockers(known.view.state(), table);
         for replica in replicas(known.view.state(), table, &remote.partitions) {
             let (partition, status) = (replica.partition, replica.status);
             let mut events = table.stream().events().rev().filter(|event| event.partition == partition.id);
-            let blocked = blockers.iter().find_map(|segment| retention_warning(table, partition.id, segment));
-            let warnings = events.find_map(|event| warning(table, event, now_ms)).into_iter().chain(blocked);
             rows.push([
                 table.raw_name().as_str().into(),
                 partition.id.into(),
@@ -75,7 +71,7 @@ fn partitions(known: &Known<'_>, rows: &mut Rows) {
                 status.map(|status| status.memory_bytes).into(),
                 partition.sealed.len().into(),
                 replica.error.into(),
-                warnings.reduce(|first, second| format!("{first}; {second}")).as_deref().into(),
+                events.find_map(|event| warning(table, event, now_ms)).as_deref().into(),
             ]);
         }
     }
@@ -94,16 +90,6 @@ fn warning(table: &Table, event: &Event, now_ms: i64) -> Option<String> {
         ),
         _ => None,
     }
-}
-
-fn retention_warning(table: &Table, partition: u32, blocker: &Segment) -> Option<String> {
-    table.stream().offsets(blocker.ordinal).filter(|offsets| offsets.partition == partition)?;
-    Some(format!(
-        "retention cannot delete the expired segments after `{}`, which has replaced rows and {}; run \
-         UpsertCompactionTask, or DELETE the rows with wrong times",
-        blocker.name,
-        if blocker.max_time_ms.is_some() { "a time in the future" } else { "no time" }
-    ))
 }
 
 fn events(known: &Known<'_>, rows: &mut Rows) {

@@ -2,10 +2,7 @@
 
 mod checkpoint;
 mod discovery;
-mod history;
-mod keyed_retention;
 mod operations;
-mod rebuild;
 mod rewind;
 pub(crate) mod rules;
 

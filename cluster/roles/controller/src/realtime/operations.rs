@@ -36,18 +36,11 @@ impl Controller {
     /// Without `from`, each partition continues where it stopped.
     pub fn resume_consumption(&self, table: &Table, from: Option<StartOffset>) -> Result<()> {
         if table.stream().partitions().len() == 0 {
-            let has_history = super::history::has_history(table);
-            if !has_history {
-                super::rules::check_first_start(table)?;
-            }
+            super::rules::check_first_start(table)?;
             let mut config = StreamConfig::of(table.config()?)?;
             config.start = from.unwrap_or(config.start);
             let partitions = first_partitions(&*self.open_stream(table.incarnation, &config)?, &config)?;
-            if has_history {
-                self.start_after_history(table, partitions)?;
-            } else {
-                self.add_partitions(table.incarnation, partitions)?;
-            }
+            self.add_partitions(table.incarnation, partitions)?;
         } else if let Some(from) = from {
             self.reset_offsets(table, self.plan_reset(table, &[], ResetTarget::Criteria(from))?, false)?;
         }

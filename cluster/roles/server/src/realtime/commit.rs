@@ -170,10 +170,10 @@ fn build(partition: &Partition, segment: &OpenSegment, end: u64, rows: &Sealed) 
         config,
         identity,
         rows: rows.rows,
-        out_of_order: &rows.hidden.out_of_order,
+        out_of_order: &rows.out_of_order,
         feature_level: services.state().feature_level(),
     };
-    let footer = writer.write_with_watermarks::<Error>(&path, rows.hidden.watermarks.clone(), |column, range| {
+    let footer = writer.write::<Error>(&path, |column, range| {
         check_pending()?;
         Ok(rows.snapshot.read_block(column, range)?)
     })?;

@@ -10,7 +10,6 @@ use segfmt::ColumnSpec;
 pub(super) struct Definition {
     pub schema_version: u64,
     pub config_version: u64,
-    feature_level: u32,
     pub schema: Schema,
     pub config: TableConfig,
     pub stream: StreamConfig,
@@ -25,10 +24,9 @@ impl Definition {
         Ok(Definition {
             schema_version: stored.version,
             config_version: table.config_version,
-            feature_level: state.feature_level(),
             stream: StreamConfig::of(config)?,
             columns: config.column_specs(schema)?,
-            keys: KeyRules::of(config, schema, state.feature_level())?,
+            keys: KeyRules::of(config, schema)?,
             schema: schema.clone(),
             config: config.clone(),
         })
@@ -36,7 +34,6 @@ impl Definition {
 
     pub fn is_current(&self, state: &State, table: &Table) -> bool {
         self.config_version == table.config_version
-            && self.feature_level == state.feature_level()
             && state.schema(&table.schema).is_some_and(|schema| schema.version == self.schema_version)
     }
 
@@ -49,6 +46,6 @@ impl Definition {
             && ours.filter_function() == theirs.filter_function()
             && ours.parsed_json_fields() == theirs.parsed_json_fields()
             && ours.complex_types() == theirs.complex_types()
-            && self.keys.as_ref().map(KeyRules::merge_rules) == other.keys.as_ref().map(KeyRules::merge_rules)
+            && self.keys.as_ref().map(|keys| &keys.upsert) == other.keys.as_ref().map(|keys| &keys.upsert)
     }
 }

@@ -21,7 +21,6 @@ mod lag;
 mod metrics;
 mod partition;
 mod readiness;
-mod release;
 mod seal;
 mod segments;
 mod stall;
@@ -94,7 +93,6 @@ impl Consumers {
         consumers.reconcile();
         consumers.serve();
         consumers.serve_valid_rows();
-        consumers.serve_releases();
         crate::rewrite::serve(&consumers.services);
         let this = consumers.clone();
         let task = Task::new("consumer-assignment").until(move || this.is_stopping());

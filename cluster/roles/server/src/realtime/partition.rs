@@ -4,7 +4,6 @@ use super::consuming::Sealed;
 use super::dead_letters::DeadLetters;
 use super::error::Result;
 use super::metrics::PartitionMetrics;
-use super::release::Releases;
 use super::view::View;
 use crate::replica::Replicas;
 use arc_swap::ArcSwapOption;
@@ -80,7 +79,6 @@ pub(super) struct Partition {
     pub lacks_dead_letters: AtomicBool,
     /// Segments with a lower sequence are to be sealed as soon as they have messages.
     pub seal_before: AtomicU64,
-    pub releases: Releases,
     pub commit_error: Mutex<Option<String>>,
     pub metrics: PartitionMetrics,
     /// Each fetcher thread holds a clone.
@@ -119,7 +117,6 @@ impl Partition {
             sealed: watch::Sender::default(),
             lacks_dead_letters: AtomicBool::new(true),
             seal_before: AtomicU64::new(0),
-            releases: Releases::default(),
             commit_error: Mutex::default(),
             metrics,
             fetchers: Arc::default(),
