@@ -18,7 +18,7 @@ use std::io::{self, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 
 /// The newest edition of the folder that this program reads. From 3 on, the edition is the cluster's feature level.
-const EDITION: u32 = 4;
+const EDITION: u32 = 5;
 /// What a start raises the edition to. Only finalizing an upgrade goes further, so a rollback works until then.
 const EDITION_AT_START: u32 = 2;
 

@@ -24,7 +24,7 @@ from harness import Node, Playground, call, eventually
 def test_finalize_needs_every_node(args):
     with Playground(args.gamay, shape={"controller": 1, "broker": 1, "server": 1}) as cluster:
         url = cluster.nodes["controller-1"]["url"]
-        assert json.loads(cluster.gamay("cluster", "finalize", "--controller", url, "--json"))["previousLevel"] == 4
+        assert json.loads(cluster.gamay("cluster", "finalize", "--controller", url, "--json"))["previousLevel"] == 5
         cluster.manage("stop", "broker-1")
         status, refusal = call("POST", url + "/cluster/finalize")
         assert status == 409 and cluster.nodes["broker-1"]["instance"] in refusal["error"], refusal
