@@ -491,7 +491,9 @@ impl State {
             for key in tombstone.keys() {
                 self.keys.remove(&key);
             }
-            self.forget_deleted_rows(&tombstone.clone())?;
+            let tombstone = tombstone.clone();
+            self.forget_deleted_rows(&tombstone)?;
+            self.forget_log_followers(&tombstone)?;
             self.tombstones.remove(id);
             self.deletion.schemas.remove(id);
         }

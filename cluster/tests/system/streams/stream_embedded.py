@@ -1,6 +1,7 @@
 """The embedded stream: POST /tables/{table}/rows and `gamay ingest - --follow`."""
 
 import contextlib
+import itertools
 import json
 import shutil
 import signal
@@ -14,6 +15,7 @@ from types import SimpleNamespace
 from harness import Playground, call, eventually, wait_for
 
 from system.security.secure_node import SecureNode
+from system.streams.realtime_operations import repeatedly
 from system.streams.stream_tables import Table, ids, shared_node
 
 HTTP = {"streamType": "http"}
@@ -98,11 +100,12 @@ def test_keys_survive_crashes_and_trimming(args):
         table.await_ids(range(20_000))
         table.await_dead_letters({20_000: "column 'id'"})
         table.stream("commit")
-        assert post(table, [{"id": -1}], "lost")[0] == 200
+        assert post(table, [{"id": -1}], "journaled")[0] == 200
+        table.await_ids(range(-1, 20_000))
         table.crash(lambda: shutil.rmtree(log))
         assert post(table, [{"id": 20_000}], "c")[0] == 200
-        table.await_ids(range(20_001))
-        table.await_system("stream_events", "from_offset", [[20_001]])
+        table.await_ids(range(-1, 20_001))
+        table.await_system("stream_events", "from_offset", [[20_002]])
     call("POST", node.controller + "/periodictask/run?taskname=DeletedSegmentPurger")
     eventually(log.exists, False)
 
@@ -198,3 +201,58 @@ def test_the_log_follows_its_partition(args):
         if status == 503:
             status, response = post(table, [{"id": "bad"}], "first")
         assert status == 200 and response["duplicate"]
+
+
+def test_acknowledged_rows_and_appends_survive_the_loss_of_each_host(args):
+    with Playground(args.gamay, shape={"controller": 1, "broker": 1, "server": 2}) as cluster:
+        urls = SimpleNamespace(controller=cluster.nodes["controller-1"]["url"], broker=cluster.nodes["broker-1"]["url"])
+        table = Table(urls, HTTP, config={"segmentsConfig": {"replication": "2"}}).__enter__()
+        batches, counts = itertools.count(0, 5), [0]
+
+        def append():
+            first = next(batches)
+            assert post(table, ids(first, first + 5), str(first))[0] == 200
+
+        def read():
+            rows = table.query(f"SELECT count(*), count(DISTINCT id) FROM {table.name}")
+            if isinstance(rows[0], list):
+                assert rows[0][0] == rows[0][1] >= counts[-1], (rows, counts[-1])
+                counts.append(rows[0][0])
+
+        def host():
+            """Waits for a log with an in-sync follower."""
+
+            def find():
+                log = cluster.request("controller-1", "/cluster/catalog")["tables"][0]["streamLog"]
+                folders = list(cluster.folder.glob(f"*/streams/*/*/{log['epoch']}"))
+                return log["inSyncFollowers"] and folders and folders[0].relative_to(cluster.folder).parts[0]
+
+            return wait_for("two copies of the log", find)
+
+        controller = ["--controller", urls.controller]
+        append()
+        with repeatedly(append, 0.02), repeatedly(read, 0.01):
+            lost = host()
+            cluster.signal([lost], signal.SIGKILL)
+            wait_for("the takeover", lambda: list(cluster.folder.glob("*/streams/*/*/2")))
+            for folder in [cluster.folder / lost / "streams", *(cluster.folder / lost).glob("**/journal")]:
+                shutil.rmtree(folder)
+            await_growth(table)
+            cluster.start([lost])
+
+            # A host that comes back after it was replaced must acknowledge nothing.
+            frozen = host()
+            assert frozen != lost
+            cluster.signal([frozen], signal.SIGSTOP)
+            wait_for("the takeover", lambda: list((cluster.folder / lost).glob("streams/*/*/3")))
+            await_growth(table)
+            cluster.signal([frozen], signal.SIGCONT)
+            assert host() == lost
+
+            # A planned takeover fails no request, not even one without a key.
+            cluster.gamay("maintenance", "begin", cluster.nodes[lost]["instance"], *controller)
+            while not list((cluster.folder / frozen).glob("streams/*/*/4")):
+                first = next(batches)
+                assert table.call("POST", "/rows", lines(ids(first, first + 5)))[0] == 200
+            await_growth(table)
+        table.await_ids(range(next(batches)))

@@ -60,6 +60,20 @@ pub enum RealtimeChange {
         table: TableIncarnation,
         segments: Vec<RestoredSegment>,
     },
+    /// Replaces a log's in-sync followers. `node` is its host, or a follower that removes only itself.
+    SetLogFollowers {
+        table: TableIncarnation,
+        node: NodeId,
+        expected_version: u64,
+        followers: Vec<NodeId>,
+    },
+    /// Makes an in-sync follower the host. With `keep_host`, the old host becomes an in-sync follower.
+    TakeOverLog {
+        table: TableIncarnation,
+        node: NodeId,
+        expected_epoch: u64,
+        keep_host: bool,
+    },
 }
 
 impl RealtimeChange {
@@ -69,6 +83,7 @@ impl RealtimeChange {
             RealtimeChange::Seal(Seal { node, .. }) | RealtimeChange::Uploaded { node, .. } => Some(*node),
             RealtimeChange::Commit(commit) => Some(commit.node),
             RealtimeChange::MoveStreamLog { host, .. } => Some(*host),
+            RealtimeChange::SetLogFollowers { node, .. } | RealtimeChange::TakeOverLog { node, .. } => Some(*node),
             _ => None,
         }
     }

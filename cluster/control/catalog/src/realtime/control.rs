@@ -3,12 +3,10 @@
 use std::sync::Arc;
 
 use cluster_types::feature_level;
-use cluster_types::{NodeId, TableIncarnation, TableType};
+use cluster_types::{TableIncarnation, TableType};
 
 use super::commit::{open_segment, require_partition};
-use super::{
-    EventKind, NewPartition, PARTITIONS_MAX, Partition, Pause, Position, RealtimeChange, RestoredSegment, StreamLog,
-};
+use super::{EventKind, NewPartition, PARTITIONS_MAX, Partition, Pause, Position, RealtimeChange, RestoredSegment};
 use crate::apply::require_segment;
 use crate::check::{check_count, check_text, invalid};
 use crate::{Outcome, Rejection, State, Table};
@@ -53,8 +51,13 @@ impl State {
                 Ok(())
             })?,
             RealtimeChange::MoveStreamLog { table, expected_epoch, host } => {
-                self.topology.node(*host).ok_or(Rejection::NoNode { node: *host })?;
-                self.change_stream(*table, |table| move_log(table, *expected_epoch, *host))?;
+                self.move_log(*table, *expected_epoch, *host)?;
+            }
+            RealtimeChange::SetLogFollowers { table, node, expected_version, followers } => {
+                self.set_log_followers(*table, *node, *expected_version, followers)?;
+            }
+            RealtimeChange::TakeOverLog { table, node, expected_epoch, keep_host } => {
+                self.take_over_log(*table, *node, *expected_epoch, *keep_host)?;
             }
             RealtimeChange::CreatePaused(body) => {
                 self.create_table(body)?;
@@ -133,15 +136,6 @@ fn request_seal(table: &mut Table, id: u32, reset: Option<&Position>) -> Result<
     let old = require_partition(table, id)?;
     let partition = Partition { seal_requested: true, pending_reset: reset.cloned().or(old.pending_reset), ..old };
     table.stream.partitions.insert(id, Arc::new(partition));
-    Ok(())
-}
-
-fn move_log(table: &mut Table, expected: u64, host: NodeId) -> Result<(), Rejection> {
-    let found = table.stream.log.map_or(0, |log| log.epoch);
-    if found != expected {
-        return Err(Rejection::Conflict { what: format!("the embedded log of `{}`", table.name), expected, found });
-    }
-    table.stream.log = Some(StreamLog { host, epoch: found + 1 });
     Ok(())
 }
 

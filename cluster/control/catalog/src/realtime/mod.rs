@@ -9,6 +9,8 @@
 mod change;
 mod commit;
 mod control;
+mod log;
+mod read_offset;
 pub(crate) mod snapshot;
 
 use std::sync::Arc;
@@ -18,6 +20,8 @@ use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
 
 pub use change::{Commit, NewPartition, RealtimeChange, RestoredSegment, Seal};
+pub use log::LogFollowers;
+pub use read_offset::ReadOffset;
 
 use crate::topology::SlotId;
 use crate::{State, Table};
@@ -158,7 +162,7 @@ pub enum EventKind {
     PartitionAdded,
 }
 
-/// The server that holds a table's embedded log.
+/// The server that takes the appends to a table's embedded log. See also [`LogFollowers`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StreamLog {

@@ -1,6 +1,6 @@
 //! The rules of seal and commit, and the stored form of stream state.
 
-use cluster_catalog::realtime::{EventKind, Partition, SEALED_MAX, file_key};
+use cluster_catalog::realtime::{EventKind, Partition, ReadOffset, SEALED_MAX, file_key};
 use cluster_catalog::topology::NodeSpec;
 use cluster_catalog::{Command, Rejection, State};
 use cluster_types::{NodeAddress, NodeId, Roles, TableIncarnation};
@@ -138,4 +138,60 @@ fn every_break_in_the_offsets_is_recorded_and_the_snapshot_keeps_its_format() {
         std::fs::write(golden, &stored).unwrap();
     }
     assert_eq!(stored, std::fs::read_to_string(golden).unwrap());
+}
+
+#[test]
+fn only_an_in_sync_follower_takes_over_a_log_and_the_old_host_can_then_change_nothing() {
+    let mut this = Fixture::new();
+    let take_over = |this: &mut Fixture, node: u64, epoch: u64| {
+        this.change("takeOverLog", json!({"node": NodeId(node), "expected_epoch": epoch, "keep_host": false}))
+    };
+    let set = |this: &mut Fixture, node: u64, version: u64, followers: &[NodeId]| {
+        this.change(
+            "setLogFollowers",
+            json!({"node": NodeId(node), "expected_version": version, "followers": followers}),
+        )
+    };
+    assert!(take_over(&mut this, 2, 0).unwrap_err().to_string().contains("needs level 5"));
+    this.apply(json!({"finalize": {"level": 5}})).unwrap();
+    this.change("moveStreamLog", json!({"expected_epoch": 0, "host": NodeId(1)})).unwrap();
+    let first = this.0.log_followers(TABLE);
+    assert_eq!(first.nodes, [NodeId(2)]);
+
+    assert!(take_over(&mut this, 3, 1).is_err());
+    assert!(set(&mut this, 2, first.version, &[NodeId(2), NodeId(3)]).is_err());
+    set(&mut this, 1, first.version, &[NodeId(2), NodeId(3)]).unwrap();
+    assert!(matches!(set(&mut this, 1, first.version, &[]), Err(Rejection::Conflict { .. })));
+
+    let second = this.0.log_followers(TABLE);
+    take_over(&mut this, 3, 1).unwrap();
+    assert!(matches!(take_over(&mut this, 2, 1), Err(Rejection::Conflict { .. })));
+    assert!(set(&mut this, 1, second.version, &[]).is_err());
+    let third = this.0.log_followers(TABLE);
+    assert_eq!(third.nodes, [NodeId(2)]);
+    set(&mut this, 2, third.version, &[]).unwrap();
+    assert!(take_over(&mut this, 2, 2).is_err());
+}
+
+#[test]
+fn offsets_compare_across_a_seal_and_start_again_after_a_reset() {
+    let mut this = Fixture::new();
+    let at = |this: &Fixture, offset| {
+        let open = &this.partition().consuming;
+        ReadOffset::new(open.sequence, open.start.offset, open.created_ms, offset)
+    };
+    let has_reached = |this: &Fixture, own, target| this.0.table(TABLE).unwrap().stream().has_reached(0, &own, &target);
+    let past_the_seal = at(&this, 100);
+    this.seal(2, 0, 10, 90).unwrap();
+    assert!(!has_reached(&this, at(&this, 99), past_the_seal));
+    assert!(has_reached(&this, at(&this, 100), past_the_seal));
+    assert!(!has_reached(&this, past_the_seal, at(&this, 95)));
+
+    // Every command here has the same log time, as after a clock has stepped back.
+    this.change("reset", json!({"positions": [[0, {"offset": 20, "topicId": "x"}]], "discard": false})).unwrap();
+    this.seal(1, 1, 90, 100).unwrap();
+    assert!(has_reached(&this, at(&this, 20), past_the_seal));
+    let after_the_reset = at(&this, 50);
+    this.seal(1, 2, 20, 40).unwrap();
+    assert!(!has_reached(&this, at(&this, 49), after_the_reset));
 }

@@ -26,6 +26,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 const APPEND_PATIENCE: Duration = Duration::from_secs(15);
 const RETRY: RetryPolicy = RetryPolicy::from_millis(10, 250);
 const READ_PATIENCE: Duration = Duration::from_secs(2);
+/// How long a call waits for its response after another server has taken over.
+const OLD_HOST_TIMEOUT: Duration = Duration::from_millis(500);
 const TOPIC_ID: &str = "embedded";
 
 pub(super) async fn call<T: DeserializeOwned>(
@@ -68,16 +70,42 @@ impl LogClient {
     ) -> Result<(T, Bytes), LogError> {
         let started = Instant::now();
         let mut backoff = RETRY.backoff();
+        let is_idempotent = !matches!(request, Call::Append { key: 0 });
+        let mut failure = None;
         while started.elapsed() < patience {
             if let Some(log) = self.location() {
-                match call(&*self.link, self.table, log, request.clone(), body).await {
+                let outcome = tokio::select! {
+                    outcome = call(&*self.link, self.table, log, request.clone(), body) => outcome,
+                    () = self.replaced(log) => Err(LogError::Failed("its host was replaced".to_owned())),
+                };
+                match outcome {
                     Err(LogError::Moving) => {}
+                    Err(error @ LogError::Failed(_)) if is_idempotent && self.may_fail_over(log) => {
+                        failure = Some(error)
+                    }
+                    // It would claim that nothing was written.
+                    Err(full @ LogError::Full(_)) => return Err(failure.unwrap_or(full)),
                     done => return done,
                 }
             }
             tokio::time::sleep(backoff.next_delay()).await;
         }
-        Err(LogError::Moving)
+        Err(failure.unwrap_or(LogError::Moving))
+    }
+
+    /// A call to a dead host would otherwise wait until it times out.
+    async fn replaced(&self, log: StreamLog) {
+        let mut catalog = self.catalog.clone();
+        let is_replaced =
+            |state: &Arc<State>| state.table(self.table).and_then(|table| table.stream().log()) != Some(log);
+        if catalog.wait_for(is_replaced).await.is_err() {
+            std::future::pending::<()>().await;
+        }
+        tokio::time::sleep(OLD_HOST_TIMEOUT).await;
+    }
+
+    fn may_fail_over(&self, log: StreamLog) -> bool {
+        self.location() != Some(log) || !self.catalog.borrow().log_followers(self.table).nodes.is_empty()
     }
 }
 

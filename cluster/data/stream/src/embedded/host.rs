@@ -1,7 +1,8 @@
-//! A server's logs: serves them, trims them after commits, and takes over those of the partitions it consumes.
+//! A server's logs: serves them, trims them after commits, and follows those of the partitions it consumes.
 //!
-//! A move freezes the log of epoch `e` for good, copies it to the directory of `e + 1`, and then swaps the epoch in the catalog.
-//! So at most one copy takes writes, and it has every acknowledged row. After an abandoned move the host moves the log to itself.
+//! A log changes its host when a follower takes over. Until the cluster is finalized there are no followers: a move freezes
+//! the log of epoch `e` for good, copies it to the directory of `e + 1`, and then swaps the epoch in the catalog. After an
+//! abandoned move the host moves the log to itself.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -19,7 +20,7 @@ use cluster_catalog::state::Subject;
 use cluster_catalog::{Body, CatalogClient, Command, State, Table, Tombstone};
 use cluster_types::stream_config::StreamSource;
 use cluster_types::sync::lock;
-use cluster_types::{StreamConfig, TableIncarnation};
+use cluster_types::{NodeId, StreamConfig, TableIncarnation, feature_level};
 use futures_util::{FutureExt, StreamExt};
 use serde::Serialize;
 use tokio::runtime::Handle;
@@ -27,7 +28,9 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::client::call;
+use super::follower;
 use super::keys::write_synced;
+use super::leader::Leader;
 use super::log::{Log, file_offset, is_log_file};
 use super::protocol::{Call, LOG, LogError, Request, pack, unpack};
 
@@ -37,12 +40,12 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 const LOST_LOG_GAP: u64 = 1_000_000_000_000;
 
 /// The epoch, and the log or why it did not open.
-type Opened = (u64, Result<Arc<Log>, LogError>);
+type Opened = (u64, Result<Arc<Leader>, LogError>);
 
 pub struct LogHost {
     root: PathBuf,
-    link: Arc<dyn Link>,
-    catalog: Arc<dyn CatalogClient>,
+    pub(super) link: Arc<dyn Link>,
+    pub(super) catalog: Arc<dyn CatalogClient>,
     runtime: Handle,
     logs: Mutex<HashMap<TableIncarnation, Opened>>,
 }
@@ -59,7 +62,7 @@ impl LogHost {
         let host = Arc::new(LogHost { root, link, catalog, runtime, logs: Mutex::default() });
         let weak = Arc::downgrade(&host);
         let handler = move |request: rpc::Request| {
-            let answer = LogHost::answer(weak.clone(), request.body);
+            let answer = LogHost::answer(weak.clone(), request.caller, request.body);
             answer.map(|done| Ok(done.unwrap_or_else(|error| pack(&Err::<(), _>(error), &[])))).into_stream().boxed()
         };
         host.link.serve(&LOG, Arc::new(handler));
@@ -96,40 +99,56 @@ impl LogHost {
         lock(&self.logs)
     }
 
-    fn log(&self, table: TableIncarnation, epoch: u64) -> Result<Arc<Log>, LogError> {
+    fn log(&self, table: TableIncarnation, epoch: u64) -> Result<Arc<Leader>, LogError> {
         self.logs().get(&table).filter(|open| open.0 == epoch).ok_or(LogError::Moving)?.1.clone()
     }
 
-    fn dir(&self, table: TableIncarnation, epoch: u64) -> PathBuf {
-        self.root.join(format!("{table}/{epoch}"))
+    pub(super) fn table_dir(&self, table: TableIncarnation) -> PathBuf {
+        self.root.join(table.to_string())
     }
 
-    async fn answer(host: Weak<LogHost>, frame: Bytes) -> Result<Bytes, LogError> {
+    fn dir(&self, table: TableIncarnation, epoch: u64) -> PathBuf {
+        self.table_dir(table).join(epoch.to_string())
+    }
+
+    async fn answer(host: Weak<LogHost>, caller: NodeId, frame: Bytes) -> Result<Bytes, LogError> {
         let host = host.upgrade().ok_or(LogError::Moving)?;
         let (Request { table, epoch, call }, body) = unpack(&frame)?;
-        let log = host.log(table, epoch)?;
-        if let Call::Read { offset, wait_ms } = call {
-            let (mut durable, wait) = (log.durable.subscribe(), Duration::from_millis(wait_ms).min(WAIT_MAX));
-            // After a timeout the read returns no frames.
-            drop(tokio::time::timeout(wait, durable.wait_for(|end| *end != offset)).await);
-        }
-        let state = host.catalog.snapshot();
-        let work = move || match call {
+        let leader = host.log(table, epoch)?;
+        match call {
             Call::Append { key } => {
+                let state = host.catalog.snapshot();
                 let backlog_max = state.table(table).and_then(|table| backlog_max(table)).ok_or(LogError::Moving)?;
-                Ok(reply(log.append(key, &body, cluster_types::clock::now_ms(), backlog_max)?, &[]))
+                let writer = leader.clone();
+                let appended = host.blocking(move || writer.append(key, &body, backlog_max)).await?;
+                leader.await_followers(appended.first_offset + u64::from(appended.rows)).await?;
+                return Ok(reply(appended, &[]));
             }
-            // A frozen log's end may no longer be the stream's.
-            Call::Read { offset, .. } if log.is_frozen() && offset > *log.durable.borrow() => Err(LogError::Moving),
-            Call::Read { offset, .. } => {
-                log.note_consumed(offset);
-                log.read(offset).map(|(end, frames)| reply(end, &frames))
+            Call::Read { offset, wait_ms } => {
+                leader.await_rows(offset, Duration::from_millis(wait_ms).min(WAIT_MAX)).await
             }
-            Call::Offset { time_ms } => Ok(reply(log.offset_at(time_ms)?, &[])),
-            Call::Freeze => Ok(reply(log.freeze()?, &[])),
-            Call::File { name } => Ok(reply((), &fs::read(log_file(&log.dir, &name)?)?)),
+            Call::Follow(follow) => leader.await_frames(caller, follow).await,
+            _ => {}
+        }
+        let work = move || match call {
+            Call::Append { .. } => unreachable!("it was answered above"),
+            Call::Read { offset, .. } => leader.read(offset).map(|(end, frames)| reply(end, &frames)),
+            Call::Offset { time_ms } => Ok(reply(leader.offset_at(time_ms)?, &[])),
+            Call::Freeze => Ok(reply(leader.freeze()?, &[])),
+            Call::File { name } => Ok(reply((), &fs::read(log_file(&leader.log.dir, &name)?)?)),
+            Call::Base => Ok(reply(follower::read_base(&leader.log.dir)?, &[])),
+            Call::Snapshot => Ok(leader.log.snapshot().map(|(oldest, keys)| reply(oldest, &keys))?),
+            Call::Follow(follow) => leader.frames(follow).map(|(followed, frames)| reply(followed, &frames)),
         };
-        host.runtime.spawn_blocking(work).await.map_err(failed)?
+        host.blocking(work).await
+    }
+
+    pub(super) async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, LogError> + Send + 'static,
+    ) -> Result<T, LogError> {
+        let joined = self.runtime.spawn_blocking(work).await;
+        report_join("stream-log", joined).unwrap_or_else(|| Err(failed("the server is stopping, or a task crashed")))
     }
 
     /// Runs one task per table at a time, so that a long copy delays no other table.
@@ -145,9 +164,9 @@ impl LogHost {
             for table in embedded.cloned() {
                 let host = self.clone();
                 running.entry(table.incarnation).or_insert_with(|| {
-                    self.runtime.spawn_blocking(move || {
-                        if let Err(error) = host.maintain(table.incarnation) {
-                            tracing::warn!(table = %table.name, %error, "cannot open, trim or move the stream log");
+                    self.runtime.spawn(async move {
+                        if let Err(error) = host.serve_table(table.incarnation).await {
+                            tracing::warn!(table = %table.name, %error, "cannot open, copy or trim the stream log");
                         }
                     })
                 });
@@ -159,40 +178,71 @@ impl LogHost {
         }
     }
 
-    fn maintain(&self, table: TableIncarnation) -> Result<(), LogError> {
+    /// Maintains a log once, or follows it for as long as this server is a follower.
+    async fn serve_table(self: Arc<Self>, table: TableIncarnation) -> Result<(), LogError> {
+        loop {
+            let host = self.clone();
+            let Some(at) = self.blocking(move || host.maintain(table)).await? else { return Ok(()) };
+            follower::follow(self.clone(), table, at).await?;
+        }
+    }
+
+    /// Returns the log to follow, if any.
+    fn maintain(&self, table: TableIncarnation) -> Result<Option<StreamLog>, LogError> {
         let (state, local) = (self.catalog.snapshot(), self.link.local());
-        let Some(stream) = state.table(table).map(|table| table.stream()) else { return Ok(()) };
-        let Some(partition) = stream.partition(0) else { return Ok(()) };
+        let Some(stream) = state.table(table).map(|table| table.stream()) else { return Ok(None) };
+        let Some(partition) = stream.partition(0) else { return Ok(None) };
         let (consumers, offset) = (state.consumers(table, 0), partition.consuming.start.offset);
         let is_next_host = consumers.first() == Some(&local);
         let Some(at) = stream.log() else {
-            return if is_next_host { self.install(table, 0, |dir| Ok(Log::create(dir, offset)?)) } else { Ok(()) };
+            if is_next_host {
+                self.install(table, 0, |dir| Ok(Log::create(dir, offset)?))?;
+            }
+            return Ok(None);
         };
         let replace_lost = |dir: &Path| {
             tracing::error!(%table, "the stream log is lost with its uncommitted rows; starting a new one");
             Ok(Log::create(dir, offset + LOST_LOG_GAP)?)
         };
-        self.remove_epochs_below(table, at.epoch + u64::from(at.host != local))?;
-        if at.host != local {
-            return match state.topology().node(at.host) {
-                _ if !is_next_host || consumers.contains(&at.host) => Ok(()),
-                Some(_) => self.install(table, at.epoch, |dir| self.copy(table, at, dir)),
-                None => self.install(table, at.epoch, replace_lost),
-            };
+        if follower::must_follow(&state, table, at, local) {
+            self.close_below(table, at.epoch);
+            return Ok(Some(at));
         }
+        if at.host != local {
+            self.remove_epochs_below(table, at.epoch + 1)?;
+            match state.topology().node(at.host) {
+                _ if !is_next_host || consumers.contains(&at.host) => {}
+                None => self.install(table, at.epoch, replace_lost)?,
+                Some(_) if state.feature_level() >= feature_level::REPLICATED_LOG => {}
+                Some(_) => self.install(table, at.epoch, |dir| self.copy(table, at, dir))?,
+            }
+            return Ok(None);
+        }
+
         if self.log(table, at.epoch).is_err() {
             let dir = self.dir(table, at.epoch);
-            if !dir.try_exists()? {
-                return self.install(table, at.epoch, replace_lost);
+            self.close_below(table, at.epoch);
+            if !dir.try_exists()? && !follower::promote(&self.table_dir(table), at.epoch, &dir)? {
+                return self.install(table, at.epoch, replace_lost).map(|()| None);
             }
-            let opened = Log::open(&dir).map(Arc::new).map_err(LogError::from);
+            self.remove_epochs_below(table, at.epoch)?;
+            let opened = Leader::open(&dir, &state, table).map(Arc::new).map_err(LogError::from);
             self.logs().insert(table, (at.epoch, opened));
         }
-        let log = self.log(table, at.epoch)?;
-        if log.is_frozen() && consumers.contains(&local) {
-            return self.install(table, at.epoch, |dir| self.copy(table, at, dir));
+        let leader = self.log(table, at.epoch)?;
+        if leader.log.is_frozen() && consumers.contains(&local) {
+            return self.install(table, at.epoch, |dir| self.copy(table, at, dir)).map(|()| None);
         }
-        Ok(log.trim(partition.first_open().start.offset)?)
+        let trimmed = leader.log.trim(partition.first_open().start.offset);
+        if let Some(change) = leader.choose_followers(&state, table, local)? {
+            self.propose(change)?;
+            // Appends that wait for a dropped follower can go on at once.
+            let state = self.catalog.snapshot();
+            if state.table(table).and_then(|table| table.stream().log()) == Some(at) {
+                leader.adopt_followers(&state, table);
+            }
+        }
+        Ok(trimmed.map(|()| None)?)
     }
 
     /// Fills the directory of the epoch after `epoch`, and makes this server the host.
@@ -203,8 +253,10 @@ impl LogHost {
         fill: impl FnOnce(&Path) -> Result<(), LogError>,
     ) -> Result<(), LogError> {
         self.catalog.barrier().map_err(failed)?;
-        let latest = self.catalog.snapshot().table(table).map(|table| table.stream().log().map_or(0, |log| log.epoch));
-        if latest != Some(epoch) {
+        let state = self.catalog.snapshot();
+        let latest = state.table(table).map(|table| table.stream().log().map_or(0, |log| log.epoch));
+        // A follower has the rows, and takes over.
+        if latest != Some(epoch) || (self.log(table, epoch).is_err() && has_followers(&state, table)) {
             return Ok(());
         }
         let dir = self.dir(table, epoch + 1);
@@ -220,9 +272,13 @@ impl LogHost {
         dir.ancestors().skip(1).take(4).try_for_each(sync_dir)?;
         // The old copy is deleted next, so this one must be whole.
         Log::open(&dir)?;
-        let change = RealtimeChange::MoveStreamLog { table, expected_epoch: epoch, host: self.link.local() };
-        self.catalog.propose(Command::new(self.catalog.operation(), Body::Realtime(change))).map_err(failed)?;
-        self.maintain(table)
+        self.propose(RealtimeChange::MoveStreamLog { table, expected_epoch: epoch, host: self.link.local() })?;
+        self.maintain(table).map(drop)
+    }
+
+    /// Blocks.
+    pub(super) fn propose(&self, change: RealtimeChange) -> Result<(), LogError> {
+        self.catalog.propose(Command::new(self.catalog.operation(), Body::Realtime(change))).map(drop).map_err(failed)
     }
 
     fn copy(&self, table: TableIncarnation, from: StreamLog, to: &Path) -> Result<(), LogError> {
@@ -235,9 +291,17 @@ impl LogHost {
         Ok(())
     }
 
+    /// Stops serving the table's log if it is of an earlier epoch.
+    fn close_below(&self, table: TableIncarnation, limit: u64) {
+        let closed: Vec<_> = self.logs().extract_if(|other, (epoch, _)| *other == table && *epoch < limit).collect();
+        for leader in closed.into_iter().filter_map(|(_, (_, leader))| leader.ok()) {
+            leader.log.close();
+        }
+    }
+
     fn remove_epochs_below(&self, table: TableIncarnation, limit: u64) -> io::Result<()> {
-        self.logs().retain(|other, (epoch, _)| *other != table || *epoch >= limit);
-        let dir = self.root.join(table.to_string());
+        self.close_below(table, limit);
+        let dir = self.table_dir(table);
         if dir.try_exists()? {
             for entry in fs::read_dir(dir)? {
                 let path = entry?.path();
@@ -249,6 +313,10 @@ impl LogHost {
         }
         Ok(())
     }
+}
+
+fn has_followers(state: &State, table: TableIncarnation) -> bool {
+    state.log_followers(table).nodes.iter().any(|node| state.topology().node(*node).is_some())
 }
 
 /// `None` unless the table uses the embedded stream.
@@ -267,10 +335,15 @@ fn reply(head: impl Serialize, body: &[u8]) -> Bytes {
     pack(&Ok::<_, LogError>(head), body)
 }
 
-fn failed(error: impl ToString) -> LogError {
+pub(super) fn failed(error: impl ToString) -> LogError {
     LogError::Failed(error.to_string())
 }
 
-fn remove_dir(dir: &Path) -> io::Result<()> {
-    fs::remove_dir_all(dir).or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+/// Renames it first, because a crash must not leave a copy that lacks some of its files.
+pub(super) fn remove_dir(dir: &Path) -> io::Result<()> {
+    let ignore_missing = |error: io::Error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) };
+    let deleted = dir.with_extension("deleted");
+    fs::remove_dir_all(&deleted).or_else(ignore_missing)?;
+    fs::rename(dir, &deleted).or_else(ignore_missing)?;
+    fs::remove_dir_all(&deleted).or_else(ignore_missing)
 }

@@ -6,6 +6,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Instant;
 
 use cluster_base::data_dir::sync_dir;
 use cluster_types::sync::lock;
@@ -22,7 +23,7 @@ const FILE_BYTES: u64 = if cfg!(test) { 40_000 } else { 16 << 20 };
 const BLOCK_BYTES: u64 = 16 << 10;
 /// Left free for the catalog and for the commits that let the log shrink.
 const DISK_RESERVE_BYTES: u64 = 256 << 20;
-const FROZEN: &str = "frozen";
+pub(super) const FROZEN: &str = "frozen";
 
 #[derive(Clone, Copy)]
 struct Block {
@@ -46,6 +47,8 @@ struct State {
     written_bytes: u64,
     consumed_bytes: u64,
     frozen: bool,
+    /// Appends are refused until then, while a follower takes over.
+    paused_until: Option<Instant>,
     /// After a failed fsync the file's content is unknown until it is read again.
     failed: bool,
 }
@@ -70,6 +73,15 @@ pub(super) fn file_offset(name: &str) -> Option<u64> {
     name.strip_suffix(".log")?.parse().ok()
 }
 
+fn list_files(dir: &Path) -> io::Result<Vec<u64>> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(dir)? {
+        files.extend(entry?.file_name().to_str().and_then(file_offset));
+    }
+    files.sort_unstable();
+    Ok(files)
+}
+
 fn damaged(dir: &Path, offset: u64) -> io::Error {
     io::Error::other(format!(
         "{} is damaged at offset {offset}; restore it, or move it away and restart to go on without its uncommitted rows",
@@ -84,12 +96,30 @@ impl Log {
         write_synced(&dir.join(file_name(offset)), &[])
     }
 
-    pub fn open(dir: &Path) -> io::Result<Log> {
-        let mut files = Vec::new();
-        for entry in fs::read_dir(dir)? {
-            files.extend(entry?.file_name().to_str().and_then(file_offset));
+    /// Drops the frames from `end` on. The log must not be open.
+    pub fn truncate(dir: &Path, end: u64) -> io::Result<()> {
+        for file in list_files(dir)?.into_iter().rev() {
+            let path = dir.join(file_name(file));
+            if file > end {
+                fs::remove_file(path)?;
+                // Newest first, so that a crash leaves no gap.
+                sync_dir(dir)?;
+                continue;
+            }
+            let bytes = fs::read(&path)?;
+            let (mut rest, mut length) = (bytes.as_slice(), 0);
+            while frame::next(&mut rest).is_some_and(|(header, _)| header.end() <= end) {
+                length = bytes.len() - rest.len();
+            }
+            let file = File::options().write(true).open(path)?;
+            file.set_len(length as u64)?;
+            return file.sync_all();
         }
-        files.sort_unstable();
+        Err(damaged(dir, end))
+    }
+
+    pub fn open(dir: &Path) -> io::Result<Log> {
+        let files = list_files(dir)?;
         let last = *files.last().ok_or_else(|| damaged(dir, 0))?;
         let mut state = State {
             files: VecDeque::new(),
@@ -101,6 +131,7 @@ impl Log {
             written_bytes: 0,
             consumed_bytes: 0,
             frozen: dir.join(FROZEN).try_exists()?,
+            paused_until: None,
             failed: false,
         };
         for file in files {
@@ -167,6 +198,41 @@ impl Log {
         Ok(Appended { first_offset: header.offset, rows, duplicate: earlier.is_some() })
     }
 
+    /// Appends frames of the host's log, unchanged.
+    pub fn append_frames(&self, mut frames: &[u8]) -> Result<(), LogError> {
+        while let Some((header, lines)) = frame::next(&mut frames) {
+            self.roll_if(|state| state.active_bytes >= FILE_BYTES)?;
+            let mut state = self.state();
+            if header.offset != state.end {
+                return Err(LogError::OutOfRange { oldest: header.offset, end: header.end() });
+            }
+            state.write(header, lines, u64::MAX)?;
+        }
+        let end = self.state().end;
+        self.sync(end)?;
+        if frames.is_empty() { Ok(()) } else { Err(LogError::Failed("the host sent a damaged frame".to_owned())) }
+    }
+
+    /// The end offset, including appends that are not on disk yet. With `pause_until`, it stays the end until then.
+    pub fn written_end(&self, pause_until: Option<Instant>) -> io::Result<u64> {
+        let mut state = self.state();
+        state.check()?;
+        state.paused_until = state.paused_until.max(pause_until);
+        Ok(state.end)
+    }
+
+    /// The oldest offset, and the file with the idempotency keys of the frames before it.
+    pub fn snapshot(&self) -> io::Result<(u64, Vec<u8>)> {
+        let state = self.state();
+        Ok((state.files[0], fs::read(self.dir.join(keys::FILE))?))
+    }
+
+    /// Ends all changes through this object, so that the files can be opened again.
+    pub fn close(&self) {
+        let _no_new_file = lock(&self.syncing);
+        self.state().frozen = true;
+    }
+
     fn sync(&self, offset: u64) -> io::Result<()> {
         let _turn = lock(&self.syncing);
         if *self.durable.borrow() >= offset {
@@ -209,8 +275,13 @@ impl Log {
 
     /// The end offset, and whole frames from the one that holds `offset`.
     pub fn read(&self, offset: u64) -> Result<(u64, Vec<u8>), LogError> {
+        self.read_before(offset, u64::MAX)
+    }
+
+    /// Reads as if the log ended at `limit`, which is between two frames.
+    pub fn read_before(&self, offset: u64, limit: u64) -> Result<(u64, Vec<u8>), LogError> {
         let state = self.state();
-        let (oldest, end) = (state.files[0], *self.durable.borrow());
+        let (oldest, end) = (state.files[0], limit.min(*self.durable.borrow()));
         if !(oldest..end).contains(&offset) {
             return if offset == end { Ok((end, Vec::new())) } else { Err(LogError::OutOfRange { oldest, end }) };
         }
@@ -289,7 +360,7 @@ impl State {
 
     fn write(&mut self, header: Header, lines: &[u8], backlog_max: u64) -> Result<(), LogError> {
         self.check()?;
-        if self.frozen {
+        if self.frozen || self.paused_until.is_some_and(|until| Instant::now() < until) {
             return Err(LogError::Moving);
         }
         let backlog = self.written_bytes - self.consumed_bytes;

@@ -1,11 +1,13 @@
-//! The embedded stream: one durable log per table, on the server that the catalog names.
+//! The embedded stream: one durable log per table. The catalog names its host, and the table's other consumers follow it.
 //!
 //! Writers and consumers reach the log through the node's link, so a new consumer catches up before the log follows it.
 
 mod client;
+mod follower;
 mod frame;
 mod host;
 mod keys;
+mod leader;
 mod log;
 mod protocol;
 #[cfg(test)]

@@ -30,6 +30,37 @@ pub(super) enum Call {
     Freeze,
     /// Returns a file of a frozen log.
     File { name: String },
+    /// Returns the log's [`Base`], if it continues that of an earlier epoch.
+    Base,
+    /// Returns the oldest offset, and the idempotency keys before it.
+    Snapshot,
+    /// Returns [`Followed`], and frames from `offset` on, including unacknowledged ones.
+    Follow(Follow),
+}
+
+/// What a log has in common with the copies of an earlier epoch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Base {
+    pub epoch: u64,
+    /// Exclusive.
+    pub end: u64,
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Follow {
+    pub offset: u64,
+    /// The caller has everything before `offset` on disk, in a copy with which it could take over.
+    pub acknowledges: bool,
+    /// Without it, the response has no frames if they are large, so that a short timeout can detect a failed host.
+    pub accepts_large: bool,
+    /// The caller is about to take over, so the host refuses appends for a moment.
+    pub takes_over: bool,
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Followed {
+    /// Before a takeover, it includes the appends that are not on disk yet.
+    pub end: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

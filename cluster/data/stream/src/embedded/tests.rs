@@ -1,8 +1,8 @@
 use std::fs;
 
-use super::frame;
 use super::log::Log;
 use super::protocol::{Appended, LogError};
+use super::{follower, frame};
 
 const FIRST_FILE: &str = "00000000000000000000.log";
 
@@ -101,4 +101,47 @@ fn a_frozen_log_stays_frozen_and_its_copy_takes_writes() {
     let copy = Log::open(copy.path()).unwrap();
     assert!(append(&copy, 1, "a").unwrap().duplicate && !append(&copy, 2, "b").unwrap().duplicate);
     assert_eq!(lines(&copy), ["a", "b"]);
+}
+
+/// Copies what `copy` lacks, in at most `calls` reads.
+fn follow(host: &Log, copy: &Log, calls: usize) {
+    for _ in 0..calls {
+        let offset = *copy.durable.borrow();
+        copy.append_frames(&host.read(offset).unwrap().1).unwrap();
+    }
+}
+
+#[test]
+fn a_copy_that_takes_over_has_the_keys_and_the_old_host_drops_what_it_never_sent() {
+    let (old, new) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let line = |key| format!("{key:0>1500}");
+    fs::create_dir(old.path().join("1")).unwrap();
+    Log::create(&old.path().join("1"), 0).unwrap();
+    let host = Log::open(&old.path().join("1")).unwrap();
+    for key in 1..=100 {
+        append(&host, key, &line(key)).unwrap();
+    }
+    host.trim(60).unwrap();
+
+    let (oldest, keys) = host.snapshot().unwrap();
+    follow(&host, &follower::start_copy(new.path(), 1, oldest, &keys).unwrap(), 10);
+    assert!(!follower::promote(new.path(), 2, &new.path().join("2")).unwrap(), "a partial copy cannot take over");
+    follower::finish_copy(new.path(), 1).unwrap();
+    for key in 101..=140 {
+        append(&host, key, &line(key)).unwrap();
+    }
+    assert!(follower::promote(new.path(), 2, &new.path().join("2")).unwrap());
+    let successor = Log::open(&new.path().join("2")).unwrap();
+    assert!(append(&successor, 7, &line(7)).unwrap().duplicate);
+    assert_eq!(append(&successor, 140, &line(140)), Ok(Appended { first_offset: 100, rows: 1, duplicate: false }));
+
+    host.close();
+    assert_eq!(append(&host, 141, "late"), Err(LogError::Moving));
+    follower::demote(old.path(), 2).unwrap();
+    assert!(follower::reuse_copy(old.path(), 2, None).unwrap().is_none(), "an unrelated log needs a new copy");
+    let base = follower::read_base(&successor.dir).unwrap();
+    let copy = follower::reuse_copy(old.path(), 2, base).unwrap().unwrap();
+    follow(&successor, &copy, 2);
+    assert_eq!(lines(&copy), (oldest as u128 + 1..=100).chain([140]).map(line).collect::<Vec<_>>());
+    assert!(!append(&copy, 101, &line(101)).unwrap().duplicate);
 }

@@ -55,6 +55,9 @@ fn describe_table(state: &State, table: &Table) -> Value {
             "replicas": state.topology().replicas(table.incarnation, segment.ordinal),
         })
     });
+    let log = table.stream().log().map(|log| {
+        json!({"host": log.host, "epoch": log.epoch, "inSyncFollowers": state.log_followers(table.incarnation).nodes})
+    });
     json!({
         "name": table.name,
         "incarnation": table.incarnation,
@@ -65,6 +68,7 @@ fn describe_table(state: &State, table: &Table) -> Value {
         "bytes": table.bytes(),
         "stagedPushes": table.staged().count(),
         "slots": slots.map(|(slot, servers)| json!({"slot": slot, "servers": servers})).collect::<Value>(),
+        "streamLog": log,
         "segmentCount": table.segment_count(),
         "segmentsOmitted": table.segment_count().saturating_sub(limit),
         "segments": segments.collect::<Value>(),

@@ -27,8 +27,8 @@ pub(super) struct TableSets {
     sets: Vec<ReplicaSet>,
 }
 
-/// The table's version, its assignment's version, and the host of its embedded log.
-type Inputs = (TableVersion, Option<u64>, Option<NodeId>);
+/// The table's version, its assignment's version, and the servers that have all of its embedded log.
+type Inputs = (TableVersion, Option<u64>, Vec<NodeId>);
 
 /// A cache. Refreshing it revisits only the tables and reports that changed.
 #[derive(Default)]
@@ -141,7 +141,8 @@ impl ReplicaSet {
         for partition in &self.partitions {
             let at_least =
                 |level: Freshness| mask(&|report| report.partitions.get(partition).is_some_and(|has| *has <= level));
-            // If no replica is fresh, as during an outage of the stream, the lagging ones answer queries.
+            // If no replica is fresh, as during an outage of the stream, the lagging ones answer queries. One that
+            // is behind another replica's offset reports that it is loading.
             masks.insert(
                 Some(at_least(Freshness::Fresh))
                     .filter(|fresh| *fresh != 0)
@@ -149,7 +150,8 @@ impl ReplicaSet {
             );
         }
         if self.is_only_a_log() {
-            masks.insert(u128::from(observed.servers.contains_key(&self.servers[0])));
+            let live = (0..self.servers.len()).filter(|at| observed.servers.contains_key(&self.servers[*at]));
+            masks.insert(live.fold(0, |mask, at| mask | (1 << at)));
         }
         let list = |mask: u128| {
             (0..self.servers.len()).filter(|at| (mask >> at) & 1 == 1).map(|at| self.servers[at]).collect()
@@ -160,7 +162,8 @@ impl ReplicaSet {
 
 fn inputs(state: &State, table: &Table) -> Inputs {
     let assignment = state.topology().assignment(table.incarnation).map(|assignment| assignment.version());
-    (table.version, assignment, table.stream().log().map(|log| log.host))
+    let log = table.stream().log().map(|log| [vec![log.host], state.log_followers(table.incarnation).nodes].concat());
+    (table.version, assignment, log.unwrap_or_default())
 }
 
 fn table_report(report: Option<&Arc<ServerReport>>, table: TableIncarnation) -> Option<&TableReport> {
