@@ -1,6 +1,6 @@
 //! How the leaf service finds a server's segments.
 
-use crate::protocol::{ConsumingStats, PartitionRead};
+use crate::protocol::{ConsumingStats, MinOffsets, PartitionOffsets, PartitionRead};
 use cluster_catalog::Table;
 use cluster_routing::observed::SegmentSet;
 use cluster_types::{Generation, SegmentOrdinal, TableIncarnation};
@@ -40,6 +40,20 @@ pub trait StreamSource: Send + Sync {
         skip_upsert: bool,
         cache: bool,
     ) -> Option<(Arc<TableSnapshot>, ConsumingStats)>;
+
+    /// Like `pin`, but also `None` if a partition is behind `min`. Returns the offsets that it pinned, if it knows them.
+    fn pin_at_least(
+        &self,
+        table: &Table,
+        segments: &SegmentSet,
+        partitions: &[PartitionRead],
+        skip_upsert: bool,
+        cache: bool,
+        min: &MinOffsets,
+    ) -> Option<(Arc<TableSnapshot>, ConsumingStats, PartitionOffsets)> {
+        let (snapshot, stats) = self.pin(table, segments, partitions, skip_upsert, cache)?;
+        min.offsets.is_empty().then(|| (snapshot, stats, Vec::new()))
+    }
 
     /// Reports how long a scan of such a snapshot took, so that background work can back off when queries slow down.
     fn observe_scan(&self, _latency: std::time::Duration) {}

@@ -3,15 +3,17 @@
 //! A frame of [`EXECUTE`] is a sequence of sections, each prefixed with its length (u32, little-endian). The first section
 //! is a JSON header, which lets later versions add fields; plans, parameters and Arrow batches follow in binary.
 
+mod offsets;
 mod request;
 mod response;
 #[cfg(test)]
 mod tests;
 
+pub use offsets::{BEHIND, MinOffsets, PartitionOffsets};
 pub use request::{
     AggregateMode, EncodedPlan, ExecuteHeader, ExecuteRequest, PartitionRead, decode_params, encode_params,
 };
-pub use response::{ConsumingStats, ResponseDecoder, Summary, encode_failure, encode_response};
+pub use response::{ConsumingStats, ResponseDecoder, Summary, encode_failure, encode_response, encode_response_at};
 
 use bytes::{Buf, BufMut, Bytes};
 use cluster_base::rpc::Method;

@@ -1,6 +1,6 @@
 //! The request to run a leaf plan.
 
-use super::{Failure, join_sections, malformed, next_json, next_section};
+use super::{Failure, MinOffsets, join_sections, malformed, next_json, next_section, offsets};
 use arrow_array::RecordBatch;
 use bytes::Bytes;
 use cluster_base::rpc::to_json;
@@ -66,9 +66,26 @@ impl ExecuteRequest {
         join_sections(&[&to_json(&self.header), &self.plan, &self.params])
     }
 
-    pub fn decode(mut frame: Bytes) -> Result<ExecuteRequest, Failure> {
+    pub fn decode(frame: Bytes) -> Result<ExecuteRequest, Failure> {
+        Ok(ExecuteRequest::decode_with(frame)?.0)
+    }
+
+    pub fn encode_with(&self, min: &MinOffsets) -> Bytes {
+        if self.header.partitions.is_empty() {
+            return self.encode();
+        }
+        let (flags, offsets) = ([u8::from(min.may_fail_over)], offsets::encode(&min.offsets));
+        join_sections(&[&to_json(&self.header), &self.plan, &self.params, &flags, &offsets])
+    }
+
+    pub fn decode_with(mut frame: Bytes) -> Result<(ExecuteRequest, MinOffsets), Failure> {
         let header = next_json(&mut frame)?;
-        Ok(ExecuteRequest { header, plan: next_section(&mut frame)?, params: next_section(&mut frame)? })
+        let request = ExecuteRequest { header, plan: next_section(&mut frame)?, params: next_section(&mut frame)? };
+        if frame.is_empty() {
+            return Ok((request, MinOffsets::default()));
+        }
+        let may_fail_over = next_section(&mut frame)?.first() == Some(&1);
+        Ok((request, MinOffsets::new(offsets::decode(&next_section(&mut frame)?)?, may_fail_over)))
     }
 }
 

@@ -1,9 +1,10 @@
 //! The response: Arrow batches in frames of bounded size. It is complete only with its summary.
 
-use super::{Failure, join_sections, malformed, next_json, next_section};
+use super::{Failure, PartitionOffsets, join_sections, malformed, next_json, next_section, offsets};
 use arrow_array::RecordBatch;
 use bytes::Bytes;
 use cluster_base::rpc::to_json;
+use cluster_catalog::realtime::ReadOffset;
 use serde::{Deserialize, Serialize};
 use shard::{LeafStats, OperatorProfile};
 use shard_plan::wire;
@@ -80,14 +81,27 @@ enum Header {
 
 /// The frames of some batches that share a schema. The last call of a response passes the summary.
 pub fn encode_response(batches: &[RecordBatch], summary: Option<Summary>) -> Result<Vec<Bytes>, Failure> {
+    encode_response_at(batches, summary, &[])
+}
+
+/// Like [`encode_response`], and the summary comes with the offsets at which stream partitions were read.
+pub fn encode_response_at(
+    batches: &[RecordBatch],
+    summary: Option<Summary>,
+    offsets: &[(u32, ReadOffset)],
+) -> Result<Vec<Bytes>, Failure> {
     let payload = match batches.first() {
         Some(first) => wire::encode_batches(&first.schema(), batches)?,
         None => Vec::new(),
     };
     let mut chunks = payload.chunks(CHUNK_BYTES);
-    let last = (Header::End(summary), chunks.next_back().unwrap_or_default());
-    let frames = chunks.map(|chunk| (Header::Chunk, chunk)).chain([last]);
-    Ok(frames.map(|(header, chunk)| join_sections(&[&to_json(&header), chunk])).collect())
+    let rest = chunks.next_back().unwrap_or_default();
+    let last = if summary.is_some() && !offsets.is_empty() {
+        join_sections(&[&to_json(&Header::End(summary)), rest, &offsets::encode(offsets)])
+    } else {
+        join_sections(&[&to_json(&Header::End(summary)), rest])
+    };
+    Ok(chunks.map(|chunk| join_sections(&[&to_json(&Header::Chunk), chunk])).chain([last]).collect())
 }
 
 pub fn encode_failure(failure: Failure) -> Bytes {
@@ -97,6 +111,7 @@ pub fn encode_failure(failure: Failure) -> Bytes {
 #[derive(Debug, Default)]
 pub struct ResponseDecoder {
     pending: Vec<u8>,
+    offsets: PartitionOffsets,
 }
 
 impl ResponseDecoder {
@@ -104,6 +119,9 @@ impl ResponseDecoder {
     pub fn push(&mut self, mut frame: Bytes) -> Result<(Vec<RecordBatch>, Option<Summary>), Failure> {
         let header = next_json(&mut frame)?;
         self.pending.extend_from_slice(&next_section(&mut frame)?);
+        if !frame.is_empty() {
+            self.offsets = offsets::decode(&next_section(&mut frame)?)?;
+        }
         match header {
             Header::Failed(failure) => Err(failure),
             Header::Chunk => Ok((Vec::new(), None)),
@@ -113,6 +131,11 @@ impl ResponseDecoder {
                 Ok((wire::decode_batches(&payload, payload.len()).map_err(malformed)?, summary))
             }
         }
+    }
+
+    /// Where the server read stream partitions. Known with the summary, unless the server is older than this field.
+    pub fn offsets(&self) -> &[(u32, ReadOffset)] {
+        &self.offsets
     }
 
     /// The caller charges these to the query's memory.

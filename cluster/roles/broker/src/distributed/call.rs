@@ -6,18 +6,21 @@ use super::table::RoutedTable;
 use crate::leaf_runner::QueryLeaves;
 use bytes::Bytes;
 use cluster_base::rpc::FRAME_BYTES_MAX;
+use cluster_catalog::realtime::ordinal_partition;
 use cluster_leaf::protocol::{
-    AggregateMode, EXECUTE, EncodedPlan, ExecuteHeader, ExecuteRequest, Failure, ResponseDecoder, Summary,
+    AggregateMode, BEHIND, EXECUTE, EncodedPlan, ExecuteHeader, ExecuteRequest, Failure, MinOffsets, ResponseDecoder,
+    Summary,
 };
 use cluster_routing::Route;
 use cluster_routing::observed::SegmentSet;
 use cluster_sql::SqlError;
-use cluster_types::{ErrorCode, NodeId};
-use futures_util::{FutureExt, StreamExt};
+use cluster_types::{ErrorCode, Generation, NodeId};
+use futures_util::{FutureExt, StreamExt, TryFutureExt};
 use shard_plan::leaf::TopGroups;
 use shard_plan::memory::MemoryBudget;
 use shard_plan::{LeafPlan, Output};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// Lets the server's own timeout error arrive first, which says how far the scan got.
@@ -60,17 +63,42 @@ impl LeafCall<'_> {
     ) -> Result<Gathered<Response>, SqlError> {
         let encoded = EncodedPlan::new(plan, top);
         let may_spill = matches!(&plan.output, Output::Groups { keys, .. } if !keys.is_empty());
+        let (was_behind, may_fail_over) = (AtomicBool::new(false), AtomicBool::new(true));
+        let note_behind = |failure: &Failure| {
+            if matches!(failure, Failure::Missing { reason, .. } if reason == BEHIND) {
+                was_behind.store(true, Ordering::Relaxed);
+            }
+        };
         let call = |node, segments: Arc<SegmentSet>| {
             let split = mode == AggregateMode::Final && !self.route.servers.values().any(|set| *set == segments);
             let (plan, mode) = match split {
                 true => (EncodedPlan::new(plan, None), AggregateMode::Partial),
                 false => (encoded.clone(), mode),
             };
-            self.execute(node, segments, plan, mode, may_spill).boxed()
+            let may_fail_over = may_fail_over.load(Ordering::Relaxed);
+            self.execute(node, segments, plan, mode, may_spill, may_fail_over).inspect_err(&note_behind).boxed()
         };
         let usual_latency = self.table.cluster.usual_latency(encoded.hash);
         let (table, rotation, deadline) = (self.table, self.rotation, self.query.deadline);
-        Scatter { table, rotation, deadline, usual_latency, call: &call }.run(self.route).await
+        let scatter = Scatter { table, rotation, deadline, usual_latency, call: &call };
+        let mut gathered = scatter.run(self.route).await?;
+        if !was_behind.load(Ordering::Relaxed) {
+            return Ok(gathered);
+        }
+
+        // If the replica that was ahead has failed, the others get time to catch up.
+        let mut partitions = SegmentSet::default();
+        for (ordinal, _) in gathered.missing.extract_if(.., |(ordinal, _)| ordinal_partition(*ordinal).is_some()) {
+            partitions.insert(ordinal, Generation(0));
+        }
+        if !partitions.is_empty() {
+            may_fail_over.store(false, Ordering::Relaxed);
+            let route = table.reroute(&partitions, rotation, &|_, _| false);
+            let retried = scatter.run(&route).await?;
+            gathered.responses.extend(retried.responses);
+            gathered.missing.extend(retried.missing);
+        }
+        Ok(gathered)
     }
 
     async fn execute(
@@ -80,6 +108,7 @@ impl LeafCall<'_> {
         plan: EncodedPlan,
         mode: AggregateMode,
         may_spill: bool,
+        may_fail_over: bool,
     ) -> Result<Response, Failure> {
         let (cluster, table) = (&self.table.cluster, &self.table.table);
         let request = |plan_bytes: Bytes| {
@@ -101,16 +130,23 @@ impl LeafCall<'_> {
         let timer = cluster.start_call(node);
         let mut result = Err(Failure::UnknownPlan);
         if cluster.has_plan(node, plan.hash) {
-            result = self.send(node, request(Bytes::new()), may_spill).await;
+            result = self.send(node, request(Bytes::new()), may_spill, may_fail_over).await;
         }
         if matches!(result, Err(Failure::UnknownPlan)) {
-            result = self.send(node, request(plan.bytes.clone()), may_spill).await;
+            result = self.send(node, request(plan.bytes.clone()), may_spill, may_fail_over).await;
         }
         result.inspect(|_| timer.succeeded(plan.hash))
     }
 
-    async fn send(&self, node: NodeId, request: ExecuteRequest, may_spill: bool) -> Result<Response, Failure> {
-        let body = request.encode();
+    async fn send(
+        &self,
+        node: NodeId,
+        request: ExecuteRequest,
+        may_spill: bool,
+        may_fail_over: bool,
+    ) -> Result<Response, Failure> {
+        let seen = &self.table.history.offsets;
+        let body = request.encode_with(&MinOffsets::new(seen.of(&request.header.partitions), may_fail_over));
         if body.len() > FRAME_BYTES_MAX {
             let message = format!("the plan and its values exceed {FRAME_BYTES_MAX} bytes; join long lists as a table");
             return Err(Failure::query(ErrorCode::ServerResourceLimitExceeded, message));
@@ -122,6 +158,7 @@ impl LeafCall<'_> {
             let (batches, summary) = decoder.push(frame.map_err(transport_failure)?)?;
             buffer.push(batches, decoder.pending_bytes())?;
             if let Some(summary) = summary {
+                seen.record(decoder.offsets());
                 return Ok(Response { node, mode: request.header.mode, buffer, summary });
             }
             if may_spill && self.query.budget.is_tight(SPILL_FRACTION) {

@@ -19,6 +19,7 @@ mod runner;
 mod scatter;
 #[cfg(test)]
 mod scatter_tests;
+mod seen_offsets;
 mod segment_scan;
 mod service;
 mod table;

@@ -1,9 +1,12 @@
 //! The statistics of a response that only real-time tables have.
 
 use super::call::Response;
+use super::table::ClusterView;
 use cluster_base::rpc::{from_json, to_json};
-use cluster_types::BrokerResponse;
+use cluster_catalog::realtime::ReadOffset;
+use cluster_leaf::protocol::PartitionOffsets;
 use cluster_types::sync::lock;
+use cluster_types::{BrokerResponse, TableIncarnation};
 use serde::{Deserialize, Serialize};
 use std::sync::Mutex;
 
@@ -14,6 +17,9 @@ pub(crate) struct RealtimeStats(Mutex<Totals>);
 struct Totals {
     min_freshness_ms: Option<i64>,
     cpu_nanos: u64,
+    /// Where a server's share of a join read stream partitions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    offsets: Vec<(TableIncarnation, PartitionOffsets)>,
 }
 
 impl RealtimeStats {
@@ -29,13 +35,26 @@ impl RealtimeStats {
         totals.cpu_nanos += cpu_nanos;
     }
 
+    pub(super) fn add_offsets(&self, table: TableIncarnation, offsets: &[(u32, ReadOffset)]) {
+        if !offsets.is_empty() {
+            lock(&self.0).offsets.push((table, offsets.to_vec()));
+        }
+    }
+
     pub(super) fn encode(&self) -> Vec<u8> {
         to_json(&*lock(&self.0)).into()
     }
 
-    pub(super) fn add_encoded(&self, bytes: &[u8]) {
+    pub(super) fn add_encoded(&self, bytes: &[u8], view: &ClusterView) {
         match from_json(bytes) {
-            Ok(Totals { min_freshness_ms, cpu_nanos }) => self.record(min_freshness_ms, cpu_nanos),
+            Ok(Totals { min_freshness_ms, cpu_nanos, offsets }) => {
+                self.record(min_freshness_ms, cpu_nanos);
+                for (table, offsets) in offsets {
+                    if let Some(table) = view.tables.get(&table) {
+                        table.history.offsets.record(&offsets);
+                    }
+                }
+            }
             Err(error) => tracing::warn!(%error, "a server's real-time statistics cannot be read"),
         }
     }

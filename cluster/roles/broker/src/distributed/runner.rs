@@ -9,7 +9,7 @@ use super::{gather, peers};
 use crate::leaf_runner::{QueryLeaves, portion_rows};
 use crate::local_scan::LocalScan;
 use cluster_leaf::ServedTable;
-use cluster_leaf::protocol::{DESCRIBE, encode_params};
+use cluster_leaf::protocol::{DESCRIBE, MinOffsets, encode_params};
 use cluster_routing::observed::SegmentSet;
 use cluster_routing::partitions::fetch_statuses;
 use cluster_sql::{LeafAnswer, LeafFuture, LeafRunner, LeafStats, Planned, Portion, SqlError};
@@ -143,7 +143,10 @@ impl ClusterRunner {
             let (segments, partitions) = realtime.reads(units);
             let source = self.view.cluster.stream_source.get()?;
             let cache = portion == Portion::WHOLE;
-            let (snapshot, consuming) = source.pin(&realtime.table, &segments, &partitions, self.skip_upsert, cache)?;
+            let min = MinOffsets::new(realtime.history.offsets.of(&partitions), false);
+            let (snapshot, consuming, offsets) =
+                source.pin_at_least(&realtime.table, &segments, &partitions, self.skip_upsert, cache, &min)?;
+            realtime.history.offsets.record(&offsets);
             Some(LocalScan::new(plan, snapshot, portion).with_consuming(consuming))
         };
 

@@ -107,6 +107,8 @@ impl ClusterLeaves {
         for table in state.tables() {
             let id = table.incarnation;
             let old = before.view.table(id).zip(before.view.cluster().and_then(|view| view.tables.get(&id)));
+            // A recovered catalog may have gone back, and would never reach the offsets of earlier queries.
+            let old = old.filter(|_| before.view.state().recovery_epoch() == state.recovery_epoch());
             let placement = |state: &State| state.topology().assignment(id).map(|assignment| assignment.version());
             let unchanged = old.filter(|(served, _)| {
                 same_nodes

@@ -1,6 +1,7 @@
 //! One table version with its routing settings and cached routes.
 
 use super::cluster::Cluster;
+use super::seen_offsets::SeenOffsets;
 use crate::local_scan::split_by_rows;
 use crate::time_boundary::TimeBoundary;
 use cluster_catalog::realtime::{ordinal_partition, partition_ordinal};
@@ -74,6 +75,7 @@ pub(super) type SegmentStatistics = HashMap<(SegmentOrdinal, Generation), Option
 pub(super) struct TableHistory {
     queries: AtomicUsize,
     pub statistics: Mutex<HashMap<String, Arc<SegmentStatistics>>>,
+    pub offsets: SeenOffsets,
 }
 
 pub(super) struct RoutedTable {

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail, ensure};
 use cluster_base::blocking::block_on;
 use cluster_catalog::Table;
 use cluster_catalog::deleted_rows::Cutoff;
-use cluster_controller::realtime::{ResetTarget, pending_segments};
+use cluster_controller::realtime::ResetTarget;
 use cluster_leaf::deleted_rows::READS_FILES;
 use cluster_routing::partitions::{Freshness, fetch_statuses};
 use cluster_types::stream_config::{StartOffset, StreamConfig};
@@ -40,10 +40,6 @@ pub(super) fn commit(minion: &Minion, table: &Table, deadline: Instant) -> Resul
         let unsealed =
             table.stream().partitions().filter(|of| !of.seal_requested && is_behind(&of.id, of.consuming.start.offset));
         let unsealed: Vec<_> = unsealed.map(|partition| partition.id).collect();
-        // A pause commits by itself, and drops what a replica has read beyond it.
-        if table.stream().pause().is_some() && pending_segments(table).next().is_none() {
-            return Ok(());
-        }
         if !unsealed.is_empty() {
             minion.controller.force_commit(table, &unsealed)?;
         }
@@ -54,18 +50,28 @@ pub(super) fn commit(minion: &Minion, table: &Table, deadline: Instant) -> Resul
     })
 }
 
-/// The next offset of each partition's most advanced replica.
+/// For each partition, an offset that no query has read beyond.
 fn consumed(minion: &Minion, table: &Table) -> Result<BTreeMap<u32, u64>> {
-    let observed = minion.coordinator.observed();
+    let (state, observed) = (minion.state(), minion.coordinator.observed());
     let statuses = block_on(fetch_statuses(&minion.link, &observed, Some(table.incarnation)));
     let end = |id| {
-        let ready = statuses.iter().filter(|(_, of)| of.partition == id && of.freshness != Freshness::Loading);
-        ready
-            .map(|(_, status)| (id, status.offset))
-            .max()
-            .with_context(|| format!("no server has partition {id}; {STATUS_HINT}"))
+        let replies = statuses.iter().map(|(_, status)| status).filter(|status| status.partition == id);
+        let ready: Vec<_> = replies.filter(|status| status.freshness != Freshness::Loading).collect();
+        let furthest = ready.iter().map(|status| status.offset).max();
+        let furthest = furthest.with_context(|| format!("no server has all rows of partition {id}; {STATUS_HINT}"))?;
+        if ready.len() >= state.consumers(table.incarnation, id).len() || is_paused(table) {
+            return Ok((id, furthest));
+        }
+        // The missing replica may have shown more rows, up to the end of the stream.
+        let ends = ready.iter().filter(|status| status.stalled.is_none()).filter_map(|status| status.end_offset);
+        let unknown = || format!("a replica of partition {id} is missing, and the others are stalled; {STATUS_HINT}");
+        Ok((id, ends.max().with_context(unknown)?.max(furthest)))
     };
     table.stream().partitions().map(|partition| end(partition.id)).collect()
+}
+
+fn is_paused(table: &Table) -> bool {
+    table.stream().pause().is_some() || !table.enabled
 }
 
 /// Where the table's files end. Waits until the live consumers read those files; the others refuse queries until they do.

@@ -16,7 +16,8 @@ use cluster_leaf::counters::{Counter, Counters};
 use cluster_leaf::deleted_rows::DeletedRows;
 use cluster_leaf::metadata::{ColumnStatistics, SegmentDetails};
 use cluster_leaf::protocol::{
-    self, AggregateMode, ConsumingStats, ExecuteRequest, Failure, MetadataRequest, PartitionRead,
+    self, AggregateMode, ConsumingStats, ExecuteRequest, Failure, MetadataRequest, MinOffsets, PartitionOffsets,
+    PartitionRead,
 };
 use cluster_leaf::{SegmentSource, StreamSource};
 use cluster_routing::observed::SegmentSet;
@@ -143,17 +144,19 @@ impl LeafServer {
     /// Dropping the future cancels the scan.
     async fn execute(&self, body: Bytes) -> Result<Response, Failure> {
         let started = Instant::now();
-        let ExecuteRequest { header, plan, params } = ExecuteRequest::decode(body)?;
+        let (ExecuteRequest { header, plan, params }, min_offsets) = ExecuteRequest::decode_with(body)?;
         let deadline = Instant::now() + Duration::from_micros(header.remaining_micros);
         let plan = self.plans.resolve(header.plan_hash, plan)?;
         let mut snapshot = self.snapshots.get(header.table, header.cache_version, &header.segments)?;
         let mut consuming = None;
+        let mut offsets = Vec::new();
         let starting = || Failure::Unavailable("the server is starting".to_owned());
         if header.last_delete.is_some() {
             self.consumers.get().ok_or_else(starting)?.await_delete(&header).await?;
         }
         if !header.partitions.is_empty() {
-            let pinned = self.consumers.get().ok_or_else(starting)?.pin(&header).await?;
+            let pinned = self.consumers.get().ok_or_else(starting)?.pin(&header, &min_offsets).await?;
+            offsets = pinned.offsets;
             (snapshot, consuming) = (snapshot.extended(pinned.handles), Some(pinned.stats));
         }
         if let Some(consumers) = self.consumers.get() {
@@ -179,7 +182,7 @@ impl LeafServer {
             vitals::request_class(header.plan_hash, result.stats.total_docs, result.stats.num_docs_scanned),
             started,
         );
-        Response::new(&request, header.mode, result, consuming, self.shards.registry(), permit)
+        Response::new(&request, header.mode, result, consuming, offsets, self.shards.registry(), permit)
     }
 
     fn classify(&self, error: shard::Error, snapshot: &TableSnapshot) -> Failure {
@@ -211,13 +214,27 @@ impl StreamSource for LeafServer {
         skip_upsert: bool,
         cache: bool,
     ) -> Option<(Arc<TableSnapshot>, ConsumingStats)> {
+        let pinned = self.pin_at_least(table, segments, partitions, skip_upsert, cache, &MinOffsets::default())?;
+        Some((pinned.0, pinned.1))
+    }
+
+    fn pin_at_least(
+        &self,
+        table: &Table,
+        segments: &SegmentSet,
+        partitions: &[PartitionRead],
+        skip_upsert: bool,
+        cache: bool,
+        min: &MinOffsets,
+    ) -> Option<(Arc<TableSnapshot>, ConsumingStats, PartitionOffsets)> {
         let snapshot = self.snapshots.get(table.incarnation, cache.then_some(table.version), segments).ok()?;
         let mut pinned = Default::default();
         for read in partitions {
-            self.consumers.get()?.try_pin(table.incarnation, *read, skip_upsert, &mut pinned)?;
+            self.consumers.get()?.try_pin(table.incarnation, *read, skip_upsert, min, &mut pinned).ok()?;
         }
         let state = self.consumers.get()?.state();
-        Some((self.deleted.hide_all(&state, table.incarnation, snapshot.extended(pinned.handles)), pinned.stats))
+        let snapshot = self.deleted.hide_all(&state, table.incarnation, snapshot.extended(pinned.handles));
+        Some((snapshot, pinned.stats, pinned.offsets))
     }
 
     fn observe_scan(&self, latency: Duration) {

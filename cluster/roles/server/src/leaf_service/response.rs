@@ -3,7 +3,7 @@
 use super::admission::Permit;
 use arrow_array::RecordBatch;
 use bytes::Bytes;
-use cluster_leaf::protocol::{AggregateMode, ConsumingStats, Failure, Summary, encode_response};
+use cluster_leaf::protocol::{AggregateMode, ConsumingStats, Failure, PartitionOffsets, Summary, encode_response_at};
 use cluster_leaf::ranking::{Cutoff, Finalizer, batch_of, retain};
 use cluster_types::ErrorCode;
 use futures_util::{Stream, TryStreamExt, stream};
@@ -38,6 +38,7 @@ pub(super) struct Response {
     cutoff: Option<Cutoff>,
     inline: bool,
     summary: Summary,
+    offsets: PartitionOffsets,
     _permit: Permit,
 }
 
@@ -47,6 +48,7 @@ impl Response {
         mode: AggregateMode,
         result: LeafAnswer,
         consuming: Option<ConsumingStats>,
+        offsets: PartitionOffsets,
         registry: &Registry,
         mut permit: Permit,
     ) -> Result<Response, Failure> {
@@ -74,6 +76,7 @@ impl Response {
             top,
             cutoff: None,
             summary: Summary { finalized, stats, peak_memory_bytes: request.budget.most(), consuming },
+            offsets,
             _permit: permit,
         })
     }
@@ -122,7 +125,7 @@ impl Response {
             let columns = concat(&output.iter().map(|batch| batch.columns().to_vec()).collect::<Vec<_>>())?;
             output = vec![batch_of(columns, output.iter().map(RecordBatch::num_rows).sum())?];
         }
-        encode_response(&output, self.batches.is_empty().then(|| self.summary.clone()))
+        encode_response_at(&output, self.batches.is_empty().then(|| self.summary.clone()), &self.offsets)
     }
 
     fn load(&self, batch: &Batch) -> shard_plan::Result<RecordBatch> {

@@ -4,9 +4,13 @@ use super::dead_letters::PAYLOAD_BYTES_MAX;
 use super::definition::Definition;
 use super::error::{Error, Result};
 use super::fetcher::{Batch, Fetcher};
+use super::journal::{Entry, Header};
 use super::metrics::Event;
 use super::partition::Partition;
+use super::peers::{Bound, Peers};
 use super::readiness::{Progress, Readiness};
+use super::recovery::Visibility;
+use super::replay::Replay;
 use super::seal::{self, Limits, Sealer};
 use super::segments::Segments;
 use super::stall::Stall;
@@ -36,9 +40,24 @@ const PUBLISH_INTERVAL: Duration = Duration::from_millis(20);
 const CATCH_UP_PATIENCE: Duration = Duration::from_secs(1);
 /// Over a gap of up to this many offsets, reading on is cheaper than connecting again.
 const SKIP_MAX: u64 = 10_000;
+/// After this long without a batch from the stream, a replica that is behind its peers copies their rows.
+const STREAM_TIMEOUT: Duration = Duration::from_secs(1);
+/// A segment is sealed when its journal is this large. Dropped duplicates fill the journal but not the memory.
+const JOURNAL_BYTES_MAX: u64 = 8 << 30;
+const JOURNAL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// `recovering`: queries may already have seen uncommitted rows, which must be read again first.
-pub(super) fn run(partition: &Arc<Partition>, mut recovering: bool) {
+pub(super) fn run(partition: &Arc<Partition>, recovering: bool) {
+    run_until_stopped(partition, recovering);
+    // The folder of a dropped table may be gone.
+    if partition.services.state().table(partition.table).is_some()
+        && let Err(error) = partition.journal.close()
+    {
+        tracing::warn!(table = %partition.table_name, partition = partition.id, %error, "cannot sync the journal");
+    }
+}
+
+fn run_until_stopped(partition: &Arc<Partition>, mut recovering: bool) {
     let mut backoff = RESTART.backoff();
     while !partition.is_stopped() {
         let failure = match catch_unwind(AssertUnwindSafe(|| Consumer::run(partition, recovering))) {
@@ -73,6 +92,7 @@ pub(super) fn run(partition: &Arc<Partition>, mut recovering: bool) {
         let delay = if failure.is_some() { backoff.next_delay() } else { IDLE_WAIT };
         partition.update_status(|status| (status.freshness, status.stalled) = (Freshness::Loading, failure));
         partition.view.store(None);
+        partition.is_incomplete.store(false, Ordering::Relaxed);
         partition.sealed.send_replace(Vec::new());
         recovering = true;
         thread::sleep(delay);
@@ -85,6 +105,13 @@ struct Consumer {
     fetcher: Option<Fetcher>,
     /// A batch whose messages from the current position on are not consumed yet.
     pending: Option<Batch>,
+    last_fetched: Instant,
+    /// Since when the fetcher has returned only messages that a peer had already provided.
+    overtaken_since: Option<Instant>,
+    replay: Option<Replay>,
+    peers: Peers,
+    journal_checked: Option<Instant>,
+    recovery_epoch: u64,
     sealer: Sealer,
     last_delete: Option<u64>,
     readiness: Readiness,
@@ -106,11 +133,21 @@ impl Consumer {
     fn run(partition: &Arc<Partition>, recovering: bool) -> Result<()> {
         let state = partition.services.state();
         let table = table_of(partition, &state)?;
+        if lock(&partition.visibility).before_start.is_none() {
+            let history = partition.journal.history()?;
+            lock(&partition.visibility).before_start = Some(history);
+        }
         let mut consumer = Consumer {
             partition: partition.clone(),
             segments: Segments::new(partition.clone(), Arc::new(Definition::of(&state, table)?), table)?,
             fetcher: None,
             pending: None,
+            last_fetched: Instant::now(),
+            overtaken_since: None,
+            replay: None,
+            peers: Peers::default(),
+            journal_checked: None,
+            recovery_epoch: state.recovery_epoch(),
             sealer: Sealer::default(),
             last_delete: state.last_delete_in(partition.table, partition.id),
             readiness: Readiness::new(recovering, Instant::now()),
@@ -144,16 +181,27 @@ impl Consumer {
         }
         let end_offset = self.fetcher.as_ref().and_then(Fetcher::end_offset);
         let caught_up = end_offset.is_some_and(|end| self.segments.position.offset >= end);
-        self.publish(end_offset, caught_up || followed, &limits);
+        let has_replies = self.peers.update(&self.partition, &self.segments);
+        let freshness = self.publish(end_offset, caught_up || followed, &limits);
+        if freshness != Freshness::Fresh && (self.replay.is_none() || self.stall.is_some()) {
+            self.ask_peers();
+        }
+        self.check_journal()?;
         if self.segments.is_at_head() {
             self.seal_if_due(&limits, caught_up);
         }
-        Ok(advanced)
+        Ok(advanced || has_replies)
     }
 
     fn follow_catalog(&mut self) -> Result<bool> {
         let state = self.partition.services.state();
         let table = table_of(&self.partition, &state)?;
+        if state.recovery_epoch() != self.recovery_epoch {
+            // Its sequences may have gone back, and could never reach the offsets of earlier queries.
+            *lock(&self.partition.visibility) = Visibility { before_start: Some(Default::default()), published: None };
+            lock(&self.partition.peer_offsets).clear();
+            return Err(Error::Outdated("the catalog was recovered"));
+        }
         if !Arc::ptr_eq(table, &self.segments.timeline.table) {
             // Every replica must forget the keys at the same offset, which is that of the last commit.
             if self.segments.definition.keys.is_some()
@@ -172,7 +220,7 @@ impl Consumer {
                 self.seal_early();
             }
             self.segments.set_definition(Arc::new(definition))?;
-            (self.fetcher, self.pending) = (None, None);
+            (self.fetcher, self.pending, self.replay) = (None, None, None);
         }
         let before = self.segments.position.clone();
         let followed = self.segments.follow(&state)?;
@@ -187,19 +235,30 @@ impl Consumer {
     }
 
     fn consume(&mut self, limits: &Limits) -> Result<Step> {
-        let Segments { timeline, open, position, definition, .. } = &self.segments;
+        let Segments { timeline, open, .. } = &self.segments;
         let Some(listed) = timeline.get(open.sequence) else { return Ok(Step::Idle) };
         if listed.file.is_some() {
             return Ok(Step::Stalled(Stall::Loading(listed.name.clone())));
         }
         let sealed_end = listed.end;
+        let is_overfull = sealed_end.is_none() && limits.is_overfull(&self.segments);
+        // Queries may have seen these rows, so they are replayed during a pause too.
+        if let Some((mut batch, is_copy)) = self.next_replayed()? {
+            return if is_overfull {
+                Ok(Step::Stalled(Stall::Full))
+            } else {
+                self.apply(&mut batch, sealed_end, is_copy)
+            };
+        }
+
+        let Segments { position, definition, .. } = &self.segments;
         let paused = self.is_paused();
         if self.fetcher.as_ref().is_none_or(|fetcher| fetcher.paused != paused) {
             self.fetcher = Some(Fetcher::start(self.partition.clone(), definition.clone(), position.clone(), paused)?);
             self.pending = None;
         }
         let Some(fetcher) = self.fetcher.as_ref().filter(|_| !paused) else { return Ok(Step::Idle) };
-        if sealed_end.is_none() && limits.is_overfull(&self.segments) {
+        if is_overfull {
             return Ok(Step::Stalled(Stall::Full));
         }
         let pending = self.pending.take();
@@ -211,8 +270,48 @@ impl Consumer {
             }
             return Ok(Step::Stalled(Stall::Stream { error, in_sealed_segment: sealed_end.is_some() }));
         };
+        self.last_fetched = Instant::now();
+        let is_overtaken = batch.next_offset < position.offset;
+        self.overtaken_since = is_overtaken.then(|| self.overtaken_since.unwrap_or_else(Instant::now));
+        if self.overtaken_since.take_if(|since| since.elapsed() >= STREAM_TIMEOUT).is_some() {
+            self.fetcher = None;
+            return Ok(Step::Idle);
+        }
 
-        let (start, end) = (position.offset, batch.next_offset.min(sealed_end.unwrap_or(u64::MAX)));
+        let step = self.apply(&mut batch, sealed_end, true)?;
+        self.pending = Some(batch).filter(|batch| batch.next_offset > self.segments.position.offset);
+        Ok(step)
+    }
+
+    /// The next rows from this replica's journal or from a peer's, and whether they are a peer's.
+    fn next_replayed(&mut self) -> Result<Option<(Batch, bool)>> {
+        loop {
+            let segments = &self.segments;
+            if let Some(replay) = &self.replay
+                && let Some(batch) = replay.batch(segments)?
+            {
+                if replay.is_outdated {
+                    // Replicas may have switched to the new schema or config at different offsets. A commit settles it.
+                    self.seal_early();
+                }
+                return Ok(Some((batch, replay.is_copy)));
+            }
+            let (stream, topic_id) = (segments.timeline.table.stream(), segments.position.topic_id.as_deref());
+            self.replay = None;
+            if let Some((header, entry)) = self.partition.journal.read(stream, &segments.read_offset(), topic_id)? {
+                self.replay = Some(Replay::new(segments, &header, entry, false));
+            } else if let Some(copied) = self.peers.copied.take().filter(|of| of.sequence == segments.open.sequence) {
+                self.replay = Some(Replay::new(segments, &copied.header, copied.entry, true));
+                self.partition.lacks_dead_letters.store(true, Ordering::Relaxed);
+            } else {
+                return Ok(None);
+            }
+        }
+    }
+
+    /// Consumes what the open segment takes of a batch. `is_new`: the journal lacks it.
+    fn apply(&mut self, batch: &mut Batch, sealed_end: Option<u64>, is_new: bool) -> Result<Step> {
+        let (start, end) = (self.segments.position.offset, batch.next_offset.min(sealed_end.unwrap_or(u64::MAX)));
         let mut stall = None;
         if end > start {
             match &mut batch.decoded {
@@ -221,11 +320,13 @@ impl Consumer {
             }
         }
         let advanced = self.segments.position.offset > start;
+        if advanced && is_new {
+            self.write_journal(start, batch)?;
+        }
         if advanced && batch.decoded.is_some() {
             self.last_consumed_ms = Some(now_ms());
             self.last_message_ms = batch.last_message_ms.or(self.last_message_ms);
         }
-        self.pending = Some(batch).filter(|batch| batch.next_offset > self.segments.position.offset);
         Ok(match stall {
             _ if advanced => Step::Advanced,
             Some(stall) => Step::Stalled(stall),
@@ -235,6 +336,62 @@ impl Consumer {
                 Step::Idle
             }
         })
+    }
+
+    /// Records the part of `batch` from `start` to the current position.
+    fn write_journal(&self, start: u64, batch: &Batch) -> Result<()> {
+        let Segments { position, definition, .. } = &self.segments;
+        let (end, last_message_ms, leader_epoch) = (position.offset, batch.last_message_ms, position.leader_epoch);
+        let mut entry = Entry { start, end, last_message_ms, leader_epoch, offsets: Vec::new(), rows: None };
+        if let Some(decoded) = &batch.decoded {
+            let [first, last] = [start, end].map(|limit| decoded.offsets.partition_point(|offset| *offset < limit));
+            entry.offsets = decoded.offsets[first..last].to_vec();
+            entry.rows = (last > first).then(|| decoded.batch.slice(first, last - first));
+        }
+        let header = Header {
+            start: self.segments.read_offset().at(start),
+            topic_id: position.topic_id.clone(),
+            versions: definition.versions(),
+        };
+        Ok(self.partition.journal.append(header, &entry)?)
+    }
+
+    /// Keeps the journal's marker current and its size bounded.
+    fn check_journal(&mut self) -> Result<()> {
+        if !self.readiness.is_ready() || self.journal_checked.is_some_and(|at| at.elapsed() < JOURNAL_CHECK_INTERVAL) {
+            return Ok(());
+        }
+        self.journal_checked = Some(Instant::now());
+        let Partition { journal, services, table, id, .. } = &*self.partition;
+        let state = services.state();
+        let replicas = state.consumers(*table, *id);
+        if self.peers.missing_offset().is_none() && replicas.contains(&services.link.local()) {
+            journal.mark_complete(replicas)?;
+        }
+        if journal.segment_bytes(self.segments.open.sequence) >= JOURNAL_BYTES_MAX {
+            self.seal_early();
+        }
+        Ok(())
+    }
+
+    fn ask_peers(&mut self) {
+        let is_recovering = !self.readiness.is_complete();
+        // After a truncation, a peer may have other messages at the same offsets.
+        let is_truncated = matches!(self.stall, Some((_, Stall::Stream { error: StreamError::Truncated { .. }, .. })));
+        let lacks_stream = self.last_fetched.elapsed() >= STREAM_TIMEOUT;
+        let wants_rows = (is_recovering || lacks_stream) && self.replay.is_none() && !is_truncated;
+        self.peers.ask(&self.partition, &self.segments, is_recovering, wants_rows);
+    }
+
+    /// Whether something other than the end of the stream shows that no query has read past this replica's offset.
+    fn is_confirmed(&self) -> bool {
+        let Some(own) = self.partition.peer_offset() else { return false };
+        let timeline = &self.segments.timeline;
+        // A pause commits every row that a replica has shown.
+        let is_committed = timeline.is_paused() && !timeline.partition.seal_requested;
+        let stops_everyone = matches!(self.stall, Some((_, Stall::BadMessage { .. })));
+        own.visible.is_none_or(|at| self.segments.has_reached(&at))
+            && (own.bound == Bound::AllReplicas || is_committed || stops_everyone || self.peers.confirm(own.bound))
     }
 
     /// Consumes the messages from the current position up to `end`, or as many as it can.
@@ -286,8 +443,10 @@ impl Consumer {
 
     fn is_paused(&self) -> bool {
         let timeline = &self.segments.timeline;
-        self.segments.is_at_head()
-            && (timeline.is_paused() || !timeline.table.enabled || timeline.partition.pending_reset.is_some())
+        // Before the commit of a pause, a recovering replica reads the rows that queries may have seen.
+        let must_recover = !self.readiness.is_complete() && timeline.partition.seal_requested;
+        let is_paused = (timeline.is_paused() && !must_recover) || !timeline.table.enabled;
+        self.segments.is_at_head() && (is_paused || timeline.partition.pending_reset.is_some())
     }
 
     fn seal_early(&self) {
@@ -313,9 +472,13 @@ impl Consumer {
         }
         let requested = segments.timeline.partition.seal_requested;
         self.seal_requested_at = requested.then(|| self.seal_requested_at.unwrap_or_else(Instant::now));
-        let is_ready = self.readiness.is_ready();
+        let is_ready = self.readiness.is_ready() || self.readiness.is_incomplete();
+        // The commit of a pause vouches for all rows, and a reset drops those after it.
+        let is_final = segments.timeline.is_paused() && segments.timeline.partition.pending_reset.is_none();
         let may_obey = |at: Instant| {
-            caught_up || (self.is_paused() && has_rows) || (is_ready && at.elapsed() >= CATCH_UP_PATIENCE)
+            (self.readiness.is_complete() || !is_final || limits.is_overfull(segments))
+                && (self.replay.is_none() || self.stall.is_some())
+                && (caught_up || (self.is_paused() && has_rows) || (is_ready && at.elapsed() >= CATCH_UP_PATIENCE))
         };
         let end = if skip_to.is_some() || self.seal_requested_at.is_some_and(may_obey) {
             Some(segments.position.offset)
@@ -330,7 +493,7 @@ impl Consumer {
         }
     }
 
-    fn publish(&mut self, end_offset: Option<u64>, urgent: bool, limits: &Limits) {
+    fn publish(&mut self, end_offset: Option<u64>, urgent: bool, limits: &Limits) -> Freshness {
         let segments = &self.segments;
         let stall = self.stall.as_ref().filter(|(since, stall)| stall.lasts(*since)).map(|(_, stall)| stall);
         let progress = Progress {
@@ -340,6 +503,8 @@ impl Consumer {
             paused: self.is_paused(),
             full: limits.reached(segments).is_some(),
             stalled: stall.is_some(),
+            confirmed: !self.readiness.is_complete() && self.is_confirmed(),
+            behind_peers: self.peers.missing_offset().is_some(),
         };
         let was_ready = self.readiness.is_ready();
         let freshness = match self.readiness.update(&progress, Instant::now()) {
@@ -350,14 +515,36 @@ impl Consumer {
         };
         let is_due = |since: &mut Instant| urgent || !was_ready || since.elapsed() >= PUBLISH_INTERVAL;
         if self.readiness.is_ready() && self.unpublished.take_if(is_due).is_some() {
+            lock(&self.partition.visibility).published = Some(segments.read_offset());
             self.partition.view.store(Some(Arc::new(segments.view(self.last_message_ms, self.last_delete))));
+            self.partition.published.notify_waiters();
         }
+        self.partition.is_incomplete.store(self.readiness.is_incomplete(), Ordering::Relaxed);
+        self.partition.is_stalled.store(stall.is_some(), Ordering::Relaxed);
+        let reasons = [
+            stall.map(Stall::to_string).or_else(|| self.sealer.failure(segments.open.sequence)),
+            self.missing_rows().filter(|_| freshness == Freshness::Loading && stall.is_some()),
+            self.partition.journal.write_error(),
+        ];
         self.partition.update_status(|status| {
             (status.freshness, status.offset, status.end_offset) = (freshness, progress.offset, end_offset);
             (status.rows, status.memory_bytes) = (segments.rows_in_memory(), segments.memory_bytes());
             (status.last_consumed_ms, status.last_message_ms) = (self.last_consumed_ms, self.last_message_ms);
-            status.stalled = stall.map(Stall::to_string).or_else(|| self.sealer.failure(segments.open.sequence));
+            status.stalled = reasons.into_iter().flatten().reduce(|first, second| format!("{first}; {second}"));
         });
+        freshness
+    }
+
+    /// Why this replica answers no queries.
+    fn missing_rows(&self) -> Option<String> {
+        let lacks = match self.peers.missing_offset() {
+            Some(offset) => format!("lacks rows up to offset {offset} that another replica has shown"),
+            None if self.readiness.is_incomplete() => "may lack rows that queries have seen".to_owned(),
+            None => return None,
+        };
+        Some(format!(
+            "this replica {lacks}, so it answers no queries until the stream or another replica provides them"
+        ))
     }
 }
 

@@ -44,6 +44,8 @@ impl Offsets {
 pub(super) struct Consuming {
     pub sequence: u64,
     pub start: u64,
+    /// 0 if the segment was already committed when this replica came to it.
+    pub created_ms: i64,
     pub segment: ConsumingSegment,
     pub offsets: Offsets,
     pub memory: Reservation,
@@ -66,9 +68,17 @@ pub(super) struct Sealed {
 }
 
 impl Consuming {
-    pub fn new(sequence: u64, start: u64, segment: ConsumingSegment) -> Consuming {
+    pub fn new(sequence: u64, start: u64, created_ms: i64, segment: ConsumingSegment) -> Consuming {
         let memory = MemoryPool::global().reservation(Purpose::Consuming);
-        Consuming { sequence, start, segment, offsets: Offsets::default(), memory, column_bytes: Default::default() }
+        Consuming {
+            sequence,
+            start,
+            created_ms,
+            segment,
+            offsets: Offsets::default(),
+            memory,
+            column_bytes: Default::default(),
+        }
     }
 
     pub fn rows(&self) -> u32 {

@@ -7,6 +7,10 @@ use cluster_types::stream_config::StreamConfig;
 use cluster_types::{Schema, TableConfig};
 use segfmt::ColumnSpec;
 
+const BATCH_MESSAGES: usize = 8192;
+/// A partial update can be far smaller than the row that it becomes.
+const PARTIAL_BATCH_MESSAGES: usize = 1024;
+
 pub(super) struct Definition {
     pub schema_version: u64,
     pub config_version: u64,
@@ -30,6 +34,17 @@ impl Definition {
             schema: schema.clone(),
             config: config.clone(),
         })
+    }
+
+    /// Of the schema and of the table config.
+    pub fn versions(&self) -> (u64, u64) {
+        (self.schema_version, self.config_version)
+    }
+
+    /// The most messages that are consumed in one step.
+    pub fn batch_messages(&self) -> usize {
+        let upsert = self.keys.as_ref().and_then(|keys| keys.upsert.as_ref());
+        if upsert.is_some_and(|upsert| upsert.partial) { PARTIAL_BATCH_MESSAGES } else { BATCH_MESSAGES }
     }
 
     pub fn is_current(&self, state: &State, table: &Table) -> bool {

@@ -1,7 +1,8 @@
 //! The part of consumers in a `DELETE`.
 
 use super::partition::table_dir;
-use super::{Consumers, READ_PATIENCE, dead_letters};
+use super::pin::LOAD_TIMEOUT;
+use super::{Consumers, dead_letters};
 use cluster_catalog::State;
 use cluster_catalog::deleted_rows::Cutoff;
 use cluster_leaf::dead_letters::DeadLetter;
@@ -23,7 +24,7 @@ impl Consumers {
         let Some(index) = header.last_delete else { return Ok(()) };
         let mut states = self.services.states.clone();
         let applied = async { states.wait_for(|state| state.applied_index() >= index).await.is_ok() };
-        match tokio::time::timeout(READ_PATIENCE, applied).await {
+        match tokio::time::timeout(LOAD_TIMEOUT, applied).await {
             Ok(true) => Ok(()),
             _ => Err(Failure::Unavailable("the server's catalog lacks the table's latest DELETE".to_owned())),
         }
@@ -41,7 +42,8 @@ impl Consumers {
         })
     }
 
-    /// Erases the dead letters from before the table's latest `DELETE`, also of partitions that have moved away. Blocks.
+    /// Erases the journals and dead letters from before the table's latest `DELETE`, also of partitions that have moved
+    /// away. Blocks.
     pub fn erase(&self, state: &State, table: TableIncarnation) -> io::Result<()> {
         let partitions = state.table(table).into_iter().flat_map(|table| table.stream().partitions());
         let cutoffs: Vec<_> = partitions.filter_map(|of| Some(state.delete_cutoff(table, of.id)?.0)).collect();
@@ -51,6 +53,7 @@ impl Consumers {
         if !fs::exists(table_dir(&self.services.segments_dir, table))? {
             return Ok(());
         }
+        self.journals.trim(state, table)?;
         cutoffs.iter().try_for_each(|&Cutoff { partition: id, .. }| {
             let running = self.partition(table, id);
             let _no_appends = running.as_ref().map(|partition| lock(&partition.dead_letters));

@@ -15,9 +15,6 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, Thread};
 use std::time::Duration;
 
-const BATCH_MESSAGES: usize = 8192;
-/// A partial update can be far smaller than the row that it becomes.
-const PARTIAL_BATCH_MESSAGES: usize = 1024;
 const POLL_WAIT: Duration = Duration::from_millis(250);
 const RETRY: RetryPolicy = RetryPolicy::constant_millis(200);
 /// How often the end of the stream is looked up while nothing is read.
@@ -104,8 +101,7 @@ impl Worker {
         let mut decoder = self.retry(|| Decoder::new(&definition.stream, schema, config, services.planner.clone()))?;
         let mut reader =
             self.retry(|| stream.reader(*id, from.offset, from.topic_id.as_deref().unwrap_or_default()))?;
-        let upsert = definition.keys.as_ref().and_then(|keys| keys.upsert.as_ref());
-        let limit = if upsert.is_some_and(|upsert| upsert.partial) { PARTIAL_BATCH_MESSAGES } else { BATCH_MESSAGES };
+        let limit = definition.batch_messages();
         let mut wait = Duration::from_millis(10);
         loop {
             let messages = self.retry(|| reader.poll(limit, wait))?;

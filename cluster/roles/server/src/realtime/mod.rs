@@ -2,10 +2,11 @@
 //!
 //! ```text
 //!   stream ─▶ fetcher ─▶ consumer ─▶ upsert ─▶ consuming segment ─▶ view ─▶ queries
-//!                           └─ seal ─▶ catalog ─▶ segments ─▶ commit ─▶ file
+//!   peers ─▶ replay ───▶    ├─ seal ─▶ catalog ─▶ segments ─▶ commit ─▶ file
+//!              └──────── journal
 //! ```
 //!
-//! Uncommitted rows exist only in memory and in the stream, from which a restart reads them again.
+//! A restarted replica replays its journal, copies what it lacks from its peers' journals, and then reads the stream.
 
 mod arrivals;
 mod commit;
@@ -17,10 +18,15 @@ mod erase;
 mod error;
 mod fetcher;
 mod invariants;
+mod journal;
 mod lag;
 mod metrics;
 mod partition;
+mod peers;
+mod pin;
 mod readiness;
+mod recovery;
+mod replay;
 mod seal;
 mod segments;
 mod stall;
@@ -39,15 +45,14 @@ use cluster_base::rpc::{Request, RpcError, from_json, to_json};
 use cluster_base::tasks::Task;
 use cluster_catalog::State;
 use cluster_catalog::deleted_rows::Cutoff;
-use cluster_catalog::realtime::{Seal, partition_ordinal};
+use cluster_catalog::realtime::Seal;
 use cluster_leaf::dead_letters::{DeadLetter, READ};
 use cluster_leaf::deleted_rows::READS_FILES;
-use cluster_leaf::protocol::{ExecuteHeader, Failure, PartitionRead};
-use cluster_routing::observed::SegmentSet;
 use cluster_routing::partitions::{Freshness, PARTITION_STATUS, PartitionStatus};
+use cluster_types::TableIncarnation;
 use cluster_types::sync::lock;
-use cluster_types::{Generation, TableIncarnation};
 use futures_util::{StreamExt, TryStreamExt, stream};
+use journal::Journals;
 use metrics::Families;
 use partition::Partition;
 use std::collections::BTreeMap;
@@ -56,10 +61,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
-use view::Pinned;
 
-/// How long a query waits for a server whose catalog is older than the broker's.
-const READ_PATIENCE: Duration = Duration::from_millis(500);
 /// How long the last view of a partition that moved away serves brokers that still route here.
 const RETIRE_AFTER: Duration = Duration::from_secs(10);
 const TICK: Duration = Duration::from_secs(1);
@@ -77,6 +79,7 @@ struct Running {
 pub struct Consumers {
     services: Arc<Services>,
     metrics: Families,
+    journals: Arc<Journals>,
     /// `None` once the server stops.
     running: Mutex<Option<BTreeMap<(TableIncarnation, u32), Running>>>,
     /// The catalog at the last `reconcile`.
@@ -87,17 +90,24 @@ impl Consumers {
     pub fn start(services: Services, metrics: &mut Metrics) -> Arc<Consumers> {
         let (services, families) = (Arc::new(services), Families::register(metrics));
         let running = Mutex::new(Some(BTreeMap::new()));
-        let consumers = Arc::new(Consumers { services, metrics: families, running, reconciled: Mutex::default() });
+        let journals = Arc::new(Journals::new(services.clone()));
+        let consumers =
+            Arc::new(Consumers { services, metrics: families, journals, running, reconciled: Mutex::default() });
         let measured = Arc::downgrade(&consumers);
         metrics.collect(OnScrape(move || measured.upgrade().map(|this| this.lag_gauges()).unwrap_or_default()));
         consumers.reconcile();
         consumers.serve();
         consumers.serve_valid_rows();
+        consumers.serve_peers();
         crate::rewrite::serve(&consumers.services);
         let this = consumers.clone();
         let task = Task::new("consumer-assignment").until(move || this.is_stopping());
         let this = consumers.clone();
         consumers.services.runtime.spawn(task.restart_on_failure(move || this.clone().follow_catalog()));
+        let this = consumers.clone();
+        let task = Task::new("journals").until(move || this.is_stopping());
+        let journals = consumers.journals.clone();
+        consumers.services.runtime.spawn(task.restart_on_failure(move || journals.clone().run()));
         consumers
     }
 
@@ -114,10 +124,12 @@ impl Consumers {
 
     pub fn stop(&self) {
         let running = lock(&self.running).take().unwrap_or_default();
-        running.values().for_each(|running| running.partition.stop());
+        for Running { consumer, partition, .. } in running.values() {
+            partition.stop();
+            consumer.thread().unpark();
+        }
         let started = Instant::now();
         for Running { consumer, partition, .. } in running.into_values() {
-            consumer.thread().unpark();
             consumer.join().unwrap_or_default();
             // A fetcher's last poll may need the runtime, which shuts down next.
             while Arc::strong_count(&partition.fetchers) > 1 && started.elapsed() < TICK {
@@ -132,43 +144,17 @@ impl Consumers {
         assigned.map(|running| running.partition.status()).collect()
     }
 
-    /// How many partitions cannot answer queries yet.
+    /// How many partitions cannot answer queries yet. One that waits for its stream does not count, because the server
+    /// can serve everything else.
     pub fn loading(&self) -> usize {
-        self.statuses().iter().filter(|status| status.freshness == Freshness::Loading).count()
-    }
-
-    /// Pins the rows that a request wants from partitions.
-    pub(crate) async fn pin(&self, header: &ExecuteHeader) -> Result<Pinned, Failure> {
-        let (mut pinned, mut missing, started) = (Pinned::default(), SegmentSet::default(), Instant::now());
-        for read in &header.partitions {
-            while self.try_pin(header.table, *read, header.skip_upsert, &mut pinned).is_none() {
-                if started.elapsed() >= READ_PATIENCE {
-                    if !std::mem::replace(&mut pinned.accepts_replaced, true) {
-                        continue;
-                    }
-                    missing.insert(partition_ordinal(read.partition), Generation(0));
-                    break;
-                }
-                tokio::time::sleep(Duration::from_millis(2)).await;
-            }
-        }
-        if missing.is_empty() {
-            return Ok(pinned);
-        }
-        Err(Failure::Missing { segments: missing, reason: "the partition is still loading".to_owned() })
-    }
-
-    pub(crate) fn try_pin(
-        &self,
-        table: TableIncarnation,
-        read: PartitionRead,
-        skip_upsert: bool,
-        pinned: &mut Pinned,
-    ) -> Option<()> {
-        let view = self.partition(table, read.partition)?.view.load_full()?;
-        let state = self.services.state();
-        view.can_hide_deleted(&state, state.table(table)?, read).then_some(())?;
-        view.pin(read, skip_upsert, state.table(table)?, &*self.services.replicas, pinned)
+        let running = lock(&self.running);
+        let assigned = running.iter().flat_map(BTreeMap::values).filter(|running| running.retired.is_none());
+        let is_loading = |partition: &Partition| {
+            partition.status().freshness == Freshness::Loading
+                && !partition.is_incomplete.load(Ordering::Relaxed)
+                && (partition.view.load().is_none() || lock(&partition.peer_offsets).is_empty())
+        };
+        assigned.filter(|running| is_loading(&running.partition)).count()
     }
 
     fn partition(&self, table: TableIncarnation, id: u32) -> Option<Arc<Partition>> {
@@ -199,7 +185,8 @@ impl Consumers {
                 if running.contains_key(&(table.incarnation, id)) || !is_assigned(table.incarnation, id) {
                     continue;
                 }
-                let partition = Partition::new(self.services.clone(), table, id, self.metrics.add(&table.name, id));
+                let (metrics, journal) = (self.metrics.add(&table.name, id), self.journals.get(table.incarnation, id));
+                let partition = Partition::new(self.services.clone(), table, id, metrics, journal);
                 match Running::start(Arc::new(partition), was_served(table.incarnation, id)) {
                     Ok(started) => drop(running.insert((table.incarnation, id), started)),
                     Err(error) => {

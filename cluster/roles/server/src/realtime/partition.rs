@@ -3,12 +3,14 @@
 use super::consuming::Sealed;
 use super::dead_letters::DeadLetters;
 use super::error::Result;
+use super::journal::Journal;
 use super::metrics::PartitionMetrics;
+use super::recovery::Visibility;
 use super::view::View;
 use crate::replica::Replicas;
 use arc_swap::ArcSwapOption;
 use cluster_base::rpc::Link;
-use cluster_catalog::realtime::RealtimeChange;
+use cluster_catalog::realtime::{ReadOffset, RealtimeChange};
 use cluster_catalog::{Body, CatalogClient, Command, Rejection, State};
 use cluster_deepstore::Objects;
 use cluster_ingest::TransformPlanner;
@@ -21,7 +23,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use tokio::runtime::Handle;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 /// The parts of a node that consumers use.
 pub struct Services {
@@ -60,7 +62,7 @@ impl Services {
     }
 }
 
-/// Holds a table's dead letters and upsert snapshots.
+/// Holds a table's journals, dead letters and upsert snapshots.
 pub(crate) fn table_dir(segments_dir: &Path, table: TableIncarnation) -> PathBuf {
     segments_dir.join(table.0.to_string()).join("partitions")
 }
@@ -72,6 +74,16 @@ pub(super) struct Partition {
     pub id: u32,
     /// Empty while the partition loads.
     pub view: ArcSwapOption<View>,
+    /// Wakes the queries that wait for a newer view.
+    pub published: Notify,
+    pub journal: Arc<Journal>,
+    pub visibility: Mutex<Visibility>,
+    /// Offsets that other replicas have shown to queries. A view that has not reached them must not answer.
+    pub peer_offsets: Mutex<Vec<ReadOffset>>,
+    /// It cannot tell whether it has all rows, and has stopped advancing.
+    pub is_incomplete: AtomicBool,
+    /// Waiting for further rows is pointless.
+    pub is_stalled: AtomicBool,
     /// What the committer may build.
     pub sealed: watch::Sender<Vec<Arc<Sealed>>>,
     pub dead_letters: Mutex<DeadLetters>,
@@ -93,6 +105,7 @@ impl Partition {
         table: &cluster_catalog::Table,
         id: u32,
         metrics: PartitionMetrics,
+        journal: Arc<Journal>,
     ) -> Partition {
         let status = PartitionStatus {
             table: table.incarnation,
@@ -114,6 +127,12 @@ impl Partition {
             table_name: table.name.clone(),
             id,
             view: ArcSwapOption::empty(),
+            published: Notify::new(),
+            journal,
+            visibility: Mutex::default(),
+            peer_offsets: Mutex::default(),
+            is_incomplete: AtomicBool::new(false),
+            is_stalled: AtomicBool::new(false),
             sealed: watch::Sender::default(),
             lacks_dead_letters: AtomicBool::new(true),
             seal_before: AtomicU64::new(0),

@@ -147,7 +147,9 @@ async fn send(partition: Arc<Partition>, seal: Seal) -> Result<()> {
 
 /// Answers [`RESCUE`].
 pub(super) fn rescue(partition: &Partition, seal: &Seal) -> bool {
-    let is_ahead = partition.status().offset > seal.end;
+    // A replica that has just started may have them only in its journal.
+    let visible = partition.peer_offset().and_then(|own| own.visible).filter(|at| at.sequence == seal.sequence);
+    let is_ahead = partition.status().offset.max(visible.map_or(0, |at| at.offset)) > seal.end;
     if is_ahead {
         partition.seal_before.fetch_max(seal.sequence + 1, Ordering::Relaxed);
     }

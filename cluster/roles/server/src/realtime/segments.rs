@@ -11,7 +11,7 @@ use super::upsert::snapshot::{self, Snapshot};
 use super::upsert::{KeyRules, PrimaryKeys};
 use super::view::View;
 use arrow_array::RecordBatch;
-use cluster_catalog::realtime::Position;
+use cluster_catalog::realtime::{Position, ReadOffset};
 use cluster_catalog::{State, Table};
 use cluster_leaf::SegmentSource;
 use cluster_types::Generation;
@@ -113,6 +113,14 @@ impl Segments {
         self.open.sequence == self.timeline.partition.consuming.sequence
     }
 
+    pub fn read_offset(&self) -> ReadOffset {
+        ReadOffset::new(self.open.sequence, self.open.start, self.open.created_ms, self.position.offset)
+    }
+
+    pub fn has_reached(&self, target: &ReadOffset) -> bool {
+        self.timeline.table.stream().has_reached(self.partition.id, &self.read_offset(), target)
+    }
+
     pub fn append(&mut self, batch: &RecordBatch, offsets: &[u64]) -> Result<()> {
         let metrics = &self.partition.metrics;
         let Some(keys) = &mut self.keys else {
@@ -139,6 +147,7 @@ impl Segments {
 
     pub fn view(&self, last_message_ms: Option<i64>, last_delete: Option<u64>) -> View {
         View {
+            offset: self.read_offset(),
             sealed: self.sealed.clone(),
             open_sequence: self.open.sequence,
             open: self.open.segment.snapshot(),
@@ -221,16 +230,13 @@ impl Segments {
             return if is_committed && self.sealed.is_empty() { self.adopt_file(state) } else { Ok(false) };
         }
         let rows = self.open.offsets.rows_before(end);
-        // Rows past a pause are dropped. With a key index that would mean reloading it, so they are committed instead.
-        let stays_empty = self.keys.is_none()
-            && self.timeline.is_paused()
-            && next.end.is_none()
-            && !self.timeline.partition.seal_requested;
-        let continues = !stays_empty
+        // Queries may have seen the rows past the seal, so they are kept, also past a pause. Only a reset drops them.
+        let mut opened = open_segment(&self.partition, &self.definition, next);
+        let next_start = ReadOffset::new(next.sequence, next.start, opened.created_ms, next.start);
+        let continues = self.timeline.table.stream().continues(self.partition.id, &self.read_offset(), &next_start)
             && (end..=self.position.offset).contains(&next.start)
             && self.open.offsets.rows_before(next.start) == rows
             && self.timeline.partition.consuming.start.topic_id == self.position.topic_id;
-        let mut opened = open_segment(&self.partition, &self.definition, next);
         if continues {
             self.open.copy_tail(rows, &mut opened)?;
         } else if rows < self.open.rows() && self.keys.is_some() {
@@ -303,6 +309,7 @@ fn open_segment(partition: &Partition, definition: &Definition, listed: &Listed)
     Consuming::new(
         listed.sequence,
         listed.start,
+        listed.created_ms.unwrap_or(0),
         ConsumingSegment::new(&listed.name, key, partition.id, columns, shards),
     )
 }

@@ -13,6 +13,8 @@ pub(super) struct Listed {
     /// `None` while it is consuming.
     pub end: Option<u64>,
     /// Known until it is committed.
+    pub created_ms: Option<i64>,
+    /// Known until it is committed.
     pub topic_id: Option<String>,
     /// Set once it is committed.
     pub file: Option<Arc<Segment>>,
@@ -38,6 +40,7 @@ impl Timeline {
                 sequence,
                 start,
                 end: Some(at.end),
+                created_ms: None,
                 topic_id: None,
                 file: Some(file),
             });
@@ -49,6 +52,7 @@ impl Timeline {
             sequence: open.sequence,
             start: open.start.offset,
             end: open.sealed.as_ref().map(|sealed| sealed.end),
+            created_ms: Some(open.created_ms),
             topic_id: open.start.topic_id.clone(),
             file: None,
         }));

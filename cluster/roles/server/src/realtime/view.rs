@@ -1,15 +1,17 @@
 //! What queries see of a partition: an immutable view that the consumer replaces as rows arrive.
 
 use super::consuming::Sealed;
+use cluster_catalog::realtime::ReadOffset;
 use cluster_catalog::{State, Table};
 use cluster_leaf::SegmentSource;
-use cluster_leaf::protocol::{ConsumingStats, PartitionRead};
+use cluster_leaf::protocol::{ConsumingStats, PartitionOffsets, PartitionRead};
 use cluster_types::{Generation, SegmentOrdinal, TableIncarnation};
 use shard::{ConsumingSnapshot, SegmentHandle, Validity};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub(super) struct View {
+    pub offset: ReadOffset,
     pub sealed: Vec<Arc<Sealed>>,
     pub open_sequence: u64,
     pub open: ConsumingSnapshot,
@@ -29,6 +31,7 @@ pub(super) struct View {
 pub(crate) struct Pinned {
     pub handles: Vec<Arc<SegmentHandle>>,
     pub stats: ConsumingStats,
+    pub offsets: PartitionOffsets,
     /// The query has waited long enough for the consumer to switch to a segment's new generation.
     pub accepts_replaced: bool,
 }

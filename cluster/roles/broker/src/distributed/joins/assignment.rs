@@ -137,6 +137,7 @@ impl<'a> Assigner<'a> {
             table: half.table.incarnation,
             is_realtime: half.tails.is_some(),
             rows: half.segments_in(&segments).map(|segment| segment.rows).sum(),
+            min_offsets: half.history.offsets.of(&partitions),
             segments,
             partitions,
             last_delete: self.query.view.state().last_delete(half.table.incarnation),

@@ -95,7 +95,7 @@ impl Cluster for QueryCluster<'_> {
 
     fn add_summary(&self, summary: &[u8]) {
         if let Some(realtime) = self.realtime {
-            realtime.add_encoded(summary);
+            realtime.add_encoded(summary, self.view);
         }
     }
 }

@@ -10,7 +10,8 @@ use crate::distributed::realtime::RealtimeStats;
 use crate::time_boundary::TimeBoundary;
 use cluster_base::rpc::{Handler, Request};
 use cluster_leaf::protocol::{
-    AggregateMode, EncodedPlan, ExecuteHeader, ExecuteRequest, Failure, PartitionRead, ResponseDecoder, encode_params,
+    AggregateMode, EncodedPlan, ExecuteHeader, ExecuteRequest, Failure, MinOffsets, PartitionOffsets, PartitionRead,
+    ResponseDecoder, encode_params,
 };
 use cluster_routing::observed::SegmentSet;
 use cluster_sql::distributed::{Network, ServerScans};
@@ -39,6 +40,8 @@ pub(super) struct Scan {
     pub is_realtime: bool,
     pub segments: SegmentSet,
     pub partitions: Vec<PartitionRead>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub min_offsets: PartitionOffsets,
     /// In `segments`.
     pub rows: u64,
     pub last_delete: Option<u64>,
@@ -77,7 +80,8 @@ impl ShareRunner {
             remaining_micros: self.calls.remaining().as_micros() as u64,
             profile: self.share.profile,
         };
-        let body = ExecuteRequest { header, plan: plan.bytes, params: encode_params(params)? }.encode();
+        let min = MinOffsets::new(scan.min_offsets.clone(), false);
+        let body = ExecuteRequest { header, plan: plan.bytes, params: encode_params(params)? }.encode_with(&min);
         let request = Request { caller: node, roles: Roles::SERVER, deadline: Some(self.calls.deadline), body };
         let mut frames = (self.leaves)(request);
         let (mut decoder, mut buffer) = (ResponseDecoder::default(), ResponseBuffer::new(self.budget.clone()));
@@ -85,6 +89,7 @@ impl ShareRunner {
             let (batches, summary) = decoder.push(frame)?;
             buffer.push(batches, decoder.pending_bytes())?;
             if let Some(summary) = summary {
+                self.realtime.add_offsets(scan.table, decoder.offsets());
                 return Ok(Response { node, mode, buffer, summary });
             }
         }
