@@ -165,6 +165,18 @@ mod tests {
         assert_eq!(compact(text), br#"{"a":[1,2],"b\u00e9":"x\"y","c":{}}"#);
     }
 
+    #[test]
+    fn escapes_are_checked_wherever_a_string_stands() {
+        let strings = [r"\u", r"\u12", r"\u12g4", r"\x", r"\ud800", r"\udc00", r"\ud800\u0041", r"\u00e9", r"\ud83d\ude00"];
+        for string in strings {
+            for place in ["@", " @ ", "[@]", "[1,[@]]", "{@:1}", r#"{"a":@}"#] {
+                let text = place.replace('@', &format!("\"{string}\""));
+                let theirs = serde_json::from_str::<serde_json::Value>(&text).is_ok();
+                assert_eq!(check_document(text.as_bytes()).is_ok(), theirs, "{text}");
+            }
+        }
+    }
+
     proptest::proptest! {
         #[test]
         fn documents_as_another_parser_sees_them(text in r#"[\[\]{}",:0-9eE+.\-tfnu\\a ]{0,30}"#) {

@@ -186,7 +186,8 @@ impl<'a> Scanner<'a> {
     }
 
     pub(super) fn skip_value(&mut self) -> Result<(), Fault> {
-        self.cell().map(drop)
+        let cell = self.cell()?;
+        self.check_escapes(&cell)
     }
 
     /// An object or array: checked to its end, without recursion. `lax`: an array of scalars may have NaN in it.
@@ -227,10 +228,7 @@ impl<'a> Scanner<'a> {
                     let is_special = self.text[cell.end - 1].is_ascii_alphabetic();
                     special = special.or(is_special.then_some(cell.start));
                 }
-                _ => {
-                    let cell = self.cell()?;
-                    self.check_escapes(&cell)?;
-                }
+                _ => self.skip_value()?,
             }
             // Behind a value, or before the end of an empty one.
             loop {
