@@ -193,6 +193,7 @@ fn copy(
     let mut segments = segments.unwrap_or_default();
     if halves.get("offline").is_some() {
         segments.extend(list(controller, table, TableType::Offline)?);
+        checkpoint.iter().try_for_each(|checkpoint| backup_stream::check_watermark(controller, table, checkpoint))?;
     }
     // The controller refuses to send such a file, but the folder may have it from an earlier backup.
     if let Some(segment) = segments.iter().find(|segment| segment.has_deleted_rows) {

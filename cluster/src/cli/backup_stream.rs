@@ -43,12 +43,22 @@ pub(super) fn checkpoint(
     table: &str,
     list: impl FnOnce() -> Result<Vec<SavedSegment>>,
 ) -> Result<(Checkpoint, Vec<SavedSegment>)> {
-    let checkpoint = controller.get(&path(table))?.success()?;
-    let checkpoint: Checkpoint = serde_json::from_value(checkpoint).context("read the table's offsets")?;
+    let checkpoint = fetch(controller, table)?;
     let mut segments = list()?;
     segments.retain(|segment| checkpoint.segments.contains_key(&segment.name));
     ensure!(segments.len() == checkpoint.segments.len(), "segments were deleted during the backup");
     Ok((checkpoint, segments))
+}
+
+/// Fails if a task has published OFFLINE segments since the checkpoint, because they would have its rows a second time.
+pub(super) fn check_watermark(controller: &Client, table: &str, checkpoint: &Checkpoint) -> Result<()> {
+    ensure!(fetch(controller, table)?.watermark == checkpoint.watermark, "a task moved rows during the backup");
+    Ok(())
+}
+
+fn fetch(controller: &Client, table: &str) -> Result<Checkpoint> {
+    let checkpoint = controller.get_latest(&format!("{}?watermark=true", path(table)))?.success()?;
+    serde_json::from_value(checkpoint).context("read the table's offsets")
 }
 
 /// A table's offsets cannot be replaced while it consumes. `gamay table undelete` can bring the dropped one back.

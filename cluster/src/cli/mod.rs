@@ -40,6 +40,7 @@ mod sql_quic;
 pub mod start;
 mod start_flags;
 pub mod status;
+mod status_hybrid;
 mod stream;
 pub mod table;
 mod undelete;

@@ -84,6 +84,7 @@ pub fn run(args: StatusArgs) -> Result<()> {
     for line in text("notes").lines() {
         println!("note        {line}");
     }
+    super::status_hybrid::notes(&tables).for_each(|note| println!("note        {note}"));
     for table in tables.iter().filter(|table| number(&table["retention_held_segments"]) > 0) {
         let name = table["name"].as_str().unwrap_or_default();
         println!(
@@ -95,7 +96,8 @@ pub fn run(args: StatusArgs) -> Result<()> {
     if let Some(problem) = catalog {
         println!("degraded    {problem}");
     }
-    let stream_problems = super::stream::problems(&partitions);
+    let mut stream_problems = super::stream::problems(&partitions);
+    stream_problems.extend(super::status_hybrid::problems(&tables));
     stream_problems.iter().for_each(|problem| println!("degraded    {problem}"));
     if broken.is_empty() && catalog.is_none() && stream_problems.is_empty() && total("retention_held_segments") == 0 {
         println!("degraded    nothing");

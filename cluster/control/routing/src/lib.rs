@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod hybrid;
 mod load;
 pub mod observed;
 pub mod partitions;

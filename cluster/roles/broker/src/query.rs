@@ -109,6 +109,22 @@ impl Broker {
         answer
     }
 
+    /// Answers a query that the node itself asks, outside quotas and query metrics. Nulls read as default values, and a
+    /// partial result is an error.
+    pub async fn query_for_node(&self, sql: &str) -> Result<Vec<arrow_array::RecordBatch>, SqlError> {
+        let (id, view, started) = (self.running().next_id(), self.server.view(), Instant::now());
+        let mut options = cluster_sql::QueryOptions::default();
+        options.set(Dialect::OPTION, Dialect::default().name());
+        options.set("enableNullHandling", "false");
+        let query = QueryRequest { sql: sql.into(), options, trace: false };
+        let planned = self.plan_as(Some(id), query, Profile::Mse, None, &view, started).await?;
+        let answer = self.run_plan(id, (&sql.into(), false), None, &planned, &view, started).await?;
+        match answer.response.exceptions.first() {
+            Some(exception) => Err(SqlError::new(ErrorCode::BrokerSegmentUnavailable, &exception.message)),
+            None => Ok(answer.rows.map(|rows| rows.batches).unwrap_or_default()),
+        }
+    }
+
     async fn run(
         &self,
         id: u64,

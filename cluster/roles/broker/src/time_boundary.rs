@@ -1,45 +1,78 @@
-//! The time that divides a hybrid table: offline segments answer up to and including it, the stream after it.
+//! The filters that divide a hybrid table between its halves, in the values of its time column.
 
 use cluster_catalog::{State, Table};
 use cluster_ingest::TimeColumn;
+use cluster_routing::hybrid::{Hybrid, NullTimes, Split, TimeRanges, push_period_ms};
 use cluster_sql::ColumnInfo;
-use cluster_types::{TableConfig, TableType};
+use cluster_types::{FieldSpec, TableConfig, TableType, feature_level};
 use shard::TableSnapshot;
 use shard::source::SEGMENT_NAME;
+use shard_plan::eval::compare_scalars;
 use shard_plan::leaf::ColumnRef;
 use shard_plan::{CompareOp, Expr, LeafPlan, Scalar, Type, wire};
-
-const HOUR_MS: i64 = 3_600_000;
+use std::cmp::Ordering;
+use std::ops::Range;
 
 #[derive(Debug, Clone)]
 pub struct TimeBoundary {
+    /// A null time counts as the default value, so that its row is on exactly one side.
     column: ColumnRef,
-    value: Scalar,
+    offline: ValueSet,
+    /// `None` until the task has run. Then the stream also answers for offline times, unless the row was copied.
+    moved: Option<Moved>,
     text: String,
 }
 
+#[derive(Debug, Clone)]
+struct Moved {
+    replaced: ValueSet,
+    /// The names of the segments that the watermark lists. Naming the others would miss those that this node has not heard of.
+    listed: Scalar,
+}
+
+/// A set of values of the time column.
+#[derive(Debug, Clone)]
+struct ValueSet {
+    /// Ascending. A value is a member if an odd number of them is at least as large.
+    bounds: Vec<Scalar>,
+    /// The default value is a member if the bounds say that it is not, and the other way round.
+    inverts_default: bool,
+}
+
 impl TimeBoundary {
-    /// A function of one catalog version, so it moves in the same step that makes offline segments visible. `None` until
-    /// an offline segment has a time.
+    /// A function of one catalog version, so it moves in the same step that makes offline segments visible. `None` while
+    /// the stream answers alone.
     pub fn of(state: &State, offline: &Table, realtime: &Table) -> Option<TimeBoundary> {
-        let config = offline.config().ok()?;
-        let schema = state.schema(&offline.schema)?.schema().ok()?;
-        let field = schema.column(config.segments_config.time_column_name.as_deref()?)?;
-        let newest = offline.segments().filter_map(|segment| segment.max_time_ms).max()?;
-        let millis = realtime.stream().time_boundary_ms().unwrap_or(newest.saturating_sub(Self::margin_ms(config)));
-        let (value, text) = TimeColumn::of(field)?.value(millis)?;
-        let ColumnInfo { name, ty, default, .. } = ColumnInfo::from(field);
-        // A null time counts as the default value, so that its row is on exactly one side.
-        Some(TimeBoundary { column: ColumnRef { name, ty, nulls: false, default }, value, text })
+        let hybrid = Hybrid::new(state, offline, realtime);
+        TimeBoundary::of_split(&hybrid, &hybrid.split)
     }
 
-    /// The newest push period may be incomplete, so the stream answers for it.
+    /// The boundary that a table would have with this split.
+    pub fn of_split(hybrid: &Hybrid<'_>, split: &Split<'_>) -> Option<TimeBoundary> {
+        let field = time_field(hybrid)?;
+        let format = TimeColumn::of(field)?;
+        let (_, text) = format.value(split.boundary_ms()?.saturating_sub(1))?;
+        let ColumnInfo { name, ty, default, .. } = ColumnInfo::from(field);
+
+        let has_moved = split.watermark.moved_ms().is_some();
+        // Otherwise no hybrid table could be joined on the servers during an upgrade.
+        let null_times =
+            split.null_times().filter(|_| has_moved || hybrid.state.feature_level() >= feature_level::HYBRID_WATERMARK);
+        let set = |times: TimeRanges, has_default: Option<bool>| ValueSet::new(&times, &format, &default, has_default);
+        let offline = set(split.offline_times(), null_times.map(|side| side != NullTimes::Stream));
+        let moved = has_moved.then(|| {
+            let listed = hybrid.realtime.segments().filter(|segment| split.watermark.lists(&segment.name));
+            Moved {
+                replaced: set(split.replaced_times(), null_times.map(|side| side == NullTimes::Pushed)),
+                listed: Scalar::List(Type::STRING.data, listed.map(|of| Scalar::String(of.name.clone())).collect()),
+            }
+        });
+        Some(TimeBoundary { column: ColumnRef { name, ty, nulls: false, default }, offline, moved, text })
+    }
+
+    /// The newest push period may be incomplete, so the stream answers for it if it can.
     pub fn margin_ms(config: &TableConfig) -> i64 {
-        let batch = config.ingestion_config.as_ref().and_then(|ingestion| ingestion.other.get("batchIngestionConfig"));
-        let frequency = batch
-            .and_then(|batch| batch["segmentIngestionFrequency"].as_str())
-            .or_else(|| config.segments_config.other.get("segmentPushFrequency")?.as_str());
-        if frequency.is_some_and(|name| name.eq_ignore_ascii_case("hourly")) { HOUR_MS } else { 24 * HOUR_MS }
+        push_period_ms(config)
     }
 
     pub fn column(&self) -> &str {
@@ -51,18 +84,63 @@ impl TimeBoundary {
         &self.text
     }
 
+    /// Whether the OFFLINE half answers for this value of the time column.
+    pub fn is_offline(&self, time: &Scalar) -> bool {
+        self.offline.contains(time, &self.column.default)
+    }
+
+    /// Whether pushed rows replace the stream's at this value of the time column.
+    pub fn is_replaced(&self, time: &Scalar) -> bool {
+        self.moved.as_ref().map_or(&self.offline, |moved| &moved.replaced).contains(time, &self.column.default)
+    }
+
+    /// The one value that divides the table, if it is that simple. Servers below feature level 5 know no other boundary.
+    pub(crate) fn single_value(&self) -> Option<&Scalar> {
+        match &self.offline.bounds[..] {
+            [value] if self.moved.is_none() && !self.offline.inverts_default => Some(value),
+            _ => None,
+        }
+    }
+
     /// For a server that must divide the table where the broker does.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let (name, text) = (Scalar::String(self.column().into()), Scalar::String(self.text().into()));
-        wire::encode_params(&[name, self.column.default.clone(), self.value.clone(), text])
+        let mut values = vec![Scalar::String(self.column().into()), self.column.default.clone()];
+        let set = |set: &ValueSet| {
+            [Scalar::List(self.column.ty.data, set.bounds.clone().into()), Scalar::Boolean(set.inverts_default)]
+        };
+        match self.single_value() {
+            Some(value) => values.push(value.clone()),
+            None => values.extend(set(&self.offline)),
+        }
+        if let Some(moved) = &self.moved {
+            values.extend(set(&moved.replaced));
+            values.push(moved.listed.clone());
+        }
+        values.push(Scalar::String(self.text().into()));
+        wire::encode_params(&values)
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> shard_plan::Result<TimeBoundary> {
-        let [Scalar::String(name), default, value, Scalar::String(text)] = &wire::decode_params(bytes)?[..] else {
-            return Err(shard_plan::Error::Plan("bytes are not an encoded time boundary".to_owned()));
+        let set = |values: &[Scalar]| match values {
+            [value] => Some(ValueSet { bounds: vec![value.clone()], inverts_default: false }),
+            [Scalar::List(_, bounds), Scalar::Boolean(inverts)] => {
+                Some(ValueSet { bounds: bounds.to_vec(), inverts_default: *inverts })
+            }
+            _ => None,
         };
-        let column = ColumnRef { name: name.to_string(), ty: default.ty(), nulls: false, default: default.clone() };
-        Ok(TimeBoundary { column, value: value.clone(), text: text.to_string() })
+        let read = |values: &[Scalar]| {
+            let [Scalar::String(name), default, sets @ .., Scalar::String(text)] = values else { return None };
+            let (offline, moved) = match sets {
+                [_, _, _, _, listed] => {
+                    (set(&sets[..2])?, Some(Moved { replaced: set(&sets[2..4])?, listed: listed.clone() }))
+                }
+                _ => (set(sets)?, None),
+            };
+            let column = ColumnRef { name: name.to_string(), ty: default.ty(), nulls: false, default: default.clone() };
+            Some(TimeBoundary { column, offline, moved, text: text.to_string() })
+        };
+        read(&wire::decode_params(bytes)?)
+            .ok_or_else(|| shard_plan::Error::Plan("bytes are not an encoded time boundary".to_owned()))
     }
 
     /// The plan for one half.
@@ -86,11 +164,11 @@ impl TimeBoundary {
         if offline.segments.iter().any(|segment| (first..=last).contains(&segment.source().name())) {
             return None;
         }
-        let (mut plan, text) = (plan.clone(), |name: &str| Scalar::String(name.into()));
-        let name = ColumnRef { name: SEGMENT_NAME.to_owned(), ty: Type::STRING, nulls: false, default: text("") };
+        let mut plan = plan.clone();
+        let name = segment_name(&mut plan);
         let is_realtime = Expr::And(vec![
-            compare(&mut plan, &name, CompareOp::GtEq, text(first)),
-            compare(&mut plan, &name, CompareOp::LtEq, text(last)),
+            compare(&name, CompareOp::GtEq, &Scalar::String(first.into())),
+            compare(&name, CompareOp::LtEq, &Scalar::String(last.into())),
         ]);
         let sides = Expr::Or(vec![
             Expr::And(vec![Expr::Not(Box::new(is_realtime.clone())), self.side(&mut plan, TableType::Offline)]),
@@ -100,19 +178,95 @@ impl TimeBoundary {
     }
 
     fn side(&self, plan: &mut LeafPlan, half: TableType) -> Expr {
-        let op = if half == TableType::Offline { CompareOp::LtEq } else { CompareOp::Gt };
-        compare(plan, &self.column, op, self.value.clone())
+        let (time, default) = (column(plan, &self.column), &self.column.default);
+        let by_time = self.offline.filter(&time, default, half == TableType::Offline);
+        let Some(moved) = self.moved.as_ref().filter(|_| half == TableType::Realtime) else { return by_time };
+        let mut is_late = vec![moved.replaced.filter(&time, default, false)];
+        if matches!(&moved.listed, Scalar::List(_, names) if !names.is_empty()) {
+            let list = Box::new(Expr::Literal(moved.listed.clone()));
+            is_late.insert(0, Expr::In { expr: Box::new(segment_name(plan)), list, negated: true });
+        }
+        Expr::Or(vec![by_time, join(is_late, true)])
+    }
+}
+
+/// The time column of a hybrid table.
+pub fn time_field<'a>(hybrid: &Hybrid<'a>) -> Option<&'a FieldSpec> {
+    let name = hybrid.offline.config().ok()?.segments_config.time_column_name.as_deref()?;
+    hybrid.state.schema(&hybrid.offline.schema)?.schema().ok()?.column(name)
+}
+
+/// The largest value of a time column that is before `end_ms`. `None` if the column cannot hold it.
+pub fn last_value_before(format: &TimeColumn, end_ms: i64) -> Option<Scalar> {
+    let value = |millis| Some(format.value(millis)?.0);
+    match (value(end_ms.saturating_sub(1))?, value(end_ms)) {
+        (_, Some(last)) if end_ms == i64::MAX => Some(last),
+        // A millisecond has many values in a finer unit.
+        (Scalar::Long(before), Some(Scalar::Long(at))) if !format.has_pattern() && at > before => {
+            Some(Scalar::Long(at - 1))
+        }
+        (before, _) => Some(before),
+    }
+}
+
+impl ValueSet {
+    fn new(times: &TimeRanges, format: &TimeColumn, default: &Scalar, has_default: Option<bool>) -> ValueSet {
+        let bounds_of = |range: &Range<i64>| -> Option<Vec<Scalar>> {
+            let ends = [range.start, range.end].into_iter().filter(|time| *time != i64::MIN);
+            ends.map(|time| last_value_before(format, time)).collect()
+        };
+        let bounds = times.ranges().iter().filter_map(bounds_of).flatten().collect();
+        let set = ValueSet { bounds, inverts_default: false };
+        ValueSet { inverts_default: has_default.is_some_and(|has| has != set.contains(default, default)), ..set }
+    }
+
+    fn contains(&self, value: &Scalar, default: &Scalar) -> bool {
+        let value = if value.is_null() { default } else { value };
+        let above = self.bounds.iter().filter(|bound| compare_scalars(bound, value).is_some_and(Ordering::is_ge));
+        (above.count() % 2 == 1) != (self.inverts_default && value == default)
+    }
+
+    /// Selects the members, or the other values. It avoids NOT, by which brokers cannot prune segments.
+    fn filter(&self, time: &Expr, default: &Scalar, members: bool) -> Expr {
+        let ops = if members { [CompareOp::LtEq, CompareOp::Gt] } else { [CompareOp::Gt, CompareOp::LtEq] };
+        let range = |ends: &[Scalar]| {
+            join(ends.iter().rev().zip(ops).map(|(end, op)| compare(time, op, end)).collect(), members)
+        };
+        let ranges = join(self.bounds.rchunks(2).map(range).collect(), !members);
+        match (self.inverts_default, self.contains(default, default) == members) {
+            (false, _) => ranges,
+            (true, true) => Expr::Or(vec![ranges, compare(time, CompareOp::Eq, default)]),
+            (true, false) => Expr::And(vec![ranges, compare(time, CompareOp::NotEq, default)]),
+        }
+    }
+}
+
+/// All of the terms, or any.
+fn join(mut terms: Vec<Expr>, all: bool) -> Expr {
+    match terms.len() {
+        0 => Expr::Literal(Scalar::Boolean(all)),
+        1 => terms.remove(0),
+        _ if all => Expr::And(terms),
+        _ => Expr::Or(terms),
     }
 }
 
 /// Adds the column to the plan if it is missing.
-fn compare(plan: &mut LeafPlan, column: &ColumnRef, op: CompareOp, value: Scalar) -> Expr {
+fn column(plan: &mut LeafPlan, column: &ColumnRef) -> Expr {
     let index = plan.columns.iter().position(|other| other == column).unwrap_or_else(|| {
         plan.columns.push(column.clone());
         plan.columns.len() - 1
     });
-    let left = Box::new(Expr::Column { index: index as u32, ty: column.ty });
-    Expr::Compare { op, left, right: Box::new(Expr::Literal(value)) }
+    Expr::Column { index: index as u32, ty: column.ty }
+}
+
+fn segment_name(plan: &mut LeafPlan) -> Expr {
+    let default = Scalar::String("".into());
+    column(plan, &ColumnRef { name: SEGMENT_NAME.to_owned(), ty: Type::STRING, nulls: false, default })
+}
+
+fn compare(column: &Expr, op: CompareOp, value: &Scalar) -> Expr {
+    Expr::Compare { op, left: Box::new(column.clone()), right: Box::new(Expr::Literal(value.clone())) }
 }
 
 fn with_filter(mut plan: LeafPlan, term: Expr) -> LeafPlan {
@@ -122,4 +276,45 @@ fn with_filter(mut plan: LeafPlan, term: Expr) -> LeafPlan {
         Some(filter) => Expr::And(vec![term, filter]),
     });
     plan
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+    use shard_plan::{BoundExpr, Registry, repeat};
+
+    fn sets() -> impl Strategy<Value = ValueSet> {
+        (vec(0..9_i64, 0..6), any::<bool>()).prop_map(|(mut bounds, inverts_default)| {
+            bounds.sort_unstable();
+            ValueSet { bounds: bounds.into_iter().map(Scalar::Long).collect(), inverts_default }
+        })
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 500, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        /// The task copies rows by `contains`, and queries hide them by `filter`, on brokers and servers.
+        #[test]
+        fn filters_select_the_members_also_after_encoding(
+            offline in sets(),
+            replaced in prop::option::of(sets()),
+            (default, value, members) in (0..9_i64, 0..10_i64, any::<bool>()),
+        ) {
+            let (default, value) = (Scalar::Long(default), Scalar::Long(value));
+            let column = ColumnRef { name: "ts".into(), ty: Type::LONG, nulls: false, default: default.clone() };
+            let listed = Scalar::List(Type::STRING.data, [Scalar::String("a".into())].into());
+            let moved = replaced.map(|replaced| Moved { replaced, listed });
+            let sent = TimeBoundary { column, offline, moved, text: "7".into() };
+            let received = TimeBoundary::decode(&sent.encode()).unwrap();
+            prop_assert_eq!(format!("{received:?}"), format!("{sent:?}"));
+
+            let filter = received.offline.filter(&Expr::Column { index: 0, ty: Type::LONG }, &default, members);
+            let filter = BoundExpr::bind_named(&filter, &Registry::empty(), &[], &[]).unwrap();
+            let selected = filter.eval_filter(&[repeat(&value, 1).unwrap()], 1).unwrap().value(0);
+            prop_assert_eq!(selected, sent.is_offline(&value) == members);
+        }
+    }
 }

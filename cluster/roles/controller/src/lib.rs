@@ -36,6 +36,7 @@ pub mod reload_job;
 pub mod replace;
 pub mod retention;
 mod retention_hold;
+mod retention_hybrid;
 mod schema_change;
 pub mod schemas;
 mod segment_checks;

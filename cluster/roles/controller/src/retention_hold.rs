@@ -1,6 +1,6 @@
 //! Holds back a retention run that a wrong clock may have caused.
 
-use crate::retention::expired;
+use crate::retention_hybrid::deletable;
 use crate::{Controller, Result};
 use cluster_catalog::deletion::{Deletion, RetentionRun};
 use cluster_catalog::{Body, State, Table};
@@ -30,6 +30,6 @@ fn segments_to_hold(state: &State, table: &Table, now_ms: i64) -> Option<u64> {
         return None;
     }
     // An invalid config deletes nothing; the table's own run reports it.
-    let count = expired(table, now_ms).ok()?.len();
+    let count = deletable(state, table, now_ms).ok()?.len();
     (count * 2 > table.segment_count()).then_some(count as u64)
 }

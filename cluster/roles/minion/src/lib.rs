@@ -13,6 +13,7 @@ mod delete;
 mod known_keys;
 pub mod metadata;
 mod process;
+mod push_survey;
 mod runner;
 pub mod schedule;
 pub mod subtask;
@@ -82,7 +83,7 @@ impl Minion {
 
     /// Schedules and runs tasks until it is dropped.
     pub async fn run(self: Arc<Self>) {
-        tokio::join!(self.work(), self.follow_schedules());
+        tokio::join!(self.work(), self.follow_schedules(), self.follow_pushes());
     }
 
     fn state(&self) -> Arc<State> {

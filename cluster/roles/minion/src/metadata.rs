@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 /// Minions may write the namespaces that start with this.
 const OF_TABLE: &str = "task.table.";
 const STOPPED: &str = "task.stopped";
-pub(crate) const WATERMARK: &str = "watermarkMs";
 pub const LAST_RUN: &str = "lastRun";
 
 /// The latest attempt to generate a task.

@@ -90,6 +90,12 @@ const GROUPS: &[Group] = &[
             (Gauge, "table_unavailable_segments", &["table"], "Segments without an online replica"),
             (Gauge, "table_under_replicated_segments", &["table"], "Segments that lack replicas"),
             (Gauge, "table_poorly_spread_segments", &["table"], "Segments in too few zones"),
+            (
+                Gauge,
+                "table_retention_waiting_segments",
+                &["table"],
+                "Expired segments that are not copied to offline yet",
+            ),
             (Gauge, "maintenance_claimed_nodes", &["phase"], "Nodes in maintenance claims"),
             (Gauge, "migration_hosts", &["phase"], "Hosts of the unfinished migration"),
             (Gauge, "jobs", &["kind", "status"], "Jobs that are unfinished or ended in the last 15 minutes"),

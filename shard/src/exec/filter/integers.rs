@@ -38,6 +38,19 @@ type List = Arc<[Scalar]>;
 pub(crate) struct InSets(Mutex<Vec<(List, Arc<InSet>)>>);
 
 impl InSets {
+    /// `text [NOT] IN list` for a constant such as `$segmentName`. `None` if the list is short or the result is NULL.
+    pub(super) fn test_text(
+        &self,
+        text: &Scalar,
+        (data, list): (DataType, &List),
+        negated: bool,
+    ) -> Result<Option<bool>> {
+        if data != DataType::String || list.len() < KEPT_LIST_MIN {
+            return Ok(None);
+        }
+        Ok(self.get(data, list)?.contains(&shard_plan::repeat(text, 1)?, negated)?.iter().next().flatten())
+    }
+
     fn get(&self, data: DataType, list: &List) -> Result<Arc<InSet>> {
         if let Some(keys) = KeySet::of(list) {
             return Ok(keys.members().clone());

@@ -157,9 +157,12 @@ impl Builder<'_> {
                 self.compare(column as usize, if want { op } else { inverse(op) }, &value)
             }
             Expr::In { expr, list, negated } => {
-                let (Expr::Column { index, .. }, Some(Scalar::List(data, values))) = (&**expr, self.value(list)?) else {
-                    return Ok(None);
-                };
+                let Some(Scalar::List(data, values)) = self.value(list)? else { return Ok(None) };
+                if let Expr::Literal(text @ Scalar::String(_)) = &**expr {
+                    let found = self.in_sets.test_text(text, (data, &values), *negated)?;
+                    return Ok(found.map(|found| Node::Const(found == want)));
+                }
+                let Expr::Column { index, .. } = &**expr else { return Ok(None) };
                 let (column, outside) = (*index as usize, *negated == want);
                 if let Some(test) = integers::ids_in_list(&self.columns[column], (data, &values), outside, self.in_sets)? {
                     return Ok(Some(ids(&self.columns[column], column, test)));

@@ -163,10 +163,19 @@ pub(super) async fn reset_offsets(
 }
 
 /// The committed segments and the offsets that follow them, for a backup
-#[utoipa::path(get, path = "/tables/{tableName}/checkpoint", tag = "Table", params(("tableName" = String, Path)),
+#[utoipa::path(get, path = "/tables/{tableName}/checkpoint", tag = "Table", params(("tableName" = String, Path),
+    ("watermark" = Option<bool>, Query, description = "Include the watermark of a hybrid table")),
     responses((status = 200, description = "the checkpoint"), (status = 404, description = "no such table")))]
-pub(super) async fn checkpoint(RealtimeTable(table): RealtimeTable) -> Json<Value> {
-    Json(json!(Checkpoint::of(&table)))
+pub(super) async fn checkpoint(
+    State(app): State<AppState>,
+    RealtimeTable(table): RealtimeTable,
+    query: Parameters,
+) -> Response {
+    // Older clients refuse a checkpoint with an unknown field.
+    Ok(Json(json!(match query.flag("watermark")? {
+        true => Checkpoint::with_watermark(&app.controller.state(), &table),
+        false => Checkpoint::of(&table),
+    })))
 }
 
 /// Continue from a checkpoint, in a table that was created paused and has received its segments

@@ -5,6 +5,7 @@ use super::{Definition, Known};
 use crate::view::ServedTable;
 use cluster_catalog::Segment;
 use cluster_leaf::metadata::SegmentDetails;
+use cluster_routing::hybrid::{Hybrid, has_future_times};
 use shard_plan::Type;
 
 pub const TABLES: &[Definition] = &[
@@ -23,6 +24,8 @@ pub const TABLES: &[Definition] = &[
             ("enabled", Type::BOOLEAN),
             ("unavailable_segments", Type::LONG),
             ("retention_held_segments", Type::LONG),
+            ("retention_waiting_segments", Type::LONG),
+            ("future_segments", Type::LONG),
         ],
         tables,
     ),
@@ -83,6 +86,8 @@ fn tables(known: &Known<'_>, rows: &mut Rows) {
             table.enabled.into(),
             served.unavailable().len().into(),
             known.view.state().retention_held(table.incarnation).into(),
+            Hybrid::waiting_segments(known.view.state(), table).into(),
+            table.segments().filter(|segment| has_future_times(segment)).count().into(),
         ]);
     }
 }

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use cluster_base::gauges::Gauges;
 use cluster_catalog::State;
 use cluster_catalog::jobs::JobStatus;
+use cluster_routing::hybrid::Hybrid;
 use cluster_types::clock::now_ms;
 use cluster_types::sync::lock;
 use tokio::runtime::Handle;
@@ -52,12 +53,14 @@ impl Coordinator {
         let (state, mut out) = (self.state(), Gauges::default());
         for table in state.tables() {
             let health = self.table_health(&state, table);
+            let waiting = Hybrid::waiting_segments(&state, table);
             for (name, help, value) in [
                 ("table_segments", "Visible segments", health.segments),
                 ("table_bytes", "Bytes of one replica", table.bytes() as usize),
                 ("table_unavailable_segments", "Segments without an online replica", health.unavailable_segments),
                 ("table_under_replicated_segments", "Segments that lack replicas", health.under_replicated_segments),
                 ("table_poorly_spread_segments", "Segments in too few zones", health.poorly_spread_segments),
+                ("table_retention_waiting_segments", "Expired segments that are not copied to offline yet", waiting),
             ] {
                 out.set(name, help, &[("table", &table.name)], value as f64);
             }

@@ -2,12 +2,13 @@
 
 use crate::assign::{is_stale, propose};
 use crate::{Controller, Error, Result};
-use cluster_catalog::Table;
 use cluster_catalog::command::ROWS_MAX;
 use cluster_catalog::realtime::{
     NewPartition, Position, RealtimeChange, RestoredSegment, SegmentOffsets, partition_slot,
 };
 use cluster_catalog::topology::{Assign, Target, TopologyChange};
+use cluster_catalog::{Body, State, Table};
+use cluster_routing::hybrid::{Hybrid, Watermark};
 use cluster_types::TableIncarnation;
 use cluster_types::stream_config::StreamConfig;
 use serde::{Deserialize, Serialize};
@@ -23,6 +24,9 @@ pub struct Checkpoint {
     pub partitions: Vec<NewPartition>,
     pub paused: bool,
     pub time_boundary_ms: Option<i64>,
+    /// Of a hybrid table. It is valid only with the OFFLINE segments of the same moment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub watermark: Option<Watermark>,
 }
 
 impl Checkpoint {
@@ -37,14 +41,22 @@ impl Checkpoint {
             partitions: partitions.collect(),
             paused: stream.pause().is_some(),
             time_boundary_ms: stream.time_boundary_ms(),
+            watermark: None,
         }
+    }
+
+    /// Like [`Checkpoint::of`], with the watermark if tasks have recorded one.
+    pub fn with_watermark(state: &State, table: &Table) -> Checkpoint {
+        let Some(hybrid) = Hybrid::of(state, table) else { return Checkpoint::of(table) };
+        let watermark = Some(hybrid.split.watermark).filter(|watermark| *watermark != Watermark::default());
+        Checkpoint { watermark, ..Checkpoint::of(hybrid.realtime) }
     }
 }
 
 impl Controller {
     /// Continues from a checkpoint in a table that was created paused and has received the checkpoint's segments.
     pub fn restore_checkpoint(&self, table: &Table, checkpoint: Checkpoint) -> Result<()> {
-        let Checkpoint { segments, mut partitions, paused, time_boundary_ms } = checkpoint;
+        let Checkpoint { segments, mut partitions, paused, time_boundary_ms, watermark } = checkpoint;
         if table.stream().pause().is_none() || table.stream().partitions().len() > 0 {
             return Err(Error::Invalid(format!("table `{}` has started; create it with paused=true", table.name)));
         }
@@ -60,6 +72,13 @@ impl Controller {
         if StreamConfig::of(table.config()?)?.is_embedded() {
             // The new table has a new, empty log.
             partitions.iter_mut().for_each(|partition| partition.start = Position::default());
+        }
+        if let Some(watermark) = &watermark {
+            let state = self.state();
+            let hybrid = Hybrid::of(&state, table).ok_or_else(|| {
+                Error::Invalid(format!("the checkpoint has a watermark; create `{}_OFFLINE` first", table.raw_name()))
+            })?;
+            self.propose(Body::Transaction(hybrid.put_watermark(watermark)))?;
         }
         let id = table.incarnation;
         let consumed = segments.into_iter().filter_map(|(name, of)| Some(RestoredSegment { name, offsets: of? }));

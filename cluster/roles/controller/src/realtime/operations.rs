@@ -4,6 +4,7 @@ use super::discovery::first_partitions;
 use crate::{Controller, Error, Result};
 use cluster_catalog::realtime::{OpenSegment, Position, RealtimeChange};
 use cluster_catalog::{State, Table};
+use cluster_routing::hybrid::Hybrid;
 use cluster_types::stream_config::{StartOffset, StreamConfig};
 use cluster_types::{TableIncarnation, TableType};
 use std::str::FromStr;
@@ -106,9 +107,13 @@ impl Controller {
             return Err(Error::Invalid(format!("table `{raw}` is not hybrid and has no time boundary")));
         }
         let offline = self.table_named(&raw, Some(TableType::Offline))?;
-        let time_ms = offline.segments().filter_map(|segment| segment.max_time_ms).max().filter(|_| fixed);
+        let state = self.state();
+        let time_ms = Hybrid::of(&state, &offline).and_then(|of| of.split.newest_offline_ms()).filter(|_| fixed);
         if fixed && time_ms.is_none() {
-            return Err(Error::Invalid(format!("table `{}` has no segment with a time; push one first", offline.name)));
+            return Err(Error::Invalid(format!(
+                "table `{}` has no segment with a past time; push one first",
+                offline.name
+            )));
         }
         let table = self.table_named(&raw, Some(TableType::Realtime))?.incarnation;
         self.change_stream(RealtimeChange::SetTimeBoundary { table, time_ms }).map(|()| time_ms)

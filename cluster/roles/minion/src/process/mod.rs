@@ -26,7 +26,6 @@ use shard_plan::eval::value::from_scalars;
 use shard_plan::{Scalar, Type, scalar_at};
 use spill::Spill;
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::Arc;
 
 const OUTPUTS_MAX: usize = 10_000;
@@ -72,12 +71,18 @@ impl Processor {
         })
     }
 
-    /// Builds segments of `target` from the rows within `window`. Also returns a summary.
-    pub fn run(
+    /// Whether its outputs may have other rows or times than its inputs.
+    pub fn changes_rows(&self) -> bool {
+        self.round_ms.is_some() || self.reducer.is_some()
+    }
+
+    /// Builds segments of `target`, and returns a summary. `select` gives each input's test of a row's time, which it
+    /// gets as stored and in milliseconds.
+    pub fn run<F: Fn(&Scalar, Option<i64>) -> bool + Sync>(
         &self,
         attempt: &Attempt<'_>,
         inputs: &[Arc<Segment>],
-        window: Option<&Range<i64>>,
+        select: impl Fn(&Segment) -> F,
         target: &Table,
         prefix: &str,
     ) -> Result<(Vec<SegmentFile>, String)> {
@@ -86,11 +91,12 @@ impl Processor {
         let (mut spill, mut rows_read) = (Spill::new(scratch)?, 0);
         for segment in inputs {
             let (input, deleted, mut first) = (attempt.open(segment)?, attempt.deleted_rows(segment), 0);
+            let is_selected = select(segment);
             attempt.throttled(|| {
                 for batch in input.batches(&columns) {
                     attempt.check_cancelled()?;
                     let (batch, is_deleted) = (batch?, |row| deleted.contains(first + row));
-                    for (group, rows) in self.split(&batch, is_deleted, window, config, &attempt.schema)? {
+                    for (group, rows) in self.split(&batch, is_deleted, &is_selected, config, &attempt.schema)? {
                         rows_read += rows.num_rows();
                         spill.push(group, &rows)?;
                     }
@@ -124,7 +130,7 @@ impl Processor {
         &self,
         batch: &RecordBatch,
         is_deleted: impl Fn(u32) -> bool,
-        window: Option<&Range<i64>>,
+        is_selected: impl Fn(&Scalar, Option<i64>) -> bool,
         config: &TableConfig,
         schema: &Schema,
     ) -> Result<Vec<(Group, RecordBatch)>> {
@@ -140,7 +146,7 @@ impl Processor {
         for row in 0..batch.num_rows() {
             let mut stored = scalar_at(&arrays[self.time_column], time_type, row)?;
             let mut time = value_of(&stored).and_then(|value| format.millis(&value));
-            let is_wanted = window.is_none_or(|window| time.is_some_and(|time| window.contains(&time)));
+            let is_wanted = is_selected(&stored, time);
             if let Some(round_ms) = self.round_ms {
                 if let Some(start) = time.and_then(|time| time.checked_sub(time.rem_euclid(round_ms))) {
                     (stored, time) =
@@ -220,7 +226,7 @@ fn type_of(field: &FieldSpec) -> Type {
     Type { data: field.data_type, multi: field.multi_value }
 }
 
-fn value_of(scalar: &Scalar) -> Option<Value> {
+pub(crate) fn value_of(scalar: &Scalar) -> Option<Value> {
     Some(match scalar {
         Scalar::Int(value) => Value::Int(*value),
         Scalar::Long(value) => Value::Long(*value),

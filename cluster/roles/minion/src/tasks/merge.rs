@@ -2,6 +2,7 @@
 //!
 //! A segment's name records the level and the task that made it, so there is no watermark and late data is merged too.
 
+use super::merge_hybrid::MergeRule;
 use super::{INPUTS_MAX, Planning, last_committed, time_range};
 use crate::attempt::Attempt;
 use crate::config::TaskConfig;
@@ -11,6 +12,7 @@ use anyhow::{Context, Result, ensure};
 use cluster_catalog::Segment;
 use cluster_ingest::table_settings::PushSettings;
 use cluster_types::{Schema, TableConfig};
+use shard_plan::Scalar;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -72,6 +74,7 @@ impl Merge {
         // Queries may still read the newest segment of a stream partition by its sequence.
         let newest: BTreeSet<_> = last_committed(planning.table).map(|segment| segment.ordinal).collect();
         let (mut work, mut taken) = (Vec::new(), BTreeSet::new());
+        let hybrid = MergeRule::of(planning.state, planning.table);
         for (rank, level) in (1..).zip(&self.0) {
             let (bucket_ms, mut buckets) = (level.processor.bucket_ms, BTreeMap::<_, Vec<_>>::new());
             for segment in
@@ -79,8 +82,10 @@ impl Merge {
             {
                 if let Some((start, end)) = time_range(segment)
                     && bucket_end(end, bucket_ms) <= planning.now_ms - level.buffer_ms
+                    && hybrid.as_ref().is_none_or(|rule| rule.allows(&level.processor, segment))
                 {
-                    buckets.entry(bucket_end(start, bucket_ms)).or_default().push(segment);
+                    let is_listed = hybrid.as_ref().is_some_and(|rule| rule.is_listed(segment));
+                    buckets.entry((bucket_end(start, bucket_ms), is_listed)).or_default().push(segment);
                 }
             }
             buckets.retain(|_, segments| {
@@ -104,8 +109,18 @@ impl Merge {
         let (claim, table) = (attempt.claim, &attempt.table);
         let prefix =
             format!("merged_{level}_{}-{}_{}", claim.job.created_ms, &claim.key[PREFIX.len()..], table.raw_name());
-        let (outputs, result) = processor.run(attempt, inputs, None, table, &prefix)?;
-        attempt.publish(inputs, table, outputs, claim.completed(&result))
+        let (outputs, result) = processor.run(attempt, inputs, |_| |_: &Scalar, _| true, table, &prefix)?;
+
+        let mut changes = claim.completed(&result);
+        // The latest watermark, so that a long merge does not conflict with every task that ended meanwhile.
+        let state = attempt.minion.state();
+        if let Some(rule) = MergeRule::of(&state, table) {
+            let Some(watermark) = rule.changes(processor, inputs, &outputs) else {
+                return attempt.complete("the time boundary has moved; the next run plans these segments again");
+            };
+            changes.ops.extend(watermark.ops);
+        }
+        attempt.publish(inputs, table, outputs, changes)
     }
 }
 

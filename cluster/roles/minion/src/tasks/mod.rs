@@ -3,6 +3,7 @@
 mod compact;
 mod ingest;
 mod merge;
+mod merge_hybrid;
 mod purge;
 mod to_offline;
 
@@ -73,7 +74,7 @@ pub(crate) fn run(attempt: &Attempt<'_>) -> Result<()> {
         }
         (Task::Purge(task), Work::Purge) => task.run(attempt, &metadata),
         (Task::ToOffline(task), Work::ToOffline { window_start_ms, window_end_ms }) => {
-            task.run(attempt, &metadata, *window_start_ms..*window_end_ms)
+            task.run(attempt, *window_start_ms..*window_end_ms)
         }
         (Task::Ingest(task), Work::Ingest { source, file }) => task.run(attempt, &metadata, *source, file),
         (Task::Compact(_), Work::Compact { segments }) => compact::run(attempt, &visible(segments)),

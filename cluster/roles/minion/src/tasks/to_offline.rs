@@ -1,16 +1,20 @@
-//! `RealtimeToOfflineSegmentsTask`: copies one time window of a hybrid table's committed rows to its offline half.
+//! `RealtimeToOfflineSegmentsTask`: moves a hybrid table's watermark by one bucket, and copies every committed row
+//! before it that the offline half lacks.
 
-use super::{DAY_MS, Planning, last_committed, time_range};
+use super::{DAY_MS, Planning, time_range};
 use crate::attempt::Attempt;
 use crate::config::TaskConfig;
-use crate::metadata::{Metadata, WATERMARK};
 use crate::process::{Processor, bucket_end};
 use crate::subtask::Work;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
+use cluster_broker::time_boundary::{TimeBoundary, time_field};
 use cluster_catalog::{Segment, State, Table};
-use cluster_types::{Schema, TableConfig, TableType};
+use cluster_ingest::TimeColumn;
+use cluster_routing::hybrid::{Hybrid, NullTimes};
+use cluster_types::{FieldSpec, Schema, TableConfig, TableType};
+use shard_plan::Scalar;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 #[derive(Debug)]
 pub(crate) struct ToOffline {
@@ -26,44 +30,125 @@ impl ToOffline {
     }
 
     pub fn plan(&self, planning: &Planning<'_>) -> Result<Vec<Work>> {
-        let (table, bucket_ms) = (planning.table, self.processor.bucket_ms);
-        let watermark = self.watermark(planning.state, table, &planning.metadata)?;
-        let ranges = table.segments().filter_map(|segment| time_range(segment)).filter(|(_, end)| *end >= watermark);
-        let Some(first) = ranges.map(|(start, _)| start.max(watermark)).min() else { return Ok(Vec::new()) };
-        let end = bucket_end(first, bucket_ms);
-        let window = end.saturating_sub(bucket_ms).max(watermark)..end;
-        // The rest of the window may be in the segment that is still consuming.
-        let is_open = last_committed(table).any(|last| last.max_time_ms.is_some_and(|time| window.contains(&time)));
-        let is_due = end <= planning.now_ms - self.buffer_ms && !is_open;
-        Ok(Vec::from_iter(is_due.then_some(Work::ToOffline { window_start_ms: window.start, window_end_ms: end })))
+        let mut hybrid = halves(planning.state, planning.table)?;
+        if depends_on_survey(&hybrid) {
+            planning.minion.survey(&mut hybrid)?;
+        }
+        let moved_ms = hybrid.split.watermark.moved_ms();
+        let only_late_rows = moved_ms.filter(|_| hybrid.split.has_late_rows()).map(|time| time..time);
+        let Some(window) = self.due_bucket(&hybrid, planning.now_ms).or(only_late_rows) else { return Ok(Vec::new()) };
+        check_pushed_rows(&hybrid, window.end)?;
+        Ok(vec![Work::ToOffline { window_start_ms: window.start, window_end_ms: window.end }])
     }
 
-    pub fn run(&self, attempt: &Attempt<'_>, metadata: &Metadata, window: Range<i64>) -> Result<()> {
-        let (state, table) = (&attempt.state, &attempt.table);
-        let window = window.start.max(self.watermark(state, table, metadata)?)..window.end;
-        if window.is_empty() {
+    fn due_bucket(&self, hybrid: &Hybrid<'_>, now_ms: i64) -> Option<Range<i64>> {
+        let end = bucket_end(hybrid.split.next_to_move_ms()?, self.processor.bucket_ms);
+        let settled_ms = now_ms - self.buffer_ms;
+        // The rest of the bucket is probably being consumed. Moving it later would be correct, but makes small segments.
+        let is_open = hybrid.realtime.segments().all(|segment| segment.max_time_ms < Some(end))
+            && hybrid.realtime.segments().any(|segment| segment.created_ms > settled_ms);
+        let start = end.saturating_sub(self.processor.bucket_ms);
+        (end <= settled_ms && !is_open).then(|| hybrid.split.watermark.moved_ms().unwrap_or(start).max(start)..end)
+    }
+
+    pub fn run(&self, attempt: &Attempt<'_>, window: Range<i64>) -> Result<()> {
+        let hybrid = halves(&attempt.state, &attempt.table)?;
+        let is_advancing = hybrid.split.watermark.moved_ms() < Some(window.end);
+        if !is_advancing && !hybrid.split.has_late_rows() {
             return attempt.complete("the window was already copied");
         }
-        let overlaps =
-            |of: &&Arc<Segment>| time_range(of).is_some_and(|(min, max)| min < window.end && max >= window.start);
-        let (inputs, target): (Vec<_>, _) =
-            (table.segments().filter(overlaps).cloned().collect(), offline_half(state, table)?);
-        let prefix = format!("{}_{}_{}", table.raw_name(), window.start, window.end);
-        let (outputs, result) = self.processor.run(attempt, &inputs, Some(&window), target, &prefix)?;
-        let mut changes = attempt.claim.completed(&result);
-        changes.ops.extend(metadata.put(WATERMARK, &window.end).ops);
-        attempt.publish(&inputs, target, outputs, changes)
-    }
+        ensure!(hybrid.is_surveyed || !depends_on_survey(&hybrid), "the OFFLINE half has just changed; run it again");
+        check_pushed_rows(&hybrid, window.end)?;
 
-    /// The first run starts after the offline rows, which would otherwise be there twice.
-    fn watermark(&self, state: &State, table: &Table, metadata: &Metadata) -> Result<i64> {
-        let newest = offline_half(state, table)?.segments().filter_map(|segment| segment.max_time_ms).max();
-        let after_offline = newest.map(|time| bucket_end(time, self.processor.round_ms.unwrap_or(1)));
-        Ok(metadata.get(state, WATERMARK).or(after_offline).unwrap_or(i64::MIN))
+        let (before, after) = (&hybrid.split, hybrid.moved_until(window.end));
+        let field = time_field(&hybrid).context("the table has no time column")?;
+        let needs_copy = before.needs_copy(&after);
+        let mut inputs = Vec::new();
+        for segment in hybrid.realtime.segments() {
+            let moves_nulls = after.null_times() == Some(NullTimes::Moved) && !before.watermark.lists(&segment.name);
+            if needs_copy(segment) || (moves_nulls && has_null_times(attempt, segment, field)?) {
+                check_name(attempt, segment)?;
+                inputs.push(segment.clone());
+            }
+        }
+
+        // The filters of queries select the rows, so that exactly those are copied which the stream stops answering for.
+        let old = TimeBoundary::of_split(&hybrid, before);
+        let new = TimeBoundary::of_split(&hybrid, &after).context("the watermark does not fit the time column")?;
+        let remaining_ms = AtomicI64::new(i64::MAX);
+        let select = |segment: &Segment| {
+            let copied = old.as_ref().filter(|_| before.watermark.lists(&segment.name));
+            let (new, remaining_ms) = (&new, &remaining_ms);
+            move |time: &Scalar, time_ms: Option<i64>| {
+                if !new.is_offline(time) {
+                    remaining_ms.fetch_min(time_ms.unwrap_or(i64::MAX), Ordering::Relaxed);
+                    return false;
+                }
+                !new.is_replaced(time) && !copied.is_some_and(|old| old.is_offline(time))
+            }
+        };
+        let mut prefix = format!("{}_{}_{}", hybrid.realtime.raw_name(), window.start, window.end);
+        if !is_advancing {
+            prefix = format!("{prefix}_late{}", attempt.claim.job.created_ms);
+        }
+        let (outputs, result) = self.processor.run(attempt, &inputs, select, hybrid.offline, &prefix)?;
+
+        let mut watermark = after.watermark.clone();
+        watermark.note_remaining(Some(remaining_ms.into_inner()).filter(|time| *time < i64::MAX));
+        let mut changes = attempt.claim.completed(&result);
+        changes.ops.extend(hybrid.put_watermark(&watermark).ops);
+        attempt.publish(&inputs, hybrid.offline, outputs, changes)
     }
 }
 
-fn offline_half<'a>(state: &'a State, table: &Table) -> Result<&'a Arc<Table>> {
-    let name = format!("{}_OFFLINE", table.raw_name());
-    state.table_by_name(&name).with_context(|| format!("create the table `{name}` first"))
+fn halves<'a>(state: &'a State, table: &Table) -> Result<Hybrid<'a>> {
+    Hybrid::of(state, table).with_context(|| format!("create the table `{}_OFFLINE` first", table.raw_name()))
+}
+
+/// Whether a run may make permanent what is known about the pushed rows.
+fn depends_on_survey(hybrid: &Hybrid<'_>) -> bool {
+    hybrid.split.watermark.moved_ms().is_none()
+        || hybrid.split.pushed().is_some()
+        || hybrid.offline.segments().any(|segment| cluster_routing::hybrid::has_future_times(segment))
+}
+
+/// Pushed rows take the place of the stream's once the watermark reaches them, which must not change the table.
+fn check_pushed_rows(hybrid: &Hybrid<'_>, end_ms: i64) -> Result<()> {
+    if hybrid.split.pushed_hidden_before(end_ms).is_none() {
+        return Ok(());
+    }
+    let route = format!("/tables/{}/timeBoundary", hybrid.realtime.raw_name());
+    if hybrid.realtime.stream().time_boundary_ms().is_some() {
+        bail!("rows were pushed after the fixed time boundary; move it with POST {route}, or release it with DELETE");
+    }
+    if hybrid.split.survey.as_ref().is_some_and(|survey| survey.stream_has_more) {
+        bail!(
+            "the stream has more rows for the last pushed period than the OFFLINE half; push the rest, or POST {route} \
+             to keep only the pushed rows"
+        );
+    }
+    Ok(())
+}
+
+/// Queries hide the copied rows by the name in the file, which an upload can have changed in the catalog.
+fn check_name(attempt: &Attempt<'_>, segment: &Segment) -> Result<()> {
+    if attempt.table.stream().offsets(segment.ordinal).is_none() {
+        let built_as = attempt.minion.controller.footer(segment)?.info().name.clone();
+        ensure!(
+            *built_as == *segment.name,
+            "segment `{}` was built as `{built_as}`; upload it under that name",
+            segment.name
+        );
+    }
+    Ok(())
+}
+
+/// Queries take the column's default value for a null time too.
+fn has_null_times(attempt: &Attempt<'_>, segment: &Segment, field: &FieldSpec) -> Result<bool> {
+    let default_ms = TimeColumn::of(field).and_then(|format| format.millis(&field.default_null));
+    if time_range(segment).zip(default_ms).is_some_and(|((min, max), time)| (min..=max).contains(&time)) {
+        return Ok(true);
+    }
+    attempt.check_cancelled()?;
+    Ok(attempt.minion.controller.footer(segment)?.column(&field.name).is_none_or(|column| column.has_nulls()))
 }

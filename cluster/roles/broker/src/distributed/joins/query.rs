@@ -10,7 +10,7 @@ use cluster_base::rpc::to_json;
 use cluster_sql::distributed::{self, Assignment, Cluster, Frames, Network, Server};
 use cluster_sql::{Body, ExecuteContext, LeafRunner, Planned, QueryOptions, QueryResult, SqlError};
 use cluster_types::NodeId;
-use cluster_types::feature_level::DISTRIBUTED_JOINS;
+use cluster_types::feature_level::{DISTRIBUTED_JOINS, HYBRID_WATERMARK};
 use cluster_types::sync::lock;
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -32,7 +32,8 @@ pub(crate) async fn execute(
     };
     let calls = Arc::new(Calls { cluster: view.cluster.clone(), deadline: query.deadline });
     let cluster = QueryCluster { query, view, options: &planned.options, realtime, calls, lost: Arc::default() };
-    let is_finalized = query.view.state().feature_level() >= DISTRIBUTED_JOINS;
+    let is_finalized = query.view.state().feature_level()
+        >= cluster.required_level(planned.plan.tables.iter().map(|table| &*table.name));
     let servers = if is_finalized { view.cluster.observed.borrow().servers.len() } else { 0 };
     Box::pin(distributed::execute(planned, runner, (&cluster, &view.cluster.join_sessions), servers, context)).await
 }
@@ -47,6 +48,19 @@ struct QueryCluster<'a> {
     lost: Arc<Mutex<BTreeSet<NodeId>>>,
 }
 
+impl QueryCluster<'_> {
+    /// The feature level from which servers can join these tables.
+    fn required_level<'t>(&self, mut tables: impl Iterator<Item = &'t str>) -> u32 {
+        let has_watermark = |name: &str| {
+            let mut halves = self.query.view.halves(name).map(|served| served.table());
+            let (Some(offline), Some(realtime)) = (halves.next(), halves.next()) else { return false };
+            let boundary = self.view.boundary(self.query.view.state(), offline, realtime);
+            boundary.is_some_and(|boundary| boundary.single_value().is_none())
+        };
+        if tables.any(has_watermark) { HYBRID_WATERMARK } else { DISTRIBUTED_JOINS }
+    }
+}
+
 impl Cluster for QueryCluster<'_> {
     fn network(&self) -> Arc<dyn Network> {
         self.calls.clone()
@@ -55,9 +69,10 @@ impl Cluster for QueryCluster<'_> {
     fn assign<'a>(&'a self, leaves: &'a [&'a LeafPlan]) -> BoxFuture<'a, Result<Assignment, SqlError>> {
         Box::pin(async move {
             let level = self.query.view.state().feature_level();
-            if level < DISTRIBUTED_JOINS {
+            let required = self.required_level(leaves.iter().map(|leaf| &*leaf.table));
+            if level < required {
                 return Err(SqlError::validation(format!(
-                    "runInBroker=false needs feature level {DISTRIBUTED_JOINS}, and the cluster is at {level}; upgrade every \
+                    "runInBroker=false needs feature level {required}, and the cluster is at {level}; upgrade every \
                      node and run `gamay cluster finalize`"
                 )));
             }

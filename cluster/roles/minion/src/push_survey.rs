@@ -1,0 +1,210 @@
+//! Queries both halves of a hybrid table after each push, for what the time boundary needs and the catalog does not have.
+
+use crate::Minion;
+use anyhow::{Context, Result};
+use cluster_base::blocking::block_on;
+use cluster_base::tasks::report_join;
+use cluster_broker::time_boundary::{last_value_before, time_field};
+use cluster_catalog::jobs::Transaction;
+use cluster_catalog::{State, Table};
+use cluster_ingest::TimeColumn;
+use cluster_routing::hybrid::{FUTURE_MS, Hybrid, PushSurvey, Pushed, has_future_times};
+use cluster_sql::ColumnInfo;
+use cluster_types::{TableIncarnation, TableType, TableVersion, error_chain};
+use shard_plan::{Scalar, Type, scalar_at};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The most future times of pushed rows that queries see. Each adds a term to their filter.
+const FUTURE_TIMES_MAX: usize = 32;
+/// A survey is repeated while it fails or the stream lacks rows, after an eighth of the time since the push.
+const REPEAT_MIN: Duration = Duration::from_millis(100);
+const REPEAT_MAX: Duration = Duration::from_secs(30);
+
+/// When a version of an OFFLINE half was first seen, and when to survey it next.
+struct Schedule {
+    version: TableVersion,
+    since: Instant,
+    due: Instant,
+}
+
+type Schedules = BTreeMap<TableIncarnation, Schedule>;
+
+impl Minion {
+    /// Keeps the surveys current while this node is the leader.
+    pub(crate) async fn follow_pushes(self: &Arc<Self>) {
+        let (mut states, mut schedules) = (self.coordinator.catalog().watch(), Schedules::new());
+        loop {
+            let state = states.borrow_and_update().clone();
+            if self.coordinator.catalog().status().leader == Some(self.link.local()) {
+                let this = self.clone();
+                let joined = self.runtime.spawn_blocking(move || this.survey_due(&state, schedules)).await;
+                schedules = report_join("minion", joined).unwrap_or_default();
+            } else {
+                schedules.clear();
+            }
+            tokio::time::sleep(REPEAT_MIN / 10).await;
+            // A new leader appends an entry, which also ends this wait.
+            let due = schedules.values().map(|schedule| schedule.due).min().unwrap_or(Instant::now() + REPEAT_MAX);
+            if let Ok(Err(_)) = tokio::time::timeout_at(due.into(), states.changed()).await {
+                return;
+            }
+        }
+    }
+
+    /// Takes and returns the schedules of the tables whose survey is not final.
+    fn survey_due(&self, state: &State, mut before: Schedules) -> Schedules {
+        let mut schedules = Schedules::new();
+        for table in state.tables().filter(|table| table.table_type() == TableType::Realtime) {
+            let Some(offline) = Hybrid::unsurveyed_offline_half(state, table) else { continue };
+            let (version, now) = (offline.version, Instant::now());
+            let known = before.remove(&table.incarnation).filter(|schedule| schedule.version == version);
+            let mut schedule = known.unwrap_or(Schedule { version, since: now, due: now });
+            if schedule.due <= now {
+                let delay = (schedule.since.elapsed() / 8).clamp(REPEAT_MIN, REPEAT_MAX);
+                if let Err(error) = self.survey(&mut Hybrid::new(state, offline, table))
+                    && delay == REPEAT_MAX
+                {
+                    tracing::warn!(
+                        table = table.name,
+                        error = error_chain(&*error),
+                        "the time boundary is not updated"
+                    );
+                }
+                schedule.due = Instant::now() + delay;
+            }
+            schedules.insert(table.incarnation, schedule);
+        }
+        schedules
+    }
+
+    /// Surveys a table, and records the result in `hybrid` and in the catalog. Blocks.
+    pub(crate) fn survey(&self, hybrid: &mut Hybrid<'_>) -> Result<()> {
+        let field = time_field(hybrid).context("the table has no time column")?;
+        let format = TimeColumn::of(field).context("the time column does not sort by time")?;
+        let ColumnInfo { ty, default, .. } = ColumnInfo::from(field);
+        let column = identifier(&field.name);
+        let queries =
+            Queries { minion: self, is_null: format!("{column} = {}", literal(&default)?), column, ty, format };
+
+        let earlier = hybrid.split.survey.clone();
+        let mut survey = PushSurvey::default();
+        if hybrid.offline.segment_count() > 0 && hybrid.split.watermark.moved_ms().is_none() {
+            survey.has_null_times = queries.count(hybrid.offline, &queries.is_null)? > 0;
+        }
+        queries.find_future_times(hybrid.offline, &mut survey)?;
+        hybrid.split.survey = Some(survey.clone());
+        if let Some(pushed) = hybrid.split.pushed().filter(|pushed| hybrid.split.is_last_period_open(pushed)) {
+            let known_start_ms = earlier.as_ref().and_then(|survey| survey.stream_start_ms);
+            queries.compare_last_period(hybrid, &pushed, known_start_ms, &mut survey)?;
+        }
+
+        if !hybrid.is_surveyed || earlier.as_ref() != Some(&survey) {
+            let mut changes = Transaction::default();
+            changes.command(hybrid.put_survey(&survey));
+            self.commit(changes)?;
+        }
+        hybrid.split.survey = Some(survey);
+        hybrid.is_surveyed = true;
+        Ok(())
+    }
+}
+
+struct Queries<'a> {
+    minion: &'a Minion,
+    /// The time column in SQL.
+    column: String,
+    /// The condition for rows without a time.
+    is_null: String,
+    ty: Type,
+    format: TimeColumn,
+}
+
+impl Queries<'_> {
+    fn find_future_times(&self, offline: &Table, survey: &mut PushSurvey) -> Result<()> {
+        let segments: Vec<_> = offline.segments().filter(|segment| has_future_times(segment)).collect();
+        let Some(pushed_ms) = segments.iter().map(|segment| segment.pushed_ms).max() else { return Ok(()) };
+        let names = segments.iter().map(|segment| literal(&Scalar::String(segment.name.clone())));
+        let rows = format!("\"$segmentName\" IN ({})", names.collect::<Result<Vec<_>>>()?.join(", "));
+        let is_past = self.before(pushed_ms + FUTURE_MS + 1)?;
+        survey.newest_before_future_ms = self.times(offline, &format!("{rows} AND {is_past}"), "DESC", 1)?.pop();
+        survey.future_ms = self.times(offline, &format!("{rows} AND NOT {is_past}"), "ASC", FUTURE_TIMES_MAX)?;
+        Ok(())
+    }
+
+    /// The stream answers for the last push period if it had begun by then and has as many rows in it as were pushed.
+    /// Otherwise it may still answer for what follows the rows that it was known to lack.
+    fn compare_last_period(
+        &self,
+        hybrid: &Hybrid<'_>,
+        pushed: &Pushed,
+        known_start_ms: Option<i64>,
+        survey: &mut PushSurvey,
+    ) -> Result<()> {
+        let period = pushed.last_period_ms..pushed.times.end;
+        for start_ms in [period.start].into_iter().chain(known_start_ms.filter(|time| period.contains(time))) {
+            let within = format!("NOT {} AND {}", self.before(start_ms)?, self.before(period.end)?);
+            let streamed = self.count(hybrid.realtime, &within)?;
+            let offline = self.count(hybrid.offline, &within)?;
+            if streamed < offline {
+                continue;
+            }
+            let first_ms = self.times(hybrid.offline, &within, "ASC", 1)?.pop();
+            let has_begun = match first_ms {
+                None => true,
+                Some(first_ms) => !self.times(hybrid.realtime, &self.before(first_ms + 1)?, "DESC", 1)?.is_empty(),
+            };
+            if has_begun {
+                survey.stream_start_ms = Some(start_ms).filter(|time| *time > period.start);
+                survey.stream_has_more = streamed > offline;
+                return Ok(());
+            }
+        }
+        survey.stream_start_ms = Some(period.end);
+        Ok(())
+    }
+
+    fn before(&self, end_ms: i64) -> Result<String> {
+        let last = last_value_before(&self.format, end_ms).context("a time does not fit the time column")?;
+        Ok(format!("({} <= {})", self.column, literal(&last)?))
+    }
+
+    fn count(&self, table: &Table, condition: &str) -> Result<i64> {
+        match self.select("count(*)", Type::LONG, table, condition)?[..] {
+            [Scalar::Long(count)] => Ok(count),
+            _ => anyhow::bail!("a count returned no number"),
+        }
+    }
+
+    /// The first distinct times of the matching rows.
+    fn times(&self, table: &Table, condition: &str, order: &str, limit: usize) -> Result<Vec<i64>> {
+        let Queries { column, is_null, .. } = self;
+        let distinct = if limit > 1 { "DISTINCT " } else { "" };
+        let rest = format!("{condition} AND NOT ({is_null}) ORDER BY {column} {order} LIMIT {limit}");
+        let values = self.select(&format!("{distinct}{column}"), self.ty, table, &rest)?;
+        Ok(values.iter().filter_map(|value| self.format.millis(&crate::process::value_of(value)?)).collect())
+    }
+
+    fn select(&self, output: &str, ty: Type, table: &Table, rest: &str) -> Result<Vec<Scalar>> {
+        let sql = format!("SELECT {output} FROM {} WHERE {rest}", identifier(&table.name).replace('.', "\".\""));
+        let batches = block_on(self.minion.broker.query_for_node(&sql))
+            .with_context(|| format!("cannot compare the halves of `{}`", table.raw_name()))?;
+        let rows = batches.iter().flat_map(|batch| (0..batch.num_rows()).map(move |row| (batch, row)));
+        rows.map(|(batch, row)| Ok(scalar_at(batch.column(0), ty, row)?)).collect()
+    }
+}
+
+fn identifier(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}
+
+fn literal(value: &Scalar) -> Result<String> {
+    Ok(match value {
+        Scalar::Int(number) => number.to_string(),
+        Scalar::Long(number) => number.to_string(),
+        Scalar::Timestamp(millis) => format!("CAST({millis} AS TIMESTAMP)"),
+        Scalar::String(text) => format!("'{}'", text.replace('\'', "''")),
+        other => anyhow::bail!("a {} is not a time", other.ty()),
+    })
+}

@@ -1,0 +1,36 @@
+//! What `gamay status` says about hybrid tables, from the rows of `system.tables`.
+
+use super::sql::counted;
+use serde_json::Value;
+
+pub(super) fn problems(tables: &[Value]) -> impl Iterator<Item = String> {
+    counts(tables, "retention_waiting_segments").map(|(table, segments)| {
+        format!(
+            "retention keeps {} of `{}` whose rows are not in its OFFLINE half yet; run RealtimeToOfflineSegmentsTask, \
+             or push those days",
+            counted(segments, "expired segment"),
+            name(table)
+        )
+    })
+}
+
+pub(super) fn notes(tables: &[Value]) -> impl Iterator<Item = String> {
+    let is_hybrid = |table: &Value| tables.iter().filter(|other| name(other) == name(table)).count() > 1;
+    counts(tables, "future_segments").filter(move |(table, _)| is_hybrid(table)).map(|(table, segments)| {
+        format!(
+            "`{}_{}` has future times in {}, which retention keeps until then; see end_time in system.segments",
+            name(table),
+            table["type"].as_str().unwrap_or_default(),
+            counted(segments, "segment")
+        )
+    })
+}
+
+/// An older node lacks the column.
+fn counts<'a>(tables: &'a [Value], column: &'a str) -> impl Iterator<Item = (&'a Value, u64)> {
+    tables.iter().filter_map(move |table| Some((table, table.get(column)?.as_u64().filter(|count| *count > 0)?)))
+}
+
+fn name(table: &Value) -> &str {
+    table["name"].as_str().unwrap_or_default()
+}
