@@ -64,6 +64,10 @@ class Hybrid(Events):
     def events(self, half=""):
         return self.site.rows(f"SELECT coalesce(sum(n), 0) FROM {self}{half}")[0][0]
 
+    def committed(self):
+        half = f"name = '{self}' AND type = 'REALTIME'"
+        return self.site.rows(f'SELECT "rows", segments FROM system.tables WHERE {half}')
+
     @contextlib.contextmanager
     def keeps(self, events):
         """Both the scan of both halves at once, and one scan for each."""
@@ -102,8 +106,7 @@ def test_a_quiet_partition_loses_no_rows_to_the_move_or_retention(args):
         table = Hybrid(site, stream=kafka.stream_configs(topic, {FLUSH_ROWS: "48"}))
         kafka.produce(topic, table.rows(hours(0, 96, HOUR // 2)), partition=0)
         kafka.produce(topic, table.rows(hours(0, 96, 12 * HOUR)), partition=1)
-        committed = f"""SELECT sum("rows") FROM system.tables WHERE name = '{table}' AND type = 'REALTIME'"""
-        eventually(lambda: site.rows(committed), [[192]])
+        eventually(table.committed, [[192, 4]])
         with table.keeps(200):
             assert (table.drain(), table.expire(), table.events("_OFFLINE")) == (3, 3, 144)
             site.controller.gamay("stream", "commit", table.name)
@@ -148,7 +151,8 @@ def rounded_rollups_and_late_rows(site):
 def many_copied_segments(site):
     """Enough of them that a scan looks their names up in a set."""
     table = Hybrid(site, stream={"streamType": "http", FLUSH_ROWS: "1"})
-    table.stream([*hours(0, 22, HOUR // 3), START + DAY])
+    table.stream([*hours(0, 22, HOUR // 3), START + DAY], commit=False)
+    eventually(table.committed, [[67, 67]])
     with table.keeps(67):
         assert (table.drain(), table.events("_OFFLINE")) == (1, 66)
     table.stream([START], commit=False)
