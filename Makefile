@@ -170,6 +170,7 @@ KILLS ?= 100
 test-realtime: $(OPTIMISED) $(VENV)/ready
 	@sh .ci/packages test
 	cargo test --locked --workspace --lib ten_million_keys -- --ignored --nocapture
+	$(TESTS_PATH) $(VENV)/bin/python -m system.streams.kafka_truncation --gamay $(GAMAY)
 	$(TESTS_PATH) $(VENV)/bin/python -m system.streams.realtime_faults --gamay $(GAMAY) --kills $(KILLS) $(ARGS)
 
 .PHONY: test-tasks

@@ -14,7 +14,7 @@ const COMMIT_SECONDS: u64 = 60;
 /// After a restore Kafka delivers the uncommitted rows again, but the embedded log is not part of a backup.
 pub(super) fn commit_embedded(controller: &Client, table: &str, documents: &Value) -> Result<()> {
     let Some(config) = documents.get("realtime") else { return Ok(()) };
-    if !StreamConfig::of(&TableConfig::from_json(&config.to_string())?)?.is_embedded() {
+    if !StreamConfig::is_embedded_table(&TableConfig::from_json(&config.to_string())?) {
         eprintln!(
             "note: a restore reads the uncommitted rows of `{table}` from Kafka, if it still has them; \
              run `gamay stream commit {table}` first to include them"

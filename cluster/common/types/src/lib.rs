@@ -11,6 +11,7 @@
 
 pub mod clock;
 mod column_specs;
+pub mod config_variables;
 pub mod date_time;
 pub mod default_null;
 mod dialect;

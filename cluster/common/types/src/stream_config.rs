@@ -1,16 +1,24 @@
 //! The `streamConfigs` of a real-time table, under Pinot's keys and class names.
 
-use std::collections::BTreeMap;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 
+use crate::config_variables::{Variable, Variables};
 use crate::table_name::abbreviate;
-use crate::{Error, Result, TableConfig};
+use crate::{Error, Result, TableConfig, feature_level};
 
+/// The most streams of one table.
+pub const STREAMS_MAX: u32 = 100;
+/// As in Pinot, partition `p` of a table's stream `s` is the table's partition `s * PARTITIONS_PER_STREAM + p`.
+pub const PARTITIONS_PER_STREAM: u32 = 10_000;
+
+/// One of a table's streams.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct StreamConfig {
@@ -21,6 +29,14 @@ pub struct StreamConfig {
     pub flush: FlushThresholds,
     pub on_bad_message: BadMessagePolicy,
     pub on_lost_offset: LostOffsetPolicy,
+    /// The table's id for partition 0 of this stream.
+    pub first_partition: u32,
+    /// The partitions to read, as the stream numbers them. `None` is all.
+    pub partition_ids: Option<BTreeSet<u32>>,
+    /// The settings that are written as `${NAME}`. Errors must not show their values.
+    pub variables: Variables,
+    /// The level from which all nodes understand these settings.
+    pub feature_level: u32,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -118,6 +134,8 @@ impl fmt::Debug for Properties {
     }
 }
 
+const TYPE_KEY: &str = "streamType";
+
 /// An allowlist, because some of librdkafka's other properties load libraries or run commands.
 const KAFKA_KEYS: &[&str] = &[
     "client.id",
@@ -134,6 +152,14 @@ const KAFKA_KEYS: &[&str] = &[
     "ssl.client.key",
     "ssl.endpoint.identification.algorithm",
     "ssl.server.certificate",
+];
+const OAUTH_KEYS: &[&str] = &[
+    "sasl.login.callback.handler.class",
+    "sasl.oauthbearer.client.credentials.client.id",
+    "sasl.oauthbearer.client.credentials.client.secret",
+    "sasl.oauthbearer.header.urlencode",
+    "sasl.oauthbearer.scope",
+    "sasl.oauthbearer.token.endpoint.url",
 ];
 const TLS_KEYS: &[&str] = &[
     "ssl.key.password",
@@ -158,16 +184,50 @@ const CSV_KEYS: &[&str] = &[
 ];
 
 impl StreamConfig {
-    /// Reads `ingestionConfig.streamIngestionConfig.streamConfigMaps`, or else `tableIndexConfig.streamConfigs`.
+    /// The table's first stream.
     pub fn of(config: &TableConfig) -> Result<StreamConfig> {
-        let keys = Keys::of(config)?;
-        let (kind, source) = match keys.required("streamType")? {
+        StreamConfig::of_partition(config, 0)
+    }
+
+    /// The stream that one of the table's partitions reads.
+    pub fn of_partition(config: &TableConfig, partition: u32) -> Result<StreamConfig> {
+        let (maps, index) = (stream_maps(config)?, partition / PARTITIONS_PER_STREAM);
+        let missing = || Error::invalid("streamConfigMaps", format!("it has no entry for partition {partition}"));
+        let keys = Keys::new(maps.get(index as usize).ok_or_else(missing)?);
+        let mut stream = keys.explain(StreamConfig::read(&keys))?;
+        stream.first_partition = index * PARTITIONS_PER_STREAM;
+        if index > 0 {
+            stream.feature_level = feature_level::STREAM_SETTINGS;
+        }
+        Ok(stream)
+    }
+
+    /// The entries of `ingestionConfig.streamIngestionConfig.streamConfigMaps`, or else `tableIndexConfig.streamConfigs`.
+    pub fn all(config: &TableConfig) -> Result<Vec<StreamConfig>> {
+        let indexes = 0..stream_maps(config)?.len() as u32;
+        indexes.map(|index| StreamConfig::of_partition(config, index * PARTITIONS_PER_STREAM)).collect()
+    }
+
+    /// Whether the table reads the embedded stream. Unlike the other settings, that never depends on the environment.
+    pub fn is_embedded_table(config: &TableConfig) -> bool {
+        stream_maps(config)
+            .is_ok_and(|maps| maps[0].get(TYPE_KEY).and_then(Value::as_str).map(str::trim) == Some("http"))
+    }
+
+    /// Whether the table's partition with this id is one that this stream reads.
+    pub fn reads(&self, partition: u32) -> bool {
+        let own = partition.checked_sub(self.first_partition).filter(|own| *own < PARTITIONS_PER_STREAM);
+        own.is_some_and(|own| self.partition_ids.as_ref().is_none_or(|ids| ids.contains(&own)))
+    }
+
+    fn read(keys: &Keys) -> Result<StreamConfig> {
+        let (kind, source) = match keys.required(TYPE_KEY)? {
             "kafka" => ("kafka", StreamSource::Kafka(keys.kafka()?)),
             "http" => {
                 let backlog = keys.parse("stream.http.max.backlog.size", "a size such as 64M", parse_size)?;
                 ("http", StreamSource::Embedded { backlog_bytes_max: backlog.unwrap_or(64 << 20) })
             }
-            other => return Err(invalid("streamType", format!("`{}` is not kafka or http", abbreviate(other)))),
+            other => return Err(invalid(TYPE_KEY, format!("`{}` is not kafka or http", abbreviate(other)))),
         };
         let format = keys.format(kind)?;
         let start = if kind == "kafka" {
@@ -183,18 +243,44 @@ impl StreamConfig {
         let stop = [("false", BadMessagePolicy::DeadLetter), ("true", BadMessagePolicy::Stop)];
         let bad = keys.choice("stream.bad.message.policy", bad)?.or(keys.choice("stopOnDecodeError", stop)?);
         let lost = [("oldest", LostOffsetPolicy::ResumeAtOldest), ("pause", LostOffsetPolicy::Pause)];
+        let on_lost_offset =
+            keys.choice("stream.lost.offset.policy", lost)?.unwrap_or(LostOffsetPolicy::ResumeAtOldest);
+        let flush = keys.flush()?;
+
+        let (mut partition_ids, mut needs_new_nodes) = (None, false);
+        if let StreamSource::Kafka(kafka) = &source {
+            let expected = "a list such as 0,2,5-9 of partitions below 10000";
+            partition_ids = keys.parse("stream.kafka.partition.ids", expected, parse_partition_ids)?;
+            needs_new_nodes = keys.has_hyphenated_consumer_type()? || partition_ids.is_some() || kafka.uses_oauth();
+        }
+        let variables = keys.read_variables.borrow().clone();
+        needs_new_nodes |= variables.iter().any(|(_, variable)| variable.is_allowed());
         Ok(StreamConfig {
             source,
             format,
             start,
-            flush: keys.flush()?,
+            flush,
             on_bad_message: bad.unwrap_or(BadMessagePolicy::DeadLetter),
-            on_lost_offset: keys.choice("stream.lost.offset.policy", lost)?.unwrap_or(LostOffsetPolicy::ResumeAtOldest),
+            on_lost_offset,
+            first_partition: 0,
+            partition_ids,
+            variables,
+            feature_level: if needs_new_nodes {
+                feature_level::STREAM_SETTINGS
+            } else {
+                feature_level::REALTIME_TABLES
+            },
         })
     }
 
     pub fn is_embedded(&self) -> bool {
         matches!(self.source, StreamSource::Embedded { .. })
+    }
+}
+
+impl KafkaConfig {
+    pub fn uses_oauth(&self) -> bool {
+        self.client.get("sasl.mechanism") == Some("OAUTHBEARER")
     }
 }
 
@@ -216,27 +302,77 @@ fn invalid(key: &str, reason: impl Into<String>) -> Error {
     Error::invalid(format!("streamConfigs.{key}"), reason)
 }
 
-struct Keys(BTreeMap<String, String>);
+/// Never empty.
+fn stream_maps(config: &TableConfig) -> Result<Vec<&Map<String, Value>>> {
+    let ingestion = config.ingestion_config.as_ref().and_then(|i| i.other.get("streamIngestionConfig"));
+    let listed = ingestion.and_then(|stream| stream["streamConfigMaps"].as_array()).filter(|maps| !maps.is_empty());
+    let maps: Option<Vec<_>> = match listed {
+        Some(maps) if maps.len() > STREAMS_MAX as usize => {
+            return Err(Error::invalid("streamConfigMaps", format!("a table reads at most {STREAMS_MAX} streams")));
+        }
+        Some(maps) => maps.iter().map(Value::as_object).collect(),
+        None => config.table_index_config.other.get("streamConfigs").and_then(Value::as_object).map(|map| vec![map]),
+    };
+    let reason = "a REALTIME table needs tableIndexConfig.streamConfigs or \
+                  ingestionConfig.streamIngestionConfig.streamConfigMaps";
+    maps.ok_or_else(|| Error::invalid("streamConfigs", reason))
+}
+
+/// The stream type must be the same on all nodes. So must the CSV options, and a node that took one of their placeholders
+/// for plain text would store wrong rows instead of failing.
+fn takes_variables(key: &str) -> bool {
+    key != TYPE_KEY && !key.split_once(".decoder.prop.").is_some_and(|(_, name)| CSV_KEYS.contains(&name))
+}
+
+#[derive(Default)]
+struct Keys {
+    values: BTreeMap<String, String>,
+    variables: Variables,
+    /// A variable matters only if its key is read.
+    read_variables: RefCell<Variables>,
+}
 
 impl Keys {
-    fn of(config: &TableConfig) -> Result<Keys> {
-        let ingestion = config.ingestion_config.as_ref().and_then(|i| i.other.get("streamIngestionConfig"));
-        let map = match ingestion.and_then(|stream| stream["streamConfigMaps"].as_array()).map(Vec::as_slice) {
-            None | Some([]) => config.table_index_config.other.get("streamConfigs"),
-            Some([map]) => Some(map),
-            Some(_) => return Err(Error::invalid("streamConfigMaps", "a table reads one stream; use one table each")),
-        };
-        let Some(Value::Object(map)) = map else {
-            let reason = "a REALTIME table needs tableIndexConfig.streamConfigs or \
-                          ingestionConfig.streamIngestionConfig.streamConfigMaps";
-            return Err(Error::invalid("streamConfigs", reason));
-        };
-        let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        Ok(Keys(map.iter().filter(|(_, value)| !value.is_null()).map(|(key, v)| (key.clone(), text(v))).collect()))
+    fn new(map: &Map<String, Value>) -> Keys {
+        let mut keys = Keys::default();
+        for (key, value) in map.iter().filter(|(_, value)| !value.is_null()) {
+            let mut text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+            if takes_variables(key)
+                && let Some(variable) = Variable::resolve(&text, &|name| std::env::var(name).ok())
+            {
+                text = variable.value().map_or(text, str::to_owned);
+                keys.variables.0.insert(key.clone(), variable);
+            }
+            keys.values.insert(key.clone(), text);
+        }
+        keys
+    }
+
+    /// Fails for a variable that is not set, and blames one that is not allowed if its plain text was invalid.
+    fn explain(&self, parsed: Result<StreamConfig>) -> Result<StreamConfig> {
+        for (key, variable) in self.read_variables.borrow().iter() {
+            let is_invalid = matches!(&parsed, Err(Error::Invalid { key: path, .. }) if path.ends_with(key));
+            if let Some(problem) = variable.problem().filter(|_| variable.is_allowed() || is_invalid) {
+                return Err(invalid(key, problem));
+            }
+        }
+        parsed
+    }
+
+    fn untrimmed(&self, key: &str) -> Option<&String> {
+        if let Some(variable) = self.variables.get(key) {
+            self.read_variables.borrow_mut().0.insert(key.to_owned(), variable.clone());
+        }
+        self.values.get(key)
     }
 
     fn get(&self, key: &str) -> Option<&str> {
-        self.0.get(key).map(|value| value.trim()).filter(|value| !value.is_empty())
+        self.untrimmed(key).map(|value| value.trim()).filter(|value| !value.is_empty())
+    }
+
+    /// The value of `key` as an error may show it.
+    fn shown(&self, key: &str, value: &str) -> String {
+        abbreviate(self.variables.get(key).map_or(value, |variable| &variable.placeholder))
     }
 
     fn required(&self, key: &str) -> Result<&str> {
@@ -244,7 +380,8 @@ impl Keys {
     }
 
     fn parse<T>(&self, key: &str, expected: &str, parse: impl Fn(&str) -> Option<T>) -> Result<Option<T>> {
-        let parse = |text| parse(text).ok_or_else(|| invalid(key, format!("`{}` is not {expected}", abbreviate(text))));
+        let parse =
+            |text| parse(text).ok_or_else(|| invalid(key, format!("`{}` is not {expected}", self.shown(key, text))));
         self.get(key).map(parse).transpose()
     }
 
@@ -259,17 +396,13 @@ impl Keys {
 
     /// The values of `names`, each under the first of `prefixes` that has it.
     fn select(&self, prefixes: &[&str], names: &[&str]) -> BTreeMap<String, String> {
-        let find = |name: &str| prefixes.iter().find_map(|prefix| self.0.get(&format!("{prefix}{name}")));
+        let find = |name: &str| prefixes.iter().find_map(|prefix| self.untrimmed(&format!("{prefix}{name}")));
         names.iter().filter_map(|name| Some(((*name).to_owned(), find(name)?.clone()))).collect()
     }
 
     fn kafka(&self) -> Result<KafkaConfig> {
         let is_kafka = |name: &str| name.ends_with("KafkaConsumerFactory").then_some(());
         self.parse("stream.kafka.consumer.factory.class.name", "a KafkaConsumerFactory", is_kafka)?;
-        self.choice("stream.kafka.consumer.type", [("lowlevel", ()), ("simple", ())])?;
-        if self.get("stream.kafka.partition.ids").is_some() {
-            return Err(invalid("stream.kafka.partition.ids", "a table reads all partitions of its topic; remove it"));
-        }
         let topic = self.required("stream.kafka.topic.name")?;
         if topic.len() > 249 || !topic.bytes().all(|c| c.is_ascii_alphanumeric() || b"._-".contains(&c)) {
             return Err(invalid("stream.kafka.topic.name", "use at most 249 letters, digits, `.`, `_` and `-`"));
@@ -286,7 +419,7 @@ impl Keys {
         };
         let brokers = self.required("stream.kafka.broker.list").or_else(|e| self.get("bootstrap.servers").ok_or(e))?;
         let timeout = self.number("stream.kafka.fetch.timeout.millis")?.unwrap_or(5_000).clamp(1_000, 60_000);
-        Ok(KafkaConfig {
+        let mut kafka = KafkaConfig {
             brokers: brokers.to_owned(),
             topic: topic.to_owned(),
             read_committed: read_committed.unwrap_or(false),
@@ -296,13 +429,27 @@ impl Keys {
             topic_rate_limit: rate("topic.consumption.rate.limit")?,
             partition_rate_limit: rate("partition.consumption.rate.limit")?,
             client: Properties(self.select(&prefixes, &[KAFKA_KEYS, TLS_KEYS].concat())),
-        })
+        };
+        if kafka.uses_oauth() {
+            kafka.client.0.extend(self.select(&prefixes, OAUTH_KEYS));
+        }
+        Ok(kafka)
+    }
+
+    /// Checks the consumer type, which has several spellings. Earlier releases refuse those with a separator.
+    fn has_hyphenated_consumer_type(&self) -> Result<bool> {
+        let parse = |text: &str| {
+            let letters = text.replace(['-', '_', ' '], "").to_ascii_lowercase();
+            matches!(letters.as_str(), "lowlevel" | "simple").then_some(letters.len() < text.len())
+        };
+        Ok(self.parse("stream.kafka.consumer.type", "lowlevel or simple", parse)? == Some(true))
     }
 
     fn format(&self, kind: &str) -> Result<MessageFormat> {
         let (key, prefix) = (format!("stream.{kind}.decoder.class.name"), format!("stream.{kind}.decoder.prop."));
         let property = |name: &str| format!("{prefix}{name}");
-        let Some(class) = self.get(&key).or_else(|| self.get(&property("format"))) else {
+        let given = if self.get(&key).is_some() { key } else { property("format") };
+        let Some(class) = self.get(&given) else {
             return Ok(MessageFormat::Json);
         };
         Ok(match class.rsplit('.').next().unwrap_or(class) {
@@ -331,9 +478,9 @@ impl Keys {
                 let reason = format!(
                     "`{}` is not supported; use JSONMessageDecoder, CSVMessageDecoder, SimpleAvroMessageDecoder, \
                      ProtoBufMessageDecoder or KafkaConfluentSchemaRegistry{{Avro,ProtoBuf,Json}}MessageDecoder",
-                    abbreviate(other)
+                    self.shown(&given, other)
                 );
-                return Err(invalid(&key, reason));
+                return Err(invalid(&given, reason));
             }
         })
     }
@@ -367,6 +514,24 @@ impl Keys {
 /// At most 100 years, so that adding it to a time cannot overflow.
 fn parse_period(text: &str) -> Option<Duration> {
     crate::period::parse_period(text).map(Duration::from_millis).filter(|period| period.as_secs() <= 36_500 * 86_400)
+}
+
+/// Reads numbers and inclusive ranges, separated by commas.
+fn parse_partition_ids(text: &str) -> Option<BTreeSet<u32>> {
+    let number = |text: &str| text.trim().parse::<u32>().ok().filter(|id| *id < PARTITIONS_PER_STREAM);
+    let mut ranges = Vec::new();
+    for item in text.split(',').filter(|item| !item.trim().is_empty()) {
+        let (first, last) = item.split_once('-').unwrap_or((item, item));
+        ranges.push(number(first).zip(number(last)).filter(|(first, last)| first <= last)?);
+    }
+    // In order, so that overlapping ranges cost nothing.
+    ranges.sort_unstable();
+    let mut ids = BTreeSet::new();
+    for (first, last) in ranges {
+        let unseen = ids.last().map_or(first, |seen: &u32| first.max(seen + 1));
+        ids.extend(unseen..=last);
+    }
+    (!ids.is_empty()).then_some(ids)
 }
 
 fn parse_size(text: &str) -> Option<u64> {

@@ -229,10 +229,11 @@ impl<'a> Planner<'a> {
     fn place_partitions(&mut self, policy: &Policy) -> usize {
         let slots = self.table.stream().partitions().map(|partition| partition_slot(partition.id));
         let new: Vec<_> = slots.filter(|slot| !self.slots.contains_key(slot)).collect();
-        if let (Strategy::ReplicaGroups(shape), Some(last)) = (&policy.strategy, new.last()) {
-            let partitions = last.partition as usize + 1;
-            let shape = ReplicaGroups { partitions, servers_per_partition: Some(1), ..shape.clone() };
-            slots::create_missing(&mut self.slots, &shape, &mut self.replicator);
+        if let Strategy::ReplicaGroups(shape) = &policy.strategy
+            && !new.is_empty()
+        {
+            let shape = ReplicaGroups { partitions: new.len(), servers_per_partition: Some(1), ..shape.clone() };
+            slots::create_missing(&mut self.slots, &shape, new.iter().map(|slot| slot.partition), &mut self.replicator);
         } else {
             for slot in &new {
                 let mut servers = self.replicator.place();
@@ -254,7 +255,7 @@ impl<'a> Planner<'a> {
     }
 
     fn place_in_slots(&mut self, shape: &ReplicaGroups, by_slot: &BySlot<'_>, unassigned: &[&SegmentGeneration<'_>]) {
-        slots::create_missing(&mut self.slots, shape, &mut self.replicator);
+        slots::create_missing(&mut self.slots, shape, 0..shape.partitions as u32, &mut self.replicator);
         let load_of = |slot| by_slot.get(&slot).map_or(0, |segments| segments.len() as u64);
         let mut queue = SlotQueue::new(&self.slots, load_of, &self.replicator);
         for segment in unassigned {

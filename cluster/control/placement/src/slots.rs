@@ -25,15 +25,20 @@ pub(crate) fn mirror_sets(slots: &Slots) -> BTreeMap<Vec<NodeId>, Vec<SlotId>> {
     sets
 }
 
-/// Adds the slots that `shape` asks for, as far as the servers suffice. Existing slots stay as they are.
-pub(crate) fn create_missing(slots: &mut Slots, shape: &ReplicaGroups, replicator: &mut Replicator) {
+/// Adds the slots that `shape` asks for in `partitions`, as far as the servers suffice. Existing slots stay as they are.
+pub(crate) fn create_missing(
+    slots: &mut Slots,
+    shape: &ReplicaGroups,
+    partitions: impl Iterator<Item = u32>,
+    replicator: &mut Replicator,
+) {
     replicator.picker.prefer_large_zones();
     let possible = (replicator.picker.live_candidates() / replicator.replication).max(1);
     let set_count = shape.servers_per_group.map_or(possible, |wanted| wanted.min(possible));
     let width = shape.servers_per_partition.unwrap_or(set_count).min(set_count).min(SLOTS_MAX / shape.partitions);
     let mut sets: Vec<(usize, Vec<NodeId>)> =
         mirror_sets(slots).into_iter().map(|(servers, slots)| (slots.len(), servers)).collect();
-    for partition in 0..shape.partitions as u32 {
+    for partition in partitions {
         for index in 0..width as u32 {
             let slot = SlotId { partition, index };
             if slots.contains_key(&slot) {

@@ -13,6 +13,7 @@ pub struct Messages {
     pub next_offset: u64,
     /// The end of the partition as last seen. The lag is `end_offset - next_offset`.
     pub end_offset: u64,
+    pub(crate) leader_epoch: Option<i32>,
     entries: Vec<Entry>,
     data: Vec<u8>,
     /// Offset, name and value, in offset order.
@@ -56,6 +57,12 @@ impl Messages {
         self.entries.push(Entry { offset: message.offset, timestamp_ms: message.timestamp_ms, key, value });
         self.next_offset = message.offset + 1;
         self.end_offset = self.end_offset.max(self.next_offset);
+    }
+
+    /// The leader epoch for a position at `next_offset` or before it. It is that of the last message: a truncation cuts
+    /// off the later epochs too, so they serve for earlier offsets. `None` if the stream does not tell.
+    pub fn leader_epoch(&self) -> Option<i32> {
+        self.leader_epoch
     }
 
     pub fn len(&self) -> usize {

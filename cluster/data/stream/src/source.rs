@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use cluster_catalog::realtime::Position;
+use cluster_types::config_variables::Variables;
 use cluster_types::stream_config::StartOffset;
 
 use crate::Messages;
@@ -19,9 +21,20 @@ pub enum StreamError {
     /// Retention removed `offset..oldest`.
     #[error("offsets {offset} to {} were removed from the stream before they were consumed", oldest - 1)]
     OffsetExpired { offset: u64, oldest: u64 },
-    /// The stream lost messages that were already consumed.
-    #[error("the stream was truncated below offset {offset}; it now ends at {end}")]
+    /// The stream lost messages that were already consumed. From `end` on, it has no messages or other ones.
+    #[error("the stream was truncated below offset {offset}, to offset {end}")]
     Truncated { offset: u64, end: u64 },
+}
+
+impl StreamError {
+    /// Hides the values of the config's variables.
+    pub(crate) fn redacted(self, variables: &Variables) -> StreamError {
+        match self {
+            StreamError::Unavailable(message) => StreamError::Unavailable(variables.redact(&message)),
+            StreamError::Config(message) => StreamError::Config(variables.redact(&message)),
+            other => other,
+        }
+    }
 }
 
 pub type Result<T, E = StreamError> = std::result::Result<T, E>;
@@ -33,6 +46,7 @@ pub struct Topic {
     pub partitions: u32,
 }
 
+/// Its methods take the table's partition ids. [`Messages::partition`] is the stream's own number.
 pub trait Stream: Send + Sync {
     fn describe(&self) -> Result<Topic>;
 
@@ -42,6 +56,12 @@ pub trait Stream: Send + Sync {
     /// Reads from `offset` on. The reader never returns messages of a topic whose id is not `topic_id`, which may be
     /// empty for the embedded log.
     fn reader(&self, partition: u32, offset: u64, topic_id: &str) -> Result<Box<dyn PartitionReader>>;
+
+    /// Like [`Stream::reader`]. If the position has a leader epoch, the reader also fails with [`StreamError::Truncated`]
+    /// when the messages before it have been replaced.
+    fn reader_at(&self, partition: u32, position: &Position) -> Result<Box<dyn PartitionReader>> {
+        self.reader(partition, position.offset, position.topic_id.as_deref().unwrap_or_default())
+    }
 }
 
 pub trait PartitionReader: Send {

@@ -145,8 +145,7 @@ pub(in crate::cli) fn table_exists(controller: &Client, name: &str) -> Result<bo
 }
 
 fn is_embedded(config: &Value) -> bool {
-    let stream = TableConfig::from_json(&config.to_string()).and_then(|config| StreamConfig::of(&config));
-    stream.is_ok_and(|stream| stream.is_embedded())
+    TableConfig::from_json(&config.to_string()).is_ok_and(|config| StreamConfig::is_embedded_table(&config))
 }
 
 pub(in crate::cli) fn table_config(name: &str, time_column: Option<&str>) -> Value {

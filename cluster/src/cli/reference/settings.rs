@@ -18,6 +18,11 @@ const ENVIRONMENT: &[Setting] = &[
     ["GAMAY_CA_FILE", "The system's CAs", "The CA that commands trust. It also makes `https` the default scheme"],
     ["GAMAY_JOIN_TOKEN", "", "The value of `gamay start --join`"],
     [
+        "GAMAY_CONFIG_VARIABLES",
+        "None",
+        "The environment variables that [stream settings](../guides/streams.md#variables) may use, such as `BROKERS,KAFKA_*`",
+    ],
+    [
         "GAMAY_LOG",
         "`warn,h2=error,cluster=info`",
         "The log filter, such as `debug` or `cluster_broker=debug`. `gamay sql` defaults to `error`",

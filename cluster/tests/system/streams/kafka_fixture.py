@@ -20,13 +20,15 @@ import uuid
 from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
+from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic, OffsetSpec
 from harness import Node, Process, free_ports, wait_for
 
 KAFKA_VERSION, REGISTRY_VERSION = "4.3.1", "2.3.1.Final"
 TOOLS = Path(os.environ.get("CARGO_TARGET_DIR") or Path(__file__).resolve().parents[4] / "target").resolve() / "kafka"
 JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 USER, PASSWORD = "reader", "test-only-secret"
+# An OAuth token needs this scope, and no signature.
+SCOPE = "read"
 POM = f"""<project><modelVersion>4.0.0</modelVersion>
 <groupId>test</groupId><artifactId>kafka</artifactId><version>1</version>
 <dependencies>
@@ -151,6 +153,10 @@ class Kafka(JavaServer):
         listeners = f"PLAINTEXT://{self.address},SSL://{self.tls_address},SASL_SSL://{self.sasl_address}"
         security = "org.apache.kafka.common.security"
         plain = f'{security}.plain.PlainLoginModule required user_{USER}="{PASSWORD}";'
+        oauth = (
+            f"{security}.oauthbearer.OAuthBearerLoginModule required "
+            f'unsecuredLoginStringClaim_sub="broker" unsecuredValidatorRequiredScope="{SCOPE}";'
+        )
         (self.dir / "server.properties").write_text(f"""
             process.roles=broker,controller
             node.id=1
@@ -176,7 +182,9 @@ class Kafka(JavaServer):
             ssl.truststore.type=PEM
             ssl.truststore.location=cert.pem
             listener.name.ssl.ssl.client.auth=required
-            sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512
+            sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512,OAUTHBEARER
+            listener.name.sasl_ssl.oauthbearer.sasl.jaas.config={oauth}
+            listener.name.sasl_ssl.oauthbearer.connections.max.reauth.ms=3600000
             listener.name.sasl_ssl.plain.sasl.jaas.config={plain}
             listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config={security}.scram.ScramLoginModule required;
             """)
@@ -189,7 +197,9 @@ class Kafka(JavaServer):
         """Returns the topic's name, which is unique unless given."""
         name = name or f"t{uuid.uuid4().hex[:12]}"
         self.admin.create_topics([NewTopic(name, partitions, 1, config=config or {})])[name].result()
-        self.end_offset(name, partitions - 1)
+        # A partition answers only once the broker has created its log, and it creates them in any order.
+        ends = {TopicPartition(name, partition): OffsetSpec.latest() for partition in range(partitions)}
+        retry(lambda: [end.result() for end in self.admin.list_offsets(ends, request_timeout=5).values()])
         return name
 
     def delete_topic(self, topic):

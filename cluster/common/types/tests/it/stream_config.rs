@@ -33,9 +33,45 @@ fn errors_name_the_key() {
         ("stream.kafka.isolation.level", "committed"),
         ("stream.kafka.consumer.prop.auto.offset.reset", "5"),
         ("realtime.segment.flush.threshold.time", "9999999d"),
+        ("stream.kafka.consumer.type", "highlevel"),
+        ("stream.kafka.partition.ids", "3-1"),
+        ("stream.kafka.partition.ids", "-1"),
+        ("stream.kafka.partition.ids", "0-10000"),
+        ("stream.kafka.partition.ids", ","),
     ] {
         assert!(parse(&[(key, value)]).unwrap_err().to_string().contains(key), "{key}");
     }
+}
+
+#[test]
+fn settings_that_older_nodes_refuse_need_their_feature_level() {
+    for (key, value, level) in [
+        ("stream.kafka.consumer.type", "LowLevel", 2),
+        ("stream.kafka.consumer.type", "low-level", 5),
+        ("stream.kafka.partition.ids", " ", 2),
+        ("stream.kafka.partition.ids", "0", 5),
+        ("sasl.mechanism", "PLAIN", 2),
+        ("sasl.mechanism", "OAUTHBEARER", 5),
+        ("sasl.password", "${not allowed}", 2),
+    ] {
+        assert_eq!(parse(&[(key, value)]).unwrap().feature_level, level, "{key}: {value}");
+    }
+}
+
+#[test]
+fn partitions_are_numbered_by_the_position_of_their_stream() {
+    let map = |ids: &str| {
+        json!({"streamType": "kafka", "stream.kafka.topic.name": "t", "bootstrap.servers": "b:1",
+            "stream.kafka.partition.ids": ids})
+    };
+    let ingestion = json!({"streamIngestionConfig": {"streamConfigMaps": [map("7, 1-3,2,2-4,"), map("9999")]}});
+    let config = json!({"tableName": "t", "tableType": "REALTIME", "ingestionConfig": ingestion});
+    let config = TableConfig::from_json(&config.to_string()).unwrap();
+    let streams = StreamConfig::all(&config).unwrap();
+    let read = |stream: &StreamConfig| (0..30_000).filter(|id| stream.reads(*id)).collect::<Vec<_>>();
+    assert_eq!(streams.iter().map(read).collect::<Vec<_>>(), [vec![1, 2, 3, 4, 7], vec![19_999]]);
+    assert_eq!(StreamConfig::of_partition(&config, 19_999).unwrap(), streams[1]);
+    StreamConfig::of_partition(&config, 20_000).unwrap_err();
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cluster_types::{Generation, NodeId, SegmentOrdinal, TableIncarnation, TableVersion};
 
 use super::{
-    Commit, EventKind, OpenSegment, PARTITIONS_MAX, Partition, Position, SEALED_MAX, Seal, Sealed, SegmentOffsets,
+    Commit, EventKind, OpenSegment, PARTITION_IDS_END, Partition, Position, SEALED_MAX, Seal, Sealed, SegmentOffsets,
     file_key, partition_slot,
 };
 use crate::apply::insert;
@@ -179,7 +179,7 @@ pub(super) fn open_segment(
     now: i64,
 ) -> Result<OpenSegment, Rejection> {
     // The highest ordinals stand for partitions.
-    check_ordinals(table, PARTITIONS_MAX as usize + 1)?;
+    check_ordinals(table, PARTITION_IDS_END as usize + 1)?;
     check_count("the segment sequence", sequence as usize, u32::MAX as usize)?;
     let time = chrono::DateTime::from_timestamp_millis(now).unwrap_or_default().format("%Y%m%dT%H%MZ");
     let name = format!("{}__{partition}__{sequence}__{time}", table.raw_name());

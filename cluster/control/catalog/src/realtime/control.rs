@@ -6,7 +6,10 @@ use cluster_types::feature_level;
 use cluster_types::{TableIncarnation, TableType};
 
 use super::commit::{open_segment, require_partition};
-use super::{EventKind, NewPartition, PARTITIONS_MAX, Partition, Pause, Position, RealtimeChange, RestoredSegment};
+use super::{
+    EventKind, NewPartition, PARTITION_IDS_END, PARTITIONS_MAX, Partition, Pause, Position, RealtimeChange,
+    RestoredSegment,
+};
 use crate::apply::require_segment;
 use crate::check::{check_count, check_text, invalid};
 use crate::{Outcome, Rejection, State, Table};
@@ -24,6 +27,7 @@ impl State {
                 self.change_stream(*table, |table| Ok(table.stream.local_only.remove(ordinal)))?;
             }
             RealtimeChange::AddPartitions { table, partitions } => {
+                partitions.iter().try_for_each(|new| self.check_partition_id(new.id))?;
                 self.change_stream(*table, |table| add_partitions(table, partitions, now))?;
             }
             RealtimeChange::Pause { table, comment } => {
@@ -66,6 +70,7 @@ impl State {
                 return Ok(Outcome::Table { table, version: self.tables[&table].version });
             }
             RealtimeChange::Adopt { table, segments } => {
+                segments.iter().try_for_each(|segment| self.check_partition_id(segment.offsets.partition))?;
                 self.change_stream(*table, |table| segments.iter().try_for_each(|segment| adopt(table, segment)))?;
             }
         }
@@ -82,6 +87,12 @@ impl State {
             return Err(invalid("tableName", format!("`{}` is not a real-time table", found.name)));
         }
         self.change(table, change).1
+    }
+
+    fn check_partition_id(&self, id: u32) -> Result<(), Rejection> {
+        let has_several_streams = self.feature_level() >= feature_level::STREAM_SETTINGS;
+        let end = if has_several_streams { PARTITION_IDS_END } else { PARTITIONS_MAX };
+        check_count("the partition id", id as usize, end as usize - 1)
     }
 
     fn discard_open_segments(&mut self, table: TableIncarnation, id: u32, start: &Position) -> Result<(), Rejection> {
@@ -101,7 +112,6 @@ impl State {
 fn add_partitions(table: &mut Table, partitions: &[NewPartition], now: i64) -> Result<(), Rejection> {
     let known = table.stream.partitions.len() as u64;
     for new in partitions {
-        check_count("the partition id", new.id as usize, PARTITIONS_MAX as usize - 1)?;
         check_position(&new.start)?;
         if table.stream.partition(new.id).is_some() {
             return Err(Rejection::Conflict { what: format!("partition {}", new.id), expected: 0, found: known });
@@ -141,7 +151,6 @@ fn request_seal(table: &mut Table, id: u32, reset: Option<&Position>) -> Result<
 
 fn adopt(table: &mut Table, RestoredSegment { name, offsets }: &RestoredSegment) -> Result<(), Rejection> {
     let ordinal = require_segment(table, name)?.ordinal;
-    check_count("the partition id", offsets.partition as usize, PARTITIONS_MAX as usize - 1)?;
     table.stream.remove(ordinal);
     if table.stream.partition(offsets.partition).is_some()
         || table.stream.sequences.contains_key(&(offsets.partition, offsets.sequence))

@@ -15,6 +15,7 @@ pub(crate) mod snapshot;
 
 use std::sync::Arc;
 
+use cluster_types::stream_config::{PARTITIONS_PER_STREAM, STREAMS_MAX};
 use cluster_types::{ClusterId, Generation, NodeId, SegmentOrdinal, TableIncarnation};
 use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
@@ -26,8 +27,10 @@ pub use read_offset::ReadOffset;
 use crate::topology::SlotId;
 use crate::{State, Table};
 
-/// Partition ids are below this.
-pub const PARTITIONS_MAX: u32 = 10_000;
+/// The most partitions of one stream.
+pub const PARTITIONS_MAX: u32 = PARTITIONS_PER_STREAM;
+/// A table's partition ids are below this.
+const PARTITION_IDS_END: u32 = STREAMS_MAX * PARTITIONS_PER_STREAM;
 /// The most sealed, uncommitted segments of a partition.
 pub const SEALED_MAX: usize = 8;
 /// A table keeps this many of its latest events.
@@ -45,7 +48,7 @@ pub fn partition_ordinal(partition: u32) -> SegmentOrdinal {
 
 /// The inverse of [`partition_ordinal`]; `None` for the ordinal of a segment.
 pub fn ordinal_partition(ordinal: SegmentOrdinal) -> Option<u32> {
-    Some(u32::MAX - ordinal.0).filter(|partition| *partition < PARTITIONS_MAX)
+    Some(u32::MAX - ordinal.0).filter(|partition| *partition < PARTITION_IDS_END)
 }
 
 /// The deep-store key of a sealed segment's file. Equal builds share a key.
@@ -60,7 +63,7 @@ pub struct Position {
     pub offset: u64,
     /// Differs after the topic was recreated. `None` if the stream has no ids.
     pub topic_id: Option<String>,
-    /// The leader epoch of the message before `offset`, which reveals log truncation.
+    /// The leader epoch of the message before `offset`, or of a later one. It reveals log truncation.
     pub leader_epoch: Option<i32>,
 }
 

@@ -74,6 +74,16 @@ impl Fixture {
 }
 
 #[test]
+fn the_partitions_of_further_streams_need_feature_level_5() {
+    let add = |id: u32| json!({"partitions": [{"id": id, "sequence": 0, "start": {"offset": 0}}]});
+    let mut catalog = Fixture::new();
+    assert!(matches!(catalog.change("addPartitions", add(10_000)), Err(Rejection::Limit { .. })));
+    catalog.apply(json!({"finalize": {"level": 5}})).unwrap();
+    catalog.change("addPartitions", add(999_999)).unwrap();
+    assert!(matches!(catalog.change("addPartitions", add(1_000_000)), Err(Rejection::Limit { .. })));
+}
+
+#[test]
 fn only_the_first_fitting_seal_of_a_consumer_counts() {
     let mut catalog = Fixture::new();
     for (node, sequence, start, end) in [(3, 0, 10, 20), (1, 1, 10, 20), (1, 0, 11, 20), (1, 0, 10, 9)] {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use arrow_array::RecordBatch;
 use cluster_ingest::messages::{Encoding, MessageReader};
 use cluster_ingest::{ReadOptions, TransformPlanner};
+use cluster_types::config_variables::Variables;
 use cluster_types::stream_config::MessageFormat;
 use cluster_types::{Schema, StreamConfig, TableConfig};
 
@@ -54,11 +55,21 @@ enum Framing {
 pub struct Decoder {
     framing: Framing,
     reader: MessageReader,
+    variables: Variables,
 }
 
 impl Decoder {
     /// Does not contact the schema registry.
     pub fn new(
+        stream: &StreamConfig,
+        schema: &Schema,
+        config: &TableConfig,
+        planner: Arc<dyn TransformPlanner>,
+    ) -> Result<Decoder> {
+        Decoder::build(stream, schema, config, planner).map_err(|error| error.redacted(&stream.variables))
+    }
+
+    fn build(
         stream: &StreamConfig,
         schema: &Schema,
         config: &TableConfig,
@@ -88,11 +99,15 @@ impl Decoder {
             }
             MessageFormat::Registry { urls, client } => Framing::Registry(Box::new(Registry::new(urls, client)?)),
         };
-        Ok(Decoder { framing, reader })
+        Ok(Decoder { framing, reader, variables: stream.variables.clone() })
     }
 
     /// Fails only while the schema registry is unavailable; decode the same messages again then.
     pub fn decode(&mut self, messages: &Messages) -> Result<Decoded> {
+        self.decode_messages(messages).map_err(|error| error.redacted(&self.variables))
+    }
+
+    fn decode_messages(&mut self, messages: &Messages) -> Result<Decoded> {
         let mut out = self.reader.output();
         let mut payloads = Vec::with_capacity(messages.len());
         payloads.extend((0u32..).zip(messages.iter()).filter_map(|(id, message)| Some((id, message.value?))));

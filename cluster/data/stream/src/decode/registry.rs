@@ -2,22 +2,18 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use cluster_types::stream_config::Properties;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::Value;
-use ureq::http::Uri;
-use ureq::tls::{Certificate, ClientCert, PemItem, PrivateKey, RootCerts, TlsConfig};
 
 use super::protobuf::MessageTypes;
 use super::{WriterSchema, parse_avro};
-use crate::keystore::TlsFiles;
+use crate::http;
 use crate::{Result, StreamError};
 
-const TIMEOUT: Duration = Duration::from_secs(5);
 const CACHED_MAX: usize = 1_000;
 const REFERENCES_MAX: usize = 100;
 
@@ -47,24 +43,10 @@ struct Reference {
 impl Registry {
     pub(super) fn new(urls: &str, client: &Properties) -> Result<Registry> {
         let urls: Vec<String> = urls.split(',').map(|url| url.trim().trim_end_matches('/').to_owned()).collect();
-        if !urls
-            .iter()
-            .all(|url| url.parse::<Uri>().is_ok_and(|url| matches!(url.scheme_str(), Some("http" | "https"))))
-        {
+        if !urls.iter().all(|url| http::is_http_url(url)) {
             return Err(StreamError::Config("schema.registry.rest.url must list http:// or https:// URLs".to_owned()));
         }
-        let files = TlsFiles::load(client)?;
-        let roots = files.authorities.map(|pem| RootCerts::new_with_certs(&certificates(&pem)));
-        let identity = files.identity.map(|(chain, key)| {
-            let key = PrivateKey::from_pem(key.as_bytes()).expect("OpenSSL wrote it");
-            ClientCert::new_with_certs(&certificates(&chain), key)
-        });
-        let tls = TlsConfig::builder()
-            .root_certs(roots.unwrap_or(RootCerts::PlatformVerifier))
-            .client_cert(identity)
-            .unversioned_rustls_crypto_provider(cluster_transport::crypto_provider());
-        let config = ureq::Agent::config_builder().timeout_global(Some(TIMEOUT)).http_status_as_error(false);
-        let agent = config.proxy(None).max_redirects(0).tls_config(tls.build()).build().into();
+        let agent = http::agent(client)?;
         let basic = client.get("basic.auth.user.info").map(|user| format!("Basic {}", BASE64_STANDARD.encode(user)));
         let authorization = basic.or_else(|| Some(format!("Bearer {}", client.get("bearer.auth.token")?)));
         Ok(Registry { urls, agent, authorization, cache: HashMap::new() })
@@ -143,11 +125,6 @@ impl Registry {
             (status, _) => Err(format!("HTTP {status}; check schema.registry.rest.url and the credentials")),
         }
     }
-}
-
-fn certificates(pem: &str) -> Vec<Certificate<'static>> {
-    let certificate = |item| if let Ok(PemItem::Certificate(certificate)) = item { Some(certificate) } else { None };
-    ureq::tls::parse_pem(pem.as_bytes()).filter_map(certificate).collect()
 }
 
 /// Replaces the first use of each referenced Avro type with its definition.

@@ -1,16 +1,17 @@
-//! A librdkafka handle that remembers why its connections fail.
+//! A librdkafka handle that several partitions share, and that remembers why its connections fail.
 
-use std::fmt::Display;
-use std::sync::Mutex;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use cluster_types::stream_config::KafkaConfig;
 use cluster_types::sync::lock;
+use rdkafka::ClientConfig;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 
-use super::settings::client_config;
+use super::oauth::Token;
 use crate::{Result, StreamError};
 
 #[derive(Default)]
@@ -28,22 +29,67 @@ impl rdkafka::ClientContext for LastError {
 
 impl ConsumerContext for LastError {}
 
+/// How long a broker holds a fetch that finds no messages. Meanwhile it answers nothing else on that connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Polling {
+    /// 10 ms. For requests, and for partitions that start or have a backlog: such a partition is left out of fetches while
+    /// its queue is full, and would then wait behind the long poll of the idle ones.
+    Short,
+    /// `fetch.max.wait.ms`. For partitions that keep up.
+    Long,
+}
+
 pub(super) struct Client {
     pub consumer: BaseConsumer<LastError>,
-    topic: String,
+    pub polling: Polling,
+    /// The OAuth token that it logs in with.
+    pub token: Mutex<Option<Arc<Token>>>,
+    /// The partitions that were ever leased, and whether they still are.
+    leased: Mutex<BTreeMap<i32, bool>>,
+    retired: AtomicBool,
 }
 
 impl Client {
-    /// Reads the key stores anew, so a new client has renewed certificates.
-    pub fn new(config: &KafkaConfig) -> Result<Client> {
-        let consumer =
-            client_config(config)?.set_log_level(RDKafkaLogLevel::Emerg).create_with_context(LastError::default());
-        let consumer = consumer.map_err(|error| match error {
+    pub fn new(settings: &ClientConfig, polling: Polling) -> Result<Client> {
+        let explain = |error| match error {
             // Its own message includes the value.
             KafkaError::ClientConfig(_, reason, key, _) => StreamError::Config(format!("{key}: {reason}")),
             other => StreamError::Config(other.to_string()),
-        })?;
-        Ok(Client { consumer, topic: config.topic.clone() })
+        };
+        let mut settings = settings.clone();
+        if polling == Polling::Short {
+            // Reports a wrong wait before it is overridden.
+            settings.create_native_config().map_err(explain)?;
+            settings.set("fetch.wait.max.ms", "10");
+        }
+        let consumer = settings.set_log_level(RDKafkaLogLevel::Emerg).create_with_context(LastError::default());
+        Ok(Client {
+            consumer: consumer.map_err(explain)?,
+            polling,
+            token: Mutex::default(),
+            leased: Mutex::default(),
+            retired: AtomicBool::new(false),
+        })
+    }
+
+    /// `None` if the partition is leased already: a handle has only one position for it.
+    pub fn lease(self: &Arc<Self>, partition: i32) -> Option<Lease> {
+        let before = lock(&self.leased).insert(partition, true);
+        (before != Some(true)).then(|| Lease {
+            client: self.clone(),
+            partition,
+            is_first: before.is_none(),
+            is_last: false,
+        })
+    }
+
+    /// Tells its readers to move to another client.
+    pub fn retire(&self) {
+        self.retired.store(true, Ordering::Relaxed);
+    }
+
+    pub fn is_retired(&self) -> bool {
+        self.retired.load(Ordering::Relaxed)
     }
 
     /// Empties the queue of connection errors, which would otherwise grow.
@@ -52,10 +98,24 @@ impl Client {
         *lock(&self.consumer.context().0) = None;
     }
 
-    pub fn unavailable(&self, error: impl Display) -> StreamError {
+    pub fn last_error(&self) -> Option<String> {
         while self.consumer.poll(Duration::from_millis(5)).is_some() {}
-        let cause = lock(&self.consumer.context().0);
-        let cause = cause.as_ref().map(|cause| format!(" ({cause})")).unwrap_or_default();
-        StreamError::Unavailable(format!("cannot read Kafka topic {}: {error}{cause}", self.topic))
+        lock(&self.consumer.context().0).clone()
+    }
+}
+
+/// The sole right to read a partition through a client.
+pub(super) struct Lease {
+    pub client: Arc<Client>,
+    pub partition: i32,
+    /// Otherwise the partition's queue may get errors that were meant for an earlier reader.
+    pub is_first: bool,
+    /// The client must not read this partition again.
+    pub is_last: bool,
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        lock(&self.client.leased).insert(self.partition, self.is_last);
     }
 }

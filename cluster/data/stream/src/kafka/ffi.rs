@@ -1,8 +1,9 @@
-//! The parts of librdkafka that the `rdkafka` crate does not wrap: topic ids, and batched reads without a consumer group.
+//! The parts of librdkafka that the `rdkafka` crate does not wrap: topic ids, leader epochs, SASL extensions, and
+//! batched reads without a consumer group.
 
 #![allow(unsafe_code)]
 
-use std::ffi::{CStr, c_char, c_int, c_void};
+use std::ffi::{CStr, CString, c_char, c_int, c_void};
 use std::ptr::{null, null_mut};
 use std::time::Duration;
 
@@ -10,7 +11,8 @@ use rdkafka::bindings::*;
 use rdkafka::consumer::Consumer;
 use rdkafka::types::RDKafkaErrorCode;
 
-use super::client::Client;
+use super::client::{Client, Lease};
+use super::oauth::Token;
 use crate::messages::BATCH_BYTES;
 use crate::{Message, Messages, Topic};
 
@@ -80,16 +82,63 @@ pub(super) fn describe(client: &Client, topic: &CStr, timeout: Duration) -> Resu
     }
 }
 
+/// `extensions` has names and values, alternating.
+pub(super) fn set_token(client: &Client, token: &Token, extensions: &[CString]) -> Result<(), String> {
+    let mut extensions: Vec<_> = extensions.iter().map(|part| part.as_ptr()).collect();
+    let mut reason: [c_char; 512] = [0; 512];
+    // SAFETY: the call copies its arguments, and writes a C string of at most the given size to `reason`.
+    unsafe {
+        let code = rd_kafka_oauthbearer_set_token(
+            client.consumer.client().native_ptr(),
+            token.value.as_ptr(),
+            token.expires_ms,
+            c"gamay".as_ptr(),
+            extensions.as_mut_ptr(),
+            extensions.len(),
+            reason.as_mut_ptr(),
+            reason.len(),
+        );
+        if code == rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR { Ok(()) } else { Err(text(reason.as_ptr())) }
+    }
+}
+
+/// A mock cluster starts without a controller, and only a controller describes topics.
+#[cfg(test)]
+pub(super) fn set_mock_controller(owner: &rdkafka::client::Client<rdkafka::producer::DefaultProducerContext>) {
+    // SAFETY: the cluster is checked before use, and lives as long as its owner.
+    unsafe {
+        let cluster = rd_kafka_handle_mock_cluster(owner.native_ptr());
+        assert!(!cluster.is_null());
+        rd_kafka_mock_set_controller_id(cluster, 1);
+    }
+}
+
+pub(super) struct FetchError {
+    pub code: RDKafkaErrorCode,
+    pub reason: String,
+}
+
+impl FetchError {
+    /// Whether the leader's log lacks the position's epoch up to its offset. librdkafka tells that only in words.
+    pub fn is_log_truncation(&self) -> bool {
+        self.code == RDKafkaErrorCode::AutoOffsetReset && self.reason.contains("log truncation detected")
+    }
+
+    /// Where that epoch ends in the leader's log.
+    pub fn divergent_offset(&self) -> Option<u64> {
+        self.reason.split_once("broker end offset is ")?.1.split(' ').next()?.parse().ok()
+    }
+}
+
 /// Prefetches one partition.
 pub(super) struct Fetcher {
     /// Owned from `next` on.
     received: Vec<*mut rd_kafka_message_t>,
     next: usize,
-    partition: i32,
     at_end: bool,
     /// Declared before the client, which must be destroyed last.
     topic: Owned<rd_kafka_topic_t>,
-    pub client: Client,
+    pub lease: Lease,
 }
 
 // SAFETY: librdkafka's handles and messages may be used from any thread.
@@ -99,15 +148,55 @@ unsafe impl Send for Fetcher {}
 const RECEIVE_MAX: usize = 64;
 
 impl Fetcher {
-    pub fn start(client: Client, topic: &CStr, partition: i32, offset: i64) -> Result<Fetcher, String> {
-        // SAFETY: the topic handle is checked before use and destroyed before the client.
+    /// With a leader epoch, the leader validates the position before any message is delivered.
+    pub fn start(lease: Lease, topic: &CStr, offset: i64, leader_epoch: Option<i32>) -> Result<Fetcher, String> {
+        let handle = lease.client.consumer.client().native_ptr();
+        // SAFETY: the topic handle is checked before use and destroyed before the client. The list has one element.
         unsafe {
-            let topic = rd_kafka_topic_new(client.consumer.client().native_ptr(), topic.as_ptr(), null_mut());
-            let topic = Owned(topic, rd_kafka_topic_destroy);
-            if topic.0.is_null() || rd_kafka_consume_start(topic.0, partition, offset) != 0 {
+            let topic = Owned(rd_kafka_topic_new(handle, topic.as_ptr(), null_mut()), rd_kafka_topic_destroy);
+            if topic.0.is_null() || rd_kafka_consume_start(topic.0, lease.partition, offset) != 0 {
                 return Err(text(rd_kafka_err2str(rd_kafka_last_error())));
             }
-            Ok(Fetcher { received: Vec::with_capacity(RECEIVE_MAX), next: 0, partition, at_end: false, topic, client })
+            let fetcher = Fetcher { received: Vec::with_capacity(RECEIVE_MAX), next: 0, at_end: false, topic, lease };
+            if let Some(epoch) = leader_epoch {
+                // Only a seek takes an epoch. It discards what was fetched before it.
+                let list = fetcher.partition_list();
+                let position = (*list.0).elems;
+                (*position).offset = offset;
+                rd_kafka_topic_partition_set_leader_epoch(position, epoch);
+                let error = Owned(rd_kafka_seek_partitions(handle, list.0, 0), rd_kafka_error_destroy);
+                if !error.0.is_null() {
+                    return Err(text(rd_kafka_error_string(error.0)));
+                }
+            }
+            Ok(fetcher)
+        }
+    }
+
+    fn handle(&self) -> *mut rd_kafka_t {
+        self.lease.client.consumer.client().native_ptr()
+    }
+
+    /// A list of just this partition.
+    fn partition_list(&self) -> Owned<rd_kafka_topic_partition_list_t> {
+        // SAFETY: the topic handle is alive, and the list copies its name.
+        unsafe {
+            let list = Owned(rd_kafka_topic_partition_list_new(1), rd_kafka_topic_partition_list_destroy);
+            rd_kafka_topic_partition_list_add(list.0, rd_kafka_topic_name(self.topic.0), self.lease.partition);
+            list
+        }
+    }
+
+    /// The leader epoch for an offset that follows a transaction marker. Markers are not delivered, but librdkafka's
+    /// position moves past them.
+    fn epoch_after_marker(&self, offset: i64) -> Option<i32> {
+        let list = self.partition_list();
+        // SAFETY: the client is alive, and the list has one element.
+        unsafe {
+            rd_kafka_position(self.handle(), list.0);
+            let position = (*list.0).elems;
+            let epoch = rd_kafka_topic_partition_get_leader_epoch(position);
+            ((*position).offset >= offset && epoch >= 0).then_some(epoch)
         }
     }
 
@@ -121,7 +210,7 @@ impl Fetcher {
             unsafe {
                 let count = rd_kafka_consume_batch(
                     self.topic.0,
-                    self.partition,
+                    self.lease.partition,
                     millis(wait),
                     self.received.as_mut_ptr(),
                     count,
@@ -133,7 +222,7 @@ impl Fetcher {
     }
 
     /// Moves prefetched messages to `out`. An error is returned only after the messages that precede it.
-    pub fn drain(&mut self, out: &mut Messages, limit: usize, headers: bool) -> Result<(), (RDKafkaErrorCode, String)> {
+    pub fn drain(&mut self, out: &mut Messages, limit: usize, headers: bool) -> Result<(), FetchError> {
         use rd_kafka_resp_err_t::{RD_KAFKA_RESP_ERR__PARTITION_EOF as EOF, RD_KAFKA_RESP_ERR_NO_ERROR as OK};
         while out.len() < limit && out.bytes() < BATCH_BYTES && self.ready(Duration::ZERO) {
             let pointer = self.received[self.next];
@@ -148,7 +237,11 @@ impl Fetcher {
                 let offset = message.offset.max(0) as u64;
                 self.at_end = message.err == EOF;
                 match message.err {
-                    EOF => out.next_offset = out.next_offset.max(offset),
+                    EOF if offset <= out.next_offset => {}
+                    EOF => {
+                        out.next_offset = offset;
+                        out.leader_epoch = self.epoch_after_marker(message.offset);
+                    }
                     OK if offset < out.next_offset => {}
                     OK => {
                         let (key, value) = (bytes(message.key, message.key_len), bytes(message.payload, message.len));
@@ -158,6 +251,7 @@ impl Fetcher {
                             key,
                             value,
                         });
+                        out.leader_epoch = Some(rd_kafka_message_leader_epoch(pointer)).filter(|epoch| *epoch >= 0);
                         let (mut all, mut name, mut value, mut length, mut index) = (null_mut(), null(), null(), 0, 0);
                         if headers && rd_kafka_message_headers(pointer, &mut all) == OK {
                             while rd_kafka_header_get_all(all, index, &mut name, &mut value, &mut length) == OK {
@@ -167,27 +261,28 @@ impl Fetcher {
                             }
                         }
                     }
-                    code => return Err((code.into(), text(rd_kafka_message_errstr(pointer)))),
+                    code => {
+                        return Err(FetchError { code: code.into(), reason: text(rd_kafka_message_errstr(pointer)) });
+                    }
                 }
             }
         }
         Ok(())
     }
 
-    /// The high watermark of the last fetch. `None` before the first fetch, and zero once all readable messages are read.
-    pub fn high_watermark(&self) -> Option<u64> {
-        let (handle, mut low, mut high) = (self.client.consumer.client().native_ptr(), -1, -1);
+    /// The high watermark of the last fetch, but at least `known`: that fetch may have been an earlier reader's. Zero once
+    /// all readable messages are read.
+    pub fn end_offset(&self, known: u64) -> u64 {
+        if self.at_end {
+            return 0;
+        }
+        let (mut low, mut high) = (-1, -1);
         // SAFETY: both handles are alive.
         unsafe {
-            rd_kafka_get_watermark_offsets(
-                handle,
-                rd_kafka_topic_name(self.topic.0),
-                self.partition,
-                &mut low,
-                &mut high,
-            )
-        };
-        if self.at_end { Some(0) } else { u64::try_from(high).ok() }
+            let topic = rd_kafka_topic_name(self.topic.0);
+            rd_kafka_get_watermark_offsets(self.handle(), topic, self.lease.partition, &mut low, &mut high);
+        }
+        u64::try_from(high).unwrap_or(0).max(known)
     }
 }
 
@@ -196,7 +291,7 @@ impl Drop for Fetcher {
         // SAFETY: these messages were not destroyed yet, and the partition was started.
         unsafe {
             self.received[self.next..].iter().for_each(|message| rd_kafka_message_destroy(*message));
-            rd_kafka_consume_stop(self.topic.0, self.partition);
+            rd_kafka_consume_stop(self.topic.0, self.lease.partition);
         }
     }
 }

@@ -1,187 +1,172 @@
 //! Reads Kafka through librdkafka, without a consumer group.
+//!
+//! The readers of one table's topic share a [`Kafka`]: its clients, and its checks of the topic's id.
 
 mod client;
 mod ffi;
+mod oauth;
+mod pool;
+mod prefetch;
+mod reader;
 mod settings;
+#[cfg(test)]
+mod tests;
 
 use std::ffi::CString;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::fmt::Display;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Instant;
 
-use cluster_types::stream_config::{KafkaConfig, StartOffset};
+use cluster_catalog::realtime::Position;
+use cluster_types::TableIncarnation;
+use cluster_types::config_variables::Variables;
+use cluster_types::stream_config::{KafkaConfig, PARTITIONS_PER_STREAM, StartOffset};
+use cluster_types::sync::lock;
 use rdkafka::consumer::Consumer;
-use rdkafka::types::RDKafkaErrorCode;
 use rdkafka::{Offset, TopicPartitionList};
 
 use crate::source::start_time_ms;
-use crate::{Messages, PartitionReader, Result, Stream, StreamError, Topic};
+use crate::{PartitionReader, Result, Stream, StreamError, Topic};
 use client::Client;
-use ffi::Fetcher;
+use pool::Pool;
+use prefetch::Prefetches;
+use reader::Reader;
 
-/// librdkafka follows a re-created topic silently, but only after a failed fetch and `fetch.error.backoff.ms`. Messages are
-/// returned only if the topic id was confirmed more recently than that.
-const ID_CHECK_INTERVAL: Duration = Duration::from_millis(400);
-/// An idle reader checks too, to notice an outage.
-const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The topics that a node has open.
+#[derive(Default)]
+pub(crate) struct OpenTopics(Mutex<Vec<(TableIncarnation, Weak<Kafka>)>>);
 
-#[derive(Clone)]
+impl OpenTopics {
+    /// Returns the one that the table already has open with these settings, or else a new one.
+    pub fn open(&self, table: TableIncarnation, config: &KafkaConfig, variables: &Variables) -> Result<Arc<Kafka>> {
+        let mut topics = lock(&self.0);
+        topics.retain(|(_, kafka)| kafka.strong_count() > 0);
+        let mut of_table = topics.iter().filter(|(of, _)| *of == table).filter_map(|(_, kafka)| kafka.upgrade());
+        if let Some(kafka) = of_table.find(|kafka| kafka.config == *config && kafka.variables == *variables) {
+            return Ok(kafka);
+        }
+        let kafka = Arc::new(Kafka::new(config, variables).map_err(|error| error.redacted(variables))?);
+        topics.push((table, Arc::downgrade(&kafka)));
+        Ok(kafka)
+    }
+}
+
 pub(crate) struct Kafka {
     config: KafkaConfig,
+    variables: Variables,
     topic: CString,
-    /// Apart from the fetchers, on whose connections a request would wait behind a long poll.
-    metadata: Arc<Client>,
+    pool: Pool,
+    prefetches: Prefetches,
+    /// Locked during the request, so that all who wait share its result.
+    described: Mutex<Described>,
+}
+
+#[derive(Default)]
+struct Described {
+    /// A success with the time when its request began, or a failure with the time when it ended.
+    last: Option<(Instant, Result<Topic>)>,
+    topic_id: Option<String>,
 }
 
 impl Kafka {
-    pub fn open(config: &KafkaConfig) -> Result<Kafka> {
-        let topic = CString::new(config.topic.as_str()).map_err(|error| StreamError::Config(error.to_string()))?;
-        Ok(Kafka { config: config.clone(), topic, metadata: Arc::new(Client::new(config)?) })
+    fn new(config: &KafkaConfig, variables: &Variables) -> Result<Kafka> {
+        Ok(Kafka {
+            config: config.clone(),
+            variables: variables.clone(),
+            topic: CString::new(config.topic.as_str()).map_err(|error| StreamError::Config(error.to_string()))?,
+            pool: Pool::new(config, variables)?,
+            prefetches: Prefetches::default(),
+            described: Mutex::default(),
+        })
     }
 
-    fn watermarks(&self, partition: u32) -> Result<(u64, u64)> {
-        let found =
-            self.metadata.consumer.fetch_watermarks(&self.config.topic, partition.cast_signed(), self.config.timeout);
-        let (low, high) = found.map_err(|error| self.metadata.unavailable(error))?;
+    /// The topic as it was at `since` or later. Asks a broker only if nobody else has.
+    fn describe_since(&self, since: Instant) -> Result<Topic> {
+        let mut described = lock(&self.described);
+        if let Some((_, outcome)) = described.last.as_ref().filter(|(at, _)| *at >= since) {
+            return outcome.clone();
+        }
+
+        let started = Instant::now();
+        let outcome =
+            self.request(|client| ffi::describe(client, &self.topic, self.config.timeout)).and_then(|topic| {
+                // A client would ignore the new topic's leaders, whose epochs are lower than those it knows.
+                if described.topic_id.as_ref().is_some_and(|id| *id != topic.id) {
+                    self.pool.replace_clients()?;
+                }
+                described.topic_id = Some(topic.id.clone());
+                Ok(topic)
+            });
+        described.last = Some((if outcome.is_ok() { started } else { Instant::now() }, outcome.clone()));
+        outcome
+    }
+
+    /// Asks a broker. Requests come about once a second while the topic is in use, so they also do the periodic work.
+    fn request<T, E: Display>(&self, send: impl FnOnce(&Client) -> Result<T, E>) -> Result<T> {
+        self.prefetches.stop_stalled(Instant::now());
+        let client = self.pool.maintain().map_err(|error| self.unavailable(error))?;
+        match send(&client) {
+            Ok(value) => {
+                client.forget_errors();
+                Ok(value)
+            }
+            Err(error) => {
+                let causes = client.last_error().into_iter().chain(self.pool.login_failure());
+                let causes: String = causes.map(|cause| format!(" ({cause})")).collect();
+                Err(self.unavailable(format!("{error}{causes}")))
+            }
+        }
+    }
+
+    fn unavailable(&self, error: impl Display) -> StreamError {
+        StreamError::Unavailable(format!("cannot read Kafka topic {}: {error}", self.config.topic))
+    }
+
+    fn watermarks(&self, partition: i32) -> Result<(u64, u64)> {
+        let KafkaConfig { topic, timeout, .. } = &self.config;
+        let (low, high) = self.request(|client| client.consumer.fetch_watermarks(topic, partition, *timeout))?;
         let both = u64::try_from(low).ok().zip(u64::try_from(high).ok());
-        both.ok_or_else(|| self.metadata.unavailable("the partition has no offsets yet"))
+        both.ok_or_else(|| self.unavailable("the partition has no offsets yet"))
     }
 
-    fn offset_at(&self, partition: u32, time_ms: i64) -> rdkafka::error::KafkaResult<Option<u64>> {
+    fn find_offset(&self, partition: i32, at: StartOffset) -> Result<u64> {
+        // The end is read first, so that a message which arrives between the two requests is not skipped.
+        let (oldest, end) = self.watermarks(partition)?;
+        match start_time_ms(at) {
+            Some(time_ms) => Ok(self.request(|client| self.offset_at(client, partition, time_ms))?.unwrap_or(end)),
+            None => Ok(if at == StartOffset::Smallest { oldest } else { end }),
+        }
+    }
+
+    fn offset_at(&self, client: &Client, partition: i32, time_ms: i64) -> rdkafka::error::KafkaResult<Option<u64>> {
         let mut times = TopicPartitionList::new();
-        times.add_partition_offset(&self.config.topic, partition.cast_signed(), Offset::Offset(time_ms.max(0)))?;
-        let found = self.metadata.consumer.offsets_for_times(times, self.config.timeout)?;
+        times.add_partition_offset(&self.config.topic, partition, Offset::Offset(time_ms.max(0)))?;
+        let found = client.consumer.offsets_for_times(times, self.config.timeout)?;
         let found = &found.elements()[0];
         found.error()?;
         Ok(if let Offset::Offset(offset) = found.offset() { u64::try_from(offset).ok() } else { None })
     }
 }
 
-impl Stream for Kafka {
+/// Kafka's number for one of the table's partitions.
+fn kafka_partition(partition: u32) -> i32 {
+    (partition % PARTITIONS_PER_STREAM).cast_signed()
+}
+
+impl Stream for Arc<Kafka> {
     fn describe(&self) -> Result<Topic> {
-        let topic = ffi::describe(&self.metadata, &self.topic, self.config.timeout);
-        topic.inspect(|_| self.metadata.forget_errors()).map_err(|error| self.metadata.unavailable(error))
+        self.describe_since(Instant::now()).map_err(|error| error.redacted(&self.variables))
     }
 
     fn offset(&self, partition: u32, at: StartOffset) -> Result<u64> {
-        // The end is read first, so that a message which arrives between the two requests is not skipped.
-        let (oldest, end) = self.watermarks(partition)?;
-        match start_time_ms(at) {
-            Some(time) => Ok(self.offset_at(partition, time).map_err(|e| self.metadata.unavailable(e))?.unwrap_or(end)),
-            None => Ok(if at == StartOffset::Smallest { oldest } else { end }),
-        }
+        self.find_offset(kafka_partition(partition), at).map_err(|error| error.redacted(&self.variables))
     }
 
     fn reader(&self, partition: u32, offset: u64, topic_id: &str) -> Result<Box<dyn PartitionReader>> {
-        Ok(Box::new(Reader {
-            kafka: self.clone(),
-            partition,
-            offset,
-            topic_id: topic_id.to_owned(),
-            fetcher: None,
-            first_end: offset,
-            checked: Instant::now(),
-            rate_limit: None,
-            not_before: Instant::now(),
-            last_size: (0, 0),
-            truncated: None,
-        }))
-    }
-}
-
-struct Reader {
-    kafka: Kafka,
-    partition: u32,
-    offset: u64,
-    topic_id: String,
-    fetcher: Option<Fetcher>,
-    /// The end of the partition until the first fetch returns.
-    first_end: u64,
-    checked: Instant,
-    rate_limit: Option<f64>,
-    not_before: Instant,
-    /// Messages and bytes of the previous batch.
-    last_size: (usize, usize),
-    /// Kept, because new messages make the offset look valid again.
-    truncated: Option<StreamError>,
-}
-
-impl Reader {
-    fn check_topic(&mut self) -> Result<()> {
-        let started = Instant::now();
-        let Topic { id, partitions } = self.kafka.describe()?;
-        if id != self.topic_id {
-            self.fetcher = None;
-            return Err(StreamError::TopicRecreated { expected: self.topic_id.clone(), found: id });
-        }
-        let config = &self.kafka.config;
-        self.rate_limit =
-            config.partition_rate_limit.or(config.topic_rate_limit.map(|rate| rate / f64::from(partitions)));
-        self.checked = started;
-        self.fetcher.iter().for_each(|fetcher| fetcher.client.forget_errors());
-        Ok(())
+        self.reader_at(partition, &Position { offset, topic_id: Some(topic_id.to_owned()), leader_epoch: None })
     }
 
-    fn fetcher(&mut self) -> Result<&mut Fetcher> {
-        if self.fetcher.is_none() {
-            self.check_topic()?;
-            self.first_end = self.check_retention()?;
-            // Negative offsets are librdkafka's names for the start and the end.
-            let offset = i64::try_from(self.offset).unwrap_or(i64::MAX);
-            let client = Client::new(&self.kafka.config)?;
-            let fetcher = Fetcher::start(client, &self.kafka.topic, self.partition.cast_signed(), offset);
-            self.fetcher = Some(fetcher.map_err(|error| self.kafka.metadata.unavailable(error))?);
-        }
-        Ok(self.fetcher.as_mut().expect("it was just started"))
-    }
-
-    /// Returns the end of the partition.
-    fn check_retention(&self) -> Result<u64> {
-        let (oldest, end) = self.kafka.watermarks(self.partition)?;
-        if self.offset < oldest { Err(StreamError::OffsetExpired { offset: self.offset, oldest }) } else { Ok(end) }
-    }
-
-    fn explain(&mut self, code: RDKafkaErrorCode, reason: &str) -> StreamError {
-        self.fetcher = None;
-        match self.check_topic().and_then(|()| self.check_retention()) {
-            Err(error) => error,
-            Ok(end)
-                if code == RDKafkaErrorCode::LogTruncation
-                    || (code == RDKafkaErrorCode::AutoOffsetReset && end < self.offset) =>
-            {
-                self.truncated.insert(StreamError::Truncated { offset: self.offset, end }).clone()
-            }
-            Ok(_) => self.kafka.metadata.unavailable(reason),
-        }
-    }
-}
-
-impl PartitionReader for Reader {
-    fn poll(&mut self, limit: usize, wait: Duration) -> Result<Messages> {
-        if let Some(error) = &self.truncated {
-            return Err(error.clone());
-        }
-        let delay = self.not_before.saturating_duration_since(Instant::now());
-        if !delay.is_zero() {
-            std::thread::sleep(delay.min(wait));
-        }
-        let ready = self.fetcher()?.ready(wait.saturating_sub(delay)) && delay <= wait;
-        if self.checked.elapsed() > if ready { ID_CHECK_INTERVAL } else { IDLE_CHECK_INTERVAL } {
-            self.check_topic()?;
-        }
-        let mut messages = Messages::new(self.partition, self.offset);
-        if ready {
-            messages.reserve(self.last_size.0, self.last_size.1 + self.last_size.1 / 8);
-            let limit = self.rate_limit.map_or(limit, |rate| limit.min((rate / 10.0).ceil() as usize));
-            let headers = self.kafka.config.read_headers;
-            let drained = self.fetcher()?.drain(&mut messages, limit, headers);
-            drained.map_err(|(code, reason)| self.explain(code, &reason))?;
-            self.last_size = (messages.len(), messages.bytes());
-            if let Some(rate) = self.rate_limit {
-                self.not_before = Instant::now() + Duration::from_secs_f64((messages.len() as f64 / rate).min(3_600.0));
-            }
-        }
-        self.offset = messages.next_offset;
-        messages.end_offset = self.fetcher()?.high_watermark().unwrap_or(self.first_end).max(self.offset);
-        Ok(messages)
+    fn reader_at(&self, partition: u32, position: &Position) -> Result<Box<dyn PartitionReader>> {
+        Ok(Box::new(Reader::new(self.clone(), kafka_partition(partition), position)))
     }
 }

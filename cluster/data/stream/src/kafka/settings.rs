@@ -1,6 +1,6 @@
 //! Translates the properties of Kafka's Java client to librdkafka's.
 
-use cluster_types::stream_config::KafkaConfig;
+use cluster_types::stream_config::{KafkaConfig, Properties};
 use rdkafka::ClientConfig;
 
 use crate::keystore::TlsFiles;
@@ -23,7 +23,7 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("fetch.wait.max.ms", "250"),
     // See ID_CHECK_INTERVAL.
     ("fetch.error.backoff.ms", "500"),
-    // A short prefetch queue bounds memory and stays in the CPU's cache.
+    // For each partition. A short prefetch queue bounds memory and stays in the CPU's cache.
     ("queued.min.messages", "10000"),
     ("queued.max.messages.kbytes", "4096"),
     ("fetch.queue.backoff.ms", "5"),
@@ -38,10 +38,13 @@ pub(super) fn client_config(kafka: &KafkaConfig) -> Result<ClientConfig> {
     config.set("isolation.level", if kafka.read_committed { "read_committed" } else { "read_uncommitted" });
     for (key, value) in &kafka.client.0 {
         match key.as_str() {
+            // Tokens are requested by `oauth`, not by librdkafka.
+            _ if key.starts_with("sasl.") && key != "sasl.mechanism" && kafka.uses_oauth() => continue,
             "sasl.jaas.config" => {
+                let options = jaas_options(value);
                 let missing = || StreamError::Config("sasl.jaas.config needs a username and a password".to_owned());
-                config.set("sasl.username", jaas_option(value, "username").ok_or_else(missing)?);
-                config.set("sasl.password", jaas_option(value, "password").ok_or_else(missing)?)
+                config.set("sasl.username", options.get("username").ok_or_else(missing)?);
+                config.set("sasl.password", options.get("password").ok_or_else(missing)?)
             }
             "fetch.max.wait.ms" => config.set("fetch.wait.max.ms", value),
             "ssl.endpoint.identification.algorithm" => config.set(key, if value.is_empty() { "none" } else { value }),
@@ -49,9 +52,11 @@ pub(super) fn client_config(kafka: &KafkaConfig) -> Result<ClientConfig> {
             _ => config.set(key, value),
         };
     }
-    let uses_sasl = config.get("security.protocol").is_some_and(|name| name.to_ascii_uppercase().starts_with("SASL"));
-    if uses_sasl && !matches!(config.get("sasl.mechanism"), Some("PLAIN" | "SCRAM-SHA-256" | "SCRAM-SHA-512")) {
-        return Err(StreamError::Config("sasl.mechanism must be PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512".to_owned()));
+    let is_supported =
+        matches!(config.get("sasl.mechanism"), Some("PLAIN" | "SCRAM-SHA-256" | "SCRAM-SHA-512" | "OAUTHBEARER"));
+    if uses_sasl(kafka) && !is_supported {
+        let reason = "sasl.mechanism must be PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER";
+        return Err(StreamError::Config(reason.to_owned()));
     }
     let files = TlsFiles::load(&kafka.client)?;
     if let Some(authorities) = files.authorities {
@@ -63,35 +68,41 @@ pub(super) fn client_config(kafka: &KafkaConfig) -> Result<ClientConfig> {
     Ok(config)
 }
 
-/// Reads an option of `Module required name="value" other=value;`.
-fn jaas_option(mut text: &str, name: &str) -> Option<String> {
-    loop {
-        let (before, after) = text.split_once('=')?;
+pub(super) fn uses_sasl(kafka: &KafkaConfig) -> bool {
+    kafka.client.get("security.protocol").is_some_and(|name| name.to_ascii_uppercase().starts_with("SASL"))
+}
+
+/// Reads the options of `Module required name="value" other=value;`.
+pub(super) fn jaas_options(mut text: &str) -> Properties {
+    let mut options = Properties::default();
+    while let Some((before, after)) = text.split_once('=') {
         let after = after.trim_start();
         let quote = after.chars().next().filter(|c| matches!(c, '"' | '\''));
         let mut chars = after[usize::from(quote.is_some())..].chars();
         let mut value = String::new();
         while let Some(c) = chars.next().filter(|c| quote.map_or(*c != ';' && !c.is_whitespace(), |quote| *c != quote))
         {
-            value.push(if c == '\\' { chars.next()? } else { c });
+            value.extend(if c == '\\' { chars.next() } else { Some(c) });
         }
-        if before.split_whitespace().last() == Some(name) {
-            return Some(value);
+        if let Some(name) = before.split_whitespace().last() {
+            options.0.entry(name.to_owned()).or_insert(value);
         }
         text = chars.as_str();
     }
+    options
 }
 
 #[cfg(test)]
 mod tests {
-    use super::jaas_option;
+    use super::jaas_options;
 
     #[test]
     fn jaas_values_may_hold_any_character() {
         let text = r#"a.Module required password = "x username=\"y\"; \\" username=bob token='a b';"#;
-        assert_eq!(jaas_option(text, "password").unwrap(), r#"x username="y"; \"#);
-        assert_eq!(jaas_option(text, "username").unwrap(), "bob");
-        assert_eq!(jaas_option(text, "token").unwrap(), "a b");
-        assert_eq!(jaas_option(text, "name"), None);
+        let options = jaas_options(text);
+        assert_eq!(options.get("password").unwrap(), r#"x username="y"; \"#);
+        assert_eq!(options.get("username").unwrap(), "bob");
+        assert_eq!(options.get("token").unwrap(), "a b");
+        assert_eq!(options.get("name"), None);
     }
 }

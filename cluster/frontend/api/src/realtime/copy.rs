@@ -10,7 +10,7 @@ use axum::extract::{Request, State};
 use cluster_catalog::realtime::{NewPartition, Position};
 use cluster_controller::realtime::Checkpoint;
 use cluster_controller::{Controller, Error, Result};
-use cluster_types::{Schema, TableConfig, TableName};
+use cluster_types::{Schema, StreamConfig, TableConfig, TableName};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -89,19 +89,25 @@ impl CopyRequest {
         let marks = source.get(&["tables", name, "consumerWatermarks"])?;
         let marks = Vec::<Watermark>::deserialize(&marks["watermarks"]).ok().filter(|marks| !marks.is_empty());
         let marks = marks.ok_or_else(|| Error::Invalid(format!("the source reports no watermarks for `{name}`")))?;
-        // Without it, the consumer would take the topic for a recreated one.
-        let topic_id = controller.topic_id(&table.config)?;
+        let mut partitions = Vec::new();
+        for stream in StreamConfig::all(&table.config)? {
+            // Without it, the consumer would take the topic for a recreated one.
+            let topic_id = controller.topic_id_of(&stream)?;
+            partitions.extend(marks.iter().filter(|mark| stream.reads(mark.partition_group_id)).map(|mark| {
+                NewPartition {
+                    id: mark.partition_group_id,
+                    sequence: mark.sequence_number.into(),
+                    start: Position { offset: mark.offset, topic_id: topic_id.clone(), leader_epoch: None },
+                }
+            }));
+        }
         if !dry_run {
             controller.put_schema(&schema, true, false)?;
             controller.create_paused(&table)?;
             let created = controller.table_named(&table.name.to_string(), None)?;
             let mut checkpoint = Checkpoint::of(&created);
             checkpoint.paused = false;
-            checkpoint.partitions.extend(marks.iter().map(|mark| NewPartition {
-                id: mark.partition_group_id,
-                sequence: mark.sequence_number.into(),
-                start: Position { offset: mark.offset, topic_id: topic_id.clone(), leader_epoch: None },
-            }));
+            checkpoint.partitions = partitions;
             controller.restore_checkpoint(&created, checkpoint)?;
         }
         Ok(json!({"schema": schema, "tableConfig": config, "watermarkInductionResult": {"watermarks": marks}}))

@@ -5,14 +5,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cluster_base::tasks::report_join;
-use cluster_catalog::Table;
 use cluster_routing::partitions::{PartitionStatus, fetch_statuses};
-use cluster_types::stream_config::StreamConfig;
 use cluster_types::{NodeId, TableIncarnation, TableType, error_chain};
 use tokio::task::JoinHandle;
 
 use super::Coordinator;
-use crate::Result;
 use crate::settings::Settings;
 
 const STEP_INTERVAL: Duration = Duration::from_millis(250);
@@ -49,7 +46,7 @@ impl Coordinator {
             for (_, table) in due.into_iter().take(LOOKUPS_MAX - running.len()) {
                 let (this, id) = (self.clone(), table.incarnation);
                 let lookup = move || {
-                    if let Err(error) = this.discover(&table) {
+                    if let Err(error) = this.controller.discover_partitions(&table) {
                         tracing::warn!(table = %table.name, error = %error_chain(&error), "cannot look for new partitions");
                     }
                 };
@@ -57,10 +54,5 @@ impl Coordinator {
                 running.insert(id, tokio::task::spawn_blocking(lookup));
             }
         }
-    }
-
-    fn discover(&self, table: &Table) -> Result<()> {
-        let stream = self.controller.open_stream(table.incarnation, &StreamConfig::of(table.config()?)?)?;
-        self.controller.discover_partitions(table, &*stream)
     }
 }

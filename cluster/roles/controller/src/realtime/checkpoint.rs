@@ -69,7 +69,7 @@ impl Controller {
         {
             return Err(Error::Invalid(format!("the checkpoint does not match the segments of `{}`", table.name)));
         }
-        if StreamConfig::of(table.config()?)?.is_embedded() {
+        if StreamConfig::is_embedded_table(table.config()?) {
             // The new table has a new, empty log.
             partitions.iter_mut().for_each(|partition| partition.start = Position::default());
         }

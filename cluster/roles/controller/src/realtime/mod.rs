@@ -5,6 +5,7 @@ mod discovery;
 mod operations;
 mod rewind;
 pub(crate) mod rules;
+mod stream_rules;
 
 pub use checkpoint::Checkpoint;
 pub use operations::{ResetTarget, force_commit_job, pending_segments};

@@ -1,11 +1,10 @@
 //! Pause, resume, force commit, offset reset and the time boundary.
 
-use super::discovery::first_partitions;
 use crate::{Controller, Error, Result};
 use cluster_catalog::realtime::{OpenSegment, Position, RealtimeChange};
 use cluster_catalog::{State, Table};
 use cluster_routing::hybrid::Hybrid;
-use cluster_types::stream_config::{StartOffset, StreamConfig};
+use cluster_types::stream_config::{PARTITIONS_PER_STREAM, StartOffset, StreamConfig};
 use cluster_types::{TableIncarnation, TableType};
 use std::str::FromStr;
 use std::sync::Arc;
@@ -38,10 +37,7 @@ impl Controller {
     pub fn resume_consumption(&self, table: &Table, from: Option<StartOffset>) -> Result<()> {
         if table.stream().partitions().len() == 0 {
             super::rules::check_first_start(table)?;
-            let mut config = StreamConfig::of(table.config()?)?;
-            config.start = from.unwrap_or(config.start);
-            let partitions = first_partitions(&*self.open_stream(table.incarnation, &config)?, &config)?;
-            self.add_partitions(table.incarnation, partitions)?;
+            self.add_partitions(table.incarnation, self.first_partitions(table.config()?, from)?)?;
         } else if let Some(from) = from {
             self.reset_offsets(table, self.plan_reset(table, &[], ResetTarget::Criteria(from))?, false)?;
         }
@@ -64,12 +60,27 @@ impl Controller {
         if matches!(target, ResetTarget::Offset(_)) && partitions.len() != 1 {
             return Err(Error::Invalid("an offset applies to one partition; name it".to_owned()));
         }
-        let stream = self.open_stream(table.incarnation, &StreamConfig::of(table.config()?)?)?;
+        let mut positions = Vec::new();
+        for ids in partitions.chunk_by(|a, b| a / PARTITIONS_PER_STREAM == b / PARTITIONS_PER_STREAM) {
+            positions.extend(self.plan_stream_reset(table, ids, target)?);
+        }
+        Ok(positions)
+    }
+
+    /// `partitions` are of one stream.
+    fn plan_stream_reset(
+        &self,
+        table: &Table,
+        partitions: &[u32],
+        target: ResetTarget,
+    ) -> Result<Vec<(u32, Position)>> {
+        let config = StreamConfig::of_partition(table.config()?, partitions[0])?;
+        let stream = self.open_stream(table.incarnation, &config)?;
         let topic = stream.describe()?;
         let position = |id: u32| {
             let offset = match target {
                 // A recreated topic may have fewer partitions.
-                ResetTarget::Criteria(_) if id >= topic.partitions => 0,
+                ResetTarget::Criteria(_) if id - config.first_partition >= topic.partitions => 0,
                 ResetTarget::Criteria(at) => stream.offset(id, at)?,
                 ResetTarget::Offset(offset) => {
                     let (min, max) =
@@ -82,16 +93,20 @@ impl Controller {
             };
             Ok((id, Position { offset, topic_id: Some(topic.id.clone()), leader_epoch: None }))
         };
-        partitions.into_iter().map(position).collect()
+        partitions.iter().copied().map(position).collect()
     }
 
-    /// The id of the topic that a new table would read. Blocks.
+    /// The id of the first topic that a new table would read. Blocks.
     pub fn topic_id(&self, config: &cluster_types::TableConfig) -> Result<Option<String>> {
-        let config = StreamConfig::of(config)?;
+        self.topic_id_of(&StreamConfig::of(config)?)
+    }
+
+    /// The id of a stream's topic, or `None` for the embedded stream. Blocks.
+    pub fn topic_id_of(&self, config: &StreamConfig) -> Result<Option<String>> {
         if config.is_embedded() {
             return Ok(None);
         }
-        let topic = self.open_stream(TableIncarnation(0), &config)?.describe()?;
+        let topic = self.open_stream(TableIncarnation(0), config)?.describe()?;
         Ok(Some(topic.id))
     }
 

@@ -16,7 +16,7 @@ impl Controller {
             state
                 .require_level(feature_level::REALTIME_TABLES, "real-time tables")
                 .map_err(cluster_catalog::Error::from)?;
-            cluster_stream::Decoder::new(&StreamConfig::of(config)?, schema, config, self.transforms.clone())?;
+            self.check_streams(&state, config, schema)?;
             fixed_settings(config, schema)?;
             if let Some(stored) = state.table_by_name(&name.to_string()) {
                 check_change(&state, stored, config, schema)?;
@@ -68,7 +68,7 @@ fn fixed_settings(config: &TableConfig, schema: &Schema) -> Result<impl PartialE
         (of.partial, names(&of.key_columns), names(&of.comparison_columns), names(of.delete_column.as_slice()))
     });
     let dedup = config.dedup(schema)?.map(|of| names(&of.key_columns));
-    Ok((StreamConfig::of(config)?.is_embedded(), upsert, dedup))
+    Ok((StreamConfig::is_embedded_table(config), upsert, dedup))
 }
 
 fn check_change(state: &State, stored: &Table, config: &TableConfig, schema: &Schema) -> Result<()> {

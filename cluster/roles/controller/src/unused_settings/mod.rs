@@ -3,6 +3,7 @@
 //! No list of unsupported keys exists. `probe` alters each key of a document and runs the code that reads the document:
 //! if the result stays the same, the key has no effect. `table` holds the readers of schemas and table configs.
 
+mod placeholders;
 mod probe;
 mod table;
 

@@ -28,7 +28,7 @@ impl Default for TableReaders {
             })
             .with(|config, _| {
                 (config.table_type == cluster_types::TableType::Realtime)
-                    .then(|| cluster_types::StreamConfig::of(config))
+                    .then(|| cluster_types::StreamConfig::all(config))
             })
             .with(TableConfig::star_trees)
             .with(TableConfig::side_indexes)
@@ -88,6 +88,9 @@ impl TableReaders {
         {
             setting.message.push_str(": materialized views are not supported, so nothing fills the table");
         }
+        let mut plain_text = super::placeholders::read_as_plain_text(DOCUMENT, config, &document);
+        plain_text.retain(|setting| found.iter().all(|unused| !setting.key.starts_with(&unused.key)));
+        found.extend(plain_text);
         let problems = config.side_index_problems(schema);
         found.retain(|setting| problems.iter().all(|(key, _)| *key != setting.key));
         for (key, reason) in problems {

@@ -22,17 +22,19 @@ pub(super) fn commit(minion: &Minion, table: &Table, deadline: Instant) -> Resul
         return Ok(());
     }
     let mut acknowledged = 0;
-    if StreamConfig::of(table.config().map_err(Clone::clone)?)?.is_embedded() {
+    if StreamConfig::is_embedded_table(table.config().map_err(Clone::clone)?) {
         acknowledged =
             minion.controller.plan_reset(table, &[0], ResetTarget::Criteria(StartOffset::Largest))?[0].1.offset;
     }
+    // A Kafka table need not have a partition 0.
+    let has_acknowledged = |ends: &BTreeMap<u32, u64>| ends.get(&0).is_none_or(|end| *end >= acknowledged);
     let is_paused = table.stream().pause().is_some();
     let ends = poll(deadline, || {
         let ends = consumed(minion, table)?;
-        ensure!(is_paused || ends[&0] >= acknowledged, "appended rows are not consumed yet; {STATUS_HINT}");
+        ensure!(is_paused || has_acknowledged(&ends), "appended rows are not consumed yet; {STATUS_HINT}");
         Ok(ends)
     })?;
-    ensure!(ends[&0] >= acknowledged, "the table is paused and has rows in its log; run `gamay stream resume` first");
+    ensure!(has_acknowledged(&ends), "the table is paused and has rows in its log; run `gamay stream resume` first");
     poll(deadline, || {
         let state = minion.state();
         let table = state.table(table.incarnation).context("the table was dropped")?;

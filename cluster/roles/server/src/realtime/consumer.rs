@@ -139,7 +139,7 @@ impl Consumer {
         }
         let mut consumer = Consumer {
             partition: partition.clone(),
-            segments: Segments::new(partition.clone(), Arc::new(Definition::of(&state, table)?), table)?,
+            segments: Segments::new(partition.clone(), Arc::new(Definition::of(&state, table, partition.id)?), table)?,
             fetcher: None,
             pending: None,
             last_fetched: Instant::now(),
@@ -212,7 +212,7 @@ impl Consumer {
             self.segments.set_table(table)?;
         }
         if !self.segments.definition.is_current(&state, table) {
-            let definition = Definition::of(&state, table)?;
+            let definition = Definition::of(&state, table, self.partition.id)?;
             if !definition.gives_same_rows(&self.segments.definition)
                 && self.segments.position.offset > self.segments.open.start
             {
@@ -320,6 +320,9 @@ impl Consumer {
             }
         }
         let advanced = self.segments.position.offset > start;
+        if advanced {
+            self.segments.position.leader_epoch = batch.leader_epoch;
+        }
         if advanced && is_new {
             self.write_journal(start, batch)?;
         }

@@ -1,4 +1,4 @@
-//! One version of a table's schema and config, parsed for consumption.
+//! One version of a table's schema and config, parsed for the consumption of one partition.
 
 use super::error::{Error, Result};
 use super::upsert::KeyRules;
@@ -22,13 +22,13 @@ pub(super) struct Definition {
 }
 
 impl Definition {
-    pub fn of(state: &State, table: &Table) -> Result<Definition> {
+    pub fn of(state: &State, table: &Table, partition: u32) -> Result<Definition> {
         let stored = state.schema(&table.schema).ok_or(Error::Outdated("the schema was deleted"))?;
         let (schema, config) = (stored.schema().map_err(Clone::clone)?, table.config().map_err(Clone::clone)?);
         Ok(Definition {
             schema_version: stored.version,
             config_version: table.config_version,
-            stream: StreamConfig::of(config)?,
+            stream: StreamConfig::of_partition(config, partition)?,
             columns: config.column_specs(schema)?,
             keys: KeyRules::of(config, schema)?,
             schema: schema.clone(),

@@ -24,6 +24,7 @@ pub(super) struct Batch {
     /// `None` if there were no messages.
     pub decoded: Option<Decoded>,
     pub next_offset: u64,
+    pub leader_epoch: Option<i32>,
     pub last_message_ms: Option<i64>,
 }
 
@@ -99,8 +100,7 @@ impl Worker {
         }
         let (schema, config) = (&definition.schema, &definition.config);
         let mut decoder = self.retry(|| Decoder::new(&definition.stream, schema, config, services.planner.clone()))?;
-        let mut reader =
-            self.retry(|| stream.reader(*id, from.offset, from.topic_id.as_deref().unwrap_or_default()))?;
+        let mut reader = self.retry(|| stream.reader_at(*id, &from))?;
         let limit = definition.batch_messages();
         let mut wait = Duration::from_millis(10);
         loop {
@@ -109,7 +109,12 @@ impl Worker {
             let decoded = if messages.is_empty() { None } else { Some(self.retry(|| decoder.decode(&messages))?) };
             *lock(&self.status) = Status { end_offset: Some(messages.end_offset), error: None };
             let last_message_ms = messages.iter().next_back().map(|last| last.timestamp_ms).filter(|ms| *ms >= 0);
-            let mut batch = Batch { decoded, next_offset: messages.next_offset, last_message_ms };
+            let mut batch = Batch {
+                decoded,
+                next_offset: messages.next_offset,
+                leader_epoch: messages.leader_epoch(),
+                last_message_ms,
+            };
             while let Err(SendTimeoutError::Timeout(unsent)) = self.sender.send_timeout(batch, LAG_INTERVAL) {
                 batch = unsent;
                 self.look_up_end(&*stream);

@@ -49,7 +49,8 @@ impl Replay {
             let offsets = offsets[first..first + count].to_vec();
             decoded = Some(Decoded { batch, offsets, rejected: Vec::new(), tombstones: 0, filtered: 0 });
         }
-        Ok(Some(Batch { decoded, next_offset, last_message_ms: self.entry.last_message_ms }))
+        let Entry { leader_epoch, last_message_ms, .. } = self.entry;
+        Ok(Some(Batch { decoded, next_offset, leader_epoch, last_message_ms }))
     }
 }
 

@@ -113,7 +113,7 @@ impl Sealer {
             node: partition.services.link.local(),
             start: open.start,
             end,
-            leader_epoch: None,
+            leader_epoch: segments.position.leader_epoch,
             rows: open.offsets.rows_before(end).into(),
             skip_to,
         };

@@ -237,7 +237,8 @@ impl Segments {
             && (end..=self.position.offset).contains(&next.start)
             && self.open.offsets.rows_before(next.start) == rows
             && self.timeline.partition.consuming.start.topic_id == self.position.topic_id;
-        if continues {
+        // Without a tail, the catalog's position is taken even at the same offset: a reset clears the leader epoch.
+        if continues && next.start < self.position.offset {
             self.open.copy_tail(rows, &mut opened)?;
         } else if rows < self.open.rows() && self.keys.is_some() {
             return Err(Error::Outdated("this replica consumed past an offset reset"));
@@ -300,7 +301,7 @@ impl Segments {
 }
 
 fn start_of(listed: &Listed) -> Position {
-    Position { offset: listed.start, topic_id: listed.topic_id.clone(), leader_epoch: None }
+    Position { offset: listed.start, topic_id: listed.topic_id.clone(), leader_epoch: listed.leader_epoch }
 }
 
 fn open_segment(partition: &Partition, definition: &Definition, listed: &Listed) -> Consuming {

@@ -16,6 +16,7 @@ pub(super) struct Listed {
     pub created_ms: Option<i64>,
     /// Known until it is committed.
     pub topic_id: Option<String>,
+    pub leader_epoch: Option<i32>,
     /// Set once it is committed.
     pub file: Option<Arc<Segment>>,
 }
@@ -42,6 +43,7 @@ impl Timeline {
                 end: Some(at.end),
                 created_ms: None,
                 topic_id: None,
+                leader_epoch: None,
                 file: Some(file),
             });
         }
@@ -54,6 +56,7 @@ impl Timeline {
             end: open.sealed.as_ref().map(|sealed| sealed.end),
             created_ms: Some(open.created_ms),
             topic_id: open.start.topic_id.clone(),
+            leader_epoch: open.start.leader_epoch,
             file: None,
         }));
         Some(Timeline { table: table.clone(), partition, segments })
