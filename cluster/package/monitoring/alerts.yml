@@ -104,6 +104,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "A partition of {{ $labels.table }} cannot consume or commit. See `gamay status`."
+      - alert: GamayMessagesRejected
+        expr: max by (job, table) (gamay_realtime_rejected_ratio) > 0.05
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Over 5% of the messages of a partition of {{ $labels.table }} become no rows. See `system.dead_letters`."
       - alert: GamayIngestionDelayed
         expr: max by (job, table) (min by (job, table, partition) (gamay_realtime_ingestion_delay_seconds)) > 300
         for: 10m

@@ -8,6 +8,7 @@ use std::path::Path;
 use arrow_array::ArrayRef;
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Float32Type, Float64Type, Int32Type, Int64Type, TimestampMillisecondType};
+use cluster_types::feature_level::STREAM_SETTINGS;
 use cluster_types::{Schema, TableConfig};
 use segfmt::{ColumnInput, ColumnSpec, DataType, Identity, Segment, SegmentInfo, SegmentWriter};
 
@@ -17,6 +18,7 @@ use crate::convert::Target;
 use crate::error::Error;
 use crate::intern::Interner;
 use crate::progress::Cancel;
+use crate::rollup::Rollup;
 use crate::star_tree::{SegmentFile, add_star_trees};
 use crate::table_settings::BuildSettings;
 use crate::transform;
@@ -49,6 +51,23 @@ impl StreamSegment<'_> {
         self.write_columns(path, &specs, None, read)
     }
 
+    /// Like [`StreamSegment::write`], but merges rows as the table's [`Rollup`] says. Also returns how many rows remain.
+    pub fn write_merged<E: From<Error>>(
+        &self,
+        path: &Path,
+        read: impl Fn(&ColumnSpec, Range<u32>) -> Result<ArrayRef, E>,
+    ) -> Result<(Segment, u32), E> {
+        // Older replicas build the segment without merging.
+        let rollup = Rollup::of(self.config, self.schema).filter(|_| self.feature_level >= STREAM_SETTINGS);
+        let Some(rollup) = rollup else { return Ok((self.write(path, read)?, self.rows)) };
+        let specs = self.config.column_specs(self.schema).map_err(|error| Error::Schema(error.to_string()))?;
+        let column = |at| self.read_column(&specs, at, &read);
+        let groups = rollup.group(self.rows, column)?;
+        let merged = StreamSegment { rows: groups.count(), identity: self.identity.clone(), ..*self };
+        let merged_column = |at| column(at).map(|rows| rollup.merge(&groups, at, rows));
+        Ok((merged.write_file(path, &specs, None, merged_column)?, merged.rows))
+    }
+
     /// `arrivals` has the rows' numbers in the stream, unless they count up from 0.
     pub(crate) fn write_columns<E: From<Error>>(
         &self,
@@ -57,21 +76,38 @@ impl StreamSegment<'_> {
         arrivals: Option<Vec<i32>>,
         read: impl Fn(&ColumnSpec, Range<u32>) -> Result<ArrayRef, E>,
     ) -> Result<Segment, E> {
+        self.write_file(path, specs, arrivals, |at| self.read_column(specs, at, &read))
+    }
+
+    fn read_column<E>(
+        &self,
+        specs: &[ColumnSpec],
+        at: usize,
+        read: impl Fn(&ColumnSpec, Range<u32>) -> Result<ArrayRef, E>,
+    ) -> Result<Column, E> {
+        let mut target = Target::new(&self.schema.columns()[at], b';', false);
+        target.default_null = specs[at].default_null.clone();
+        let mut whole = Column::empty(target.data_type, target.multi_value);
+        whole.data = Data::with_capacity(target.data_type, self.rows as usize, 0);
+        let mut strings = Interner::new(1);
+        for start in (0..self.rows).step_by(segfmt::BLOCK_ROWS as usize) {
+            let block = read(&specs[at], start..self.rows.min(start + segfmt::BLOCK_ROWS))?;
+            append(&mut whole, &convert(&block, &target, &mut strings), 0, block.len());
+        }
+        Ok(whole)
+    }
+
+    /// `column` gives the column at a position in the schema.
+    fn write_file<E: From<Error>>(
+        &self,
+        path: &Path,
+        specs: &[ColumnSpec],
+        arrivals: Option<Vec<i32>>,
+        column: impl Fn(usize) -> Result<Column, E>,
+    ) -> Result<Segment, E> {
         let invalid = |error: cluster_types::Error| Error::Schema(error.to_string());
         let in_file = |source| Error::SegmentFile { segment: self.name.to_owned(), source: Box::new(source) };
         let settings = BuildSettings::of(self.config, self.schema);
-        let column = |at: usize| -> Result<Column, E> {
-            let mut target = Target::new(&self.schema.columns()[at], b';', false);
-            target.default_null = specs[at].default_null.clone();
-            let mut whole = Column::empty(target.data_type, target.multi_value);
-            whole.data = Data::with_capacity(target.data_type, self.rows as usize, 0);
-            let mut strings = Interner::new(1);
-            for start in (0..self.rows).step_by(segfmt::BLOCK_ROWS as usize) {
-                let block = read(&specs[at], start..self.rows.min(start + segfmt::BLOCK_ROWS))?;
-                append(&mut whole, &convert(&block, &target, &mut strings), 0, block.len());
-            }
-            Ok(whole)
-        };
 
         let sort: Vec<usize> = settings.sort_columns.iter().filter_map(|name| self.schema.position(name)).collect();
         let mut order = None;

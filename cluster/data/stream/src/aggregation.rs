@@ -1,5 +1,5 @@
-//! `ingestionConfig.aggregationConfigs`. Rows are not rolled up: each gets the aggregate of itself alone, which gives the
-//! same sums, minimums and maximums.
+//! `ingestionConfig.aggregationConfigs`. A consumed row gets the aggregate of itself alone, and `cluster_ingest::Rollup`
+//! merges such rows when their segment's file is built.
 
 use cluster_types::TableConfig;
 use cluster_types::ingestion_config::TransformConfig;

@@ -65,6 +65,14 @@ impl Messages {
         self.leader_epoch
     }
 
+    /// Removes the messages from `index` on, and returns them.
+    pub(crate) fn split_off(&mut self, index: usize) -> Messages {
+        let entries = self.entries.split_off(index);
+        let rest = Messages { entries, data: self.data.clone(), headers: self.headers.clone(), ..*self };
+        self.next_offset = rest.entries.first().map_or(self.next_offset, |first| first.offset);
+        rest
+    }
+
     pub fn len(&self) -> usize {
         self.entries.len()
     }

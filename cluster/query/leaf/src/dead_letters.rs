@@ -1,11 +1,18 @@
 //! Stream messages that could not become rows, as servers store and serve them.
 
 use cluster_base::rpc::Method;
-use cluster_types::{Plane, Roles};
+use cluster_types::{Plane, Roles, TableIncarnation};
 use serde::{Deserialize, Serialize};
 
 /// Takes a table incarnation and a partition. Each response frame is a file of [`DeadLetter`]s, one JSON object per line.
 pub static READ: Method = Method { name: "server.dead_letters", plane: Plane::Query, callers: Roles::ALL };
+
+/// Takes nothing, and returns a [`RejectionWarning`] for each partition with a high share of dead letters.
+pub static REJECTION_WARNINGS: Method =
+    Method { name: "server.rejection_warnings", plane: Plane::Control, callers: Roles::BROKER };
+
+/// The table, the partition and a message for the operator.
+pub type RejectionWarning = (TableIncarnation, u32, String);
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

@@ -6,6 +6,7 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use cluster_ingest::table_settings::INFERRED_SCHEMA;
 use cluster_ingest::{Cancel, Format, InferOptions, Source, infer_schema};
 use cluster_stream::APPEND_BYTES_MAX;
 use cluster_types::retry::RetryPolicy;
@@ -192,6 +193,10 @@ fn plan_table(args: &IngestArgs, name: &str, sample: &[u8], cancel: &Cancel) -> 
     };
     config["segmentsConfig"]["timeColumnName"] =
         json!(time_column.as_deref().or(schema["dateTimeFieldSpecs"][0]["name"].as_str()));
+    if args.schema.is_none() && args.table_config.is_none() {
+        // A type that was guessed from the first lines must not truncate later values.
+        config["metadata"]["customConfigs"][INFERRED_SCHEMA] = json!("true");
+    }
     (schema["schemaName"], config["tableName"]) = (json!(name), json!(name));
     Ok((schema, config))
 }

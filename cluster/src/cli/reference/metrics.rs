@@ -150,6 +150,12 @@ const GROUPS: &[Group] = &[
             (Gauge, "realtime_offset_lag", PARTITION, "Offsets between the consumer and the end of the partition"),
             (Gauge, "realtime_ingestion_delay_seconds", PARTITION, "Age of the newest consumed message; 0 without lag"),
             (Gauge, "realtime_partition_stalled", PARTITION, "1 if it cannot consume or commit"),
+            (
+                Gauge,
+                "realtime_rejected_ratio",
+                PARTITION,
+                "Share of dead letters in the messages of the last 15 minutes",
+            ),
             (Gauge, "realtime_consuming_rows", PARTITION, "Rows that are not committed yet"),
             (Gauge, "realtime_consuming_bytes", PARTITION, "Memory of the partition"),
             (Counter, "realtime_rows_consumed", PARTITION, "Rows added to consuming segments"),

@@ -35,6 +35,7 @@ ALERTS = {
     "ArchiveFailing": ("catalog_archive_failing", "0", "1"),
     "Frozen": ("catalog_frozen", "0", "1"),
     "IngestionStalled": ("realtime_partition_stalled", "0", "1"),
+    "MessagesRejected": ("realtime_rejected_ratio", "0.04", "0.06"),
     "IngestionDelayed": ("realtime_ingestion_delay_seconds", "200", "400"),
 }
 

@@ -112,13 +112,15 @@ def test_schema_registry(args):
                 second_type + protobuf(registry.dir, 2),
             ],
         )
+        events.await_stall("offset 3: schema id 1799 is not in the schema registry")
+        events.stream("reset", "--to", "4")
         events.await_rows(SELECT, [[0, *ROW], [1, "é", None, None, None], [2, *ROW]])
         registry.process.send_signal(signal.SIGSTOP)
         kafka.produce(topic, [plain + b'{"id": 3}'])
         events.await_stall("schema registry")
         registry.process.send_signal(signal.SIGCONT)
         events.await_ids(range(4))
-        events.await_dead_letters({2: "magic byte", 3: "schema id 1799"})
+        events.await_dead_letters({2: "magic byte"})
         misconfigured.await_stall("HTTP 404")
         misconfigured.await_dead_letters({})
 

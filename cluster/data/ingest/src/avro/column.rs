@@ -15,7 +15,10 @@ use bigdecimal::BigDecimal;
 use bigdecimal::num_bigint::BigInt;
 
 use super::bytes::Bytes;
+use super::walk::Walker;
 use crate::text::{duration, uuid};
+
+const ONLY_WALKED: &str = "a projection puts every recursive record inside a walker";
 
 pub(super) enum Column {
     Null(usize),
@@ -56,11 +59,16 @@ pub(super) enum Column {
         rows: usize,
         nulls: NullBufferBuilder,
     },
+    /// A record that holds itself, by its number among those of the schema. Only a `Walker` can read it.
+    Recursive(usize),
+    Walked(Box<Walker>),
 }
 
 /// How a text is written.
 pub(super) enum Text {
     AsItIs,
+    /// Invalid UTF-8 becomes U+FFFD, as in Java.
+    Lossy,
     /// 16 bytes.
     Uuid,
     /// Months, days and milliseconds.
@@ -131,6 +139,10 @@ impl Column {
         Column::String(StringBuilder::new(), Text::AsItIs)
     }
 
+    pub(super) fn lossy_string() -> Self {
+        Column::String(StringBuilder::new(), Text::Lossy)
+    }
+
     pub(super) fn uuid() -> Self {
         Column::String(StringBuilder::new(), Text::Uuid)
     }
@@ -197,6 +209,13 @@ impl Column {
             Column::Bytes(out, None) => out.append_value(from.length_and_bytes()?),
             Column::Bytes(out, Some(size)) => out.append_value(from.take(*size)?),
             Column::String(out, Text::AsItIs) => out.append_value(utf8(from.length_and_bytes()?)?),
+            Column::String(out, Text::Lossy) => {
+                let bytes = from.length_and_bytes()?;
+                match simdutf8::basic::from_utf8(bytes) {
+                    Ok(text) => out.append_value(text),
+                    Err(_) => out.append_value(String::from_utf8_lossy(bytes)),
+                }
+            }
             Column::String(out, Text::Uuid) => out.append_value(uuid(from.array()?)),
             Column::String(out, Text::Duration) => out.append_value(duration(from.array()?)),
             Column::String(out, Text::BigDecimal) => {
@@ -268,6 +287,8 @@ impl Column {
                 *rows += 1;
                 nulls.append_non_null();
             }
+            Column::Walked(walker) => walker.read(from)?,
+            Column::Recursive(_) => unreachable!("{ONLY_WALKED}"),
         }
         Ok(())
     }
@@ -297,6 +318,8 @@ impl Column {
                 *rows += 1;
                 nulls.append_null();
             }
+            Column::Walked(walker) => walker.push_null(),
+            Column::Recursive(_) => unreachable!("{ONLY_WALKED}"),
         }
         Ok(())
     }
@@ -356,6 +379,8 @@ impl Column {
                 }
                 Arc::new(StructArray::try_new_with_length(named.into(), arrays, nulls, rows)?)
             }
+            Column::Walked(walker) => walker.finish(),
+            Column::Recursive(_) => unreachable!("{ONLY_WALKED}"),
         })
     }
 }
@@ -365,7 +390,7 @@ fn called(numbers: &dyn Array, data_type: &Arrow) -> Result<ArrayRef, ArrowError
     Ok(make_array(numbers.to_data().into_builder().data_type(data_type.clone()).build()?))
 }
 
-fn no_variant(variant: i64) -> String {
+pub(super) fn no_variant(variant: i64) -> String {
     format!("a union has no type of number {variant}")
 }
 

@@ -12,12 +12,14 @@ mod defaults;
 pub(crate) mod message;
 mod reader;
 mod schema;
+mod walk;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 pub(crate) use defaults::Defaults;
 pub(crate) use reader::AvroReader;
+pub(crate) use walk::Times;
 
 use crate::error::{Error, Result};
 use crate::fields;

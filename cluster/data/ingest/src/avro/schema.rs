@@ -19,7 +19,10 @@ pub(super) struct Rows {
 
 impl Rows {
     pub(super) fn new(schema: &Json) -> Result<Self, String> {
-        let mut types = Types::default();
+        Self::with_types(schema, &mut Types::default())
+    }
+
+    pub(super) fn with_types<'a>(schema: &'a Json, types: &mut Types<'a>) -> Result<Self, String> {
         let Some(record) =
             schema.as_object().filter(|s| matches!(s.get("type"), Some(Json::String(t)) if t == "record"))
         else {
@@ -62,15 +65,38 @@ fn fields(record: &Map<String, Json>) -> Result<Vec<Named<'_>>, String> {
 }
 
 #[derive(Default)]
-struct Types<'a> {
+pub(super) struct Types<'a> {
     /// Records, enums and fixed types by their full names, each with the namespace it stands in.
     named: HashMap<String, (&'a Json, String)>,
     /// Names of the records that are being built.
     open: Vec<String>,
     places: usize,
+    /// Messages may have recursive records and invalid UTF-8; files may not.
+    for_messages: bool,
+    /// Names of the records that hold themselves.
+    recursive: Vec<String>,
 }
 
 impl<'a> Types<'a> {
+    pub(super) fn for_messages() -> Self {
+        Self { for_messages: true, ..Self::default() }
+    }
+
+    /// What `Column::Recursive(at)` stands for.
+    pub(super) fn recursive_definition(&mut self, at: usize) -> Result<Column, String> {
+        let (schema, space) = self.named[&self.recursive[at]].clone();
+        self.column(schema, &space)
+    }
+
+    pub(super) fn recursive_definitions(&mut self) -> Result<Vec<Column>, String> {
+        let mut definitions = Vec::new();
+        // Building one may find another.
+        while definitions.len() < self.recursive.len() {
+            definitions.push(self.recursive_definition(definitions.len())?);
+        }
+        Ok(definitions)
+    }
+
     /// Takes a named type in; gives the namespace inside it.
     fn define(&mut self, schema: &'a Json, object: &Map<String, Json>, space: &str) -> String {
         let name = object.get("name").and_then(Json::as_str).unwrap_or_default();
@@ -168,10 +194,17 @@ impl<'a> Types<'a> {
             ("bytes", "decimal") => decimal(object, None).unwrap_or_else(Column::bytes),
             ("bytes", "big-decimal") => Column::big_decimal(),
             ("bytes", _) => Column::bytes(),
+            ("string", _) if self.for_messages => Column::lossy_string(),
             ("string", _) => Column::string(),
             _ => {
                 let full = join(space, name);
                 let full = if name.contains('.') || !self.named.contains_key(&full) { name.to_owned() } else { full };
+                if self.for_messages && self.open.contains(&full) && !self.recursive.contains(&full) {
+                    self.recursive.push(full.clone());
+                }
+                if let Some(at) = self.recursive.iter().position(|name| *name == full) {
+                    return Ok(Column::Recursive(at));
+                }
                 if self.open.contains(&full) {
                     return Err(format!("record '{full}' holds itself, which no column can"));
                 }

@@ -21,7 +21,7 @@ use segfmt::decimal::Scaled;
 use segfmt::value::{normalize_f32, normalize_f64};
 use segfmt::{Bitmap, DataType};
 
-use super::{Misfit, Misfits, Target, arrow_json, scalar};
+use super::{Misfit, Misfits, Target, arrow_json, lenient, scalar};
 use crate::batch::CellKind;
 use crate::column::{Column, Data, append};
 use crate::error::Shown;
@@ -47,7 +47,7 @@ pub(super) fn convert(
 }
 
 /// The array's values as the target's type; null slots hold the default.
-fn values(array: &ArrayRef, target: &Target, misfits: &mut Misfits) -> (Data, Option<Bitmap>) {
+pub(super) fn values(array: &ArrayRef, target: &Target, misfits: &mut Misfits) -> (Data, Option<Bitmap>) {
     if let Some(array) = array.as_union_opt() {
         let column = union(array, target, misfits, |variant, misfits| {
             // Beside texts, bytes are their digits: what they mean would depend on whether they are UTF-8.
@@ -163,6 +163,11 @@ const fn floor_div(v: i64, by: i64) -> i64 {
 
 /// Pairs of types with a way of their own.
 fn direct(array: &ArrayRef, target: &Target, nulls: Option<&Bitmap>, misfits: &mut Misfits) -> Option<Data> {
+    if target.lenient
+        && let Some(data) = lenient::serialized_decimals(array, target, misfits)
+    {
+        return Some(data);
+    }
     let t = target.data_type;
     let default = target.default_null.as_scalar();
     macro_rules! map {

@@ -11,6 +11,7 @@ mod arrow;
 pub(crate) mod arrow_json;
 mod coerce;
 pub(crate) mod length;
+pub(crate) mod lenient;
 pub(crate) mod logical;
 pub(crate) mod scalar;
 pub(crate) mod suspect;
@@ -46,6 +47,8 @@ pub(crate) struct Target {
     pub(crate) logical: Option<LogicalType>,
     /// Numbers that do not fit exactly are truncated or rounded.
     pub(crate) coerces: bool,
+    /// What is still refused gets a second try by Pinot's rules.
+    pub(crate) lenient: bool,
 }
 
 impl Target {
@@ -69,6 +72,7 @@ impl Target {
             check: None,
             logical: None,
             coerces: false,
+            lenient: false,
         }
     }
 
@@ -131,6 +135,7 @@ pub(crate) fn convert(
             RawColumn::Text(text) => text::convert(text, target, &mut misfits),
             RawColumn::Arrow(array) => arrow::convert(array, target, interner.as_mut(), &mut misfits),
         };
+        column = lenient::retry(column, raw, target, &mut misfits);
         misfits.extend(target.check.iter().flat_map(|check| check.find(raw, usize::MAX)));
         length::apply(&mut column, target, &mut misfits);
         logical::apply(&mut column, target, &mut misfits);

@@ -43,6 +43,8 @@ pub(super) struct Columns {
     other_letters: Vec<usize>,
     /// Whether a record of this batch has the column's key.
     given: Vec<bool>,
+    /// A repeated key replaces the earlier value instead of being an error.
+    pub(super) last_key_wins: bool,
 }
 
 impl Columns {
@@ -59,6 +61,7 @@ impl Columns {
             small: Vec::new(),
             other_letters: Vec::new(),
             given: Vec::new(),
+            last_key_wins: false,
         };
         for (i, name) in wanted.names().iter().enumerate() {
             let dots = memchr::memchr_iter(b'.', name.as_bytes()).count();
@@ -179,6 +182,10 @@ impl Sink for Columns {
         self.pending_key.clear();
         self.pending_key.extend_from_slice(key);
         match target {
+            Target::Column(c) if self.last_key_wins => {
+                self.columns[c].truncate(self.rows);
+                Ok(Next::Cell)
+            }
             Target::Column(c) if self.columns[c].len() > self.rows => {
                 let name = self.wanted.names()[c].clone();
                 Err(Misfit { column: Some(name), reason: "the record gives this column twice".to_owned() })

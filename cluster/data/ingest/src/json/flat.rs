@@ -11,7 +11,7 @@ use segfmt::{Bitmap, DataType};
 use super::scan::Scanner;
 use crate::batch::CellKind;
 use crate::column::{Column, Data};
-use crate::convert::{Target, scalar};
+use crate::convert::{Target, lenient, scalar};
 
 /// Bounds on the remembered key spellings.
 const KEYS_MAX: usize = 16_384;
@@ -224,7 +224,12 @@ impl Builder {
                 Some(())
             }
             _ if bytes.len() > self.bytes_max => None,
-            _ => scalar::push(kind, bytes, self.target.data_type, &mut self.data, &mut Vec::new()).ok(),
+            _ => scalar::push(kind, bytes, self.target.data_type, &mut self.data, &mut Vec::new()).ok().or_else(|| {
+                // The general reader applies the Pinot dialect first, and checks the length of converted text.
+                let is_converted_here =
+                    self.target.lenient && !self.target.coerces && !matches!(self.data, Data::Bytes { .. });
+                is_converted_here.then(|| lenient::push(kind, bytes, self.target.data_type, &mut self.data))?
+            }),
         })
     }
 }

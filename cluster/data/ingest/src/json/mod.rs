@@ -66,6 +66,15 @@ pub(crate) fn for_each_element(
 /// A value inside a checked document: a scalar with its escapes resolved, a nested one as it is written.
 pub(crate) type Value = (CellKind, Vec<u8>);
 
+/// The value that a document holds.
+pub(crate) fn value(text: &[u8]) -> Result<Value, String> {
+    let mut scanner = Scanner::new(text);
+    let broken = |fault: scan::Fault| fault.reason.to_owned();
+    scanner.skip_space();
+    let cell = scanner.cell().map_err(broken)?;
+    Ok((cell.kind, cell.bytes(text, &mut Vec::new()).map_err(broken)?.to_vec()))
+}
+
 /// The keys and values of a checked object, or the elements of a checked array, whose keys are empty.
 pub(crate) fn members(text: &[u8]) -> Result<Vec<(String, Value)>, String> {
     let mut scanner = Scanner::new(text);

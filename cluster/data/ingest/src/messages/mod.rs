@@ -1,25 +1,32 @@
-//! Turns stream messages into rows, with the conversions, transforms and filter of a batch load.
+//! Turns stream messages into rows, with the transforms and filter of a batch load and Pinot's conversions.
 //!
 //! A message's outcome does not depend on which messages share its batch, so replicas agree.
 
+#[cfg(test)]
+mod conversion_tests;
+mod numeric_times;
 mod output;
 mod plans;
 #[cfg(test)]
 mod tests;
 
+use std::ops::Range;
 use std::sync::Arc;
 
-use arrow_array::{Int32Array, UInt32Array};
+use arrow_array::{BinaryArray, Int32Array, UInt32Array};
 use arrow_schema::{Field, SchemaRef};
-use cluster_types::{DateTimeFormat, Role, Schema, TableConfig};
+use cluster_types::{DateTimeFormat, Dialect, Role, Schema, TableConfig};
 use segfmt::{DataType, Value};
 use shard_plan::Type;
 
 pub use output::{Output, Rows};
 
+use crate::avro::Times;
+use crate::avro::message::Projection;
 use crate::batch::{BadRow, Batch, CellKind, OnBadRow, RawColumn, ReadOptions, RowReader, TextColumn, Wanted};
 use crate::column::Data;
 use crate::complex::{ComplexReader, Shape};
+use crate::convert::suspect::is_numeric;
 use crate::convert::{Target, convert};
 use crate::json::flat::FlatReader;
 use crate::table_settings::BuildSettings;
@@ -39,6 +46,9 @@ pub enum Encoding<'a> {
 /// The value of `__key`, `__header$...` or `__metadata$...` for a message id.
 pub type Metadata<'a> = dyn Fn(&str, u32) -> Option<String> + 'a;
 
+/// Like [`Metadata`], with the key's or header's own bytes.
+pub type BinaryMetadata<'a> = dyn Fn(&str, u32) -> Option<Vec<u8>> + 'a;
+
 fn is_metadata(name: &str) -> bool {
     name == "__key" || name.starts_with("__header$") || name.starts_with("__metadata$")
 }
@@ -46,15 +56,38 @@ fn is_metadata(name: &str) -> bool {
 pub struct MessageReader {
     schema: SchemaRef,
     targets: Vec<Target>,
-    /// The schema's columns, then the other fields that transforms read.
-    wanted: Wanted,
+    /// The schema's columns, the copies for `numeric_times`, then the other fields that transforms read.
+    wanted: Selection,
+    time_overrides: Vec<TimeOverride>,
     csv: ReadOptions,
-    shape: Option<(Shape, Wanted)>,
+    shape: Option<Shape>,
     checked_time: Option<(usize, DateTimeFormat)>,
     times: Vec<Option<TimeConversion>>,
     continue_on_error: bool,
+    lenient: bool,
     plans: Plans,
     flat: Option<FlatReader>,
+}
+
+struct Selection {
+    columns: Wanted,
+    /// The fields of a message that the columns come from.
+    roots: Wanted,
+}
+
+impl Selection {
+    fn new(names: Vec<String>, shape: Option<&Shape>) -> Selection {
+        let columns = Wanted::new(names, true);
+        Selection { roots: shape.map_or_else(|| columns.clone(), |shape| shape.roots(&columns)), columns }
+    }
+}
+
+/// Columns for which Avro messages are read again, with the times inside nested values as numbers.
+struct TimeOverride {
+    times: Times,
+    fields: Selection,
+    /// The position in the batch that each field goes to.
+    positions: Vec<usize>,
 }
 
 impl MessageReader {
@@ -69,10 +102,17 @@ impl MessageReader {
             return Err("the schema has no column that segments can hold".to_owned());
         }
         let settings = BuildSettings::of(config, schema);
-        let target = |field| Target::new(field, csv.list_delimiter, !settings.keeps_nulls).in_table(schema, config);
+        // Nobody chose the types of an inferred schema, so a value that contradicts them stays an error.
+        let lenient = config.dialect() != Some(Dialect::Gamay) && !settings.has_inferred_schema;
+        let target = |field| Target {
+            lenient,
+            ..Target::new(field, csv.list_delimiter, !settings.keeps_nulls).in_table(schema, config)
+        };
         let targets: Vec<Target> = schema.columns().iter().map(target).collect();
         let plans = Plans::new(schema, config, planner)?;
-        let wanted = Wanted::new(targets.iter().map(|t| &t.name).chain(&plans.fields).cloned().collect(), true);
+        let shape = settings.complex_types.as_ref().map(Shape::new);
+        let copies = plans.numeric_documents.iter().map(|name| numeric_times::copy_name(name));
+        let names = targets.iter().map(|t| t.name.clone()).chain(copies).chain(plans.fields.iter().cloned());
         let checked_time = checked_time(schema, config, &settings);
         Running::new(&Transforms::default(), &targets, checked_time.as_ref()).map_err(reason)?;
         let times = schema.columns().iter().map(|field| TimeConversion::of(field, schema, &Default::default()));
@@ -85,10 +125,12 @@ impl MessageReader {
         Ok(MessageReader {
             schema: Arc::new(arrow_schema::Schema::new(targets.iter().map(field).collect::<Vec<_>>())),
             flat: FlatReader::new(&targets).filter(|_| is_plain),
-            shape: settings.complex_types.as_ref().map(Shape::new).map(|shape| (shape.clone(), shape.roots(&wanted))),
+            wanted: Selection::new(names.collect(), shape.as_ref()),
+            time_overrides: time_overrides(&targets, &times, &plans, shape.as_ref()),
             continue_on_error: settings.continues_on_error,
+            lenient,
+            shape,
             targets,
-            wanted,
             csv,
             checked_time,
             times,
@@ -113,6 +155,17 @@ impl MessageReader {
         metadata: &Metadata<'_>,
         out: &mut Output,
     ) {
+        self.read_binary(encoding, messages, &|name, id| metadata(name, id).map(String::into_bytes), out);
+    }
+
+    /// Like [`MessageReader::read`], for keys and headers that need not be text.
+    pub fn read_binary(
+        &mut self,
+        encoding: Encoding<'_>,
+        messages: &[(u32, &[u8])],
+        metadata: &BinaryMetadata<'_>,
+        out: &mut Output,
+    ) {
         let (Encoding::Json, Some(flat)) = (encoding, &mut self.flat) else {
             return self.read_general(encoding, messages, metadata, out);
         };
@@ -129,7 +182,7 @@ impl MessageReader {
         &mut self,
         encoding: Encoding<'_>,
         messages: &[(u32, &[u8])],
-        metadata: &Metadata<'_>,
+        metadata: &BinaryMetadata<'_>,
         out: &mut Output,
     ) {
         if messages.is_empty() {
@@ -144,12 +197,14 @@ impl MessageReader {
                 return halves.for_each(|half| self.read_general(encoding, half, metadata, out));
             }
         };
-        for (name, column) in self.wanted.names().iter().zip(&mut batch.columns).filter(|(name, _)| is_metadata(name)) {
+        let named_columns = self.wanted.columns.names().iter().zip(&mut batch.columns);
+        for (name, column) in named_columns.filter(|(name, _)| is_metadata(name)) {
             let mut cells = TextColumn { from_json: true, ..TextColumn::default() };
             for id in &batch.lines {
                 let value = metadata(name, *id as u32);
                 let kind = if name.starts_with("__metadata$") { CellKind::Number } else { CellKind::Text };
-                cells.push(if value.is_some() { kind } else { CellKind::Null }, value.unwrap_or_default().as_bytes());
+                let text = String::from_utf8_lossy(value.as_deref().unwrap_or_default());
+                cells.push(if value.is_some() { kind } else { CellKind::Null }, text.as_bytes());
             }
             *column = RawColumn::Text(cells);
         }
@@ -158,34 +213,74 @@ impl MessageReader {
                 *column = converted;
             }
         }
+        let has_copies = batch.columns[self.copies()].iter().any(|copy| !matches!(copy, RawColumn::Missing));
         for (kinds, rows) in self.plans.group(&batch) {
-            if let Err(reason) = self.plans.get(kinds).and_then(|plan| self.transform(&mut batch, &rows, &plan, out)) {
+            let plan = self.plans.get(kinds);
+            let plan = plan.map(|plan| if has_copies { Arc::new(self.plans.reading_copies(&plan)) } else { plan });
+            if let Err(reason) = plan.and_then(|plan| self.transform(&mut batch, &rows, &plan, metadata, out)) {
                 rows.iter().for_each(|row| out.reject(batch.lines[*row as usize] as u32, reason.clone()));
             }
         }
     }
 
+    /// Where a batch has the copies for `numeric_times`.
+    fn copies(&self) -> Range<usize> {
+        self.targets.len()..self.targets.len() + self.plans.numeric_documents.len()
+    }
+
     /// The batch's `lines` are message ids.
     fn parse(&self, encoding: Encoding<'_>, messages: &[(u32, &[u8])]) -> Result<Batch, String> {
-        let wanted = self.shape.as_ref().map_or(&self.wanted, |(_, roots)| roots);
-        let payloads = messages.iter().map(|message| message.1);
+        let roots = &self.wanted.roots;
+        let payloads = || messages.iter().map(|message| message.1);
         let columns = match encoding {
-            Encoding::Json => crate::json::message::read(payloads, wanted),
-            Encoding::Csv => crate::csv::message::read(payloads, &self.csv, wanted),
-            Encoding::Avro(schema) => crate::avro::message::read(payloads, schema, wanted),
+            Encoding::Json => crate::json::message::read(payloads(), roots),
+            Encoding::Csv => crate::csv::message::read(payloads(), &self.csv, roots),
+            Encoding::Avro(schema) => Projection::new(schema, roots, Times::Text)?.read(payloads()),
         }?;
+        let mut batch = self.unnest(messages, columns, &self.wanted)?;
+        batch.columns[self.copies()].fill_with(|| RawColumn::Missing);
+
+        let Encoding::Avro(schema) = encoding else { return Ok(batch) };
+        for TimeOverride { times, fields, positions } in &self.time_overrides {
+            let projection = Projection::new(schema, &fields.roots, *times)?;
+            if projection.has_json {
+                let again = self.unnest(messages, projection.read(payloads())?, fields)?;
+                for (position, column) in positions.iter().zip(again.columns) {
+                    batch.columns[*position] = column;
+                }
+            }
+        }
+        Ok(batch)
+    }
+
+    /// Applies `complexTypeConfig` to the root fields. The rows do not depend on which columns are `wanted`.
+    fn unnest(&self, messages: &[(u32, &[u8])], columns: Vec<RawColumn>, wanted: &Selection) -> Result<Batch, String> {
         let lines = messages.iter().map(|message| message.0.into()).collect();
         let batch = Batch { rows: messages.len(), first_row: 0, lines, columns, texts: None };
-        let Some((shape, roots)) = self.shape.clone() else { return Ok(batch) };
+        let Some(shape) = self.shape.clone() else { return Ok(batch) };
         let inner = Box::new(OneBatch(Some(batch)));
-        let mut reader = ComplexReader { inner, shape, roots, wanted: self.wanted.clone(), file: String::new() };
+        let roots = wanted.roots.clone();
+        let mut reader = ComplexReader { inner, shape, roots, wanted: wanted.columns.clone(), file: String::new() };
         Ok(reader.next_batch(&mut |bad| Err(bad.error)).map_err(reason)?.expect("one batch in, one batch out"))
     }
 
-    fn transform(&self, batch: &mut Batch, rows: &[u32], plan: &Transforms, out: &mut Output) -> Result<(), String> {
+    fn transform(
+        &self,
+        batch: &mut Batch,
+        rows: &[u32],
+        plan: &Transforms,
+        metadata: &BinaryMetadata<'_>,
+        out: &mut Output,
+    ) -> Result<(), String> {
         let mut targets = self.targets.clone();
-        targets.extend(plan.fields.iter().map(|field| Target::new(field, self.csv.list_delimiter, false)));
-        let column = |target: &Target| match self.wanted.index.get(&target.name).map(|i| &mut batch.columns[*i]) {
+        let target = |field| Target { lenient: self.lenient, ..Target::new(field, self.csv.list_delimiter, false) };
+        targets.extend(plan.fields.iter().map(target));
+        let positions = &self.wanted.columns.index;
+        let column = |target: &Target| match positions.get(&target.name).map(|i| &mut batch.columns[*i]) {
+            Some(_) if target.data_type == DataType::Bytes && is_metadata(&target.name) => {
+                let values = rows.iter().map(|row| metadata(&target.name, batch.lines[*row as usize] as u32));
+                RawColumn::Arrow(Arc::new(values.collect::<BinaryArray>()))
+            }
             Some(column) if rows.len() == batch.rows => std::mem::replace(column, RawColumn::Missing),
             Some(column) => take(column, rows),
             None => RawColumn::Missing,
@@ -221,6 +316,32 @@ impl MessageReader {
         out.add(chunk.columns, &self.targets, origins);
         Ok(())
     }
+}
+
+/// Times inside Avro values are read as text at first, which time columns and STRING columns take. Pinot has numbers elsewhere.
+fn time_overrides(
+    targets: &[Target],
+    times: &[Option<TimeConversion>],
+    plans: &Plans,
+    shape: Option<&Shape>,
+) -> Vec<TimeOverride> {
+    let columns = |is_chosen: &dyn Fn(&Target) -> bool| -> Vec<(usize, String)> {
+        let chosen = targets.iter().enumerate().filter(|(at, target)| times[*at].is_none() && is_chosen(target));
+        chosen.map(|(at, target)| (at, target.name.clone())).collect()
+    };
+    let copies: Vec<_> = (targets.len()..).zip(plans.numeric_documents.iter().cloned()).collect();
+    let mut documents = columns(&|target| target.data_type == DataType::Json);
+    documents.extend((targets.len() + copies.len()..).zip(plans.fields.iter().cloned()));
+    // Only `complexTypeConfig` passes a nested time to a numeric column as text.
+    let numbers = columns(&|target| shape.is_some() && is_numeric(target.data_type));
+
+    let all = [(Times::NumericTimestamps, documents), (Times::Numeric, numbers), (Times::Numeric, copies)];
+    let needed = all.into_iter().filter(|(_, fields)| !fields.is_empty());
+    let time_override = |(times, fields): (Times, Vec<(usize, String)>)| {
+        let (positions, names) = fields.into_iter().unzip();
+        TimeOverride { times, fields: Selection::new(names, shape), positions }
+    };
+    needed.map(time_override).collect()
 }
 
 /// Times are checked on arrival, because a sealed segment's build must not fail.

@@ -11,6 +11,7 @@ use arrow_schema::{Field, Fields};
 use cluster_types::{FieldJson, FieldSpec, Schema, SchemaJson, TableConfig};
 use segfmt::DataType;
 
+use super::{is_metadata, numeric_times};
 use crate::batch::{Batch, CellKind, RawColumn};
 use crate::infer::Seen;
 use crate::{TransformPlanner, Transforms, fields, json};
@@ -26,6 +27,8 @@ pub(super) enum Kind {
     /// A string whose content can also be read as this type.
     Quoted(DataType),
     List(DataType),
+    /// A key or header that a transform copies into a BYTES column.
+    Binary,
 }
 
 impl Kind {
@@ -77,6 +80,7 @@ impl Kind {
             ],
             Kind::Scalar(own) => &[(own, false), (String, false)],
             Kind::Quoted(content) => &[(String, false), (content, false), (Bytes, false)],
+            Kind::Binary => &[(Bytes, false), (String, false)],
             Kind::List(element) => &[(element, true), (Json, false), (Long, true)],
         };
         let field = |&(data_type, multi_value): &(DataType, bool)| {
@@ -95,6 +99,8 @@ pub(super) struct Plans {
     planner: Arc<dyn TransformPlanner>,
     /// The fields outside the schema that transforms read.
     pub(super) fields: Vec<String>,
+    /// The columns and fields from which JSON functions extract numbers.
+    pub(super) numeric_documents: Vec<String>,
     cache: HashMap<Vec<Kind>, Result<Arc<Transforms>, String>>,
     expires: Option<Instant>,
 }
@@ -113,7 +119,10 @@ impl Plans {
             false => planner.plan_typed(schema, config, &|name| Kind::Null.candidates(name))?,
         };
         let is_clock = |word: &str| ["now", "ago", "agomv", "current", "localtimestamp"].contains(&word);
+        let is_derived = |name: &str| planned.columns.iter().any(|(column, _)| column == name);
+        let is_in_payload = |name: &str| !is_derived(name) && !is_metadata(name);
         Ok(Plans {
+            numeric_documents: numeric_times::read_copies(&mut planned.clone(), &is_in_payload),
             schema: schema.clone(),
             config: config.clone(),
             planner,
@@ -131,10 +140,13 @@ impl Plans {
             _ => Kind::Null,
         };
         let mut kinds: Vec<Kind> = columns.iter().map(fixed).collect();
+        let is_binary: Vec<bool> = self.fields.iter().map(|field| self.is_binary(field)).collect();
         let mut groups = HashMap::<Vec<Kind>, Vec<u32>>::new();
         for row in 0..batch.rows {
-            for (kind, column) in kinds.iter_mut().zip(columns) {
-                if let RawColumn::Text(text) = column {
+            for ((kind, column), is_binary) in kinds.iter_mut().zip(columns).zip(&is_binary) {
+                if *is_binary {
+                    *kind = Kind::Binary;
+                } else if let RawColumn::Text(text) = column {
                     let (cell, bytes) = text.cell(row);
                     *kind = Kind::of_cell(cell, bytes, text.from_json);
                 }
@@ -145,6 +157,26 @@ impl Plans {
             }
         }
         groups
+    }
+
+    fn is_binary(&self, field: &str) -> bool {
+        let copies_it = |(column, function): (&str, &str)| {
+            function.trim().trim_matches('"') == field
+                && self.schema.column(column).is_some_and(|column| column.data_type == DataType::Bytes)
+        };
+        is_metadata(field) && self.config.transform_functions(&self.schema).into_iter().any(copies_it)
+    }
+
+    /// The plan with its numeric JSON functions reading the copies of `numeric_documents`.
+    pub(super) fn reading_copies(&self, plan: &Transforms) -> Transforms {
+        let mut plan = plan.clone();
+        for name in numeric_times::read_copies(&mut plan, &|name| self.numeric_documents.iter().any(|own| own == name))
+        {
+            let original = self.schema.column(&name).or_else(|| plan.fields.iter().find(|field| field.name == name));
+            let original = original.expect("a function reads only columns and fields").clone();
+            plan.fields.push(FieldSpec { name: numeric_times::copy_name(&name), max_length: None, ..original });
+        }
+        plan
     }
 
     pub(super) fn get(&mut self, kinds: Vec<Kind>) -> Result<Arc<Transforms>, String> {

@@ -5,7 +5,7 @@ use serde_json::json;
 use super::*;
 use crate::{Cancel, Source};
 
-struct NoPlanner;
+pub(super) struct NoPlanner;
 
 impl TransformPlanner for NoPlanner {
     fn plan(

@@ -6,6 +6,7 @@
 //! comes last and sees them all.
 
 pub(crate) mod arrow;
+mod lenient;
 mod time;
 
 pub(crate) use time::VALID_TIMES;
@@ -51,12 +52,20 @@ pub struct Transforms {
 /// [`Transforms`], ready to run.
 pub(crate) struct Running<'a> {
     targets: &'a [Target],
-    /// Column of the chunk, and how it is made.
-    derived: Vec<(usize, Bound)>,
+    derived: Vec<Derived>,
     filter: Option<Bound>,
     time: Option<time::TimeCheck>,
     /// The chunk's columns beyond this many are fields that the schema lacks.
     keep: usize,
+}
+
+struct Derived {
+    /// Its place in the chunk.
+    column: usize,
+    /// The function, cast to the column's type. `None` in a lenient column if there is no such cast.
+    cast: Option<Bound>,
+    /// The function alone, for a lenient column.
+    uncast: Option<Bound>,
 }
 
 struct Bound {
@@ -98,7 +107,13 @@ impl<'a> Running<'a> {
         let derived = transforms.columns.iter().map(|(name, function)| {
             let column = place(name)?;
             let target = &targets[column];
-            Ok((column, bind(function, Some(Type { data: target.data_type, multi: target.multi_value }))?))
+            let to = Type { data: target.data_type, multi: target.multi_value };
+            let is_cast = !target.lenient || shard_plan::cast::can_cast(function.expr.ty(), to);
+            Ok(Derived {
+                column,
+                cast: is_cast.then(|| bind(function, Some(to))).transpose()?,
+                uncast: target.lenient.then(|| bind(function, None)).transpose()?,
+            })
         });
         Ok(Self {
             targets,
@@ -127,11 +142,10 @@ impl<'a> Running<'a> {
     ) -> Result<Chunk> {
         let mut arrays: Vec<Option<ArrayRef>> = vec![None; chunk.columns.len()];
         let mut bad: HashMap<usize, (Option<usize>, String)> = HashMap::new();
-        for (column, function) in &self.derived {
+        for derived @ Derived { column, .. } in &self.derived {
             let target = &self.targets[*column];
             let mut misfits = Misfits::new();
-            let values = self.evaluate(function, &chunk, &mut arrays, &mut misfits);
-            let mut made = arrow::column(&values, target);
+            let mut made = self.derive(derived, &chunk, &mut arrays, &mut misfits);
             length::apply(&mut made, target, &mut misfits);
             crate::convert::logical::apply(&mut made, target, &mut misfits);
             made = take_misfits(made, target, continue_on_error, &mut misfits);
@@ -175,6 +189,34 @@ impl<'a> Running<'a> {
         }
         let kept: Vec<usize> = (0..chunk.rows).filter(|row| keep[*row]).collect();
         Ok(pick(&chunk.columns, self.targets, &kept))
+    }
+
+    fn derive(
+        &self,
+        derived: &Derived,
+        chunk: &Chunk,
+        arrays: &mut [Option<ArrayRef>],
+        misfits: &mut Misfits,
+    ) -> Column {
+        let target = &self.targets[derived.column];
+        let made = match &derived.cast {
+            Some(function) => {
+                let values = self.evaluate(function, chunk, arrays, misfits);
+                if target.lenient {
+                    misfits.extend(lenient::lists_with_nulls(&values));
+                }
+                arrow::column(&values, target)
+            }
+            None => {
+                let reason = "the function's result does not fit the column";
+                misfits.extend((0..chunk.rows).map(|row| Misfit { row, reason: reason.to_owned() }));
+                Column::all_null(target.data_type, target.multi_value, &target.default_null, chunk.rows)
+            }
+        };
+        let Some(function) = derived.uncast.as_ref().filter(|_| !misfits.is_empty()) else { return made };
+        let mut failures = Misfits::new();
+        let results = self.evaluate(function, chunk, arrays, &mut failures);
+        lenient::retry(made, (results, function.expr.ty()), failures, target, misfits)
     }
 
     /// The function's value for each row; null where it fails, which `misfits` tells.

@@ -1,9 +1,9 @@
 //! Decodes messages into rows of a table.
 
+mod builtin_protos;
 mod protobuf;
 mod registry;
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use cluster_types::{Schema, StreamConfig, TableConfig};
 
 use crate::{Messages, Result, StreamError};
 use protobuf::MessageTypes;
-use registry::Registry;
+use registry::{Registry, SchemaError};
 
 #[derive(Debug)]
 pub struct Decoded {
@@ -43,8 +43,6 @@ enum WriterSchema {
     Csv,
     Avro(serde_json::Value),
     Protobuf(MessageTypes),
-    /// Its messages are rejected with this reason.
-    Unusable(String),
 }
 
 enum Framing {
@@ -56,6 +54,7 @@ pub struct Decoder {
     framing: Framing,
     reader: MessageReader,
     variables: Variables,
+    table: String,
 }
 
 impl Decoder {
@@ -99,10 +98,32 @@ impl Decoder {
             }
             MessageFormat::Registry { urls, client } => Framing::Registry(Box::new(Registry::new(urls, client)?)),
         };
-        Ok(Decoder { framing, reader, variables: stream.variables.clone() })
+        let table = config.name().map_err(|error| StreamError::Config(error.to_string()))?.raw();
+        Ok(Decoder { framing, reader, variables: stream.variables.clone(), table })
     }
 
-    /// Fails only while the schema registry is unavailable; decode the same messages again then.
+    /// Removes and returns the messages from the first one whose schema cannot be had, so that the earlier ones can be decoded.
+    /// Fails if that is the very first one; call it again later then.
+    pub fn split_at_missing_schema(&mut self, messages: &mut Messages) -> Result<Option<Messages>> {
+        let Framing::Registry(registry) = &mut self.framing else { return Ok(None) };
+        let mut previous = None;
+        for index in 0..messages.len() {
+            let Some((id, _)) = messages.get(index).value.and_then(split_schema_id) else { continue };
+            if previous.replace(id) == Some(id) {
+                continue;
+            }
+            match registry.schema(id, |schema| check(&self.reader, schema)) {
+                Ok(_) => {}
+                Err(error) if index == 0 => {
+                    return Err(stall(error, id, &self.table, messages, 0).redacted(&self.variables));
+                }
+                Err(_) => return Ok(Some(messages.split_off(index))),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Fails only if a message's schema cannot be had from the registry; decode the same messages again then.
     pub fn decode(&mut self, messages: &Messages) -> Result<Decoded> {
         self.decode_messages(messages).map_err(|error| error.redacted(&self.variables))
     }
@@ -118,32 +139,39 @@ impl Decoder {
                 vec![(schema.clone(), payloads)]
             }
             Framing::Registry(registry) => {
-                let mut groups = BTreeMap::<u32, Vec<_>>::new();
+                let mut groups = BTreeMap::<u32, Vec<(u32, &[u8])>>::new();
                 for (id, payload) in payloads {
-                    match payload.split_first_chunk::<5>() {
-                        Some(([0, schema @ ..], body)) => {
-                            groups.entry(u32::from_be_bytes(*schema)).or_default().push((id, body))
+                    match split_schema_id(payload) {
+                        Some((schema, body)) => groups.entry(schema).or_default().push((id, body)),
+                        None => {
+                            out.reject(id, "the message does not start with magic byte 0 and a schema id".to_owned())
                         }
-                        _ => out.reject(id, "the message does not start with magic byte 0 and a schema id".to_owned()),
                     }
                 }
-                groups.into_iter().map(|(id, group)| Ok((registry.schema(id)?, group))).collect::<Result<_>>()?
+                let mut resolved = Vec::new();
+                for (id, group) in groups {
+                    let schema = registry.schema(id, |schema| check(&self.reader, schema));
+                    let first = group[0].0 as usize;
+                    resolved.push((schema.map_err(|error| stall(error, id, &self.table, messages, first))?, group));
+                }
+                resolved
             }
         };
         let metadata = |name: &str, id: u32| metadata(messages, name, id as usize);
         for (schema, group) in groups {
             match &*schema {
-                WriterSchema::Json => self.reader.read(Encoding::Json, &group, &metadata, &mut out),
-                WriterSchema::Csv => self.reader.read(Encoding::Csv, &group, &metadata, &mut out),
-                WriterSchema::Avro(schema) => self.reader.read(Encoding::Avro(schema), &group, &metadata, &mut out),
+                WriterSchema::Json => self.reader.read_binary(Encoding::Json, &group, &metadata, &mut out),
+                WriterSchema::Csv => self.reader.read_binary(Encoding::Csv, &group, &metadata, &mut out),
+                WriterSchema::Avro(schema) => {
+                    self.reader.read_binary(Encoding::Avro(schema), &group, &metadata, &mut out)
+                }
                 WriterSchema::Protobuf(types) => {
                     let to_json =
                         |(id, payload)| Some((id, types.to_json(payload).map_err(|e| out.reject(id, e)).ok()?));
                     let json: Vec<_> = group.into_iter().filter_map(to_json).collect();
                     let group: Vec<_> = json.iter().map(|(id, json)| (*id, json.as_slice())).collect();
-                    self.reader.read(Encoding::Json, &group, &metadata, &mut out);
+                    self.reader.read_binary(Encoding::Json, &group, &metadata, &mut out);
                 }
-                WriterSchema::Unusable(reason) => group.iter().for_each(|(id, _)| out.reject(*id, reason.clone())),
             }
         }
         let rows = out.finish();
@@ -156,18 +184,52 @@ impl Decoder {
     }
 }
 
+/// Confluent's framing: a zero byte, then the id as a Java int, which is never negative.
+fn split_schema_id(payload: &[u8]) -> Option<(u32, &[u8])> {
+    let ([0, id @ ..], body) = payload.split_first_chunk::<5>()? else { return None };
+    Some((i32::from_be_bytes(*id).try_into().ok()?, body))
+}
+
+fn check(reader: &MessageReader, schema: &WriterSchema) -> Result<(), String> {
+    match schema {
+        WriterSchema::Avro(schema) => reader.check(Encoding::Avro(schema)),
+        _ => Ok(()),
+    }
+}
+
+/// Nothing tells a lost schema from a message that only seems to name one, so the operator must decide.
+fn stall(error: SchemaError, id: u32, table: &str, messages: &Messages, index: usize) -> StreamError {
+    let offset = messages.get(index).offset;
+    let skip = format!(
+        "or skip the message with `gamay stream reset {table} --partitions {} --to {}`",
+        messages.partition,
+        offset + 1
+    );
+    let reason = match error {
+        SchemaError::Unavailable(reason) => reason,
+        SchemaError::NotFound => {
+            format!("schema id {id} is not in the schema registry; restore it, check schema.registry.rest.url, {skip}")
+        }
+        SchemaError::Unusable(reason) => {
+            format!("schema id {id} cannot be used: {reason}; correct it in the schema registry, {skip}")
+        }
+    };
+    StreamError::Unavailable(format!("cannot decode the message at offset {offset}: {reason}"))
+}
+
 fn parse_avro(text: &str) -> Result<serde_json::Value, String> {
     serde_json::from_str(text).map_err(|error| format!("invalid Avro schema: {error}"))
 }
 
-fn metadata(messages: &Messages, name: &str, index: usize) -> Option<String> {
+fn metadata(messages: &Messages, name: &str, index: usize) -> Option<Vec<u8>> {
     let message = messages.get(index);
-    let text = |bytes: Option<&[u8]>| bytes.map(String::from_utf8_lossy).map(Cow::into_owned);
     match name {
-        "__key" => text(message.key),
-        "__metadata$offset" => Some(message.offset.to_string()),
-        "__metadata$partition" => Some(messages.partition.to_string()),
-        "__metadata$recordTimestamp" => (message.timestamp_ms >= 0).then(|| message.timestamp_ms.to_string()),
-        _ => text(messages.header(message.offset, name.strip_prefix("__header$")?)),
+        "__key" => message.key.map(<[u8]>::to_vec),
+        "__metadata$offset" => Some(message.offset.to_string().into_bytes()),
+        "__metadata$partition" => Some(messages.partition.to_string().into_bytes()),
+        "__metadata$recordTimestamp" => {
+            (message.timestamp_ms >= 0).then(|| message.timestamp_ms.to_string().into_bytes())
+        }
+        _ => messages.header(message.offset, name.strip_prefix("__header$")?).map(<[u8]>::to_vec),
     }
 }

@@ -2,12 +2,21 @@
 
 use std::collections::BTreeMap;
 
+use bigdecimal::BigDecimal;
+use bigdecimal::num_bigint::BigInt;
 use prost::encoding::decode_varint;
+use prost_reflect::prost_types::{DescriptorProto, EnumDescriptorProto, UninterpretedOption};
 use prost_reflect::{DescriptorPool, DynamicMessage, FileDescriptor, Kind, MessageDescriptor, ReflectMessage, Value};
 use protox::file::{File, FileResolver, GoogleFileResolver};
+use serde::ser::Error;
 use serde::{Serialize, Serializer};
 
+use super::builtin_protos;
 use crate::files::read_small;
+
+/// Bounds the text of a decimal.
+const DECIMAL_BYTES_MAX: usize = 4096;
+const DECIMAL_SCALE_MAX: u32 = 16_384;
 
 pub(super) enum MessageTypes {
     One(MessageDescriptor),
@@ -19,10 +28,36 @@ struct Sources(BTreeMap<String, String>);
 
 impl FileResolver for Sources {
     fn open_file(&self, name: &str) -> Result<File, protox::Error> {
-        match self.0.get(name) {
-            Some(source) => File::from_source(name, source),
-            None => GoogleFileResolver::new().open_file(name),
-        }
+        let Some(source) = self.0.get(name).cloned().or_else(|| builtin_protos::source(name)) else {
+            return GoogleFileResolver::new().open_file(name);
+        };
+        let mut file = File::from_source(name, &source)?.file_descriptor_proto().clone();
+        file.source_code_info = None;
+        file.options = None;
+        file.service.clear();
+        drop_custom_options(&mut file.message_type, &mut file.enum_type);
+        Ok(File::from_file_descriptor_proto(file))
+    }
+}
+
+/// Custom options do not affect decoding, and those of a registry, such as `confluent.field_meta`, grow with its versions.
+fn drop_custom_options(messages: &mut [DescriptorProto], enums: &mut [EnumDescriptorProto]) {
+    let mut lists: Vec<&mut Vec<UninterpretedOption>> = Vec::new();
+    for message in messages {
+        drop_custom_options(&mut message.nested_type, &mut message.enum_type);
+        lists.extend(message.options.as_mut().map(|options| &mut options.uninterpreted_option));
+        let fields = message.field.iter_mut().filter_map(|field| field.options.as_mut());
+        lists.extend(fields.map(|options| &mut options.uninterpreted_option));
+        let oneofs = message.oneof_decl.iter_mut().filter_map(|oneof| oneof.options.as_mut());
+        lists.extend(oneofs.map(|options| &mut options.uninterpreted_option));
+    }
+    for declared in enums {
+        lists.extend(declared.options.as_mut().map(|options| &mut options.uninterpreted_option));
+        let values = declared.value.iter_mut().filter_map(|value| value.options.as_mut());
+        lists.extend(values.map(|options| &mut options.uninterpreted_option));
+    }
+    for options in lists {
+        options.retain(|option| !option.name.iter().any(|part| part.is_extension));
     }
 }
 
@@ -66,6 +101,14 @@ fn read_index(file: &FileDescriptor, payload: &mut &[u8]) -> Option<MessageDescr
     (1..count).try_fold(outer, |parent, _| parent.child_messages().nth(next()?))
 }
 
+/// The unscaled value and the scale of a `confluent.type.Decimal`.
+fn confluent_decimal(message: &DynamicMessage) -> Option<(bytes::Bytes, i32)> {
+    if message.descriptor().full_name() != "confluent.type.Decimal" {
+        return None;
+    }
+    Some((message.get_field_by_name("value")?.as_bytes()?.clone(), message.get_field_by_name("scale")?.as_i32()?))
+}
+
 /// Unlike Protobuf's own JSON mapping, this keeps field names, writes 64-bit integers as numbers and bytes as hexadecimal.
 struct Json<'a>(&'a Value, &'a Kind);
 
@@ -97,6 +140,16 @@ impl Serialize for Json<'_> {
                 out.collect_map(sorted.iter().map(|(key, value)| (Json(key, &kind), Json(value, &kind))))
             }
             Value::Message(message) => {
+                if let Some((unscaled, scale)) = confluent_decimal(message) {
+                    if unscaled.len() > DECIMAL_BYTES_MAX || scale.unsigned_abs() > DECIMAL_SCALE_MAX {
+                        return Err(S::Error::custom(format!(
+                            "a decimal has more than {DECIMAL_BYTES_MAX} bytes, or a scale beyond {DECIMAL_SCALE_MAX}"
+                        )));
+                    }
+                    // As a string, because the JSON functions read numbers as doubles.
+                    let decimal = BigDecimal::new(BigInt::from_signed_bytes_be(&unscaled), scale.into());
+                    return decimal.to_plain_string().serialize(out);
+                }
                 let descriptor = message.descriptor();
                 let set = descriptor.fields().filter(|field| !field.supports_presence() || message.has_field(field));
                 let set: Vec<_> = set.map(|field| (message.get_field(&field), field.kind(), field)).collect();

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use cluster_types::stream_config::Properties;
@@ -14,6 +15,8 @@ use super::{WriterSchema, parse_avro};
 use crate::http;
 use crate::{Result, StreamError};
 
+/// How long a failure is repeated without asking the registry again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const CACHED_MAX: usize = 1_000;
 const REFERENCES_MAX: usize = 100;
 
@@ -23,6 +26,14 @@ pub(super) struct Registry {
     agent: ureq::Agent,
     authorization: Option<String>,
     cache: HashMap<u32, Arc<WriterSchema>>,
+    last_failure: Option<(u32, Instant, SchemaError)>,
+}
+
+#[derive(Clone)]
+pub(super) enum SchemaError {
+    Unavailable(String),
+    NotFound,
+    Unusable(String),
 }
 
 #[derive(Deserialize)]
@@ -49,20 +60,27 @@ impl Registry {
         let agent = http::agent(client)?;
         let basic = client.get("basic.auth.user.info").map(|user| format!("Basic {}", BASE64_STANDARD.encode(user)));
         let authorization = basic.or_else(|| Some(format!("Bearer {}", client.get("bearer.auth.token")?)));
-        Ok(Registry { urls, agent, authorization, cache: HashMap::new() })
+        Ok(Registry { urls, agent, authorization, cache: HashMap::new(), last_failure: None })
     }
 
-    pub(super) fn schema(&mut self, id: u32) -> Result<Arc<WriterSchema>> {
+    /// `check` says why the table cannot use a schema.
+    pub(super) fn schema(
+        &mut self,
+        id: u32,
+        check: impl FnOnce(&WriterSchema) -> Result<(), String>,
+    ) -> Result<Arc<WriterSchema>, SchemaError> {
         if let Some(schema) = self.cache.get(&id) {
             return Ok(schema.clone());
         }
-        // Ids are Java ints; a registry answers a larger one as it does a wrong URL.
-        let found = if i32::try_from(id).is_ok() { self.get(&format!("/schemas/ids/{id}"))? } else { None };
-        let Some(found) = found else {
-            return Ok(Arc::new(WriterSchema::Unusable(format!("schema id {id} is not in the schema registry"))));
-        };
-        let unusable = |reason| WriterSchema::Unusable(format!("schema id {id}: {reason}"));
-        let schema = Arc::new(self.compile(found)?.unwrap_or_else(unusable));
+        if let Some((failed, at, error)) = &self.last_failure
+            && *failed == id
+            && at.elapsed() < RETRY_INTERVAL
+        {
+            return Err(error.clone());
+        }
+        let checked = |schema| check(&schema).map(|()| Arc::new(schema)).map_err(SchemaError::Unusable);
+        let schema = self.fetch(id).and_then(checked);
+        let schema = schema.inspect_err(|error| self.last_failure = Some((id, Instant::now(), error.clone())))?;
         if self.cache.len() >= CACHED_MAX {
             self.cache.clear();
         }
@@ -70,24 +88,25 @@ impl Registry {
         Ok(schema)
     }
 
-    /// The inner error is the schema's fault, the outer one the registry's.
-    fn compile(&mut self, root: Registered) -> Result<Result<WriterSchema, String>> {
+    fn fetch(&mut self, id: u32) -> Result<WriterSchema, SchemaError> {
+        let root = self.get(&format!("/schemas/ids/{id}"))?.ok_or(SchemaError::NotFound)?;
         let (mut pending, mut imports) = (root.references.unwrap_or_default(), BTreeMap::new());
         while let Some(Reference { name, subject, version }) = pending.pop() {
             if imports.contains_key(&name) {
                 continue;
             }
             if imports.len() == REFERENCES_MAX {
-                return Ok(Err(format!("it refers to more than {REFERENCES_MAX} schemas")));
+                return Err(SchemaError::Unusable(format!("it refers to more than {REFERENCES_MAX} schemas")));
             }
             let path = format!("/subjects/{}/versions/{version}", utf8_percent_encode(&subject, NON_ALPHANUMERIC));
             let Some(found) = self.get(&path)? else {
-                return Ok(Err(format!("its reference {name} is not registered")));
+                let reason = format!("its reference {name} (subject {subject}, version {version}) is not registered");
+                return Err(SchemaError::Unusable(reason));
             };
             pending.extend(found.references.unwrap_or_default());
             imports.insert(name, found.schema);
         }
-        Ok(match root.schema_type.as_deref().unwrap_or("AVRO") {
+        let schema = match root.schema_type.as_deref().unwrap_or("AVRO") {
             "JSON" => Ok(WriterSchema::Json),
             "PROTOBUF" => MessageTypes::compile(root.schema, imports).map(WriterSchema::Protobuf),
             "AVRO" => parse_avro(&root.schema).and_then(|mut schema| {
@@ -95,20 +114,24 @@ impl Registry {
                 Ok(WriterSchema::Avro(schema))
             }),
             other => Err(format!("its type {other} is not AVRO, PROTOBUF or JSON")),
-        })
+        };
+        schema.map_err(SchemaError::Unusable)
     }
 
-    fn get(&mut self, path: &str) -> Result<Option<Registered>> {
-        let mut failure = String::new();
+    /// `None` if every URL says that there is no such schema. One alone may lag behind the others.
+    fn get(&mut self, path: &str) -> Result<Option<Registered>, SchemaError> {
+        let mut failure = None;
         for _ in 0..self.urls.len() {
             match self.request(&format!("{}{path}", self.urls[0])) {
-                Ok(found) => return Ok(found),
-                Err(reason) => failure = reason,
+                Ok(Some(found)) => return Ok(Some(found)),
+                Ok(None) => {}
+                Err(reason) => failure = Some(reason),
             }
             self.urls.rotate_left(1);
         }
         // The URL is left out because it may hold a password.
-        Err(StreamError::Unavailable(format!("the schema registry did not return {path}: {failure}")))
+        let unavailable = |reason| format!("the schema registry did not return {path}: {reason}");
+        failure.map_or(Ok(None), |reason| Err(SchemaError::Unavailable(unavailable(reason))))
     }
 
     fn request(&self, url: &str) -> Result<Option<Registered>, String> {
@@ -120,7 +143,7 @@ impl Registry {
         let body: Value = response.body_mut().read_json().unwrap_or_default();
         match (response.status().as_u16(), body["error_code"].as_u64()) {
             (200, _) => serde_json::from_value(body).map(Some).map_err(|_| "the response is not a schema".to_owned()),
-            // A bare 404 may come from a proxy or a wrong URL, and must not reject messages.
+            // A bare 404 may come from a proxy or a wrong URL, and says nothing about the schema.
             (404, Some(40_401..=40_403)) => Ok(None),
             (status, _) => Err(format!("HTTP {status}; check schema.registry.rest.url and the credentials")),
         }

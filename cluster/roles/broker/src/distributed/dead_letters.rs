@@ -2,9 +2,12 @@
 
 use crate::view::View;
 use cluster_base::rpc::{Link, to_json};
-use cluster_leaf::dead_letters::{DeadLetter, READ};
+use cluster_leaf::dead_letters::{DeadLetter, READ, REJECTION_WARNINGS, RejectionWarning};
+use cluster_types::{NodeId, TableIncarnation};
 use futures_util::TryStreamExt;
-use std::collections::BTreeMap;
+use futures_util::future::join_all;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const BYTES_MAX: usize = 128 << 20;
@@ -12,6 +15,24 @@ const SERVER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The table's name, the partition and its records.
 pub(crate) type PartitionLetters = (String, u32, Vec<DeadLetter>);
+
+/// By server, table and partition.
+pub(crate) type RejectionWarnings = BTreeMap<(NodeId, TableIncarnation, u32), String>;
+
+pub(super) async fn fetch_warnings(link: &Arc<dyn Link>, servers: BTreeSet<NodeId>) -> RejectionWarnings {
+    let call =
+        |server: &NodeId| link.call_json::<_, Vec<RejectionWarning>>(*server, &REJECTION_WARNINGS, &(), SERVER_TIMEOUT);
+    let calls: Vec<_> = servers.iter().map(call).collect();
+    let mut warnings = RejectionWarnings::new();
+    for (server, response) in servers.into_iter().zip(join_all(calls).await) {
+        match response {
+            Ok(found) => warnings.extend(found.into_iter().map(|(table, id, text)| ((server, table, id), text))),
+            // A server of an earlier version lacks the method.
+            Err(error) => tracing::debug!(%server, %error, "no rejection warnings from a server"),
+        }
+    }
+    warnings
+}
 
 /// Also returns a note for each partition that was not read.
 pub(super) async fn fetch(link: &dyn Link, view: &View, deadline: Instant) -> (Vec<PartitionLetters>, Vec<String>) {

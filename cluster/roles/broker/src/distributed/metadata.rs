@@ -28,6 +28,7 @@ const ESTIMATES_TIMEOUT: Duration = Duration::from_millis(300);
 pub(crate) struct RemoteRows {
     pub segments: HashMap<(TableIncarnation, SegmentOrdinal), SegmentDetails>,
     pub dead_letters: Vec<super::dead_letters::PartitionLetters>,
+    pub rejection_warnings: super::dead_letters::RejectionWarnings,
     pub batches: Vec<RecordBatch>,
     pub partitions: Vec<(NodeId, PartitionStatus)>,
 }

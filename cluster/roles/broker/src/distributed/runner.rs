@@ -279,6 +279,8 @@ impl ClusterRunner {
             "system.partitions" => {
                 let (_, observed) = self.view.cluster.newest();
                 remote.partitions = fetch_statuses(&self.view.cluster.link, &observed, None).await;
+                let servers = remote.partitions.iter().map(|(server, _)| *server).collect();
+                remote.rejection_warnings = super::dead_letters::fetch_warnings(&self.view.cluster.link, servers).await;
             }
             "system.dead_letters" => {
                 let (found, unread) =

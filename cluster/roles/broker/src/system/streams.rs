@@ -55,6 +55,9 @@ fn partitions(known: &Known<'_>, rows: &mut Rows) {
         for replica in replicas(known.view.state(), table, &remote.partitions) {
             let (partition, status) = (replica.partition, replica.status);
             let mut events = table.stream().events().rev().filter(|event| event.partition == partition.id);
+            let key = replica.server.map(|server| (server.id, table.incarnation, partition.id));
+            let rejections = key.and_then(|key| remote.rejection_warnings.get(&key).cloned());
+            let warnings = events.find_map(|event| warning(table, event, now_ms)).into_iter().chain(rejections);
             rows.push([
                 table.raw_name().as_str().into(),
                 partition.id.into(),
@@ -71,7 +74,7 @@ fn partitions(known: &Known<'_>, rows: &mut Rows) {
                 status.map(|status| status.memory_bytes).into(),
                 partition.sealed.len().into(),
                 replica.error.into(),
-                events.find_map(|event| warning(table, event, now_ms)).as_deref().into(),
+                warnings.reduce(|first, second| format!("{first}; {second}")).as_deref().into(),
             ]);
         }
     }

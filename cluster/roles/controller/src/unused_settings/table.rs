@@ -110,14 +110,16 @@ impl TableReaders {
     }
 
     fn read(&self, mut config: TableConfig, schema: &Schema) -> String {
+        let mut rollup = None;
         if config.table_type == cluster_types::TableType::Realtime {
+            rollup = cluster_ingest::Rollup::of(&config, schema);
             config = cluster_stream::aggregations_as_transforms(&config).unwrap_or(config);
         }
         // Only validated, and a validation error would pass for an effect.
         if let Some(ingestion) = &mut config.ingestion_config {
             ingestion.aggregation_configs.clear();
         }
-        self.0.iter().map(|reader| reader(&config, schema)).collect()
+        self.0.iter().map(|reader| reader(&config, schema)).chain([format!("{rollup:?}")]).collect()
     }
 
     /// Index types are values, not keys, so each is tried alone on a minimal config.

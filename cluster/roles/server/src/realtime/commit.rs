@@ -173,12 +173,12 @@ fn build(partition: &Partition, segment: &OpenSegment, end: u64, rows: &Sealed) 
         out_of_order: &rows.out_of_order,
         feature_level: services.state().feature_level(),
     };
-    let footer = writer.write::<Error>(&path, |column, range| {
+    let (footer, merged_rows) = writer.write_merged::<Error>(&path, |column, range| {
         check_pending()?;
         Ok(rows.snapshot.read_block(column, range)?)
     })?;
     crash_point::reached("commit.built");
-    invariants::check_file(rows.rows, footer.rows())?;
+    invariants::check_file(merged_rows, footer.rows())?;
 
     let digest = hex::encode(&footer.digest());
     let (min_time_ms, max_time_ms) = time_range(&footer, schema).unzip();

@@ -22,7 +22,7 @@ use cluster_routing::partitions::Freshness;
 use cluster_stream::{Decoded, Rejected, StreamError};
 use cluster_types::clock::now_ms;
 use cluster_types::retry::RetryPolicy;
-use cluster_types::stream_config::{BadMessagePolicy, LostOffsetPolicy};
+use cluster_types::stream_config::{BadMessagePolicy, LostOffsetPolicy, MessageFormat};
 use cluster_types::sync::lock;
 use cluster_types::{error_chain, hex};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -227,7 +227,9 @@ impl Consumer {
         let after = &self.segments.position;
         let can_read_on = after.topic_id == before.topic_id
             && after.offset.checked_sub(before.offset).is_some_and(|gap| gap <= SKIP_MAX)
-            && self.stall.is_none();
+            && self.stall.is_none()
+            // The fetcher would wait for the schema of a message that was skipped for lack of one.
+            && !matches!(self.segments.definition.stream.format, MessageFormat::Registry { .. });
         if *after != before && !can_read_on {
             (self.fetcher, self.pending) = (None, None);
         }

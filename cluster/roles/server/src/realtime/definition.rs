@@ -55,9 +55,11 @@ impl Definition {
     /// Whether both turn the same messages into the same rows.
     pub fn gives_same_rows(&self, other: &Definition) -> bool {
         let (ours, theirs) = (&self.config, &other.config);
+        let aggregations = |of: &TableConfig| of.ingestion_config.clone().unwrap_or_default().aggregation_configs;
         self.schema == other.schema
             && self.stream.format == other.stream.format
             && ours.transform_functions(&self.schema) == theirs.transform_functions(&self.schema)
+            && aggregations(ours) == aggregations(theirs)
             && ours.filter_function() == theirs.filter_function()
             && ours.parsed_json_fields() == theirs.parsed_json_fields()
             && ours.complex_types() == theirs.complex_types()

@@ -6,14 +6,14 @@ use cluster_base::tasks::report_panic;
 use cluster_catalog::realtime::Position;
 use cluster_stream::{Decoded, Decoder, Stream, StreamError};
 use cluster_types::retry::RetryPolicy;
-use cluster_types::stream_config::StartOffset;
+use cluster_types::stream_config::{BadMessagePolicy, StartOffset};
 use cluster_types::sync::lock;
 use flume::{Receiver, SendTimeoutError, Sender, TryRecvError};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, Thread};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const POLL_WAIT: Duration = Duration::from_millis(250);
 const RETRY: RetryPolicy = RetryPolicy::constant_millis(200);
@@ -103,10 +103,17 @@ impl Worker {
         let mut reader = self.retry(|| stream.reader_at(*id, &from))?;
         let limit = definition.batch_messages();
         let mut wait = Duration::from_millis(10);
+        let mut awaiting_schema = None;
         loop {
-            let messages = self.retry(|| reader.poll(limit, wait))?;
+            let mut messages = awaiting_schema.take().or_else(|| self.retry(|| reader.poll(limit, wait)))?;
             wait = POLL_WAIT;
+            awaiting_schema = self.retry(|| decoder.split_at_missing_schema(&mut messages))?;
             let decoded = if messages.is_empty() { None } else { Some(self.retry(|| decoder.decode(&messages))?) };
+            if let Some(decoded) = &decoded
+                && definition.stream.on_bad_message == BadMessagePolicy::DeadLetter
+            {
+                lock(&self.partition.metrics.rejections).record(messages.len(), decoded.rejected.len(), Instant::now());
+            }
             *lock(&self.status) = Status { end_offset: Some(messages.end_offset), error: None };
             let last_message_ms = messages.iter().next_back().map(|last| last.timestamp_ms).filter(|ms| *ms >= 0);
             let mut batch = Batch {

@@ -1,8 +1,10 @@
 //! What became of the messages of each partition on this server.
 
+use super::rejections::Rejections;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
+use std::sync::Mutex;
 
 type Labels = [(&'static str, String); 2];
 
@@ -40,6 +42,7 @@ pub(super) struct PartitionMetrics {
     counters: [Counter; COUNTERS.len()],
     pub keys: Gauge,
     pub key_bytes: Gauge,
+    pub rejections: Mutex<Rejections>,
 }
 
 impl Families {
@@ -57,7 +60,7 @@ impl Families {
         let labels = [("table", table.to_owned()), ("partition", partition.to_string())];
         let counters = self.counters.each_ref().map(|family| family.get_or_create_owned(&labels));
         let [keys, key_bytes] = [&self.keys, &self.key_bytes].map(|family| family.get_or_create_owned(&labels));
-        PartitionMetrics { labels, counters, keys, key_bytes }
+        PartitionMetrics { labels, counters, keys, key_bytes, rejections: Mutex::default() }
     }
 
     pub fn remove(&self, partition: &PartitionMetrics) {

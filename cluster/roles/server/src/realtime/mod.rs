@@ -26,6 +26,7 @@ mod peers;
 mod pin;
 mod readiness;
 mod recovery;
+mod rejections;
 mod replay;
 mod seal;
 mod segments;
@@ -46,7 +47,7 @@ use cluster_base::tasks::Task;
 use cluster_catalog::State;
 use cluster_catalog::deleted_rows::Cutoff;
 use cluster_catalog::realtime::Seal;
-use cluster_leaf::dead_letters::{DeadLetter, READ};
+use cluster_leaf::dead_letters::{DeadLetter, READ, REJECTION_WARNINGS};
 use cluster_leaf::deleted_rows::READS_FILES;
 use cluster_routing::partitions::{Freshness, PARTITION_STATUS, PartitionStatus};
 use cluster_types::TableIncarnation;
@@ -214,6 +215,8 @@ impl Consumers {
         link.serve_json(&READS_FILES, move |_, (table, cutoffs): (TableIncarnation, Vec<Cutoff>)| {
             std::future::ready(Ok(this.reads_files(table, &cutoffs)))
         });
+        let this = self.clone();
+        link.serve_json(&REJECTION_WARNINGS, move |_, (): ()| std::future::ready(Ok(this.rejection_warnings())));
         let services = self.services.clone();
         let read_dead_letters = move |request: Request| {
             let dir = from_json(&request.body).map(|(table, partition)| services.partition_dir(table, partition));
