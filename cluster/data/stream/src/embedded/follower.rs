@@ -66,7 +66,11 @@ pub(super) async fn follow(host: Arc<LogHost>, table: TableIncarnation, at: Stre
         let started = Instant::now();
         match follower.step(false).await {
             Ok(()) => failing_since = None,
-            Err(Failure::Local(error)) => return Err(error),
+            Err(Failure::Local(error)) => {
+                // On a full disk, only this frees space.
+                follower.trim(stream.partition(0).map_or(0, |of| of.first_open().start.offset)).await?;
+                return Err(error);
+            }
             // The host has lost rows that it may have acknowledged.
             Err(Failure::Ahead) if is_in_sync => return follower.take_over(false).await,
             Err(Failure::Ahead) => (follower.copy, follower.rebuilds) = (None, true),

@@ -75,6 +75,8 @@ impl Leader {
 
     /// Writes to this server's disk. [`Leader::await_followers`] must follow.
     pub fn append(&self, key: u128, lines: &[u8], backlog_max: u64) -> Result<Appended, LogError> {
+        // If this log has lost its tail, a follower must find that out before the offsets are used again.
+        self.acknowledged.borrow().ok_or(LogError::Moving)?;
         let appended = self.log.append(key, lines, cluster_types::clock::now_ms(), backlog_max)?;
         self.advance(&lock(&self.followers));
         Ok(appended)

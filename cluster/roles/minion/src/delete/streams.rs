@@ -61,19 +61,18 @@ fn consumed(minion: &Minion, table: &Table) -> Result<BTreeMap<u32, u64>> {
         let ready: Vec<_> = replies.filter(|status| status.freshness != Freshness::Loading).collect();
         let furthest = ready.iter().map(|status| status.offset).max();
         let furthest = furthest.with_context(|| format!("no server has all rows of partition {id}; {STATUS_HINT}"))?;
-        if ready.len() >= state.consumers(table.incarnation, id).len() || is_paused(table) {
+        if ready.len() >= state.consumers(table.incarnation, id).len() {
             return Ok((id, furthest));
         }
         // The missing replica may have shown more rows, up to the end of the stream.
         let ends = ready.iter().filter(|status| status.stalled.is_none()).filter_map(|status| status.end_offset);
         let unknown = || format!("a replica of partition {id} is missing, and the others are stalled; {STATUS_HINT}");
-        Ok((id, ends.max().with_context(unknown)?.max(furthest)))
+        let end = ends.max().with_context(unknown)?;
+        let is_paused = table.stream().pause().is_some() || !table.enabled;
+        ensure!(!is_paused || end <= furthest, "a replica of partition {id} is missing; start it, or resume the table");
+        Ok((id, end.max(furthest)))
     };
     table.stream().partitions().map(|partition| end(partition.id)).collect()
-}
-
-fn is_paused(table: &Table) -> bool {
-    table.stream().pause().is_some() || !table.enabled
 }
 
 /// Where the table's files end. Waits until the live consumers read those files; the others refuse queries until they do.

@@ -24,7 +24,7 @@ use cluster_types::clock::now_ms;
 use cluster_types::retry::RetryPolicy;
 use cluster_types::stream_config::{BadMessagePolicy, LostOffsetPolicy, MessageFormat};
 use cluster_types::sync::lock;
-use cluster_types::{error_chain, hex};
+use cluster_types::{error_chain, feature_level, hex};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -145,7 +145,7 @@ impl Consumer {
             last_fetched: Instant::now(),
             overtaken_since: None,
             replay: None,
-            peers: Peers::default(),
+            peers: Peers::new(partition),
             journal_checked: None,
             recovery_epoch: state.recovery_epoch(),
             sealer: Sealer::default(),
@@ -370,7 +370,9 @@ impl Consumer {
         let Partition { journal, services, table, id, .. } = &*self.partition;
         let state = services.state();
         let replicas = state.consumers(*table, *id);
-        if self.peers.missing_offset().is_none() && replicas.contains(&services.link.local()) {
+        // Until then the cluster may be rolled back to a version that shows rows without writing a journal.
+        let is_finalized = state.feature_level() >= feature_level::REPLICATED_LOG;
+        if is_finalized && self.peers.missing_offset().is_none() && replicas.contains(&services.link.local()) {
             journal.mark_complete(replicas)?;
         }
         if journal.segment_bytes(self.segments.open.sequence) >= JOURNAL_BYTES_MAX {

@@ -19,6 +19,7 @@ use cluster_stream::Streams;
 use cluster_types::sync::lock;
 use cluster_types::{NodeId, TableIncarnation};
 use shard::Shards;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -79,7 +80,7 @@ pub(super) struct Partition {
     pub journal: Arc<Journal>,
     pub visibility: Mutex<Visibility>,
     /// Offsets that other replicas have shown to queries. A view that has not reached them must not answer.
-    pub peer_offsets: Mutex<Vec<ReadOffset>>,
+    pub peer_offsets: Mutex<BTreeMap<NodeId, ReadOffset>>,
     /// It cannot tell whether it has all rows, and has stopped advancing.
     pub is_incomplete: AtomicBool,
     /// Waiting for further rows is pointless.

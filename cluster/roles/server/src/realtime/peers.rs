@@ -82,10 +82,15 @@ pub(super) struct Peers {
 }
 
 impl Peers {
+    /// Keeps what an earlier consumer of the partition has learned.
+    pub fn new(partition: &Partition) -> Peers {
+        Peers { ahead: lock(&partition.peer_offsets).clone(), ..Peers::default() }
+    }
+
     /// Takes the result of a finished round, and tells queries which offsets this replica has yet to reach.
     /// Returns whether a round has finished.
     pub fn update(&mut self, partition: &Partition, segments: &Segments) -> bool {
-        let (before, was_running) = (self.ahead.clone(), self.running.is_some());
+        let was_running = self.running.is_some();
         match self.running.as_ref().map(flume::Receiver::try_recv) {
             None | Some(Err(flume::TryRecvError::Empty)) => {}
             Some(Err(flume::TryRecvError::Disconnected)) => self.running = None,
@@ -97,9 +102,7 @@ impl Peers {
             }
         }
         self.ahead.retain(|_, offset| !segments.has_reached(offset));
-        if self.ahead != before {
-            *lock(&partition.peer_offsets) = self.ahead.values().copied().collect();
-        }
+        lock(&partition.peer_offsets).clone_from(&self.ahead);
         was_running && self.running.is_none()
     }
 

@@ -90,7 +90,7 @@ impl Consumers {
         let state = self.services.state();
         let table = state.table(table).ok_or(Refusal::Loading)?;
         let has_reached = |target: &ReadOffset| table.stream().has_reached(read.partition, &view.offset, target);
-        if !min.of(read.partition).all(has_reached) || !lock(&partition.peer_offsets).iter().all(has_reached) {
+        if !min.of(read.partition).all(has_reached) || !lock(&partition.peer_offsets).values().all(has_reached) {
             // A stalled replica still follows seals.
             let is_at_head = table
                 .stream()

@@ -247,12 +247,8 @@ fn a_failed_write_is_reported_and_leaves_a_gap_that_a_restart_notices() {
 #[test]
 fn a_file_of_format_version_1_is_read() {
     let mut this = Fixture::new();
-    this.consume(7);
-    this.consume(1);
-    this.consume(4); // GENERATE
-    fs::copy(this.journal.path(0), "src/realtime/journal/version-1.bin").unwrap(); // GENERATE
     fs::create_dir_all(&this.journal.dir).unwrap();
-    fs::write(this.journal.path(0), fs::read("src/realtime/journal/version-1.bin").unwrap()).unwrap();
+    fs::write(this.journal.path(0), include_bytes!("version-1.bin")).unwrap();
     this.restart();
     assert_eq!(this.replay(), (12, row_offsets(0, 12)));
 }
