@@ -199,7 +199,13 @@ class Kafka(JavaServer):
         self.admin.create_topics([NewTopic(name, partitions, 1, config=config or {})])[name].result()
         # A partition answers only once the broker has created its log, and it creates them in any order.
         ends = {TopicPartition(name, partition): OffsetSpec.latest() for partition in range(partitions)}
-        retry(lambda: [end.result() for end in self.admin.list_offsets(ends, request_timeout=5).values()])
+
+        def ask():
+            # A client that has once found no leader keeps that answer for minutes.
+            admin = AdminClient(self.client)
+            return [end.result() for end in admin.list_offsets(ends, request_timeout=2).values()]
+
+        retry(ask)
         return name
 
     def delete_topic(self, topic):
