@@ -250,7 +250,9 @@ def test_acknowledged_rows_and_appends_survive_the_loss_of_each_host(args):
             assert host() == lost
 
             # A planned takeover fails no request, not even one without a key.
-            cluster.gamay("maintenance", "begin", cluster.nodes[lost]["instance"], *controller)
+            # The gate refuses until the controller has heard from the server that was frozen.
+            begin = ["maintenance", "begin", cluster.nodes[lost]["instance"], *controller]
+            wait_for("the maintenance gate", lambda: [cluster.gamay(*begin)], retried=(ChildProcessError,))
             while not list((cluster.folder / frozen).glob("streams/*/*/4")):
                 first = next(batches)
                 assert table.call("POST", "/rows", lines(ids(first, first + 5)))[0] == 200
