@@ -122,18 +122,21 @@ impl TableConfig {
         if names.len() > COMPARISON_COLUMNS_MAX {
             return Err(Error::invalid(key, format!("name at most {COMPARISON_COLUMNS_MAX} columns")));
         }
-        let flag = |key: &str, name: &Option<String>| {
+        let delete_column = json.delete_record_column.as_ref().map(|name| {
+            column(schema, "upsertConfig.deleteRecordColumn", name, "a single BOOLEAN, STRING or number", can_delete)
+        });
+        let out_of_order_column = json.out_of_order_record_column.as_ref().map(|name| {
             let is_flag = |field: &FieldSpec| !field.multi_value && field.data_type == DataType::Boolean;
-            name.as_ref().map(|name| column(schema, key, name, "a single BOOLEAN", is_flag)).transpose()
-        };
+            column(schema, "upsertConfig.outOfOrderRecordColumn", name, "a single BOOLEAN", is_flag)
+        });
         let mut config = UpsertConfig {
             key_columns: key_columns(schema, UPSERT)?,
             comparison_columns: names.iter().map(|name| single_column(schema, key, name)).collect::<Result<_>>()?,
             partial: json.mode == Some(Mode::Partial),
             strategies: Vec::new(),
-            delete_column: flag("upsertConfig.deleteRecordColumn", &json.delete_record_column)?,
+            delete_column: delete_column.transpose()?,
             drop_out_of_order: json.drop_out_of_order_record,
-            out_of_order_column: flag("upsertConfig.outOfOrderRecordColumn", &json.out_of_order_record_column)?,
+            out_of_order_column: out_of_order_column.transpose()?,
             metadata_ttl: json.metadata_ttl.filter(|ttl| *ttl > 0.0),
             deleted_keys_ttl: json.deleted_keys_ttl.filter(|ttl| *ttl > 0.0),
             snapshots: match json.snapshot {
@@ -240,6 +243,11 @@ fn single_column(schema: &Schema, key: &str, name: &str) -> Result<usize> {
 fn column(schema: &Schema, key: &str, name: &str, kind: &str, fits: impl Fn(&FieldSpec) -> bool) -> Result<usize> {
     let field = schema.require(key, name)?;
     schema.position(name).filter(|_| fits(field)).ok_or_else(|| Error::invalid(key, format!("`{name}` must be {kind}")))
+}
+
+fn can_delete(field: &FieldSpec) -> bool {
+    use DataType::{BigDecimal, Boolean, Double, Float, Int, Long, String};
+    !field.multi_value && matches!(field.data_type, Boolean | String | Int | Long | Float | Double | BigDecimal)
 }
 
 fn is_number(field: &FieldSpec) -> bool {

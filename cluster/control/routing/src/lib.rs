@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 pub mod hybrid;
+pub mod key_index;
 mod load;
 pub mod observed;
 pub mod partitions;

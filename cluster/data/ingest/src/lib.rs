@@ -22,6 +22,7 @@ mod complex;
 mod contents;
 mod convert;
 mod csv;
+mod delete_marker;
 mod encoding;
 mod error;
 mod fields;
@@ -65,6 +66,7 @@ mod window;
 
 pub use batch::ReadOptions;
 pub use build::{BuiltSegment, OnSegment, SCALED_DECIMALS_LEVEL, SegmentNames};
+pub use delete_marker::delete_markers;
 pub use encoding::{encoding_named, read_document};
 pub use encoding_rs::Encoding;
 pub use error::{Error, Place, Result};

@@ -28,6 +28,8 @@ use crate::transform;
 pub const ARRIVAL_COLUMN: &str = "$arrival";
 /// A hidden BOOLEAN column of an upsert table. It exists where a row was older than its key's latest row on arrival.
 pub const OUT_OF_ORDER_COLUMN: &str = "$outOfOrder";
+/// A hidden DOUBLE column of an upsert or dedup table with a TTL: the watermark that each row met on arrival.
+pub const WATERMARK_COLUMN: &str = "$watermark";
 
 pub struct StreamSegment<'a> {
     pub name: &'a str,
@@ -48,24 +50,29 @@ impl StreamSegment<'_> {
         read: impl Fn(&ColumnSpec, Range<u32>) -> Result<ArrayRef, E>,
     ) -> Result<Segment, E> {
         let specs = self.config.column_specs(self.schema).map_err(|error| Error::Schema(error.to_string()))?;
-        self.write_columns(path, &specs, None, read)
+        self.write_columns(path, &specs, None, None, read)
     }
 
     /// Like [`StreamSegment::write`], but merges rows as the table's [`Rollup`] says. Also returns how many rows remain.
+    ///
+    /// `watermarks` are the values of [`WATERMARK_COLUMN`]. A table that has them has primary keys, and so no rollup.
     pub fn write_merged<E: From<Error>>(
         &self,
         path: &Path,
+        watermarks: Option<Vec<f64>>,
         read: impl Fn(&ColumnSpec, Range<u32>) -> Result<ArrayRef, E>,
     ) -> Result<(Segment, u32), E> {
         // Older replicas build the segment without merging.
         let rollup = Rollup::of(self.config, self.schema).filter(|_| self.feature_level >= STREAM_SETTINGS);
-        let Some(rollup) = rollup else { return Ok((self.write(path, read)?, self.rows)) };
         let specs = self.config.column_specs(self.schema).map_err(|error| Error::Schema(error.to_string()))?;
+        let Some(rollup) = rollup else {
+            return Ok((self.write_columns(path, &specs, None, watermarks, read)?, self.rows));
+        };
         let column = |at| self.read_column(&specs, at, &read);
         let groups = rollup.group(self.rows, column)?;
         let merged = StreamSegment { rows: groups.count(), identity: self.identity.clone(), ..*self };
         let merged_column = |at| column(at).map(|rows| rollup.merge(&groups, at, rows));
-        Ok((merged.write_file(path, &specs, None, merged_column)?, merged.rows))
+        Ok((merged.write_file(path, &specs, None, None, merged_column)?, merged.rows))
     }
 
     /// `arrivals` has the rows' numbers in the stream, unless they count up from 0.
@@ -74,9 +81,10 @@ impl StreamSegment<'_> {
         path: &Path,
         specs: &[ColumnSpec],
         arrivals: Option<Vec<i32>>,
+        watermarks: Option<Vec<f64>>,
         read: impl Fn(&ColumnSpec, Range<u32>) -> Result<ArrayRef, E>,
     ) -> Result<Segment, E> {
-        self.write_file(path, specs, arrivals, |at| self.read_column(specs, at, &read))
+        self.write_file(path, specs, arrivals, watermarks, |at| self.read_column(specs, at, &read))
     }
 
     fn read_column<E>(
@@ -103,6 +111,7 @@ impl StreamSegment<'_> {
         path: &Path,
         specs: &[ColumnSpec],
         arrivals: Option<Vec<i32>>,
+        watermarks: Option<Vec<f64>>,
         column: impl Fn(usize) -> Result<Column, E>,
     ) -> Result<Segment, E> {
         let invalid = |error: cluster_types::Error| Error::Schema(error.to_string());
@@ -152,6 +161,10 @@ impl StreamSegment<'_> {
             self.out_of_order.iter().for_each(|row| flags[*row as usize] = 1);
             let flags = Column { data: Data::Bool(flags), nulls: None, lists: None };
             write(&ColumnSpec::new(OUT_OF_ORDER_COLUMN, DataType::Boolean), flags)?;
+        }
+        if let Some(watermarks) = watermarks {
+            let watermarks = Column { data: Data::F64(watermarks), nulls: None, lists: None };
+            write(&ColumnSpec::new(WATERMARK_COLUMN, DataType::Double), watermarks)?;
         }
         writer.finish().map_err(in_file)?;
         add_star_trees(path, &self.config.star_trees(self.schema).map_err(invalid)?, &Cancel::default())?;

@@ -56,6 +56,7 @@ pub async fn begin(
     let answer = app
         .control(move |controller| {
             let table = controller.push_target(&name, None)?;
+            controller.check_takes_pushes(&table)?;
             let id = controller.next_operation().to_string();
             controller.uploads().begin(id.clone(), table.incarnation, mode)?;
             Ok::<_, cluster_controller::Error>(json!({

@@ -92,6 +92,8 @@ impl Controller {
         }
         rules::check_added(table, files.iter().map(|file| file.name.as_str()))?;
         let (verified, rows) = self.prepare_push(table, files, inputs, "")?;
+        // An upsert table may have started while the files were verified.
+        self.state().table(table.incarnation).map_or(Ok(()), |latest| self.check_takes_pushes(latest))?;
         let is_hidden = crate::lineage::Lineage::of(&self.state(), table).holds_back(&rows, mode)?;
         // The end of a replacement checks the quota for all of its segments.
         crate::quota::check_storage(table, if is_hidden { PushMode::ReplaceAll } else { mode }, &rows)?;
@@ -227,8 +229,10 @@ fn verify(file: SegmentFile, schema: &Schema, can_cast: bool) -> Result<(Segment
         check(&file.name, &file.path)?;
     }
     let (segment, bytes) = open(&file.path, &file.name)?;
-    // The consumed segments of an upsert table, which a restore pushes, have hidden columns.
-    let is_hidden = |name: &str| name.starts_with('$') && segment.info().identity.sequence.is_some();
+    // The consumed segments of an upsert table, which a restore pushes, and its rewritten history have hidden columns.
+    let is_hidden = |name: &str| {
+        name == cluster_ingest::stream_segment::ARRIVAL_COLUMN || (name.starts_with('$') && segment.info().identity.sequence.is_some())
+    };
     for column in segment.columns().iter().filter(|column| !is_hidden(column.name())) {
         let Some(field) = schema.column(column.name()) else {
             let hint = did_you_mean(column.name(), schema.columns().iter().map(|c| c.name.as_str()));

@@ -46,10 +46,7 @@ pub(crate) fn expired(table: &Table, now_ms: i64) -> Result<Vec<String>> {
     let Some(retention) = retention_ms(config)? else { return Ok(Vec::new()) };
     let oldest = now_ms.saturating_sub(retention);
     let over = table.segments().filter(|segment| segment.max_time_ms.is_some_and(|last| last < oldest));
-    let mut names: Vec<_> = over.map(|segment| segment.name.to_string()).collect();
-    let blocked = crate::realtime::rules::blocked_by_older(table, &names);
-    names.retain(|name| !blocked.contains(name.as_str()));
-    Ok(names)
+    Ok(over.map(|segment| segment.name.to_string()).collect())
 }
 
 impl Controller {
@@ -73,6 +70,7 @@ impl Controller {
             self.check_not_frozen()?;
         }
         let window_ms = self.window(table, None)?;
+        let names = self.prepare_expiry(table, names, now_ms)?;
         let run = names.len() as u64;
         let mut dropped = 0;
         for names in names.chunks(ROWS_MAX) {

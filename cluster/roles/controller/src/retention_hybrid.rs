@@ -1,6 +1,5 @@
 //! Keeps the expired REALTIME segments of a hybrid table until its OFFLINE half has their rows.
 
-use crate::realtime::rules::blocked_by_older;
 use crate::retention::{expired, retention_ms};
 use crate::{Controller, Result};
 use cluster_catalog::{State, Table};
@@ -15,8 +14,6 @@ pub(crate) fn deletable(state: &State, table: &Table, now_ms: i64) -> Result<Vec
     if let Some((hybrid, times)) = expired_in_stream_only(state, table, now_ms)? {
         let uncopied: BTreeSet<_> = hybrid.uncopied_within(times).map(|segment| &*segment.name).collect();
         names.retain(|name| !uncopied.contains(name.as_str()));
-        let blocked = blocked_by_older(table, &names);
-        names.retain(|name| !blocked.contains(name.as_str()));
     }
     Ok(names)
 }

@@ -144,6 +144,7 @@ impl Controller {
     pub fn drop_segments(&self, table: &Table, names: Option<Vec<String>>, retention: Option<&str>) -> Result<u64> {
         let window_ms = self.window(table, retention)?;
         crate::realtime::rules::check_dropped(table, names.as_deref().unwrap_or_default())?;
+        let names = self.prepare_drop(table, names)?;
         match self.propose(Body::DropSegments(DropSegments { table: table.incarnation, names, window_ms }))? {
             Outcome::Dropped { segments, .. } => Ok(segments),
             _ => Ok(0),

@@ -148,12 +148,23 @@ impl<'a> Attempt<'a> {
 
     /// Replaces a segment by those of `keep` that are not deleted, or drops it if there are none.
     pub fn rewrite(&self, segment: &Arc<Segment>, keep: RoaringBitmap, changes: Transaction) -> Result<()> {
+        self.rewrite_with_watermarks(segment, keep, None, changes)
+    }
+
+    /// Also stores a TTL watermark for each row.
+    pub fn rewrite_with_watermarks(
+        &self,
+        segment: &Arc<Segment>,
+        keep: RoaringBitmap,
+        watermarks: Option<&[f64]>,
+        changes: Transaction,
+    ) -> Result<()> {
         let (keep, mut outputs): (Vec<u32>, _) =
             ((keep - self.deleted_rows(segment)).into_iter().collect(), Vec::new());
         if !keep.is_empty() {
             let (input, _memory) = (self.open(segment)?, self.reserve_memory()?);
             outputs.push(self.build(&self.table, segment.name.to_string(), |builder, path| {
-                builder.rewrite(&input, Some(&keep), &Transforms::default(), path)
+                builder.rewrite_with_watermarks(&input, Some(&keep), watermarks, &Transforms::default(), path)
             })?);
         }
         self.publish(std::slice::from_ref(segment), &self.table, outputs, changes)

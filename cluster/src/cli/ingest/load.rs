@@ -150,7 +150,7 @@ impl Load<'_> {
 
     fn push_into_table(&self) -> Result<(IngestReport, u64)> {
         let mode = if self.args.replace { "replaceAll" } else { "append" };
-        let table = encode(&format!("{}_OFFLINE", self.table.raw_name));
+        let table = encode(&format!("{}_{}", self.table.raw_name, self.table.config.table_type.name()));
         let begun = self.controller.post(&format!("/pushes?tableName={table}&mode={mode}"), &Value::Null)?.success()?;
         let id = begun["pushId"].as_str().context("the controller's answer has no pushId")?.to_owned();
         let sent = self.controller.renewing_push(&id, || self.build_and_send(&begun, &id));

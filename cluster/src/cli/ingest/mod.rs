@@ -243,7 +243,7 @@ impl Run<'_> {
         let loaded = match (args.append, args.replace || !table.exists) {
             (true, _) => None,
             (false, true) => Some(HashMap::new()),
-            (false, false) => Some(loaded(controller, &table.raw_name, Some(&fingerprint))?),
+            (false, false) => Some(loaded(controller, table, Some(&fingerprint))?),
         };
         for setting in super::unused_settings::of_documents(&table.config, &table.schema) {
             bar.print(&format!("warning: {setting}"));
@@ -282,7 +282,7 @@ impl Run<'_> {
             let columns = table.schema.columns().iter().map(|column| column.name.clone()).collect();
             files.push((file_push::content_digest(&source, columns, cancel)?, source));
         }
-        let mut known = if table.exists { loaded(controller, &table.raw_name, None)? } else { HashMap::new() };
+        let mut known = if table.exists { loaded(controller, table, None)? } else { HashMap::new() };
         loop {
             let is_known = |(digest, source): &mut (u64, Source)| known.insert(*digest, source.name.clone()).is_some();
             let skipped: Vec<_> = files.extract_if(.., is_known).map(|(_, source)| source.name).collect();
@@ -298,7 +298,7 @@ impl Run<'_> {
                 Err(error) if !cancel.is_cancelled() => error,
                 outcome => return outcome,
             };
-            match loaded(controller, &table.raw_name, None) {
+            match loaded(controller, table, None) {
                 Ok(now) if files.iter().any(|(digest, _)| now.contains_key(digest)) => known = now,
                 _ => return Err(error),
             }
@@ -323,9 +323,10 @@ impl Run<'_> {
 
 /// The files whose rows are in the table, by the digest of what they hold, and where. The very same files are refused at once:
 /// the catalog would do it as well, when all is built.
-fn loaded(controller: &Client, raw_name: &str, fingerprint: Option<&str>) -> Result<HashMap<u64, String>> {
+fn loaded(controller: &Client, table: &TablePlan, fingerprint: Option<&str>) -> Result<HashMap<u64, String>> {
+    let (raw_name, table_type) = (&table.raw_name, table.config.table_type.name());
     let prefix = fingerprint.map(|fingerprint| format!("{}_", file_push::name_prefix(raw_name, fingerprint)));
-    let segments = controller.get_latest(&format!("/segments/{}/metadata?type=OFFLINE", encode(raw_name)))?.success()?;
+    let segments = controller.get_latest(&format!("/segments/{}/metadata?type={table_type}", encode(raw_name)))?.success()?;
     let mut loaded = HashMap::new();
     for (name, segment) in segments.as_object().context("the controller's list of segments is damaged")? {
         if prefix.as_ref().is_some_and(|prefix| name.starts_with(prefix)) {

@@ -81,10 +81,19 @@ impl TablePlan {
         let documents = found.success()?;
         let schema = given_schema.map_or_else(|| Schema::from_json(&documents["schema"].to_string()), Ok)?;
         if given_config.is_none() && documents["offline"].is_null() {
-            bail!(
-                "table `{raw_name}` consumes a stream; send the rows to its Kafka topic, or as JSON lines with --follow \
-                 if its stream type is http. Files need an OFFLINE half (--table-config), which upsert tables cannot have"
-            );
+            let config = TableConfig::from_json(&documents["realtime"].to_string())?;
+            if config.upsert(&schema)?.is_none() {
+                bail!(
+                    "table `{raw_name}` consumes a stream; send the rows to its Kafka topic, or as JSON lines with --follow \
+                     if its stream type is http. Files need an OFFLINE half (--table-config)"
+                );
+            }
+            if changed || args.replication.is_some() {
+                bail!("a load cannot change the upsert table `{raw_name}`; leave out --schema and --replication");
+            }
+            // The files are its history. The controller refuses them once the table has started.
+            let (made, notes) = (AtomicBool::default(), Vec::new());
+            return Ok(TablePlan { raw_name, schema, config, exists: true, made, changed, inferred: false, notes });
         }
         let mut config = given_config.map_or_else(|| TableConfig::from_json(&documents["offline"].to_string()), Ok)?;
         if changed {

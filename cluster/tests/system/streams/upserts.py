@@ -85,7 +85,7 @@ def test_partial_strategies_dedup_and_refused_configs(args):
 
         for wrong, reason in [
             ({"mode": "HALF"}, "PARTIAL"),
-            ({"deleteRecordColumn": "v"}, "BOOLEAN"),
+            ({"outOfOrderRecordColumn": "v"}, "BOOLEAN"),
             ({"comparisonColumns": ["v", "ts"], "metadataTTL": 5}, "exactly one comparison column"),
             ({"mode": "PARTIAL", "partialUpsertStrategies": {"v": "APPEND"}}, "multi-value"),
         ]:

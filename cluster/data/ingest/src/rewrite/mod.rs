@@ -2,6 +2,7 @@
 
 mod differences;
 mod read;
+mod split;
 
 pub use read::StoredSegment;
 
@@ -10,12 +11,12 @@ use std::ops::Range;
 use std::path::Path;
 
 use arrow_array::cast::AsArray;
-use arrow_array::types::Int32Type;
+use arrow_array::types::{Float64Type, Int32Type};
 use arrow_array::{ArrayRef, RecordBatch, new_null_array};
 use cluster_types::{Schema, TableConfig};
 use segfmt::{ColumnSpec, DataType, Identity, Segment, Value};
 
-use crate::stream_segment::{ARRIVAL_COLUMN, OUT_OF_ORDER_COLUMN, StreamSegment};
+use crate::stream_segment::{ARRIVAL_COLUMN, OUT_OF_ORDER_COLUMN, StreamSegment, WATERMARK_COLUMN};
 use crate::{Cancel, Error, Result, Transforms};
 use read::{ColumnScan, concat, type_of};
 
@@ -59,6 +60,18 @@ impl SegmentBuilder<'_> {
         derived: &Transforms,
         path: &Path,
     ) -> Result<Segment> {
+        self.rewrite_with_watermarks(input, keep, None, derived, path)
+    }
+
+    /// Like [`SegmentBuilder::rewrite`]. `watermarks` has a value of [`WATERMARK_COLUMN`] for every row of the input.
+    pub fn rewrite_with_watermarks(
+        &self,
+        input: &StoredSegment,
+        keep: Option<&[u32]>,
+        watermarks: Option<&[f64]>,
+        derived: &Transforms,
+        path: &Path,
+    ) -> Result<Segment> {
         let (footer, old) = (input.footer(), &input.footer().info().identity);
         let rows = keep.map_or_else(|| (0..footer.rows() as u32).collect(), <[u32]>::to_vec);
         assert!(rows.is_sorted() && rows.last().is_none_or(|row| u64::from(*row) < footer.rows()));
@@ -72,6 +85,11 @@ impl SegmentBuilder<'_> {
         let flags = hidden(OUT_OF_ORDER_COLUMN, DataType::Boolean)?;
         let out_of_order: Vec<u32> =
             flags.iter().flat_map(|flags| flags.as_boolean().values().set_indices_u32()).collect();
+        let watermarks = match watermarks {
+            Some(all) => Some(rows.iter().map(|row| all[*row as usize]).collect()),
+            None => hidden(WATERMARK_COLUMN, DataType::Double)?
+                .map(|stored| stored.as_primitive::<Float64Type>().values().to_vec()),
+        };
 
         let mut config = self.config.clone();
         if config.table_index_config.sorted_column.is_empty() {
@@ -93,7 +111,7 @@ impl SegmentBuilder<'_> {
         let writer =
             StreamSegment { config: &config, identity, out_of_order: &out_of_order, ..self.writer(rows.len() as u32) };
         let current: RefCell<Option<ColumnScan<'_>>> = RefCell::new(None);
-        writer.write_columns(path, &specs, arrivals, |spec, range: Range<u32>| {
+        writer.write_columns(path, &specs, arrivals, watermarks, |spec, range: Range<u32>| {
             self.cancel.check()?;
             let mut scan = match current.take().filter(|_| range.start > 0) {
                 Some(scan) => scan,

@@ -2,8 +2,9 @@
 
 use super::rows::{Cell, Rows, time};
 use super::{Definition, Known};
-use cluster_catalog::Table;
 use cluster_catalog::realtime::{Event, EventKind};
+use cluster_catalog::{Segment, Table};
+use cluster_routing::key_index::retention_blockers;
 use cluster_routing::partitions::replicas;
 use cluster_types::NodeRole;
 use shard_plan::Type;
@@ -52,12 +53,15 @@ fn partitions(known: &Known<'_>, rows: &mut Rows) {
     let Some(remote) = known.view.remote_rows() else { return };
     let now_ms = cluster_types::clock::now_ms();
     for table in known.view.tables().map(|served| served.table()) {
+        let blockers = retention_blockers(known.view.state(), table);
         for replica in replicas(known.view.state(), table, &remote.partitions) {
             let (partition, status) = (replica.partition, replica.status);
             let mut events = table.stream().events().rev().filter(|event| event.partition == partition.id);
             let key = replica.server.map(|server| (server.id, table.incarnation, partition.id));
             let rejections = key.and_then(|key| remote.rejection_warnings.get(&key).cloned());
-            let warnings = events.find_map(|event| warning(table, event, now_ms)).into_iter().chain(rejections);
+            let blocked = blockers.iter().find_map(|segment| retention_warning(table, partition.id, segment));
+            let warnings = events.find_map(|event| warning(table, event, now_ms)).into_iter();
+            let warnings = warnings.chain(rejections).chain(blocked);
             rows.push([
                 table.raw_name().as_str().into(),
                 partition.id.into(),
@@ -93,6 +97,16 @@ fn warning(table: &Table, event: &Event, now_ms: i64) -> Option<String> {
         ),
         _ => None,
     }
+}
+
+fn retention_warning(table: &Table, partition: u32, blocker: &Segment) -> Option<String> {
+    table.stream().offsets(blocker.ordinal).filter(|offsets| offsets.partition == partition)?;
+    Some(format!(
+        "retention cannot delete the expired segments after `{}`, which has replaced rows and {}; run \
+         UpsertCompactionTask, or DELETE the rows with wrong times",
+        blocker.name,
+        if blocker.max_time_ms.is_some() { "a time in the future" } else { "no time" }
+    ))
 }
 
 fn events(known: &Known<'_>, rows: &mut Rows) {

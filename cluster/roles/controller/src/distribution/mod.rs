@@ -5,6 +5,7 @@ mod consumed;
 pub(crate) mod deep_store;
 mod files;
 mod publish;
+mod release;
 mod replicas;
 pub mod rule;
 pub(crate) mod visibility;

@@ -6,8 +6,9 @@ use cluster_base::blocking::block_on;
 use cluster_base::rpc::{Method, RpcError, from_json, to_json};
 use cluster_catalog::{Segment, Table};
 use cluster_ingest::Cancel;
+use cluster_routing::key_index::WATERMARKS;
 use cluster_routing::rewrites::{CURRENT_ROWS, SegmentRequest};
-use cluster_types::NodeId;
+use cluster_types::{NodeId, feature_level};
 use futures_util::TryStreamExt;
 use roaring::RoaringBitmap;
 use serde::Serialize;
@@ -29,6 +30,24 @@ impl Controller {
             let mut bytes = Vec::new();
             cluster.receive(node, &CURRENT_ROWS, &request, QUERY_TIMEOUT, &Cancel::new(), &mut bytes)?;
             RoaringBitmap::deserialize_from(&bytes[..]).map_err(|error| RpcError::Failed(error.to_string()))
+        })
+    }
+
+    /// The TTL watermark of each row of a committed segment, if its file lacks them and should have them.
+    pub fn missing_watermarks(&self, table: &Table, segment: &Segment) -> Result<Option<Vec<f64>>> {
+        if self.state().feature_level() < feature_level::UPSERT_HISTORY {
+            return Ok(None);
+        }
+        let cluster = self.replacing_cluster()?;
+        cluster.on_any_replica(table, segment, |node, request| {
+            let mut bytes = Vec::new();
+            cluster.receive(node, &WATERMARKS, &request, QUERY_TIMEOUT, &Cancel::new(), &mut bytes)?;
+            let values: Vec<f64> = bytes.as_chunks().0.iter().map(|value| f64::from_le_bytes(*value)).collect();
+            match values.len() as u64 {
+                0 => Ok(None),
+                count if count == segment.rows => Ok(Some(values)),
+                count => Err(RpcError::Failed(format!("got {count} watermarks for {} rows", segment.rows))),
+            }
         })
     }
 }

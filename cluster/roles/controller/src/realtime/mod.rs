@@ -2,7 +2,10 @@
 
 mod checkpoint;
 mod discovery;
+mod history;
+mod keyed_retention;
 mod operations;
+mod rebuild;
 mod rewind;
 pub(crate) mod rules;
 mod stream_rules;

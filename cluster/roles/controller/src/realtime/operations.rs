@@ -36,8 +36,12 @@ impl Controller {
     /// Without `from`, each partition continues where it stopped.
     pub fn resume_consumption(&self, table: &Table, from: Option<StartOffset>) -> Result<()> {
         if table.stream().partitions().len() == 0 {
-            super::rules::check_first_start(table)?;
-            self.add_partitions(table.incarnation, self.first_partitions(table.config()?, from)?)?;
+            if super::history::has_history(table) {
+                self.start_after_history(table, self.first_partitions(table.config()?, from)?)?;
+            } else {
+                super::rules::check_first_start(table)?;
+                self.add_partitions(table.incarnation, self.first_partitions(table.config()?, from)?)?;
+            }
         } else if let Some(from) = from {
             self.reset_offsets(table, self.plan_reset(table, &[], ResetTarget::Criteria(from))?, false)?;
         }

@@ -1,5 +1,6 @@
 //! Refuses the configs and changes that would make a real-time or hybrid table return wrong rows.
 
+use super::history::is_history;
 use crate::{Controller, Error, Result};
 use cluster_catalog::{State, Table};
 use cluster_ingest::TimeColumn;
@@ -18,6 +19,12 @@ impl Controller {
                 .map_err(cluster_catalog::Error::from)?;
             self.check_streams(&state, config, schema)?;
             fixed_settings(config, schema)?;
+            let delete_column = config.upsert(schema)?.and_then(|upsert| upsert.delete_column);
+            if delete_column.is_some_and(|at| schema.columns()[at].data_type != segfmt::DataType::Boolean) {
+                state
+                    .require_level(feature_level::UPSERT_HISTORY, "a deleteRecordColumn that is not BOOLEAN")
+                    .map_err(cluster_catalog::Error::from)?;
+            }
             if let Some(stored) = state.table_by_name(&name.to_string()) {
                 check_change(&state, stored, config, schema)?;
             }
@@ -35,6 +42,11 @@ impl Controller {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Fails if no push into the table could succeed.
+    pub fn check_takes_pushes(&self, table: &Table) -> Result<()> {
+        check_added(table, std::iter::empty())
     }
 
     /// Checks that two configs can be the halves of one hybrid table.
@@ -88,15 +100,16 @@ pub(crate) fn check_schema_change(state: &State, schema: &Schema) -> Result<()> 
     users.try_for_each(|table| check_change(state, table, table.config()?, schema))
 }
 
-fn is_keyed(table: &Table) -> bool {
+pub(crate) fn is_keyed(table: &Table) -> bool {
     table.config().is_ok_and(TableConfig::has_primary_key_index)
 }
 
-/// Checks segments that do not come from the stream. A restore adds them before the table has partitions.
+/// Checks segments that do not come from the stream. A restore or a load of history adds them before the table has partitions.
 pub(crate) fn check_added<'a>(table: &Table, mut names: impl Iterator<Item = &'a str>) -> Result<()> {
     if is_keyed(table) && (table.stream().partitions().len() > 0 || table.stream().pause().is_none()) {
         return Err(Error::Invalid(format!(
-            "table `{}` keeps one row per primary key, so its rows must come through its stream",
+            "table `{}` keeps one row per primary key, so its rows must come through its stream; an upsert table takes \
+             files only before its first start, when it was created with POST /tableConfigs?paused=true",
             table.name
         )));
     }
@@ -122,12 +135,31 @@ fn check_committed(table: &Table, name: &str) -> Result<()> {
 
 pub(crate) fn check_dropped(table: &Table, names: &[String]) -> Result<()> {
     names.iter().try_for_each(|name| check_committed(table, name))?;
+    check_history_dropped(table, names)?;
     match blocked_by_older(table, names).first() {
         None => Ok(()),
         Some(name) => Err(Error::Invalid(format!(
             "deleting segment `{name}` would bring back rows that it replaced; delete the older segments of its partition too"
         ))),
     }
+}
+
+/// Loaded segments do not record which of their rows lost against another loaded row.
+fn check_history_dropped(table: &Table, names: &[String]) -> Result<()> {
+    let going: BTreeSet<&str> = names.iter().map(String::as_str).collect();
+    for partition in table.stream().partitions() {
+        let history = table.stream().committed(partition.id).take_while(|(_, offsets)| is_history(*offsets));
+        let history = history.filter_map(|(at, _)| table.segment_by_ordinal(at)).map(|segment| &*segment.name);
+        let (dropped, kept): (Vec<&str>, Vec<&str>) = history.partition(|name| going.contains(name));
+        if let Some((dropped, kept)) = dropped.first().zip(kept.first()) {
+            return Err(Error::Invalid(format!(
+                "deleting segment `{dropped}` could bring back rows of `{kept}`; delete all loaded segments of \
+                 partition {} together",
+                partition.id
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Those of `names` that must stay because an older segment of their partition stays.

@@ -13,6 +13,7 @@ use cluster_broker::time_boundary::TimeBoundary;
 use cluster_broker::view::View;
 use cluster_catalog::deleted_rows::{Part, SearchedTable};
 use cluster_catalog::{Segment, Table};
+use cluster_ingest::delete_markers;
 use cluster_sql::ColumnInfo;
 use cluster_types::Schema;
 use cluster_types::upsert_config::UpsertConfig;
@@ -117,6 +118,7 @@ impl<'a> Search<'a> {
     }
 
     /// Takes every stored row that matches. If it is the latest of its key, the older ones go too, or they would come back.
+    /// With a TTL they go in any case, because their key could expire in the gap that the row leaves.
     fn search_upserts(
         &self,
         view: &Arc<View>,
@@ -135,14 +137,16 @@ impl<'a> Search<'a> {
         let (first_key, key_count) = (columns[0].ty, upsert.key_columns.len());
         let (mut plan, keys_of) =
             (select(leaf, columns), |batch: &RecordBatch| encode_rows(&batch.columns()[1..=key_count]));
+        let has_ttl = upsert.metadata_ttl.or(upsert.deleted_keys_ttl).is_some();
         let (mut rows, mut keys, mut values) = (HashMap::<_, RoaringBitmap>::new(), HashSet::new(), Vec::new());
         self.scan(view, table, segments(), &plan, |segment, batches| {
             let current = self.current_rows(table, segment)?;
             for batch in batches {
                 rows.entry(segment.ordinal).or_default().extend(row_ids(batch));
-                let (encoded, markers) = (keys_of(batch)?, batch.columns().get(key_count + 1));
-                for (at, _) in row_ids(batch).enumerate().filter(|(_, row)| current.contains(*row)) {
-                    found.rows += u64::from(markers.is_none_or(|of| of.is_null(at) || !of.as_boolean().value(at)));
+                let encoded = keys_of(batch)?;
+                let markers = batch.columns().get(key_count + 1).map(|column| delete_markers(&**column));
+                for (at, row) in row_ids(batch).enumerate().filter(|(_, row)| has_ttl || current.contains(*row)) {
+                    found.rows += u64::from(current.contains(row) && markers.as_ref().is_none_or(|of| !of.value(at)));
                     if keys.insert(xxh3_128(encoded.row(at).data())) && keys.len() <= FILTER_KEYS_MAX {
                         values.push(scalar_at(batch.column(1), first_key, at)?);
                     }

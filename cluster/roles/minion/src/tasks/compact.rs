@@ -7,7 +7,9 @@ use crate::counted;
 use crate::subtask::Work;
 use anyhow::{Context, Result, ensure};
 use cluster_catalog::Segment;
+use cluster_types::upsert_config::UpsertConfig;
 use cluster_types::{Schema, TableConfig};
+use roaring::RoaringBitmap;
 use std::cmp::Reverse;
 use std::sync::Arc;
 
@@ -29,7 +31,7 @@ impl Compact {
             buffer_ms: config.period_ms("bufferTimePeriod")?.unwrap_or(7 * DAY_MS),
             percent_min,
             count_min: config.number("invalidRecordsThresholdCount", 1)?,
-            oldest_first: upsert.metadata_ttl.or(upsert.deleted_keys_ttl).is_some(),
+            oldest_first: has_ttl(&upsert),
         })
     }
 
@@ -39,7 +41,9 @@ impl Compact {
         for partition in table.stream().partitions() {
             let mut found = Vec::new();
             for segment in table.stream().committed(partition.id).filter_map(|(at, _)| table.segment_by_ordinal(at)) {
-                let is_old = segment.max_time_ms.unwrap_or(segment.created_ms) <= planning.now_ms - self.buffer_ms;
+                // A time in the future must not keep a segment young.
+                let newest_ms = segment.max_time_ms.unwrap_or(i64::MAX).min(segment.created_ms);
+                let is_old = newest_ms <= planning.now_ms - self.buffer_ms;
                 if is_old || self.oldest_first {
                     let obsolete = segment.rows - planning.minion.controller.current_rows(table, segment)?.len();
                     let pays =
@@ -63,8 +67,11 @@ impl Compact {
 
 /// Each segment is swapped by itself, because no query can tell.
 pub(super) fn run(attempt: &Attempt<'_>, segments: &[Arc<Segment>]) -> Result<()> {
-    let mut removed = 0;
-    for segment in segments {
+    let (mut removed, mut segments) = (0, segments.to_vec());
+    if has_ttl(&attempt.config.upsert(&attempt.schema)?.context("it needs a table with upsertConfig")?) {
+        store_watermarks(attempt, &mut segments)?;
+    }
+    for segment in &segments {
         let current = attempt.minion.controller.current_rows(&attempt.table, segment)?;
         if current.len() < segment.rows {
             removed += segment.rows - current.len();
@@ -72,4 +79,28 @@ pub(super) fn run(attempt: &Attempt<'_>, segments: &[Arc<Segment>]) -> Result<()
         }
     }
     attempt.complete(&format!("removed {}", counted(removed, "replaced row")))
+}
+
+fn has_ttl(upsert: &UpsertConfig) -> bool {
+    upsert.metadata_ttl.or(upsert.deleted_keys_ttl).is_some()
+}
+
+/// Adds the TTL watermarks to those files of the partition that lack them, and updates `chosen` to the new files.
+/// A replica derives missing watermarks from all earlier rows, so none of those may go before.
+fn store_watermarks(attempt: &Attempt<'_>, chosen: &mut [Arc<Segment>]) -> Result<()> {
+    let table = &attempt.table;
+    let Some(first) = chosen.first().and_then(|segment| table.stream().offsets(segment.ordinal)) else { return Ok(()) };
+    for segment in table.stream().committed(first.partition).filter_map(|(at, _)| table.segment_by_ordinal(at)) {
+        let Some(watermarks) = attempt.minion.controller.missing_watermarks(table, segment)? else { continue };
+        let mut all = RoaringBitmap::new();
+        all.insert_range(0..segment.rows as u32);
+        attempt.rewrite_with_watermarks(segment, all, Some(&watermarks), attempt.claim.fence())?;
+
+        let state = attempt.minion.latest_state()?;
+        let rewritten = state.table(table.incarnation).and_then(|table| table.segment_by_ordinal(segment.ordinal));
+        if let Some((old, new)) = chosen.iter_mut().find(|old| old.ordinal == segment.ordinal).zip(rewritten) {
+            *old = new.clone();
+        }
+    }
+    Ok(())
 }

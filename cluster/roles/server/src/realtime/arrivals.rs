@@ -1,10 +1,11 @@
 //! The stream order of a committed segment's rows. Each row keeps its arrival number through all generations.
 
 use super::error::{Error, Result};
+use super::upsert::{KeyRules, Watermarks};
 use arrow_array::ArrayRef;
 use arrow_array::cast::AsArray;
 use arrow_array::types::Int32Type;
-use cluster_ingest::stream_segment::{ARRIVAL_COLUMN, OUT_OF_ORDER_COLUMN};
+use cluster_ingest::stream_segment::{ARRIVAL_COLUMN, OUT_OF_ORDER_COLUMN, WATERMARK_COLUMN};
 use roaring::RoaringBitmap;
 use segfmt::{ColumnSpec, DataType};
 use shard::SegmentHandle;
@@ -20,6 +21,14 @@ fn hidden_column(file: &SegmentHandle, name: &str, data_type: DataType) -> Resul
 pub(super) fn out_of_order_rows(file: &SegmentHandle) -> Result<RoaringBitmap> {
     let flags = hidden_column(file, OUT_OF_ORDER_COLUMN, DataType::Boolean)?;
     Ok(flags.iter().flat_map(|flags| flags.as_boolean().values().set_indices_u32()).collect())
+}
+
+pub(super) fn watermarks(rules: Option<&KeyRules>, file: &SegmentHandle) -> Watermarks {
+    if file.segment().is_some_and(|footer| footer.info().identity.sequence.is_none()) {
+        return Watermarks::None;
+    }
+    let is_missing = rules.is_some_and(KeyRules::stores_watermarks) && file.source().column(WATERMARK_COLUMN).is_none();
+    if is_missing { Watermarks::Derived } else { Watermarks::Stored }
 }
 
 /// Each row's arrival number, in the order of the file.

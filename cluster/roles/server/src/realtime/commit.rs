@@ -170,13 +170,14 @@ fn build(partition: &Partition, segment: &OpenSegment, end: u64, rows: &Sealed) 
         config,
         identity,
         rows: rows.rows,
-        out_of_order: &rows.out_of_order,
+        out_of_order: &rows.hidden.out_of_order,
         feature_level: services.state().feature_level(),
     };
-    let (footer, merged_rows) = writer.write_merged::<Error>(&path, |column, range| {
-        check_pending()?;
-        Ok(rows.snapshot.read_block(column, range)?)
-    })?;
+    let (footer, merged_rows) =
+        writer.write_merged::<Error>(&path, rows.hidden.watermarks.clone(), |column, range| {
+            check_pending()?;
+            Ok(rows.snapshot.read_block(column, range)?)
+        })?;
     crash_point::reached("commit.built");
     invariants::check_file(merged_rows, footer.rows())?;
 

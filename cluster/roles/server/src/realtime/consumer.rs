@@ -169,6 +169,7 @@ impl Consumer {
     /// Returns whether there may be more to do at once.
     fn turn(&mut self) -> Result<bool> {
         let followed = self.follow_catalog()?;
+        super::release::answer(&self.partition, &self.segments, self.readiness.is_ready());
         let limits = Limits::of(&self.segments);
         let step = if followed { Step::Advanced } else { self.consume(&limits)? };
         let advanced = matches!(step, Step::Advanced);
@@ -262,6 +263,9 @@ impl Consumer {
         let Some(fetcher) = self.fetcher.as_ref().filter(|_| !paused) else { return Ok(Step::Idle) };
         if is_overfull {
             return Ok(Step::Stalled(Stall::Full));
+        }
+        if sealed_end.is_none() && super::release::is_held(&self.partition, &self.segments) {
+            return Ok(Step::Idle);
         }
         let pending = self.pending.take();
         let Some(mut batch) = pending.map_or_else(|| fetcher.try_next(), |batch| Ok(Some(batch)))? else {

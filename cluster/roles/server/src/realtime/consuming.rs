@@ -2,6 +2,7 @@
 
 use super::definition::Definition;
 use super::error::Result;
+use super::upsert::HiddenColumns;
 use arrow_array::cast::AsArray;
 use arrow_array::{Array, RecordBatch};
 use shard::memory::{MemoryPool, Purpose, Reservation};
@@ -61,7 +62,7 @@ pub(super) struct Sealed {
     pub snapshot: ConsumingSnapshot,
     /// Hides the rows of `snapshot` that moved to the next segment.
     pub validity: Validity,
-    pub out_of_order: Vec<u32>,
+    pub hidden: HiddenColumns,
     pub definition: Arc<Definition>,
     pub largest_column_bytes: u64,
     pub memory: Reservation,
@@ -111,14 +112,14 @@ impl Consuming {
         Ok(())
     }
 
-    pub fn seal(self, end: u64, rows: u32, out_of_order: Vec<u32>, definition: Arc<Definition>) -> Sealed {
+    pub fn seal(self, end: u64, rows: u32, hidden: HiddenColumns, definition: Arc<Definition>) -> Sealed {
         Sealed {
             sequence: self.sequence,
             offsets: self.start..end,
             rows,
             snapshot: self.segment.snapshot(),
             validity: (rows..self.rows()).collect(),
-            out_of_order,
+            hidden,
             definition,
             largest_column_bytes: self.largest_column_bytes(),
             memory: self.memory,

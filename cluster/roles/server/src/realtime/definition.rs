@@ -14,6 +14,7 @@ const PARTIAL_BATCH_MESSAGES: usize = 1024;
 pub(super) struct Definition {
     pub schema_version: u64,
     pub config_version: u64,
+    feature_level: u32,
     pub schema: Schema,
     pub config: TableConfig,
     pub stream: StreamConfig,
@@ -28,9 +29,10 @@ impl Definition {
         Ok(Definition {
             schema_version: stored.version,
             config_version: table.config_version,
+            feature_level: state.feature_level(),
             stream: StreamConfig::of_partition(config, partition)?,
             columns: config.column_specs(schema)?,
-            keys: KeyRules::of(config, schema)?,
+            keys: KeyRules::of(config, schema, state.feature_level())?,
             schema: schema.clone(),
             config: config.clone(),
         })
@@ -49,6 +51,7 @@ impl Definition {
 
     pub fn is_current(&self, state: &State, table: &Table) -> bool {
         self.config_version == table.config_version
+            && self.feature_level == state.feature_level()
             && state.schema(&table.schema).is_some_and(|schema| schema.version == self.schema_version)
     }
 
@@ -63,6 +66,6 @@ impl Definition {
             && ours.filter_function() == theirs.filter_function()
             && ours.parsed_json_fields() == theirs.parsed_json_fields()
             && ours.complex_types() == theirs.complex_types()
-            && self.keys.as_ref().map(|keys| &keys.upsert) == other.keys.as_ref().map(|keys| &keys.upsert)
+            && self.keys.as_ref().map(KeyRules::merge_rules) == other.keys.as_ref().map(KeyRules::merge_rules)
     }
 }

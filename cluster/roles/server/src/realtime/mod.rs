@@ -27,6 +27,7 @@ mod pin;
 mod readiness;
 mod recovery;
 mod rejections;
+mod release;
 mod replay;
 mod seal;
 mod segments;
@@ -100,6 +101,7 @@ impl Consumers {
         consumers.serve();
         consumers.serve_valid_rows();
         consumers.serve_peers();
+        consumers.serve_releases();
         crate::rewrite::serve(&consumers.services);
         let this = consumers.clone();
         let task = Task::new("consumer-assignment").until(move || this.is_stopping());

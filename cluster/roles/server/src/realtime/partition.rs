@@ -6,6 +6,7 @@ use super::error::Result;
 use super::journal::Journal;
 use super::metrics::PartitionMetrics;
 use super::recovery::Visibility;
+use super::release::Releases;
 use super::view::View;
 use crate::replica::Replicas;
 use arc_swap::ArcSwapOption;
@@ -92,6 +93,7 @@ pub(super) struct Partition {
     pub lacks_dead_letters: AtomicBool,
     /// Segments with a lower sequence are to be sealed as soon as they have messages.
     pub seal_before: AtomicU64,
+    pub releases: Releases,
     pub commit_error: Mutex<Option<String>>,
     pub metrics: PartitionMetrics,
     /// Each fetcher thread holds a clone.
@@ -137,6 +139,7 @@ impl Partition {
             sealed: watch::Sender::default(),
             lacks_dead_letters: AtomicBool::new(true),
             seal_before: AtomicU64::new(0),
+            releases: Releases::default(),
             commit_error: Mutex::default(),
             metrics,
             fetchers: Arc::default(),

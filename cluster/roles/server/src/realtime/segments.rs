@@ -1,6 +1,6 @@
 //! This replica's segments of one partition, kept in step with the boundaries that the catalog decides.
 
-use super::arrivals::{moves, out_of_order_rows, sorted_positions};
+use super::arrivals::{moves, out_of_order_rows, sorted_positions, watermarks};
 use super::consuming::{Consuming, Sealed};
 use super::definition::Definition;
 use super::error::{Error, Result};
@@ -8,7 +8,7 @@ use super::metrics::Event;
 use super::partition::Partition;
 use super::timeline::{Listed, Timeline};
 use super::upsert::snapshot::{self, Snapshot};
-use super::upsert::{KeyRules, PrimaryKeys};
+use super::upsert::{KeyRules, PrimaryKeys, StoredRows, Watermarks};
 use super::view::View;
 use arrow_array::RecordBatch;
 use cluster_catalog::realtime::{Position, ReadOffset};
@@ -90,7 +90,7 @@ impl Segments {
             if indexed.any(|listed| !self.indexed.contains_key(&listed.sequence)) {
                 return Err(Error::Outdated("a committed segment was restored"));
             }
-            keys.retain_segments(|sequence| sequence >= in_memory || timeline.get(sequence).is_some());
+            keys.retain_segments(in_memory, |sequence| timeline.get(sequence).is_some())?;
             Arc::make_mut(&mut self.indexed).retain(|sequence, _| timeline.get(*sequence).is_some());
             self.indexed_epoch = None;
         }
@@ -136,7 +136,7 @@ impl Segments {
             }
             Ok(shard::read_rows(self.indexed.get(&sequence).ok_or(Error::NotLoaded(sequence))?, columns, rows)?)
         };
-        let applied = keys.apply(batch, &read)?;
+        let applied = keys.apply(batch, offsets.last().copied().unwrap_or(0), &read)?;
         let is_upsert = self.definition.keys.as_ref().is_some_and(|rules| rules.upsert.is_some());
         metrics.count(if is_upsert { Event::OutOfOrder } else { Event::Duplicate }, applied.refused);
         metrics.count(Event::TruncatedList, applied.truncated_lists);
@@ -157,6 +157,12 @@ impl Segments {
             last_message_ms,
             last_delete,
         }
+    }
+
+    /// The segment that has to be committed before those up to `sequence` can be deleted.
+    pub fn last_dependent(&self, sequence: u64) -> Option<u64> {
+        let in_memory = self.sealed.first().map_or(self.open.sequence, |sealed| sealed.sequence);
+        self.keys.as_ref()?.last_dependent(sequence, in_memory).max((sequence >= in_memory).then_some(sequence))
     }
 
     pub fn rows_in_memory(&self) -> u64 {
@@ -208,7 +214,8 @@ impl Segments {
             }
             (Some(listed), Some(keys)) => {
                 let Some(file) = loaded(&self.partition, listed) else { return Ok(false) };
-                if file.rows() != u64::from(sealed.rows) {
+                let has_other_rules = watermarks(self.definition.keys.as_ref(), &file) == Watermarks::Derived;
+                if file.rows() != u64::from(sealed.rows) || has_other_rules {
                     return Err(Error::Outdated("another replica committed different rows"));
                 }
                 keys.commit(sealed.sequence, sorted_positions(&file)?.as_deref());
@@ -240,15 +247,18 @@ impl Segments {
         // Without a tail, the catalog's position is taken even at the same offset: a reset clears the leader epoch.
         if continues && next.start < self.position.offset {
             self.open.copy_tail(rows, &mut opened)?;
+            if let Some(keys) = &mut self.keys {
+                keys.carry_over(next.start, next.sequence);
+            }
         } else if rows < self.open.rows() && self.keys.is_some() {
             return Err(Error::Outdated("this replica consumed past an offset reset"));
         } else {
             self.position = start_of(next);
         }
-        let out_of_order = self.keys.as_mut().map(|keys| keys.seal(rows, next.sequence)).unwrap_or_default();
+        let hidden = self.keys.as_mut().map(|keys| keys.seal(rows, next.sequence)).unwrap_or_default();
         let closed = std::mem::replace(&mut self.open, opened);
         if listed.is_some() {
-            self.sealed.push(Arc::new(closed.seal(end, rows, out_of_order, self.definition.clone())));
+            self.sealed.push(Arc::new(closed.seal(end, rows, hidden, self.definition.clone())));
         }
         Ok(true)
     }
@@ -269,17 +279,24 @@ impl Segments {
             let generation = file.key().generation;
             Arc::make_mut(&mut self.indexed).insert(listed.sequence, file.clone());
             let deleted = state.deleted_rows(self.partition.table, listed.ordinal, Generation(generation));
+            let stored = StoredRows {
+                sequence: listed.sequence,
+                positions: &positions,
+                skipped: &(out_of_order_rows(&file)? | deleted),
+                watermarks: watermarks(self.definition.keys.as_ref(), &file),
+                read: &read,
+            };
             if let Some(current) = self.snapshot.remove(&snapshot::key(listed.sequence, generation)) {
-                keys.restore(&positions, current - deleted, &read)?;
+                keys.restore(&stored, current)?;
                 keys.seal(positions.len() as u32, next.sequence);
-            } else if (generation > 0 && self.open.rows() > 0)
+            } else if ((generation > 0 || stored.watermarks == Watermarks::Derived) && self.open.rows() > 0)
                 || snapshot::last_sequence(&self.snapshot) >= Some(listed.sequence)
             {
                 return Err(Error::Outdated("a segment was replaced while it was being indexed"));
             } else {
                 let unseen = positions.get(self.open.rows() as usize..);
                 let unseen = unseen.ok_or(Error::Outdated("another replica committed fewer rows"))?;
-                keys.replay(unseen, &(out_of_order_rows(&file)? | deleted), &read)?;
+                keys.replay(&StoredRows { positions: unseen, ..stored })?;
                 keys.seal(positions.len() as u32, next.sequence);
                 keys.commit(listed.sequence, sorted.as_deref());
                 if next.file.is_none() {

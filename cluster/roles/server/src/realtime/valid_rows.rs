@@ -1,15 +1,26 @@
-//! Tells other nodes which rows of an upsert segment are still needed.
+//! Tells other nodes which rows of an upsert segment are still needed, and what a compaction must record about them.
 
 use super::Consumers;
+use super::arrivals::{out_of_order_rows, sorted_positions, watermarks};
+use super::definition::Definition;
+use super::error::Error;
+use super::upsert::{StoredRows, WatermarkScan, Watermarks};
 use super::view::View;
+use bytes::Bytes;
 use cluster_base::rpc::{Request, RpcError, from_json};
+use cluster_catalog::State;
+use cluster_routing::key_index::WATERMARKS;
 use cluster_routing::rewrites::{CURRENT_ROWS, SegmentRequest, VALID_ROWS};
-use futures_util::{StreamExt, stream};
+use cluster_types::{Generation, SegmentOrdinal, TableIncarnation, error_chain};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use segfmt::ColumnSpec;
+use shard::SegmentHandle;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// How long a call waits for the consumer to index the segments that the caller knows of.
 const PATIENCE: Duration = Duration::from_secs(10);
+const FRAME_ROWS: usize = 32 << 10;
 
 impl Consumers {
     pub(super) fn serve_valid_rows(self: &Arc<Self>) {
@@ -33,6 +44,22 @@ impl Consumers {
             stream::once(encoded).boxed()
         };
         link.serve(&CURRENT_ROWS, Arc::new(current_rows));
+        let this = self.clone();
+        let missing_watermarks = move |request: Request| {
+            let this = this.clone();
+            let frames = async move {
+                let request: SegmentRequest = from_json(&request.body)?;
+                let (view, sequence) = this.indexed_view(request).await?;
+                let derive = move || derive_watermarks(&this.services.state(), request.table, &view, sequence);
+                let values = tokio::task::spawn_blocking(derive).await.map_err(Error::from).flatten();
+                let values = values.map_err(|error| RpcError::Failed(error_chain(&error)))?;
+                let frame = |values: &[f64]| Ok(values.iter().flat_map(|value| value.to_le_bytes()).collect());
+                let frames: Vec<Result<Bytes, RpcError>> = values.chunks(FRAME_ROWS).map(frame).collect();
+                Ok::<_, RpcError>(stream::iter(frames))
+            };
+            stream::once(frames).try_flatten().boxed()
+        };
+        link.serve(&WATERMARKS, Arc::new(missing_watermarks));
     }
 
     /// A view that has indexed the generation and all commits of its partition, and the segment's sequence.
@@ -55,4 +82,32 @@ impl Consumers {
         }
         Err(RpcError::Failed("its primary keys are not indexed yet".to_owned()))
     }
+}
+
+/// The watermarks that the file with `sequence` lacks.
+fn derive_watermarks(state: &State, table: TableIncarnation, view: &View, sequence: u64) -> Result<Vec<f64>, Error> {
+    let stored = state.table(table).ok_or(Error::Outdated("the table was deleted"))?;
+    let definition = Definition::of(state, stored, 0)?;
+    let source = |file: &SegmentHandle| watermarks(definition.keys.as_ref(), file);
+    let Some(rules) = definition.keys.as_ref().filter(|_| source(&view.indexed[&sequence]) == Watermarks::Derived)
+    else {
+        return Ok(Vec::new());
+    };
+    // Files before the last one with a current row and its watermark make no difference.
+    let is_start =
+        |(at, file): &(&u64, &Arc<SegmentHandle>)| source(file) == Watermarks::Stored && !view.current[*at].is_empty();
+    let first = view.indexed.range(..sequence).rfind(is_start).map_or(0, |(at, _)| *at);
+    let (mut scan, mut values) = (WatermarkScan::START, Vec::new());
+    for (&sequence, file) in view.indexed.range(first..=sequence) {
+        let deleted = state.deleted_rows(table, SegmentOrdinal(file.key().ordinal), Generation(file.key().generation));
+        let stored = StoredRows {
+            sequence,
+            positions: &sorted_positions(file)?.unwrap_or_else(|| (0..file.rows() as u32).collect()),
+            skipped: &(out_of_order_rows(file)? | deleted),
+            watermarks: source(file),
+            read: &|_: u64, columns: &[ColumnSpec], rows: &[u32]| Ok(shard::read_rows(file, columns, rows)?),
+        };
+        values = scan.next(rules, &stored)?;
+    }
+    Ok(values)
 }

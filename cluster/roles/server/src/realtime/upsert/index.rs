@@ -37,8 +37,8 @@ impl Entry<'_> {
         self.0[..LOCATION_BYTES].copy_from_slice(&word.to_le_bytes()[..LOCATION_BYTES]);
     }
 
-    /// The encoded comparison values.
-    pub fn version(&mut self) -> &mut [u8] {
+    /// See `KeyRules::value_bytes`.
+    pub fn value(&mut self) -> &mut [u8] {
         &mut self.0[LOCATION_BYTES..]
     }
 }
@@ -107,8 +107,8 @@ pub(super) struct KeyIndex {
 }
 
 impl KeyIndex {
-    pub fn new(key_bytes: usize, version_bytes: usize) -> KeyIndex {
-        let entry_bytes = key_bytes + LOCATION_BYTES + version_bytes;
+    pub fn new(key_bytes: usize, value_bytes: usize) -> KeyIndex {
+        let entry_bytes = key_bytes + LOCATION_BYTES + value_bytes;
         let per_page = (PAGE_BYTES / entry_bytes) as u32;
         let entries = || Entries { key_bytes, entry_bytes, per_page, pages: Vec::new() };
         KeyIndex { shards: (0..SHARDS).map(|_| Shard { table: HashTable::new(), entries: entries() }).collect() }

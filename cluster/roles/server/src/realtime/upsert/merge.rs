@@ -22,9 +22,10 @@ pub(super) enum Previous {
     Stored { batch: usize, row: usize },
 }
 
-/// Returns the merged column and the number of lists that were truncated.
+/// Returns the merged column and the number of lists that were truncated. With `skips_empty`, an empty list is absent.
 pub(super) fn merge_column(
     strategy: MergeStrategy,
+    skips_empty: bool,
     ty: Type,
     new: &ArrayRef,
     stored: &[&ArrayRef],
@@ -37,7 +38,13 @@ pub(super) fn merge_column(
             Some(Previous::Batch(row)) => merged[row].clone(),
             Some(Previous::Stored { batch, row }) => scalar_at(&**stored[batch], ty, row)?,
         };
-        merged.push(merge(strategy, old, scalar_at(&**new, ty, row)?, &mut truncated)?);
+        let new = scalar_at(&**new, ty, row)?;
+        let is_empty = |value: &Scalar| skips_empty && matches!(value, Scalar::List(_, values) if values.is_empty());
+        merged.push(match (old, new) {
+            (old, new) if is_empty(&new) && !old.is_null() => old,
+            (old, new) if is_empty(&old) && !new.is_null() => new,
+            (old, new) => merge(strategy, old, new, &mut truncated)?,
+        });
     }
     Ok((to_array(ty, &merged)?, truncated))
 }

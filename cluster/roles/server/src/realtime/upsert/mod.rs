@@ -4,21 +4,26 @@
 //! agree without talking, a replica that ran past a sealed offset has nothing to undo, and a restart rebuilds the same
 //! index by replaying the stored rows in arrival order.
 
+mod dependencies;
 mod index;
 mod merge;
 mod replace;
 mod rules;
 pub(super) mod snapshot;
+mod stored;
 #[cfg(test)]
 mod tests;
+mod watermark;
 
 pub(super) use rules::KeyRules;
 pub(crate) use rules::key_index_columns;
+pub(super) use stored::{StoredRows, WatermarkScan, Watermarks};
 
 use super::error::Result;
 use arrow_array::{BooleanArray, RecordBatch, UInt32Array};
 use arrow_select::take::take_record_batch;
 use cluster_types::upsert_config::{MergeStrategy, UpsertConfig};
+use dependencies::Dependent;
 use index::{KeyIndex, Location, RowId};
 use merge::Previous;
 use roaring::RoaringBitmap;
@@ -28,8 +33,8 @@ use shard::Validity;
 use shard_plan::Type;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use watermark::Watermark;
 
-const REPLAY_BATCH_ROWS: usize = 1 << 20;
 const NO_ROW: RowId = RowId::MAX;
 
 /// Reads at least the given columns of some rows of the segment with a sequence.
@@ -45,12 +50,27 @@ pub(super) struct Applied {
     pub truncated_lists: u64,
 }
 
+/// What a sealed segment's file must record for a replay.
+#[derive(Default)]
+pub(super) struct HiddenColumns {
+    pub out_of_order: Vec<u32>,
+    pub watermarks: Option<Vec<f64>>,
+}
+
 enum Verdict {
     New,
     Replaces(Location),
-    Refused,
+    /// With the row that it lost against, unless that is not known any more.
+    Refused(Option<RowId>),
 }
 
+impl Verdict {
+    fn is_refused(&self) -> bool {
+        matches!(self, Verdict::Refused(_))
+    }
+}
+
+#[derive(Default)]
 struct Segment {
     sequence: u64,
     first_row: RowId,
@@ -58,13 +78,15 @@ struct Segment {
     validity: Validity,
     /// Until the commit: for each row, the row that it made obsolete. That is itself if it came out of order.
     obsoleted: Vec<RowId>,
+    /// Until the seal, if the table stores them: the watermark that each consumed row met.
+    watermarks: Vec<f64>,
     /// After the commit: the rows, delete markers included, that no committed row has made obsolete.
     current: Option<Arc<RoaringBitmap>>,
 }
 
 impl Segment {
     fn new(sequence: u64, first_row: RowId) -> Segment {
-        Segment { sequence, first_row, rows: 0, validity: Validity::default(), obsoleted: Vec::new(), current: None }
+        Segment { sequence, first_row, ..Segment::default() }
     }
 
     fn end(&self) -> RowId {
@@ -78,18 +100,23 @@ pub(super) struct PrimaryKeys {
     index: KeyIndex,
     /// By sequence. The last one is open.
     segments: Vec<Segment>,
-    /// The greatest comparison value so far, which TTLs count back from.
-    watermark: f64,
+    watermark: Watermark,
+    /// If the table stores watermarks, the row from which a restart takes the current one.
+    last_accepted: Option<RowId>,
+    /// By the sequence of the oldest segment that a batch depended on.
+    dependents: BTreeMap<u64, Dependent>,
     keys_after_purge: usize,
 }
 
 impl PrimaryKeys {
     pub fn new(rules: KeyRules, sequence: u64) -> PrimaryKeys {
         PrimaryKeys {
-            index: KeyIndex::new(rules.key_bytes(), rules.version_bytes()),
+            index: KeyIndex::new(rules.key_bytes(), rules.value_bytes()),
             rules,
             segments: vec![Segment::new(sequence, 0)],
-            watermark: f64::NEG_INFINITY,
+            watermark: Watermark::START,
+            last_accepted: None,
+            dependents: BTreeMap::new(),
             keys_after_purge: 0,
         }
     }
@@ -99,21 +126,40 @@ impl PrimaryKeys {
         self.rules = rules;
     }
 
-    /// Indexes new rows of the open segment.
-    pub fn apply(&mut self, batch: &RecordBatch, read: ReadRows<'_>) -> Result<Applied> {
+    /// Indexes new rows of the open segment. The last one has the stream offset `offset`.
+    pub fn apply(&mut self, batch: &RecordBatch, offset: u64, read: ReadRows<'_>) -> Result<Applied> {
         let (encoded, first_row) = (self.rules.encode(batch), self.open().end());
         let drops = self.rules.upsert.as_ref().is_none_or(|upsert| upsert.drop_out_of_order);
         let mut applied = Applied { batch: batch.clone(), kept: Vec::new(), refused: 0, truncated_lists: 0 };
         let mut verdicts = Vec::with_capacity(batch.num_rows());
+        let (merges, mut oldest_input) = (self.rules.merges(), self.last_accepted.unwrap_or(NO_ROW));
         for row in 0..batch.num_rows() {
-            let verdict = self.look_up(&encoded, row, first_row + verdicts.len() as u64, false);
-            let refused = matches!(verdict, Verdict::Refused);
+            let watermark = self.watermark.at(&self.rules, &encoded, row);
+            let verdict = self.look_up(&encoded, row, first_row + verdicts.len() as u64, watermark, false);
+            match verdict {
+                Verdict::Refused(Some(winner)) => oldest_input = oldest_input.min(winner),
+                Verdict::Replaces(previous) if merges => oldest_input = oldest_input.min(previous.row),
+                _ => {}
+            }
+            let refused = verdict.is_refused();
+            if !refused {
+                self.watermark.accept(&self.rules, &encoded, row, watermark);
+            }
             applied.refused += u64::from(refused);
             if !(refused && drops) {
                 self.push_row(&verdict, encoded.is_deleted(row));
                 verdicts.push(verdict);
                 applied.kept.push(row as u32);
+                if self.rules.stores_watermarks() {
+                    let watermark = self.watermark.value();
+                    self.open().watermarks.push(watermark);
+                }
             }
+        }
+        // A seal may separate a row from the one before it in the same batch.
+        oldest_input = oldest_input.min(self.last_accepted.unwrap_or(NO_ROW));
+        if oldest_input != NO_ROW && batch.num_rows() > 0 {
+            self.depend_on(oldest_input, offset);
         }
         if applied.kept.len() < batch.num_rows() {
             applied.batch = take_record_batch(batch, &UInt32Array::from(applied.kept.clone()))?;
@@ -125,49 +171,22 @@ impl PrimaryKeys {
         Ok(applied)
     }
 
-    /// Indexes more rows of the open segment from its committed file. `rows` are positions in the file, in arrival order.
-    pub fn replay(&mut self, rows: &[u32], out_of_order: &RoaringBitmap, read: ReadRows<'_>) -> Result<()> {
-        self.for_each_stored(rows, read, |keys, encoded, row, position| {
-            let id = keys.open().end();
-            // Retention may have deleted the row that it lost against.
-            let verdict = match out_of_order.contains(position) {
-                true => Verdict::Refused,
-                false => keys.look_up(encoded, row, id, keys.rules.upsert.is_none()),
-            };
-            keys.push_row(&verdict, encoded.is_deleted(row));
-        })
-    }
-
-    /// Replaces `replay` and `commit` for an empty open segment that a snapshot covers.
-    pub fn restore(&mut self, all_rows: &[u32], current: RoaringBitmap, read: ReadRows<'_>) -> Result<()> {
-        let (rows, obsolete): (Vec<u32>, Vec<u32>) = all_rows.iter().partition(|row| current.contains(**row));
-        let open = self.open();
-        (open.rows, open.validity, open.current) =
-            (all_rows.len() as u32, Validity::from_iter(obsolete), Some(Arc::new(current)));
-        let first_row = open.first_row;
-        self.for_each_stored(&rows, read, |keys, encoded, row, position| {
-            keys.look_up(encoded, row, first_row + u64::from(position), true);
-            if encoded.is_deleted(row) {
-                keys.open().validity.invalidate(position);
-            }
-        })
-    }
-
     /// Ends the open segment after `rows` rows. The others move to the next one and keep their ids.
-    /// Returns its out-of-order rows.
-    pub fn seal(&mut self, rows: u32, next_sequence: u64) -> Vec<u32> {
+    pub fn seal(&mut self, rows: u32, next_sequence: u64) -> HiddenColumns {
         let open = self.open();
         let mut next = Segment::new(next_sequence, open.first_row + u64::from(rows));
         next.rows = open.rows - rows;
         next.validity = (0..next.rows).filter(|row| !open.validity.is_valid(rows + row)).collect();
         next.obsoleted = open.obsoleted.split_off(open.obsoleted.len().min(rows as usize));
+        next.watermarks = open.watermarks.split_off(open.watermarks.len().min(rows as usize));
         // The sealed segment's memory still holds them.
         (rows..open.rows).for_each(|row| _ = open.validity.invalidate(row));
         open.rows = rows;
         let is_late = |row: &u32| open.obsoleted.get(*row as usize) == Some(&(open.first_row + u64::from(*row)));
         let out_of_order = (0..rows).filter(is_late).collect();
+        let watermarks = std::mem::take(&mut open.watermarks);
         self.segments.push(next);
-        out_of_order
+        HiddenColumns { out_of_order, watermarks: self.rules.stores_watermarks().then_some(watermarks) }
     }
 
     /// Switches the oldest uncommitted segment to its file. `positions` has each row's place there, if they were sorted.
@@ -202,14 +221,6 @@ impl PrimaryKeys {
         }
     }
 
-    /// Forgets deleted segments, and the keys whose latest row was in one.
-    pub fn retain_segments(&mut self, keep: impl Fn(u64) -> bool) {
-        let deleted = self.segments.extract_if(.., |segment| !keep(segment.sequence));
-        if deleted.filter(|segment| segment.rows > 0).count() > 0 {
-            self.index.retain(|entry| locate(&self.segments, entry.location().row).is_some());
-        }
-    }
-
     /// Each segment's visible rows, by sequence. `None` for dedup, which hides none.
     pub fn validity(&self) -> Option<BTreeMap<u64, Validity>> {
         self.rules.upsert.as_ref()?;
@@ -231,7 +242,10 @@ impl PrimaryKeys {
 
     pub fn bytes(&self) -> u64 {
         // `current` is about as large as `validity`.
-        let of_segment = |segment: &Segment| 2 * segment.validity.bytes() + size_of_val(&segment.obsoleted[..]) as u64;
+        let of_segment = |segment: &Segment| {
+            let per_row = size_of_val(&segment.obsoleted[..]) + size_of_val(&segment.watermarks[..]);
+            2 * segment.validity.bytes() + per_row as u64
+        };
         self.index.bytes() as u64 + self.segments.iter().map(of_segment).sum::<u64>()
     }
 
@@ -240,20 +254,21 @@ impl PrimaryKeys {
     }
 
     /// Points the key at `id` unless the row is refused. `force` ignores what the index holds.
-    fn look_up(&mut self, encoded: &EncodedKeys, row: usize, id: RowId, force: bool) -> Verdict {
+    fn look_up(&mut self, encoded: &EncodedKeys, row: usize, id: RowId, watermark: f64, force: bool) -> Verdict {
         let (mut entry, existed) = self.index.entry(encoded.key(row));
         let (previous, version) = (entry.location(), encoded.version(row));
-        let verdict = if force || !existed || self.rules.is_expired(entry.version(), previous.deleted, self.watermark) {
-            entry.version().copy_from_slice(version);
+        let verdict = if force || !existed || self.rules.is_expired(entry.value(), previous.deleted, watermark) {
+            entry.value()[..version.len()].copy_from_slice(version);
             Verdict::New
-        } else if self.rules.upsert.is_some() && self.rules.advance(entry.version(), version) {
+        } else if self.rules.upsert.is_some() && self.rules.advance(entry.value(), version) {
             Verdict::Replaces(previous)
         } else {
-            return Verdict::Refused;
+            return Verdict::Refused(Some(previous.row));
         };
         entry.set_location(Location { row: id, deleted: encoded.is_deleted(row) });
-        if self.rules.keys_expire() {
-            self.watermark = self.watermark.max(self.rules.time(version));
+        self.rules.start_ttl(entry.value(), watermark);
+        if self.rules.stores_watermarks() {
+            self.last_accepted = Some(id);
         }
         verdict
     }
@@ -264,7 +279,7 @@ impl PrimaryKeys {
         let obsolete = match verdict {
             Verdict::New => None,
             Verdict::Replaces(previous) => Some(previous.row),
-            Verdict::Refused => Some(open.end()),
+            Verdict::Refused(_) => Some(open.end()),
         };
         if deleted {
             open.validity.invalidate(open.rows);
@@ -278,28 +293,12 @@ impl PrimaryKeys {
         }
     }
 
-    /// `visit` gets a row's place in its batch and in the file.
-    fn for_each_stored(
-        &mut self,
-        positions: &[u32],
-        read: ReadRows<'_>,
-        visit: impl Fn(&mut PrimaryKeys, &EncodedKeys, usize, u32),
-    ) -> Result<()> {
-        let (sequence, columns) = (self.open().sequence, self.rules.indexed_columns());
-        for positions in positions.chunks(REPLAY_BATCH_ROWS) {
-            let encoded = self.rules.encode(&read(sequence, &columns, positions)?);
-            positions.iter().enumerate().for_each(|(row, position)| visit(self, &encoded, row, *position));
-            self.purge_expired();
-        }
-        Ok(())
-    }
-
     /// Only frees memory: lookups already treat an expired key as absent.
     fn purge_expired(&mut self) {
         if self.rules.keys_expire() && self.index.len() > self.keys_after_purge + self.keys_after_purge / 4 {
             self.index.retain(|mut entry| {
                 let deleted = entry.location().deleted;
-                !self.rules.is_expired(entry.version(), deleted, self.watermark)
+                !self.rules.is_expired(entry.value(), deleted, self.watermark.value())
             });
             self.keys_after_purge = self.index.len();
         }
@@ -317,12 +316,12 @@ impl PrimaryKeys {
     ) -> Result<()> {
         let mut arrays = applied.batch.columns().to_vec();
         if let Some(flag) = upsert.out_of_order_column {
-            let late: Vec<bool> = verdicts.iter().map(|verdict| matches!(verdict, Verdict::Refused)).collect();
+            let late: Vec<bool> = verdicts.iter().map(Verdict::is_refused).collect();
             arrays[flag] = Arc::new(BooleanArray::from(late));
         }
         let needs_merge = |at: &usize| match upsert.strategies[*at] {
             MergeStrategy::ForceOverwrite => false,
-            MergeStrategy::Overwrite => arrays[*at].null_count() > 0,
+            MergeStrategy::Overwrite => arrays[*at].null_count() > 0 || self.rules.columns[*at].multi_value,
             _ => true,
         };
         let merged: Vec<usize> = (0..arrays.len()).filter(needs_merge).collect();
@@ -340,7 +339,7 @@ impl PrimaryKeys {
                 let stored: Vec<_> = stored.iter().map(|batch| &batch[spec.name.as_str()]).collect();
                 let ty = Type { data: spec.data_type, multi: spec.multi_value };
                 let (array, truncated) =
-                    merge::merge_column(upsert.strategies[at], ty, &arrays[at], &stored, previous)?;
+                    merge::merge_column(upsert.strategies[at], !self.rules.legacy, ty, &arrays[at], &stored, previous)?;
                 arrays[at] = array;
                 applied.truncated_lists += truncated;
             }

@@ -2,15 +2,19 @@
 
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Float32Type, Float64Type, Int32Type, Int64Type, TimestampMillisecondType};
-use arrow_array::{Array, ArrayRef, BooleanArray, RecordBatch};
-use cluster_types::upsert_config::UpsertConfig;
-use cluster_types::{Schema, TableConfig};
+use arrow_array::{Array, ArrayRef, Float64Array, RecordBatch};
+use arrow_buffer::BooleanBuffer;
+use cluster_ingest::delete_markers;
+use cluster_ingest::stream_segment::WATERMARK_COLUMN;
+use cluster_types::upsert_config::{MergeStrategy, UpsertConfig};
+use cluster_types::{Schema, TableConfig, feature_level};
 use segfmt::value::{from_ordered_f64, normalize_f64};
 use segfmt::{ColumnSpec, DataType, Physical, ScalarRef};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 const NUMBER_BYTES: usize = 8;
 const HASH_BYTES: usize = 16;
+pub(super) const KEY_BYTES_MAX: usize = HASH_BYTES;
 /// Strings in a comparison column are compared by this many leading bytes.
 const PREFIX_BYTES: usize = 40;
 
@@ -18,6 +22,9 @@ const PREFIX_BYTES: usize = 40;
 pub(crate) struct KeyRules {
     /// `None` for dedup.
     pub upsert: Option<UpsertConfig>,
+    /// Other replicas may be servers of feature level 4, so their rules apply: the watermark is the greatest value so
+    /// far, a key's TTL starts at its own value, and an empty list is a value.
+    pub legacy: bool,
     pub(super) columns: Vec<ColumnSpec>,
     key: Vec<ColumnSpec>,
     comparison: Vec<ColumnSpec>,
@@ -33,7 +40,8 @@ pub(super) struct EncodedKeys {
     key_bytes: usize,
     versions: Vec<u8>,
     version_bytes: usize,
-    deleted: Option<BooleanArray>,
+    deleted: Option<BooleanBuffer>,
+    watermarks: Option<Float64Array>,
 }
 
 impl EncodedKeys {
@@ -47,12 +55,18 @@ impl EncodedKeys {
     }
 
     pub fn is_deleted(&self, row: usize) -> bool {
-        self.deleted.as_ref().is_some_and(|flags| flags.is_valid(row) && flags.value(row))
+        self.deleted.as_ref().is_some_and(|flags| flags.value(row))
+    }
+
+    /// Only a row that was read from a file can have one.
+    pub fn watermark(&self, row: usize) -> Option<f64> {
+        self.watermarks.as_ref().filter(|values| values.is_valid(row)).map(|values| values.value(row))
     }
 }
 
 impl KeyRules {
-    pub fn of(config: &TableConfig, schema: &Schema) -> cluster_types::Result<Option<KeyRules>> {
+    /// `level` is the cluster's feature level.
+    pub fn of(config: &TableConfig, schema: &Schema, level: u32) -> cluster_types::Result<Option<KeyRules>> {
         let (columns, upsert) = (config.column_specs(schema)?, config.upsert(schema)?);
         let specs = |positions: &[usize]| positions.iter().map(|at| columns[*at].clone()).collect::<Vec<_>>();
         let (key, comparison, ttl) = match (&upsert, config.dedup(schema)?) {
@@ -66,18 +80,42 @@ impl KeyRules {
         let ttl = ttl.unwrap_or(f64::INFINITY);
         let deleted_ttl = upsert.as_ref().and_then(|upsert| upsert.deleted_keys_ttl).map_or(ttl, |own| own.min(ttl));
         let delete = upsert.as_ref().and_then(|upsert| upsert.delete_column).map(|at| columns[at].clone());
-        Ok(Some(KeyRules { upsert, columns, key, comparison, delete, ttl, deleted_ttl }))
+        let legacy = level < feature_level::UPSERT_HISTORY;
+        Ok(Some(KeyRules { upsert, legacy, columns, key, comparison, delete, ttl, deleted_ttl }))
     }
 
     /// Equal for rules that derive the same index from the same stored rows.
     pub fn fingerprint(&self) -> u64 {
         let names = |specs: &[ColumnSpec]| specs.iter().map(|spec| &*spec.name).collect::<Vec<_>>().join("\0");
         let columns = [&self.key[..], &self.comparison[..], self.delete.as_slice()].map(names).join("\n");
-        xxh3_64(format!("{columns}\n{} {} {}", self.upsert.is_some(), self.ttl, self.deleted_ttl).as_bytes())
+        let expiry = format!("{} {}{}", self.ttl, self.deleted_ttl, if self.stores_watermarks() { " 2" } else { "" });
+        xxh3_64(format!("{columns}\n{} {expiry}", self.upsert.is_some()).as_bytes())
+    }
+
+    /// Equal for rules that store the same rows for the same messages.
+    pub fn merge_rules(&self) -> (Option<&UpsertConfig>, bool) {
+        (self.upsert.as_ref(), self.legacy)
+    }
+
+    pub fn stores_watermarks(&self) -> bool {
+        self.keys_expire() && !self.legacy
+    }
+
+    /// Whether a row inherits values from the one that it replaces.
+    pub(super) fn merges(&self) -> bool {
+        let mut strategies = self.upsert.iter().flat_map(|upsert| &upsert.strategies);
+        strategies.any(|strategy| *strategy != MergeStrategy::ForceOverwrite)
+    }
+
+    /// The columns that are read from a file to index its rows.
+    pub(super) fn stored_columns(&self) -> Vec<ColumnSpec> {
+        let mut columns = self.indexed_columns();
+        columns.extend(self.stores_watermarks().then(|| ColumnSpec::new(WATERMARK_COLUMN, DataType::Double)));
+        columns
     }
 
     /// The columns that the index is built from.
-    pub(super) fn indexed_columns(&self) -> Vec<ColumnSpec> {
+    fn indexed_columns(&self) -> Vec<ColumnSpec> {
         self.key.iter().chain(&self.comparison).chain(&self.delete).cloned().collect()
     }
 
@@ -86,7 +124,7 @@ impl KeyRules {
         if matches!(&self.key[..], [only] if width(only) == NUMBER_BYTES) { NUMBER_BYTES } else { HASH_BYTES }
     }
 
-    pub(super) fn version_bytes(&self) -> usize {
+    fn version_bytes(&self) -> usize {
         self.comparison.iter().map(width).sum()
     }
 
@@ -119,8 +157,10 @@ impl KeyRules {
             });
             start += width(spec);
         }
-        let deleted = self.delete.as_ref().map(|spec| column(spec).as_boolean().clone());
-        EncodedKeys { keys, key_bytes, versions, version_bytes, deleted }
+        let deleted = self.delete.as_ref().map(|spec| delete_markers(&**column(spec)));
+        let watermarks =
+            batch.column_by_name(WATERMARK_COLUMN).map(|array| array.as_primitive::<Float64Type>().clone());
+        EncodedKeys { keys, key_bytes, versions, version_bytes, deleted, watermarks }
     }
 
     /// Moves `stored` on to `new`, unless `new` is older. Of several comparison columns, only those that `new` sets count.
@@ -150,14 +190,30 @@ impl KeyRules {
         }
     }
 
-    pub(super) fn is_expired(&self, version: &[u8], deleted: bool, watermark: f64) -> bool {
-        self.keys_expire() && self.time(version) < watermark - if deleted { self.deleted_ttl } else { self.ttl }
+    /// The bytes of an index entry's value: the comparison values and, if keys expire, the start of the TTL.
+    pub(super) fn value_bytes(&self) -> usize {
+        self.version_bytes() + if self.keys_expire() { NUMBER_BYTES } else { 0 }
+    }
+
+    /// A late row's TTL starts at the watermark, so that the next versions of its key still find it.
+    pub(super) fn start_ttl(&self, value: &mut [u8], watermark: f64) {
+        if self.keys_expire() {
+            let (version, start) = value.split_at_mut(NUMBER_BYTES);
+            let time = self.time(version);
+            start.copy_from_slice(&if self.legacy { time } else { time.max(watermark) }.to_le_bytes());
+        }
+    }
+
+    pub(super) fn is_expired(&self, value: &[u8], deleted: bool, watermark: f64) -> bool {
+        let start = value.last_chunk().filter(|_| self.keys_expire()).map(|start| f64::from_le_bytes(*start));
+        start.is_some_and(|start| start < watermark - if deleted { self.deleted_ttl } else { self.ttl })
     }
 }
 
 /// The columns that a table's primary-key index is built from. Empty if it has none.
 pub(crate) fn key_index_columns(config: &TableConfig, schema: &Schema) -> cluster_types::Result<Vec<ColumnSpec>> {
-    let rules = if config.has_primary_key_index() { KeyRules::of(config, schema)? } else { None };
+    let rules =
+        if config.has_primary_key_index() { KeyRules::of(config, schema, feature_level::LATEST)? } else { None };
     Ok(rules.map(|rules| rules.indexed_columns()).unwrap_or_default())
 }
 

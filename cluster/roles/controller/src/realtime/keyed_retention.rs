@@ -1,0 +1,129 @@
+//! Decides which expired segments an upsert or dedup table can lose without a change to its other rows.
+
+use super::history::is_history;
+use super::rebuild::Part;
+use super::rules::{blocked_by_older, is_keyed};
+use crate::{Controller, Error, Result};
+use cluster_catalog::command::PutRecord;
+use cluster_catalog::{Body, Segment, Table};
+use cluster_ingest::rewrite::StoredSegment;
+use cluster_routing::key_index::{RETENTION_BLOCKERS, RetentionBlocker};
+use cluster_types::{TableIncarnation, error_chain, feature_level};
+use std::collections::BTreeSet;
+
+impl Controller {
+    /// Those of `expired` that may go now, oldest first. The caller must drop them at once, because consumers wait for it.
+    pub(crate) fn prepare_expiry(&self, table: &Table, mut expired: Vec<String>, now_ms: i64) -> Result<Vec<String>> {
+        if !is_keyed(table) || self.state().feature_level() < feature_level::UPSERT_HISTORY {
+            let blocked = blocked_by_older(table, &expired);
+            expired.retain(|name| !blocked.contains(name.as_str()));
+            return Ok(expired);
+        }
+        let (config, schema) = (table.config()?, self.schema_of(table)?);
+        let upsert = config.upsert(&schema)?;
+        let has_ttl = upsert.as_ref().is_some_and(|upsert| upsert.metadata_ttl.or(upsert.deleted_keys_ttl).is_some())
+            || config.dedup(&schema)?.is_some_and(|dedup| dedup.ttl.is_some());
+        let expired: BTreeSet<&str> = expired.iter().map(String::as_str).collect();
+        let (mut going, mut blockers) = (Vec::new(), Vec::new());
+        for partition in table.stream().partitions() {
+            let (segments, blocker) = self.removable(table, partition.id, &expired, upsert.is_some());
+            // One whose time has begun expires by itself.
+            let blocker = blocker.filter(|blocker| blocker.max_time_ms.is_none_or(|last| last > now_ms));
+            blockers.extend(blocker.map(RetentionBlocker::new));
+            if has_ttl {
+                self.keep_watermarks(table, partition.id, &segments)?;
+            }
+            going.extend(segments.iter().map(|segment| segment.name.to_string()));
+        }
+        self.record_blockers(table.incarnation, &blockers)?;
+
+        let busy = self.release_segments(table, &going, false);
+        if !busy.is_empty() {
+            tracing::warn!(table = %table.name, partitions = ?busy, "retention waits for consumers to load or commit");
+        }
+        // Compaction may have dropped some meanwhile.
+        let state = self.state();
+        let partition_of = |name: &str| {
+            let table = state.table(table.incarnation)?;
+            Some(table.stream().offsets(table.segment(name)?.ordinal)?.partition)
+        };
+        going.retain(|name| partition_of(name).is_some_and(|partition| !busy.contains(&partition)));
+        Ok(going)
+    }
+
+    /// The expired segments of a partition up to the first that another one blocks, and that blocker.
+    fn removable<'a>(
+        &self,
+        table: &'a Table,
+        partition: u32,
+        expired: &BTreeSet<&str>,
+        is_upsert: bool,
+    ) -> (Vec<&'a Segment>, Option<&'a Segment>) {
+        let committed = || {
+            let listed = table.stream().committed(partition);
+            listed.filter_map(|(at, offsets)| Some((&**table.segment_by_ordinal(at)?, is_history(offsets))))
+        };
+        let is_expired = |segment: &Segment| expired.contains(&*segment.name);
+        // A loaded row may also have lost against an earlier one.
+        let history = committed().filter(|(segment, is_loaded)| *is_loaded && !is_expired(segment));
+        let mut kept: Vec<&Segment> = history.map(|(segment, _)| segment).collect();
+        let mut going = Vec::new();
+        for (segment, is_loaded) in committed() {
+            if !is_expired(segment) {
+                kept.extend((!is_loaded).then_some(segment));
+                continue;
+            }
+            // A replaced row would come back without the row that replaced it.
+            let blocker = kept.drain(..).find(|kept| is_upsert && self.may_have_replaced_rows(table, kept));
+            if blocker.is_some() {
+                return (going, blocker);
+            }
+            going.push(segment);
+        }
+        (going, None)
+    }
+
+    /// Stores the TTL watermarks in the files that would otherwise derive them from the rows that are `going`.
+    fn keep_watermarks(&self, table: &Table, partition: u32, going: &[&Segment]) -> Result<()> {
+        let going: BTreeSet<_> = going.iter().map(|segment| segment.ordinal).collect();
+        let mut follows_gap = false;
+        for segment in table.stream().committed(partition).filter_map(|(at, _)| table.segment_by_ordinal(at)) {
+            if going.contains(&segment.ordinal) {
+                follows_gap = true;
+            } else if follows_gap {
+                // Without a current row it may have only out-of-order ones, which a replay skips.
+                follows_gap = self.current_rows(table, segment)?.is_empty();
+                let Some(watermarks) = self.missing_watermarks(table, segment)? else { continue };
+                let copy = self.local_copy(&segment.name, &segment.key, segment.bytes)?;
+                let all = Part { name: segment.name.to_string(), rows: (0..segment.rows as u32).collect() };
+                self.rebuild(table, segment, &StoredSegment::open(&copy.path)?, vec![all], Some(&watermarks))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn may_have_replaced_rows(&self, table: &Table, segment: &Segment) -> bool {
+        let warn = |error: &Error| {
+            tracing::warn!(segment = %segment.name, error = %error_chain(error), "retention keeps the later segments");
+        };
+        self.current_rows(table, segment).inspect_err(warn).map_or(true, |current| current.len() < segment.rows)
+    }
+
+    /// Also removes the records of dropped tables.
+    fn record_blockers(&self, table: TableIncarnation, blockers: &[RetentionBlocker]) -> Result<()> {
+        // Fits a record.
+        const BLOCKERS_MAX: usize = 1_000;
+        let state = self.state();
+        let listed = &blockers[..blockers.len().min(BLOCKERS_MAX)];
+        let value = (!listed.is_empty()).then(|| serde_json::json!(listed).to_string());
+        let is_dropped = |key: &&str| key.parse().is_ok_and(|id| state.table(TableIncarnation(id)).is_none());
+        let dropped = state.records(RETENTION_BLOCKERS).map(|(key, _)| key).filter(is_dropped);
+        for (key, value) in dropped.map(|key| (key.to_owned(), None)).chain([(table.to_string(), value)]) {
+            if state.record(RETENTION_BLOCKERS, &key).map(|record| &record.value) != value.as_ref() {
+                let namespace = RETENTION_BLOCKERS.to_owned();
+                self.propose(Body::PutRecord(PutRecord { namespace, key, value, if_version: None }))?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,269 @@
+"""Upsert and dedup tables under TTLs, compaction, retention and loads of history, on one node and on two replicas."""
+
+import json
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from harness import eventually
+
+from system.files.task_fixture import DAY, Events, deployed, run_checks
+from system.streams.kafka_fixture import shared_kafka
+
+COMPACT = "UpsertCompactionTask"
+COUNTER = {"mode": "PARTIAL", "partialUpsertStrategies": {"n": "INCREMENT"}}
+NOW = int(time.time() * 1000)
+OLD = NOW - 10 * DAY
+
+
+def row(key, ts, **others):
+    return {"id": key, "ts": ts, **others}
+
+
+def with_retention(site, **config):
+    segments = {"timeColumnName": "ts", "retentionTimeUnit": "DAYS", "retentionTimeValue": "7"}
+    return Events(site, "REALTIME", segmentsConfig=segments | {"replication": replicas(site)}, **config)
+
+
+def replicas(site):
+    return 2 if "server" in site.nodes else 1
+
+
+def expire(table):
+    return int(table.site.call("POST", f"/tables/{table}/retention").ok()["status"].split()[0])
+
+
+def configure(table, **changes):
+    config = table.site.get(f"/tables/{table}")["REALTIME"]
+    table.site.call("PUT", f"/tables/{table}_REALTIME", config | changes).ok()
+
+
+def expect_everywhere(table, columns, expected, rest=""):
+    """Brokers take turns among the replicas that have caught up."""
+    states = f"SELECT DISTINCT state, offset_lag FROM system.partitions WHERE table_name = '{table}'"
+    eventually(lambda: table.site.rows(states), [["consuming", 0]])
+    table.await_rows(columns, expected, rest)
+    for _ in range(12):
+        table.expect(columns, expected, rest)
+
+
+def check_across_a_restart(site, *scenarios):
+    """A scenario yields the arguments of `expect_everywhere`. One replica restarts, and has no snapshots then."""
+    checks = [check for scenario in scenarios for check in scenario(site)]
+    for check in checks:
+        expect_everywhere(*check)
+    node = site.nodes.get("server", site.controller)
+    node.kill()
+    for snapshot in node.data.rglob("upsert.snapshot"):
+        snapshot.unlink()
+    node.start()
+    for check in checks:
+        expect_everywhere(*check)
+
+
+def compaction_with_a_ttl(site):
+    upsert = {"metadataTTL": 100, "snapshot": "DISABLE"}
+    for is_added_later in (False, True):
+        table = Events(site, "REALTIME", upsertConfig={} if is_added_later else upsert)
+        table.append([row(1, 0), row(2, 500), row(1, 450)], commit=True)
+        table.append([row(2, 501)], commit=True)
+        if is_added_later:
+            configure(table, upsertConfig=upsert)
+        expect_everywhere(table, "count(*)", [[3]])
+        assert table.run(COMPACT) == "removed 1 replaced row"
+        yield table, "id, ts", [[1, 0], [1, 450], [2, 501]], "ORDER BY 1, 2"
+
+
+def deletion_of_a_version_with_a_ttl(site):
+    table = Events(site, "REALTIME", upsertConfig={"metadataTTL": 100})
+    table.append([row(key, ts) for ts in (0, 80, 160) for key in (1, 2)], commit=True)
+    site.wait(table.delete("id = 2 AND ts = 80", 0))
+    yield table, "id, ts", [[1, 160], [2, 160]], "ORDER BY 1"
+
+
+def wrong_and_late_times(site):
+    upsert = {"metadataTTL": DAY, "deleteRecordColumn": "gone"}
+    for config, kept in [({"upsertConfig": upsert}, NOW + 90), ({"dedupConfig": {"metadataTTL": DAY}}, NOW)]:
+        table = Events(site, "REALTIME", **config)
+        table.append([*(row(key, NOW + key) for key in range(10)), row(99, NOW * 1000)], commit=True)
+        table.append([row(number % 10, NOW + number) for number in range(100)])
+        yield table, "count(*), min(ts)", [[11, kept]]
+    table = Events(site, "REALTIME", upsertConfig=upsert)
+    late = [row(3, NOW - 2 * DAY + version) for version in range(4)]
+    table.append([row(1, NOW), row(2, NOW), *late[:2]], commit=True)
+    table.append([row(1, NOW + 1), row(2, NOW + 1), late[2], late[3] | {"gone": True}])
+    yield table, "id", [[1], [2]], "ORDER BY 1"
+
+
+def removal_under_uncommitted_rows(site):
+    def drop_all(table):
+        site.call("DELETE", f"/segments/{table}").ok()
+
+    for remove in (expire, drop_all):
+        table = with_retention(site, upsertConfig=COUNTER)
+        table.append([row(1, OLD, name="a", n=100), row(2, OLD, name="b", n=100)], commit=True)
+        table.append([row(1, NOW, n=1)])
+        table.await_rows("n", [[101]], "WHERE id = 1")
+        remove(table)
+        yield table, "name, n", [["a", 101]]
+
+    # A late row and a duplicate must not appear once the row that they lost against is gone.
+    for config in ({"upsertConfig": {"dropOutOfOrderRecord": True}}, {"dedupConfig": {}}):
+        table = with_retention(site, **config)
+        table.append([row(1, OLD)], commit=True)
+        table.append([row(1, OLD - 1), row(2, NOW)])
+        table.await_rows("count(*)", [[2]])
+        assert expire(table) == 1
+        yield table, "id", [[2]]
+
+
+def retention_beside_updates(site):
+    """Whether an update came before the deletion or after it, its first result must stay."""
+    table, keys = with_retention(site, upsertConfig=COUNTER), 5000
+    table.append([row(key, OLD, n=100) for key in range(keys)], commit=True)
+    seen = []
+    with ThreadPoolExecutor() as pool:
+        expiry = None
+        while len(seen) < 3 or not expiry.done():
+            key = len(seen)
+            assert key < keys
+            table.append([row(key, NOW, n=1)])
+            expiry = expiry or pool.submit(expire, table)
+            deadline = time.monotonic() + 60
+            while not (found := site.rows(f"SELECT id, n FROM {table} WHERE id = {key} AND ts = {NOW}")):
+                assert time.monotonic() < deadline
+            seen += found
+        assert expiry.result() == 1
+    yield table, "id, n", seen, f"ORDER BY 1 LIMIT {keys}"
+
+
+def retention_of_the_watermark(site):
+    """The files are from before the TTL, so the late key's TTL starts at a time that only the expired one has."""
+    table = with_retention(site, upsertConfig={})
+    table.append([row(1, OLD), row(2, OLD)], commit=True)
+    table.append([row(3, OLD - DAY), row(4, OLD), row(5, OLD), row(3, NOW)], commit=True)
+    configure(table, upsertConfig={"metadataTTL": 100})
+    assert expire(table) == 1
+    yield table, "id", [[3], [4], [5]], "ORDER BY 1"
+
+
+def a_future_time_and_retention(site):
+    def filled(**config):
+        table = with_retention(site, **config)
+        table.append([row(1, OLD), row(9, NOW * 1000)], commit=True)
+        table.append([row(1, OLD + 1), row(2, OLD)], commit=True)
+        return table
+
+    dedup = filled(dedupConfig={})
+    assert expire(dedup) == 1
+    yield dedup, "id", [[1], [9]], "ORDER BY 1"
+
+    table = filled(upsertConfig={})
+    assert expire(table) == 0
+    assert f"expired segments after `{table}__0__0__" in site.controller.gamay("status")
+    table.run(COMPACT, {"bufferTimePeriod": "0s"})
+    assert expire(table) == 1
+    assert "expired segments" not in site.controller.gamay("status")
+    yield table, "id", [[9]]
+
+
+def empty_lists(site):
+    cases = {"OVERWRITE": ["b"], "IGNORE": ["b"], "APPEND": ["b"], "UNION": ["b"], "FORCE_OVERWRITE": []}
+    for strategy, expected in cases.items():
+        upsert = {"mode": "PARTIAL", "partialUpsertStrategies": {"tags": strategy}}
+        table = Events(site, "REALTIME", upsertConfig=upsert)
+        table.append([row(1, ts, tags=tags) for ts, tags in enumerate([[], ["b"], []])])
+        yield table, "ts, tags", [[2, expected]]
+
+
+def delete_columns(site):
+    numbers = ([1], [0, 2, -1, None])
+    fractions = ([1, 1.5], [0.5, 2, -1, None])
+    cases = {"name": (["true", "TRUE", "1"], ["false", "yes", "0", "", None]), "n": numbers, "peak": numbers}
+    metrics = {"f": "FLOAT", "d": "DOUBLE", "b": "BIG_DECIMAL"}
+    for column, (deleting, others) in (cases | dict.fromkeys(metrics, fractions)).items():
+        table = Events(site, "REALTIME", metrics=metrics, upsertConfig={"deleteRecordColumn": column})
+        values = list(enumerate(others + deleting))
+        table.append([row(key, 0) for key, _ in values] + [row(key, 1, **{column: of}) for key, of in values], True)
+        assert site.rows(f"DELETE FROM {table} WHERE id IN (0, {len(others)})")[0][0] == 1
+        yield table, "id, ts", [[key, 1] for key in range(1, len(others))], "ORDER BY 1"
+    config = site.get(f"/tables/{table}")["REALTIME"] | {"upsertConfig": {"deleteRecordColumn": "tags"}}
+    assert "BOOLEAN, STRING or number" in site.call("PUT", f"/tables/{table}", config).text
+
+
+class Migrated(Events):
+    """A table on Kafka that is created paused. The producer chooses partitions as Kafka's Java client does."""
+
+    def __init__(self, site, partitions):
+        super().__init__(site)
+        self.kafka = shared_kafka()
+        self.topic, self.producer = self.kafka.create_topic(partitions), self.kafka.producer()
+        self.index = {"streamConfigs": self.kafka.stream_configs(self.topic), "sortedColumn": ["n"]}
+        config = {
+            "tableName": self.name,
+            "tableType": "REALTIME",
+            "segmentsConfig": {"timeColumnName": "ts", "replication": replicas(site)},
+            "tableIndexConfig": self.index,
+            "upsertConfig": COUNTER | {"deleteRecordColumn": "gone", "deletedKeysTTL": 5},
+        }
+        body = {"tableName": self.name, "schema": site.get(f"/schemas/{self}"), "realtime": config}
+        site.call("POST", "/tableConfigs?paused=true", body).ok()
+
+    def load(self, rows, fails=False):
+        file = self.site.controller.folder / "history.jsonl"
+        file.write_text("\n".join(map(json.dumps, rows)))
+        return self.site.controller.gamay("ingest", str(file), "--table", self.name, fails=fails)
+
+    def send(self, rows):
+        for message in rows:
+            self.kafka.produce(self.topic, [message], -1, self.producer, key=str(message["id"]))
+
+
+def history(site):
+    table, keys = Migrated(site, 3), range(30)
+    table.load([row(key, NOW + 10, n=100) for key in keys])
+    table.load([row(key, NOW + 5 + key % 2 * 10, n=200) for key in keys])
+    # By key: an older row, a tie, a newer row, a delete, and nothing.
+    changes = [{"ts": NOW}, {"ts": NOW + 15}, {"ts": NOW + 20}, {"ts": NOW + 20, "gone": True}]
+    table.send([{"id": key, "n": 1, **changes[key % 5]} for key in keys if key % 5 < 4])
+    expected = [[key, 100 + key % 2 * 100 + (key % 5 in (1, 2))] for key in keys if key % 5 != 3]
+
+    assert "numPartitions 3" in site.call("POST", f"/tables/{table}/resumeConsumption").text
+    partitioning = {"columnPartitionMap": {"id": {"functionName": "Murmur", "numPartitions": 3}}}
+    configure(table, tableIndexConfig=table.index | {"segmentPartitionConfig": partitioning})
+    site.call("POST", f"/tables/{table}/resumeConsumption").ok()
+    check = (table, "id, n", expected, "ORDER BY 1 LIMIT 99")
+    expect_everywhere(*check)
+    assert "before its first start" in table.load([row(99, NOW)], fails=True)
+    first = site.get(f"/segments/{table}")[0]["REALTIME"][0]
+    assert "together" in site.call("DELETE", f"/segments/{table}/{first}").text
+
+    site.controller.gamay("stream", "commit", table.name)
+    table.run(COMPACT, {"bufferTimePeriod": "0s"})
+    table.await_rows("count(*)", [[len(keys)]], "OPTION(skipUpsert=true)")
+    backup = str(site.controller.folder / "backup")
+    site.controller.gamay("backup", backup, "--table", table.name)
+    site.controller.gamay("restore", backup, "--replace")
+    yield check
+
+
+def ttls(site):
+    check_across_a_restart(site, compaction_with_a_ttl, deletion_of_a_version_with_a_ttl, wrong_and_late_times)
+
+
+def retention(site):
+    scenarios = (removal_under_uncommitted_rows, retention_beside_updates, retention_of_the_watermark)
+    check_across_a_restart(site, *scenarios, a_future_time_and_retention)
+
+
+def merges(site):
+    check_across_a_restart(site, empty_lists, delete_columns)
+
+
+def test_a_restart_changes_no_answer(args):
+    with deployed(args.gamay) as site:
+        run_checks(site, ttls, retention, merges)
+
+
+def test_replicas_agree(args):
+    with deployed(args.gamay, clustered=True) as site:
+        check_across_a_restart(site, compaction_with_a_ttl, retention_beside_updates, history)
