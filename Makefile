@@ -147,13 +147,13 @@ test-cluster: $(OPTIMISED) $(WEED)
 	$(TESTS_PATH) python3 -m system.cluster.cluster_faults --gamay $(GAMAY) --weed $(WEED) $(ARGS)
 
 .PHONY: soak test-faults
-test-faults: $(OPTIMISED)
+test-faults: $(OPTIMISED) $(VENV)/ready
 	@sh .ci/packages cluster
-	$(TESTS_PATH) python3 -m soak --gamay $(GAMAY) --out $(TARGET)/soak --scenarios $(ARGS)
+	$(TESTS_PATH) $(VENV)/bin/python -m soak --gamay $(GAMAY) --out $(TARGET)/soak --scenarios $(ARGS)
 
-soak: $(OPTIMISED) $(WEED)
-	@sh .ci/packages cluster
-	$(TESTS_PATH) python3 -m soak --gamay $(GAMAY) --weed $(WEED) --out $(TARGET)/soak \
+soak: $(OPTIMISED) $(WEED) $(VENV)/ready
+	@sh .ci/packages test && sh .ci/packages cluster
+	$(TESTS_PATH) $(VENV)/bin/python -m soak --gamay $(GAMAY) --weed $(WEED) --out $(TARGET)/soak \
 	    $(addprefix --seed=,$(SEED)) $(addprefix --seconds=,$(DURATION)) $(ARGS)
 
 .PHONY: test-upgrade test-import

@@ -2,6 +2,7 @@
 
 import argparse
 import collections
+import contextlib
 import json
 import os
 import shutil
@@ -13,10 +14,13 @@ import time
 import traceback
 from pathlib import Path
 
+from system.streams.kafka_fixture import install_kafka
+
 from soak.faults import EXCLUSIVE, OVERLAPPING
 from soak.nodes import SHAPES, run
 from soak.runner import DEEP_STORES, Run
 from soak.scenarios import SCENARIOS, run_scenario
+from soak.streams.sources import SOURCES, Services
 from soak.tables import OPERATIONS
 
 
@@ -37,7 +41,10 @@ def parse_options():
     fixed.add_argument("--deep-store", choices=sorted(set(DEEP_STORES)))
     for flag, kinds in (("--faults", EXCLUSIVE + OVERLAPPING), ("--operations", OPERATIONS)):
         fixed.add_argument(flag, nargs="+", choices=kinds, metavar="KIND", help=", ".join(kinds))
+    sources = "where the real-time tables read from (default: all): " + ", ".join(SOURCES)
+    parser.add_argument("--sources", nargs="+", choices=SOURCES, default=list(SOURCES), metavar="KIND", help=sources)
     options = parser.parse_args()
+    options.needs_kafka = options.scenarios is None and options.sources != ["embedded"]
     if not options.weed and options.scenarios is None and options.deep_store in (None, "s3"):
         parser.error("give --weed, or --deep-store default or file")
     return options
@@ -54,9 +61,11 @@ def run_isolated():
         return subprocess.run(command, env=env).returncode
 
 
-def run_seed(seed, options):
+def run_seed(seed, options, services):
     shutil.rmtree(options.out / str(seed), ignore_errors=True)
-    soak = Run(seed, options)
+    if services:
+        services.recover()
+    soak = Run(seed, options, services)
     if not options.json:
         print(f"seed {seed}: {soak.shape} nodes, {soak.store} deep store", flush=True)
     soak.execute()
@@ -91,6 +100,9 @@ def passes(name, options):
 def main():
     options = parse_options()
     if not options.isolated:
+        if options.needs_kafka:
+            # The namespaces have no network.
+            install_kafka()
         sys.exit(run_isolated())
     run("ip", "link", "set", "lo", "up")
     if options.scenarios is not None:
@@ -98,7 +110,8 @@ def main():
         if not options.json:
             print(f"{sum(results)} passed, {results.count(False)} failed")
         sys.exit(not all(results))
-    timelines = [run_seed(seed, options) for seed in range(options.seed, options.seed + options.seeds)]
+    with Services() if options.needs_kafka else contextlib.nullcontext() as services:
+        timelines = [run_seed(seed, options, services) for seed in range(options.seed, options.seed + options.seeds)]
     failed = sum(bool(timeline.violations) for timeline in timelines)
     if not options.json:
         counts = sum((timeline.counts for timeline in timelines), collections.Counter())

@@ -12,6 +12,7 @@ from harness import wait_for
 
 from soak.model import add
 from soak.nodes import REQUEST_ERRORS
+from soak.streams.tables import OPERATIONS as STREAM_OPERATIONS
 from soak.tables import Table, select_ids
 
 # How long a fault may last before the cluster must have noticed it and routed around it.
@@ -28,7 +29,8 @@ class OperatorNeeded(Exception):
 
 
 class Checks:
-    def __init__(self, workload):
+    def __init__(self, workload, streams):
+        self.streams = streams
         self.workload, self.cluster, self.timeline = workload, workload.cluster, workload.timeline
         self.rng = random.Random(f"{workload.seed} checks")
         self.probe = self.new_table("probe")
@@ -136,6 +138,7 @@ class Checks:
 
     def healed(self, faults):
         """Waits until every table is whole on every broker, and the cluster takes loads. Does what the status asks."""
+        acknowledged = self.streams.acknowledged()
 
         def whole():
             self.restart_stopped_nodes()
@@ -152,6 +155,7 @@ class Checks:
             for broker in self.cluster.having("broker"):
                 for table in self.workload.tables:
                     self.workload.query(broker, table)
+            self.streams.require_healed(acknowledged)
             if not self.probe.writable():
                 self.probe = self.new_table("probe")
             for controller in self.cluster.having("controller"):
@@ -212,7 +216,7 @@ class Checks:
 
     def operations(self):
         """An operation that always fails would otherwise pass every check."""
-        for name in self.workload.operations:
+        for name in [*self.workload.operations, *(f"stream {name}" for name in STREAM_OPERATIONS)]:
             counts = self.timeline.counts
             if counts[f"{name} failed"] >= ATTEMPTS_MIN and not counts[f"{name} acknowledged"]:
                 self.timeline.violate("never acknowledged", f"{name} failed {counts[f'{name} failed']} times")

@@ -44,8 +44,8 @@ class NotApplicable(Exception):
 class Faults:
     """Draws faults for one round. No node gets two."""
 
-    def __init__(self, cluster, rng, proxy):
-        self.cluster, self.rng, self.proxy = cluster, rng, proxy
+    def __init__(self, cluster, rng, proxy, services=None):
+        self.cluster, self.rng, self.proxy, self.services = cluster, rng, proxy, services
         self.taken = set()
 
     def pick(self, role=None):
@@ -193,6 +193,26 @@ class Faults:
         yield Fault("throttle the deep store", self.cluster.having("controller"))
         self.proxy.throttled = False
 
+    def kafka_outage(self):
+        if not self.services:
+            raise NotApplicable
+        kafka = self.services.kafka
+        if self.rng.random() < 0.5:
+            kafka.kill()
+            yield Fault("kill Kafka")
+            kafka.start()
+        else:
+            kafka.process.send_signal(signal.SIGSTOP)
+            yield Fault("pause Kafka")
+            kafka.process.send_signal(signal.SIGCONT)
+
+    def registry_outage(self):
+        if not self.services:
+            raise NotApplicable
+        self.services.registry.schemas = {}
+        yield Fault("hide the schemas of the registry")
+        self.services.recover_registry()
+
     def decommission(self, role="server"):
         node = self.pick(role)
         self.taken.add(self.join_like(node))
@@ -242,6 +262,8 @@ class Faults:
 EXCLUSIVE = ["wipe", "restore_directory", "clone_directory", "decommission", "replace_controller"]
 # These start in this order, so that the firewall rules name the new addresses.
 OVERLAPPING = [
+    "kafka_outage",
+    "registry_outage",
     "new_address",
     "kill",
     "terminate",

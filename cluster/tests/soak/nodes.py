@@ -22,7 +22,8 @@ SHAPES = {
 HTTP_PORTS = {"controller": 9000, "broker": 8099, "server": 8097}
 PLANES = {"query": 8098, "control": 8095, "bulk": 8096}
 NODE_FLAGS = ["--shards=1", "--memory-mib=1024", "--disk-reserve-mib=8"]
-DISK_SIZE = "256m"
+# The embedded stream takes no appends with less than 256 MiB free.
+DISK_SIZE = "384m"
 REQUEST_ERRORS = (OSError, http.client.HTTPException)
 
 

@@ -11,6 +11,7 @@ from soak.checks import DETECTION_SECONDS, Checks
 from soak.deep_store import ThrottlingProxy
 from soak.faults import EXCLUSIVE, OVERLAPPING, Faults, NotApplicable
 from soak.nodes import REQUEST_ERRORS, SHAPES, SoakCluster
+from soak.streams.workload import StreamWorkload
 from soak.tables import OPERATIONS
 from soak.timeline import Timeline
 from soak.workload import Workload
@@ -28,8 +29,8 @@ class Failed(Exception):
 class Run:
     """The seed fixes the cluster and the sequence of faults, but not the timing."""
 
-    def __init__(self, seed, options):
-        self.seed, self.options, self.rng = seed, options, random.Random(seed)
+    def __init__(self, seed, options, services):
+        self.seed, self.options, self.services, self.rng = seed, options, services, random.Random(seed)
         shape, store = self.rng.choice(list(SHAPES)), self.rng.choice(DEEP_STORES)
         self.shape, self.store = options.shape or shape, options.deep_store or store
         # Each seed leaves some kinds out, so that a fault which shows early does not hide the others in every run.
@@ -61,9 +62,11 @@ class Run:
             try:
                 cluster = SoakCluster(self.options.gamay, self.folder, self.shape, *self.deep_store(stack))
                 workload = Workload(stack.enter_context(cluster), self.timeline, self.seed, self.operations)
-                checks = Checks(workload)
+                streams = StreamWorkload(cluster, self.timeline, self.seed, self.services, self.options.sources)
+                checks = Checks(workload, streams)
                 stack.callback(checks.processes)
                 stack.enter_context(workload)
+                stack.enter_context(streams)
                 self.rounds(cluster, checks)
             except Failed:
                 pass
@@ -88,6 +91,8 @@ class Run:
             self.sleep(self.rng.uniform(1, 3))
             checks.healed(self.round(cluster, checks))
             checks.processes()
+        self.sleep(0)
+        checks.streams.compare_replicas()
         checks.operations()
 
     def round(self, cluster, checks):
@@ -95,7 +100,7 @@ class Run:
         drawn = self.rng.sample(self.faults, min(len(self.faults), self.rng.choice(FAULTS_PER_ROUND)))
         kinds = [kind for kind in drawn if kind in EXCLUSIVE][:1] + [kind for kind in OVERLAPPING if kind in drawn]
         brief, seconds = self.rng.random() < BRIEF_ROUNDS, self.rng.uniform(*BRIEF_SECONDS)
-        source, faults = Faults(cluster, self.rng, self.proxy), []
+        source, faults = Faults(cluster, self.rng, self.proxy, self.services), []
 
         with contextlib.ExitStack() as stack:
             for kind in kinds:

@@ -59,6 +59,10 @@ def install(name, *commands, pom=POM):
     return directory
 
 
+def install_kafka():
+    return install(KAFKA_VERSION, "mvn -q -B dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory=lib")
+
+
 def retry(action):
     """Returns the result of the first call that raises no error."""
     return wait_for("a server", lambda: [action()], 180, retried=(OSError, KafkaException))[0]
@@ -104,9 +108,7 @@ class Kafka(JavaServer):
 
     def start(self):
         """Starts the broker, or restarts it after kill() with the same data and ports."""
-        home = install(
-            KAFKA_VERSION, "mvn -q -B dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory=lib"
-        )
+        home = install_kafka()
         options = ["-Xmx512m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", f"{home}/lib/*"]
         if not (self.dir / "data").exists():
             self.configure()

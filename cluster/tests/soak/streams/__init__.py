@@ -1,0 +1,1 @@
+"""Real-time tables under the soak test's faults."""
