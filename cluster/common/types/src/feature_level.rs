@@ -29,11 +29,13 @@ pub const SCALED_DECIMALS: u32 = 4;
 
 /// The recorded time up to which a hybrid table's offline half is complete.
 pub const HYBRID_WATERMARK: u32 = 5;
+/// Restarts that rely on the journal alone.
+pub const JOURNAL: u32 = 5;
 /// Followers of the embedded stream's log.
 pub const REPLICATED_LOG: u32 = 5;
 /// Stream settings that older servers would refuse or read differently.
 pub const STREAM_SETTINGS: u32 = 5;
-/// Upsert rules that every replica must apply alike, and segments loaded into upsert tables.
+/// Upsert rules that every replica must apply alike, and loaded or merged segments in upsert tables.
 pub const UPSERT_HISTORY: u32 = 5;
 
 /// The highest level that this version supports.

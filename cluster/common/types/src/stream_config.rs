@@ -534,7 +534,8 @@ fn parse_partition_ids(text: &str) -> Option<BTreeSet<u32>> {
     (!ids.is_empty()).then_some(ids)
 }
 
-fn parse_size(text: &str) -> Option<u64> {
+/// Bytes from a size such as `200M` or `1.5GB`.
+pub fn parse_size(text: &str) -> Option<u64> {
     let text = text.to_ascii_uppercase();
     let text = text.strip_suffix('B').unwrap_or(&text);
     let units = [("K", 10), ("M", 20), ("G", 30), ("T", 40), ("", 0)];

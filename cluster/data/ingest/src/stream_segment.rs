@@ -30,6 +30,17 @@ pub const ARRIVAL_COLUMN: &str = "$arrival";
 pub const OUT_OF_ORDER_COLUMN: &str = "$outOfOrder";
 /// A hidden DOUBLE column of an upsert or dedup table with a TTL: the watermark that each row met on arrival.
 pub const WATERMARK_COLUMN: &str = "$watermark";
+/// A hidden LONG column of a merged upsert segment: the sequence of the segment in which each row arrived.
+pub const SEQUENCE_COLUMN: &str = "$sequence";
+
+/// The values of a segment's hidden columns.
+#[derive(Default)]
+pub(crate) struct Hidden {
+    /// `None` if they count up from 0.
+    pub arrivals: Option<Vec<i32>>,
+    pub sequences: Option<Vec<i64>>,
+    pub watermarks: Option<Vec<f64>>,
+}
 
 pub struct StreamSegment<'a> {
     pub name: &'a str,
@@ -50,7 +61,7 @@ impl StreamSegment<'_> {
         read: impl Fn(&ColumnSpec, Range<u32>) -> Result<ArrayRef, E>,
     ) -> Result<Segment, E> {
         let specs = self.config.column_specs(self.schema).map_err(|error| Error::Schema(error.to_string()))?;
-        self.write_columns(path, &specs, None, None, read)
+        self.write_columns(path, &specs, Hidden::default(), read)
     }
 
     /// Like [`StreamSegment::write`], but merges rows as the table's [`Rollup`] says. Also returns how many rows remain.
@@ -66,25 +77,26 @@ impl StreamSegment<'_> {
         let rollup = Rollup::of(self.config, self.schema).filter(|_| self.feature_level >= STREAM_SETTINGS);
         let specs = self.config.column_specs(self.schema).map_err(|error| Error::Schema(error.to_string()))?;
         let Some(rollup) = rollup else {
-            return Ok((self.write_columns(path, &specs, None, watermarks, read)?, self.rows));
+            return Ok((
+                self.write_columns(path, &specs, Hidden { watermarks, ..Hidden::default() }, read)?,
+                self.rows,
+            ));
         };
         let column = |at| self.read_column(&specs, at, &read);
         let groups = rollup.group(self.rows, column)?;
         let merged = StreamSegment { rows: groups.count(), identity: self.identity.clone(), ..*self };
         let merged_column = |at| column(at).map(|rows| rollup.merge(&groups, at, rows));
-        Ok((merged.write_file(path, &specs, None, None, merged_column)?, merged.rows))
+        Ok((merged.write_file(path, &specs, Hidden::default(), merged_column)?, merged.rows))
     }
 
-    /// `arrivals` has the rows' numbers in the stream, unless they count up from 0.
     pub(crate) fn write_columns<E: From<Error>>(
         &self,
         path: &Path,
         specs: &[ColumnSpec],
-        arrivals: Option<Vec<i32>>,
-        watermarks: Option<Vec<f64>>,
+        hidden: Hidden,
         read: impl Fn(&ColumnSpec, Range<u32>) -> Result<ArrayRef, E>,
     ) -> Result<Segment, E> {
-        self.write_file(path, specs, arrivals, watermarks, |at| self.read_column(specs, at, &read))
+        self.write_file(path, specs, hidden, |at| self.read_column(specs, at, &read))
     }
 
     fn read_column<E>(
@@ -110,8 +122,7 @@ impl StreamSegment<'_> {
         &self,
         path: &Path,
         specs: &[ColumnSpec],
-        arrivals: Option<Vec<i32>>,
-        watermarks: Option<Vec<f64>>,
+        Hidden { arrivals, sequences, watermarks }: Hidden,
         column: impl Fn(usize) -> Result<Column, E>,
     ) -> Result<Segment, E> {
         let invalid = |error: cluster_types::Error| Error::Schema(error.to_string());
@@ -161,6 +172,10 @@ impl StreamSegment<'_> {
             self.out_of_order.iter().for_each(|row| flags[*row as usize] = 1);
             let flags = Column { data: Data::Bool(flags), nulls: None, lists: None };
             write(&ColumnSpec::new(OUT_OF_ORDER_COLUMN, DataType::Boolean), flags)?;
+        }
+        if let Some(sequences) = sequences {
+            let sequences = Column { data: Data::I64(sequences), nulls: None, lists: None };
+            write(&ColumnSpec::new(SEQUENCE_COLUMN, DataType::Long), sequences)?;
         }
         if let Some(watermarks) = watermarks {
             let watermarks = Column { data: Data::F64(watermarks), nulls: None, lists: None };

@@ -1,5 +1,6 @@
 //! What Kafka and the embedded log have in common. All calls block, so they must not run on an async runtime's workers.
 
+use std::task::Waker;
 use std::time::Duration;
 
 use cluster_catalog::realtime::Position;
@@ -68,6 +69,19 @@ pub trait PartitionReader: Send {
     /// Returns as soon as there are messages (at most `limit`, and about 1 MiB), or with none after `wait`.
     /// An error leaves the position unchanged.
     fn poll(&mut self, limit: usize, wait: Duration) -> Result<Messages>;
+
+    /// Like [`PartitionReader::poll`], but does not wait for messages. `None` if the stream has not responded yet.
+    ///
+    /// After a call without messages, `waker` is woken when there may be some. It must be the same in every call.
+    fn try_poll(&mut self, limit: usize, waker: &Waker) -> Result<Option<Messages>> {
+        waker.wake_by_ref();
+        self.poll(limit, Duration::from_millis(250)).map(Some)
+    }
+
+    /// When to call [`PartitionReader::try_poll`] again without a wake, if within the next second.
+    fn retry_after(&self) -> Option<Duration> {
+        None
+    }
 }
 
 /// `None` for the start and the end of a partition.

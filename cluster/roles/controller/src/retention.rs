@@ -64,7 +64,8 @@ impl Controller {
                 Rejection::RetentionHeld { table: table.name.clone(), segments, of: table.segment_count() as u64 };
             return Err(Error::Catalog(held.into()));
         }
-        let names = crate::retention_hybrid::deletable(&state, table, now_ms)?;
+        let mut names = crate::retention_hybrid::deletable(&state, table, now_ms)?;
+        self.keep_null_times(&state, table, &mut names, now_ms)?;
         self.record_uncopied(&state, table, now_ms)?;
         if !names.is_empty() {
             self.check_not_frozen()?;

@@ -2,13 +2,13 @@
 
 use crate::retention::{expired, retention_ms};
 use crate::{Controller, Result};
-use cluster_catalog::{State, Table};
-use cluster_routing::hybrid::Hybrid;
+use cluster_catalog::{Segment, State, Table};
+use cluster_routing::hybrid::{Hybrid, NullTimes};
 use cluster_types::TableType;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-/// The expired segments that may be deleted now.
+/// The expired segments whose rows with a time are no longer needed.
 pub(crate) fn deletable(state: &State, table: &Table, now_ms: i64) -> Result<Vec<String>> {
     let mut names = expired(table, now_ms)?;
     if let Some((hybrid, times)) = expired_in_stream_only(state, table, now_ms)? {
@@ -35,6 +35,33 @@ fn expired_in_stream_only<'a>(
 }
 
 impl Controller {
+    /// Keeps the segments whose rows without a time the task's next run will copy. Pushed rows may have replaced all others.
+    pub(crate) fn keep_null_times(
+        &self,
+        state: &State,
+        table: &Table,
+        names: &mut Vec<String>,
+        now_ms: i64,
+    ) -> Result<()> {
+        let Some((hybrid, times)) = expired_in_stream_only(state, table, now_ms)? else { return Ok(()) };
+        let is_waiting = |segment: &Segment| {
+            hybrid.split.null_times() == Some(NullTimes::Moved)
+                && !hybrid.split.watermark.lists(&segment.name)
+                && segment.max_time_ms.is_some_and(|max| times.contains(&max))
+                && self.may_have_null_times(table, segment)
+        };
+        names.retain(|name| !table.segment(name).is_some_and(|segment| is_waiting(segment)));
+        Ok(())
+    }
+
+    fn may_have_null_times(&self, table: &Table, segment: &Segment) -> bool {
+        let column = table.config().ok().and_then(|config| config.segments_config.time_column_name.as_deref());
+        let footer = self.footer(segment).inspect_err(|error| {
+            tracing::warn!(segment = %segment.name, %error, "retention keeps a segment that it cannot read");
+        });
+        footer.map_or(true, |footer| column.and_then(|name| footer.column(name)).is_none_or(|of| of.has_nulls()))
+    }
+
     /// Records what a run leaves waiting, for `system.tables` and the metrics.
     pub(crate) fn record_uncopied(&self, state: &State, table: &Table, now_ms: i64) -> Result<()> {
         let Some((hybrid, times)) = expired_in_stream_only(state, table, now_ms)? else { return Ok(()) };

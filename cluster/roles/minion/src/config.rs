@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
+pub use crate::released::TaskType;
+
 /// The most subtasks of one task. The next run takes the rest.
 const SUBTASKS_MAX: u64 = 1000;
 /// Keeps sums of periods and times from overflowing.
@@ -16,55 +18,64 @@ const PERIOD_MS_MAX: u64 = 1000 * 366 * 24 * 3600 * 1000;
 pub(crate) const NODE_CREDENTIALS: &str = "minion.allowNodeCredentials";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum TaskType {
+#[non_exhaustive]
+pub enum TaskKind {
     MergeRollup,
     Purge,
     RealtimeToOfflineSegments,
     SegmentGenerationAndPush,
     UpsertCompaction,
+    UpsertCompactMerge,
 }
 
-impl TaskType {
-    pub const ALL: [TaskType; 5] = [
-        TaskType::MergeRollup,
-        TaskType::Purge,
-        TaskType::RealtimeToOfflineSegments,
-        TaskType::SegmentGenerationAndPush,
-        TaskType::UpsertCompaction,
+impl TaskKind {
+    pub const ALL: &[TaskKind] = &[
+        TaskKind::MergeRollup,
+        TaskKind::Purge,
+        TaskKind::RealtimeToOfflineSegments,
+        TaskKind::SegmentGenerationAndPush,
+        TaskKind::UpsertCompaction,
+        TaskKind::UpsertCompactMerge,
     ];
 
     /// Also the kind of its jobs.
     pub fn name(self) -> &'static str {
         match self {
-            TaskType::MergeRollup => "MergeRollupTask",
-            TaskType::Purge => "PurgeTask",
-            TaskType::RealtimeToOfflineSegments => "RealtimeToOfflineSegmentsTask",
-            TaskType::SegmentGenerationAndPush => "SegmentGenerationAndPushTask",
-            TaskType::UpsertCompaction => "UpsertCompactionTask",
+            TaskKind::MergeRollup => "MergeRollupTask",
+            TaskKind::Purge => "PurgeTask",
+            TaskKind::RealtimeToOfflineSegments => "RealtimeToOfflineSegmentsTask",
+            TaskKind::SegmentGenerationAndPush => "SegmentGenerationAndPushTask",
+            TaskKind::UpsertCompaction => "UpsertCompactionTask",
+            TaskKind::UpsertCompactMerge => "UpsertCompactMergeTask",
         }
     }
 
-    pub fn named(name: &str) -> Option<TaskType> {
-        TaskType::ALL.into_iter().find(|kind| kind.name() == name)
+    pub fn names() -> Vec<&'static str> {
+        TaskKind::ALL.iter().map(|kind| kind.name()).collect()
+    }
+
+    pub fn named(name: &str) -> Option<TaskKind> {
+        TaskKind::ALL.iter().copied().find(|kind| kind.name() == name)
     }
 }
 
-impl fmt::Display for TaskType {
+impl fmt::Display for TaskKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
     }
 }
 
-impl FromStr for TaskType {
+impl FromStr for TaskKind {
     type Err = cluster_controller::Error;
 
-    fn from_str(name: &str) -> Result<TaskType, Self::Err> {
-        TaskType::named(name).ok_or_else(|| Self::Err::NotFound {
-            what: "task type",
-            name: name.to_owned(),
-            hint: format!("; use one of {}", TaskType::ALL.map(TaskType::name).join(", ")),
-        })
+    fn from_str(name: &str) -> Result<TaskKind, Self::Err> {
+        TaskKind::named(name).ok_or_else(|| unknown_type(name, &TaskKind::names()))
     }
+}
+
+pub(crate) fn unknown_type(name: &str, known: &[&str]) -> cluster_controller::Error {
+    let hint = format!("; use one of {}", known.join(", "));
+    cluster_controller::Error::NotFound { what: "task type", name: name.to_owned(), hint }
 }
 
 /// The settings of one task type for one table.
@@ -72,7 +83,7 @@ impl FromStr for TaskType {
 pub struct TaskConfig(pub BTreeMap<String, String>);
 
 impl TaskConfig {
-    pub fn of(table: &TableConfig, kind: TaskType) -> Option<TaskConfig> {
+    pub fn of_kind(table: &TableConfig, kind: TaskKind) -> Option<TaskConfig> {
         table.other.get("task")?["taskTypeConfigsMap"].get(kind.name()).map(TaskConfig::from_json)
     }
 
@@ -161,10 +172,10 @@ impl Settings {
 /// What the tasks of a table act on, for the report of unused settings. An invalid task acts on nothing.
 pub fn in_effect(table: &TableConfig, schema: &Schema) -> Vec<String> {
     let describe = |kind| {
-        let config = TaskConfig::of(table, kind)?;
+        let config = TaskConfig::of_kind(table, kind)?;
         let task = crate::tasks::Task::new(kind, &config, table, schema).ok()?;
         let schedule = config.schedule().and_then(Result::ok).map(|schedule| schedule.to_string());
         Some(format!("{:?}", (task, schedule, config.subtasks_max().ok()?, config.worker_tag())))
     };
-    TaskType::ALL.into_iter().filter_map(describe).collect()
+    TaskKind::ALL.iter().copied().filter_map(describe).collect()
 }

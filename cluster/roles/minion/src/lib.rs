@@ -14,6 +14,7 @@ mod known_keys;
 pub mod metadata;
 mod process;
 mod push_survey;
+mod released;
 mod runner;
 pub mod schedule;
 pub mod subtask;

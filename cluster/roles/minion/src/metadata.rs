@@ -1,12 +1,14 @@
 //! What tasks remember between runs, in catalog records.
 
-use crate::config::TaskType;
+use crate::config::TaskKind;
 use cluster_catalog::command::{PutRecord, ROWS_MAX};
 use cluster_catalog::jobs::Transaction;
 use cluster_catalog::{Body, State};
 use cluster_types::TableIncarnation;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+
+pub use crate::released::set_stopped;
 
 /// Minions may write the namespaces that start with this.
 const OF_TABLE: &str = "task.table.";
@@ -25,7 +27,7 @@ pub struct Run {
 pub struct Metadata(String);
 
 impl Metadata {
-    pub fn of(table: TableIncarnation, kind: TaskType) -> Metadata {
+    pub fn of_kind(table: TableIncarnation, kind: TaskKind) -> Metadata {
         Metadata(format!("{OF_TABLE}{table}.{kind}"))
     }
 
@@ -52,7 +54,7 @@ pub fn is_stopped(state: &State, kind: &str) -> bool {
     state.record(STOPPED, kind).is_some()
 }
 
-pub fn set_stopped(kind: TaskType, stopped: bool) -> Transaction {
+pub fn set_kind_stopped(kind: TaskKind, stopped: bool) -> Transaction {
     put(STOPPED, kind.name(), stopped.then(String::new))
 }
 

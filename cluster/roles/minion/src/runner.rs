@@ -1,6 +1,6 @@
 //! The leader's part: takes subtasks back from dead workers, and ends jobs.
 
-use crate::config::TaskType;
+use crate::config::TaskKind;
 use crate::subtask::{Params, Status, Subtask};
 use crate::{delete, metadata, worker};
 use cluster_catalog::jobs::{Job, JobStatus, Transaction};
@@ -24,7 +24,7 @@ impl Runner for TaskRunner {
         let subtasks = Subtask::of(job)?;
         let updates = subtasks.iter().filter_map(|(key, subtask)| Some((key, update(context, job, subtask)?)));
         updates.take(UPDATES_MAX).for_each(|(key, subtask)| changes.put_step(&job.id, *key, &subtask));
-        match TaskType::named(&job.kind) {
+        match TaskKind::named(&job.kind) {
             _ if !changes.is_empty() => Ok(()),
             Some(_) => step_task(context, job, &subtasks, changes),
             None => delete::job::step(context, job, &subtasks, changes),

@@ -1,7 +1,7 @@
 //! Creates tasks, on request and from the cron expressions in table configs.
 
 use crate::Minion;
-use crate::config::{Settings, TaskConfig, TaskType};
+use crate::config::{Settings, TaskConfig, TaskKind, TaskType};
 use crate::metadata::{self, LAST_RUN, Metadata, Run};
 use crate::subtask::{PREFIX, Params, Subtask, Work};
 use crate::tasks::{Planning, Task};
@@ -17,6 +17,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use crate::released::lock;
+
 /// The table configs from before Gamay ran tasks. An upgrade alone must not start rolling up their rows.
 const DORMANT: (&str, &str) = ("task.scheduler", "dormant");
 const TICK: Duration = Duration::from_secs(1);
@@ -24,8 +26,8 @@ const TICK: Duration = Duration::from_secs(1);
 const RECORD_INTERVAL_MS: i64 = 60_000;
 const NAME_BYTES_MAX: usize = 100;
 
-pub struct Request {
-    pub kind: TaskType,
+pub struct Request<Kind = TaskType> {
+    pub kind: Kind,
     pub table: TableIncarnation,
     /// Win over the table's settings.
     pub overrides: TaskConfig,
@@ -41,24 +43,24 @@ pub struct Scheduled {
     pub work: Vec<Work>,
 }
 
-pub struct CronJob {
+pub struct CronJob<Kind = TaskType> {
     pub table: Arc<Table>,
-    pub kind: TaskType,
+    pub kind: Kind,
     pub schedule: std::result::Result<cron::Schedule, String>,
     pub enabled: bool,
     pub last_run: Option<Run>,
 }
 
-impl CronJob {
+impl<Kind> CronJob<Kind> {
     pub fn next_after(&self, time_ms: i64) -> Option<i64> {
         let (schedule, time) = (self.schedule.as_ref().ok()?, chrono::DateTime::from_timestamp_millis(time_ms)?);
         schedule.after(&time).next().filter(|_| self.enabled).map(|next| next.timestamp_millis())
     }
 }
 
-fn schedules(state: &State) -> impl Iterator<Item = (&Arc<Table>, TaskType, anyhow::Result<cron::Schedule>)> {
-    let pairs = state.tables().flat_map(|table| TaskType::ALL.map(|kind| (table, kind)));
-    pairs.filter_map(|(table, kind)| Some((table, kind, TaskConfig::of(table.config().ok()?, kind)?.schedule()?)))
+fn schedules(state: &State) -> impl Iterator<Item = (&Arc<Table>, TaskKind, anyhow::Result<cron::Schedule>)> {
+    let pairs = state.tables().flat_map(|table| TaskKind::ALL.iter().map(move |kind| (table, *kind)));
+    pairs.filter_map(|(table, kind)| Some((table, kind, TaskConfig::of_kind(table.config().ok()?, kind)?.schedule()?)))
 }
 
 pub(crate) fn scheduled_configs(state: &State) -> Vec<(TableIncarnation, u64)> {
@@ -66,18 +68,18 @@ pub(crate) fn scheduled_configs(state: &State) -> Vec<(TableIncarnation, u64)> {
 }
 
 /// Held by the one unfinished task of a type and table.
-pub fn lock(kind: TaskType, table: &Table) -> String {
+pub fn task_lock(kind: TaskKind, table: &Table) -> String {
     format!("{kind} of table {}", table.name)
 }
 
 impl Minion {
     /// Plans a task and queues it. Blocks.
-    pub fn schedule(&self, request: &Request) -> Result<Scheduled> {
+    pub fn schedule_task(&self, request: &Request<TaskKind>) -> Result<Scheduled> {
         let state = self.latest_state()?;
         state.require_level(feature_level::MINIONS, "minion tasks").map_err(cluster_catalog::Error::from)?;
         let result = self.generate(&state, request);
         let (metadata, error) =
-            (Metadata::of(request.table, request.kind), result.as_ref().err().map(|error| error_chain(error)));
+            (Metadata::of_kind(request.table, request.kind), result.as_ref().err().map(|error| error_chain(error)));
         let is_recorded = |last: Run| last.error == error && now_ms() - last.time_ms < RECORD_INTERVAL_MS;
         let created = result.as_ref().is_ok_and(|scheduled| scheduled.job.is_some());
         if !request.dry_run && (created || !metadata.get(&state, LAST_RUN).is_some_and(is_recorded)) {
@@ -86,11 +88,11 @@ impl Minion {
         result
     }
 
-    fn generate(&self, state: &State, request: &Request) -> Result<Scheduled> {
+    fn generate(&self, state: &State, request: &Request<TaskKind>) -> Result<Scheduled> {
         let kind = request.kind;
         let table = state.table(request.table).ok_or_else(|| Error::Refused("the table was dropped".to_owned()))?;
         let (table_config, schema) = (table.config()?, self.controller.schema_of(table)?);
-        let config = TaskConfig::of(table_config, kind).unwrap_or_default().overridden_by(&request.overrides);
+        let config = TaskConfig::of_kind(table_config, kind).unwrap_or_default().overridden_by(&request.overrides);
         let params = Params { table_name: table.name.clone(), config, triggered_by: request.triggered_by.to_owned() };
         let id =
             format!("Task_{kind}_{}", request.name.clone().unwrap_or_else(|| (state.applied_index() + 1).to_string()));
@@ -100,11 +102,11 @@ impl Minion {
             )));
         }
         let mut spec =
-            JobSpec::new(id, kind.name(), format!("{kind} on {}", table.name), &params).locking(lock(kind, table));
+            JobSpec::new(id, kind.name(), format!("{kind} on {}", table.name), &params).locking(task_lock(kind, table));
         state.jobs().check_locks(&spec).map_err(cluster_catalog::Error::from)?;
         let plan = || {
             crate::known_keys::check(kind, &params.config, &request.overrides)?;
-            let (metadata, subtasks_max) = (Metadata::of(request.table, kind), params.config.subtasks_max()?);
+            let (metadata, subtasks_max) = (Metadata::of_kind(request.table, kind), params.config.subtasks_max()?);
             let planning =
                 Planning { minion: self, state, table, metadata, subtasks_max, now_ms: self.controller.now_ms() };
             Task::new(kind, &params.config, table_config, &schema)?.plan(&planning)
@@ -136,7 +138,7 @@ impl Minion {
         Ok(Scheduled { job: Some(spec.id), work })
     }
 
-    pub fn cron_jobs(&self, state: &State) -> Vec<CronJob> {
+    pub fn task_schedules(&self, state: &State) -> Vec<CronJob<TaskKind>> {
         let recorded = state.record(DORMANT.0, DORMANT.1).and_then(|record| serde_json::from_str(&record.value).ok());
         let dormant: Vec<_> = recorded.unwrap_or_else(|| self.initial_schedules.clone());
         let setting = Settings::of(state.configs()).scheduler;
@@ -144,7 +146,7 @@ impl Minion {
             enabled: setting.unwrap_or_else(|| !dormant.contains(&(table.incarnation, table.config_version)))
                 && table.enabled
                 && !metadata::is_stopped(state, kind.name()),
-            last_run: Metadata::of(table.incarnation, kind).get(state, LAST_RUN),
+            last_run: Metadata::of_kind(table.incarnation, kind).get(state, LAST_RUN),
             schedule: schedule.map_err(|error| error.to_string()),
             table: table.clone(),
             kind,
@@ -171,10 +173,10 @@ impl Minion {
     /// Takes and returns when each schedule last fired. A new leader makes up once for the times that were missed.
     fn fire_due(
         &self,
-        fired: &BTreeMap<(TableIncarnation, TaskType), i64>,
-    ) -> BTreeMap<(TableIncarnation, TaskType), i64> {
+        fired: &BTreeMap<(TableIncarnation, TaskKind), i64>,
+    ) -> BTreeMap<(TableIncarnation, TaskKind), i64> {
         let (state, now) = (self.state(), now_ms());
-        let jobs = self.cron_jobs(&state);
+        let jobs = self.task_schedules(&state);
         if !jobs.is_empty()
             && state.record(DORMANT.0, DORMANT.1).is_none()
             && let Err(error) =
@@ -182,18 +184,18 @@ impl Minion {
         {
             tracing::warn!(%error, "cannot record the start of the task scheduler");
         }
-        let fire = |job: &CronJob| {
+        let fire = |job: &CronJob<TaskKind>| {
             let (table, kind) = (job.table.incarnation, job.kind);
             let last =
                 fired.get(&(table, kind)).copied().or(job.last_run.as_ref().map(|run| run.time_ms)).unwrap_or(now);
             if job.next_after(last).is_none_or(|next| next > now)
-                || state.jobs().lock_holder(&lock(kind, &job.table)).is_some()
+                || state.jobs().lock_holder(&task_lock(kind, &job.table)).is_some()
             {
                 return ((table, kind), last);
             }
             let overrides = TaskConfig::default();
             let request = Request { kind, table, overrides, name: None, triggered_by: "CRON_TRIGGER", dry_run: false };
-            if let Err(error) = self.schedule(&request) {
+            if let Err(error) = self.schedule_task(&request) {
                 tracing::warn!(table = job.table.name, %kind, error = error_chain(&error), "cannot schedule a task");
             }
             ((table, kind), now)

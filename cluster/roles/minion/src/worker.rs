@@ -1,7 +1,7 @@
 //! Claims subtasks and runs each on a thread.
 
 use crate::attempt::{Attempt, Claim};
-use crate::config::TaskType;
+use crate::config::TaskKind;
 use crate::subtask::{Params, Status, Subtask, Work};
 use crate::{Minion, delete, is_conflict, metadata, tasks};
 use anyhow::{Result, anyhow};
@@ -51,7 +51,7 @@ pub(crate) fn why_waiting(state: &State, subtask: &Subtask, tag: Option<&str>) -
 }
 
 pub(crate) fn is_known(job: &Job) -> bool {
-    job.format == 1 && (job.kind == delete::job::KIND || TaskType::named(&job.kind).is_some())
+    job.format == 1 && (job.kind == delete::job::KIND || TaskKind::named(&job.kind).is_some())
 }
 
 /// A node builds for one task and one `DELETE` at a time, so that a long merge does not delay an erasure.

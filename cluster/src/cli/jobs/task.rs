@@ -5,7 +5,7 @@ use crate::cli::client::encode;
 use crate::cli::cluster::{items, print_fields, print_table, text};
 use crate::cli::sql::counted;
 use anyhow::Result;
-use cluster_minion::config::TaskType;
+use cluster_minion::config::TaskKind;
 use serde_json::{Value, json};
 
 #[derive(Debug, clap::Subcommand)]
@@ -27,7 +27,7 @@ pub(in crate::cli) enum Command {
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct TypeArgs {
     /// Task type
-    #[arg(value_name = "TYPE", value_parser = TaskType::ALL.map(TaskType::name))]
+    #[arg(value_name = "TYPE", value_parser = TaskKind::names())]
     kind: String,
     /// Show what would be done and change nothing
     #[arg(long)]
@@ -60,7 +60,7 @@ pub(super) fn run(command: Command) -> Result<()> {
         Command::List(common) => {
             let jobs = common.get("/jobs")?;
             let tasks: Value =
-                items(&jobs["jobs"]).filter(|job| TaskType::named(&text(&job["kind"])).is_some()).cloned().collect();
+                items(&jobs["jobs"]).filter(|job| TaskKind::named(&text(&job["kind"])).is_some()).cloned().collect();
             common.print(&json!({"tasks": tasks}), |list| print_jobs(&list["tasks"]))
         }
         Command::Show(JobArgs { job, common }) => {

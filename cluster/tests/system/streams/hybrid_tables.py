@@ -236,6 +236,22 @@ def absurd_times(site):
         assert (streamed.drain(), streamed.expire(), streamed.events("_OFFLINE")) == (4, 2, 74)
 
 
+def rows_after_a_push(site):
+    table = Hybrid(site)
+    table.stream(hours(0, 120))
+    table.run(MOVE)
+    table.load(hours(24, 96))
+    table.stream([START + 30 * HOUR, START + 31 * HOUR, None])
+    with table.keeps(121):
+        warning = "pushed segments hide 2 rows that arrived after the push"
+        eventually(lambda: any(warning in line for line in table.status()), True)
+        metric = f'gamay_realtime_late_rows_hidden_total{{table="{table}_REALTIME",partition="0"}} 2'
+        assert metric in site.call("GET", "/metrics").text
+        # The row without a time keeps the second segment until it is copied.
+        assert table.expire() == 0
+        assert (table.drain(MOVE, {"bufferTimePeriod": "0d"}), table.expire()) == (2, 2)
+
+
 def with_late_rows(site):
     table = Hybrid(site)
     table.stream(hours(0, 72, HOUR // 2))
@@ -264,7 +280,7 @@ def test_hybrid_tables_keep_their_rows_through_tasks_and_retention(args):
 
 def test_hybrid_tables_count_pushed_rows_once(args):
     with deployed(args.gamay) as site:
-        run_checks(site, the_stream_lacks_the_last_pushed_day, pushes_beside_the_move, absurd_times)
+        run_checks(site, the_stream_lacks_the_last_pushed_day, pushes_beside_the_move, absurd_times, rows_after_a_push)
 
 
 def test_a_minion_dies_while_it_moves_late_rows(args):

@@ -10,6 +10,7 @@ from system.streams.consumer_fixture import Table, refusal
 from system.streams.kafka_fixture import Kafka
 from system.streams.realtime_operations import repeatedly
 
+RATE_LIMIT = "topic.consumption.rate.limit"
 TOTALS = "SELECT count(*), sum(id) FROM @"
 
 
@@ -128,3 +129,47 @@ def test_replicas_share_their_journals(args):
             table.call("/tables/@", table.config, "PUT")
             table.call("/tables/@/rebalance?type=REALTIME")
             await_replicas(3)
+
+
+def test_the_rate_limit_does_not_slow_a_replay(args):
+    with SingleNode(args.gamay) as node:
+        table = Table(node, backlog=rows(4000))
+        table.catch_up()
+        # At this rate the stream would take over an hour to repeat the rows.
+        table.stream[RATE_LIMIT] = "1"
+        table.call("/tables/@", table.config, "PUT")
+        node.restart()
+        await_flag_or(table, totals(range(4000)))
+
+
+def test_a_paused_replica_reads_the_rows_that_a_dead_one_has_shown(args):
+    with Playground(args.gamay, shape={"controller": 1, "broker": 1, "server": 2}) as cluster:
+        table = Table(cluster, replicas=2, stream={RATE_LIMIT: 20}, backlog=rows(1))
+        table.catch_up()
+        cluster.signal(["server-1"], signal.SIGSTOP)
+        table.send(*rows(1, 80))
+        table.expect(TOTALS, totals(range(80)))
+        cluster.signal(["server-2"], signal.SIGKILL)
+        table.call("/tables/@/pauseConsumption")
+        table.send(*rows(80, 100))
+        cluster.signal(["server-1"], signal.SIGCONT)
+        await_flag_or(table, totals(range(80)))
+        table.expect("SELECT DISTINCT committed_offset FROM system.partitions WHERE table_name = '@'", [[80]])
+
+
+def test_removed_messages_are_not_skipped_while_a_replica_that_has_them_is_down(args):
+    with Playground(args.gamay, shape={"controller": 1, "broker": 1, "server": 2}) as cluster:
+        table = Table(cluster, replicas=2, backlog=rows(10))
+        table.catch_up()
+        cluster.signal(["server-1"], signal.SIGKILL)
+        table.send(*rows(10, 50))
+        table.expect(TOTALS, totals(range(50)))
+        cluster.signal(["server-2"], signal.SIGKILL)
+        table.send(*rows(50, 60))
+        table.kafka.delete_records(table.topic, 50)
+        controller = ["--controller", cluster.nodes["controller-1"]["url"]]
+        wait_for("the failures", lambda: cluster.gamay("cluster", "status", "--json", *controller).count('"down"') == 2)
+        cluster.start(["server-1"])
+        table.await_stall("may have the removed messages")
+        cluster.start(["server-2"])
+        table.expect(TOTALS, totals(range(60)))

@@ -51,6 +51,11 @@ def client_resources(node):
     return wait_for("a count during which nothing closes", count)
 
 
+def consumer_threads(node):
+    names = Path(f"/proc/{node.process.pid}").glob("task/*/comm")
+    return sum(name.read_text().startswith(("consume", "fetch")) for name in names)
+
+
 def test_64_partitions_share_their_clients(args):
     kafka = shared_kafka()
     topic, producer = kafka.create_topic(64), kafka.producer()
@@ -70,6 +75,9 @@ def test_64_partitions_share_their_clients(args):
             threads, descriptors = client_resources(node)
             assert threads <= 12, threads
             assert descriptors - descriptors_before <= 32, (descriptors_before, descriptors)
+            # Each of the two pools has a timer, and at most two idle threads for each core.
+            limit = 2 * (1 + 2 * len(os.sched_getaffinity(0)))
+            wait_for("idle partitions to give up their threads", lambda: consumer_threads(node) <= limit)
         eventually(lambda: client_resources(node)[0], 0)
 
 

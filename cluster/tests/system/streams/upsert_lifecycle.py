@@ -9,7 +9,7 @@ from harness import eventually
 from system.files.task_fixture import DAY, Events, deployed, run_checks
 from system.streams.kafka_fixture import shared_kafka
 
-COMPACT = "UpsertCompactionTask"
+COMPACT, MERGE = "UpsertCompactionTask", "UpsertCompactMergeTask"
 COUNTER = {"mode": "PARTIAL", "partialUpsertStrategies": {"n": "INCREMENT"}}
 NOW = int(time.time() * 1000)
 OLD = NOW - 10 * DAY
@@ -166,6 +166,32 @@ def a_future_time_and_retention(site):
     yield table, "id", [[9]]
 
 
+def merged_segments(site):
+    """Key 9 loses against its first row, key 8 is deleted, and with the TTL key 7 has two rows."""
+    for ttl in ({}, {"metadataTTL": 50}):
+        config = {"upsertConfig": COUNTER | ttl | {"deleteRecordColumn": "gone"}}
+        table = Events(site, "REALTIME", tableIndexConfig={"sortedColumn": ["name"]}, **config)
+        table.append([row(7, 0, n=1), row(8, 0, n=1), row(9, 900, n=1)], commit=True)
+        for step in range(1, 6):
+            updates = [row(key, step * 20, n=1, name=str(-key)) for key in (1, 2, 10 + step)]
+            table.append([*updates, row(9, step, n=5), row(8, step * 20, gone=True)], commit=True)
+        table.append([row(7, 101, n=1), row(1, 101, n=1)])
+        sevens = [[7, 1], [7, 1]] if ttl else [[7, 2]]
+        expected = [[1, 6], [2, 5], *sevens, [9, 1], *([key, 1] for key in range(11, 16))]
+        check = (table, "id, n", expected, "ORDER BY 1 LIMIT 99")
+        expect_everywhere(*check)
+        with site.unchanged(f"SELECT id, n FROM {table} ORDER BY 1 LIMIT 99"):
+            assert table.run(MERGE, {"maxNumSegmentsPerTask": 4}) == "merged 6 segments into 2"
+            assert table.start(MERGE, {"maxNumRecordsPerSegment": 5}) is None
+            assert table.run(MERGE) == "merged 2 segments into 1"
+        table.await_rows("count(*)", [[10 + 2]], "OPTION(skipUpsert=true)")
+        site.wait(table.delete("id = 11", 1))
+        table.append([row(2, 102, n=10), row(8, 99, n=1), row(15, 100, n=1)])
+        expected[1], expected[-1] = [2, 15], [15, 2]
+        expected.remove([11, 1])
+        yield check
+
+
 def empty_lists(site):
     cases = {"OVERWRITE": ["b"], "IGNORE": ["b"], "APPEND": ["b"], "UNION": ["b"], "FORCE_OVERWRITE": []}
     for strategy, expected in cases.items():
@@ -256,7 +282,7 @@ def retention(site):
 
 
 def merges(site):
-    check_across_a_restart(site, empty_lists, delete_columns)
+    check_across_a_restart(site, empty_lists, delete_columns, merged_segments)
 
 
 def test_a_restart_changes_no_answer(args):
@@ -266,4 +292,4 @@ def test_a_restart_changes_no_answer(args):
 
 def test_replicas_agree(args):
     with deployed(args.gamay, clustered=True) as site:
-        check_across_a_restart(site, compaction_with_a_ttl, retention_beside_updates, history)
+        check_across_a_restart(site, compaction_with_a_ttl, retention_beside_updates, merged_segments, history)

@@ -6,7 +6,7 @@ use segfmt::{Column, ColumnSpec, EncodingHint, Physical, RegionKind};
 use shard_plan::Type;
 
 use super::read::{StoredSegment, type_of};
-use crate::stream_segment::{ARRIVAL_COLUMN, OUT_OF_ORDER_COLUMN, WATERMARK_COLUMN};
+use crate::stream_segment::{ARRIVAL_COLUMN, OUT_OF_ORDER_COLUMN, SEQUENCE_COLUMN, WATERMARK_COLUMN};
 use crate::{Error, Result, Transforms, star_tree};
 
 impl StoredSegment {
@@ -33,7 +33,8 @@ impl StoredSegment {
             found.extend(changes.iter().map(|change| format!("{}: {change}", spec.name)));
         }
         for name in footer.columns().iter().map(Column::name) {
-            if schema.column(name).is_none() && ![ARRIVAL_COLUMN, OUT_OF_ORDER_COLUMN, WATERMARK_COLUMN].contains(&name)
+            if schema.column(name).is_none()
+                && ![ARRIVAL_COLUMN, OUT_OF_ORDER_COLUMN, SEQUENCE_COLUMN, WATERMARK_COLUMN].contains(&name)
             {
                 found.push(format!("{name}: drop the column"));
             }

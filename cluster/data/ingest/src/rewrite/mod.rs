@@ -1,9 +1,11 @@
 //! Reads stored segments and writes them again under the current schema and table config.
 
 mod differences;
+mod merge;
 mod read;
 mod split;
 
+pub use merge::MergeInput;
 pub use read::StoredSegment;
 
 use std::cell::RefCell;
@@ -11,12 +13,14 @@ use std::ops::Range;
 use std::path::Path;
 
 use arrow_array::cast::AsArray;
-use arrow_array::types::{Float64Type, Int32Type};
+use arrow_array::types::{Float64Type, Int32Type, Int64Type};
 use arrow_array::{ArrayRef, RecordBatch, new_null_array};
 use cluster_types::{Schema, TableConfig};
 use segfmt::{ColumnSpec, DataType, Identity, Segment, Value};
 
-use crate::stream_segment::{ARRIVAL_COLUMN, OUT_OF_ORDER_COLUMN, StreamSegment, WATERMARK_COLUMN};
+use crate::stream_segment::{
+    ARRIVAL_COLUMN, Hidden, OUT_OF_ORDER_COLUMN, SEQUENCE_COLUMN, StreamSegment, WATERMARK_COLUMN,
+};
 use crate::{Cancel, Error, Result, Transforms};
 use read::{ColumnScan, concat, type_of};
 
@@ -72,25 +76,31 @@ impl SegmentBuilder<'_> {
         derived: &Transforms,
         path: &Path,
     ) -> Result<Segment> {
-        let (footer, old) = (input.footer(), &input.footer().info().identity);
+        let footer = input.footer();
         let rows = keep.map_or_else(|| (0..footer.rows() as u32).collect(), <[u32]>::to_vec);
         assert!(rows.is_sorted() && rows.last().is_none_or(|row| u64::from(*row) < footer.rows()));
-        let hidden = |name: &str, data_type| {
-            footer.column(name).map(|_| input.scan(&ColumnSpec::new(name, data_type))?.take(&rows)).transpose()
-        };
-        let arrivals = match hidden(ARRIVAL_COLUMN, DataType::Int)? {
-            Some(stored) => Some(stored.as_primitive::<Int32Type>().values().to_vec()),
-            None => keep.map(|rows| rows.iter().map(|row| *row as i32).collect()),
-        };
-        let flags = hidden(OUT_OF_ORDER_COLUMN, DataType::Boolean)?;
+        let mut hidden = input.hidden_columns(&rows)?;
+        hidden.arrivals = hidden.arrivals.or_else(|| keep.map(|rows| rows.iter().map(|row| *row as i32).collect()));
+        if let Some(all) = watermarks {
+            hidden.watermarks = Some(rows.iter().map(|row| all[*row as usize]).collect());
+        }
+        let flags = input.hidden_column(OUT_OF_ORDER_COLUMN, DataType::Boolean, &rows)?;
         let out_of_order: Vec<u32> =
             flags.iter().flat_map(|flags| flags.as_boolean().values().set_indices_u32()).collect();
-        let watermarks = match watermarks {
-            Some(all) => Some(rows.iter().map(|row| all[*row as usize]).collect()),
-            None => hidden(WATERMARK_COLUMN, DataType::Double)?
-                .map(|stored| stored.as_primitive::<Float64Type>().values().to_vec()),
-        };
+        self.copy_rows(&[(input, &rows)], hidden, &out_of_order, derived, path)
+    }
 
+    /// Writes ascending rows of each input. The last input gives the place in the stream, sort order and null defaults.
+    fn copy_rows(
+        &self,
+        inputs: &[(&StoredSegment, &[u32])],
+        hidden: Hidden,
+        out_of_order: &[u32],
+        derived: &Transforms,
+        path: &Path,
+    ) -> Result<Segment> {
+        let footer = inputs.last().expect("there is an input").0.footer();
+        let old = &footer.info().identity;
         let mut config = self.config.clone();
         if config.table_index_config.sorted_column.is_empty() {
             let is_sortable = |name: &&String| self.schema.column(name).is_some_and(|field| !field.multi_value);
@@ -108,24 +118,50 @@ impl SegmentBuilder<'_> {
             end_offset: old.end_offset.clone(),
             ..self.identity.clone()
         };
-        let writer =
-            StreamSegment { config: &config, identity, out_of_order: &out_of_order, ..self.writer(rows.len() as u32) };
-        let current: RefCell<Option<ColumnScan<'_>>> = RefCell::new(None);
-        writer.write_columns(path, &specs, arrivals, watermarks, |spec, range: Range<u32>| {
+        let count = inputs.iter().map(|(_, rows)| rows.len() as u32).sum();
+        let writer = StreamSegment { config: &config, identity, out_of_order, ..self.writer(count) };
+        // The scan of the input that the previous block ended in.
+        let current: RefCell<Option<(usize, ColumnScan<'_>)>> = RefCell::new(None);
+        writer.write_columns(path, &specs, hidden, |spec, range: Range<u32>| {
             self.cancel.check()?;
-            let mut scan = match current.take().filter(|_| range.start > 0) {
-                Some(scan) => scan,
-                None => input.scan_derived(&spec.name, self.schema, self.config, derived)?,
-            };
-            let array = scan.take(&rows[range.start as usize..range.end as usize]);
-            current.replace(Some(scan));
-            array
+            let (mut parts, mut first) = (Vec::new(), 0);
+            for (at, (input, rows)) in inputs.iter().enumerate() {
+                let [start, end] =
+                    [range.start, range.end].map(|row| (row as usize).saturating_sub(first).min(rows.len()));
+                first += rows.len();
+                if start < end {
+                    let mut scan = match current.take().filter(|(of, _)| *of == at && start > 0) {
+                        Some((_, scan)) => scan,
+                        None => input.scan_derived(&spec.name, self.schema, self.config, derived)?,
+                    };
+                    parts.push(scan.take(&rows[start..end])?);
+                    current.replace(Some((at, scan)));
+                }
+            }
+            concat(type_of(spec), &parts).map_err(Error::rewrite(self.name, &spec.name))
         })
     }
 
     fn writer(&self, rows: u32) -> StreamSegment<'_> {
         let SegmentBuilder { name, schema, config, feature_level, .. } = *self;
         StreamSegment { name, schema, config, identity: self.identity.clone(), rows, out_of_order: &[], feature_level }
+    }
+}
+
+impl StoredSegment {
+    fn hidden_column(&self, name: &str, data_type: DataType, rows: &[u32]) -> Result<Option<ArrayRef>> {
+        self.footer().column(name).map(|_| self.scan(&ColumnSpec::new(name, data_type))?.take(rows)).transpose()
+    }
+
+    fn hidden_columns(&self, rows: &[u32]) -> Result<Hidden> {
+        let arrivals = self.hidden_column(ARRIVAL_COLUMN, DataType::Int, rows)?;
+        let sequences = self.hidden_column(SEQUENCE_COLUMN, DataType::Long, rows)?;
+        let watermarks = self.hidden_column(WATERMARK_COLUMN, DataType::Double, rows)?;
+        Ok(Hidden {
+            arrivals: arrivals.map(|stored| stored.as_primitive::<Int32Type>().values().to_vec()),
+            sequences: sequences.map(|stored| stored.as_primitive::<Int64Type>().values().to_vec()),
+            watermarks: watermarks.map(|stored| stored.as_primitive::<Float64Type>().values().to_vec()),
+        })
     }
 }
 

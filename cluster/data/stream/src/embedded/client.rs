@@ -1,6 +1,7 @@
 //! Writes and reads a table's log on whichever server holds it.
 
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
@@ -10,10 +11,11 @@ use cluster_catalog::realtime::StreamLog;
 use cluster_types::TableIncarnation;
 use cluster_types::retry::RetryPolicy;
 use cluster_types::stream_config::StartOffset;
-use futures_util::StreamExt;
+use futures_util::{FutureExt, StreamExt};
 use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 
 use super::frame;
 use super::protocol::{Appended, Call, LOG, LogError, Request, pack, unpack};
@@ -28,6 +30,7 @@ const RETRY: RetryPolicy = RetryPolicy::from_millis(10, 250);
 const READ_PATIENCE: Duration = Duration::from_secs(2);
 /// How long a call waits for its response after another server has taken over.
 const OLD_HOST_TIMEOUT: Duration = Duration::from_millis(500);
+const LONG_POLL: Duration = Duration::from_millis(500);
 const TOPIC_ID: &str = "embedded";
 
 pub(super) async fn call<T: DeserializeOwned>(
@@ -138,6 +141,8 @@ impl Stream for LogClient {
             frames: Bytes::new(),
             lines: Bytes::new(),
             time_ms: 0,
+            long_poll: None,
+            has_responded: false,
         }))
     }
 }
@@ -151,18 +156,38 @@ struct Reader {
     /// The rest of the open frame, from `offset` on.
     lines: Bytes,
     time_ms: i64,
+    long_poll: Option<JoinHandle<Result<(u64, Bytes)>>>,
+    has_responded: bool,
+}
+
+impl Drop for Reader {
+    fn drop(&mut self) {
+        self.cancel_long_poll();
+    }
 }
 
 impl Reader {
-    fn fetch(&mut self, wait: Duration) -> Result<()> {
-        let offset = self.offset;
-        let read = self.client.call(Call::Read { offset, wait_ms: wait.as_millis() as u64 }, &[], READ_PATIENCE);
-        (self.end, self.frames) = self.client.runtime.block_on(read).map_err(|error| match error {
-            LogError::OutOfRange { oldest, .. } if offset < oldest => StreamError::OffsetExpired { offset, oldest },
-            LogError::OutOfRange { end, .. } => StreamError::Truncated { offset, end },
-            other => unavailable(other),
-        })?;
-        Ok(())
+    /// The end of the log, and the frames from the current offset on.
+    fn fetch(&self, wait: Duration) -> impl Future<Output = Result<(u64, Bytes)>> + use<> {
+        let (client, offset) = (self.client.clone(), self.offset);
+        async move {
+            let read = Call::Read { offset, wait_ms: wait.as_millis() as u64 };
+            client.call(read, &[], READ_PATIENCE).await.map_err(|error| match error {
+                LogError::OutOfRange { oldest, .. } if offset < oldest => StreamError::OffsetExpired { offset, oldest },
+                LogError::OutOfRange { end, .. } => StreamError::Truncated { offset, end },
+                other => unavailable(other),
+            })
+        }
+    }
+
+    fn cancel_long_poll(&mut self) {
+        if let Some(task) = self.long_poll.take() {
+            task.abort();
+        }
+    }
+
+    fn is_drained(&self) -> bool {
+        self.frames.is_empty() && self.lines.is_empty()
     }
 
     fn open_frame(&mut self) -> bool {
@@ -176,13 +201,8 @@ impl Reader {
         self.time_ms = header.time_ms;
         true
     }
-}
 
-impl PartitionReader for Reader {
-    fn poll(&mut self, limit: usize, wait: Duration) -> Result<Messages> {
-        if self.frames.is_empty() && self.lines.is_empty() {
-            self.fetch(wait)?;
-        }
+    fn take_messages(&mut self, limit: usize) -> Messages {
         let mut messages = Messages::new(0, self.offset);
         while messages.len() < limit && messages.bytes() < BATCH_BYTES && (!self.lines.is_empty() || self.open_frame())
         {
@@ -194,6 +214,33 @@ impl PartitionReader for Reader {
             self.offset += 1;
         }
         messages.end_offset = self.end;
-        Ok(messages)
+        messages
+    }
+}
+
+impl PartitionReader for Reader {
+    fn poll(&mut self, limit: usize, wait: Duration) -> Result<Messages> {
+        self.cancel_long_poll();
+        if self.is_drained() {
+            (self.end, self.frames) = self.client.runtime.block_on(self.fetch(wait))?;
+        }
+        Ok(self.take_messages(limit))
+    }
+
+    fn try_poll(&mut self, limit: usize, waker: &Waker) -> Result<Option<Messages>> {
+        if self.is_drained() {
+            // The first response must not wait, because it tells a restarted replica that it has all rows.
+            let wait = if self.has_responded { LONG_POLL } else { Duration::ZERO };
+            let mut task = self.long_poll.take().unwrap_or_else(|| self.client.runtime.spawn(self.fetch(wait)));
+            let Poll::Ready(response) = task.poll_unpin(&mut Context::from_waker(waker)) else {
+                self.long_poll = Some(task);
+                return Ok(None);
+            };
+            (self.end, self.frames) = response.map_err(unavailable)??;
+            self.has_responded = true;
+            // The next call starts the next long poll.
+            waker.wake_by_ref();
+        }
+        Ok(Some(self.take_messages(limit)))
     }
 }

@@ -5,6 +5,7 @@
 
 use std::ffi::{CStr, CString, c_char, c_int, c_void};
 use std::ptr::{null, null_mut};
+use std::task::Waker;
 use std::time::Duration;
 
 use rdkafka::bindings::*;
@@ -136,6 +137,8 @@ pub(super) struct Fetcher {
     received: Vec<*mut rd_kafka_message_t>,
     next: usize,
     at_end: bool,
+    /// The partition's queue, and what its callback points to.
+    wakes: Option<(Owned<rd_kafka_queue_t>, Box<Waker>)>,
     /// Declared before the client, which must be destroyed last.
     topic: Owned<rd_kafka_topic_t>,
     pub lease: Lease,
@@ -157,7 +160,8 @@ impl Fetcher {
             if topic.0.is_null() || rd_kafka_consume_start(topic.0, lease.partition, offset) != 0 {
                 return Err(text(rd_kafka_err2str(rd_kafka_last_error())));
             }
-            let fetcher = Fetcher { received: Vec::with_capacity(RECEIVE_MAX), next: 0, at_end: false, topic, lease };
+            let received = Vec::with_capacity(RECEIVE_MAX);
+            let fetcher = Fetcher { received, next: 0, at_end: false, wakes: None, topic, lease };
             if let Some(epoch) = leader_epoch {
                 // Only a seek takes an epoch. It discards what was fetched before it.
                 let list = fetcher.partition_list();
@@ -171,6 +175,27 @@ impl Fetcher {
             }
             Ok(fetcher)
         }
+    }
+
+    /// From now on, wakes `waker` whenever the partition's empty queue gets a message or an event.
+    pub fn set_waker(&mut self, waker: &Waker) -> Result<(), String> {
+        unsafe extern "C" fn wake(_: *mut rd_kafka_t, waker: *mut c_void) {
+            // SAFETY: the callback is removed before its waker is dropped.
+            unsafe { &*waker.cast::<Waker>() }.wake_by_ref();
+        }
+        assert!(self.wakes.is_none());
+        let waker = Box::new(waker.clone());
+        // SAFETY: both handles are alive, the queue is checked before use, and the box keeps its address.
+        unsafe {
+            let queue =
+                rd_kafka_queue_get_partition(self.handle(), rd_kafka_topic_name(self.topic.0), self.lease.partition);
+            if queue.is_null() {
+                return Err("the partition has no queue".to_owned());
+            }
+            rd_kafka_queue_cb_event_enable(queue, Some(wake), (&raw const *waker).cast_mut().cast());
+            self.wakes = Some((Owned(queue, rd_kafka_queue_destroy), waker));
+        }
+        Ok(())
     }
 
     fn handle(&self) -> *mut rd_kafka_t {
@@ -288,8 +313,12 @@ impl Fetcher {
 
 impl Drop for Fetcher {
     fn drop(&mut self) {
-        // SAFETY: these messages were not destroyed yet, and the partition was started.
+        // SAFETY: these messages were not destroyed yet, and the partition was started. The callback runs under the
+        // queue's lock, so it has returned once it is removed.
         unsafe {
+            if let Some((queue, _)) = &self.wakes {
+                rd_kafka_queue_cb_event_enable(queue.0, None, null_mut());
+            }
             self.received[self.next..].iter().for_each(|message| rd_kafka_message_destroy(*message));
             rd_kafka_consume_stop(self.topic.0, self.lease.partition);
         }

@@ -26,6 +26,8 @@ pub(super) struct Prefetch {
     pub next: Option<Fetcher>,
     polled: Instant,
     bytes_read_when_polled: u64,
+    /// Its last poll found nothing, so its reader is waiting for messages rather than stalled.
+    is_drained: bool,
 }
 
 impl Prefetch {
@@ -44,7 +46,13 @@ pub(super) struct Prefetches {
 
 impl Prefetches {
     pub fn add(&self) -> Arc<Mutex<Prefetch>> {
-        let prefetch = Prefetch { current: None, next: None, polled: Instant::now(), bytes_read_when_polled: 0 };
+        let prefetch = Prefetch {
+            current: None,
+            next: None,
+            polled: Instant::now(),
+            bytes_read_when_polled: 0,
+            is_drained: false,
+        };
         let prefetch = Arc::new(Mutex::new(prefetch));
         let mut all = lock(&self.all);
         all.retain(|other| other.strong_count() > 0);
@@ -55,7 +63,7 @@ impl Prefetches {
     pub fn record_poll(&self, prefetch: &mut Prefetch, messages: &Messages) {
         let bytes = (messages.bytes() + messages.len() * MESSAGE_OVERHEAD_BYTES) as u64;
         prefetch.bytes_read_when_polled = self.bytes_read.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        prefetch.polled = Instant::now();
+        (prefetch.polled, prefetch.is_drained) = (Instant::now(), messages.is_empty());
     }
 
     pub fn stop_stalled(&self, now: Instant) {
@@ -65,7 +73,7 @@ impl Prefetches {
         // One that is locked is being polled.
         for mut prefetch in all.iter().filter_map(|prefetch| prefetch.try_lock().ok()) {
             if now.saturating_duration_since(prefetch.polled) >= STALL_TIME
-                || bytes_read.saturating_sub(prefetch.bytes_read_when_polled) > allowance
+                || (!prefetch.is_drained && bytes_read.saturating_sub(prefetch.bytes_read_when_polled) > allowance)
             {
                 prefetch.stop();
             }

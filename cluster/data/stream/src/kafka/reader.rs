@@ -5,6 +5,7 @@
 //! whose queue was full, may have missed that failure. Its messages need a check that began after they were received.
 
 use std::sync::{Arc, Mutex};
+use std::task::Waker;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -46,6 +47,7 @@ pub(super) struct Reader {
     last_size: (usize, usize),
     /// Kept, because new messages can make the offset look valid again.
     truncated: Option<StreamError>,
+    waker: Option<Waker>,
 }
 
 struct Batch {
@@ -73,6 +75,7 @@ impl Reader {
             not_before: now,
             last_size: (0, 0),
             truncated: None,
+            waker: None,
         }
     }
 
@@ -184,8 +187,15 @@ impl Reader {
         let lease = self.kafka.pool.lease(self.partition, polling)?;
         // Negative offsets are librdkafka's names for the start and the end.
         let offset = i64::try_from(self.offset).unwrap_or(i64::MAX);
-        Fetcher::start(lease, &self.kafka.topic, offset, self.leader_epoch)
-            .map_err(|error| self.kafka.unavailable(error))
+        let started = Fetcher::start(lease, &self.kafka.topic, offset, self.leader_epoch).and_then(|mut fetcher| {
+            if let Some(waker) = &self.waker {
+                fetcher.set_waker(waker)?;
+                // Its queue may have filled before that.
+                waker.wake_by_ref();
+            }
+            Ok(fetcher)
+        });
+        started.map_err(|error| self.kafka.unavailable(error))
     }
 
     fn no_messages(&self) -> Messages {
@@ -238,5 +248,25 @@ impl PartitionReader for Reader {
             self.discard_received();
         }
         outcome.map_err(|error| error.redacted(&self.kafka.variables))
+    }
+
+    fn try_poll(&mut self, limit: usize, waker: &Waker) -> Result<Option<Messages>> {
+        if self.waker.is_none() {
+            self.waker = Some(waker.clone());
+            // The fetchers of earlier polls wake nobody.
+            self.discard_received();
+        }
+        let was_held = self.held.is_some();
+        let messages = self.poll(limit, Duration::ZERO)?;
+        if was_held && self.held.is_none() {
+            // The queue has not been looked at.
+            waker.wake_by_ref();
+        }
+        Ok(Some(messages))
+    }
+
+    fn retry_after(&self) -> Option<Duration> {
+        let delay = self.held.as_ref().map(|_| self.not_before.saturating_duration_since(Instant::now()));
+        delay.filter(|delay| *delay < IDLE_CHECK_INTERVAL)
     }
 }

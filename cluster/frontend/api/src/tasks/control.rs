@@ -9,9 +9,9 @@ use axum::Json;
 use cluster_catalog::Table;
 use cluster_catalog::jobs::{JobStatus, Op, Transaction};
 use cluster_controller::Error;
-use cluster_minion::config::{TaskConfig, TaskType};
+use cluster_minion::config::{TaskConfig, TaskKind};
 use cluster_minion::metadata::{self, Metadata};
-use cluster_minion::schedule::{Request, lock};
+use cluster_minion::schedule::{Request, task_lock};
 use cluster_types::error_chain;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -59,8 +59,13 @@ struct AdhocTask {
 
 impl Tasks {
     /// The task's name. A dry run adds its subtasks to `planned` instead.
-    fn start(&self, table: &Table, request: &Request, planned: &mut Vec<Value>) -> Result<Option<String>, Error> {
-        let scheduled = self.minion.schedule(request)?;
+    fn start(
+        &self,
+        table: &Table,
+        request: &Request<TaskKind>,
+        planned: &mut Vec<Value>,
+    ) -> Result<Option<String>, Error> {
+        let scheduled = self.minion.schedule_task(request)?;
         for work in scheduled.work.iter().filter(|_| request.dry_run) {
             let configs: Value = describe(&self.state, table.incarnation, work).into_iter().collect();
             planned.push(json!({"taskType": request.kind.name(), "tableName": table.name, "configs": configs}));
@@ -97,7 +102,7 @@ impl Tasks {
 
     fn set_stopped(&self, kind: &str, stopped: bool, query: &DryRun) -> Reply {
         let (changes, state) =
-            (metadata::set_stopped(kind.parse()?, stopped), if stopped { "stopped" } else { "running" });
+            (metadata::set_kind_stopped(kind.parse()?, stopped), if stopped { "stopped" } else { "running" });
         match query.dry_run {
             Some(true) => self.commit(&Transaction::default(), format!("the queue of {kind} would be {state}")),
             _ => self.commit(&changes, format!("the queue of {kind} is {state}")),
@@ -106,7 +111,7 @@ impl Tasks {
 
     fn schedule(&self, query: Selection) -> Reply {
         let kinds =
-            query.task_type.as_ref().map_or(Ok(TaskType::ALL.to_vec()), |name| name.parse().map(|kind| vec![kind]))?;
+            query.task_type.as_ref().map_or(Ok(TaskKind::ALL.to_vec()), |name| name.parse().map(|kind| vec![kind]))?;
         let tables = match &query.table_name {
             Some(name) => self.halves(name)?,
             None => self.state.tables().filter(|table| self.includes(&table.name)).cloned().collect(),
@@ -116,8 +121,9 @@ impl Tasks {
             (json!({}), Vec::new(), Vec::new(), query.dry_run == Some(true));
         for kind in kinds {
             let mut names = Vec::new();
-            for table in
-                tables.iter().filter(|table| table.config().is_ok_and(|config| TaskConfig::of(config, kind).is_some()))
+            for table in tables
+                .iter()
+                .filter(|table| table.config().is_ok_and(|config| TaskConfig::of_kind(config, kind).is_some()))
             {
                 let request = Request {
                     kind,
@@ -149,7 +155,7 @@ impl Tasks {
     fn execute(&self, adhoc: AdhocTask, dry_run: bool) -> Reply {
         let (kind, halves) = (adhoc.task_type.parse()?, self.halves(&adhoc.table_name)?);
         let table = match (kind, &halves[..]) {
-            (TaskType::RealtimeToOfflineSegments, [_, table]) | (TaskType::SegmentGenerationAndPush, [table, _]) => {
+            (TaskKind::RealtimeToOfflineSegments, [_, table]) | (TaskKind::SegmentGenerationAndPush, [table, _]) => {
                 table.clone()
             }
             _ => self.table(&adhoc.table_name)?,
@@ -168,13 +174,13 @@ impl Tasks {
         Ok(Json(if dry_run { json!({"subtasks": planned}) } else { started }))
     }
 
-    fn delete_metadata(&self, kind: TaskType, table: &Table) -> Reply {
+    fn delete_metadata(&self, kind: TaskKind, table: &Table) -> Reply {
         let delete_some = || {
             self.minion.coordinator.transact(|context| {
-                if let Some(job) = context.state.jobs().lock_holder(&lock(kind, table)) {
+                if let Some(job) = context.state.jobs().lock_holder(&task_lock(kind, table)) {
                     return Err(Error::Refused(format!("`{}` has not finished; wait, or cancel it", job.id)));
                 }
-                let changes = Metadata::of(table.incarnation, kind).delete_some(context.state);
+                let changes = Metadata::of_kind(table.incarnation, kind).delete_some(context.state);
                 let count = changes.ops.len();
                 Ok((changes, count))
             })

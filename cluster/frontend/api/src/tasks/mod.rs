@@ -14,7 +14,7 @@ use axum::http::{HeaderMap, StatusCode};
 use cluster_catalog::{CatalogClient, State, Table};
 use cluster_controller::Error;
 use cluster_minion::Minion;
-use cluster_minion::config::TaskType;
+use cluster_minion::config::TaskKind;
 use serde_json::Value;
 use std::sync::Arc;
 use utoipa_axum::router::OpenApiRouter;
@@ -93,7 +93,7 @@ impl Tasks {
     }
 
     fn of(&self, kind: &str, table: Option<&str>) -> Result<Vec<Task<'_>>, ApiError> {
-        let (table, kind) = (table.map(|name| self.table(name)).transpose()?, kind.parse::<TaskType>()?);
+        let (table, kind) = (table.map(|name| self.table(name)).transpose()?, kind.parse::<TaskKind>()?);
         let is_of_table = |task: &Task<'_>| table.as_ref().is_none_or(|table| table.name == task.params.table_name);
         Ok(self.all().filter(|task| task.job.kind == kind.name() && is_of_table(task)).collect())
     }

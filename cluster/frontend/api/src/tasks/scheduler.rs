@@ -5,6 +5,7 @@ use super::{Reply, Tasks};
 use crate::ApiError;
 use crate::extract::{Path, Query};
 use axum::Json;
+use cluster_minion::config::TaskKind;
 use cluster_minion::metadata::{LAST_RUN, Metadata, Run};
 use cluster_minion::schedule::CronJob;
 use serde::Deserialize;
@@ -21,15 +22,15 @@ pub(super) struct JobKey {
     task_type: String,
 }
 
-fn cron_jobs(tasks: &Tasks) -> impl Iterator<Item = CronJob> {
-    tasks.minion.cron_jobs(&tasks.state).into_iter().filter(|job| tasks.includes(&job.table.name))
+fn cron_jobs(tasks: &Tasks) -> impl Iterator<Item = CronJob<TaskKind>> {
+    tasks.minion.task_schedules(&tasks.state).into_iter().filter(|job| tasks.includes(&job.table.name))
 }
 
-fn key(job: &CronJob) -> Value {
+fn key(job: &CronJob<TaskKind>) -> Value {
     json!({"name": job.table.name, "group": job.kind.name()})
 }
 
-fn trigger(job: &CronJob) -> Value {
+fn trigger(job: &CronJob<TaskKind>) -> Value {
     json!({
         "JobKey": key(job),
         "CronExpression": job.schedule.as_ref().ok().map(ToString::to_string),
@@ -73,7 +74,7 @@ pub(super) async fn job_details(tasks: Tasks, Query(query): Query<JobKey>) -> Re
     responses((status = 200, description = "its time and error"), (status = 404, description = "not found")))]
 pub(super) async fn generator_debug(tasks: Tasks, Path((table, kind)): Path<(String, String)>) -> Reply {
     let table = tasks.table(&table)?;
-    let run: Option<Run> = Metadata::of(table.incarnation, kind.parse()?).get(&tasks.state, LAST_RUN);
+    let run: Option<Run> = Metadata::of_kind(table.incarnation, kind.parse()?).get(&tasks.state, LAST_RUN);
     let successes: Value = run.iter().filter(|run| run.error.is_none()).map(|run| time(Some(run.time_ms))).collect();
     let errors: Value = run.into_iter().filter_map(|run| time(Some(run.time_ms)).zip(run.error)).collect();
     Ok(Json(json!([{
@@ -90,7 +91,7 @@ pub(super) async fn generator_debug(tasks: Tasks, Path((table, kind)): Path<(Str
     responses((status = 200, description = "`simpleFields`"), (status = 404, description = "not found")))]
 pub(super) async fn metadata(tasks: Tasks, Path((kind, table)): Path<(String, String)>) -> Reply {
     let table = tasks.table(&table)?;
-    let records = Metadata::of(table.incarnation, kind.parse()?).all(&tasks.state);
+    let records = Metadata::of_kind(table.incarnation, kind.parse()?).all(&tasks.state);
     let fields: Value =
         records.map(|(key, json)| (key, serde_json::from_str(json).unwrap_or_else(|_| json.to_owned()))).collect();
     Ok(Json(json!({"id": table.name, "simpleFields": fields})))

@@ -4,7 +4,7 @@ use super::view::{Task, counts};
 use super::{Reply, Tasks};
 use crate::extract::{Path, Query};
 use axum::Json;
-use cluster_minion::config::TaskType;
+use cluster_minion::config::TaskKind;
 use cluster_minion::metadata;
 use cluster_minion::subtask::{Status, Subtask};
 use serde::Deserialize;
@@ -45,7 +45,7 @@ fn by_subtask(task: &Task<'_>, query: &Subtasks, show: impl Fn(&Task<'_>, &Subta
 #[utoipa::path(get, path = "/tasks/tasktypes", tag = "Task",
     responses((status = 200, description = "their names")))]
 pub(super) async fn types() -> Reply {
-    Ok(Json(json!(TaskType::ALL.map(TaskType::name))))
+    Ok(Json(json!(TaskKind::names())))
 }
 
 /// The subtasks of unfinished tasks, counted by type
@@ -53,8 +53,8 @@ pub(super) async fn types() -> Reply {
     responses((status = 200, description = "counts")))]
 pub(super) async fn summary(tasks: Tasks) -> Reply {
     let active: Vec<_> = tasks.all().filter(|task| !task.job.status.is_finished()).collect();
-    let of_type = |kind: TaskType| (kind.name(), counts(active.iter().filter(|task| task.job.kind == kind.name())));
-    let (all, types): (_, Value) = (counts(&active), TaskType::ALL.into_iter().map(of_type).collect());
+    let of_type = |kind: TaskKind| (kind.name(), counts(active.iter().filter(|task| task.job.kind == kind.name())));
+    let (all, types): (_, Value) = (counts(&active), TaskKind::ALL.iter().copied().map(of_type).collect());
     Ok(Json(json!({"totalRunningTasks": all["running"], "totalWaitingTasks": all["waiting"], "taskTypes": types})))
 }
 
@@ -63,7 +63,7 @@ pub(super) async fn summary(tasks: Tasks) -> Reply {
     params(("taskType" = String, Path)),
     responses((status = 200, description = "IN_PROGRESS or STOPPED"), (status = 404, description = "not found")))]
 pub(super) async fn queue_state(tasks: Tasks, Path(kind): Path<String>) -> Reply {
-    let is_stopped = metadata::is_stopped(&tasks.state, kind.parse::<TaskType>()?.name());
+    let is_stopped = metadata::is_stopped(&tasks.state, kind.parse::<TaskKind>()?.name());
     Ok(Json(json!(if is_stopped { "STOPPED" } else { "IN_PROGRESS" })))
 }
 

@@ -3,7 +3,7 @@
 use cluster_auth::redact;
 use cluster_catalog::State;
 use cluster_catalog::jobs::{Job, JobStatus};
-use cluster_minion::config::TaskType;
+use cluster_minion::config::TaskKind;
 use cluster_minion::metadata;
 use cluster_minion::subtask::{Params, Status, Subtask, Work};
 use cluster_types::{NodeRole, TableIncarnation};
@@ -17,7 +17,7 @@ pub(super) struct Task<'a> {
 
 impl<'a> Task<'a> {
     pub fn of(state: &'a State, job: &'a Job) -> Option<Task<'a>> {
-        TaskType::named(&job.kind).and_then(|_| Some(Task { state, job, params: job.params().ok()? }))
+        TaskKind::named(&job.kind).and_then(|_| Some(Task { state, job, params: job.params().ok()? }))
     }
 
     /// By name.

@@ -1,8 +1,8 @@
 //! Gets the consumers of an upsert or dedup table ready for the deletion of segments.
 //!
 //! Uncommitted rows were compared and merged with the rows of those segments, and a restart would do that again without
-//! them. So the consumers commit such rows first, and then consume nothing until the segments are gone. One that misses
-//! this, because it is cut off or its lease ends, notices the deletion and applies its uncommitted messages again.
+//! them. So the consumers commit such rows first, and then consume nothing until the segments are gone. One whose
+//! lease ends before that notices the deletion and applies its uncommitted messages again.
 
 use super::Distribution;
 use crate::realtime::rules::is_keyed;
@@ -111,7 +111,8 @@ impl Round<'_> {
         for (&partition, &sequence) in &self.sequences {
             let consumers = state.consumers(self.table, partition);
             let is_up = |id: &NodeId| state.topology().node(*id).is_some_and(|node| node.up);
-            if !consumers.iter().any(is_up) {
+            // One that counts as down may only be cut off, and go on merging rows for the brokers that reach it.
+            if consumers.is_empty() || !consumers.iter().all(is_up) {
                 answers.push((partition, Release::Unknown));
             }
             let request = ReleaseRequest::new(self.table, partition, sequence, hold);

@@ -81,13 +81,13 @@ pub(super) fn run(attempt: &Attempt<'_>, segments: &[Arc<Segment>]) -> Result<()
     attempt.complete(&format!("removed {}", counted(removed, "replaced row")))
 }
 
-fn has_ttl(upsert: &UpsertConfig) -> bool {
+pub(super) fn has_ttl(upsert: &UpsertConfig) -> bool {
     upsert.metadata_ttl.or(upsert.deleted_keys_ttl).is_some()
 }
 
 /// Adds the TTL watermarks to those files of the partition that lack them, and updates `chosen` to the new files.
 /// A replica derives missing watermarks from all earlier rows, so none of those may go before.
-fn store_watermarks(attempt: &Attempt<'_>, chosen: &mut [Arc<Segment>]) -> Result<()> {
+pub(super) fn store_watermarks(attempt: &Attempt<'_>, chosen: &mut [Arc<Segment>]) -> Result<()> {
     let table = &attempt.table;
     let Some(first) = chosen.first().and_then(|segment| table.stream().offsets(segment.ordinal)) else { return Ok(()) };
     for segment in table.stream().committed(first.partition).filter_map(|(at, _)| table.segment_by_ordinal(at)) {

@@ -1,6 +1,7 @@
 //! The task types. Each reads its settings, plans subtasks on a controller, and runs one on a worker.
 
 mod compact;
+mod compact_merge;
 mod ingest;
 mod merge;
 mod merge_hybrid;
@@ -9,7 +10,7 @@ mod to_offline;
 
 use crate::Minion;
 use crate::attempt::Attempt;
-use crate::config::{TaskConfig, TaskType};
+use crate::config::{TaskConfig, TaskKind};
 use crate::metadata::Metadata;
 use crate::subtask::{Params, Work};
 use anyhow::{Result, bail};
@@ -37,16 +38,20 @@ pub(crate) enum Task {
     ToOffline(to_offline::ToOffline),
     Ingest(ingest::Ingest),
     Compact(compact::Compact),
+    CompactMerge(compact_merge::CompactMerge),
 }
 
 impl Task {
-    pub fn new(kind: TaskType, config: &TaskConfig, table: &TableConfig, schema: &Schema) -> Result<Task> {
+    pub fn new(kind: TaskKind, config: &TaskConfig, table: &TableConfig, schema: &Schema) -> Result<Task> {
         Ok(match kind {
-            TaskType::MergeRollup => Task::Merge(merge::Merge::new(config, table, schema)?),
-            TaskType::Purge => Task::Purge(purge::Purge::new(config)?),
-            TaskType::RealtimeToOfflineSegments => Task::ToOffline(to_offline::ToOffline::new(config, table, schema)?),
-            TaskType::SegmentGenerationAndPush => Task::Ingest(ingest::Ingest::new(config, table)?),
-            TaskType::UpsertCompaction => Task::Compact(compact::Compact::new(config, table, schema)?),
+            TaskKind::MergeRollup => Task::Merge(merge::Merge::new(config, table, schema)?),
+            TaskKind::Purge => Task::Purge(purge::Purge::new(config)?),
+            TaskKind::RealtimeToOfflineSegments => Task::ToOffline(to_offline::ToOffline::new(config, table, schema)?),
+            TaskKind::SegmentGenerationAndPush => Task::Ingest(ingest::Ingest::new(config, table)?),
+            TaskKind::UpsertCompaction => Task::Compact(compact::Compact::new(config, table, schema)?),
+            TaskKind::UpsertCompactMerge => {
+                Task::CompactMerge(compact_merge::CompactMerge::new(config, table, schema)?)
+            }
         })
     }
 
@@ -57,13 +62,14 @@ impl Task {
             Task::ToOffline(task) => task.plan(planning),
             Task::Ingest(task) => task.plan(planning),
             Task::Compact(task) => task.plan(planning),
+            Task::CompactMerge(task) => task.plan(planning),
         }
     }
 }
 
 pub(crate) fn run(attempt: &Attempt<'_>) -> Result<()> {
-    let (kind, params): (TaskType, Params) = (attempt.claim.job.kind.parse()?, attempt.claim.job.params()?);
-    let metadata = Metadata::of(attempt.table.incarnation, kind);
+    let (kind, params): (TaskKind, Params) = (attempt.claim.job.kind.parse()?, attempt.claim.job.params()?);
+    let metadata = Metadata::of_kind(attempt.table.incarnation, kind);
     // Segments that are gone since the planning are left out.
     let visible = |ordinals: &[_]| -> Vec<_> {
         ordinals.iter().filter_map(|at| attempt.table.segment_by_ordinal(*at).cloned()).collect()
@@ -78,6 +84,7 @@ pub(crate) fn run(attempt: &Attempt<'_>) -> Result<()> {
         }
         (Task::Ingest(task), Work::Ingest { source, file }) => task.run(attempt, &metadata, *source, file),
         (Task::Compact(_), Work::Compact { segments }) => compact::run(attempt, &visible(segments)),
+        (Task::CompactMerge(task), Work::Compact { segments }) => task.run(attempt, visible(segments)),
         _ => bail!("the subtask does not belong to a {kind}"),
     }
 }

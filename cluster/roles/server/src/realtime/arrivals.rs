@@ -1,11 +1,12 @@
-//! The stream order of a committed segment's rows. Each row keeps its arrival number through all generations.
+//! The stream order of a committed segment's rows. Each row keeps its arrival number through all generations, and in a
+//! merged segment also the sequence of the segment that it arrived in.
 
 use super::error::{Error, Result};
-use super::upsert::{KeyRules, Watermarks};
+use super::upsert::{KeyRules, Moves, Watermarks};
 use arrow_array::ArrayRef;
 use arrow_array::cast::AsArray;
-use arrow_array::types::Int32Type;
-use cluster_ingest::stream_segment::{ARRIVAL_COLUMN, OUT_OF_ORDER_COLUMN, WATERMARK_COLUMN};
+use arrow_array::types::{Int32Type, Int64Type};
+use cluster_ingest::stream_segment::{ARRIVAL_COLUMN, OUT_OF_ORDER_COLUMN, SEQUENCE_COLUMN, WATERMARK_COLUMN};
 use roaring::RoaringBitmap;
 use segfmt::{ColumnSpec, DataType};
 use shard::SegmentHandle;
@@ -39,26 +40,47 @@ fn arrivals(file: &SegmentHandle) -> Result<Vec<u32>> {
     })
 }
 
-/// The position of each arrival number. Removed rows leave gaps.
-fn positions(file: &SegmentHandle) -> Result<Vec<Option<u32>>> {
-    let arrivals = arrivals(file)?;
-    let mut positions = vec![None; arrivals.iter().max().map_or(0, |last| *last as usize + 1)];
-    (0..).zip(arrivals).for_each(|(position, arrival)| positions[arrival as usize] = Some(position));
-    Ok(positions)
+pub(super) fn is_merged(file: &SegmentHandle) -> bool {
+    file.source().column(SEQUENCE_COLUMN).is_some()
+}
+
+/// Each row's sequence and arrival number, in the order of the file. `sequence` is that of the file.
+fn origins(file: &SegmentHandle, sequence: u64) -> Result<Vec<u64>> {
+    let sequences = hidden_column(file, SEQUENCE_COLUMN, DataType::Long)?;
+    let sequences = sequences.as_ref().map(|stored| stored.as_primitive::<Int64Type>().values());
+    // The catalog keeps sequences below 2^32.
+    let origin = |(row, arrival): (usize, u32)| {
+        sequences.map_or(sequence, |stored| stored[row].cast_unsigned()) << 32 | u64::from(arrival)
+    };
+    Ok(arrivals(file)?.into_iter().enumerate().map(origin).collect())
+}
+
+/// Each row's origin and position, in arrival order.
+fn in_arrival_order(file: &SegmentHandle, sequence: u64) -> Result<Vec<(u64, u32)>> {
+    let mut rows: Vec<_> = origins(file, sequence)?.into_iter().zip(0..).collect();
+    rows.sort_unstable();
+    Ok(rows)
 }
 
 /// Each row's position in the file, in arrival order. `None` if the file is in arrival order.
 pub(super) fn sorted_positions(file: &SegmentHandle) -> Result<Option<Vec<u32>>> {
     let is_reordered = file.source().column(ARRIVAL_COLUMN).is_some();
-    is_reordered.then(|| Ok(positions(file)?.into_iter().flatten().collect())).transpose()
+    is_reordered.then(|| Ok(in_arrival_order(file, 0)?.into_iter().map(|(_, position)| position).collect())).transpose()
 }
 
-/// For each row of `old`, its position in `new`.
-pub(super) fn moves(old: &SegmentHandle, new: &SegmentHandle) -> Result<Vec<Option<u32>>> {
-    let positions = positions(new)?;
-    let moves: Vec<_> = arrivals(old)?.into_iter().map(|arrival| *positions.get(arrival as usize)?).collect();
-    if moves.iter().flatten().count() as u64 != new.rows() {
-        return Err(Error::Outdated("a committed segment was replaced by one with other rows"));
+/// Where the rows of the `old` files are in `new`. All come with their sequences, and `new` has that of the last one.
+pub(super) fn moves(old: &[(u64, &SegmentHandle)], new: (u64, &SegmentHandle)) -> Result<Vec<Moves>> {
+    let mut targets = in_arrival_order(new.1, new.0)?.into_iter().peekable();
+    let mut all = Vec::new();
+    for (sequence, file) in old {
+        let mut moves = vec![None; file.rows() as usize];
+        for (origin, position) in in_arrival_order(file, *sequence)? {
+            moves[position as usize] = targets.next_if(|(of, _)| *of == origin).map(|(_, target)| target);
+        }
+        all.push(moves);
     }
-    Ok(moves)
+    match targets.next() {
+        None => Ok(all),
+        Some(_) => Err(Error::Outdated("a committed segment was replaced by one with other rows")),
+    }
 }

@@ -21,7 +21,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const RETRY: RetryPolicy = RetryPolicy::constant_millis(500);
-const IDLE_WAIT: Duration = Duration::from_millis(500);
+/// A commit that had no effect is proposed again after this long.
+const SEALED_WAIT: Duration = Duration::from_millis(500);
 /// After this, plus the file's size at the lowest expected rate, the segment commits without the shared deep store.
 const UPLOAD_PATIENCE: Duration = Duration::from_secs(2);
 const UPLOAD_BYTES_PER_SECOND_MIN: u64 = 10 << 20;
@@ -39,9 +40,12 @@ pub(super) async fn run(partition: Arc<Partition>) {
     // The files of the oldest sealed segment. The last one is proposed.
     let mut files = Vec::<Stored>::new();
     let mut backoff = RETRY.backoff();
-    while !partition.is_stopped() {
+    loop {
         let state = states.borrow_and_update().clone();
         sealed.mark_unchanged();
+        if partition.is_stopped() {
+            return;
+        }
         let oldest = oldest_sealed(&partition, &state);
         if files.first().is_some_and(|stored| stored.file.ordinal != oldest.map(|(segment, _)| segment.ordinal)) {
             delete_losers(&partition, &state, std::mem::take(&mut files)).await;
@@ -64,7 +68,7 @@ pub(super) async fn run(partition: Arc<Partition>) {
         tokio::select! {
             changed = states.changed() => if changed.is_err() { return },
             _ = sealed.changed() => {}
-            () = tokio::time::sleep(IDLE_WAIT) => {}
+            () = tokio::time::sleep(SEALED_WAIT), if oldest.is_some() => {}
         }
     }
 }

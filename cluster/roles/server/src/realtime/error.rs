@@ -5,8 +5,9 @@ pub(super) enum Error {
     /// The rows in memory contradict the catalog. Expected after an offset reset or a config change.
     #[error("{0}")]
     Outdated(&'static str),
-    #[error("a DELETE removed primary keys")]
-    KeysDeleted,
+    /// The key index must be built again, but the last view is still right.
+    #[error("a DELETE removed primary keys, or their settings changed")]
+    KeysChanged,
     #[error("segment {0} of the partition is not loaded")]
     NotLoaded(u64),
     #[error("invariant violated: {0}; restart the server and report this")]

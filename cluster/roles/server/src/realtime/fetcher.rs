@@ -1,24 +1,22 @@
-//! Reads and decodes a partition on a thread of its own, so that a slow stream or schema registry cannot hold up a seal.
+//! Reads and decodes a partition apart from its consumer, so that a slow stream or schema registry cannot hold up a seal.
 
 use super::definition::Definition;
 use super::partition::Partition;
+use super::pool::{Job, Next};
 use cluster_base::tasks::report_panic;
 use cluster_catalog::realtime::Position;
-use cluster_stream::{Decoded, Decoder, Stream, StreamError};
-use cluster_types::retry::RetryPolicy;
+use cluster_stream::{Decoded, Decoder, Messages, PartitionReader, Stream, StreamError};
 use cluster_types::stream_config::{BadMessagePolicy, StartOffset};
 use cluster_types::sync::lock;
-use flume::{Receiver, SendTimeoutError, Sender, TryRecvError};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex};
-use std::thread::{self, Thread};
+use std::task::Waker;
 use std::time::{Duration, Instant};
 
-const POLL_WAIT: Duration = Duration::from_millis(250);
-const RETRY: RetryPolicy = RetryPolicy::constant_millis(200);
-/// How often the end of the stream is looked up while nothing is read.
-const LAG_INTERVAL: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// The least time between two lookups of the end of the stream while nothing is read.
+const LAG_INTERVAL: Duration = Duration::from_millis(900);
 
 pub(super) struct Batch {
     /// `None` if there were no messages.
@@ -28,122 +26,223 @@ pub(super) struct Batch {
     pub last_message_ms: Option<i64>,
 }
 
+/// What the fetcher hands to the consumer.
 #[derive(Default)]
-struct Status {
+struct Shared {
+    batch: Option<Batch>,
+    /// The fetcher has another batch, and waits for the consumer to take this one.
+    is_waiting: bool,
     end_offset: Option<u64>,
+    /// When the stream last responded, and where reading continued.
+    last_poll: Option<(Instant, u64)>,
     error: Option<StreamError>,
+    has_crashed: bool,
+    is_dropped: bool,
 }
 
-/// Dropping it ends the thread.
+/// Dropping it ends the job.
 pub(super) struct Fetcher {
-    batches: Receiver<Batch>,
-    status: Arc<Mutex<Status>>,
+    shared: Arc<Mutex<Shared>>,
+    waker: Waker,
     /// It only watches the end of the stream.
     pub paused: bool,
 }
 
 impl Fetcher {
-    /// Unparks the calling thread whenever a batch is ready.
+    /// Wakes the partition's consumer whenever it has news.
     pub fn start(
-        partition: Arc<Partition>,
+        partition: &Arc<Partition>,
         definition: Arc<Definition>,
         from: Position,
         paused: bool,
     ) -> io::Result<Fetcher> {
-        let ((sender, batches), status) = (flume::bounded(1), Arc::<Mutex<Status>>::default());
-        let worker = Worker { partition, definition, sender, status: status.clone(), consumer: thread::current() };
-        thread::Builder::new().name("fetch".to_owned()).spawn(move || {
-            // The consumer sees the channel close, and restarts with a new fetcher.
-            if let Err(panic) = catch_unwind(AssertUnwindSafe(|| worker.run(from, paused)))
-                && !worker.partition.is_stopped()
-            {
-                report_panic("stream-fetcher", &*panic);
-            }
+        let shared = Arc::<Mutex<Shared>>::default();
+        let waker = partition.fetch_pool.spawn(Worker {
+            partition: partition.clone(),
+            definition,
+            shared: shared.clone(),
+            paused,
+            stream: None,
+            decoder: None,
+            reader: None,
+            undecoded: None,
+            awaiting_schema: None,
+            unsent: None,
+            next_offset: from.offset,
+            from,
+            end_looked_up: None,
+            _running: partition.fetchers.clone(),
         })?;
-        Ok(Fetcher { batches, status, paused })
+        Ok(Fetcher { shared, waker, paused })
     }
 
     pub fn try_next(&self) -> io::Result<Option<Batch>> {
-        match self.batches.try_recv() {
-            Err(TryRecvError::Disconnected) => Err(io::Error::other("the stream reader crashed; see the server's log")),
-            batch => Ok(batch.ok()),
+        let mut shared = lock(&self.shared);
+        if shared.has_crashed {
+            return Err(io::Error::other("the stream reader crashed; see the server's log"));
         }
+        if std::mem::take(&mut shared.is_waiting) {
+            self.waker.wake_by_ref();
+        }
+        Ok(shared.batch.take())
     }
 
     pub fn end_offset(&self) -> Option<u64> {
-        lock(&self.status).end_offset
+        lock(&self.shared).end_offset
+    }
+
+    /// When the stream last responded, and where reading continued. `None` after an error.
+    pub fn last_poll(&self) -> Option<(Instant, u64)> {
+        lock(&self.shared).last_poll
     }
 
     /// Why no further batch comes.
     pub fn error(&self) -> Option<StreamError> {
-        lock(&self.status).error.clone().filter(|_| self.batches.is_empty())
+        let shared = lock(&self.shared);
+        shared.error.clone().filter(|_| shared.batch.is_none())
+    }
+}
+
+impl Drop for Fetcher {
+    fn drop(&mut self) {
+        lock(&self.shared).is_dropped = true;
+        self.waker.wake_by_ref();
     }
 }
 
 struct Worker {
     partition: Arc<Partition>,
     definition: Arc<Definition>,
-    sender: Sender<Batch>,
-    status: Arc<Mutex<Status>>,
-    consumer: Thread,
+    shared: Arc<Mutex<Shared>>,
+    from: Position,
+    paused: bool,
+    stream: Option<Arc<dyn Stream>>,
+    decoder: Option<Decoder>,
+    reader: Option<Box<dyn PartitionReader>>,
+    /// Messages whose decoding failed and is tried again.
+    undecoded: Option<Messages>,
+    /// The messages after them, from the first whose schema is not known yet.
+    awaiting_schema: Option<Messages>,
+    unsent: Option<Batch>,
+    /// After the last batch.
+    next_offset: u64,
+    end_looked_up: Option<Instant>,
+    _running: Arc<()>,
+}
+
+impl Job for Worker {
+    fn step(&mut self, waker: &Waker) -> Next {
+        if lock(&self.shared).is_dropped || self.partition.is_stopped() {
+            return Next::Done;
+        }
+        match catch_unwind(AssertUnwindSafe(|| self.fetch(waker))) {
+            Ok(Ok(next)) => next,
+            Ok(Err(error)) => {
+                let mut shared = lock(&self.shared);
+                shared.last_poll = None;
+                if shared.error.replace(error).is_none() {
+                    self.partition.wake();
+                }
+                Next::After(RETRY_DELAY)
+            }
+            Err(panic) => {
+                // The runtime may have shut down under a call.
+                if !self.partition.is_stopped() {
+                    report_panic("stream-fetcher", &*panic);
+                }
+                lock(&self.shared).has_crashed = true;
+                self.partition.wake();
+                Next::Done
+            }
+        }
+    }
 }
 
 impl Worker {
-    /// Returns once the fetcher has been dropped.
-    fn run(&self, from: Position, paused: bool) -> Option<()> {
-        let _running = self.partition.fetchers.clone();
+    fn fetch(&mut self, waker: &Waker) -> Result<Next, StreamError> {
         let (Partition { services, table, id, .. }, definition) = (&*self.partition, &*self.definition);
-        let stream = self.retry(|| services.streams.open(*table, &definition.stream))?;
-        while paused && !self.sender.is_disconnected() {
-            self.look_up_end(&*stream);
-            thread::sleep(LAG_INTERVAL);
+        let stream = get_or_try_insert(&mut self.stream, || services.streams.open(*table, &definition.stream))?;
+        if self.paused || !hand_over(&mut self.unsent, &self.shared, &self.partition) {
+            if self.end_looked_up.is_none_or(|at| at.elapsed() >= LAG_INTERVAL) {
+                self.end_looked_up = Some(Instant::now());
+                let end = stream.offset(*id, StartOffset::Largest).ok();
+                if std::mem::replace(&mut lock(&self.shared).end_offset, end) != end {
+                    self.partition.wake();
+                }
+            }
+            return Ok(Next::Tick);
         }
+
         let (schema, config) = (&definition.schema, &definition.config);
-        let mut decoder = self.retry(|| Decoder::new(&definition.stream, schema, config, services.planner.clone()))?;
-        let mut reader = self.retry(|| stream.reader_at(*id, &from))?;
-        let limit = definition.batch_messages();
-        let mut wait = Duration::from_millis(10);
-        let mut awaiting_schema = None;
-        loop {
-            let mut messages = awaiting_schema.take().or_else(|| self.retry(|| reader.poll(limit, wait)))?;
-            wait = POLL_WAIT;
-            awaiting_schema = self.retry(|| decoder.split_at_missing_schema(&mut messages))?;
-            let decoded = if messages.is_empty() { None } else { Some(self.retry(|| decoder.decode(&messages))?) };
-            if let Some(decoded) = &decoded
-                && definition.stream.on_bad_message == BadMessagePolicy::DeadLetter
-            {
-                lock(&self.partition.metrics.rejections).record(messages.len(), decoded.rejected.len(), Instant::now());
-            }
-            *lock(&self.status) = Status { end_offset: Some(messages.end_offset), error: None };
+        let decoder = get_or_try_insert(&mut self.decoder, || {
+            Decoder::new(&definition.stream, schema, config, services.planner.clone())
+        })?;
+        let reader = get_or_try_insert(&mut self.reader, || stream.reader_at(*id, &self.from))?;
+        if self.undecoded.is_none() {
+            self.undecoded = self.awaiting_schema.take();
+        }
+        if self.undecoded.is_none() {
+            self.undecoded = reader.try_poll(definition.batch_messages(), waker)?;
+        }
+        let wait = reader.retry_after().map_or(Next::Tick, Next::After);
+        let Some(messages) = &mut self.undecoded else { return Ok(wait) };
+        if self.awaiting_schema.is_none() {
+            self.awaiting_schema = decoder.split_at_missing_schema(messages)?;
+        }
+        let decoded = if messages.is_empty() { None } else { Some(decoder.decode(messages)?) };
+        let messages = self.undecoded.take().expect("they were just decoded");
+        Ok(if self.deliver(&messages, decoded) { Next::Now } else { wait })
+    }
+
+    /// Returns whether the stream has moved on.
+    fn deliver(&mut self, messages: &Messages, decoded: Option<Decoded>) -> bool {
+        let now = Instant::now();
+        if let Some(decoded) = &decoded
+            && self.definition.stream.on_bad_message == BadMessagePolicy::DeadLetter
+        {
+            lock(&self.partition.metrics.rejections).record(messages.len(), decoded.rejected.len(), now);
+        }
+        let next_offset = messages.next_offset;
+        let has_moved = std::mem::replace(&mut self.next_offset, next_offset) != next_offset;
+        let is_news = {
+            let mut shared = lock(&self.shared);
+            shared.last_poll = Some((now, next_offset));
+            let end_before = shared.end_offset.replace(messages.end_offset);
+            shared.error.take().is_some() || end_before != shared.end_offset
+        };
+        self.end_looked_up = Some(now);
+        if has_moved || decoded.is_some() {
             let last_message_ms = messages.iter().next_back().map(|last| last.timestamp_ms).filter(|ms| *ms >= 0);
-            let mut batch = Batch {
-                decoded,
-                next_offset: messages.next_offset,
-                leader_epoch: messages.leader_epoch(),
-                last_message_ms,
-            };
-            while let Err(SendTimeoutError::Timeout(unsent)) = self.sender.send_timeout(batch, LAG_INTERVAL) {
-                batch = unsent;
-                self.look_up_end(&*stream);
-            }
-            self.consumer.unpark();
+            self.unsent = Some(Batch { decoded, next_offset, leader_epoch: messages.leader_epoch(), last_message_ms });
+            hand_over(&mut self.unsent, &self.shared, &self.partition);
+            return true;
         }
-    }
-
-    fn retry<T>(&self, mut attempt: impl FnMut() -> Result<T, StreamError>) -> Option<T> {
-        let mut backoff = RETRY.backoff();
-        while !self.sender.is_disconnected() && !self.partition.is_stopped() {
-            match attempt() {
-                Ok(value) => return Some(value),
-                Err(error) => lock(&self.status).error = Some(error),
-            }
-            thread::sleep(backoff.next_delay());
+        if is_news {
+            self.partition.wake();
         }
-        None
+        self.awaiting_schema.is_some()
     }
+}
 
-    fn look_up_end(&self, stream: &dyn Stream) {
-        let end = stream.offset(self.partition.id, StartOffset::Largest).ok();
-        lock(&self.status).end_offset = end;
+/// Returns false while the consumer has not taken the previous batch.
+fn hand_over(unsent: &mut Option<Batch>, shared: &Mutex<Shared>, partition: &Partition) -> bool {
+    if unsent.is_none() {
+        return true;
+    }
+    let mut shared = lock(shared);
+    shared.is_waiting = shared.batch.is_some();
+    if shared.is_waiting {
+        return false;
+    }
+    shared.batch = unsent.take();
+    drop(shared);
+    partition.wake();
+    true
+}
+
+fn get_or_try_insert<T, E>(slot: &mut Option<T>, create: impl FnOnce() -> Result<T, E>) -> Result<&mut T, E> {
+    match slot {
+        Some(value) => Ok(value),
+        None => Ok(slot.insert(create()?)),
     }
 }

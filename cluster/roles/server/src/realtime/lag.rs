@@ -35,7 +35,9 @@ impl Consumers {
     pub(super) fn rejection_warnings(&self) -> Vec<RejectionWarning> {
         let warning = |status: PartitionStatus| {
             let partition = self.partition(status.table, status.partition)?;
-            let text = lock(&partition.metrics.rejections).warning(Instant::now())?;
+            let rejected = lock(&partition.metrics.rejections).warning(Instant::now());
+            let late = lock(&partition.metrics.late_rows).warning(&partition.table_name, Instant::now());
+            let text = rejected.into_iter().chain(late).reduce(|first, second| format!("{first}; {second}"))?;
             Some((status.table, status.partition, text))
         };
         self.statuses().into_iter().filter_map(warning).collect()

@@ -1,5 +1,6 @@
 //! What became of the messages of each partition on this server.
 
+use super::late_rows::LateRows;
 use super::rejections::Rejections;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -17,10 +18,11 @@ pub(super) enum Event {
     Duplicate,
     OutOfOrder,
     TruncatedList,
+    LateRow,
 }
 
 /// In the order of [`Event`].
-const COUNTERS: [(&str, &str); 7] = [
+const COUNTERS: [(&str, &str); 8] = [
     ("realtime_rows_consumed", "Rows added to consuming segments"),
     ("realtime_tombstones", "Messages without a value, which are skipped"),
     ("realtime_rows_filtered", "Rows that the table's filter dropped"),
@@ -28,6 +30,7 @@ const COUNTERS: [(&str, &str); 7] = [
     ("dedup_rows_dropped", "Rows whose primary key was already known"),
     ("upsert_out_of_order_rows", "Rows that were older than their key's latest row"),
     ("upsert_truncated_lists", "APPEND and UNION results that exceeded the length limit"),
+    ("realtime_late_rows_hidden", "Rows of a hybrid table that arrived after pushed segments had replaced their times"),
 ];
 
 #[derive(Default)]
@@ -43,6 +46,7 @@ pub(super) struct PartitionMetrics {
     pub keys: Gauge,
     pub key_bytes: Gauge,
     pub rejections: Mutex<Rejections>,
+    pub late_rows: Mutex<LateRows>,
 }
 
 impl Families {
@@ -60,7 +64,14 @@ impl Families {
         let labels = [("table", table.to_owned()), ("partition", partition.to_string())];
         let counters = self.counters.each_ref().map(|family| family.get_or_create_owned(&labels));
         let [keys, key_bytes] = [&self.keys, &self.key_bytes].map(|family| family.get_or_create_owned(&labels));
-        PartitionMetrics { labels, counters, keys, key_bytes, rejections: Mutex::default() }
+        PartitionMetrics {
+            labels,
+            counters,
+            keys,
+            key_bytes,
+            rejections: Mutex::default(),
+            late_rows: Mutex::default(),
+        }
     }
 
     pub fn remove(&self, partition: &PartitionMetrics) {

@@ -20,10 +20,12 @@ mod fetcher;
 mod invariants;
 mod journal;
 mod lag;
+mod late_rows;
 mod metrics;
 mod partition;
 mod peers;
 mod pin;
+mod pool;
 mod readiness;
 mod recovery;
 mod rejections;
@@ -32,6 +34,7 @@ mod replay;
 mod seal;
 mod segments;
 mod stall;
+mod supervisor;
 mod timeline;
 mod upsert;
 mod valid_rows;
@@ -57,12 +60,14 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use journal::Journals;
 use metrics::Families;
 use partition::Partition;
+use pool::Pool;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
+use supervisor::Supervisor;
 
 /// How long the last view of a partition that moved away serves brokers that still route here.
 const RETIRE_AFTER: Duration = Duration::from_secs(10);
@@ -72,7 +77,8 @@ const COPY_INTERVAL: Duration = Duration::from_secs(30);
 
 struct Running {
     partition: Arc<Partition>,
-    consumer: thread::JoinHandle<()>,
+    /// Closes when the consumer has stopped.
+    ended: flume::Receiver<()>,
     retired: Option<Instant>,
     copied_dead_letters: Option<Instant>,
 }
@@ -82,6 +88,8 @@ pub struct Consumers {
     services: Arc<Services>,
     metrics: Families,
     journals: Arc<Journals>,
+    consume_pool: Pool,
+    fetch_pool: Arc<Pool>,
     /// `None` once the server stops.
     running: Mutex<Option<BTreeMap<(TableIncarnation, u32), Running>>>,
     /// The catalog at the last `reconcile`.
@@ -93,8 +101,15 @@ impl Consumers {
         let (services, families) = (Arc::new(services), Families::register(metrics));
         let running = Mutex::new(Some(BTreeMap::new()));
         let journals = Arc::new(Journals::new(services.clone()));
-        let consumers =
-            Arc::new(Consumers { services, metrics: families, journals, running, reconciled: Mutex::default() });
+        let consumers = Arc::new(Consumers {
+            services,
+            metrics: families,
+            journals,
+            consume_pool: Pool::new("consume"),
+            fetch_pool: Arc::new(Pool::new("fetch")),
+            running,
+            reconciled: Mutex::default(),
+        });
         let measured = Arc::downgrade(&consumers);
         metrics.collect(OnScrape(move || measured.upgrade().map(|this| this.lag_gauges()).unwrap_or_default()));
         consumers.reconcile();
@@ -127,13 +142,12 @@ impl Consumers {
 
     pub fn stop(&self) {
         let running = lock(&self.running).take().unwrap_or_default();
-        for Running { consumer, partition, .. } in running.values() {
-            partition.stop();
-            consumer.thread().unpark();
+        for running in running.values() {
+            running.partition.stop();
         }
         let started = Instant::now();
-        for Running { consumer, partition, .. } in running.into_values() {
-            consumer.join().unwrap_or_default();
+        for Running { ended, partition, .. } in running.into_values() {
+            ended.recv().unwrap_or_default();
             // A fetcher's last poll may need the runtime, which shuts down next.
             while Arc::strong_count(&partition.fetchers) > 1 && started.elapsed() < TICK {
                 thread::sleep(Duration::from_millis(5));
@@ -173,15 +187,18 @@ impl Consumers {
         let before = lock(&self.reconciled).replace(state.clone());
         // Before a restart, or from another replica, queries may have seen uncommitted rows.
         let was_served = |table, id| before.as_ref().is_none_or(|before| !before.consumers(table, id).is_empty());
+        let is_changed = before.as_ref().is_none_or(|before| !Arc::ptr_eq(before, &state));
         running.retain(|&(table, id), running| {
-            if running.retired.is_none() && !is_assigned(table, id) {
+            if is_changed && running.retired.is_none() && !is_assigned(table, id) {
                 running.partition.stop();
                 self.metrics.remove(&running.partition.metrics);
                 running.retired = Some(Instant::now());
             }
-            running.consumer.thread().unpark();
-            let may_be_read = state.table(table).is_some() && !is_assigned(table, id);
-            running.retired.is_none_or(|at| may_be_read && at.elapsed() < RETIRE_AFTER)
+            if is_changed {
+                running.partition.wake();
+            }
+            let may_be_read = || state.table(table).is_some() && !is_assigned(table, id);
+            running.retired.is_none_or(|at| may_be_read() && at.elapsed() < RETIRE_AFTER)
         });
         for table in state.tables() {
             for id in table.stream().partitions().map(|partition| partition.id) {
@@ -189,8 +206,9 @@ impl Consumers {
                     continue;
                 }
                 let (metrics, journal) = (self.metrics.add(&table.name, id), self.journals.get(table.incarnation, id));
-                let partition = Partition::new(self.services.clone(), table, id, metrics, journal);
-                match Running::start(Arc::new(partition), was_served(table.incarnation, id)) {
+                let partition =
+                    Partition::new(self.services.clone(), table, id, metrics, journal, self.fetch_pool.clone());
+                match Running::start(&self.consume_pool, Arc::new(partition), was_served(table.incarnation, id)) {
                     Ok(started) => drop(running.insert((table.incarnation, id), started)),
                     Err(error) => {
                         tracing::error!(table = %table.name, partition = id, %error, "cannot start a consumer")
@@ -211,7 +229,8 @@ impl Consumers {
         let this = self.clone();
         link.serve_json(&seal::RESCUE, move |_, seal: Seal| {
             let partition = this.partition(seal.table, seal.partition);
-            async move { Ok(partition.is_some_and(|partition| seal::rescue(&partition, &seal))) }
+            let is_ahead = partition.and_then(|partition| seal::rescue(&partition, &seal));
+            std::future::ready(is_ahead.ok_or_else(|| RpcError::Failed("its consumer has not started".to_owned())))
         });
         let this = self.clone();
         link.serve_json(&READS_FILES, move |_, (table, cutoffs): (TableIncarnation, Vec<Cutoff>)| {
@@ -236,16 +255,15 @@ impl Consumers {
 }
 
 impl Running {
-    fn start(partition: Arc<Partition>, recovering: bool) -> io::Result<Running> {
-        let owned = partition.clone();
-        let consumer =
-            thread::Builder::new().name("consume".to_owned()).spawn(move || consumer::run(&owned, recovering))?;
+    fn start(pool: &Pool, partition: Arc<Partition>, recovering: bool) -> io::Result<Running> {
+        let (supervisor, ended) = Supervisor::new(partition.clone(), recovering);
+        pool.spawn(supervisor)?;
         let owned = partition.clone();
         let task = Task::new("segment-commit")
             .until(move || owned.is_stopped() || owned.services.states.has_changed().is_err());
         let owned = partition.clone();
         partition.services.runtime.spawn(task.restart_on_failure(move || commit::run(owned.clone())));
-        Ok(Running { partition, consumer, retired: None, copied_dead_letters: None })
+        Ok(Running { partition, ended, retired: None, copied_dead_letters: None })
     }
 
     fn copy_dead_letters_if_due(&mut self) {

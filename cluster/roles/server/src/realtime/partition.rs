@@ -5,6 +5,7 @@ use super::dead_letters::DeadLetters;
 use super::error::Result;
 use super::journal::Journal;
 use super::metrics::PartitionMetrics;
+use super::pool::Pool;
 use super::recovery::Visibility;
 use super::release::Releases;
 use super::view::View;
@@ -23,7 +24,8 @@ use shard::Shards;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::task::Waker;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 
@@ -82,6 +84,8 @@ pub(super) struct Partition {
     pub visibility: Mutex<Visibility>,
     /// Offsets that other replicas have shown to queries. A view that has not reached them must not answer.
     pub peer_offsets: Mutex<BTreeMap<NodeId, ReadOffset>>,
+    /// The last offset that a query needed and this replica lacked.
+    pub wanted_offset: Mutex<Option<ReadOffset>>,
     /// It cannot tell whether it has all rows, and has stopped advancing.
     pub is_incomplete: AtomicBool,
     /// Waiting for further rows is pointless.
@@ -96,7 +100,10 @@ pub(super) struct Partition {
     pub releases: Releases,
     pub commit_error: Mutex<Option<String>>,
     pub metrics: PartitionMetrics,
-    /// Each fetcher thread holds a clone.
+    /// Set by the consumer's first step.
+    pub consumer: OnceLock<Waker>,
+    pub fetch_pool: Arc<Pool>,
+    /// Each fetcher holds a clone.
     pub fetchers: Arc<()>,
     status: Mutex<PartitionStatus>,
     stopped: AtomicBool,
@@ -109,6 +116,7 @@ impl Partition {
         id: u32,
         metrics: PartitionMetrics,
         journal: Arc<Journal>,
+        fetch_pool: Arc<Pool>,
     ) -> Partition {
         let status = PartitionStatus {
             table: table.incarnation,
@@ -134,6 +142,7 @@ impl Partition {
             journal,
             visibility: Mutex::default(),
             peer_offsets: Mutex::default(),
+            wanted_offset: Mutex::default(),
             is_incomplete: AtomicBool::new(false),
             is_stalled: AtomicBool::new(false),
             sealed: watch::Sender::default(),
@@ -142,9 +151,18 @@ impl Partition {
             releases: Releases::default(),
             commit_error: Mutex::default(),
             metrics,
+            consumer: OnceLock::new(),
+            fetch_pool,
             fetchers: Arc::default(),
             status: Mutex::new(status),
             stopped: AtomicBool::new(false),
+        }
+    }
+
+    /// Runs the consumer's next step.
+    pub fn wake(&self) {
+        if let Some(consumer) = self.consumer.get() {
+            consumer.wake_by_ref();
         }
     }
 
@@ -183,6 +201,9 @@ impl Partition {
         let _no_report_in_between = lock(&self.status);
         self.stopped.store(true, Ordering::Relaxed);
         self.services.replicas.report_partition(self.table, self.id, None);
+        self.wake();
+        // Wakes the committer.
+        self.sealed.send_modify(|_| ());
     }
 
     pub fn is_stopped(&self) -> bool {

@@ -17,7 +17,6 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::thread;
 use std::time::{Duration, Instant};
 
 /// Takes a table and a partition, and returns a [`PeerOffset`].
@@ -106,7 +105,7 @@ impl Peers {
         was_running && self.running.is_none()
     }
 
-    /// Starts a round if one is due. Unparks the calling thread when it ends.
+    /// Starts a round if one is due. Wakes the consumer when it ends.
     pub fn ask(&mut self, partition: &Arc<Partition>, segments: &Segments, is_recovering: bool, wants_rows: bool) {
         let interval = if is_recovering { RECOVERY_INTERVAL } else { INTERVAL };
         if self.running.is_some() || self.copied.is_some() || self.last_round.is_some_and(|at| at.elapsed() < interval)
@@ -127,18 +126,22 @@ impl Peers {
             topic_id: segments.position.topic_id.clone(),
         });
         let (sender, receiver) = flume::bounded(1);
-        let (owned, consumer) = (partition.clone(), thread::current());
+        let owned = partition.clone();
         services.runtime.spawn(async move {
             if sender.send(run_round(&owned, others, copy).await).is_ok() {
-                consumer.unpark();
+                owned.wake();
             }
         });
         self.running = Some(receiver);
     }
 
-    /// An offset that another replica has shown to queries, and that this one has not reached.
+    /// The offsets that other replicas have shown to queries, and that this one has not reached.
+    pub fn ahead(&self) -> impl Iterator<Item = ReadOffset> {
+        self.ahead.values().copied()
+    }
+
     pub fn missing_offset(&self) -> Option<u64> {
-        self.ahead.values().map(|at| at.offset).max()
+        self.ahead().map(|at| at.offset).max()
     }
 
     /// Whether the last round shows that no query has read past this replica, given the bound of its own offset.

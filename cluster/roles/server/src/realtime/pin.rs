@@ -91,6 +91,13 @@ impl Consumers {
         let table = state.table(table).ok_or(Refusal::Loading)?;
         let has_reached = |target: &ReadOffset| table.stream().has_reached(read.partition, &view.offset, target);
         if !min.of(read.partition).all(has_reached) || !lock(&partition.peer_offsets).values().all(has_reached) {
+            if let Some(target) = min.of(read.partition).filter(|at| !has_reached(at)).max_by_key(|at| at.offset) {
+                // A paused replica reads on that far.
+                let before = lock(&partition.wanted_offset).replace(*target);
+                if before != Some(*target) && table.stream().pause().is_some() {
+                    partition.wake();
+                }
+            }
             // A stalled replica still follows seals.
             let is_at_head = table
                 .stream()
@@ -101,7 +108,7 @@ impl Consumers {
         if !view.can_hide_deleted(&state, table, read) {
             return Err(Refusal::Loading);
         }
-        view.pin(read, skip_upsert, table, &*self.services.replicas, pinned).ok_or(Refusal::Loading)?;
+        view.pin(read, skip_upsert, &state, table, &*self.services.replicas, pinned).ok_or(Refusal::Loading)?;
         pinned.offsets.push((read.partition, view.offset));
         Ok(())
     }

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 /// A consumer that takes longer to answer is loading.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Only the consumer's thread answers, between two batches, so no batch can slip in between an answer and its hold.
+/// Only the consumer answers, between two batches, so no batch can slip in between an answer and its hold.
 #[derive(Default)]
 pub(super) struct Releases {
     waiting: Mutex<Vec<(ReleaseRequest, oneshot::Sender<Release>)>>,
@@ -57,7 +57,7 @@ impl Consumers {
                 let mut waiting = lock(&running.partition.releases.waiting);
                 waiting.retain(|(_, caller)| !caller.is_closed());
                 waiting.push((request, caller));
-                running.consumer.thread().unpark();
+                running.partition.wake();
             }
             async move {
                 let answer = tokio::time::timeout(ANSWER_TIMEOUT, answer).await;

@@ -134,9 +134,14 @@ impl Sealer {
 async fn send(partition: Arc<Partition>, seal: Seal) -> Result<()> {
     let (services, dir) = (&partition.services, partition.dir());
     if seal.skip_to.is_some() {
-        for peer in partition.peers(&services.state()) {
-            let rescued = services.link.call_json::<_, bool>(peer, &RESCUE, &seal, PEER_TIMEOUT).await;
-            if rescued.map_err(std::io::Error::other)? {
+        // A replica that is down may have the rows in its journal. It is replaced if it stays down.
+        let state = services.state();
+        let others = state.consumers(partition.table, partition.id).iter().filter(|id| **id != services.link.local());
+        for peer in others {
+            let rescued = services.link.call_json::<_, bool>(*peer, &RESCUE, &seal, PEER_TIMEOUT).await;
+            let unknown =
+                |error| std::io::Error::other(format!("server {peer} may have the removed messages: {error}"));
+            if rescued.map_err(unknown)? {
                 return Ok(());
             }
         }
@@ -145,13 +150,14 @@ async fn send(partition: Arc<Partition>, seal: Seal) -> Result<()> {
     services.propose(RealtimeChange::Seal(seal)).await
 }
 
-/// Answers [`RESCUE`].
-pub(super) fn rescue(partition: &Partition, seal: &Seal) -> bool {
+/// Answers [`RESCUE`]. `None` until the journal is loaded.
+pub(super) fn rescue(partition: &Partition, seal: &Seal) -> Option<bool> {
     // A replica that has just started may have them only in its journal.
-    let visible = partition.peer_offset().and_then(|own| own.visible).filter(|at| at.sequence == seal.sequence);
+    let visible = partition.peer_offset()?.visible.filter(|at| at.sequence == seal.sequence);
     let is_ahead = partition.status().offset.max(visible.map_or(0, |at| at.offset)) > seal.end;
     if is_ahead {
         partition.seal_before.fetch_max(seal.sequence + 1, Ordering::Relaxed);
+        partition.wake();
     }
-    is_ahead
+    Some(is_ahead)
 }

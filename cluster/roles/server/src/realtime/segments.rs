@@ -1,6 +1,6 @@
 //! This replica's segments of one partition, kept in step with the boundaries that the catalog decides.
 
-use super::arrivals::{moves, out_of_order_rows, sorted_positions, watermarks};
+use super::arrivals::{is_merged, moves, out_of_order_rows, sorted_positions, watermarks};
 use super::consuming::{Consuming, Sealed};
 use super::definition::Definition;
 use super::error::{Error, Result};
@@ -9,7 +9,7 @@ use super::partition::Partition;
 use super::timeline::{Listed, Timeline};
 use super::upsert::snapshot::{self, Snapshot};
 use super::upsert::{KeyRules, PrimaryKeys, StoredRows, Watermarks};
-use super::view::View;
+use super::view::{View, merge_inputs};
 use arrow_array::RecordBatch;
 use cluster_catalog::realtime::{Position, ReadOffset};
 use cluster_catalog::{State, Table};
@@ -40,6 +40,8 @@ pub(super) struct Segments {
     indexed: Arc<BTreeMap<u64, Arc<SegmentHandle>>>,
     /// The epoch of the server's loaded segments at which `indexed` last matched the timeline.
     indexed_epoch: Option<u64>,
+    /// Indexed segments that the catalog has dropped. The next one's new file will show whether it has their rows.
+    merge_inputs: Vec<u64>,
     key_memory: Reservation,
     /// What is left to restore.
     snapshot: Snapshot,
@@ -59,6 +61,7 @@ impl Segments {
             keys: definition.keys.clone().map(|rules| PrimaryKeys::new(rules, first.sequence)),
             indexed: Arc::default(),
             indexed_epoch: None,
+            merge_inputs: Vec::new(),
             key_memory: MemoryPool::global().reservation(Purpose::Consuming),
             snapshot: snapshot.unwrap_or_default(),
             partition,
@@ -71,7 +74,12 @@ impl Segments {
         if definition.keys.as_ref().map(KeyRules::fingerprint)
             != self.definition.keys.as_ref().map(KeyRules::fingerprint)
         {
-            return Err(Error::Outdated("the upsert or dedup settings changed"));
+            let has_keys = definition.keys.is_some() && self.keys.is_some();
+            return Err(if has_keys {
+                Error::KeysChanged
+            } else {
+                Error::Outdated("the upsert or dedup settings changed")
+            });
         }
         if let Some((keys, rules)) = self.keys.as_mut().zip(definition.keys.clone()) {
             keys.set_rules(rules);
@@ -82,7 +90,7 @@ impl Segments {
     }
 
     pub fn set_table(&mut self, table: &Arc<Table>) -> Result<()> {
-        let in_memory = self.sealed.first().map_or(self.open.sequence, |sealed| sealed.sequence);
+        let in_memory = self.first_in_memory();
         let from_sequence = if self.keys.is_some() { 0 } else { in_memory };
         let timeline = Timeline::of(table, self.partition.id, from_sequence).ok_or(DELETED)?;
         if let Some(keys) = &mut self.keys {
@@ -90,8 +98,16 @@ impl Segments {
             if indexed.any(|listed| !self.indexed.contains_key(&listed.sequence)) {
                 return Err(Error::Outdated("a committed segment was restored"));
             }
-            keys.retain_segments(in_memory, |sequence| timeline.get(sequence).is_some())?;
-            Arc::make_mut(&mut self.indexed).retain(|sequence, _| timeline.get(*sequence).is_some());
+            if self.definition.keys.as_ref().is_some_and(|rules| rules.upsert.is_some()) {
+                self.merge_inputs = merge_inputs(&self.indexed, table, self.partition.id);
+            }
+            if self.merge_inputs.last().is_some_and(|last| timeline.since(*last)[0].sequence >= in_memory) {
+                return Err(Error::Outdated("segments may have been merged into one that was not indexed yet"));
+            }
+            let keep =
+                |sequence| timeline.get(sequence).is_some() || self.merge_inputs.binary_search(&sequence).is_ok();
+            keys.retain_segments(in_memory, keep)?;
+            Arc::make_mut(&mut self.indexed).retain(|sequence, _| keep(*sequence));
             self.indexed_epoch = None;
         }
         self.timeline = timeline;
@@ -100,12 +116,18 @@ impl Segments {
 
     /// Takes one step towards the catalog. Returns false if there is none to take now.
     pub fn follow(&mut self, state: &State) -> Result<bool> {
-        let changed = self.switch_files()? || self.release_sealed(state)? || self.close_open(state)?;
+        let changed = self.switch_files()?
+            || (self.merge_inputs.is_empty() && (self.release_sealed(state)? || self.close_open(state)?));
         if changed {
             self.partition.sealed.send_replace(self.sealed.clone());
             self.account_keys();
         }
         Ok(changed)
+    }
+
+    /// The segment that must be loaded before it is known which keys remain.
+    pub fn awaited_merge(&self) -> Option<Arc<str>> {
+        Some(self.timeline.since(*self.merge_inputs.first()?)[0].name.clone())
     }
 
     /// Whether the open segment is the one that the catalog lists as consuming.
@@ -154,6 +176,7 @@ impl Segments {
             validity: self.keys.as_ref().and_then(PrimaryKeys::validity),
             indexed: self.indexed.clone(),
             current: self.keys.as_ref().map(PrimaryKeys::current_rows).unwrap_or_default(),
+            settled_version: self.merge_inputs.is_empty().then_some(self.timeline.table.version),
             last_message_ms,
             last_delete,
         }
@@ -161,7 +184,7 @@ impl Segments {
 
     /// The segment that has to be committed before those up to `sequence` can be deleted.
     pub fn last_dependent(&self, sequence: u64) -> Option<u64> {
-        let in_memory = self.sealed.first().map_or(self.open.sequence, |sealed| sealed.sequence);
+        let in_memory = self.first_in_memory();
         self.keys.as_ref()?.last_dependent(sequence, in_memory).max((sequence >= in_memory).then_some(sequence))
     }
 
@@ -174,22 +197,43 @@ impl Segments {
         sealed.chain([&self.open.memory, &self.key_memory]).map(Reservation::bytes).sum()
     }
 
+    fn first_in_memory(&self) -> u64 {
+        self.sealed.first().map_or(self.open.sequence, |sealed| sealed.sequence)
+    }
+
     /// Moves the key index over to the files that were replaced or downloaded again, once they are loaded.
     fn switch_files(&mut self) -> Result<bool> {
+        let in_memory = self.first_in_memory();
         let Some(keys) = &mut self.keys else { return Ok(false) };
         let epoch = self.partition.services.replicas.table_epoch(self.partition.table);
         if self.indexed_epoch.replace(epoch) == Some(epoch) {
             return Ok(false);
         }
         let mut is_replaced = false;
-        for (sequence, old) in Arc::make_mut(&mut self.indexed) {
-            let file = self.timeline.get(*sequence).and_then(|listed| loaded(&self.partition, listed));
-            let Some(file) = file else { continue };
-            if file.key() != old.key() {
-                keys.replace(*sequence, &moves(old, &file)?);
+        let indexed = Arc::make_mut(&mut self.indexed);
+        let mut first = 0;
+        for listed in self.timeline.since(0).iter().take_while(|listed| listed.sequence < in_memory) {
+            let (sequence, inputs) = (listed.sequence, first..=listed.sequence);
+            first = sequence + 1;
+            let Some(file) = loaded(&self.partition, listed) else { continue };
+            if file.key() != indexed[&sequence].key() {
+                let old: Vec<_> = indexed.range(inputs.clone()).map(|(sequence, file)| (*sequence, &**file)).collect();
+                let (mut kept, mut dropped) = (Vec::new(), Vec::new());
+                for (moves, (input, _)) in moves(&old, (sequence, &file))?.into_iter().zip(old) {
+                    // Retention may have taken a segment that has no row in the new file.
+                    if input == sequence || moves.iter().any(Option::is_some) {
+                        kept.push(moves);
+                    } else {
+                        dropped.push(input);
+                    }
+                }
+                keys.retain_segments(in_memory, |sequence| !dropped.contains(&sequence))?;
+                keys.replace(sequence, &kept);
+                indexed.extract_if(inputs.clone(), |_, _| true).for_each(drop);
+                self.merge_inputs.retain(|input| !inputs.contains(input));
                 is_replaced = true;
             }
-            *old = file;
+            indexed.insert(sequence, file);
         }
         // While a snapshot is being restored, the rows that it marks as replaced depend on its later segments.
         if is_replaced && snapshot::last_sequence(&self.snapshot) < Some(self.open.sequence) {
@@ -215,7 +259,7 @@ impl Segments {
             (Some(listed), Some(keys)) => {
                 let Some(file) = loaded(&self.partition, listed) else { return Ok(false) };
                 let has_other_rules = watermarks(self.definition.keys.as_ref(), &file) == Watermarks::Derived;
-                if file.rows() != u64::from(sealed.rows) || has_other_rules {
+                if file.rows() != u64::from(sealed.rows) || has_other_rules || is_merged(&file) {
                     return Err(Error::Outdated("another replica committed different rows"));
                 }
                 keys.commit(sealed.sequence, sorted_positions(&file)?.as_deref());

@@ -5,7 +5,7 @@ use cluster_catalog::realtime::ReadOffset;
 use cluster_catalog::{State, Table};
 use cluster_leaf::SegmentSource;
 use cluster_leaf::protocol::{ConsumingStats, PartitionOffsets, PartitionRead};
-use cluster_types::{Generation, SegmentOrdinal, TableIncarnation};
+use cluster_types::{Generation, SegmentOrdinal, TableIncarnation, TableVersion};
 use shard::{ConsumingSnapshot, SegmentHandle, Validity};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,6 +21,8 @@ pub(super) struct View {
     pub indexed: Arc<BTreeMap<u64, Arc<SegmentHandle>>>,
     /// Their rows that no committed row has replaced.
     pub current: BTreeMap<u64, Arc<roaring::RoaringBitmap>>,
+    /// A version of the table that has merged none of `indexed` into another segment.
+    pub settled_version: Option<TableVersion>,
     pub last_message_ms: Option<i64>,
     /// The latest `DELETE` in the partition that `validity` includes.
     pub last_delete: Option<u64>,
@@ -66,6 +68,7 @@ impl View {
         &self,
         read: PartitionRead,
         skip_upsert: bool,
+        state: &State,
         table: &Table,
         files: &dyn SegmentSource,
         pinned: &mut Pinned,
@@ -77,17 +80,29 @@ impl View {
         let first_in_memory = self.first_in_memory();
         let committed = table.stream().committed(read.partition).rev().map(|(ordinal, at)| (ordinal, at.sequence));
         let wanted = committed.take_while(|(_, sequence)| *sequence >= read.from_sequence);
+        let is_settled = self.validity.is_none() || self.settled_version == Some(table.version);
+        let merged = if is_settled { Vec::new() } else { merge_inputs(&self.indexed, table, read.partition) };
+        // The catalog's bitmaps do not cover files that it has dropped.
+        if !merged.is_empty()
+            && (!pinned.accepts_replaced || self.has_deleted_keys(state, table.incarnation, read.partition))
+        {
+            return None;
+        }
+        let visible_rows = |handle: Arc<SegmentHandle>, sequence: u64| match validity {
+            Some(validity) => Some(handle.with_validity(validity.get(&sequence)?)),
+            None => Some(handle),
+        };
         let mut handles = Vec::new();
         for (ordinal, sequence) in wanted.filter(|(_, sequence)| *sequence < first_in_memory) {
             let generation = table.segment_by_ordinal(ordinal)?.generation;
-            let handle = match validity.and(self.indexed.get(&sequence)) {
+            let handle = match self.indexed.get(&sequence).filter(|_| validity.is_some() || !merged.is_empty()) {
                 Some(old) if old.key().generation != generation.0 => pinned.accepts_replaced.then(|| old.clone())?,
                 _ => files.handle(table.incarnation, ordinal, generation)?,
             };
-            handles.push(match validity {
-                Some(validity) => handle.with_validity(validity.get(&sequence)?),
-                None => handle,
-            });
+            handles.push(visible_rows(handle, sequence)?);
+        }
+        for sequence in merged.into_iter().rev() {
+            handles.push(visible_rows(self.indexed[&sequence].clone(), sequence)?);
         }
         pinned.handles.extend(handles.into_iter().rev());
 
@@ -100,4 +115,17 @@ impl View {
         pinned.stats.min_freshness_ms = pinned.stats.min_freshness_ms.into_iter().chain(self.last_message_ms).min();
         Some(())
     }
+}
+
+/// The indexed segments that the catalog has dropped and may have merged into the next one, which has a new file.
+pub(super) fn merge_inputs(indexed: &BTreeMap<u64, Arc<SegmentHandle>>, table: &Table, partition: u32) -> Vec<u64> {
+    let (mut inputs, mut first) = (Vec::new(), 0);
+    for (ordinal, offsets) in table.stream().committed(partition) {
+        let known = indexed.get(&offsets.sequence).map_or(0, |file| file.key().generation);
+        if table.segment_by_ordinal(ordinal).is_some_and(|segment| segment.generation.0 != known) {
+            inputs.extend(indexed.range(first..offsets.sequence).map(|(sequence, _)| *sequence));
+        }
+        first = offsets.sequence + 1;
+    }
+    inputs
 }

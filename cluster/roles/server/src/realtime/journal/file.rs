@@ -31,6 +31,9 @@ pub(in crate::realtime) struct Header {
     pub topic_id: Option<String>,
     /// The versions of the schema and the table config that decoded the rows.
     pub versions: (u64, u64),
+    /// After a catalog recovery, the segments of earlier epochs may never have existed.
+    #[serde(default)]
+    pub recovery_epoch: u64,
 }
 
 /// The decoded rows of a range of messages, before upsert or dedup.

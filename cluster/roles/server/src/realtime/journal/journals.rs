@@ -44,7 +44,9 @@ impl Journals {
     /// Removes the committed rows of a table from disk. Blocks.
     pub fn trim(&self, state: &State, table: TableIncarnation) -> io::Result<()> {
         let Some(stream) = state.table(table).map(|table| table.stream()) else { return Ok(()) };
-        self.list(table)?.into_iter().try_for_each(|partition| self.get(table, partition).maintain(stream))
+        self.list(table)?
+            .into_iter()
+            .try_for_each(|partition| self.get(table, partition).maintain(stream, state.recovery_epoch()))
     }
 
     fn maintain(&self) {
@@ -69,7 +71,7 @@ impl Journals {
         for ((id, partition), journal) in journals {
             let state = self.services.state();
             let Some(table) = state.table(id) else { continue };
-            let mut outcome = journal.maintain(table.stream());
+            let mut outcome = journal.maintain(table.stream(), state.recovery_epoch());
             if !state.consumers(id, partition).contains(&self.services.link.local()) {
                 outcome = outcome.and(journal.withdraw_marker());
             }

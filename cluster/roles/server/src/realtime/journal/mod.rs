@@ -185,17 +185,19 @@ impl Journal {
     }
 
     /// Drops the committed rows, merges small entries and syncs. `stream` may be outdated.
-    pub fn maintain(&self, stream: &Stream) -> io::Result<()> {
+    pub fn maintain(&self, stream: &Stream, recovery_epoch: u64) -> io::Result<()> {
         let _maintenance = lock(&self.maintenance);
         let Some(partition) = stream.partition(self.partition) else { return Ok(()) };
         let first_open = partition.first_open().sequence;
+        let is_past =
+            |file: &Summary| file.header.start.sequence < first_open || file.header.recovery_epoch < recovery_epoch;
         let candidates: Vec<_> = {
             let mut state = self.state()?;
-            if state.files.last_key_value().is_some_and(|(_, last)| last.header.start.sequence < first_open) {
+            if state.files.last_key_value().is_some_and(|(_, last)| is_past(last)) {
                 state.active = None;
             }
             let closed = state.files.iter().take(state.files.len() - usize::from(state.active.is_some()));
-            let is_due = |file: &Summary| file.header.start.sequence < first_open || file.entries > ENTRIES_MAX;
+            let is_due = |file: &Summary| is_past(file) || file.entries > ENTRIES_MAX;
             closed.filter(|(_, file)| is_due(file)).map(|(number, file)| (*number, file.clone())).collect()
         };
 
@@ -208,10 +210,10 @@ impl Journal {
                     && open.start.topic_id == file.header.topic_id
                     && stream.continues(self.partition, &start, &start_of(open))
             };
-            let keep_from = if start.sequence >= first_open {
-                Some(start.offset)
-            } else {
+            let keep_from = if is_past(&file) {
                 partition.open_segments().find(is_needed).map(|open| open.start.offset.max(start.offset))
+            } else {
+                Some(start.offset)
             };
             outcome = outcome.and(match keep_from {
                 None => self.delete(number),
@@ -294,9 +296,7 @@ impl Journal {
             marker.write(&self.dir)?;
         }
         let follows = |last: &Summary| {
-            last.bytes < FILE_BYTES
-                && last.header.start.at(last.end) == header.start
-                && (&last.header.topic_id, last.header.versions) == (&header.topic_id, header.versions)
+            last.bytes < FILE_BYTES && Header { start: last.header.start.at(last.end), ..last.header.clone() } == header
         };
         let State { files, active, next_number, .. } = state;
         let mut bytes = Vec::new();

@@ -6,6 +6,7 @@ use cluster_catalog::topology::NodeSpec;
 use cluster_catalog::{Command, State as Catalog};
 use cluster_types::{ClusterId, NodeAddress, OperationId, Roles, TableIncarnation};
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -78,7 +79,12 @@ impl Fixture {
         let rows =
             RecordBatch::try_from_iter([("run", runs), ("secret", secrets)]).ok().filter(|_| !offsets.is_empty());
         let entry = Entry { start, end, last_message_ms: Some(end as i64), leader_epoch: Some(3), offsets, rows };
-        let header = Header { start: self.open().at(start), topic_id: TOPIC.map(str::to_owned), versions: (1, 1) };
+        let header = Header {
+            start: self.open().at(start),
+            topic_id: TOPIC.map(str::to_owned),
+            versions: (1, 1),
+            recovery_epoch: 0,
+        };
         self.journal.append(header, &entry).unwrap();
         self.offset = end;
     }
@@ -150,7 +156,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(24))]
+    #![proptest_config(ProptestConfig { cases: 24, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     #[test]
     fn a_replay_gives_the_uncommitted_rows_and_maintenance_erases_the_others(steps in prop::collection::vec(step(), 1..60)) {
@@ -165,7 +171,7 @@ proptest! {
                     (this.offset, this.run) = (offset, this.run + 1);
                 }
                 Step::Maintain => {
-                    this.journal.maintain(this.stream()).unwrap();
+                    this.journal.maintain(this.stream(), 0).unwrap();
                     let stored = this.stored();
                     prop_assert!((0..this.open().offset).all(|offset| !stored.contains(&secret(this.run, offset))));
                     prop_assert!(this.run == 0 || (0..2000).step_by(5).all(|offset| !stored.contains(&secret(this.run - 1, offset))));
@@ -251,4 +257,20 @@ fn a_file_of_format_version_1_is_read() {
     fs::write(this.journal.path(0), include_bytes!("version-1.bin")).unwrap();
     this.restart();
     assert_eq!(this.replay(), (12, row_offsets(0, 12)));
+}
+
+#[test]
+fn a_catalog_recovery_drops_the_rows_of_segments_that_it_lost() {
+    let mut this = Fixture::new();
+    this.consume(10);
+    let backup = this.stream().clone();
+    this.commit(10);
+    this.consume(10);
+
+    // The same epoch means that this server's catalog is only behind.
+    this.journal.maintain(&backup, 0).unwrap();
+    assert!(this.stored().contains(&secret(0, 15)));
+    this.journal.maintain(&backup, 1).unwrap();
+    assert!(this.stored().contains(&secret(0, 5)));
+    assert!(!this.stored().contains(&secret(0, 15)));
 }

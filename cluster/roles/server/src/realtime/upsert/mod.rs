@@ -15,6 +15,7 @@ mod stored;
 mod tests;
 mod watermark;
 
+pub(super) use replace::Moves;
 pub(super) use rules::KeyRules;
 pub(crate) use rules::key_index_columns;
 pub(super) use stored::{StoredRows, WatermarkScan, Watermarks};

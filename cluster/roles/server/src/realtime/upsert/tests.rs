@@ -1,5 +1,5 @@
-//! Random streams, batches, seals, sorted commits, compactions, retention and restarts against a model that handles one
-//! row at a time.
+//! Random streams, batches, seals, sorted commits, compactions, merges, retention and restarts against a model that
+//! handles one row at a time.
 
 use super::*;
 use arrow_array::{ArrayRef, Float64Array};
@@ -43,6 +43,10 @@ enum Action {
     Rewrite {
         choice: usize,
         compact: bool,
+    },
+    Merge {
+        choice: usize,
+        count: usize,
     },
     Restart {
         with_snapshot: bool,
@@ -316,6 +320,47 @@ impl Replica {
         }
     }
 
+    /// Does what the merge task does with consecutive segments. The new file has their current rows in reverse.
+    fn merge(&mut self, inputs: &[u64]) {
+        self.store_watermarks(u64::MAX);
+        if let Some(before) = self.committed().into_iter().rfind(|at| *at < inputs[0] && self.keys.rules.keys_expire())
+        {
+            self.compact(before);
+        }
+        let (current, last) = (self.keys.current_rows(), inputs[inputs.len() - 1]);
+        let count = inputs.iter().map(|sequence| current[sequence].len() as u32).sum::<u32>();
+        if count == 0 {
+            return assert!(self.delete(inputs));
+        }
+        let start = self.segments[&inputs[0]].start;
+        let empty: Vec<u64> = inputs.iter().copied().filter(|at| *at != last && current[at].is_empty()).collect();
+        assert!(self.delete(&empty));
+
+        let (mut batches, mut watermarks, mut all_moves, mut unplaced) = (Vec::new(), Vec::new(), Vec::new(), count);
+        for sequence in inputs.iter().filter(|sequence| !empty.contains(sequence)) {
+            let old = self.segments.remove(sequence).unwrap();
+            let file = old.file.unwrap();
+            let kept: Vec<u32> = file.positions.into_iter().filter(|row| current[sequence].contains(*row)).collect();
+            let mut moves = vec![None; old.offsets.len()];
+            for row in &kept {
+                unplaced -= 1;
+                moves[*row as usize] = Some(unplaced);
+                watermarks.extend(file.watermarks.as_ref().map(|values| values[*row as usize]));
+            }
+            batches.push(take_record_batch(&old.rows, &UInt32Array::from(kept)).unwrap());
+            all_moves.push(moves);
+        }
+        let positions: Vec<u32> = (0..count).rev().collect();
+        let rows = concat_batches(&batches[0].schema(), &batches).unwrap();
+        let rows = take_record_batch(&rows, &UInt32Array::from(positions.clone())).unwrap();
+        watermarks.reverse();
+        let watermarks = Some(watermarks).filter(|values| !values.is_empty());
+        let file = Some(File { positions, out_of_order: RoaringBitmap::new(), watermarks });
+        self.segments.insert(last, Stored { file, ..Stored::new(rows, start, vec![start; count as usize]) });
+        self.keys.replace(last, &all_moves);
+        self.snapshot = self.keys.snapshot(|_| 0).unwrap_or_default();
+    }
+
     /// Adds the missing watermarks to the files up to `last`.
     fn store_watermarks(&mut self, last: u64) {
         let (rules, mut scan) = (self.keys.rules.clone(), WatermarkScan::START);
@@ -343,7 +388,7 @@ impl Replica {
         });
         segment.offsets.truncate(kept.len());
         segment.rows = take_record_batch(&segment.rows, &UInt32Array::from(kept)).unwrap();
-        self.keys.replace(sequence, &moves);
+        self.keys.replace(sequence, &[moves]);
         self.snapshot = self.keys.snapshot(|_| 0).unwrap_or_default();
     }
 
@@ -437,6 +482,7 @@ fn action() -> impl Strategy<Value = Action> {
         2 => (0..50usize, any::<bool>()).prop_map(|(choice, compact)| Action::Rewrite { choice, compact }),
         1 => (0..50usize, any::<[bool; 2]>())
             .prop_map(|(choice, [keeps_first, is_announced])| Action::Expire { choice, keeps_first, is_announced }),
+        1 => (0..50usize, 2..5usize).prop_map(|(choice, count)| Action::Merge { choice, count }),
         2 => any::<bool>().prop_map(|with_snapshot| Action::Restart { with_snapshot }),
     ]
 }
@@ -478,6 +524,13 @@ proptest! {
                 Action::Expire { choice, keeps_first, is_announced } => {
                     if let Some(last) = choose(choice) {
                         replica.expire(last, keeps_first, is_announced);
+                    }
+                }
+                Action::Merge { choice, count } => {
+                    let first = choose(choice).filter(|_| !dedup).unwrap_or(u64::MAX);
+                    let inputs: Vec<u64> = committed.iter().copied().filter(|at| *at >= first).take(count).collect();
+                    if inputs.len() > 1 {
+                        replica.merge(&inputs);
                     }
                 }
                 Action::Restart { with_snapshot } => replica.restart(with_snapshot),

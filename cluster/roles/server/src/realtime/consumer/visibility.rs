@@ -1,0 +1,117 @@
+//! Shows a consumer's rows to queries, once it knows that it has all those that they have seen.
+
+use super::{Consumer, PUBLISH_INTERVAL, STREAM_TIMEOUT};
+use crate::realtime::error::Result;
+use crate::realtime::partition::Partition;
+use crate::realtime::peers::Bound;
+use crate::realtime::readiness::Progress;
+use crate::realtime::seal::Limits;
+use crate::realtime::stall::Stall;
+use cluster_routing::partitions::Freshness;
+use cluster_stream::StreamError;
+use cluster_types::feature_level;
+use cluster_types::sync::lock;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+/// A segment is sealed when its journal is this large. Dropped duplicates fill the journal but not the memory.
+const JOURNAL_BYTES_MAX: u64 = 8 << 30;
+const JOURNAL_CHECK_INTERVAL: Duration = Duration::from_millis(900);
+
+impl Consumer {
+    pub(super) fn publish(&mut self, end_offset: Option<u64>, urgent: bool, limits: &Limits) -> Freshness {
+        let segments = &self.segments;
+        let stall = self.stall.as_ref().filter(|(since, stall)| stall.lasts(*since)).map(|(_, stall)| stall);
+        let progress = Progress {
+            at_head: segments.is_at_head(),
+            offset: segments.position.offset,
+            end_offset,
+            paused: self.is_paused(),
+            full: limits.reached(segments).is_some(),
+            stalled: stall.is_some(),
+            confirmed: !self.readiness.is_complete() && self.is_confirmed(),
+            behind_peers: self.peers.missing_offset().is_some(),
+        };
+        let was_ready = self.readiness.is_ready();
+        let freshness = match self.readiness.update(&progress, Instant::now()) {
+            Freshness::Loading if !self.readiness.is_ready() && self.partition.view.load().is_some() => {
+                Freshness::Lagging
+            }
+            freshness => freshness,
+        };
+        let is_due = |since: &mut Instant| urgent || !was_ready || since.elapsed() >= PUBLISH_INTERVAL;
+        if self.readiness.is_ready() && self.unpublished.take_if(is_due).is_some() {
+            lock(&self.partition.visibility).published = Some(segments.read_offset());
+            self.partition.view.store(Some(Arc::new(segments.view(self.last_message_ms, self.last_delete))));
+            self.partition.published.notify_waiters();
+        }
+        self.partition.is_incomplete.store(self.readiness.is_incomplete(), Ordering::Relaxed);
+        self.partition.is_stalled.store(stall.is_some(), Ordering::Relaxed);
+        let reasons = [
+            stall.map(Stall::to_string),
+            self.sealer.failure(segments.open.sequence),
+            self.missing_rows().filter(|_| freshness == Freshness::Loading && stall.is_some()),
+            self.partition.journal.write_error(),
+        ];
+        self.partition.update_status(|status| {
+            (status.freshness, status.offset, status.end_offset) = (freshness, progress.offset, end_offset);
+            (status.rows, status.memory_bytes) = (segments.rows_in_memory(), segments.memory_bytes());
+            (status.last_consumed_ms, status.last_message_ms) = (self.last_consumed_ms, self.last_message_ms);
+            status.stalled = reasons.into_iter().flatten().reduce(|first, second| format!("{first}; {second}"));
+        });
+        freshness
+    }
+
+    /// Whether something other than the end of the stream shows that no query has read past this replica's offset.
+    fn is_confirmed(&self) -> bool {
+        let Some(own) = self.partition.peer_offset() else { return false };
+        let timeline = &self.segments.timeline;
+        // A pause commits every row that a replica has shown.
+        let is_committed = timeline.is_paused() && !timeline.partition.seal_requested;
+        let stops_everyone = matches!(self.stall, Some((_, Stall::BadMessage { .. })));
+        own.visible.is_none_or(|at| self.segments.has_reached(&at))
+            && (own.bound == Bound::AllReplicas || is_committed || stops_everyone || self.peers.confirm(own.bound))
+    }
+
+    /// Why this replica answers no queries.
+    fn missing_rows(&self) -> Option<String> {
+        let lacks = match self.peers.missing_offset() {
+            Some(offset) => format!("lacks rows up to offset {offset} that another replica has shown"),
+            None if self.readiness.is_incomplete() => "may lack rows that queries have seen".to_owned(),
+            None => return None,
+        };
+        Some(format!(
+            "this replica {lacks}, so it answers no queries until the stream or another replica provides them"
+        ))
+    }
+
+    pub(super) fn ask_peers(&mut self) {
+        let is_recovering = !self.readiness.is_complete();
+        // After a truncation, a peer may have other messages at the same offsets.
+        let is_truncated = matches!(self.stall, Some((_, Stall::Stream { error: StreamError::Truncated { .. }, .. })));
+        let lacks_stream = self.last_fetched.elapsed() >= STREAM_TIMEOUT;
+        let wants_rows = (is_recovering || lacks_stream) && self.replay.is_none() && !is_truncated;
+        self.peers.ask(&self.partition, &self.segments, is_recovering, wants_rows);
+    }
+
+    /// Keeps the journal's marker current and its size bounded.
+    pub(super) fn check_journal(&mut self) -> Result<()> {
+        if !self.readiness.is_ready() || self.journal_checked.is_some_and(|at| at.elapsed() < JOURNAL_CHECK_INTERVAL) {
+            return Ok(());
+        }
+        self.journal_checked = Some(Instant::now());
+        let Partition { journal, services, table, id, .. } = &*self.partition;
+        let state = services.state();
+        let replicas = state.consumers(*table, *id);
+        // Until then the cluster may be rolled back to a version that shows rows without writing a journal.
+        let is_finalized = state.feature_level() >= feature_level::JOURNAL;
+        if is_finalized && self.peers.missing_offset().is_none() && replicas.contains(&services.link.local()) {
+            journal.mark_complete(replicas)?;
+        }
+        if journal.segment_bytes(self.segments.open.sequence) >= JOURNAL_BYTES_MAX {
+            self.seal_early();
+        }
+        Ok(())
+    }
+}
