@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures Kafka ingestion beside ClickHouse's Kafka engine: CPU cost, freshness, and memory as rows accumulate.
+"""Measures Kafka ingestion beside ClickHouse's Kafka engine: CPU cost, freshness, memory, restarts and idling.
 
 Both engines read the same topic of lz4-compressed JSON events. Only the engine's own process is charged.
 """
@@ -21,7 +21,7 @@ from typing import Any
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "cluster/tests"))
 import duckdb
 from harness import Node, Process, free_ports, wait_for
-from system.streams.kafka_fixture import shared_kafka
+from system.streams.kafka_fixture import Kafka, shared_kafka
 from system.streams.stream_tables import Table
 
 # Name: Gamay's type, ClickHouse's type, and the value of row i.
@@ -42,6 +42,8 @@ UPSERT = {
     "routing": {"instanceSelectorType": "strictReplicaGroup"},
 }
 STEPS = 10
+IDLE_TABLES, IDLE_PARTITIONS = 30, 1000
+PARTS = ["rate", "freshness", "growth", "restart", "idle"]
 
 
 def events(start: int, end: int) -> list[str]:
@@ -49,10 +51,9 @@ def events(start: int, end: int) -> list[str]:
     return [row[0] for row in duckdb.sql(f"SELECT to_json({{{fields}}}) FROM range({start}, {end}) t(i)").fetchall()]
 
 
-def produce(topic: str, start: int, end: int) -> None:
-    producer = shared_kafka().producer(
-        settings={"compression.type": "lz4", "linger.ms": 50, "enable.idempotence": True}
-    )
+def produce(topic: str, start: int, end: int, kafka: Any = None) -> None:
+    settings = {"compression.type": "lz4", "linger.ms": 50, "enable.idempotence": True}
+    producer = (kafka or shared_kafka()).producer(settings=settings)
     for first in range(start, end, 50_000):
         for event in events(first, min(first + 50_000, end)):
             producer.produce(topic, event)
@@ -77,8 +78,9 @@ def check(found: list[Any], rows: int) -> None:
         raise ValueError(f"count and sum(id) of {rows} events are {found}")
 
 
-def gamay_table(node: Any, topic: str, flush_rows: int, upsert: bool = False) -> Any:
-    stream = shared_kafka().stream_configs(topic, {"realtime.segment.flush.threshold.rows": str(flush_rows)})
+def gamay_table(node: Any, topic: str, flush_rows: int, upsert: bool = False, kafka: Any = None) -> Any:
+    flush = {"realtime.segment.flush.threshold.rows": str(flush_rows)}
+    stream = (kafka or shared_kafka()).stream_configs(topic, flush)
     columns = {name: column[0] for name, column in COLUMNS.items()}
     return Table(node, stream, columns, schema={"primaryKeyColumns": ["id"]}, config=UPSERT if upsert else {})
 
@@ -208,34 +210,48 @@ def growth(gamay: str, topic: str, rows: int, settle: float) -> dict[str, dict[s
     return found
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--gamay", required=True)
-    parser.add_argument("--clickhouse", required=True, help="path of clickhouse-server")
-    parser.add_argument("--rows", type=int, default=1_000_000, help="events per run")
-    parser.add_argument("--runs", type=int, default=3, help="the best run counts")
-    parser.add_argument("--seconds", type=float, default=12, help="of each freshness run and each wait for memory")
-    parser.add_argument("--out", type=Path, help="write the measurements as JSON")
-    args = parser.parse_args()
-    rows, topic = args.rows // 2 * 2, shared_kafka().create_topic()
-    result: dict[str, Any] = {"rows": rows}
+def restart(gamay: str, rows: int) -> float:
+    """Seconds from a start after kill -9 until a query returns all uncommitted rows. Kafka is down."""
+    with Kafka() as kafka, Node(gamay, "start") as node:
+        topic = kafka.create_topic()
+        produce(topic, 0, rows, kafka)
+        table = gamay_table(node, topic, 2 * rows, kafka=kafka).__enter__()
+        totals = f"SELECT count(*), sum(id) FROM {table.name}"
+        wait(lambda: table.query(totals) == [[rows, rows * (rows - 1) // 2]])
+        if table.call("GET", "/metadata?type=REALTIME")[1]["numRows"]:
+            raise ValueError("some rows were committed; the node needs more memory")
+        kafka.kill()
+        node.kill()
+        started = time.monotonic()
+        node.start(*node.flags)
+        answer = wait_for("an answer", lambda: not (found := node.query(totals))["exceptions"] and found, pause=0.02)
+        seconds = time.monotonic() - started
+        check(answer["resultTable"]["rows"][0], rows)
+    return seconds
 
-    def report(what: str, value: str, target: str, met: bool) -> None:
-        print(f"{what:<40}{value:<44}target {target}: {'met' if met else 'MISSED'}", flush=True)
 
-    produce(topic, 0, rows)
-    version, peer = result["clickhouse"] = clickhouse_rate(args.clickhouse, topic, rows, args.runs)
-    print(f"ClickHouse {version}: {peer:,.0f} events per CPU-second", flush=True)
-    for kind, target in ("plain", 1.2), ("upsert", 0.7):
-        rate = result[kind] = gamay_rate(args.gamay, topic, rows, args.runs, kind == "upsert")
-        report(
-            f"events per CPU-second, {kind}", f"{rate:,.0f} ({rate / peer:.2f}x)", f"{target}x", rate >= target * peer
-        )
-    for kind, load, target in ("low load", 0, 20), ("across commits", min(20_000, rows // 10), 250):
-        delay = result[kind] = freshness(args.gamay, args.seconds, load)
-        value = "{p99:.1f} ms (p50 {p50:.1f}, max {max:.0f}, {commits} commits)".format(**delay)
-        report(f"visible after, p99, {kind}", value, f"{target} ms", delay["p99"] <= target)
-    grown = result["growth"] = growth(args.gamay, topic, rows, args.seconds)
+def idle(gamay: str, seconds: float) -> dict[str, float]:
+    """What a node uses while none of its partitions gets a message."""
+    with Kafka() as kafka, Node(gamay, "start") as node:
+        pid = node.process.pid
+        for number in range(IDLE_TABLES):
+            topic = kafka.create_topic(len(range(number, IDLE_PARTITIONS, IDLE_TABLES)))
+            gamay_table(node, topic, 10**6, kafka=kafka).__enter__()
+        consuming = "SELECT count(*) FROM system.partitions WHERE state = 'consuming'"
+        wait(lambda: node.rows(consuming) == [[IDLE_PARTITIONS]])
+        time.sleep(seconds)
+        since, started, threads = cpu_seconds(pid), time.monotonic(), 0
+        while time.monotonic() < started + 2 * seconds:
+            threads = max(threads, len(os.listdir(f"/proc/{pid}/task")))
+            time.sleep(0.1)
+        return {"core_share": (cpu_seconds(pid) - since) / (time.monotonic() - started), "threads": threads}
+
+
+def report(what: str, value: str, target: str, met: bool) -> None:
+    print(f"{what:<40}{value:<44}target {target}: {'met' if met else 'MISSED'}", flush=True)
+
+
+def report_growth(grown: dict[str, dict[str, list[float]]], rows: int) -> None:
     per_key = (grown["upsert"]["heap_bytes"][-1] - grown["plain"]["heap_bytes"][-1]) / (STEPS * rows)
     report(f"memory per key, {STEPS * rows:,} keys", f"{per_key:.1f} bytes", "32 bytes", per_key <= 32)
     for kind, series in grown.items():
@@ -248,7 +264,49 @@ def main() -> None:
         )
     first, last = (size / 2**20 for size in grown["plain"]["heap_bytes"])
     report("anonymous memory, 1x and 10x rows", f"{first:.0f} and {last:.0f} MiB", "within 1.25x", last <= 1.25 * first)
-    shared_kafka().delete_topic(topic)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--gamay", required=True)
+    parser.add_argument("--clickhouse", required=True, help="path of clickhouse-server")
+    parser.add_argument("--rows", type=int, default=1_000_000, help="events per run; a restart has five times as many")
+    parser.add_argument("--runs", type=int, default=3, help="the best run counts")
+    parser.add_argument("--seconds", type=float, default=12, help="of each freshness run and each wait for memory")
+    parser.add_argument("--only", nargs="+", choices=PARTS, default=PARTS, help="what to measure")
+    parser.add_argument("--out", type=Path, help="write the measurements as JSON")
+    args = parser.parse_args()
+    rows = args.rows // 2 * 2
+    result: dict[str, Any] = {"rows": rows}
+
+    if "idle" in args.only:
+        used = result["idle"] = idle(args.gamay, args.seconds)
+        what, share = f"{IDLE_PARTITIONS:,} idle partitions", used["core_share"]
+        report(f"{what}, CPU", f"{share:.1%} of a core", "5%", share < 0.05)
+        report(f"{what}, threads", f"{used['threads']}", "200", used["threads"] < 200)
+    if "restart" in args.only:
+        seconds = result["restart"] = restart(args.gamay, 5 * rows)
+        report(f"restart, {5 * rows:,} uncommitted rows", f"{seconds:.1f} s", "5 s", seconds <= 5)
+    if has_topic := {"rate", "growth"} & set(args.only):
+        topic = shared_kafka().create_topic()
+        produce(topic, 0, rows)
+    if "rate" in args.only:
+        version, peer = result["clickhouse"] = clickhouse_rate(args.clickhouse, topic, rows, args.runs)
+        print(f"ClickHouse {version}: {peer:,.0f} events per CPU-second", flush=True)
+        for kind, target in ("plain", 1.2), ("upsert", 0.7):
+            rate = result[kind] = gamay_rate(args.gamay, topic, rows, args.runs, kind == "upsert")
+            value = f"{rate:,.0f} ({rate / peer:.2f}x)"
+            report(f"events per CPU-second, {kind}", value, f"{target}x", rate >= target * peer)
+    if "freshness" in args.only:
+        for kind, load, target in ("low load", 0, 20), ("across commits", min(20_000, rows // 10), 250):
+            delay = result[kind] = freshness(args.gamay, args.seconds, load)
+            value = "{p99:.1f} ms (p50 {p50:.1f}, max {max:.0f}, {commits} commits)".format(**delay)
+            report(f"visible after, p99, {kind}", value, f"{target} ms", delay["p99"] <= target)
+    if "growth" in args.only:
+        result["growth"] = growth(args.gamay, topic, rows, args.seconds)
+        report_growth(result["growth"], rows)
+    if has_topic:
+        shared_kafka().delete_topic(topic)
     if args.out:
         args.out.write_text(json.dumps(result, indent=2))
 
