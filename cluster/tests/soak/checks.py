@@ -81,6 +81,7 @@ class Checks:
             brokers = [node for node in self.cluster.having("broker") if node not in victims]
             controllers = self.cluster.having("controller")
             failure = self.failure(self.rng.sample(controllers, len(controllers)), brokers)
+            failure = failure or self.streams.append_failure()
             if failure := failure or self.placement_failure(next(node for node in controllers if node not in victims)):
                 self.timeline.violate("unavailable", f"with only {', '.join(map(str, victims))} faulty, {failure}")
         if healthy:

@@ -71,7 +71,11 @@ impl Controller {
             self.check_not_frozen()?;
         }
         let window_ms = self.window(table, None)?;
-        let names = self.prepare_expiry(table, names, now_ms)?;
+        if self.waits_for_consumers(table) {
+            return self.expire_keyed(table, &names, now_ms, window_ms);
+        }
+        let blocked = crate::realtime::rules::blocked_by_older(table, &names);
+        names.retain(|name| !blocked.contains(name.as_str()));
         let run = names.len() as u64;
         let mut dropped = 0;
         for names in names.chunks(ROWS_MAX) {

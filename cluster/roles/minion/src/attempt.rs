@@ -159,15 +159,26 @@ impl<'a> Attempt<'a> {
         watermarks: Option<&[f64]>,
         changes: Transaction,
     ) -> Result<()> {
-        let (keep, mut outputs): (Vec<u32>, _) =
-            ((keep - self.deleted_rows(segment)).into_iter().collect(), Vec::new());
-        if !keep.is_empty() {
-            let (input, _memory) = (self.open(segment)?, self.reserve_memory()?);
-            outputs.push(self.build(&self.table, segment.name.to_string(), |builder, path| {
-                builder.rewrite_with_watermarks(&input, Some(&keep), watermarks, &Transforms::default(), path)
-            })?);
-        }
+        let outputs = self.build_from(segment, keep, watermarks)?.into_iter().collect();
         self.publish(std::slice::from_ref(segment), &self.table, outputs, changes)
+    }
+
+    /// The next generation of a segment, with those of `keep` that are not deleted. `None` if there are none.
+    pub fn build_from(
+        &self,
+        segment: &Segment,
+        keep: RoaringBitmap,
+        watermarks: Option<&[f64]>,
+    ) -> Result<Option<SegmentFile>> {
+        let keep: Vec<u32> = (keep - self.deleted_rows(segment)).into_iter().collect();
+        if keep.is_empty() {
+            return Ok(None);
+        }
+        let (input, _memory) = (self.open(segment)?, self.reserve_memory()?);
+        let built = self.build(&self.table, segment.name.to_string(), |builder, path| {
+            builder.rewrite_with_watermarks(&input, Some(&keep), watermarks, &Transforms::default(), path)
+        });
+        built.map(Some)
     }
 
     /// Commits `changes` and the outputs at once. They replace the segments that were `read`, if those are of `target`.

@@ -11,11 +11,13 @@ from harness import request, wait_for
 from soak.faults import dropped
 from soak.nodes import PLANES, REQUEST_ERRORS
 from soak.streams.model import KINDS
-from soak.streams.sources import SOURCES
+from soak.streams.sources import SOURCES, Embedded
 from soak.streams.tables import OPERATIONS, TASKS, StreamTable
 
 READERS = 2
 CATCH_UP_SECONDS = 60
+# An append may first go to a faulty controller a few times.
+APPEND_SECONDS = 30
 
 
 class StreamWorkload:
@@ -80,6 +82,16 @@ class StreamWorkload:
 
     def acknowledged(self):
         return [table.acknowledged for table in self.tables]
+
+    def append_failure(self):
+        """Which embedded streams take no more appends, or None."""
+        before = {table: table.acknowledged for table in self.tables if isinstance(table.source, Embedded)}
+        deadline = time.monotonic() + APPEND_SECONDS
+        while stuck := [table.name for table, acknowledged in before.items() if table.acknowledged == acknowledged]:
+            if time.monotonic() > deadline:
+                return f"appends to {', '.join(stuck)} fail for {APPEND_SECONDS} s"
+            time.sleep(0.1)
+        return None
 
     def require_healed(self, acknowledged):
         """Raises OSError unless every broker has these rows, and every replica and copy of a log is in step."""

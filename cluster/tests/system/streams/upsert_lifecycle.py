@@ -185,6 +185,9 @@ def merged_segments(site):
             assert table.start(MERGE, {"maxNumRecordsPerSegment": 5}) is None
             assert table.run(MERGE) == "merged 2 segments into 1"
         table.await_rows("count(*)", [[10 + 2]], "OPTION(skipUpsert=true)")
+        [merged] = [name for name in site.get(f"/segments/{table}")[0]["REALTIME"] if "__0__5__" in name]
+        rewind = f"/deleteSegmentsFromSequenceNum/{table}_REALTIME?segments={merged}&dryRun=false"
+        assert "loaded or merged" in site.call("DELETE", rewind).text
         site.wait(table.delete("id = 11", 1))
         table.append([row(2, 102, n=10), row(8, 99, n=1), row(15, 100, n=1)])
         expected[1], expected[-1] = [2, 15], [15, 2]
@@ -219,7 +222,7 @@ def delete_columns(site):
 class Migrated(Events):
     """A table on Kafka that is created paused. The producer chooses partitions as Kafka's Java client does."""
 
-    def __init__(self, site, partitions):
+    def __init__(self, site, partitions, ttl=None):
         super().__init__(site)
         self.kafka = shared_kafka()
         self.topic, self.producer = self.kafka.create_topic(partitions), self.kafka.producer()
@@ -229,7 +232,7 @@ class Migrated(Events):
             "tableType": "REALTIME",
             "segmentsConfig": {"timeColumnName": "ts", "replication": replicas(site)},
             "tableIndexConfig": self.index,
-            "upsertConfig": COUNTER | {"deleteRecordColumn": "gone", "deletedKeysTTL": 5},
+            "upsertConfig": COUNTER | {"deleteRecordColumn": "gone", "deletedKeysTTL": 5, "metadataTTL": ttl},
         }
         body = {"tableName": self.name, "schema": site.get(f"/schemas/{self}"), "realtime": config}
         site.call("POST", "/tableConfigs?paused=true", body).ok()
@@ -253,6 +256,7 @@ def history(site):
     table.send([{"id": key, "n": 1, **changes[key % 5]} for key in keys if key % 5 < 4])
     expected = [[key, 100 + key % 2 * 100 + (key % 5 in (1, 2))] for key in keys if key % 5 != 3]
 
+    assert "stream resume" in str(site.rows(f"DELETE FROM {table} WHERE id = 1"))
     assert "numPartitions 3" in site.call("POST", f"/tables/{table}/resumeConsumption").text
     partitioning = {"columnPartitionMap": {"id": {"functionName": "Murmur", "numPartitions": 3}}}
     configure(table, tableIndexConfig=table.index | {"segmentPartitionConfig": partitioning})
@@ -270,6 +274,20 @@ def history(site):
     site.controller.gamay("backup", backup, "--table", table.name)
     site.controller.gamay("restore", backup, "--replace")
     yield check
+
+
+def history_with_a_ttl(site):
+    """Only the first file reaches the task's threshold. The second one's loser must not come back."""
+    table = Migrated(site, 1, ttl=100)
+    table.load([row(1, 1000, n=1)])
+    table.load([row(1, 5, n=1), *(row(key, 1000, n=1) for key in range(2, 9))])
+    table.send([row(20, 1000, n=1), row(21, 1000, n=1), row(1, 1001, n=1)])
+    site.call("POST", f"/tables/{table}/resumeConsumption").ok()
+    table.await_rows("n", [[2]], "WHERE id = 1")
+    site.controller.gamay("stream", "commit", table.name)
+    settings = {"bufferTimePeriod": "0s", "invalidRecordsThresholdPercent": 90}
+    assert table.run(COMPACT, settings) == "removed 2 replaced rows"
+    yield table, "ts, n", [[1001, 2]], "WHERE id = 1"
 
 
 def ttls(site):
@@ -292,4 +310,5 @@ def test_a_restart_changes_no_answer(args):
 
 def test_replicas_agree(args):
     with deployed(args.gamay, clustered=True) as site:
-        check_across_a_restart(site, compaction_with_a_ttl, retention_beside_updates, merged_segments, history)
+        scenarios = (compaction_with_a_ttl, retention_beside_updates, merged_segments, history, history_with_a_ttl)
+        check_across_a_restart(site, *scenarios)

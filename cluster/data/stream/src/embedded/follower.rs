@@ -28,6 +28,8 @@ const REPLICA: &str = "replica";
 const PARTIAL: &str = "partial";
 /// A host that has failed every call for this long is replaced.
 const FAILOVER_DELAY: Duration = Duration::from_secs(3);
+/// A new host reads its whole log before it answers.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(20);
 const SMALL_CALL_TIMEOUT: Duration = Duration::from_millis(1_500);
 const LARGE_CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -54,7 +56,9 @@ pub(super) async fn follow(host: Arc<LogHost>, table: TableIncarnation, at: Stre
         Ok(demote(&old_dir, at.epoch)?)
     };
     host.blocking(prepare).await?;
-    let mut follower = Follower { host, table, at, dir, copy: None, is_behind: false, rebuilds: false };
+    let mut follower =
+        Follower { host, table, at, dir, copy: None, is_behind: false, rebuilds: false, is_host_full: false };
+    let mut has_responded = false;
     let (mut failing_since, mut trimmed, mut last_hand_over) = (None, Instant::now(), None::<Instant>);
     loop {
         let (state, local) = (follower.host.catalog.snapshot(), follower.host.link.local());
@@ -65,7 +69,7 @@ pub(super) async fn follow(host: Arc<LogHost>, table: TableIncarnation, at: Stre
         let is_in_sync = state.log_followers(table).nodes.contains(&local);
         let started = Instant::now();
         match follower.step(false).await {
-            Ok(()) => failing_since = None,
+            Ok(()) => (failing_since, has_responded) = (None, true),
             Err(Failure::Local(error)) => {
                 // On a full disk, only this frees space.
                 follower.trim(stream.partition(0).map_or(0, |of| of.first_open().start.offset)).await?;
@@ -75,7 +79,8 @@ pub(super) async fn follow(host: Arc<LogHost>, table: TableIncarnation, at: Stre
             Err(Failure::Ahead) if is_in_sync => return follower.take_over(false).await,
             Err(Failure::Ahead) => (follower.copy, follower.rebuilds) = (None, true),
             Err(Failure::Host(error)) => {
-                if is_in_sync && failing_since.get_or_insert(started).elapsed() >= FAILOVER_DELAY {
+                let delay = if error == LogError::Moving && !has_responded { OPEN_TIMEOUT } else { FAILOVER_DELAY };
+                if is_in_sync && failing_since.get_or_insert(started).elapsed() >= delay {
                     tracing::warn!(%table, %error, "the host of a stream log has failed");
                     return follower.take_over(false).await;
                 }
@@ -87,10 +92,13 @@ pub(super) async fn follow(host: Arc<LogHost>, table: TableIncarnation, at: Stre
             follower.trim(partition.first_open().start.offset).await?;
             trimmed = Instant::now();
         }
-        let stays = |node| state.consumers(table, 0).contains(&node) && !state.topology().is_claimed(node);
+        // Appends come through the controllers, so a host that they count as down gets none.
+        let is_up = |node| state.topology().node(node).is_some_and(|node| node.up);
+        let stays =
+            |node| state.consumers(table, 0).contains(&node) && !state.topology().is_claimed(node) && is_up(node);
+        let is_needed = !stays(at.host) || follower.is_host_full;
         let is_due = last_hand_over.is_none_or(|at| at.elapsed() >= HAND_OVER_INTERVAL);
-        if is_in_sync && stays(local) && !stays(at.host) && is_due && failing_since.is_none() && follower.acknowledges()
-        {
+        if is_in_sync && stays(local) && is_needed && is_due && failing_since.is_none() && follower.can_host() {
             last_hand_over = Some(Instant::now());
             if let Err(error) = follower.hand_over().await {
                 tracing::warn!(%table, %error, "cannot take over a stream log yet");
@@ -122,11 +130,17 @@ struct Follower {
     is_behind: bool,
     /// The copy on disk does not fit the host's log. It stays until a new one has caught up.
     rebuilds: bool,
+    is_host_full: bool,
 }
 
 impl Follower {
     fn acknowledges(&self) -> bool {
         self.copy.as_ref().is_some_and(|copy| !copy.is_partial)
+    }
+
+    /// Whether it could take appends.
+    fn can_host(&self) -> bool {
+        self.copy.as_ref().is_some_and(|copy| !copy.is_partial && copy.log.is_disk_low().is_ok_and(|is_low| !is_low))
     }
 
     /// Fetches and stores the next frames.
@@ -136,7 +150,7 @@ impl Follower {
         let offset = *log.durable.borrow();
         let follow = Follow { offset, acknowledges: !is_partial, accepts_large: self.is_behind, takes_over };
         let timeout = if self.is_behind { LARGE_CALL_TIMEOUT } else { SMALL_CALL_TIMEOUT };
-        let (Followed { end }, frames) = match self.call(Call::Follow(follow), timeout).await {
+        let (Followed { end, is_disk_low }, frames) = match self.call(Call::Follow(follow), timeout).await {
             Err(Failure::Host(LogError::OutOfRange { end, .. })) if offset > end && !is_partial => {
                 return Err(Failure::Ahead);
             }
@@ -147,6 +161,7 @@ impl Follower {
             response => response?,
         };
 
+        self.is_host_full = is_disk_low;
         if !frames.is_empty() {
             let writer = log.clone();
             match self.host.blocking(move || writer.append_frames(&frames)).await {

@@ -220,6 +220,15 @@ impl LogHost {
         }
 
         if self.log(table, at.epoch).is_err() {
+            // This server's catalog may be from before a follower was listed that now has more rows.
+            let may_have_followers = consumers.len() > 1 && state.feature_level() >= feature_level::REPLICATED_LOG;
+            if may_have_followers && !has_followers(&state, table) {
+                self.catalog.barrier().map_err(failed)?;
+                let latest = self.catalog.snapshot();
+                if has_followers(&latest, table) || latest.table(table).and_then(|of| of.stream().log()) != Some(at) {
+                    return Ok(None);
+                }
+            }
             let dir = self.dir(table, at.epoch);
             self.close_below(table, at.epoch);
             if !dir.try_exists()? && !follower::promote(&self.table_dir(table), at.epoch, &dir)? {

@@ -3,7 +3,7 @@
 //! The host waits for a follower before the catalog lists it, and until the catalog no longer does. So any listed
 //! follower has every acknowledged row and may take over, and a host that was replaced can acknowledge nothing.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::path::Path;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -24,6 +24,8 @@ use super::protocol::{Appended, Follow, Followed, LogError};
 const REQUIRED_FILE: &str = "followers.json";
 /// A follower that has not caught up for this long is dropped, so that appends go on.
 const LAG_MAX: Duration = Duration::from_secs(3);
+/// Longer than any call of a follower, which may hold rows that this log has lost.
+const FIRST_CALL_TIMEOUT: Duration = Duration::from_secs(12);
 /// Dropping a follower needs the controllers, so an append may wait in vain.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
 const FOLLOW_WAIT: Duration = Duration::from_millis(400);
@@ -48,6 +50,8 @@ struct Progress {
 struct Followers {
     required: Required,
     progress: HashMap<NodeId, Progress>,
+    /// Those that have rows which this log has lost. They stay listed, so that they can take over.
+    ahead: HashSet<NodeId>,
 }
 
 pub(super) struct Leader {
@@ -66,7 +70,7 @@ impl Leader {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Required::default(),
             bytes => from_json(&bytes?).map_err(io::Error::other)?,
         };
-        let followers = Mutex::new(Followers { required, progress: HashMap::new() });
+        let followers = Mutex::new(Followers { required, progress: HashMap::new(), ahead: HashSet::new() });
         let leader =
             Leader { log: Log::open(dir)?, opened: Instant::now(), followers, acknowledged: watch::Sender::new(None) };
         leader.adopt_followers(state, table);
@@ -137,7 +141,8 @@ impl Leader {
         }
         // After a failed write this fails too, so that a follower takes over.
         let written = self.log.written_end(follow.takes_over.then(|| Instant::now() + TAKE_OVER_PAUSE))?;
-        Ok((Followed { end: if follow.takes_over { written } else { durable } }, frames))
+        let end = if follow.takes_over { written } else { durable };
+        Ok((Followed { end, is_disk_low: self.log.is_disk_low()? }, frames))
     }
 
     /// Takes the in-sync followers from a catalog that names this server as the host of this epoch.
@@ -166,8 +171,11 @@ impl Leader {
         }
 
         let is_healthy = |node: &NodeId| {
-            let caught_up = followers.progress.get(node).and_then(|progress| progress.caught_up);
-            caught_up.or(listed.nodes.contains(node).then_some(self.opened)).is_some_and(|at| at.elapsed() < LAG_MAX)
+            let is_listed = listed.nodes.contains(node);
+            match followers.progress.get(node).and_then(|progress| progress.caught_up) {
+                Some(at) => at.elapsed() < LAG_MAX,
+                None => is_listed && (followers.ahead.contains(node) || self.opened.elapsed() < FIRST_CALL_TIMEOUT),
+            }
         };
         let others = || consumers.iter().filter(|node| **node != host);
         let is_up = |node: &NodeId| state.topology().node(*node).is_some_and(|node| node.up);
@@ -201,6 +209,11 @@ impl Leader {
     fn note_follower(&self, node: NodeId, follow: Follow) {
         let (mut followers, now) = (lock(&self.followers), Instant::now());
         let end = *self.log.durable.borrow();
+        if follow.acknowledges && follow.offset > end {
+            followers.ahead.insert(node);
+        } else {
+            followers.ahead.remove(&node);
+        }
         if !follow.acknowledges || follow.offset > end {
             followers.progress.remove(&node);
             return;

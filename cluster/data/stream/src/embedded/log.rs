@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use cluster_base::data_dir::sync_dir;
 use cluster_types::sync::lock;
@@ -23,6 +23,8 @@ const FILE_BYTES: u64 = if cfg!(test) { 40_000 } else { 16 << 20 };
 const BLOCK_BYTES: u64 = 16 << 10;
 /// Left free for the catalog and for the commits that let the log shrink.
 const DISK_RESERVE_BYTES: u64 = 256 << 20;
+/// After this long in one fsync the log counts as failed, so that a follower takes over.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) const FROZEN: &str = "frozen";
 
 #[derive(Clone, Copy)]
@@ -58,6 +60,7 @@ pub(super) struct Log {
     state: Mutex<State>,
     /// Appends that wait here share the next fsync.
     syncing: Mutex<()>,
+    sync_started: Mutex<Option<Instant>>,
     pub durable: watch::Sender<u64>,
 }
 
@@ -165,6 +168,7 @@ impl Log {
             durable: watch::Sender::new(state.end),
             state: Mutex::new(state),
             syncing: Mutex::new(()),
+            sync_started: Mutex::default(),
         })
     }
 
@@ -215,10 +219,18 @@ impl Log {
 
     /// The end offset, including appends that are not on disk yet. With `pause_until`, it stays the end until then.
     pub fn written_end(&self, pause_until: Option<Instant>) -> io::Result<u64> {
+        if lock(&self.sync_started).is_some_and(|at| at.elapsed() >= SYNC_TIMEOUT) {
+            return Err(io::Error::other("an fsync hangs"));
+        }
         let mut state = self.state();
         state.check()?;
         state.paused_until = state.paused_until.max(pause_until);
         Ok(state.end)
+    }
+
+    /// Whether appends are refused for lack of space.
+    pub fn is_disk_low(&self) -> io::Result<bool> {
+        self.state().is_disk_low()
     }
 
     /// The oldest offset, and the file with the idempotency keys of the frames before it.
@@ -243,7 +255,10 @@ impl Log {
             state.check()?;
             (state.active.clone(), state.end)
         };
-        file.sync_data().inspect_err(|_| self.state().failed = true)?;
+        *lock(&self.sync_started) = Some(Instant::now());
+        let synced = file.sync_data();
+        *lock(&self.sync_started) = None;
+        synced.inspect_err(|_| self.state().failed = true)?;
         self.durable.send_replace(end);
         Ok(())
     }
@@ -369,8 +384,7 @@ impl State {
                 "{backlog} bytes wait for the consumer (stream.http.max.backlog.size)"
             )));
         }
-        let disk = rustix::fs::fstatvfs(&*self.active).map_err(io::Error::from)?;
-        if disk.f_bavail.saturating_mul(disk.f_frsize) < DISK_RESERVE_BYTES {
+        if self.is_disk_low()? {
             return Err(LogError::Full("the disk of the table's log is nearly full".to_owned()));
         }
         let frame = header.encode(lines);
@@ -380,6 +394,11 @@ impl State {
         }
         self.record(header, frame.len() as u64);
         Ok(())
+    }
+
+    fn is_disk_low(&self) -> io::Result<bool> {
+        let disk = rustix::fs::fstatvfs(&*self.active)?;
+        Ok(disk.f_bavail.saturating_mul(disk.f_frsize) < DISK_RESERVE_BYTES)
     }
 
     fn record(&mut self, header: Header, bytes: u64) {

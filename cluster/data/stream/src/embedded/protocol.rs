@@ -61,6 +61,8 @@ pub(super) struct Follow {
 pub(super) struct Followed {
     /// Before a takeover, it includes the appends that are not on disk yet.
     pub end: u64,
+    /// The host refuses appends for lack of space.
+    pub is_disk_low: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -48,6 +48,8 @@ pub(super) struct Reader {
     /// Kept, because new messages can make the offset look valid again.
     truncated: Option<StreamError>,
     waker: Option<Waker>,
+    /// When the current fetcher started, until it delivers a message or the end of the partition.
+    silent_since: Option<Instant>,
 }
 
 struct Batch {
@@ -76,6 +78,7 @@ impl Reader {
             last_size: (0, 0),
             truncated: None,
             waker: None,
+            silent_since: None,
         }
     }
 
@@ -133,7 +136,7 @@ impl Reader {
                 // The next attempt validates the position on another client.
                 return Err(if is_doubtful { self.kafka.unavailable(error.reason) } else { self.explain(&error) });
             }
-            self.last_size = (messages.len(), messages.bytes());
+            (self.last_size, self.silent_since) = ((messages.len(), messages.bytes()), None);
         }
         self.end_offset = fetcher.end_offset(self.end_offset).max(messages.next_offset);
         messages.end_offset = self.end_offset;
@@ -170,6 +173,7 @@ impl Reader {
                 self.check_topic(Instant::now() - ID_CHECK_INTERVAL)?;
                 self.end_offset = self.check_retention()?;
                 self.last_behind = Instant::now();
+                self.silent_since = Some(self.last_behind);
                 self.may_have_missed_fetches = true;
                 prefetch.current.insert(self.start(Polling::Short)?)
             }
@@ -262,7 +266,9 @@ impl PartitionReader for Reader {
             // The queue has not been looked at.
             waker.wake_by_ref();
         }
-        Ok(Some(messages))
+        // The first fetch may yet fail, or find that the log was truncated.
+        let is_starting = self.silent_since.is_some_and(|since| since.elapsed() < self.kafka.config.timeout);
+        Ok(Some(messages).filter(|messages| !(is_starting && messages.is_empty())))
     }
 
     fn retry_after(&self) -> Option<Duration> {

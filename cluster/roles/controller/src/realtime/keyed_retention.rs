@@ -2,9 +2,11 @@
 
 use super::history::is_history;
 use super::rebuild::Part;
-use super::rules::{blocked_by_older, is_keyed};
+use super::rules::is_keyed;
 use crate::{Controller, Error, Result};
-use cluster_catalog::command::PutRecord;
+use cluster_catalog::command::{ExpireSegments, PutRecord, ROWS_MAX};
+use cluster_catalog::deletion::Deletion;
+use cluster_catalog::jobs::Transaction;
 use cluster_catalog::{Body, Segment, Table};
 use cluster_ingest::rewrite::StoredSegment;
 use cluster_routing::key_index::{RETENTION_BLOCKERS, RetentionBlocker};
@@ -12,13 +14,13 @@ use cluster_types::{TableIncarnation, error_chain, feature_level};
 use std::collections::BTreeSet;
 
 impl Controller {
-    /// Those of `expired` that may go now, oldest first. The caller must drop them at once, because consumers wait for it.
-    pub(crate) fn prepare_expiry(&self, table: &Table, mut expired: Vec<String>, now_ms: i64) -> Result<Vec<String>> {
-        if !is_keyed(table) || self.state().feature_level() < feature_level::UPSERT_HISTORY {
-            let blocked = blocked_by_older(table, &expired);
-            expired.retain(|name| !blocked.contains(name.as_str()));
-            return Ok(expired);
-        }
+    /// Whether [`Controller::expire_keyed`] is the way to drop the table's expired segments.
+    pub(crate) fn waits_for_consumers(&self, table: &Table) -> bool {
+        is_keyed(table) && self.state().feature_level() >= feature_level::UPSERT_HISTORY
+    }
+
+    /// Drops those of `expired` that may go now, and returns how many.
+    pub(crate) fn expire_keyed(&self, table: &Table, expired: &[String], now_ms: i64, window_ms: u64) -> Result<u64> {
         let (config, schema) = (table.config()?, self.schema_of(table)?);
         let upsert = config.upsert(&schema)?;
         let has_ttl = upsert.as_ref().is_some_and(|upsert| upsert.metadata_ttl.or(upsert.deleted_keys_ttl).is_some())
@@ -30,8 +32,10 @@ impl Controller {
             // One whose time has begun expires by itself.
             let blocker = blocker.filter(|blocker| blocker.max_time_ms.is_none_or(|last| last > now_ms));
             blockers.extend(blocker.map(RetentionBlocker::new));
-            if has_ttl {
-                self.keep_watermarks(table, partition.id, &segments)?;
+            if has_ttl && let Err(error) = self.keep_watermarks(table, partition.id, &segments) {
+                let (table, partition, error) = (&table.name, partition.id, error_chain(&error));
+                tracing::warn!(%table, partition, %error, "retention waits for the TTL watermarks");
+                continue;
             }
             going.extend(segments.iter().map(|segment| segment.name.to_string()));
         }
@@ -41,14 +45,31 @@ impl Controller {
         if !busy.is_empty() {
             tracing::warn!(table = %table.name, partitions = ?busy, "retention waits for consumers to load or commit");
         }
-        // Compaction may have dropped some meanwhile.
+
+        // Meanwhile a task may have dropped some, or merged rows that have not expired into them.
         let state = self.state();
-        let partition_of = |name: &str| {
-            let table = state.table(table.incarnation)?;
-            Some(table.stream().offsets(table.segment(name)?.ordinal)?.partition)
-        };
-        going.retain(|name| partition_of(name).is_some_and(|partition| !busy.contains(&partition)));
-        Ok(going)
+        let Some(table) = state.table(table.incarnation) else { return Ok(0) };
+        let expired: BTreeSet<String> = crate::retention::expired(table, now_ms)?.into_iter().collect();
+        let mut waiting = busy;
+        let mut going: Vec<_> = going.iter().filter_map(|name| table.segment(name)).collect();
+        going.retain(|segment| {
+            let Some(offsets) = table.stream().offsets(segment.ordinal) else { return false };
+            if !expired.contains(&*segment.name) {
+                waiting.insert(offsets.partition);
+            }
+            !waiting.contains(&offsets.partition)
+        });
+
+        let (id, run) = (table.incarnation, going.len() as u64);
+        for chunk in going.chunks(ROWS_MAX / 2) {
+            let segments = chunk.iter().map(|segment| state.read_segment(id, segment)).collect();
+            let names = chunk.iter().map(|segment| segment.name.to_string()).collect();
+            let mut changes = Transaction::default();
+            changes.command(Body::Deletion(Deletion::ExpectUnchanged { table: id, segments }));
+            changes.command(Body::ExpireSegments(ExpireSegments { table: id, names, run, approved: true, window_ms }));
+            self.propose(Body::Transaction(changes))?;
+        }
+        Ok(run)
     }
 
     /// The expired segments of a partition up to the first that another one blocks, and that blocker.

@@ -4,8 +4,9 @@ use super::operations::ResetTarget;
 use crate::{Controller, Error, Result};
 use cluster_catalog::command::{DropSegments, UpdateTable};
 use cluster_catalog::jobs::Transaction;
-use cluster_catalog::realtime::RealtimeChange;
+use cluster_catalog::realtime::{RealtimeChange, SegmentOffsets};
 use cluster_catalog::{Body, Segment, Table};
+use cluster_ingest::stream_segment::SEQUENCE_COLUMN;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -21,6 +22,7 @@ impl Controller {
         first.dedup_by_key(|at| at.partition);
         let (mut dropped, mut positions) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
         for at in first {
+            self.check_repeatable(table, at)?;
             positions.extend(self.plan_reset(table, &[at.partition], ResetTarget::Offset(at.start))?);
             let later = table.stream().committed(at.partition).filter(|(_, other)| other.sequence >= at.sequence);
             let names = later.filter_map(|(ordinal, _)| Some(table.segment_by_ordinal(ordinal)?.name.to_string()));
@@ -38,5 +40,20 @@ impl Controller {
             self.propose(Body::Transaction(changes))?;
         }
         Ok(dropped)
+    }
+
+    /// Fails for a segment with rows that its offsets do not give.
+    fn check_repeatable(&self, table: &Table, at: SegmentOffsets) -> Result<()> {
+        let ordinal = table.stream().committed(at.partition).find(|(_, other)| *other == at);
+        let segment = ordinal.and_then(|(ordinal, _)| table.segment_by_ordinal(ordinal));
+        let Some(segment) = segment.filter(|_| super::rules::is_keyed(table)) else { return Ok(()) };
+        if super::history::is_history(at) || self.footer(segment)?.column(SEQUENCE_COLUMN).is_some() {
+            return Err(Error::Invalid(format!(
+                "segment `{}` was loaded or merged, so its offsets do not give its rows again; delete the segments and \
+                 run `gamay stream reset` instead",
+                segment.name
+            )));
+        }
+        Ok(())
     }
 }

@@ -86,6 +86,12 @@ impl<'a> Search<'a> {
             let Some(leaf) = &filter.leaf else { continue };
             if let Some(upsert) = config.upsert(&schema)? {
                 let mut partitions = table.stream().partitions();
+                if partitions.len() == 0 && table.segment_count() > 0 {
+                    anyhow::bail!(
+                        "the loaded rows of `{}` have no partitions yet; run `gamay stream resume` first",
+                        table.name
+                    );
+                }
                 partitions.try_for_each(|of| {
                     self.search_upserts(view, (table, of.id), leaf, (&upsert, &schema), &mut found)
                 })?;

@@ -69,7 +69,7 @@ impl Compact {
 pub(super) fn run(attempt: &Attempt<'_>, segments: &[Arc<Segment>]) -> Result<()> {
     let (mut removed, mut segments) = (0, segments.to_vec());
     if has_ttl(&attempt.config.upsert(&attempt.schema)?.context("it needs a table with upsertConfig")?) {
-        store_watermarks(attempt, &mut segments)?;
+        removed += prepare_for_ttl(attempt, &mut segments)?;
     }
     for segment in &segments {
         let current = attempt.minion.controller.current_rows(&attempt.table, segment)?;
@@ -85,12 +85,39 @@ pub(super) fn has_ttl(upsert: &UpsertConfig) -> bool {
     upsert.metadata_ttl.or(upsert.deleted_keys_ttl).is_some()
 }
 
+/// Does what must come before rows of a partition with a TTL go, and updates `chosen`. Returns how many rows it removed.
+pub(super) fn prepare_for_ttl(attempt: &Attempt<'_>, chosen: &mut Vec<Arc<Segment>>) -> Result<u64> {
+    let table = &attempt.table;
+    let Some(first) = chosen.first().and_then(|segment| table.stream().offsets(segment.ordinal)) else { return Ok(0) };
+    store_watermarks(attempt, first.partition, chosen)?;
+    let history = table.stream().committed(first.partition).take_while(|(_, offsets)| offsets.start == offsets.end);
+    let history: Vec<_> = history.filter_map(|(at, _)| table.segment_by_ordinal(at)).collect();
+    chosen.retain(|segment| history.iter().all(|loaded| loaded.ordinal != segment.ordinal));
+    compact_together(attempt, &history)
+}
+
+/// A loaded row can lose against an earlier or a later one, so no order of single swaps keeps it from coming back.
+fn compact_together(attempt: &Attempt<'_>, history: &[&Arc<Segment>]) -> Result<u64> {
+    let (mut inputs, mut outputs, mut removed) = (Vec::new(), Vec::new(), 0);
+    for &segment in history {
+        let current = attempt.minion.controller.current_rows(&attempt.table, segment)?;
+        if current.len() < segment.rows {
+            removed += segment.rows - current.len();
+            outputs.extend(attempt.build_from(segment, current, None)?);
+            inputs.push(segment.clone());
+        }
+    }
+    if !inputs.is_empty() {
+        attempt.publish(&inputs, &attempt.table, outputs, attempt.claim.fence())?;
+    }
+    Ok(removed)
+}
+
 /// Adds the TTL watermarks to those files of the partition that lack them, and updates `chosen` to the new files.
 /// A replica derives missing watermarks from all earlier rows, so none of those may go before.
-pub(super) fn store_watermarks(attempt: &Attempt<'_>, chosen: &mut [Arc<Segment>]) -> Result<()> {
+fn store_watermarks(attempt: &Attempt<'_>, partition: u32, chosen: &mut [Arc<Segment>]) -> Result<()> {
     let table = &attempt.table;
-    let Some(first) = chosen.first().and_then(|segment| table.stream().offsets(segment.ordinal)) else { return Ok(()) };
-    for segment in table.stream().committed(first.partition).filter_map(|(at, _)| table.segment_by_ordinal(at)) {
+    for segment in table.stream().committed(partition).filter_map(|(at, _)| table.segment_by_ordinal(at)) {
         let Some(watermarks) = attempt.minion.controller.missing_watermarks(table, segment)? else { continue };
         let mut all = RoaringBitmap::new();
         all.insert_range(0..segment.rows as u32);

@@ -1,6 +1,6 @@
 //! `UpsertCompactMergeTask`: merges the current rows of consecutive segments of an upsert partition into the last of them.
 
-use super::compact::{has_ttl, store_watermarks};
+use super::compact::{has_ttl, prepare_for_ttl};
 use super::{DAY_MS, INPUTS_MAX, Planning};
 use crate::attempt::Attempt;
 use crate::config::TaskConfig;
@@ -74,7 +74,7 @@ impl CompactMerge {
 
     pub fn run(&self, attempt: &Attempt<'_>, mut segments: Vec<Arc<Segment>>) -> Result<()> {
         if self.has_ttl {
-            store_watermarks(attempt, &mut segments)?;
+            prepare_for_ttl(attempt, &mut segments)?;
         }
         let controller = &attempt.minion.controller;
         let candidates =

@@ -55,6 +55,7 @@ use cluster_leaf::dead_letters::{DeadLetter, READ, REJECTION_WARNINGS};
 use cluster_leaf::deleted_rows::READS_FILES;
 use cluster_routing::partitions::{Freshness, PARTITION_STATUS, PartitionStatus};
 use cluster_types::TableIncarnation;
+use cluster_types::clock::now_ms;
 use cluster_types::sync::lock;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use journal::Journals;
@@ -72,6 +73,9 @@ use supervisor::Supervisor;
 /// How long the last view of a partition that moved away serves brokers that still route here.
 const RETIRE_AFTER: Duration = Duration::from_secs(10);
 const TICK: Duration = Duration::from_secs(1);
+/// A partition was not served before if it was created, or placed by this few log entries, so recently.
+const NEW_PARTITION_MS: u64 = 5_000;
+const NEW_PARTITION_ENTRIES: u64 = 8;
 /// The least time between two copies of a partition's dead letters from its other replicas.
 const COPY_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -186,7 +190,7 @@ impl Consumers {
         let Some(running) = running.as_mut() else { return };
         let before = lock(&self.reconciled).replace(state.clone());
         // Before a restart, or from another replica, queries may have seen uncommitted rows.
-        let was_served = |table, id| before.as_ref().is_none_or(|before| !before.consumers(table, id).is_empty());
+        let was_served = |table, id| before.as_ref().is_none_or(|before| !is_newly_placed(before, &state, table, id));
         let is_changed = before.as_ref().is_none_or(|before| !Arc::ptr_eq(before, &state));
         running.retain(|&(table, id), running| {
             if is_changed && running.retired.is_none() && !is_assigned(table, id) {
@@ -281,6 +285,16 @@ impl Running {
             }
         });
     }
+}
+
+/// Whether a partition got its first consumers just now, rather than while this server's catalog was behind.
+fn is_newly_placed(before: &State, state: &State, table: TableIncarnation, id: u32) -> bool {
+    let is_recent = |time_ms: i64| now_ms().abs_diff(time_ms) < NEW_PARTITION_MS;
+    let partition = state.table(table).and_then(|table| table.stream().partition(id));
+    let is_next_version = state.applied_index() <= before.applied_index() + NEW_PARTITION_ENTRIES;
+    before.consumers(table, id).is_empty()
+        && (partition.is_some_and(|of| of.first_open().sequence == 0 && is_recent(of.first_open().created_ms))
+            || (is_next_version && is_recent(state.log_time_ms())))
 }
 
 async fn copy_dead_letters(partition: &Arc<Partition>) -> io::Result<()> {

@@ -60,7 +60,13 @@ impl PrimaryKeys {
                 Verdict::Refused(None)
             } else {
                 let (id, watermark) = (self.open().end(), self.watermark.follow(&rules, file, encoded, row));
-                self.look_up(encoded, row, id, watermark, self.rules.upsert.is_none())
+                match self.look_up(encoded, row, id, watermark, rules.upsert.is_none()) {
+                    // Its key had expired under an earlier TTL. If it lost now, retention would bring it back.
+                    Verdict::Refused(_) if !rules.legacy && file.watermarks != Watermarks::None => {
+                        self.look_up(encoded, row, id, watermark, true)
+                    }
+                    verdict => verdict,
+                }
             };
             self.push_row(&verdict, encoded.is_deleted(row));
             if row == BATCH_ROWS - 1 {
@@ -80,9 +86,11 @@ impl PrimaryKeys {
         open.validity = Validity::from_iter(file.positions.iter().copied().filter(|row| !current.contains(*row)));
         open.current = Some(current.clone());
 
+        // A later file without watermarks derives them from this row, also if that has been replaced.
+        let last_accepted = file.positions.iter().rfind(|row| !file.skipped.contains(**row));
         let is_needed = |row: &u32| match file.watermarks {
             Watermarks::Derived => !file.skipped.contains(*row),
-            Watermarks::Stored | Watermarks::None => current.contains(*row),
+            Watermarks::Stored | Watermarks::None => current.contains(*row) || Some(row) == last_accepted,
         };
         let needed: Vec<u32> = file.positions.iter().copied().filter(is_needed).collect();
         let rules = self.rules.clone();

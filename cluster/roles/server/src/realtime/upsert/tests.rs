@@ -602,3 +602,31 @@ fn beside_older_servers_their_rules_and_snapshots_apply() {
         assert_eq!(replica.visible().len(), 4);
     }
 }
+
+#[test]
+fn a_row_that_an_earlier_ttl_accepted_does_not_depend_on_the_row_before_it() {
+    let mut replica = Replica::new(EXPIRING.rules(UPSERT_HISTORY - 1));
+    replica.send([row(1, NOW + 1000), row(2, NOW + 500)]);
+    replica.commit_all();
+    replica.send([row(2, NOW + 400)]);
+    replica.commit_all();
+    replica.keys.rules = EXPIRING.rules(LATEST);
+    replica.restart(false);
+    replica.expire(0, false, true);
+    let running = replica.visible();
+    replica.restart(false);
+    assert_eq!((running.len(), &running), (1, &replica.visible()));
+}
+
+#[test]
+fn a_snapshot_gives_the_watermark_of_replaced_rows_to_a_file_that_lacks_its_own() {
+    let mut replica = Replica::new(EXPIRING.rules(LATEST));
+    replica.send([row(1, NOW), row(2, NOW + 1000), row(3, NOW + 1000)]);
+    replica.commit_all();
+    replica.send([row(2, NOW + 1000), row(4, NOW), row(3, NOW + 1000)]);
+    replica.seal(0);
+    replica.commit(false, false);
+    replica.restart(true);
+    replica.send([row(2, NOW + 1001), row(4, NOW + 1001)]);
+    assert_eq!(replica.visible().len(), 4);
+}
