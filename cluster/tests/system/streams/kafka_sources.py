@@ -71,7 +71,7 @@ def test_64_partitions_share_their_clients(args):
             kafka.produce(topic, ids(63, 30_000), 0, producer)
             events.await_ids(range(30_000))
 
-            # Two clients for the server and one for the controller, each with up to four threads.
+            # One client each for idle partitions, backlogs and metadata, with up to four threads.
             threads, descriptors = client_resources(node)
             assert threads <= 12, threads
             assert descriptors - descriptors_before <= 32, (descriptors_before, descriptors)

@@ -186,7 +186,7 @@ def merged_segments(site):
             assert table.run(MERGE) == "merged 2 segments into 1"
         table.await_rows("count(*)", [[10 + 2]], "OPTION(skipUpsert=true)")
         [merged] = [name for name in site.get(f"/segments/{table}")[0]["REALTIME"] if "__0__5__" in name]
-        rewind = f"/deleteSegmentsFromSequenceNum/{table}_REALTIME?segments={merged}&dryRun=false"
+        rewind = f"/deleteSegmentsFromSequenceNum/{table}_REALTIME?segments={merged}&force=true"
         assert "loaded or merged" in site.call("DELETE", rewind).text
         site.wait(table.delete("id = 11", 1))
         table.append([row(2, 102, n=10), row(8, 99, n=1), row(15, 100, n=1)])

@@ -32,7 +32,7 @@ impl ConsumerContext for LastError {}
 /// How long a broker holds a fetch that finds no messages. Meanwhile it answers nothing else on that connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Polling {
-    /// 10 ms. For requests, and for partitions that start or have a backlog: such a partition is left out of fetches while
+    /// 10 ms. For partitions that start or have a backlog: such a partition is left out of fetches while
     /// its queue is full, and would then wait behind the long poll of the idle ones.
     Short,
     /// `fetch.max.wait.ms`. For partitions that keep up.

@@ -1,6 +1,7 @@
 //! Reads Kafka through librdkafka, without a consumer group.
 //!
-//! The readers of one table's topic share a [`Kafka`]: its clients, and its checks of the topic's id.
+//! The readers of one table's topic share a [`Kafka`]: its client, and its checks of the topic's id. Requests would wait
+//! behind that client's long polls, so all topics with the same brokers and login send them through one other client.
 
 mod client;
 mod ffi;
@@ -45,7 +46,9 @@ impl OpenTopics {
         if let Some(kafka) = of_table.find(|kafka| kafka.config == *config && kafka.variables == *variables) {
             return Ok(kafka);
         }
-        let kafka = Arc::new(Kafka::new(config, variables).map_err(|error| error.redacted(variables))?);
+        let mut shared = topics.iter().filter_map(|(_, kafka)| Some(kafka.upgrade()?.requests.clone()));
+        let requests = shared.find(|pool| pool.fits(config, variables));
+        let kafka = Arc::new(Kafka::new(config, variables, requests).map_err(|error| error.redacted(variables))?);
         topics.push((table, Arc::downgrade(&kafka)));
         Ok(kafka)
     }
@@ -56,25 +59,26 @@ pub(crate) struct Kafka {
     variables: Variables,
     topic: CString,
     pool: Pool,
+    requests: Arc<Pool>,
     prefetches: Prefetches,
     /// Locked during the request, so that all who wait share its result.
-    described: Mutex<Described>,
+    described: Mutex<Option<Described>>,
 }
 
-#[derive(Default)]
-struct Described {
-    /// A success with the time when its request began, or a failure with the time when it ended.
-    last: Option<(Instant, Result<Topic>)>,
-    topic_id: Option<String>,
-}
+/// A success with the time when its request began, or a failure with the time when it ended.
+type Described = (Instant, Result<Topic>);
 
 impl Kafka {
-    fn new(config: &KafkaConfig, variables: &Variables) -> Result<Kafka> {
+    fn new(config: &KafkaConfig, variables: &Variables, requests: Option<Arc<Pool>>) -> Result<Kafka> {
+        let requests = requests.map_or_else(|| Pool::new(config, variables).map(Arc::new), Ok)?;
+        // Checks the settings.
+        requests.request_client()?;
         Ok(Kafka {
             config: config.clone(),
             variables: variables.clone(),
             topic: CString::new(config.topic.as_str()).map_err(|error| StreamError::Config(error.to_string()))?,
             pool: Pool::new(config, variables)?,
+            requests,
             prefetches: Prefetches::default(),
             described: Mutex::default(),
         })
@@ -83,28 +87,28 @@ impl Kafka {
     /// The topic as it was at `since` or later. Asks a broker only if nobody else has.
     fn describe_since(&self, since: Instant) -> Result<Topic> {
         let mut described = lock(&self.described);
-        if let Some((_, outcome)) = described.last.as_ref().filter(|(at, _)| *at >= since) {
+        if let Some((_, outcome)) = described.as_ref().filter(|(at, _)| *at >= since) {
             return outcome.clone();
         }
 
         let started = Instant::now();
-        let outcome =
-            self.request(|client| ffi::describe(client, &self.topic, self.config.timeout)).and_then(|topic| {
-                // A client would ignore the new topic's leaders, whose epochs are lower than those it knows.
-                if described.topic_id.as_ref().is_some_and(|id| *id != topic.id) {
-                    self.pool.replace_clients()?;
-                }
-                described.topic_id = Some(topic.id.clone());
-                Ok(topic)
-            });
-        described.last = Some((if outcome.is_ok() { started } else { Instant::now() }, outcome.clone()));
+        let outcome = self.request(|client| ffi::describe(client, &self.topic, self.config.timeout));
+        if let Ok(topic) = &outcome {
+            self.requests.note_topic(&self.config.topic, &topic.id);
+            self.pool.note_topic(&self.config.topic, &topic.id);
+        }
+        *described = Some((if outcome.is_ok() { started } else { Instant::now() }, outcome.clone()));
         outcome
     }
 
     /// Asks a broker. Requests come about once a second while the topic is in use, so they also do the periodic work.
     fn request<T, E: Display>(&self, send: impl FnOnce(&Client) -> Result<T, E>) -> Result<T> {
         self.prefetches.stop_stalled(Instant::now());
-        let client = self.pool.maintain().map_err(|error| self.unavailable(error))?;
+        self.pool.release_idle(Instant::now());
+        let client = self.requests.request_client()?;
+        for pool in [&*self.requests, &self.pool] {
+            pool.renew_credentials().map_err(|error| self.unavailable(error))?;
+        }
         match send(&client) {
             Ok(value) => {
                 client.forget_errors();

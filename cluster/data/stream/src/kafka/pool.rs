@@ -1,5 +1,6 @@
-//! The clients of one topic: one for each kind of [`Polling`], and more only while a partition has several readers.
+//! Clients with the same settings. Each is created when it is needed, and ends with its last user.
 
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
@@ -14,88 +15,120 @@ use super::settings::client_config;
 use crate::{Result, StreamError};
 
 const KEY_STORE_RELOAD_INTERVAL: Duration = Duration::from_secs(30);
+/// The client for backlogs stays this long after its last lease began, so that bursts do not connect again each time.
+pub(super) const LINGER: Duration = Duration::from_secs(10);
 
 pub(super) struct Pool {
     config: KafkaConfig,
     variables: Variables,
     login: Option<Login>,
     clients: Mutex<Clients>,
+    /// The id of each topic that its clients may know.
+    topic_ids: Mutex<HashMap<String, String>>,
 }
 
 struct Clients {
     settings: ClientConfig,
     settings_loaded: Instant,
-    /// Sends the requests for metadata and offsets.
-    main: Arc<Client>,
-    /// Each ends with its last lease.
-    others: Vec<Weak<Client>>,
+    all: Vec<Weak<Client>>,
+    /// A client with short polls, and since when it is kept.
+    kept: Option<(Arc<Client>, Instant)>,
 }
 
 impl Clients {
-    fn new(settings: ClientConfig) -> Result<Clients> {
-        let main = Arc::new(Client::new(&settings, Polling::Short)?);
-        Ok(Clients { settings, settings_loaded: Instant::now(), main, others: Vec::new() })
+    fn new(settings: ClientConfig) -> Clients {
+        Clients { settings, settings_loaded: Instant::now(), all: Vec::new(), kept: None }
     }
 
-    /// The main one is first.
-    fn all(&self) -> Vec<Arc<Client>> {
-        std::iter::once(self.main.clone()).chain(self.others.iter().filter_map(Weak::upgrade)).collect()
+    fn live(&self) -> Vec<Arc<Client>> {
+        self.all.iter().filter_map(Weak::upgrade).collect()
     }
 
-    fn replace(&mut self, settings: ClientConfig) -> Result<()> {
-        for client in std::mem::replace(self, Clients::new(settings)?).all() {
+    fn add(&mut self, polling: Polling, login: Option<&Login>) -> Result<Arc<Client>> {
+        let client = Arc::new(Client::new(&self.settings, polling)?);
+        if let Some(login) = login {
+            login.refresh(&client).map_err(StreamError::Config)?;
+        }
+        self.all.retain(|other| other.strong_count() > 0);
+        self.all.push(Arc::downgrade(&client));
+        Ok(client)
+    }
+
+    fn replace(&mut self, settings: ClientConfig) {
+        for client in std::mem::replace(self, Clients::new(settings)).live() {
             client.retire();
         }
-        Ok(())
     }
 }
 
 impl Pool {
     pub fn new(config: &KafkaConfig, variables: &Variables) -> Result<Pool> {
-        let settings = client_config(config)?;
         Ok(Pool {
             config: config.clone(),
             variables: variables.clone(),
             login: Login::of(config)?,
-            clients: Mutex::new(Clients::new(settings)?),
+            clients: Mutex::new(Clients::new(client_config(config)?)),
+            topic_ids: Mutex::default(),
         })
     }
 
-    pub fn lease(&self, partition: i32, polling: Polling) -> Result<Lease> {
-        let mut clients = lock(&self.clients);
-        let existing = clients.all();
-        if let Some(lease) = existing.iter().filter(|of| of.polling == polling).find_map(|of| of.lease(partition)) {
-            return Ok(lease);
-        }
-
-        let client = Arc::new(Client::new(&clients.settings, polling)?);
-        if let Some(login) = &self.login {
-            login.refresh(&client).map_err(StreamError::Config)?;
-        }
-        clients.others.retain(|other| other.strong_count() > 0);
-        clients.others.push(Arc::downgrade(&client));
-        Ok(client.lease(partition).expect("the client is new"))
+    /// Whether its clients have the brokers, login and properties of this config.
+    pub fn fits(&self, config: &KafkaConfig, variables: &Variables) -> bool {
+        let own = &self.config;
+        (&own.brokers, own.read_committed, &own.client) == (&config.brokers, config.read_committed, &config.client)
+            && self.variables == *variables
     }
 
-    /// Renews the credentials of all clients, and returns the one for requests.
-    pub fn maintain(&self) -> Result<Arc<Client>, String> {
+    /// The client of a pool that only sends requests.
+    pub fn request_client(&self) -> Result<Arc<Client>> {
+        let mut clients = lock(&self.clients);
+        if let Some((client, _)) = &clients.kept {
+            return Ok(client.clone());
+        }
+        let client = clients.add(Polling::Short, self.login.as_ref())?;
+        clients.kept = Some((client.clone(), Instant::now()));
+        Ok(client)
+    }
+
+    /// A second client of one kind is needed only while a partition has several readers.
+    pub fn lease(&self, partition: i32, polling: Polling) -> Result<Lease> {
+        let mut clients = lock(&self.clients);
+        let existing = clients.live();
+        let lease = match existing.iter().filter(|of| of.polling == polling).find_map(|of| of.lease(partition)) {
+            Some(lease) => lease,
+            None => clients.add(polling, self.login.as_ref())?.lease(partition).expect("the client is new"),
+        };
+        if polling == Polling::Short {
+            clients.kept = Some((lease.client.clone(), Instant::now()));
+        }
+        Ok(lease)
+    }
+
+    /// For a pool whose clients are leased.
+    pub fn release_idle(&self, now: Instant) {
+        let released = lock(&self.clients).kept.take_if(|(_, since)| now.saturating_duration_since(*since) >= LINGER);
+        // Closing a client takes time, so it happens outside the lock.
+        drop(released);
+        let clients = lock(&self.clients).live();
+        for client in clients {
+            client.forget_errors();
+        }
+    }
+
+    /// Gives all clients the newest certificates and token. Waits for the token endpoint only for their first.
+    pub fn renew_credentials(&self) -> Result<(), String> {
         let is_due = lock(&self.clients).settings_loaded.elapsed() >= KEY_STORE_RELOAD_INTERVAL;
         if is_due && let Err(error) = self.reload_key_stores() {
             let error = error.redacted(&self.variables);
             tracing::warn!(%error, "cannot reload a Kafka key store; the old certificates stay in use");
         }
-
-        let clients = lock(&self.clients).all();
-        if let Some(login) = &self.login {
-            login.await_first_token(&clients[0])?;
-            for client in &clients {
-                login.refresh(client)?;
-            }
+        let Some(login) = &self.login else { return Ok(()) };
+        let clients = lock(&self.clients).live();
+        for client in &clients {
+            login.await_first_token(client)?;
+            login.refresh(client)?;
         }
-        for client in &clients[1..] {
-            client.forget_errors();
-        }
-        Ok(clients[0].clone())
+        Ok(())
     }
 
     /// Replaces the clients if a certificate or key has changed on disk.
@@ -103,13 +136,20 @@ impl Pool {
         let mut clients = lock(&self.clients);
         clients.settings_loaded = Instant::now();
         let settings = client_config(&self.config)?;
-        if settings.config_map() == clients.settings.config_map() { Ok(()) } else { clients.replace(settings) }
+        if settings.config_map() != clients.settings.config_map() {
+            clients.replace(settings);
+        }
+        Ok(())
     }
 
-    pub fn replace_clients(&self) -> Result<()> {
-        let mut clients = lock(&self.clients);
-        let settings = clients.settings.clone();
-        clients.replace(settings)
+    /// Replaces the clients if the topic was created again. They would ignore its leaders, whose epochs are lower.
+    pub fn note_topic(&self, name: &str, id: &str) {
+        let mut ids = lock(&self.topic_ids);
+        if ids.insert(name.to_owned(), id.to_owned()).is_some_and(|known| known != id) {
+            let mut clients = lock(&self.clients);
+            let settings = clients.settings.clone();
+            clients.replace(settings);
+        }
     }
 
     /// Why the last request for an OAuth token failed, if it did.

@@ -9,6 +9,7 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use serde_json::json;
 
 use super::client::Polling;
+use super::pool::LINGER;
 use super::prefetch::STALL_TIME;
 use super::*;
 
@@ -38,7 +39,7 @@ impl Fixture {
         let config = json!({"tableName": "t", "tableType": "REALTIME", "tableIndexConfig": {"streamConfigs": map}});
         let stream = StreamConfig::of(&TableConfig::from_json(&config.to_string()).unwrap()).unwrap();
         let StreamSource::Kafka(config) = &stream.source else { unreachable!() };
-        Fixture { kafka: Arc::new(Kafka::new(config, &stream.variables).unwrap()), producer }
+        Fixture { kafka: Arc::new(Kafka::new(config, &stream.variables, None).unwrap()), producer }
     }
 
     fn produce(&self, partition: i32, count: usize, bytes: usize) {
@@ -112,6 +113,20 @@ fn a_backlog_is_read_apart_from_idle_partitions() {
     });
     fixture.produce(0, 1, 10);
     expect(&mut busy, end..end + 1);
+}
+
+#[test]
+fn the_client_for_backlogs_ends_once_all_partitions_keep_up() {
+    let fixture = Fixture::new(&[]);
+    let mut reader = fixture.reader(0, 0);
+    reader.poll(100, WAIT).unwrap();
+    let short = Arc::downgrade(&client(&reader).unwrap());
+    await_long_polls(&mut reader);
+    fixture.kafka.pool.release_idle(Instant::now() + LINGER);
+    assert!(short.upgrade().is_none());
+
+    fixture.produce(0, 1_000, 10);
+    expect(&mut reader, 0..1_000);
 }
 
 #[test]
