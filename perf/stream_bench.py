@@ -20,6 +20,7 @@ from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "cluster/tests"))
 import duckdb
+from confluent_kafka import Consumer, TopicPartition
 from harness import Node, Process, free_ports, wait_for
 from system.streams.kafka_fixture import Kafka, shared_kafka
 from system.streams.stream_tables import Table
@@ -183,6 +184,25 @@ def freshness(gamay: str, seconds: float, rate: int) -> dict[str, float]:
     }
 
 
+def kafka_delay(seconds: float) -> float:
+    """The p99 in milliseconds from produce() until a bare consumer has the event, which no table can beat."""
+    kafka = shared_kafka()
+    topic, producer = kafka.create_topic(), kafka.producer(settings={"linger.ms": 0})
+    consumer = Consumer({**kafka.client, "group.id": "bare", "enable.auto.commit": False})
+    consumer.assign([TopicPartition(topic, 0, 0)])
+    delays, deadline = [], time.monotonic() + seconds
+    while time.monotonic() < deadline:
+        sent = time.monotonic()
+        producer.produce(topic, "{}")
+        consumer.poll(30)
+        delays.append((time.monotonic() - sent) * 1000)
+        time.sleep(random.uniform(0, 0.03))
+    consumer.close()
+    kafka.delete_topic(topic)
+    warm = sorted(delays[20:])
+    return warm[len(warm) * 99 // 100]
+
+
 def growth(gamay: str, topic: str, rows: int, settle: float) -> dict[str, dict[str, list[float]]]:
     """Feeds a plain and an upsert table, each on its own node, ten times `rows` events."""
     found: dict[str, dict[str, list[float]]] = {
@@ -298,6 +318,8 @@ def main() -> None:
             value = f"{rate:,.0f} ({rate / peer:.2f}x)"
             report(f"events per CPU-second, {kind}", value, f"{target}x", rate >= target * peer)
     if "freshness" in args.only:
+        result["bare consumer"] = kafka_delay(args.seconds)
+        print(f"A bare Kafka consumer: p99 {result['bare consumer']:.1f} ms", flush=True)
         for kind, load, target in ("low load", 0, 20), ("across commits", min(20_000, rows // 10), 250):
             delay = result[kind] = freshness(args.gamay, args.seconds, load)
             value = "{p99:.1f} ms (p50 {p50:.1f}, max {max:.0f}, {commits} commits)".format(**delay)

@@ -37,19 +37,18 @@ pub struct Streams {
     link: Arc<dyn Link>,
     catalog: watch::Receiver<Arc<State>>,
     runtime: Handle,
-    topics: Arc<kafka::OpenTopics>,
 }
 
 impl Streams {
     pub fn new(link: Arc<dyn Link>, catalog: watch::Receiver<Arc<State>>, runtime: Handle) -> Streams {
-        Streams { link, catalog, runtime, topics: Arc::default() }
+        Streams { link, catalog, runtime }
     }
 
     /// Checks the settings, and does not wait for a connection. Calls for the same table and Kafka settings share their
     /// clients.
     pub fn open(&self, table: TableIncarnation, config: &StreamConfig) -> Result<Arc<dyn Stream>> {
         Ok(match &config.source {
-            StreamSource::Kafka(kafka) => Arc::new(self.topics.open(table, kafka, &config.variables)?),
+            StreamSource::Kafka(kafka) => Arc::new(kafka::OPEN_TOPICS.open(table, kafka, &config.variables)?),
             StreamSource::Embedded { .. } => Arc::new(self.log(table)),
         })
     }
@@ -65,7 +64,7 @@ impl Streams {
     }
 
     fn log(&self, table: TableIncarnation) -> embedded::LogClient {
-        let Streams { link, catalog, runtime, .. } = self.clone();
+        let Streams { link, catalog, runtime } = self.clone();
         embedded::LogClient { link, catalog, runtime, table }
     }
 }

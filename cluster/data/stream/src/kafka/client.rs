@@ -83,6 +83,14 @@ impl Client {
         })
     }
 
+    /// Drops a reference without waiting. Closing the client waits for its threads, which would delay messages.
+    pub fn release(self: Arc<Self>) {
+        if let Some(client) = Arc::into_inner(self) {
+            // Without a thread it closes here.
+            drop(std::thread::Builder::new().name("kafka-close".to_owned()).spawn(move || drop(client)));
+        }
+    }
+
     /// Tells its readers to move to another client.
     pub fn retire(&self) {
         self.retired.store(true, Ordering::Relaxed);

@@ -33,8 +33,9 @@ use pool::Pool;
 use prefetch::Prefetches;
 use reader::Reader;
 
-/// The topics that a node has open.
-#[derive(Default)]
+/// Shared by all roles, so that a controller's search for new partitions can use the server's clients.
+pub(crate) static OPEN_TOPICS: OpenTopics = OpenTopics(Mutex::new(Vec::new()));
+
 pub(crate) struct OpenTopics(Mutex<Vec<(TableIncarnation, Weak<Kafka>)>>);
 
 impl OpenTopics {

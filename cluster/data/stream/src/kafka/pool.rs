@@ -107,8 +107,9 @@ impl Pool {
     /// For a pool whose clients are leased.
     pub fn release_idle(&self, now: Instant) {
         let released = lock(&self.clients).kept.take_if(|(_, since)| now.saturating_duration_since(*since) >= LINGER);
-        // Closing a client takes time, so it happens outside the lock.
-        drop(released);
+        if let Some((client, _)) = released {
+            client.release();
+        }
         let clients = lock(&self.clients).live();
         for client in clients {
             client.forget_errors();

@@ -23,7 +23,7 @@ use crate::{Messages, PartitionReader, Result, StreamError, Topic};
 /// Less than `fetch.error.backoff.ms`.
 const ID_CHECK_INTERVAL: Duration = Duration::from_millis(400);
 /// An idle reader checks too, to notice an outage.
-const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(1_500);
 /// A reader moves to long polls after this time without a backlog.
 const SHORT_POLLING_TIME: Duration = Duration::from_secs(1);
 
@@ -144,10 +144,6 @@ impl Reader {
         let is_full = messages.len() >= limit || messages.bytes() >= BATCH_BYTES;
         if is_full && self.end_offset > messages.next_offset {
             self.last_behind = Instant::now();
-            if fetcher.lease.client.polling == Polling::Long {
-                prefetch.current = None;
-            }
-            prefetch.next = None;
         }
         self.kafka.prefetches.record_poll(&mut prefetch, &messages);
 
@@ -158,13 +154,15 @@ impl Reader {
         Ok(Batch { messages, received: needs_new_check.then(Instant::now) })
     }
 
-    /// Starts with short polls, and moves to long ones once the partition keeps up.
+    /// Uses short polls at the start and during a backlog, and long ones while the partition keeps up.
     fn choose_fetcher<'a>(&mut self, prefetch: &'a mut Prefetch) -> Result<&'a mut Fetcher> {
         if prefetch.current.as_ref().is_some_and(|current| current.lease.client.is_retired()) {
             prefetch.stop();
         }
         if let Some(next) = prefetch.next.take_if(|next| next.ready(Duration::ZERO)) {
-            prefetch.current = Some(next);
+            if let Some(client) = prefetch.current.replace(next).map(|old| old.lease.client.clone()) {
+                client.release();
+            }
             self.may_have_missed_fetches = true;
         }
         let current = match prefetch.current.take() {
@@ -178,11 +176,13 @@ impl Reader {
                 prefetch.current.insert(self.start(Polling::Short)?)
             }
         };
-        if current.lease.client.polling == Polling::Short
-            && prefetch.next.is_none()
-            && self.last_behind.elapsed() >= SHORT_POLLING_TIME
-        {
-            prefetch.next = Some(self.start(Polling::Long)?);
+        let wanted = if self.last_behind.elapsed() < SHORT_POLLING_TIME { Polling::Short } else { Polling::Long };
+        if current.lease.client.polling == wanted {
+            if let Some(client) = prefetch.next.take().map(|unused| unused.lease.client.clone()) {
+                client.release();
+            }
+        } else if prefetch.next.is_none() {
+            prefetch.next = Some(self.start(wanted)?);
         }
         Ok(current)
     }
@@ -273,6 +273,6 @@ impl PartitionReader for Reader {
 
     fn retry_after(&self) -> Option<Duration> {
         let delay = self.held.as_ref().map(|_| self.not_before.saturating_duration_since(Instant::now()));
-        delay.filter(|delay| *delay < IDLE_CHECK_INTERVAL)
+        delay.filter(|delay| *delay < Duration::from_secs(1))
     }
 }

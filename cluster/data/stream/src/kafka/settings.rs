@@ -20,7 +20,8 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("socket.nagle.disable", "true"),
     ("socket.keepalive.enable", "true"),
     ("reconnect.backoff.max.ms", "1000"),
-    ("fetch.wait.max.ms", "250"),
+    // A message ends the wait at once, and each idle fetch lists every partition.
+    ("fetch.wait.max.ms", "1000"),
     // See ID_CHECK_INTERVAL.
     ("fetch.error.backoff.ms", "500"),
     // For each partition. A short prefetch queue bounds memory and stays in the CPU's cache.

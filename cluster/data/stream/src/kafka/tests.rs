@@ -99,12 +99,16 @@ fn a_backlog_is_read_apart_from_idle_partitions() {
     assert!(Arc::ptr_eq(&client(&busy).unwrap(), &client(&idle).unwrap()));
 
     fixture.produce(0, 1_000, 10);
-    expect(&mut busy, 0..500);
-    assert_eq!(client(&busy).unwrap().polling, Polling::Short);
-    expect(&mut busy, 500..1_000);
+    let mut end = 1_000;
+    expect(&mut busy, 0..end);
+    wait_until(|| {
+        fixture.produce(0, 1_000, 10);
+        end += 1_000;
+        expect(&mut busy, end - 1_000..end);
+        client(&busy).unwrap().polling == Polling::Short
+    });
 
     // Messages keep arriving while it moves back.
-    let mut end = 1_000;
     wait_until(|| {
         fixture.produce(0, 1, 10);
         end += 1;

@@ -68,7 +68,10 @@ pub(super) fn encode_header(header: &Header) -> Vec<u8> {
 impl Entry {
     pub(super) fn encode(&self, out: &mut Vec<u8>) -> io::Result<()> {
         let runs: Vec<_> = self.offsets.chunk_by(|previous, next| previous + 1 == *next).collect();
-        let mut payload = Vec::new();
+        let start = out.len();
+        // The payload is written in place, and its header afterwards.
+        out.resize(start + FRAME_HEADER_BYTES, 0);
+        let payload = &mut *out;
         payload.put_u64_le(self.start);
         payload.put_u64_le(self.end);
         payload.put_i64_le(self.last_message_ms.unwrap_or(-1));
@@ -82,7 +85,8 @@ impl Entry {
             let encoded = wire::encode_batches(rows.schema_ref(), std::slice::from_ref(rows));
             payload.put_slice(&encoded.map_err(io::Error::other)?);
         }
-        put_frame(out, &payload);
+        let (header, payload) = out[start..].split_at_mut(FRAME_HEADER_BYTES);
+        put_frame_header(header, payload);
         Ok(())
     }
 
@@ -188,12 +192,15 @@ fn length_check(length: u32) -> u32 {
     xxh3_64(&length.to_le_bytes()) as u32
 }
 
-fn put_frame(out: &mut Vec<u8>, payload: &[u8]) {
+fn put_frame_header(mut out: impl BufMut, payload: &[u8]) {
     let length = payload.len() as u32;
-    out.reserve(FRAME_HEADER_BYTES + payload.len());
     out.put_u32_le(length);
     out.put_u32_le(length_check(length));
     out.put_u64_le(xxh3_64(payload));
+}
+
+fn put_frame(out: &mut Vec<u8>, payload: &[u8]) {
+    put_frame_header(&mut *out, payload);
     out.put_slice(payload);
 }
 
