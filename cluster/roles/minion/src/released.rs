@@ -97,3 +97,9 @@ impl Minion {
         self.task_schedules(state).into_iter().filter_map(narrow).collect()
     }
 }
+
+impl CronJob {
+    pub fn next_after(&self, time_ms: i64) -> Option<i64> {
+        self.next_run_after(time_ms)
+    }
+}

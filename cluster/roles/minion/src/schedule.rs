@@ -52,7 +52,7 @@ pub struct CronJob<Kind = TaskType> {
 }
 
 impl<Kind> CronJob<Kind> {
-    pub fn next_after(&self, time_ms: i64) -> Option<i64> {
+    pub fn next_run_after(&self, time_ms: i64) -> Option<i64> {
         let (schedule, time) = (self.schedule.as_ref().ok()?, chrono::DateTime::from_timestamp_millis(time_ms)?);
         schedule.after(&time).next().filter(|_| self.enabled).map(|next| next.timestamp_millis())
     }
@@ -188,7 +188,7 @@ impl Minion {
             let (table, kind) = (job.table.incarnation, job.kind);
             let last =
                 fired.get(&(table, kind)).copied().or(job.last_run.as_ref().map(|run| run.time_ms)).unwrap_or(now);
-            if job.next_after(last).is_none_or(|next| next > now)
+            if job.next_run_after(last).is_none_or(|next| next > now)
                 || state.jobs().lock_holder(&task_lock(kind, &job.table)).is_some()
             {
                 return ((table, kind), last);

@@ -167,6 +167,7 @@ const GROUPS: &[Group] = &[
             (Counter, "dedup_rows_dropped", PARTITION, "Rows whose primary key was already known"),
             (Counter, "upsert_out_of_order_rows", PARTITION, "Rows that were older than their key's latest row"),
             (Counter, "upsert_truncated_lists", PARTITION, "APPEND and UNION results that exceeded the length limit"),
+            (Counter, "realtime_late_rows_hidden", PARTITION, "Rows that a push had replaced before they arrived"),
         ],
     },
 ];

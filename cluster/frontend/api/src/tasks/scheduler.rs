@@ -36,7 +36,7 @@ fn trigger(job: &CronJob<TaskKind>) -> Value {
         "CronExpression": job.schedule.as_ref().ok().map(ToString::to_string),
         "TimeZone": "UTC",
         "Enabled": job.enabled,
-        "NextFireTime": job.next_after(cluster_types::clock::now_ms()),
+        "NextFireTime": job.next_run_after(cluster_types::clock::now_ms()),
         "PreviousFireTime": job.last_run.as_ref().map(|run| run.time_ms),
         "Error": job.schedule.as_ref().err().or(job.last_run.as_ref().and_then(|run| run.error.as_ref())),
     })

@@ -30,7 +30,7 @@ const COUNTERS: [(&str, &str); 8] = [
     ("dedup_rows_dropped", "Rows whose primary key was already known"),
     ("upsert_out_of_order_rows", "Rows that were older than their key's latest row"),
     ("upsert_truncated_lists", "APPEND and UNION results that exceeded the length limit"),
-    ("realtime_late_rows_hidden", "Rows of a hybrid table that arrived after pushed segments had replaced their times"),
+    ("realtime_late_rows_hidden", "Rows that a push had replaced before they arrived"),
 ];
 
 #[derive(Default)]
