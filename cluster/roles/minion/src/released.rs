@@ -2,14 +2,15 @@
 
 use crate::Minion;
 use crate::config::{TaskConfig, TaskKind};
-use crate::metadata::{self, Metadata};
-use crate::schedule::{self, CronJob, Request, Scheduled};
+use crate::metadata::{self, Metadata, Run};
+use crate::schedule::{self, Scheduled, TaskRequest, TaskSchedule};
 use cluster_catalog::jobs::Transaction;
 use cluster_catalog::{State, Table};
 use cluster_controller::{Error, Result};
 use cluster_types::{TableConfig, TableIncarnation};
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TaskType {
@@ -63,6 +64,24 @@ impl FromStr for TaskType {
     }
 }
 
+pub struct Request {
+    pub kind: TaskType,
+    pub table: TableIncarnation,
+    /// Win over the table's settings.
+    pub overrides: TaskConfig,
+    pub name: Option<String>,
+    pub triggered_by: &'static str,
+    pub dry_run: bool,
+}
+
+pub struct CronJob {
+    pub table: Arc<Table>,
+    pub kind: TaskType,
+    pub schedule: std::result::Result<cron::Schedule, String>,
+    pub enabled: bool,
+    pub last_run: Option<Run>,
+}
+
 impl TaskConfig {
     pub fn of(table: &TableConfig, kind: TaskType) -> Option<TaskConfig> {
         TaskConfig::of_kind(table, kind.kind())
@@ -87,11 +106,11 @@ impl Minion {
     pub fn schedule(&self, request: &Request) -> Result<Scheduled> {
         let Request { kind, table, triggered_by, dry_run, .. } = *request;
         let (overrides, name) = (request.overrides.clone(), request.name.clone());
-        self.schedule_task(&Request { kind: kind.kind(), table, overrides, name, triggered_by, dry_run })
+        self.schedule_task(&TaskRequest { kind: kind.kind(), table, overrides, name, triggered_by, dry_run })
     }
 
     pub fn cron_jobs(&self, state: &State) -> Vec<CronJob> {
-        let narrow = |CronJob { table, kind, schedule, enabled, last_run }: CronJob<TaskKind>| {
+        let narrow = |TaskSchedule { table, kind, schedule, enabled, last_run }| {
             Some(CronJob { table, kind: TaskType::named(kind.name())?, schedule, enabled, last_run })
         };
         self.task_schedules(state).into_iter().filter_map(narrow).collect()
@@ -100,6 +119,8 @@ impl Minion {
 
 impl CronJob {
     pub fn next_after(&self, time_ms: i64) -> Option<i64> {
-        self.next_run_after(time_ms)
+        let CronJob { table, kind, schedule, enabled, .. } = self;
+        let (table, schedule) = (table.clone(), schedule.clone());
+        TaskSchedule { table, kind: kind.kind(), schedule, enabled: *enabled, last_run: None }.next_run_after(time_ms)
     }
 }

@@ -1,7 +1,7 @@
 //! Creates tasks, on request and from the cron expressions in table configs.
 
 use crate::Minion;
-use crate::config::{Settings, TaskConfig, TaskKind, TaskType};
+use crate::config::{Settings, TaskConfig, TaskKind};
 use crate::metadata::{self, LAST_RUN, Metadata, Run};
 use crate::subtask::{PREFIX, Params, Subtask, Work};
 use crate::tasks::{Planning, Task};
@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use crate::released::lock;
+pub use crate::released::{CronJob, Request, lock};
 
 /// The table configs from before Gamay ran tasks. An upgrade alone must not start rolling up their rows.
 const DORMANT: (&str, &str) = ("task.scheduler", "dormant");
@@ -26,14 +26,21 @@ const TICK: Duration = Duration::from_secs(1);
 const RECORD_INTERVAL_MS: i64 = 60_000;
 const NAME_BYTES_MAX: usize = 100;
 
-pub struct Request<Kind = TaskType> {
-    pub kind: Kind,
+#[non_exhaustive]
+pub struct TaskRequest {
+    pub kind: TaskKind,
     pub table: TableIncarnation,
     /// Win over the table's settings.
     pub overrides: TaskConfig,
     pub name: Option<String>,
     pub triggered_by: &'static str,
     pub dry_run: bool,
+}
+
+impl TaskRequest {
+    pub fn new(kind: TaskKind, table: TableIncarnation, triggered_by: &'static str) -> TaskRequest {
+        TaskRequest { kind, table, overrides: TaskConfig::default(), name: None, triggered_by, dry_run: false }
+    }
 }
 
 #[derive(Default)]
@@ -43,15 +50,16 @@ pub struct Scheduled {
     pub work: Vec<Work>,
 }
 
-pub struct CronJob<Kind = TaskType> {
+#[non_exhaustive]
+pub struct TaskSchedule {
     pub table: Arc<Table>,
-    pub kind: Kind,
+    pub kind: TaskKind,
     pub schedule: std::result::Result<cron::Schedule, String>,
     pub enabled: bool,
     pub last_run: Option<Run>,
 }
 
-impl<Kind> CronJob<Kind> {
+impl TaskSchedule {
     pub fn next_run_after(&self, time_ms: i64) -> Option<i64> {
         let (schedule, time) = (self.schedule.as_ref().ok()?, chrono::DateTime::from_timestamp_millis(time_ms)?);
         schedule.after(&time).next().filter(|_| self.enabled).map(|next| next.timestamp_millis())
@@ -74,7 +82,7 @@ pub fn task_lock(kind: TaskKind, table: &Table) -> String {
 
 impl Minion {
     /// Plans a task and queues it. Blocks.
-    pub fn schedule_task(&self, request: &Request<TaskKind>) -> Result<Scheduled> {
+    pub fn schedule_task(&self, request: &TaskRequest) -> Result<Scheduled> {
         let state = self.latest_state()?;
         state.require_level(feature_level::MINIONS, "minion tasks").map_err(cluster_catalog::Error::from)?;
         let result = self.generate(&state, request);
@@ -88,7 +96,7 @@ impl Minion {
         result
     }
 
-    fn generate(&self, state: &State, request: &Request<TaskKind>) -> Result<Scheduled> {
+    fn generate(&self, state: &State, request: &TaskRequest) -> Result<Scheduled> {
         let kind = request.kind;
         let table = state.table(request.table).ok_or_else(|| Error::Refused("the table was dropped".to_owned()))?;
         let (table_config, schema) = (table.config()?, self.controller.schema_of(table)?);
@@ -138,11 +146,11 @@ impl Minion {
         Ok(Scheduled { job: Some(spec.id), work })
     }
 
-    pub fn task_schedules(&self, state: &State) -> Vec<CronJob<TaskKind>> {
+    pub fn task_schedules(&self, state: &State) -> Vec<TaskSchedule> {
         let recorded = state.record(DORMANT.0, DORMANT.1).and_then(|record| serde_json::from_str(&record.value).ok());
         let dormant: Vec<_> = recorded.unwrap_or_else(|| self.initial_schedules.clone());
         let setting = Settings::of(state.configs()).scheduler;
-        let jobs = schedules(state).map(|(table, kind, schedule)| CronJob {
+        let jobs = schedules(state).map(|(table, kind, schedule)| TaskSchedule {
             enabled: setting.unwrap_or_else(|| !dormant.contains(&(table.incarnation, table.config_version)))
                 && table.enabled
                 && !metadata::is_stopped(state, kind.name()),
@@ -184,7 +192,7 @@ impl Minion {
         {
             tracing::warn!(%error, "cannot record the start of the task scheduler");
         }
-        let fire = |job: &CronJob<TaskKind>| {
+        let fire = |job: &TaskSchedule| {
             let (table, kind) = (job.table.incarnation, job.kind);
             let last =
                 fired.get(&(table, kind)).copied().or(job.last_run.as_ref().map(|run| run.time_ms)).unwrap_or(now);
@@ -193,8 +201,7 @@ impl Minion {
             {
                 return ((table, kind), last);
             }
-            let overrides = TaskConfig::default();
-            let request = Request { kind, table, overrides, name: None, triggered_by: "CRON_TRIGGER", dry_run: false };
+            let request = TaskRequest::new(kind, table, "CRON_TRIGGER");
             if let Err(error) = self.schedule_task(&request) {
                 tracing::warn!(table = job.table.name, %kind, error = error_chain(&error), "cannot schedule a task");
             }

@@ -11,7 +11,7 @@ use cluster_catalog::jobs::{JobStatus, Op, Transaction};
 use cluster_controller::Error;
 use cluster_minion::config::{TaskConfig, TaskKind};
 use cluster_minion::metadata::{self, Metadata};
-use cluster_minion::schedule::{Request, task_lock};
+use cluster_minion::schedule::{TaskRequest, task_lock};
 use cluster_types::error_chain;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -59,12 +59,7 @@ struct AdhocTask {
 
 impl Tasks {
     /// The task's name. A dry run adds its subtasks to `planned` instead.
-    fn start(
-        &self,
-        table: &Table,
-        request: &Request<TaskKind>,
-        planned: &mut Vec<Value>,
-    ) -> Result<Option<String>, Error> {
+    fn start(&self, table: &Table, request: &TaskRequest, planned: &mut Vec<Value>) -> Result<Option<String>, Error> {
         let scheduled = self.minion.schedule_task(request)?;
         for work in scheduled.work.iter().filter(|_| request.dry_run) {
             let configs: Value = describe(&self.state, table.incarnation, work).into_iter().collect();
@@ -125,14 +120,8 @@ impl Tasks {
                 .iter()
                 .filter(|table| table.config().is_ok_and(|config| TaskConfig::of_kind(config, kind).is_some()))
             {
-                let request = Request {
-                    kind,
-                    table: table.incarnation,
-                    overrides: overrides.clone(),
-                    name: None,
-                    triggered_by: "MANUAL_TRIGGER",
-                    dry_run,
-                };
+                let mut request = TaskRequest::new(kind, table.incarnation, "MANUAL_TRIGGER");
+                (request.overrides, request.dry_run) = (overrides.clone(), dry_run);
                 match self.start(table, &request, &mut planned) {
                     Ok(name) => names.extend(name),
                     Err(error) => errors.push(error_chain(&error)),
@@ -161,14 +150,8 @@ impl Tasks {
             _ => self.table(&adhoc.table_name)?,
         };
         let (overrides, mut planned) = (TaskConfig::from_json(&json!(adhoc.task_configs)), Vec::new());
-        let request = Request {
-            kind,
-            table: table.incarnation,
-            overrides,
-            name: adhoc.task_name,
-            triggered_by: "ADHOC_TRIGGER",
-            dry_run,
-        };
+        let mut request = TaskRequest::new(kind, table.incarnation, "ADHOC_TRIGGER");
+        (request.overrides, request.name, request.dry_run) = (overrides, adhoc.task_name, dry_run);
         let started: Value =
             self.start(&table, &request, &mut planned)?.into_iter().map(|name| (&table.name, name)).collect();
         Ok(Json(if dry_run { json!({"subtasks": planned}) } else { started }))

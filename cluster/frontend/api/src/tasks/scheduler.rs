@@ -5,9 +5,8 @@ use super::{Reply, Tasks};
 use crate::ApiError;
 use crate::extract::{Path, Query};
 use axum::Json;
-use cluster_minion::config::TaskKind;
 use cluster_minion::metadata::{LAST_RUN, Metadata, Run};
-use cluster_minion::schedule::CronJob;
+use cluster_minion::schedule::TaskSchedule;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use utoipa::IntoParams;
@@ -22,15 +21,15 @@ pub(super) struct JobKey {
     task_type: String,
 }
 
-fn cron_jobs(tasks: &Tasks) -> impl Iterator<Item = CronJob<TaskKind>> {
+fn cron_jobs(tasks: &Tasks) -> impl Iterator<Item = TaskSchedule> {
     tasks.minion.task_schedules(&tasks.state).into_iter().filter(|job| tasks.includes(&job.table.name))
 }
 
-fn key(job: &CronJob<TaskKind>) -> Value {
+fn key(job: &TaskSchedule) -> Value {
     json!({"name": job.table.name, "group": job.kind.name()})
 }
 
-fn trigger(job: &CronJob<TaskKind>) -> Value {
+fn trigger(job: &TaskSchedule) -> Value {
     json!({
         "JobKey": key(job),
         "CronExpression": job.schedule.as_ref().ok().map(ToString::to_string),
