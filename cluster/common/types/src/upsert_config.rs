@@ -45,6 +45,13 @@ pub struct UpsertConfig {
     pub snapshots: bool,
 }
 
+impl UpsertConfig {
+    /// Whether any key expires, be it only a deleted one.
+    pub fn has_ttl(&self) -> bool {
+        self.metadata_ttl.or(self.deleted_keys_ttl).is_some()
+    }
+}
+
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct DedupConfig {

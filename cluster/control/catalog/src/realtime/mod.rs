@@ -109,6 +109,13 @@ pub struct SegmentOffsets {
     pub end: u64,
 }
 
+impl SegmentOffsets {
+    /// Whether the segment was loaded into an upsert table rather than consumed.
+    pub fn is_history(&self) -> bool {
+        self.start == self.end
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Partition {

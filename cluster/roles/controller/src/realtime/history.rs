@@ -15,11 +15,6 @@ use segfmt::partitioner::Partitioner;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Whether a segment was loaded rather than consumed.
-pub(super) fn is_history(offsets: SegmentOffsets) -> bool {
-    offsets.start == offsets.end
-}
-
 /// Whether a table without partitions has segments that a user has loaded, rather than those of a restore.
 pub(super) fn has_history(table: &Table) -> bool {
     let consumed = format!("{}__", table.raw_name());

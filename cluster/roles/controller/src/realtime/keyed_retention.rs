@@ -1,6 +1,5 @@
 //! Decides which expired segments an upsert or dedup table can lose without a change to its other rows.
 
-use super::history::is_history;
 use super::rebuild::Part;
 use super::rules::is_keyed;
 use crate::{Controller, Error, Result};
@@ -10,6 +9,7 @@ use cluster_catalog::jobs::Transaction;
 use cluster_catalog::{Body, Segment, Table};
 use cluster_ingest::rewrite::StoredSegment;
 use cluster_routing::key_index::{RETENTION_BLOCKERS, RetentionBlocker};
+use cluster_types::upsert_config::UpsertConfig;
 use cluster_types::{TableIncarnation, error_chain, feature_level};
 use std::collections::BTreeSet;
 
@@ -23,7 +23,7 @@ impl Controller {
     pub(crate) fn expire_keyed(&self, table: &Table, expired: &[String], now_ms: i64, window_ms: u64) -> Result<u64> {
         let (config, schema) = (table.config()?, self.schema_of(table)?);
         let upsert = config.upsert(&schema)?;
-        let has_ttl = upsert.as_ref().is_some_and(|upsert| upsert.metadata_ttl.or(upsert.deleted_keys_ttl).is_some())
+        let has_ttl = upsert.as_ref().is_some_and(UpsertConfig::has_ttl)
             || config.dedup(&schema)?.is_some_and(|dedup| dedup.ttl.is_some());
         let expired: BTreeSet<&str> = expired.iter().map(String::as_str).collect();
         let (mut going, mut blockers) = (Vec::new(), Vec::new());
@@ -82,7 +82,7 @@ impl Controller {
     ) -> (Vec<&'a Segment>, Option<&'a Segment>) {
         let committed = || {
             let listed = table.stream().committed(partition);
-            listed.filter_map(|(at, offsets)| Some((&**table.segment_by_ordinal(at)?, is_history(offsets))))
+            listed.filter_map(|(at, offsets)| Some((&**table.segment_by_ordinal(at)?, offsets.is_history())))
         };
         let is_expired = |segment: &Segment| expired.contains(&*segment.name);
         // A loaded row may also have lost against an earlier one.

@@ -47,7 +47,7 @@ impl Controller {
         let ordinal = table.stream().committed(at.partition).find(|(_, other)| *other == at);
         let segment = ordinal.and_then(|(ordinal, _)| table.segment_by_ordinal(ordinal));
         let Some(segment) = segment.filter(|_| super::rules::is_keyed(table)) else { return Ok(()) };
-        if super::history::is_history(at) || self.footer(segment)?.column(SEQUENCE_COLUMN).is_some() {
+        if at.is_history() || self.footer(segment)?.column(SEQUENCE_COLUMN).is_some() {
             return Err(Error::Invalid(format!(
                 "segment `{}` was loaded or merged, so its offsets do not give its rows again; delete the segments and \
                  run `gamay stream reset` instead",

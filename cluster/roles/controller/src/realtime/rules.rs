@@ -1,6 +1,5 @@
 //! Refuses the configs and changes that would make a real-time or hybrid table return wrong rows.
 
-use super::history::is_history;
 use crate::{Controller, Error, Result};
 use cluster_catalog::{State, Table};
 use cluster_ingest::TimeColumn;
@@ -148,7 +147,7 @@ pub(crate) fn check_dropped(table: &Table, names: &[String]) -> Result<()> {
 fn check_history_dropped(table: &Table, names: &[String]) -> Result<()> {
     let going: BTreeSet<&str> = names.iter().map(String::as_str).collect();
     for partition in table.stream().partitions() {
-        let history = table.stream().committed(partition.id).take_while(|(_, offsets)| is_history(*offsets));
+        let history = table.stream().committed(partition.id).take_while(|(_, offsets)| offsets.is_history());
         let history = history.filter_map(|(at, _)| table.segment_by_ordinal(at)).map(|segment| &*segment.name);
         let (dropped, kept): (Vec<&str>, Vec<&str>) = history.partition(|name| going.contains(name));
         if let Some((dropped, kept)) = dropped.first().zip(kept.first()) {

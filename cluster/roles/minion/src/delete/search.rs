@@ -143,7 +143,7 @@ impl<'a> Search<'a> {
         let (first_key, key_count) = (columns[0].ty, upsert.key_columns.len());
         let (mut plan, keys_of) =
             (select(leaf, columns), |batch: &RecordBatch| encode_rows(&batch.columns()[1..=key_count]));
-        let has_ttl = upsert.metadata_ttl.or(upsert.deleted_keys_ttl).is_some();
+        let has_ttl = upsert.has_ttl();
         let (mut rows, mut keys, mut values) = (HashMap::<_, RoaringBitmap>::new(), HashSet::new(), Vec::new());
         self.scan(view, table, segments(), &plan, |segment, batches| {
             let current = self.current_rows(table, segment)?;

@@ -7,7 +7,6 @@ use crate::counted;
 use crate::subtask::Work;
 use anyhow::{Context, Result, ensure};
 use cluster_catalog::Segment;
-use cluster_types::upsert_config::UpsertConfig;
 use cluster_types::{Schema, TableConfig};
 use roaring::RoaringBitmap;
 use std::cmp::Reverse;
@@ -31,7 +30,7 @@ impl Compact {
             buffer_ms: config.period_ms("bufferTimePeriod")?.unwrap_or(7 * DAY_MS),
             percent_min,
             count_min: config.number("invalidRecordsThresholdCount", 1)?,
-            oldest_first: has_ttl(&upsert),
+            oldest_first: upsert.has_ttl(),
         })
     }
 
@@ -68,21 +67,23 @@ impl Compact {
 /// Each segment is swapped by itself, because no query can tell.
 pub(super) fn run(attempt: &Attempt<'_>, segments: &[Arc<Segment>]) -> Result<()> {
     let (mut removed, mut segments) = (0, segments.to_vec());
-    if has_ttl(&attempt.config.upsert(&attempt.schema)?.context("it needs a table with upsertConfig")?) {
+    if attempt.config.upsert(&attempt.schema)?.context("it needs a table with upsertConfig")?.has_ttl() {
         removed += prepare_for_ttl(attempt, &mut segments)?;
     }
     for segment in &segments {
-        let current = attempt.minion.controller.current_rows(&attempt.table, segment)?;
-        if current.len() < segment.rows {
-            removed += segment.rows - current.len();
-            attempt.rewrite(segment, current, attempt.claim.fence())?;
-        }
+        removed += compact(attempt, segment)?;
     }
     attempt.complete(&format!("removed {}", counted(removed, "replaced row")))
 }
 
-pub(super) fn has_ttl(upsert: &UpsertConfig) -> bool {
-    upsert.metadata_ttl.or(upsert.deleted_keys_ttl).is_some()
+/// Rewrites a segment if it has replaced rows, and returns how many.
+pub(super) fn compact(attempt: &Attempt<'_>, segment: &Arc<Segment>) -> Result<u64> {
+    let current = attempt.minion.controller.current_rows(&attempt.table, segment)?;
+    let removed = segment.rows - current.len();
+    if removed > 0 {
+        attempt.rewrite(segment, current, attempt.claim.fence())?;
+    }
+    Ok(removed)
 }
 
 /// Does what must come before rows of a partition with a TTL go, and updates `chosen`. Returns how many rows it removed.
@@ -90,7 +91,7 @@ pub(super) fn prepare_for_ttl(attempt: &Attempt<'_>, chosen: &mut Vec<Arc<Segmen
     let table = &attempt.table;
     let Some(first) = chosen.first().and_then(|segment| table.stream().offsets(segment.ordinal)) else { return Ok(0) };
     store_watermarks(attempt, first.partition, chosen)?;
-    let history = table.stream().committed(first.partition).take_while(|(_, offsets)| offsets.start == offsets.end);
+    let history = table.stream().committed(first.partition).take_while(|(_, offsets)| offsets.is_history());
     let history: Vec<_> = history.filter_map(|(at, _)| table.segment_by_ordinal(at)).collect();
     chosen.retain(|segment| history.iter().all(|loaded| loaded.ordinal != segment.ordinal));
     compact_together(attempt, &history)

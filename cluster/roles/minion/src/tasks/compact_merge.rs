@@ -1,6 +1,6 @@
 //! `UpsertCompactMergeTask`: merges the current rows of consecutive segments of an upsert partition into the last of them.
 
-use super::compact::{has_ttl, prepare_for_ttl};
+use super::compact::{compact, prepare_for_ttl};
 use super::{DAY_MS, INPUTS_MAX, Planning};
 use crate::attempt::Attempt;
 use crate::config::TaskConfig;
@@ -50,7 +50,7 @@ impl CompactMerge {
             input_rows_max: config.positive("maxNumRecordsPerTask", 50_000_000)?,
             output_rows_max: config.positive("maxNumRecordsPerSegment", 5_000_000)?.min(OUTPUT_ROWS_MAX),
             output_bytes_max: size.transpose()?.map_or(OUTPUT_BYTES_MAX, |bytes| bytes.min(OUTPUT_BYTES_MAX)),
-            has_ttl: has_ttl(&upsert),
+            has_ttl: upsert.has_ttl(),
         })
     }
 
@@ -93,7 +93,7 @@ impl CompactMerge {
         }
         if self.has_ttl && merged == 0 {
             // The list was cut short before its first merge, which the next run then reaches.
-            segments.iter().try_for_each(|segment| compact(attempt, segment))?;
+            segments.iter().try_for_each(|segment| compact(attempt, segment).map(drop))?;
         }
         attempt.complete(&format!("merged {} into {written}", counted(merged, "segment")))
     }
@@ -107,8 +107,7 @@ impl CompactMerge {
         now_ms: i64,
     ) -> Result<Vec<Candidate<'a>>> {
         let may_merge = |segment: &Segment| {
-            let is_consumed =
-                table.stream().offsets(segment.ordinal).is_some_and(|offsets| offsets.start < offsets.end);
+            let is_consumed = table.stream().offsets(segment.ordinal).is_some_and(|offsets| !offsets.is_history());
             // A future time would keep the other rows from expiring.
             let newest_ms = segment.max_time_ms.unwrap_or(segment.created_ms);
             is_consumed && newest_ms <= now_ms && newest_ms.min(segment.created_ms) <= now_ms - self.buffer_ms
@@ -145,14 +144,6 @@ impl CompactMerge {
         }
         groups
     }
-}
-
-fn compact(attempt: &Attempt<'_>, segment: &Arc<Segment>) -> Result<()> {
-    let current = attempt.minion.controller.current_rows(&attempt.table, segment)?;
-    if current.len() == segment.rows {
-        return Ok(());
-    }
-    attempt.rewrite(segment, current, attempt.claim.fence())
 }
 
 /// Returns how many segments it wrote. Segments whose null rows read as different defaults stay apart.

@@ -73,8 +73,9 @@ use supervisor::Supervisor;
 /// How long the last view of a partition that moved away serves brokers that still route here.
 const RETIRE_AFTER: Duration = Duration::from_secs(10);
 const TICK: Duration = Duration::from_secs(1);
-/// A partition was not served before if it was created, or placed by this few log entries, so recently.
+/// Another server may already have served a partition that was created or placed longer ago than this.
 const NEW_PARTITION_MS: u64 = 5_000;
+/// A catalog that advances by more log entries at once has been catching up.
 const NEW_PARTITION_ENTRIES: u64 = 8;
 /// The least time between two copies of a partition's dead letters from its other replicas.
 const COPY_INTERVAL: Duration = Duration::from_secs(30);
