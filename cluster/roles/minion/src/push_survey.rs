@@ -8,7 +8,7 @@ use cluster_broker::time_boundary::{last_value_before, time_field};
 use cluster_catalog::jobs::Transaction;
 use cluster_catalog::{State, Table};
 use cluster_ingest::TimeColumn;
-use cluster_routing::hybrid::{FUTURE_MS, Hybrid, PushSurvey, Pushed, has_future_times};
+use cluster_routing::hybrid::{FUTURE_MS, Hybrid, PushSurvey, Pushed, has_future_times, push_period_ms};
 use cluster_sql::ColumnInfo;
 use cluster_types::{TableIncarnation, TableType, TableVersion, error_chain};
 use shard_plan::{Scalar, Type, scalar_at};
@@ -18,6 +18,10 @@ use std::time::{Duration, Instant};
 
 /// The most future times of pushed rows that queries see. Each adds a term to their filter.
 const FUTURE_TIMES_MAX: usize = 32;
+/// Rounding is judged from this many of the newest pushed times, and of the stream's rows before them.
+const ROUNDING_PUSHED_TIMES: usize = 8;
+const ROUNDING_STREAM_ROWS: usize = 1000;
+const ROUNDING_MIN_MS: i64 = 1000;
 /// A survey is repeated while it fails or the stream lacks rows, after an eighth of the time since the push.
 const REPEAT_MIN: Duration = Duration::from_millis(100);
 const REPEAT_MAX: Duration = Duration::from_secs(30);
@@ -95,6 +99,12 @@ impl Minion {
         }
         queries.find_future_times(hybrid.offline, &mut survey)?;
         hybrid.split.survey = Some(survey.clone());
+        let known_rounding_ms = earlier.as_ref().and_then(|survey| survey.rounding_ms);
+        match hybrid.split.pushed() {
+            Some(pushed) => queries.find_rounding(hybrid, &pushed, known_rounding_ms, &mut survey)?,
+            None => survey.rounding_ms = known_rounding_ms,
+        }
+        hybrid.split.survey = Some(survey.clone());
         if let Some(pushed) = hybrid.split.pushed().filter(|pushed| hybrid.split.is_last_period_open(pushed)) {
             let known_start_ms = earlier.as_ref().and_then(|survey| survey.stream_start_ms);
             queries.compare_last_period(hybrid, &pushed, known_start_ms, &mut survey)?;
@@ -129,7 +139,40 @@ impl Queries<'_> {
         let rows = format!("\"$segmentName\" IN ({})", names.collect::<Result<Vec<_>>>()?.join(", "));
         let is_past = self.before(pushed_ms + FUTURE_MS + 1)?;
         survey.newest_before_future_ms = self.times(offline, &format!("{rows} AND {is_past}"), "DESC", 1)?.pop();
-        survey.future_ms = self.times(offline, &format!("{rows} AND NOT {is_past}"), "ASC", FUTURE_TIMES_MAX)?;
+        let is_future = format!("{rows} AND NOT {is_past}");
+        survey.future_ms = self.select_times("DISTINCT", offline, &is_future, "ASC", FUTURE_TIMES_MAX)?;
+        Ok(())
+    }
+
+    /// The pushed times are rounded if they lie on a grid, and most of the stream's rows between them do not. Without
+    /// such rows an earlier finding stands, because retention and the move to offline take the evidence away.
+    fn find_rounding(
+        &self,
+        hybrid: &Hybrid<'_>,
+        pushed: &Pushed,
+        known_ms: Option<i64>,
+        survey: &mut PushSurvey,
+    ) -> Result<()> {
+        let fixed_ms = hybrid.realtime.stream().time_boundary_ms().filter(|time| pushed.times.contains(time));
+        let newest_ms = fixed_ms.unwrap_or(pushed.times.end - 1);
+        let (mut unit_ms, mut oldest_ms) = (push_period_ms(hybrid.offline.config().map_err(Clone::clone)?), newest_ms);
+        for _ in 1..ROUNDING_PUSHED_TIMES {
+            let previous_ms = self.times(hybrid.offline, &self.before(oldest_ms)?, "DESC", 1)?.pop();
+            let Some(previous_ms) = previous_ms.filter(|time| pushed.times.contains(time)) else { break };
+            (unit_ms, oldest_ms) = (gcd(unit_ms, oldest_ms.saturating_sub(previous_ms)), previous_ms);
+            if unit_ms < ROUNDING_MIN_MS {
+                return Ok(());
+            }
+        }
+        let between = format!("NOT {} AND {}", self.before(oldest_ms)?, self.before(newest_ms)?);
+        let streamed = self.times(hybrid.realtime, &between, "DESC", ROUNDING_STREAM_ROWS)?;
+        let off_grid = streamed.iter().filter(|time| newest_ms.saturating_sub(**time) % unit_ms != 0).count();
+        if off_grid > 1 && 2 * off_grid >= streamed.len() {
+            survey.rounding_ms = Some(unit_ms);
+        } else if streamed.len() - off_grid <= 1 {
+            survey.rounding_ms = known_ms.filter(|known_ms| unit_ms % known_ms == 0);
+            survey.is_rounding_open = survey.rounding_ms.is_none() && !hybrid.split.is_last_period_open(pushed);
+        }
         Ok(())
     }
 
@@ -143,7 +186,9 @@ impl Queries<'_> {
         survey: &mut PushSurvey,
     ) -> Result<()> {
         let period = pushed.last_period_ms..pushed.times.end;
-        for start_ms in [period.start].into_iter().chain(known_start_ms.filter(|time| period.contains(time))) {
+        let unit_ms = survey.rounding_ms.unwrap_or(1);
+        let can_divide = |time: &i64| period.contains(time) && (period.end - time) % unit_ms == 0;
+        for start_ms in [period.start].into_iter().chain(known_start_ms.filter(can_divide)) {
             let within = format!("NOT {} AND {}", self.before(start_ms)?, self.before(period.end)?);
             let streamed = self.count(hybrid.realtime, &within)?;
             let offline = self.count(hybrid.offline, &within)?;
@@ -177,12 +222,22 @@ impl Queries<'_> {
         }
     }
 
-    /// The first distinct times of the matching rows.
+    /// The times of the first matching rows.
     fn times(&self, table: &Table, condition: &str, order: &str, limit: usize) -> Result<Vec<i64>> {
+        self.select_times("", table, condition, order, limit)
+    }
+
+    fn select_times(
+        &self,
+        distinct: &str,
+        table: &Table,
+        condition: &str,
+        order: &str,
+        limit: usize,
+    ) -> Result<Vec<i64>> {
         let Queries { column, is_null, .. } = self;
-        let distinct = if limit > 1 { "DISTINCT " } else { "" };
         let rest = format!("{condition} AND NOT ({is_null}) ORDER BY {column} {order} LIMIT {limit}");
-        let values = self.select(&format!("{distinct}{column}"), self.ty, table, &rest)?;
+        let values = self.select(&format!("{distinct} {column}"), self.ty, table, &rest)?;
         Ok(values.iter().filter_map(|value| self.format.millis(&crate::process::value_of(value)?)).collect())
     }
 
@@ -193,6 +248,10 @@ impl Queries<'_> {
         let rows = batches.iter().flat_map(|batch| (0..batch.num_rows()).map(move |row| (batch, row)));
         rows.map(|(batch, row)| Ok(scalar_at(batch.column(0), ty, row)?)).collect()
     }
+}
+
+fn gcd(a: i64, b: i64) -> i64 {
+    if b == 0 { a } else { gcd(b, a % b) }
 }
 
 fn identifier(name: &str) -> String {

@@ -1,5 +1,6 @@
 """A hybrid table has the same rows before, during and after tasks, pushes and retention."""
 
+import collections
 import contextlib
 import json
 import signal
@@ -201,6 +202,40 @@ def the_stream_lacks_the_last_pushed_day(site):
         assert (table.drain(), table.events("_OFFLINE")) == (2, 96)
 
 
+def rounded_pushes(site):
+    """A batch job rolls the same events up, as in Pinot's manual."""
+
+    def rolled_up(times, unit):
+        counts = collections.Counter(ms - ms % unit for ms in times)
+        return [{"id": 0, "n": count, "ts": ms} for ms, count in counts.items()]
+
+    step = HOUR // 6
+    for unit, stream_start in ((HOUR, 0), (DAY, 0), (HOUR, 60), (DAY, 30)):
+        table = Hybrid(site)
+        table.stream(hours(stream_start, 120, step))
+        table.push(rolled_up(hours(0, 72, step), unit))
+        with table.keeps(720):
+            table.push(rolled_up(hours(72, 96, step), unit))
+            site.call("POST", f"/tables/{table}/timeBoundary").ok()
+            table.drain(MOVE, {"bufferTimePeriod": "0d"})
+        assert table.events("_OFFLINE") == 720
+        # The task has taken the earlier pushes out of sight, and this one may have a single time.
+        table.stream(hours(120, 168, step))
+        table.push(rolled_up(hours(120, 144, step), unit))
+        site.call("POST", f"/tables/{table}/timeBoundary").ok()
+        eventually(table.events, 1008)
+        table.drop()
+
+    for is_fixed in (False, True):
+        table = Hybrid(site)
+        table.push(rolled_up(hours(0, 72, step), HOUR))
+        if is_fixed:
+            site.call("POST", f"/tables/{table}/timeBoundary").ok()
+        eventually(table.events, 432)
+        table.stream(hours(60, 120, step))
+        eventually(table.events, 720)
+
+
 def pushes_beside_the_move(site):
     table = Hybrid(site, DAYS)
     table.load(hours(0, 36))
@@ -281,6 +316,7 @@ def test_hybrid_tables_keep_their_rows_through_tasks_and_retention(args):
 def test_hybrid_tables_count_pushed_rows_once(args):
     with deployed(args.gamay) as site:
         run_checks(site, the_stream_lacks_the_last_pushed_day, pushes_beside_the_move, absurd_times, rows_after_a_push)
+        run_checks(site, rounded_pushes)
 
 
 def test_a_minion_dies_while_it_moves_late_rows(args):

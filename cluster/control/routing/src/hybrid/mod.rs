@@ -92,7 +92,9 @@ impl<'a> Hybrid<'a> {
     pub fn unsurveyed_offline_half(state: &'a State, realtime: &'a Table) -> Option<&'a Table> {
         let offline = &**state.table_by_name(&format!("{}_OFFLINE", realtime.raw_name()))?;
         let hybrid = Hybrid { state, offline, realtime, split: Split::default(), is_surveyed: false };
-        let is_final = |of: Stored<PushSurvey>| of.version == offline.version && of.value.stream_start_ms.is_none();
+        let is_final = |of: Stored<PushSurvey>| {
+            of.version == offline.version && of.value.stream_start_ms.is_none() && !of.value.is_rounding_open
+        };
         Some(offline).filter(|_| !hybrid.stored(SURVEY).is_some_and(is_final))
     }
 

@@ -91,6 +91,10 @@ pub struct PushSurvey {
     pub stream_start_ms: Option<i64>,
     /// The stream has more rows in the last push period than were pushed.
     pub stream_has_more: bool,
+    /// The unit to which the batch job has rounded times down. It divides the push period.
+    pub rounding_ms: Option<i64>,
+    /// The times may be rounded, and the stream has too few rows yet to tell.
+    pub is_rounding_open: bool,
 }
 
 /// The pushed rows that the move to offline has not passed.
@@ -164,11 +168,13 @@ impl<'a> Split<'a> {
         let moved_ms = self.watermark.moved_ms();
         let ahead = self.offline_ranges().filter(|(_, max)| Some(*max) >= moved_ms);
         let (min, max) = ahead.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)))?;
-        let times = moved_ms.map_or(i64::MIN, |moved_ms| moved_ms.max(min))..max + 1;
+        // A rounded row stands for every event until the next rounded time.
+        let unit_ms = self.survey.as_ref().and_then(|survey| survey.rounding_ms).unwrap_or(1);
+        let times = moved_ms.map_or(i64::MIN, |moved_ms| moved_ms.max(min))..max + unit_ms;
         let last_period_ms = times.end.saturating_sub(self.push_period_ms).max(times.start);
         let stream_start_ms = self.survey.as_ref().and_then(|survey| survey.stream_start_ms);
         let answered_ms = match self.fixed_ms {
-            Some(fixed_ms) => fixed_ms.saturating_add(1),
+            Some(fixed_ms) => fixed_ms.saturating_add(unit_ms),
             None => stream_start_ms.unwrap_or(i64::MIN).clamp(last_period_ms, times.end),
         };
         Some(Pushed { times, last_period_ms, answered_ms })
