@@ -125,8 +125,12 @@ impl Pool {
         }
         let Some(login) = &self.login else { return Ok(()) };
         let clients = lock(&self.clients).live();
+        // While one client is connected, a new one without a token only delays a reader's move to it.
+        let has_logged_in = clients.iter().any(|client| lock(&client.token).is_some());
         for client in &clients {
-            login.await_first_token(client)?;
+            if !has_logged_in {
+                login.await_first_token(client)?;
+            }
             login.refresh(client)?;
         }
         Ok(())
@@ -138,6 +142,8 @@ impl Pool {
         clients.settings_loaded = Instant::now();
         let settings = client_config(&self.config)?;
         if settings.config_map() != clients.settings.config_map() {
+            // The old clients stay if librdkafka refuses the new files.
+            Client::new(&settings, Polling::Short)?;
             clients.replace(settings);
         }
         Ok(())

@@ -1,11 +1,13 @@
 //! How readers share their clients, against librdkafka's mock cluster. The system tests use a real broker.
 
+use std::task::Waker;
 use std::time::Duration;
 
 use cluster_types::stream_config::StreamSource;
 use cluster_types::{StreamConfig, TableConfig};
 use rdkafka::ClientConfig;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 use serde_json::json;
 
 use super::client::Polling;
@@ -88,6 +90,23 @@ fn await_long_polls(reader: &mut Reader) {
         assert!(reader.poll(100, WAIT).unwrap().is_empty());
         client(reader).is_some_and(|client| client.polling == Polling::Long)
     });
+}
+
+#[test]
+fn a_fetch_that_keeps_failing_never_looks_like_an_empty_partition() {
+    let fixture = Fixture::new(&[("stream.kafka.fetch.timeout.millis", "60000")]);
+    let refusals = [RDKafkaRespErr::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED; 1_000];
+    fixture.producer.client().mock_cluster().unwrap().request_errors(RDKafkaApiKey::Fetch, &refusals);
+    let mut reader = fixture.reader(0, 0);
+    let mut fails = || {
+        std::thread::sleep(WAIT);
+        reader.try_poll(100, Waker::noop()).map(|messages| assert!(messages.is_none())).is_err()
+    };
+    wait_until(&mut fails);
+    // The next attempt starts over, and must not clear the stall.
+    for _ in 0..20 {
+        fails();
+    }
 }
 
 #[test]
