@@ -20,6 +20,7 @@ from soak.faults import EXCLUSIVE, OVERLAPPING
 from soak.nodes import SHAPES, run
 from soak.runner import DEEP_STORES, Run
 from soak.scenarios import SCENARIOS, run_scenario
+from soak.streams import scenarios  # noqa: F401 (registers its scenarios)
 from soak.streams.sources import SOURCES, Services
 from soak.tables import OPERATIONS
 

@@ -1,0 +1,89 @@
+"""Fixed scenarios in which the host of an embedded stream's log is sick, or has lost acknowledged rows."""
+
+import itertools
+import shutil
+
+from harness import request
+
+from soak.faults import copy_running, fill_disk
+from soak.nodes import run
+from soak.scenarios import scenario, soon
+from soak.tables import select_ids
+
+
+class Stream:
+    """A table of two replicas, in which the row at each offset has that offset as its id."""
+
+    def __init__(self, lab):
+        self.lab, self.ids, self.url = lab, itertools.count(), lab.controllers[0].url("controller")
+        schema = {"schemaName": "s", "dimensionFieldSpecs": [{"name": "id", "dataType": "LONG"}]}
+        config = {
+            "tableName": "s",
+            "tableType": "REALTIME",
+            "segmentsConfig": {"replication": "2"},
+            "tableIndexConfig": {"streamConfigs": {"streamType": "http"}},
+        }
+        for path, body in ("/schemas", schema), ("/tables", config):
+            request("POST", self.url + path, body).checked()
+        self.append()
+
+    def log(self):
+        return request("GET", self.url + "/cluster/catalog").checked().ok()["tables"][0]["streamLog"]
+
+    def host(self):
+        """Waits for an in-sync follower."""
+        soon("two copies of the log", lambda: self.log()["inSyncFollowers"])
+        (host,) = (node for node in self.lab.servers if list(node.data.glob(f"streams/*/*/{self.log()['epoch']}")))
+        return host
+
+    def append(self):
+        row = next(self.ids)
+        headers = {"Idempotency-Key": str(row)}
+        url = self.url + "/tables/s/rows"
+        appended = soon("an append", lambda: request("POST", url, {"id": row}, headers, 6).checked().ok())
+        assert appended["firstOffset"] == row, appended
+        return row
+
+    def append_and_check(self):
+        expected = list(range(self.append() + 1))
+        soon("every row", lambda: sorted(select_ids(self.lab.brokers[0], "s")) == expected)
+
+
+@scenario("one-controller")
+def appends_leave_a_host_whose_disk_is_full(lab):
+    stream = Stream(lab)
+    full = stream.host()
+    filler = fill_disk(full)
+    stream.append_and_check()
+    filler.unlink()
+    assert stream.host() is not full
+    stream.append_and_check()
+
+
+@scenario("one-controller")
+def appends_leave_a_host_whose_fsync_hangs(lab):
+    stream = Stream(lab)
+    hung = stream.host()
+    hung.control.hang_syncs = 1
+    stream.append_and_check()
+    hung.control.hang_syncs = 0
+    lab.await_health()
+    assert stream.host() is not hung
+    stream.append_and_check()
+
+
+@scenario("one-controller")
+def a_restored_host_takes_back_no_acknowledged_row(lab):
+    stream, copy = Stream(lab), lab.cluster.folder / "old-data"
+    host = stream.host()
+    copy_running(host, copy)
+    for _ in range(5):
+        stream.append()
+    host.kill()
+    shutil.rmtree(host.data)
+    run("mv", copy, host.data)
+    host.start()
+    host.await_ready()
+    stream.append_and_check()
+    stream.host()
+    stream.append_and_check()
