@@ -10,9 +10,11 @@ use cluster_catalog::{State, Table};
 use cluster_ingest::TimeColumn;
 use cluster_routing::hybrid::{FUTURE_MS, Hybrid, PushSurvey, Pushed, has_future_times, push_period_ms};
 use cluster_sql::ColumnInfo;
-use cluster_types::{TableIncarnation, TableType, TableVersion, error_chain};
+use cluster_types::{Role, TableIncarnation, TableType, TableVersion, error_chain};
+use segfmt::DataType;
 use shard_plan::{Scalar, Type, scalar_at};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -164,13 +166,22 @@ impl Queries<'_> {
                 return Ok(());
             }
         }
-        let between = format!("NOT {} AND {}", self.before(oldest_ms)?, self.before(newest_ms)?);
+        let between = self.within(oldest_ms..newest_ms)?;
         let streamed = self.times(hybrid.realtime, &between, "DESC", ROUNDING_STREAM_ROWS)?;
         let off_grid = streamed.iter().filter(|time| newest_ms.saturating_sub(**time) % unit_ms != 0).count();
         if off_grid > 1 && 2 * off_grid >= streamed.len() {
             survey.rounding_ms = Some(unit_ms);
         } else if streamed.len() - off_grid <= 1 {
             survey.rounding_ms = known_ms.filter(|known_ms| unit_ms % known_ms == 0);
+            // Times alone do not tell a rollup of the stream's first rows from rows that precede the stream.
+            let last_unit = self.within(newest_ms..newest_ms + unit_ms)?;
+            if survey.rounding_ms.is_none()
+                && self.count(hybrid.realtime, &self.within(newest_ms + unit_ms / 2..newest_ms + unit_ms)?)? > 0
+                && self.count(hybrid.realtime, &last_unit)? > self.count(hybrid.offline, &last_unit)?
+                && self.have_same_totals(hybrid, &last_unit)?
+            {
+                survey.rounding_ms = Some(unit_ms);
+            }
             survey.is_rounding_open = survey.rounding_ms.is_none() && !hybrid.split.is_last_period_open(pushed);
         }
         Ok(())
@@ -189,7 +200,7 @@ impl Queries<'_> {
         let unit_ms = survey.rounding_ms.unwrap_or(1);
         let can_divide = |time: &i64| period.contains(time) && (period.end - time) % unit_ms == 0;
         for start_ms in [period.start].into_iter().chain(known_start_ms.filter(can_divide)) {
-            let within = format!("NOT {} AND {}", self.before(start_ms)?, self.before(period.end)?);
+            let within = self.within(start_ms..period.end)?;
             let streamed = self.count(hybrid.realtime, &within)?;
             let offline = self.count(hybrid.offline, &within)?;
             if streamed < offline {
@@ -202,12 +213,45 @@ impl Queries<'_> {
             };
             if has_begun {
                 survey.stream_start_ms = Some(start_ms).filter(|time| *time > period.start);
-                survey.stream_has_more = streamed > offline;
+                let may_be_rollup = streamed > offline && survey.rounding_ms.is_some();
+                survey.stream_has_more =
+                    streamed > offline && !(may_be_rollup && self.have_same_totals(hybrid, &within)?);
                 return Ok(());
             }
         }
         survey.stream_start_ms = Some(period.end);
         Ok(())
+    }
+
+    /// Whether each numeric metric has the same sum in both halves, and at least one sum is not zero.
+    fn have_same_totals(&self, hybrid: &Hybrid<'_>, condition: &str) -> Result<bool> {
+        use DataType::{BigDecimal, Double, Float, Int, Long};
+        let schema = self.minion.controller.schema_of(hybrid.offline)?;
+        let mut has_total = false;
+        for field in schema.columns().iter().filter(|field| field.role == Role::Metric && !field.multi_value) {
+            let tolerance = match field.data_type {
+                Int | Long => 0.0,
+                Double | BigDecimal => 1e-9,
+                Float => 1e-6,
+                _ => continue,
+            };
+            let output = format!("sum(CAST({} AS DOUBLE))", identifier(&field.name));
+            let total = |table| -> Result<f64> {
+                let found = self.select(&output, Type::DOUBLE, table, condition)?;
+                Ok(if let [Scalar::Double(total)] = found[..] { total } else { 0.0 })
+            };
+            let (pushed, streamed) = (total(hybrid.offline)?, total(hybrid.realtime)?);
+            let is_equal = (pushed - streamed).abs() <= tolerance * pushed.abs();
+            if !is_equal {
+                return Ok(false);
+            }
+            has_total |= pushed != 0.0;
+        }
+        Ok(has_total)
+    }
+
+    fn within(&self, times: Range<i64>) -> Result<String> {
+        Ok(format!("NOT {} AND {}", self.before(times.start)?, self.before(times.end)?))
     }
 
     fn before(&self, end_ms: i64) -> Result<String> {

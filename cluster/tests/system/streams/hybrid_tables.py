@@ -226,6 +226,22 @@ def rounded_pushes(site):
         eventually(table.events, 1008)
         table.drop()
 
+    # The first run of a daily job, and a stream that began a moment after midnight.
+    for days in (1, 2):
+        table, times = Hybrid(site), [ms + 77 for ms in hours(0, 96)]
+        table.stream(times)
+        table.push(rolled_up(times[: days * 24], DAY))
+        with table.keeps(96):
+            table.drain(MOVE, {"bufferTimePeriod": "0d"})
+        assert table.events("_OFFLINE") == 96
+
+    # One row at midnight, and then other events of that day.
+    table = Hybrid(site)
+    table.stream(hours(1, 48))
+    table.load([START])
+    with table.keeps(48):
+        table.drain(MOVE, {"bufferTimePeriod": "0d"})
+
     for is_fixed in (False, True):
         table = Hybrid(site)
         table.push(rolled_up(hours(0, 72, step), HOUR))

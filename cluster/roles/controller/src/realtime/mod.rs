@@ -34,6 +34,11 @@ impl Controller {
 
 impl From<StreamError> for Error {
     fn from(error: StreamError) -> Error {
-        Error::Invalid(format!("cannot read the stream: {error}"))
+        let what = if matches!(error, StreamError::Config(_)) {
+            "cannot use the stream's settings"
+        } else {
+            "cannot read the stream"
+        };
+        Error::Invalid(format!("{what}: {error}"))
     }
 }

@@ -124,7 +124,7 @@ fn check_pushed_rows(hybrid: &Hybrid<'_>, end_ms: i64) -> Result<()> {
     if hybrid.split.survey.as_ref().is_some_and(|survey| survey.stream_has_more) {
         bail!(
             "the stream has more rows for the last pushed period than the OFFLINE half; push the rest, or POST {route} \
-             to keep only the pushed rows"
+             to keep only the pushed rows, and DELETE it after the task"
         );
     }
     Ok(())
