@@ -47,6 +47,8 @@ class Faults:
     def __init__(self, cluster, rng, proxy, services=None):
         self.cluster, self.rng, self.proxy, self.services = cluster, rng, proxy, services
         self.taken = set()
+        # Clients have forgotten them, but they still vote and serve, so firewall rules must name them.
+        self.leaving = []
 
     def pick(self, role=None):
         free = [node for node in self.cluster.members if node not in self.taken and role in (None, *node.roles)]
@@ -57,7 +59,8 @@ class Faults:
         return node
 
     def peers(self, node, role=None):
-        peers = [other for other in self.cluster.members if other is not node and role in (None, *other.roles)]
+        running = [*self.cluster.members, *self.leaving]
+        peers = [other for other in running if other is not node and role in (None, *other.roles)]
         if not peers:
             raise NotApplicable
         return peers
@@ -219,6 +222,7 @@ class Faults:
         node_id = self.cluster.registration(node)["id"]
         self.cluster.administer("decommission", node_id, "--no-wait")
         self.cluster.forget(node)
+        self.leaving.append(node)
         yield Fault(f"decommission {node}")
         wait_for(f"{node} to be removed", lambda: not self.cluster.registration(node), 90, REQUEST_ERRORS, pause=0.5)
         node.kill()
