@@ -492,6 +492,24 @@ def a_broker_with_a_hung_disk_flags_its_answers(lab):
     soon("the broker to catch up", lambda: lab.is_whole(table))
 
 
+@scenario("one-controller")
+def changes_do_not_wait_for_the_only_broker_while_its_disk_fails(lab):
+    (broker,), table = lab.brokers, lab.table("t")
+    for field, value in (("syncs_to_fail", 1 << 60), ("hang_syncs", 1)):
+        setattr(broker.control, field, value)
+        table.push()
+        lab.await_cause(broker, "catalog", "disk_failed")
+        started = time.monotonic()
+        for _ in range(10):
+            table.push()
+        # Each wait would take 3 s.
+        assert time.monotonic() - started < 15
+        assert "out of date" in failure(lambda: lab.is_whole(table))
+        setattr(broker.control, field, 0)
+        lab.await_health()
+        assert lab.is_whole(table)
+
+
 @scenario("combined")
 def an_isolated_node_flags_its_answers_and_is_not_chosen(lab):
     alone, *others = lab.controllers

@@ -21,11 +21,13 @@ use tokio::task::JoinSet;
 use crate::boot::Boot;
 use crate::freshness::Progress;
 use crate::peers::{Heartbeat, Port};
-use crate::{Findings, Health, Witnesses};
+use crate::{Cause, Findings, Health, Witnesses};
 
 static HEARTBEAT: Method = Method { name: "health.heartbeat", plane: Plane::Control, callers: Roles::ANY };
 static PING_QUERY: Method = Method { name: "health.pingQuery", plane: Plane::Query, callers: Roles::ANY };
 static PING_BULK: Method = Method { name: "health.pingBulk", plane: Plane::Bulk, callers: Roles::ANY };
+static REQUIRE_PROGRESS: Method =
+    Method { name: "health.requireProgress", plane: Plane::Control, callers: Roles::CONTROLLER.with(NodeRole::Minion) };
 
 const TICK: Duration = Duration::from_millis(250);
 /// An interval between probes, and the timeout of each.
@@ -76,10 +78,26 @@ impl Health {
                 std::future::ready(Ok(health.map(|health| health.catalog.snapshot().progress())))
             });
         }
+        let required_of = weak.clone();
+        self.link.serve_json(&REQUIRE_PROGRESS, move |_, progress: Progress| {
+            let heard = required_of.upgrade().map(|health| health.hear(&mut lock(&health.findings), progress, true));
+            std::future::ready(heard.ok_or_else(|| RpcError::Failed("the node is stopping".to_owned())))
+        });
         self.link.serve_json(&HEARTBEAT, move |caller, (): ()| {
             let heartbeat = weak.upgrade().map(|health| health.heartbeat(caller));
             std::future::ready(heartbeat.ok_or_else(|| RpcError::Failed("the node is stopping".to_owned())))
         });
+    }
+
+    /// Tells a node that reports a failed catalog or disk to flag its answers until it has `state`. Returns whether
+    /// it has confirmed that, so that a change need not wait for it.
+    pub async fn mark_behind_if_failed(&self, node: NodeId, state: &State) -> bool {
+        let is_failed = |heartbeat: &Heartbeat| {
+            heartbeat.problems.iter().any(|problem| matches!(problem.cause, Cause::Catalog | Cause::DiskFailed))
+        };
+        let has_failed =
+            lock(&self.findings).peers.get(&node).and_then(|peer| peer.recent(Instant::now())).is_some_and(is_failed);
+        has_failed && self.link.call_json::<_, ()>(node, &REQUIRE_PROGRESS, &state.progress(), FAST.1).await.is_ok()
     }
 
     fn heartbeat(&self, caller: NodeId) -> Heartbeat {

@@ -108,8 +108,22 @@ impl Distribution {
     pub(super) fn await_brokers(&self) {
         let state = self.catalog.snapshot();
         let readers = state.topology().nodes().filter(|node| node.roles.intersects(READER_ROLES));
-        let waits = readers.filter_map(|node| Some(self.await_index(node.id, &state, self.sync_timeout(node)?)));
+        let waits = readers.filter_map(|node| Some(self.await_reader(node.id, &state, self.sync_timeout(node)?)));
         block_on(join_all(waits));
+    }
+
+    /// The only broker is never recorded as down for being sick, and would otherwise slow every change.
+    async fn await_reader(&self, node: NodeId, state: &State, limit: Duration) {
+        let marked = async {
+            match self.health.get() {
+                Some(health) if health.mark_behind_if_failed(node, state).await => {}
+                _ => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            _ = self.await_index(node, state, limit) => {}
+            () = marked => {}
+        }
     }
 
     /// Returns the node if it applies `state` in time. A call that fails early is repeated, because a broker may need
