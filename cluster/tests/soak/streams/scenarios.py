@@ -1,26 +1,30 @@
-"""Fixed scenarios in which the host of an embedded stream's log is sick, or has lost acknowledged rows."""
+"""Fixed scenarios in which a replica of an embedded stream is sick, suspended, or has lost acknowledged rows."""
 
+import contextlib
 import itertools
 import shutil
+import signal
+import time
+from concurrent.futures import ThreadPoolExecutor
 
 from harness import request
 
 from soak.faults import copy_running, fill_disk
 from soak.nodes import run
 from soak.scenarios import scenario, soon
-from soak.tables import select_ids
+from soak.tables import Flagged, select_ids
 
 
 class Stream:
-    """A table of two replicas, in which the row at each offset has that offset as its id."""
+    """A table in which the row at each offset has that offset as its id."""
 
-    def __init__(self, lab):
+    def __init__(self, lab, replication=2):
         self.lab, self.ids, self.url = lab, itertools.count(), lab.controllers[0].url("controller")
         schema = {"schemaName": "s", "dimensionFieldSpecs": [{"name": "id", "dataType": "LONG"}]}
         config = {
             "tableName": "s",
             "tableType": "REALTIME",
-            "segmentsConfig": {"replication": "2"},
+            "segmentsConfig": {"replication": replication},
             "tableIndexConfig": {"streamConfigs": {"streamType": "http"}},
         }
         for path, body in ("/schemas", schema), ("/tables", config):
@@ -87,3 +91,23 @@ def a_restored_host_takes_back_no_acknowledged_row(lab):
     stream.append_and_check()
     stream.host()
     stream.append_and_check()
+
+
+@scenario("combined")
+def a_replica_that_was_suspended_does_not_answer_with_its_old_rows(lab):
+    stream = Stream(lab, replication=3)
+    soon("three copies of the log", lambda: len(stream.log()["inSyncFollowers"]) == 2)
+    host = stream.host()
+    node = next(node for node in lab.servers[1:] if node is not host)
+    soon("the first row", lambda: select_ids(node, "s") == [0])
+    node.signal(signal.SIGSTOP)
+    stream.append_and_check()
+    time.sleep(5)
+    with ThreadPoolExecutor() as pool:
+        answers = [pool.submit(select_ids, node, "s") for _ in range(4)]
+        time.sleep(0.2)
+        node.signal(signal.SIGCONT)
+    for answer in answers:
+        with contextlib.suppress(Flagged):
+            assert sorted(answer.result()) == [0, 1]
+    soon("both rows", lambda: sorted(select_ids(node, "s")) == [0, 1])

@@ -5,6 +5,7 @@ use super::dead_letters::DeadLetters;
 use super::error::Result;
 use super::journal::Journal;
 use super::metrics::PartitionMetrics;
+use super::peers::LastCheck;
 use super::pool::Pool;
 use super::recovery::Visibility;
 use super::release::Releases;
@@ -84,6 +85,7 @@ pub(super) struct Partition {
     pub visibility: Mutex<Visibility>,
     /// Offsets that other replicas have shown to queries. A view that has not reached them must not answer.
     pub peer_offsets: Mutex<BTreeMap<NodeId, ReadOffset>>,
+    pub last_check: LastCheck,
     /// The last offset that a query needed and this replica lacked.
     pub wanted_offset: Mutex<Option<ReadOffset>>,
     /// It cannot tell whether it has all rows, and has stopped advancing.
@@ -142,6 +144,7 @@ impl Partition {
             journal,
             visibility: Mutex::default(),
             peer_offsets: Mutex::default(),
+            last_check: LastCheck::new(),
             wanted_offset: Mutex::default(),
             is_incomplete: AtomicBool::new(false),
             is_stalled: AtomicBool::new(false),

@@ -1,6 +1,6 @@
 //! Compares a replica's offset with those of the other replicas, and copies rows from their journals.
 //!
-//! A replica asks only while it recovers or lags, so a healthy partition causes no calls.
+//! A replica asks only while it recovers or lags, or after its consumer has stood still, so a healthy partition causes no calls.
 
 use super::Consumers;
 use super::journal::{Contents, Entry, Header};
@@ -16,7 +16,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 /// Takes a table and a partition, and returns a [`PeerOffset`].
@@ -28,6 +28,8 @@ const OFFSET_TIMEOUT: Duration = Duration::from_secs(1);
 const COPY_TIMEOUT: Duration = Duration::from_secs(10);
 const INTERVAL: Duration = Duration::from_secs(1);
 const RECOVERY_INTERVAL: Duration = Duration::from_millis(250);
+/// A consumer takes a turn every second, unless it is blocked or its process is suspended.
+const UNCHECKED_MAX: Duration = Duration::from_secs(5);
 const PIECE_BYTES: usize = 1 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,6 +71,53 @@ pub(super) struct Copied {
     pub entry: Entry,
 }
 
+/// When the replica last checked whether it is behind. After a gap, what its consumer knows is too old to tell.
+pub(super) struct LastCheck {
+    at: Mutex<Instant>,
+    /// Queries that wait here share one comparison.
+    comparing: tokio::sync::Mutex<()>,
+}
+
+impl LastCheck {
+    pub fn new() -> LastCheck {
+        LastCheck { at: Mutex::new(Instant::now()), comparing: Default::default() }
+    }
+
+    pub fn is_overdue(&self) -> bool {
+        lock(&self.at).elapsed() >= UNCHECKED_MAX
+    }
+
+    fn note_turn(&self) {
+        let (mut at, now) = (lock(&self.at), Instant::now());
+        if now - *at < UNCHECKED_MAX {
+            *at = now;
+        }
+    }
+}
+
+impl Partition {
+    /// Finds out how far the other replicas have come, without the consumer, which may still be blocked.
+    pub async fn compare_if_overdue(&self) {
+        let _comparing = self.last_check.comparing.lock().await;
+        if !self.last_check.is_overdue() {
+            return;
+        }
+        let started = Instant::now();
+        // The first call may find a connection that has expired meanwhile.
+        let ask = |node| async move {
+            let reply = match offset_of(self, node).await {
+                None => offset_of(self, node).await,
+                reply => reply,
+            };
+            Some((node, reply?.visible?))
+        };
+        let replies = join_all(self.peers(&self.services.state()).into_iter().map(ask)).await;
+        lock(&self.peer_offsets).extend(replies.into_iter().flatten());
+        *lock(&self.last_check.at) = started;
+        self.wake();
+    }
+}
+
 /// What the consumer knows of the other replicas. At most one round runs at a time.
 #[derive(Default)]
 pub(super) struct Peers {
@@ -89,6 +138,10 @@ impl Peers {
     /// Takes the result of a finished round, and tells queries which offsets this replica has yet to reach.
     /// Returns whether a round has finished.
     pub fn update(&mut self, partition: &Partition, segments: &Segments) -> bool {
+        partition.last_check.note_turn();
+        let mut required = lock(&partition.peer_offsets);
+        // Queries add offsets too.
+        self.ahead.clone_from(&required);
         let was_running = self.running.is_some();
         match self.running.as_ref().map(flume::Receiver::try_recv) {
             None | Some(Err(flume::TryRecvError::Empty)) => {}
@@ -101,7 +154,7 @@ impl Peers {
             }
         }
         self.ahead.retain(|_, offset| !segments.has_reached(offset));
-        lock(&partition.peer_offsets).clone_from(&self.ahead);
+        required.clone_from(&self.ahead);
         was_running && self.running.is_none()
     }
 
@@ -152,13 +205,19 @@ impl Peers {
     }
 }
 
+async fn offset_of(partition: &Partition, node: NodeId) -> Option<PeerOffset> {
+    let request = (partition.table, partition.id);
+    partition
+        .services
+        .link
+        .call_json::<_, Option<PeerOffset>>(node, &OFFSET, &request, OFFSET_TIMEOUT)
+        .await
+        .ok()
+        .flatten()
+}
+
 async fn run_round(partition: &Partition, others: Vec<NodeId>, copy: Option<CopyRequest>) -> Round {
-    let link = &partition.services.link;
-    let ask = |node| {
-        let call =
-            link.call_json::<_, Option<PeerOffset>>(node, &OFFSET, &(partition.table, partition.id), OFFSET_TIMEOUT);
-        async move { (node, call.await.ok().flatten()) }
-    };
+    let ask = |node| async move { (node, offset_of(partition, node).await) };
     let replies = join_all(others.into_iter().map(ask)).await;
     let Some(request) = copy else { return Round { replies, copied: None } };
 

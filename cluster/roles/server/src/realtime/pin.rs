@@ -7,6 +7,7 @@ use cluster_leaf::protocol::{BEHIND, ExecuteHeader, Failure, MinOffsets, Partiti
 use cluster_routing::observed::SegmentSet;
 use cluster_types::sync::lock;
 use cluster_types::{Generation, TableIncarnation};
+use futures_util::future::join_all;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -22,6 +23,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Refusal {
     Loading,
+    /// Its consumer has stood still, so it must first compare its offset with the other replicas.
+    Unchecked,
     /// It cannot read its stream, and nothing else shows that it has all rows.
     Incomplete,
     Behind {
@@ -32,7 +35,7 @@ pub(crate) enum Refusal {
 impl Refusal {
     fn timeout(self, header: &ExecuteHeader, min: &MinOffsets) -> Duration {
         match self {
-            Refusal::Loading => LOAD_TIMEOUT,
+            Refusal::Loading | Refusal::Unchecked => LOAD_TIMEOUT,
             Refusal::Incomplete => Duration::ZERO,
             Refusal::Behind { is_stalled } if is_stalled || min.may_fail_over => FAIL_OVER_TIMEOUT,
             // The query needs the rest of its time to return a flagged result.
@@ -42,7 +45,7 @@ impl Refusal {
 
     fn reason(self) -> &'static str {
         match self {
-            Refusal::Loading => "the partition is still loading",
+            Refusal::Loading | Refusal::Unchecked => "the partition is still loading",
             Refusal::Incomplete => {
                 "the replica may lack uncommitted rows, and cannot read them; see `gamay stream status`"
             }
@@ -54,11 +57,16 @@ impl Refusal {
 impl Consumers {
     /// Pins the rows that a request wants from partitions.
     pub(crate) async fn pin(&self, header: &ExecuteHeader, min: &MinOffsets) -> Result<Pinned, Failure> {
-        let (mut pinned, mut missing, started) = (Pinned::default(), SegmentSet::default(), Instant::now());
-        let mut worst = None;
+        let (mut pinned, mut missing, mut started) = (Pinned::default(), SegmentSet::default(), Instant::now());
+        let (mut worst, mut compared_for) = (None, None);
         for read in &header.partitions {
             while let Err(refusal) = self.try_pin(header.table, *read, header.skip_upsert, min, &mut pinned) {
-                if started.elapsed() < refusal.timeout(header, min) {
+                if refusal == Refusal::Unchecked && compared_for.replace(read.partition) != Some(read.partition) {
+                    let partitions =
+                        header.partitions.iter().filter_map(|of| self.partition(header.table, of.partition));
+                    join_all(partitions.map(|partition| async move { partition.compare_if_overdue().await })).await;
+                    started = Instant::now();
+                } else if started.elapsed() < refusal.timeout(header, min) {
                     self.await_view(header.table, read.partition).await;
                 } else if refusal != Refusal::Loading || std::mem::replace(&mut pinned.accepts_replaced, true) {
                     missing.insert(partition_ordinal(read.partition), Generation(0));
@@ -89,6 +97,9 @@ impl Consumers {
         };
         let state = self.services.state();
         let table = state.table(table).ok_or(Refusal::Loading)?;
+        if partition.last_check.is_overdue() {
+            return Err(Refusal::Unchecked);
+        }
         let has_reached = |target: &ReadOffset| table.stream().has_reached(read.partition, &view.offset, target);
         if !min.of(read.partition).all(has_reached) || !lock(&partition.peer_offsets).values().all(has_reached) {
             if let Some(target) = min.of(read.partition).filter(|at| !has_reached(at)).max_by_key(|at| at.offset) {
