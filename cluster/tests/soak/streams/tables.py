@@ -28,6 +28,8 @@ TASKS = {"upsert": UPSERT_TASKS, "partial": UPSERT_TASKS, "hybrid": [("RealtimeT
 OPERATIONS = {"commit": 2, "task": 6, "retention": 3, "expire_topic": 2, "delete_old": 1, "reload": 1, "pause": 1}
 # Another broker, or one that has restarted, may lack the rows that became visible this recently.
 STALENESS_MAX = 20
+# For a node to hear of a pause once it is back, and for replicas to read on after its end.
+CATCH_UP_SECONDS = 5
 # By then every replica that was healthy has read a visible row, so that the topic may lose it.
 REPLICATION_SECONDS = 3
 
@@ -49,6 +51,10 @@ class StreamTable:
         # What each key of a partial upsert table has inherited.
         self.bases = {}
         self.may_be_paused = False
+        # The same as `history`, without the answers of brokers that were cut off and could not hear of a pause.
+        self.connected_history = list(self.history)
+        # Infinite while a pause may be in effect.
+        self.paused_until = float("-inf")
 
     def violate(self, check, text):
         self.timeline.violate(check, text, self.name)
@@ -126,17 +132,19 @@ class StreamTable:
         self.call("POST", f"/segments/{self.name}/reload?forceDownload=true")
 
     def pause(self):
-        self.may_be_paused = True
+        self.may_be_paused, self.paused_until = True, float("inf")
         self.call("POST", f"/tables/{self.name}/pauseConsumption")
         time.sleep(self.rng.uniform(0, 1))
         self.resume()
 
     def resume(self):
         self.call("POST", f"/tables/{self.name}/resumeConsumption")
+        self.paused_until = min(self.paused_until, time.monotonic() + CATCH_UP_SECONDS)
 
     def visible_before(self, moment):
         with self.lock:
-            return next(lengths for since, lengths in reversed(self.history) if since <= moment)
+            history = self.connected_history if time.monotonic() < self.paused_until else self.history
+            return next(lengths for since, lengths in reversed(history) if since <= moment)
 
     def query(self, broker, timeout):
         """Checks one answer, and returns the length of each partition's prefix. Raises OSError if it is flagged."""
@@ -160,7 +168,10 @@ class StreamTable:
                 self.violate("wrong stream answer", f"{broker} returned for partition {number} {error}")
         with self.lock:
             self.shown[process] = list(map(max, self.shown[process], lengths))
-            self.history.append((time.monotonic(), list(map(max, self.history[-1][1], lengths))))
+            now = time.monotonic()
+            self.history.append((now, list(map(max, self.history[-1][1], lengths))))
+            if broker.cut_off_until < now - CATCH_UP_SECONDS:
+                self.connected_history.append((now, list(map(max, self.connected_history[-1][1], lengths))))
             changed = [key for _, key, _, _, base in answer if self.bases.setdefault(key, base) != base]
         if changed:
             self.violate("wrong stream answer", f"{broker} returned other inherited values for the keys {changed[:5]}")
