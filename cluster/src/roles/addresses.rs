@@ -55,8 +55,8 @@ pub(crate) fn advertised(listen: IpAddr, advertise: &str) -> Result<IpAddr> {
 pub(super) async fn discover(quic: Arc<QuicLink>, catalog: Arc<ReplicatedCatalog>, seeds: Vec<String>) {
     let (link, weak, states): (Arc<dyn Link>, _, _) = (quic.clone(), Arc::downgrade(&quic), catalog.watch());
     link.serve_json(&SEEN, move |_, (): ()| {
-        let (state, seen) =
-            (states.borrow().clone(), weak.upgrade().map(|quic| quic.seen_addresses()).unwrap_or_default());
+        let state = states.borrow().clone();
+        let seen = weak.upgrade().map(|quic| quic.seen_addresses()).unwrap_or_default();
         let controllers = state.topology().nodes_with(NodeRole::Controller);
         std::future::ready(Ok(Sightings::from_iter(
             controllers.filter_map(|node| Some((node.id, *seen.get(&node.id)?))),

@@ -190,7 +190,9 @@ async fn read_reports(
                 (Err(error), _) | (_, Err(error)) => return error,
             },
         };
-        let (state, avoided) = (catalog.borrow().clone(), started.elapsed() > SETTLING && policy.avoids(node));
+        // The borrow must end first: the policy takes a lock under which others read the catalog.
+        let state = catalog.borrow().clone();
+        let avoided = started.elapsed() > SETTLING && policy.avoids(node);
         let provenance = match verifier.check(&state, origin.as_ref().and_then(|origin| origin.position)) {
             // A broker that is behind flags its answers anyway.
             Provenance::Unverified if !policy.can_change_catalog() => Provenance::SameHistory,
@@ -231,4 +233,41 @@ pub fn record(observed: &watch::Sender<Arc<Observed>>, node: NodeId, report: Arc
         observed.silent.remove(&node);
         observed.servers.insert(node, report);
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cluster_base::rpc::LocalNetwork;
+    use cluster_types::ClusterId;
+    use std::sync::mpsc;
+
+    /// Stands for a policy whose lock is held by a reader of the catalog, who is queued behind a writer.
+    struct WaitsForWriter(watch::Sender<Arc<State>>, mpsc::Sender<()>);
+
+    impl Policy for WaitsForWriter {
+        fn avoids(&self, _: NodeId) -> bool {
+            self.0.send_modify(|_| ());
+            self.1.send(()).is_ok()
+        }
+    }
+
+    #[test]
+    fn the_catalog_can_change_while_the_policy_is_asked() {
+        let (asked, answers) = mpsc::channel();
+        let read = async move {
+            let network = LocalNetwork::default();
+            let (server, broker) = (network.attach(NodeId(1), Roles::SERVER), network.attach(NodeId(2), Roles::BROKER));
+            let (reports, observed) = (watch::Sender::default(), watch::Sender::default());
+            serve(&*server, reports.subscribe());
+            let policy = WaitsForWriter(watch::Sender::new(Arc::new(State::new(ClusterId([1; 16])))), asked);
+            loop {
+                // A slow machine can make the server seem silent.
+                read_reports(&*broker, NodeId(1), &policy.0.subscribe(), &observed, &policy).await;
+            }
+        };
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+        std::thread::spawn(move || runtime.block_on(read));
+        answers.recv_timeout(Duration::from_secs(60)).expect("the reader of reports is deadlocked");
+    }
 }
