@@ -169,6 +169,8 @@ class Checks:
             wait_for("the cluster to heal", whole, HEALING_SECONDS, REQUEST_ERRORS, pause=0.5)
         except AssertionError as error:
             self.timeline.violate("not healed", str(error))
+            for node in self.cluster.members:
+                node.save_stacks()
         except OperatorNeeded as needed:
             (remedy,) = needed.args
             self.timeline.note(f"the status asks for `{remedy.command}`")

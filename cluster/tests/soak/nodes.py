@@ -7,6 +7,7 @@ import ctypes
 import http.client
 import itertools
 import mmap
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -75,6 +76,13 @@ class SoakNode:
 
     def signal(self, number):
         self.process.process.send_signal(number)
+
+    def save_stacks(self):
+        """Shows a deadlock, if gdb is installed."""
+        if shutil.which("gdb") and self.exit_code() is None:
+            command = ["gdb", "--batch", f"--pid={self.process.process.pid}", "--eval-command=thread apply all bt 30"]
+            with (self.cluster.folder / f"{self.name}.stacks").open("w") as out:
+                subprocess.run(command, stdout=out, stderr=out)
 
     def kill(self):
         if self.process:
