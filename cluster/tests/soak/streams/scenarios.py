@@ -102,7 +102,7 @@ def a_replica_that_was_suspended_does_not_answer_with_its_old_rows(lab):
     soon("the first row", lambda: select_ids(node, "s") == [0])
     node.signal(signal.SIGSTOP)
     stream.append_and_check()
-    time.sleep(5)
+    time.sleep(30)
     with ThreadPoolExecutor() as pool:
         answers = [pool.submit(select_ids, node, "s") for _ in range(4)]
         time.sleep(0.2)
@@ -111,3 +111,26 @@ def a_replica_that_was_suspended_does_not_answer_with_its_old_rows(lab):
         with contextlib.suppress(Flagged):
             assert sorted(answer.result()) == [0, 1]
     soon("both rows", lambda: sorted(select_ids(node, "s")) == [0, 1])
+
+
+@scenario("one-controller")
+def requests_for_retention_share_a_run_when_one_is_slow(lab):
+    table = lab.table("t")
+    time_column = {"name": "ts", "dataType": "LONG", "format": "EPOCH", "granularity": "1:SECONDS"}
+    schema = {"schemaName": "s", "primaryKeyColumns": ["ts"], "dateTimeFieldSpecs": [time_column]}
+    segments = {"timeColumnName": "ts", "replication": 3, "retentionTimeUnit": "DAYS", "retentionTimeValue": "7"}
+    config = {"tableName": "s", "tableType": "REALTIME", "segmentsConfig": segments, "upsertConfig": {"mode": "FULL"}}
+    table.call("POST", "/schemas", schema)
+    table.call("POST", "/tables", config | {"tableIndexConfig": {"streamConfigs": {"streamType": "http"}}})
+    soon("an append", lambda: table.call("POST", "/tables/s/rows", {"ts": 1_700_000_000_000}))
+    soon("the row", lambda: "1700000000000" in table.command("sql", "--csv", "SELECT ts FROM s"))
+    table.command("stream", "commit", "s")
+
+    def run_time(_):
+        (found,) = table.call("POST", "/periodictask/run?taskname=RetentionManager&tableName=s")["runs"]
+        return found["timeMs"]
+
+    # The first run waits for this consumer.
+    lab.servers[0].signal(signal.SIGSTOP)
+    with ThreadPoolExecutor(8) as pool:
+        assert len(set(pool.map(run_time, range(8)))) <= 2

@@ -107,8 +107,8 @@ type LatestRuns = BTreeMap<(PeriodicTask, Option<String>), TaskRun>;
 
 #[derive(Default)]
 pub(super) struct Tasks {
-    /// Keeps a requested run from overlapping a scheduled one.
-    running: Mutex<()>,
+    /// When the run behind each of the latest results began. Held during a run, so that runs do not overlap.
+    started: Mutex<BTreeMap<(PeriodicTask, Option<String>), Instant>>,
     latest: Mutex<LatestRuns>,
 }
 
@@ -217,9 +217,19 @@ impl Coordinator {
     }
 
     fn run_locally(&self, task: PeriodicTask, targets: Vec<Target>) -> Vec<TaskRun> {
-        let _running = lock(&self.tasks.running);
-        let (mut runs, mut recorded_ms) = (Vec::new(), None);
+        let requested = Instant::now();
+        let mut started = lock(&self.tasks.started);
+        let (mut runs, mut recorded_ms, now) = (Vec::new(), None, Instant::now());
         for target in targets {
+            // Requests that queued behind a slow run share the next one, or their queue could grow without end.
+            let key = (task, target.table.clone());
+            if started.get(&key).is_some_and(|at| *at > requested)
+                && let Some(run) = lock(&self.tasks.latest).get(&key)
+            {
+                runs.push(run.clone());
+                continue;
+            }
+            started.insert(key, now);
             let state = self.state();
             let table = target.table.as_ref().and_then(|name| state.table_by_name(name));
             let result = match self.lead_epoch(&state, target.partition) {
@@ -234,7 +244,9 @@ impl Coordinator {
             }
             runs.push(TaskRun::new(&state, task, target, Some(self.link.local()), result));
         }
-        remember(&mut lock(&self.tasks.latest), &self.state(), runs.clone());
+        let mut latest = lock(&self.tasks.latest);
+        remember(&mut latest, &self.state(), runs.clone());
+        started.retain(|key, _| latest.contains_key(key));
         runs
     }
 
