@@ -102,7 +102,7 @@ def a_replica_that_was_suspended_does_not_answer_with_its_old_rows(lab):
     soon("the first row", lambda: select_ids(node, "s") == [0])
     node.signal(signal.SIGSTOP)
     stream.append_and_check()
-    time.sleep(30)
+    time.sleep(5)
     with ThreadPoolExecutor() as pool:
         answers = [pool.submit(select_ids, node, "s") for _ in range(4)]
         time.sleep(0.2)

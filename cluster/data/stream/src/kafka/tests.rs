@@ -95,6 +95,7 @@ fn await_long_polls(reader: &mut Reader) {
 #[test]
 fn a_fetch_that_keeps_failing_never_looks_like_an_empty_partition() {
     let fixture = Fixture::new(&[("stream.kafka.fetch.timeout.millis", "60000")]);
+    fixture.produce(0, 3, 10);
     let refusals = [RDKafkaRespErr::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED; 1_000];
     fixture.producer.client().mock_cluster().unwrap().request_errors(RDKafkaApiKey::Fetch, &refusals);
     let mut reader = fixture.reader(0, 0);
