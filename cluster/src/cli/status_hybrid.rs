@@ -15,6 +15,21 @@ pub(super) fn problems(tables: &[Value]) -> impl Iterator<Item = String> {
 }
 
 pub(super) fn notes(tables: &[Value]) -> impl Iterator<Item = String> {
+    future_times(tables).chain(possible_overlaps(tables))
+}
+
+fn possible_overlaps(tables: &[Value]) -> impl Iterator<Item = String> {
+    tables.iter().filter_map(|table| {
+        Some(format!(
+            "the newest rows pushed to `{}` have the round time {}, and the stream has rows soon after it; if the push \
+             includes those events, they count twice: push the next period before RealtimeToOfflineSegmentsTask runs",
+            name(table),
+            table.get("possible_overlap_time")?.as_str()?
+        ))
+    })
+}
+
+fn future_times(tables: &[Value]) -> impl Iterator<Item = String> {
     let is_hybrid = |table: &Value| tables.iter().filter(|other| name(other) == name(table)).count() > 1;
     counts(tables, "future_segments").filter(move |(table, _)| is_hybrid(table)).map(|(table, segments)| {
         format!(

@@ -202,13 +202,34 @@ def the_stream_lacks_the_last_pushed_day(site):
         assert (table.drain(), table.events("_OFFLINE")) == (2, 96)
 
 
+def rolled_up(times, unit):
+    counts = collections.Counter(ms - ms % unit for ms in times)
+    return [{"id": 0, "n": count, "ts": ms} for ms, count in counts.items()]
+
+
+def a_stream_begins_within_a_rounded_day(site):
+    """The rows cannot tell whether the batch job stopped at hour 60 or at hour 72."""
+
+    def is_noted():
+        return any("if the push includes those events" in line for line in table.status())
+
+    table = Hybrid(site)
+    table.stream(hours(60, 120))
+    table.push(rolled_up(hours(0, 72), DAY))
+    eventually(is_noted, True)
+    table.push(rolled_up(hours(72, 96), DAY))
+    eventually(lambda: (table.events(), is_noted()), (120, False))
+
+    for pushed in (hours(0, 60), [START + 60 * HOUR - 77]):
+        table = Hybrid(site)
+        table.stream(hours(60, 120))
+        table.load(pushed)
+        eventually(table.events, 60 + len(pushed))
+        assert not is_noted()
+
+
 def rounded_pushes(site):
     """A batch job rolls the same events up, as in Pinot's manual."""
-
-    def rolled_up(times, unit):
-        counts = collections.Counter(ms - ms % unit for ms in times)
-        return [{"id": 0, "n": count, "ts": ms} for ms, count in counts.items()]
-
     step = HOUR // 6
     for unit, stream_start in ((HOUR, 0), (DAY, 0), (HOUR, 60), (DAY, 30)):
         table = Hybrid(site)
@@ -332,7 +353,7 @@ def test_hybrid_tables_keep_their_rows_through_tasks_and_retention(args):
 def test_hybrid_tables_count_pushed_rows_once(args):
     with deployed(args.gamay) as site:
         run_checks(site, the_stream_lacks_the_last_pushed_day, pushes_beside_the_move, absurd_times, rows_after_a_push)
-        run_checks(site, rounded_pushes)
+        run_checks(site, rounded_pushes, a_stream_begins_within_a_rounded_day)
 
 
 def test_a_minion_dies_while_it_moves_late_rows(args):

@@ -95,6 +95,8 @@ pub struct PushSurvey {
     pub rounding_ms: Option<i64>,
     /// The times may be rounded, and the stream has too few rows yet to tell.
     pub is_rounding_open: bool,
+    /// The newest pushed time, if it looks rounded and nothing tells whether its rows include the stream's next ones.
+    pub possibly_rounded_ms: Option<i64>,
 }
 
 /// The pushed rows that the move to offline has not passed.
@@ -206,6 +208,13 @@ impl<'a> Split<'a> {
     /// The end of the offline times apart from future ones, exclusive. `None` if the stream answers alone.
     pub fn boundary_ms(&self) -> Option<i64> {
         self.replaced_until_now().ranges().last().map(|range| range.end).max(self.watermark.moved_ms())
+    }
+
+    /// The time of the pushed rows that answer now, and may include events for which the stream answers too.
+    pub fn possible_overlap_ms(&self) -> Option<i64> {
+        let time_ms = self.survey.as_ref()?.possibly_rounded_ms?;
+        let pushed = self.pushed()?;
+        (pushed.times.contains(&time_ms) && pushed.answered_ms == time_ms + 1).then_some(time_ms)
     }
 
     /// `None` if it is not known whether such rows were pushed.

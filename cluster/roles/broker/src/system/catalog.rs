@@ -6,6 +6,7 @@ use crate::view::ServedTable;
 use cluster_catalog::Segment;
 use cluster_leaf::metadata::SegmentDetails;
 use cluster_routing::hybrid::{Hybrid, has_future_times};
+use cluster_types::TableType;
 use shard_plan::Type;
 
 pub const TABLES: &[Definition] = &[
@@ -26,6 +27,7 @@ pub const TABLES: &[Definition] = &[
             ("retention_held_segments", Type::LONG),
             ("retention_waiting_segments", Type::LONG),
             ("future_segments", Type::LONG),
+            ("possible_overlap_time", Type::TIMESTAMP),
         ],
         tables,
     ),
@@ -73,6 +75,8 @@ fn tables(known: &Known<'_>, rows: &mut Rows) {
     for served in known.view.tables() {
         let table = served.table();
         let time_column = table.config().ok().and_then(|config| config.segments_config.time_column_name.as_deref());
+        let hybrid =
+            (table.table_type() == TableType::Offline).then(|| Hybrid::of(known.view.state(), table)).flatten();
         rows.push([
             table.raw_name().as_str().into(),
             table.table_type().name().into(),
@@ -88,6 +92,7 @@ fn tables(known: &Known<'_>, rows: &mut Rows) {
             known.view.state().retention_held(table.incarnation).into(),
             Hybrid::waiting_segments(known.view.state(), table).into(),
             table.segments().filter(|segment| has_future_times(segment)).count().into(),
+            time(hybrid.and_then(|hybrid| hybrid.split.possible_overlap_ms())),
         ]);
     }
 }

@@ -1,5 +1,7 @@
 //! Queries both halves of a hybrid table after each push, for what the time boundary needs and the catalog does not have.
 
+mod rounding;
+
 use crate::Minion;
 use anyhow::{Context, Result};
 use cluster_base::blocking::block_on;
@@ -8,10 +10,9 @@ use cluster_broker::time_boundary::{last_value_before, time_field};
 use cluster_catalog::jobs::Transaction;
 use cluster_catalog::{State, Table};
 use cluster_ingest::TimeColumn;
-use cluster_routing::hybrid::{FUTURE_MS, Hybrid, PushSurvey, Pushed, has_future_times, push_period_ms};
+use cluster_routing::hybrid::{FUTURE_MS, Hybrid, PushSurvey, Pushed, has_future_times};
 use cluster_sql::ColumnInfo;
-use cluster_types::{Role, TableIncarnation, TableType, TableVersion, error_chain};
-use segfmt::DataType;
+use cluster_types::{TableIncarnation, TableType, TableVersion, error_chain};
 use shard_plan::{Scalar, Type, scalar_at};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -20,10 +21,6 @@ use std::time::{Duration, Instant};
 
 /// The most future times of pushed rows that queries see. Each adds a term to their filter.
 const FUTURE_TIMES_MAX: usize = 32;
-/// Rounding is judged from this many of the newest pushed times, and of the stream's rows before them.
-const ROUNDING_PUSHED_TIMES: usize = 8;
-const ROUNDING_STREAM_ROWS: usize = 1000;
-const ROUNDING_MIN_MS: i64 = 1000;
 /// A survey is repeated while it fails or the stream lacks rows, after an eighth of the time since the push.
 const REPEAT_MIN: Duration = Duration::from_millis(100);
 const REPEAT_MAX: Duration = Duration::from_secs(30);
@@ -146,47 +143,6 @@ impl Queries<'_> {
         Ok(())
     }
 
-    /// The pushed times are rounded if they lie on a grid, and most of the stream's rows between them do not. Without
-    /// such rows an earlier finding stands, because retention and the move to offline take the evidence away.
-    fn find_rounding(
-        &self,
-        hybrid: &Hybrid<'_>,
-        pushed: &Pushed,
-        known_ms: Option<i64>,
-        survey: &mut PushSurvey,
-    ) -> Result<()> {
-        let fixed_ms = hybrid.realtime.stream().time_boundary_ms().filter(|time| pushed.times.contains(time));
-        let newest_ms = fixed_ms.unwrap_or(pushed.times.end - 1);
-        let (mut unit_ms, mut oldest_ms) = (push_period_ms(hybrid.offline.config().map_err(Clone::clone)?), newest_ms);
-        for _ in 1..ROUNDING_PUSHED_TIMES {
-            let previous_ms = self.times(hybrid.offline, &self.before(oldest_ms)?, "DESC", 1)?.pop();
-            let Some(previous_ms) = previous_ms.filter(|time| pushed.times.contains(time)) else { break };
-            (unit_ms, oldest_ms) = (gcd(unit_ms, oldest_ms.saturating_sub(previous_ms)), previous_ms);
-            if unit_ms < ROUNDING_MIN_MS {
-                return Ok(());
-            }
-        }
-        let between = self.within(oldest_ms..newest_ms)?;
-        let streamed = self.times(hybrid.realtime, &between, "DESC", ROUNDING_STREAM_ROWS)?;
-        let off_grid = streamed.iter().filter(|time| newest_ms.saturating_sub(**time) % unit_ms != 0).count();
-        if off_grid > 1 && 2 * off_grid >= streamed.len() {
-            survey.rounding_ms = Some(unit_ms);
-        } else if streamed.len() - off_grid <= 1 {
-            survey.rounding_ms = known_ms.filter(|known_ms| unit_ms % known_ms == 0);
-            // Times alone do not tell a rollup of the stream's first rows from rows that precede the stream.
-            let last_unit = self.within(newest_ms..newest_ms + unit_ms)?;
-            if survey.rounding_ms.is_none()
-                && self.count(hybrid.realtime, &self.within(newest_ms + unit_ms / 2..newest_ms + unit_ms)?)? > 0
-                && self.count(hybrid.realtime, &last_unit)? > self.count(hybrid.offline, &last_unit)?
-                && self.have_same_totals(hybrid, &last_unit)?
-            {
-                survey.rounding_ms = Some(unit_ms);
-            }
-            survey.is_rounding_open = survey.rounding_ms.is_none() && !hybrid.split.is_last_period_open(pushed);
-        }
-        Ok(())
-    }
-
     /// The stream answers for the last push period if it had begun by then and has as many rows in it as were pushed.
     /// Otherwise it may still answer for what follows the rows that it was known to lack.
     fn compare_last_period(
@@ -221,33 +177,6 @@ impl Queries<'_> {
         }
         survey.stream_start_ms = Some(period.end);
         Ok(())
-    }
-
-    /// Whether each numeric metric has the same sum in both halves, and at least one sum is not zero.
-    fn have_same_totals(&self, hybrid: &Hybrid<'_>, condition: &str) -> Result<bool> {
-        use DataType::{BigDecimal, Double, Float, Int, Long};
-        let schema = self.minion.controller.schema_of(hybrid.offline)?;
-        let mut has_total = false;
-        for field in schema.columns().iter().filter(|field| field.role == Role::Metric && !field.multi_value) {
-            let tolerance = match field.data_type {
-                Int | Long => 0.0,
-                Double | BigDecimal => 1e-9,
-                Float => 1e-6,
-                _ => continue,
-            };
-            let output = format!("sum(CAST({} AS DOUBLE))", identifier(&field.name));
-            let total = |table| -> Result<f64> {
-                let found = self.select(&output, Type::DOUBLE, table, condition)?;
-                Ok(if let [Scalar::Double(total)] = found[..] { total } else { 0.0 })
-            };
-            let (pushed, streamed) = (total(hybrid.offline)?, total(hybrid.realtime)?);
-            let is_equal = (pushed - streamed).abs() <= tolerance * pushed.abs();
-            if !is_equal {
-                return Ok(false);
-            }
-            has_total |= pushed != 0.0;
-        }
-        Ok(has_total)
     }
 
     fn within(&self, times: Range<i64>) -> Result<String> {
@@ -292,10 +221,6 @@ impl Queries<'_> {
         let rows = batches.iter().flat_map(|batch| (0..batch.num_rows()).map(move |row| (batch, row)));
         rows.map(|(batch, row)| Ok(scalar_at(batch.column(0), ty, row)?)).collect()
     }
-}
-
-fn gcd(a: i64, b: i64) -> i64 {
-    if b == 0 { a } else { gcd(b, a % b) }
 }
 
 fn identifier(name: &str) -> String {
