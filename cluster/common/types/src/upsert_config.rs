@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use segfmt::DataType;
-use serde::Deserialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize, Deserializer};
 
 use crate::{Error, FieldSpec, Result, Schema, TableConfig, TableType, lenient};
 
@@ -91,9 +91,9 @@ struct UpsertJson {
     #[serde(deserialize_with = "lenient::boolean")]
     drop_out_of_order_record: bool,
     out_of_order_record_column: Option<String>,
-    #[serde(rename = "metadataTTL", deserialize_with = "lenient::optional_number")]
+    #[serde(rename = "metadataTTL", deserialize_with = "ttl")]
     metadata_ttl: Option<f64>,
-    #[serde(rename = "deletedKeysTTL", deserialize_with = "lenient::optional_number")]
+    #[serde(rename = "deletedKeysTTL", deserialize_with = "ttl")]
     deleted_keys_ttl: Option<f64>,
     snapshot: Option<Enablement>,
     #[serde(deserialize_with = "lenient::optional_boolean")]
@@ -105,7 +105,7 @@ struct UpsertJson {
 struct DedupJson {
     #[serde(deserialize_with = "lenient::optional_boolean")]
     dedup_enabled: Option<bool>,
-    #[serde(rename = "metadataTTL", deserialize_with = "lenient::optional_number")]
+    #[serde(rename = "metadataTTL", deserialize_with = "ttl")]
     metadata_ttl: Option<f64>,
     dedup_time_column: Option<String>,
 }
@@ -201,6 +201,12 @@ impl TableConfig {
         };
         serde_path_to_error::deserialize(value).map_err(|error| Error::invalid(key, error.to_string()))
     }
+}
+
+fn ttl<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<f64>, D::Error> {
+    let advice =
+        "give a number in the unit of the column that it counts in, such as 86400000 for a day of milliseconds";
+    lenient::optional_number(deserializer).map_err(|error| D::Error::custom(format!("{error}; {advice}")))
 }
 
 fn strategies(json: &UpsertJson, config: &UpsertConfig, schema: &Schema) -> Result<Vec<MergeStrategy>> {

@@ -87,6 +87,7 @@ def test_partial_strategies_dedup_and_refused_configs(args):
             ({"mode": "HALF"}, "PARTIAL"),
             ({"outOfOrderRecordColumn": "v"}, "BOOLEAN"),
             ({"comparisonColumns": ["v", "ts"], "metadataTTL": 5}, "exactly one comparison column"),
+            ({"metadataTTL": "1d"}, "in the unit of the column"),
             ({"mode": "PARTIAL", "partialUpsertStrategies": {"v": "APPEND"}}, "multi-value"),
         ]:
             assert reason in refusal(lambda wrong=wrong: Table(node, upsertConfig=wrong))
