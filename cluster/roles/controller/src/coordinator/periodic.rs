@@ -219,7 +219,7 @@ impl Coordinator {
     fn run_locally(&self, task: PeriodicTask, targets: Vec<Target>) -> Vec<TaskRun> {
         let requested = Instant::now();
         let mut started = lock(&self.tasks.started);
-        let (mut runs, mut recorded_ms, now) = (Vec::new(), None, Instant::now());
+        let (mut runs, mut executed, mut recorded_ms, now) = (Vec::new(), Vec::new(), None, Instant::now());
         for target in targets {
             // Requests that queued behind a slow run share the next one, or their queue could grow without end.
             let key = (task, target.table.clone());
@@ -229,7 +229,7 @@ impl Coordinator {
                 runs.push(run.clone());
                 continue;
             }
-            started.insert(key, now);
+            executed.push(key);
             let state = self.state();
             let table = target.table.as_ref().and_then(|name| state.table_by_name(name));
             let result = match self.lead_epoch(&state, target.partition) {
@@ -246,6 +246,7 @@ impl Coordinator {
         }
         let mut latest = lock(&self.tasks.latest);
         remember(&mut latest, &self.state(), runs.clone());
+        started.extend(executed.into_iter().map(|key| (key, now)));
         started.retain(|key, _| latest.contains_key(key));
         runs
     }
