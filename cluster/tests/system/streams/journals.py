@@ -3,6 +3,7 @@
 import json
 import shutil
 import signal
+import time
 
 from harness import Playground, SingleNode, wait_for
 
@@ -131,6 +132,26 @@ def test_replicas_share_their_journals(args):
             await_replicas(3)
 
 
+def test_a_replica_that_was_suspended_needs_a_peer_or_the_stream(args):
+    shape = {"controller": 1, "broker": 1, "server": 2}
+    with Kafka() as kafka, Playground(args.gamay, shape=shape) as cluster:
+        table = Table(cluster, kafka=kafka, replicas=2, backlog=rows(10))
+        table.catch_up()
+        cluster.signal(["server-1"], signal.SIGSTOP)
+        # Longer than a fetch, whose response would otherwise bring the new rows.
+        time.sleep(6)
+        table.send(*rows(10, 50))
+        table.expect(TOTALS, totals(range(50)))
+        kafka.kill()
+        cluster.signal(["server-2", "broker-1"], signal.SIGKILL)
+        cluster.signal(["server-1"], signal.SIGCONT)
+        cluster.start(["broker-1"])
+        table.await_stall("may lack rows")
+        assert is_flagged(table)
+        kafka.start()
+        await_flag_or(table, totals(range(50)))
+
+
 def test_the_rate_limit_does_not_slow_a_replay(args):
     with SingleNode(args.gamay) as node:
         table = Table(node, backlog=rows(4000))
@@ -147,14 +168,33 @@ def test_a_paused_replica_reads_the_rows_that_a_dead_one_has_shown(args):
         table = Table(cluster, replicas=2, stream={RATE_LIMIT: 20}, backlog=rows(1))
         table.catch_up()
         cluster.signal(["server-1"], signal.SIGSTOP)
-        table.send(*rows(1, 80))
-        table.expect(TOTALS, totals(range(80)))
+        stopped = time.monotonic()
+        table.send(*rows(1, 40))
+        table.expect(TOTALS, totals(range(40)))
         cluster.signal(["server-2"], signal.SIGKILL)
         table.call("/tables/@/pauseConsumption")
-        table.send(*rows(80, 100))
+        table.send(*rows(40, 60))
+        # After a gap of 5 s, of which one may precede the signal, it reads to the end of the stream instead.
+        end = 40 if time.monotonic() - stopped < 3.5 else 60
+        time.sleep(0 if end == 40 else 3)
         cluster.signal(["server-1"], signal.SIGCONT)
-        await_flag_or(table, totals(range(80)))
-        table.expect("SELECT DISTINCT committed_offset FROM system.partitions WHERE table_name = '@'", [[80]])
+        await_flag_or(table, totals(range(end)))
+        table.expect("SELECT DISTINCT committed_offset FROM system.partitions WHERE table_name = '@'", [[end]])
+
+
+def test_a_pause_does_not_vouch_for_a_replica_that_was_suspended(args):
+    with Playground(args.gamay, shape={"controller": 1, "broker": 1, "server": 2}) as cluster:
+        table = Table(cluster, replicas=2, stream={RATE_LIMIT: 20}, backlog=rows(1))
+        table.catch_up()
+        cluster.signal(["server-1"], signal.SIGSTOP)
+        time.sleep(5)
+        table.send(*rows(1, 60))
+        table.expect(TOTALS, totals(range(60)))
+        cluster.signal(["server-2", "broker-1"], signal.SIGKILL)
+        cluster.start(["broker-1"])
+        table.call("/tables/@/pauseConsumption")
+        cluster.signal(["server-1"], signal.SIGCONT)
+        await_flag_or(table, totals(range(60)))
 
 
 def test_removed_messages_are_not_skipped_while_a_replica_that_has_them_is_down(args):

@@ -9,7 +9,7 @@ mod response;
 #[cfg(test)]
 mod tests;
 
-pub use offsets::{BEHIND, MinOffsets, PartitionOffsets};
+pub use offsets::{BEHIND, MinOffsets, PartitionOffsets, UNCHECKED};
 pub use request::{
     AggregateMode, EncodedPlan, ExecuteHeader, ExecuteRequest, PartitionRead, decode_params, encode_params,
 };

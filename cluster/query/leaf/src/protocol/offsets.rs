@@ -6,6 +6,8 @@ use cluster_catalog::realtime::ReadOffset;
 
 /// The reason of a [`Failure::Missing`] from a replica that has not reached a minimum offset in time.
 pub const BEHIND: &str = "the replica lacks rows that an earlier query has seen; see `gamay stream status`";
+/// The same from a replica that has not found out in time whether it is behind.
+pub const UNCHECKED: &str = "the replica has stood still, and may lack newer rows; see `gamay stream status`";
 
 const ENTRY_BYTES: usize = 36;
 

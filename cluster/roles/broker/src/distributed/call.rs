@@ -9,7 +9,7 @@ use cluster_base::rpc::FRAME_BYTES_MAX;
 use cluster_catalog::realtime::ordinal_partition;
 use cluster_leaf::protocol::{
     AggregateMode, BEHIND, EXECUTE, EncodedPlan, ExecuteHeader, ExecuteRequest, Failure, MinOffsets, ResponseDecoder,
-    Summary,
+    Summary, UNCHECKED,
 };
 use cluster_routing::Route;
 use cluster_routing::observed::SegmentSet;
@@ -65,7 +65,7 @@ impl LeafCall<'_> {
         let may_spill = matches!(&plan.output, Output::Groups { keys, .. } if !keys.is_empty());
         let (was_behind, may_fail_over) = (AtomicBool::new(false), AtomicBool::new(true));
         let note_behind = |failure: &Failure| {
-            if matches!(failure, Failure::Missing { reason, .. } if reason == BEHIND) {
+            if matches!(failure, Failure::Missing { reason, .. } if reason == BEHIND || reason == UNCHECKED) {
                 was_behind.store(true, Ordering::Relaxed);
             }
         };

@@ -35,6 +35,7 @@ mod seal;
 mod segments;
 mod stall;
 mod supervisor;
+mod suspension;
 mod timeline;
 mod upsert;
 mod valid_rows;

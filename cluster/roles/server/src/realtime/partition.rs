@@ -5,10 +5,11 @@ use super::dead_letters::DeadLetters;
 use super::error::Result;
 use super::journal::Journal;
 use super::metrics::PartitionMetrics;
-use super::peers::LastCheck;
+use super::peers::RequiredOffset;
 use super::pool::Pool;
 use super::recovery::Visibility;
 use super::release::Releases;
+use super::suspension::LastCheck;
 use super::view::View;
 use crate::replica::Replicas;
 use arc_swap::ArcSwapOption;
@@ -83,8 +84,8 @@ pub(super) struct Partition {
     pub published: Notify,
     pub journal: Arc<Journal>,
     pub visibility: Mutex<Visibility>,
-    /// Offsets that other replicas have shown to queries. A view that has not reached them must not answer.
-    pub peer_offsets: Mutex<BTreeMap<NodeId, ReadOffset>>,
+    /// Offsets that other replicas have shown to queries. A view must reach them to answer, even if those replicas fail.
+    pub peer_offsets: Mutex<BTreeMap<NodeId, RequiredOffset>>,
     pub last_check: LastCheck,
     /// The last offset that a query needed and this replica lacked.
     pub wanted_offset: Mutex<Option<ReadOffset>>,
@@ -175,9 +176,8 @@ impl Partition {
 
     /// The other replicas that are up.
     pub fn peers(&self, state: &State) -> Vec<NodeId> {
-        let is_peer =
-            |id: &NodeId| *id != self.services.link.local() && state.topology().node(*id).is_some_and(|node| node.up);
-        state.consumers(self.table, self.id).iter().copied().filter(is_peer).collect()
+        let is_up = |id: &NodeId| state.topology().node(*id).is_some_and(|node| node.up);
+        self.other_replicas(state).into_iter().filter(is_up).collect()
     }
 
     pub fn status(&self) -> PartitionStatus {

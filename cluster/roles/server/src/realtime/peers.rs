@@ -8,15 +8,15 @@ use super::partition::Partition;
 use super::segments::Segments;
 use bytes::Bytes;
 use cluster_base::rpc::{Method, Request, RpcError, from_json, to_json};
+use cluster_catalog::State;
 use cluster_catalog::realtime::ReadOffset;
 use cluster_types::sync::lock;
 use cluster_types::{NodeId, Plane, Roles, TableIncarnation};
 use futures_util::future::join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Takes a table and a partition, and returns a [`PeerOffset`].
@@ -27,9 +27,7 @@ static COPY: Method = Method { name: "server.copy_journal", plane: Plane::Bulk, 
 const OFFSET_TIMEOUT: Duration = Duration::from_secs(1);
 const COPY_TIMEOUT: Duration = Duration::from_secs(10);
 const INTERVAL: Duration = Duration::from_secs(1);
-const RECOVERY_INTERVAL: Duration = Duration::from_millis(250);
-/// A consumer takes a turn every second, unless it is blocked or its process is suspended.
-const UNCHECKED_MAX: Duration = Duration::from_secs(5);
+pub(super) const RECOVERY_INTERVAL: Duration = Duration::from_millis(250);
 const PIECE_BYTES: usize = 1 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,8 +55,15 @@ struct CopyRequest {
     topic_id: Option<String>,
 }
 
+/// The offset of another replica.
+pub(super) struct RequiredOffset {
+    pub offset: ReadOffset,
+    asked: Instant,
+}
+
 /// One round of calls.
 struct Round {
+    asked: Instant,
     /// `None` for a replica that did not respond.
     replies: Vec<(NodeId, Option<PeerOffset>)>,
     copied: Option<Copied>,
@@ -71,90 +76,39 @@ pub(super) struct Copied {
     pub entry: Entry,
 }
 
-/// When the replica last checked whether it is behind. After a gap, what its consumer knows is too old to tell.
-pub(super) struct LastCheck {
-    at: Mutex<Instant>,
-    /// Queries that wait here share one comparison.
-    comparing: tokio::sync::Mutex<()>,
-}
-
-impl LastCheck {
-    pub fn new() -> LastCheck {
-        LastCheck { at: Mutex::new(Instant::now()), comparing: Default::default() }
-    }
-
-    pub fn is_overdue(&self) -> bool {
-        lock(&self.at).elapsed() >= UNCHECKED_MAX
-    }
-
-    fn note_turn(&self) {
-        let (mut at, now) = (lock(&self.at), Instant::now());
-        if now - *at < UNCHECKED_MAX {
-            *at = now;
-        }
-    }
-}
-
-impl Partition {
-    /// Finds out how far the other replicas have come, without the consumer, which may still be blocked.
-    pub async fn compare_if_overdue(&self) {
-        let _comparing = self.last_check.comparing.lock().await;
-        if !self.last_check.is_overdue() {
-            return;
-        }
-        let started = Instant::now();
-        // The first call may find a connection that has expired meanwhile.
-        let ask = |node| async move {
-            let reply = match offset_of(self, node).await {
-                None => offset_of(self, node).await,
-                reply => reply,
-            };
-            Some((node, reply?.visible?))
-        };
-        let replies = join_all(self.peers(&self.services.state()).into_iter().map(ask)).await;
-        lock(&self.peer_offsets).extend(replies.into_iter().flatten());
-        *lock(&self.last_check.at) = started;
-        self.wake();
-    }
-}
-
 /// What the consumer knows of the other replicas. At most one round runs at a time.
 #[derive(Default)]
 pub(super) struct Peers {
     running: Option<flume::Receiver<Round>>,
     last_round: Option<Instant>,
     replies: Option<Vec<(NodeId, Option<PeerOffset>)>>,
-    /// The last known offset of each replica that was ahead. It stays required when that replica fails.
-    ahead: BTreeMap<NodeId, ReadOffset>,
+    /// Those of [`Partition::peer_offsets`] that the consumer has not reached. Its view may lack more.
+    ahead: Vec<ReadOffset>,
     pub copied: Option<Copied>,
 }
 
 impl Peers {
     /// Keeps what an earlier consumer of the partition has learned.
     pub fn new(partition: &Partition) -> Peers {
-        Peers { ahead: lock(&partition.peer_offsets).clone(), ..Peers::default() }
+        Peers { ahead: partition.required_offsets(), ..Peers::default() }
     }
 
     /// Takes the result of a finished round, and tells queries which offsets this replica has yet to reach.
     /// Returns whether a round has finished.
     pub fn update(&mut self, partition: &Partition, segments: &Segments) -> bool {
-        partition.last_check.note_turn();
-        let mut required = lock(&partition.peer_offsets);
-        // Queries add offsets too.
-        self.ahead.clone_from(&required);
         let was_running = self.running.is_some();
         match self.running.as_ref().map(flume::Receiver::try_recv) {
             None | Some(Err(flume::TryRecvError::Empty)) => {}
             Some(Err(flume::TryRecvError::Disconnected)) => self.running = None,
-            Some(Ok(Round { replies, copied })) => {
-                self.ahead.extend(replies.iter().filter_map(|(node, reply)| Some((*node, reply.as_ref()?.visible?))));
+            Some(Ok(Round { asked, replies, copied })) => {
+                partition.require_offsets(asked, &replies);
                 // While rows arrive, the next round starts at once.
                 self.last_round = copied.is_none().then(Instant::now);
                 (self.running, self.replies, self.copied) = (None, Some(replies), copied);
             }
         }
-        self.ahead.retain(|_, offset| !segments.has_reached(offset));
-        required.clone_from(&self.ahead);
+        self.ahead = partition.required_offsets();
+        self.ahead.retain(|offset| !segments.has_reached(offset));
         was_running && self.running.is_none()
     }
 
@@ -166,8 +120,7 @@ impl Peers {
             return;
         }
         let services = &partition.services;
-        let mut others = services.state().consumers(partition.table, partition.id).to_vec();
-        others.retain(|node| *node != services.link.local());
+        let others = partition.other_replicas(&services.state());
         if others.is_empty() {
             (self.replies, self.last_round) = (Some(Vec::new()), Some(Instant::now()));
             return;
@@ -190,7 +143,7 @@ impl Peers {
 
     /// The offsets that other replicas have shown to queries, and that this one has not reached.
     pub fn ahead(&self) -> impl Iterator<Item = ReadOffset> {
-        self.ahead.values().copied()
+        self.ahead.iter().copied()
     }
 
     pub fn missing_offset(&self) -> Option<u64> {
@@ -199,13 +152,38 @@ impl Peers {
 
     /// Whether the last round shows that no query has read past this replica, given the bound of its own offset.
     pub fn confirm(&self, own: Bound) -> bool {
-        let Some(replies) = self.replies.as_ref().filter(|_| self.ahead.is_empty()) else { return false };
-        let bounds = || replies.iter().map(|(_, reply)| reply.map_or(Bound::Unknown, |reply| reply.bound)).chain([own]);
-        bounds().any(|bound| bound == Bound::AllReplicas) || bounds().all(|bound| bound == Bound::OwnQueries)
+        self.ahead.is_empty() && self.replies.as_ref().is_some_and(|replies| bound_all_queries(replies, own))
     }
 }
 
-async fn offset_of(partition: &Partition, node: NodeId) -> Option<PeerOffset> {
+/// Whether no query can have read past all of these offsets. `replies` has an entry for each other replica.
+pub(super) fn bound_all_queries(replies: &[(NodeId, Option<PeerOffset>)], own: Bound) -> bool {
+    let bounds = || replies.iter().map(|(_, reply)| reply.map_or(Bound::Unknown, |reply| reply.bound)).chain([own]);
+    bounds().any(|bound| bound == Bound::AllReplicas) || bounds().all(|bound| bound == Bound::OwnQueries)
+}
+
+impl Partition {
+    pub fn other_replicas(&self, state: &State) -> Vec<NodeId> {
+        let replicas = state.consumers(self.table, self.id).iter().copied();
+        replicas.filter(|node| *node != self.services.link.local()).collect()
+    }
+
+    pub fn required_offsets(&self) -> Vec<ReadOffset> {
+        lock(&self.peer_offsets).values().map(|required| required.offset).collect()
+    }
+
+    /// Replies may be handled out of order. The latest counts, not the greatest: a catalog recovery lowers offsets.
+    pub fn require_offsets(&self, asked: Instant, replies: &[(NodeId, Option<PeerOffset>)]) {
+        let mut required = lock(&self.peer_offsets);
+        for (node, offset) in replies.iter().filter_map(|(node, reply)| Some((*node, reply.as_ref()?.visible?))) {
+            if required.get(&node).is_none_or(|known| known.asked <= asked) {
+                required.insert(node, RequiredOffset { offset, asked });
+            }
+        }
+    }
+}
+
+pub(super) async fn offset_of(partition: &Partition, node: NodeId) -> Option<PeerOffset> {
     let request = (partition.table, partition.id);
     partition
         .services
@@ -217,9 +195,10 @@ async fn offset_of(partition: &Partition, node: NodeId) -> Option<PeerOffset> {
 }
 
 async fn run_round(partition: &Partition, others: Vec<NodeId>, copy: Option<CopyRequest>) -> Round {
+    let asked = Instant::now();
     let ask = |node| async move { (node, offset_of(partition, node).await) };
     let replies = join_all(others.into_iter().map(ask)).await;
-    let Some(request) = copy else { return Round { replies, copied: None } };
+    let Some(request) = copy else { return Round { asked, replies, copied: None } };
 
     let is_ahead =
         |reply: &Option<PeerOffset>| reply.and_then(|reply| reply.visible).is_some_and(|at| !request.from.covers(&at));
@@ -227,14 +206,14 @@ async fn run_round(partition: &Partition, others: Vec<NodeId>, copy: Option<Copy
     for node in sources {
         match copy_from(partition, node, &request).await {
             Ok(None) => {}
-            Ok(copied) => return Round { replies, copied },
+            Ok(copied) => return Round { asked, replies, copied },
             Err(error) => {
                 let table = &partition.table_name;
                 tracing::warn!(%table, partition = partition.id, %node, %error, "cannot copy a replica's journal");
             }
         }
     }
-    Round { replies, copied: None }
+    Round { asked, replies, copied: None }
 }
 
 async fn copy_from(partition: &Partition, node: NodeId, request: &CopyRequest) -> io::Result<Option<Copied>> {

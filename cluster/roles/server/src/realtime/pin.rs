@@ -3,11 +3,10 @@
 use super::Consumers;
 use super::view::Pinned;
 use cluster_catalog::realtime::{ReadOffset, partition_ordinal};
-use cluster_leaf::protocol::{BEHIND, ExecuteHeader, Failure, MinOffsets, PartitionRead};
+use cluster_leaf::protocol::{BEHIND, ExecuteHeader, Failure, MinOffsets, PartitionRead, UNCHECKED};
 use cluster_routing::observed::SegmentSet;
 use cluster_types::sync::lock;
 use cluster_types::{Generation, TableIncarnation};
-use futures_util::future::join_all;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -34,18 +33,21 @@ pub(crate) enum Refusal {
 
 impl Refusal {
     fn timeout(self, header: &ExecuteHeader, min: &MinOffsets) -> Duration {
+        // The query needs the rest of its time to return a flagged result.
+        let half_of_remaining = Duration::from_micros(header.remaining_micros / 2);
         match self {
-            Refusal::Loading | Refusal::Unchecked => LOAD_TIMEOUT,
+            Refusal::Loading => LOAD_TIMEOUT,
+            Refusal::Unchecked if min.may_fail_over => LOAD_TIMEOUT.min(half_of_remaining),
             Refusal::Incomplete => Duration::ZERO,
             Refusal::Behind { is_stalled } if is_stalled || min.may_fail_over => FAIL_OVER_TIMEOUT,
-            // The query needs the rest of its time to return a flagged result.
-            Refusal::Behind { .. } => CATCH_UP_TIMEOUT.min(Duration::from_micros(header.remaining_micros / 2)),
+            Refusal::Unchecked | Refusal::Behind { .. } => CATCH_UP_TIMEOUT.min(half_of_remaining),
         }
     }
 
     fn reason(self) -> &'static str {
         match self {
-            Refusal::Loading | Refusal::Unchecked => "the partition is still loading",
+            Refusal::Loading => "the partition is still loading",
+            Refusal::Unchecked => UNCHECKED,
             Refusal::Incomplete => {
                 "the replica may lack uncommitted rows, and cannot read them; see `gamay stream status`"
             }
@@ -57,16 +59,16 @@ impl Refusal {
 impl Consumers {
     /// Pins the rows that a request wants from partitions.
     pub(crate) async fn pin(&self, header: &ExecuteHeader, min: &MinOffsets) -> Result<Pinned, Failure> {
-        let (mut pinned, mut missing, mut started) = (Pinned::default(), SegmentSet::default(), Instant::now());
-        let (mut worst, mut compared_for) = (None, None);
+        let (mut pinned, mut missing, started) = (Pinned::default(), SegmentSet::default(), Instant::now());
+        let mut worst = None;
         for read in &header.partitions {
             while let Err(refusal) = self.try_pin(header.table, *read, header.skip_upsert, min, &mut pinned) {
-                if refusal == Refusal::Unchecked && compared_for.replace(read.partition) != Some(read.partition) {
+                if refusal == Refusal::Unchecked {
                     let partitions =
                         header.partitions.iter().filter_map(|of| self.partition(header.table, of.partition));
-                    join_all(partitions.map(|partition| async move { partition.compare_if_overdue().await })).await;
-                    started = Instant::now();
-                } else if started.elapsed() < refusal.timeout(header, min) {
+                    partitions.for_each(|partition| partition.compare_if_overdue());
+                }
+                if started.elapsed() < refusal.timeout(header, min) {
                     self.await_view(header.table, read.partition).await;
                 } else if refusal != Refusal::Loading || std::mem::replace(&mut pinned.accepts_replaced, true) {
                     missing.insert(partition_ordinal(read.partition), Generation(0));
@@ -91,17 +93,17 @@ impl Consumers {
     ) -> Result<(), Refusal> {
         let partition = self.partition(table, read.partition).ok_or(Refusal::Loading)?;
         let is_stalled = partition.is_stalled.load(Ordering::Relaxed);
+        // Read in this order: a check adds offsets before it ends, and an offset goes only after a view has reached it.
+        let is_unchecked = partition.last_check.is_overdue();
+        let peer_offsets = partition.required_offsets();
         let Some(view) = partition.view.load_full() else {
             let is_incomplete = partition.is_incomplete.load(Ordering::Relaxed);
             return Err(if is_incomplete { Refusal::Incomplete } else { Refusal::Loading });
         };
         let state = self.services.state();
         let table = state.table(table).ok_or(Refusal::Loading)?;
-        if partition.last_check.is_overdue() {
-            return Err(Refusal::Unchecked);
-        }
         let has_reached = |target: &ReadOffset| table.stream().has_reached(read.partition, &view.offset, target);
-        if !min.of(read.partition).all(has_reached) || !lock(&partition.peer_offsets).values().all(has_reached) {
+        if !min.of(read.partition).all(has_reached) || !peer_offsets.iter().all(has_reached) {
             if let Some(target) = min.of(read.partition).filter(|at| !has_reached(at)).max_by_key(|at| at.offset) {
                 // A paused replica reads on that far.
                 let before = lock(&partition.wanted_offset).replace(*target);
@@ -115,6 +117,9 @@ impl Consumers {
                 .partition(read.partition)
                 .is_some_and(|of| of.consuming.sequence == view.offset.sequence);
             return Err(Refusal::Behind { is_stalled: partition.is_stopped() || (is_stalled && is_at_head) });
+        }
+        if is_unchecked {
+            return Err(Refusal::Unchecked);
         }
         if !view.can_hide_deleted(&state, table, read) {
             return Err(Refusal::Loading);

@@ -68,6 +68,11 @@ impl Readiness {
         self.ready
     }
 
+    /// When it saw the last end of the stream that it has reached.
+    pub fn caught_up_as_of(&self) -> Option<Instant> {
+        self.caught_up_as_of
+    }
+
     /// Whether its recovery is stuck.
     pub fn is_incomplete(&self) -> bool {
         self.timed_out && !self.ready

@@ -17,10 +17,10 @@ pub(super) struct Visibility {
 impl Partition {
     /// How far queries on this replica may have read. `None` while that is being found out.
     pub fn peer_offset(&self) -> Option<PeerOffset> {
-        let is_behind = !lock(&self.peer_offsets).is_empty();
+        let may_be_behind = self.last_check.is_overdue() || !lock(&self.peer_offsets).is_empty();
         let visibility = lock(&self.visibility);
         if let Some(published) = visibility.published {
-            let bound = if is_behind { Bound::OwnQueries } else { Bound::AllReplicas };
+            let bound = if may_be_behind { Bound::OwnQueries } else { Bound::AllReplicas };
             return Some(PeerOffset { visible: Some(published), bound });
         }
         let history = visibility.before_start.as_ref()?;

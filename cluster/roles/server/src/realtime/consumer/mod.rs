@@ -50,6 +50,9 @@ pub(super) struct Consumer {
     overtaken_since: Option<Instant>,
     replay: Option<Replay>,
     peers: Peers,
+    /// When it dropped its fetcher to get an end offset that is newer than a gap in its turns.
+    refetched: Option<Instant>,
+    last_turn: Instant,
     journal_checked: Option<Instant>,
     recovery_epoch: u64,
     sealer: Sealer,
@@ -88,6 +91,8 @@ impl Consumer {
             overtaken_since: None,
             replay: None,
             peers: Peers::new(partition),
+            refetched: None,
+            last_turn: Instant::now(),
             journal_checked: None,
             recovery_epoch: state.recovery_epoch(),
             sealer: Sealer::default(),
@@ -119,6 +124,7 @@ impl Consumer {
         let caught_up = end_offset.is_some_and(|end| self.segments.position.offset >= end);
         let has_replies = self.peers.update(&self.partition, &self.segments);
         let freshness = self.publish(end_offset, caught_up || followed, &limits);
+        self.check_for_gap();
         if freshness != Freshness::Fresh && (self.replay.is_none() || self.stall.is_some()) {
             self.ask_peers();
         }
@@ -201,7 +207,12 @@ impl Consumer {
     /// Before the commit of a pause, a recovering replica reads the rows that queries may have seen.
     fn is_pause_in_effect(&self) -> bool {
         let timeline = &self.segments.timeline;
-        timeline.is_paused() && (self.readiness.is_complete() || !timeline.partition.seal_requested)
+        timeline.is_paused() && (self.is_complete() || !timeline.partition.seal_requested)
+    }
+
+    /// Whether it would know of any rows that queries have seen and that it lacks.
+    fn is_complete(&self) -> bool {
+        self.readiness.is_complete() && !self.partition.last_check.is_overdue()
     }
 
     /// How far queries have read on other replicas, if that is further. Such a replica may die before it commits.
@@ -239,7 +250,7 @@ impl Consumer {
         // The commit of a pause vouches for all rows, and a reset drops those after it.
         let is_final = segments.timeline.is_paused() && segments.timeline.partition.pending_reset.is_none();
         let may_obey = |at: Instant| {
-            (self.readiness.is_complete() || !is_final || limits.is_overfull(segments))
+            (self.is_complete() || !is_final || limits.is_overfull(segments))
                 && (self.replay.is_none() || self.stall.is_some())
                 && (caught_up || (self.is_paused() && has_rows) || (is_ready && at.elapsed() >= CATCH_UP_PATIENCE))
         };

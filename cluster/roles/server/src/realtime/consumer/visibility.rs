@@ -3,10 +3,10 @@
 use super::{Consumer, PUBLISH_INTERVAL, STREAM_TIMEOUT};
 use crate::realtime::error::Result;
 use crate::realtime::partition::Partition;
-use crate::realtime::peers::Bound;
 use crate::realtime::readiness::Progress;
 use crate::realtime::seal::Limits;
 use crate::realtime::stall::Stall;
+use crate::realtime::suspension::UNCHECKED_MAX;
 use cluster_routing::partitions::Freshness;
 use cluster_stream::StreamError;
 use cluster_types::feature_level;
@@ -18,6 +18,8 @@ use std::time::{Duration, Instant};
 /// A segment is sealed when its journal is this large. Dropped duplicates fill the journal but not the memory.
 const JOURNAL_BYTES_MAX: u64 = 8 << 30;
 const JOURNAL_CHECK_INTERVAL: Duration = Duration::from_millis(900);
+/// After a gap, the time for the catalog to show that a pause has ended meanwhile.
+const CATALOG_DELAY: Duration = Duration::from_secs(2);
 
 impl Consumer {
     pub(super) fn publish(&mut self, end_offset: Option<u64>, urgent: bool, limits: &Limits) -> Freshness {
@@ -46,12 +48,16 @@ impl Consumer {
             self.partition.view.store(Some(Arc::new(segments.view(self.last_message_ms, self.last_delete))));
             self.partition.published.notify_waiters();
         }
+        if self.unpublished.is_none() {
+            lock(&self.partition.peer_offsets).retain(|_, required| !segments.has_reached(&required.offset));
+        }
         self.partition.is_incomplete.store(self.readiness.is_incomplete(), Ordering::Relaxed);
         self.partition.is_stalled.store(stall.is_some(), Ordering::Relaxed);
+        let is_unanswered = self.partition.last_check.is_unanswered();
         let reasons = [
             stall.map(Stall::to_string),
             self.sealer.failure(segments.open.sequence),
-            self.missing_rows().filter(|_| freshness == Freshness::Loading && stall.is_some()),
+            self.missing_rows().filter(|_| stall.is_some() && (freshness == Freshness::Loading || is_unanswered)),
             self.partition.journal.write_error(),
         ];
         self.partition.update_status(|status| {
@@ -66,19 +72,46 @@ impl Consumer {
     /// Whether something other than the end of the stream shows that no query has read past this replica's offset.
     fn is_confirmed(&self) -> bool {
         let Some(own) = self.partition.peer_offset() else { return false };
+        let has_served = lock(&self.partition.visibility).published.is_some() && self.peers.missing_offset().is_none();
+        own.visible.is_none_or(|at| self.segments.has_reached(&at))
+            && (has_served || self.is_every_replica_stopped() || self.peers.confirm(own.bound))
+    }
+
+    fn is_every_replica_stopped(&self) -> bool {
         let timeline = &self.segments.timeline;
         // A pause commits every row that a replica has shown.
         let is_committed = timeline.is_paused() && !timeline.partition.seal_requested;
-        let stops_everyone = matches!(self.stall, Some((_, Stall::BadMessage { .. })));
-        own.visible.is_none_or(|at| self.segments.has_reached(&at))
-            && (own.bound == Bound::AllReplicas || is_committed || stops_everyone || self.peers.confirm(own.bound))
+        is_committed || matches!(self.stall, Some((_, Stall::BadMessage { .. })))
+    }
+
+    /// After a gap in its turns, a replica needs the offset of another one, or else a new end offset of the stream.
+    pub(super) fn check_for_gap(&mut self) {
+        let check = &self.partition.last_check;
+        check.note_turn();
+        self.partition.compare_if_overdue();
+        let follows_gap = std::mem::replace(&mut self.last_turn, Instant::now()).elapsed() >= UNCHECKED_MAX;
+        if follows_gap || !check.is_unanswered() {
+            self.refetched = None;
+        } else if self.refetched.is_none() {
+            (self.fetcher, self.pending, self.refetched) = (None, None, Some(Instant::now()));
+        } else if self.unpublished.is_none() && self.segments.is_at_head() {
+            let caught_up = self.readiness.caught_up_as_of().filter(|at| Some(*at) > self.refetched);
+            let is_stopped =
+                self.refetched.is_some_and(|at| at.elapsed() >= CATALOG_DELAY) && self.is_every_replica_stopped();
+            if let Some(checked) = caught_up.or_else(|| is_stopped.then(Instant::now)) {
+                check.renew(checked);
+                self.refetched = None;
+            }
+        }
     }
 
     /// Why this replica answers no queries.
     fn missing_rows(&self) -> Option<String> {
         let lacks = match self.peers.missing_offset() {
             Some(offset) => format!("lacks rows up to offset {offset} that another replica has shown"),
-            None if self.readiness.is_incomplete() => "may lack rows that queries have seen".to_owned(),
+            None if self.readiness.is_incomplete() || self.partition.last_check.is_unanswered() => {
+                "may lack rows that queries have seen".to_owned()
+            }
             None => return None,
         };
         Some(format!(
