@@ -119,6 +119,8 @@ impl DataPlane {
         super::vitals::serve(member, server.as_ref().map(|server| &server.1));
         let leaves =
             ClusterLeaves::new(link.clone(), catalog.watch(), observed.clone(), shards.clone(), local, queries.clone());
+        let health = member.health.clone();
+        leaves.avoid_unreachable(move |server| health.cannot_query(server));
         metrics.collect(leaves.metrics());
         member.supervise(storage, "routing", &leaves, ClusterLeaves::run);
         let start_logs = || {

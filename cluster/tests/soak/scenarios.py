@@ -615,6 +615,25 @@ def queries_avoid_a_blocked_port(lab):
     lab.await_health()
 
 
+@scenario("combined")
+def queries_prefer_a_sick_server_to_unreachable_ones(lab):
+    """A node that reaches no other one counts as sick itself."""
+    node, *others = lab.servers
+    stream = {"tableIndexConfig": {"streamConfigs": {"streamType": "http"}}, "segmentsConfig": {"replication": 3}}
+    schema = {"schemaName": "s", "dimensionFieldSpecs": [{"name": "id", "dataType": "LONG"}]}
+    for path, body in ("/schemas", schema), ("/tables", {"tableName": "s", "tableType": "REALTIME", **stream}):
+        request("POST", node.url("controller") + path, body).checked()
+    soon("an append", lambda: request("POST", node.url("controller") + "/tables/s/rows", {"id": 7}).checked())
+    soon("the row", lambda: all(select_ids(server, "s") == [7] for server in lab.servers))
+    time.sleep(2)
+    with dropped(lab.cluster.members, others, PLANES["query"]):
+        lab.await_cause(node, "unreachable")
+        # More than the budget for hedges.
+        for _ in range(100):
+            assert select_ids(node, "s", timeout=2) == [7]
+    lab.await_health()
+
+
 @scenario("one-controller")
 def a_blocked_port_is_shown_before_any_query(lab):
     server = lab.servers[0]

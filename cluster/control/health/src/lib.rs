@@ -180,6 +180,11 @@ impl Health {
             || findings.blocked.iter().any(|(blocked, _)| *blocked == node)
     }
 
+    /// Whether this node's last ping of another one's query port has failed.
+    pub fn cannot_query(&self, node: NodeId) -> bool {
+        lock(&self.findings).peers.get(&node).is_some_and(|peer| peer.is_failing(Port::Query))
+    }
+
     /// Whether this is a controller that knows a leader.
     pub fn can_change_catalog(&self) -> bool {
         self.roles.contains(NodeRole::Controller) && self.catalog.status().leader.is_some()

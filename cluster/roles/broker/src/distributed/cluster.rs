@@ -30,6 +30,7 @@ pub(crate) struct Cluster {
     pub stream_source: OnceLock<Arc<dyn StreamSource>>,
     /// Runs a leaf request on that server.
     pub local_leaves: OnceLock<Handler>,
+    pub ping_fails: OnceLock<Box<dyn Fn(NodeId) -> bool + Send + Sync>>,
     pub join_sessions: Arc<Sessions>,
     pub runtime: tokio::runtime::Handle,
     pub counters: Counters,
@@ -74,6 +75,7 @@ impl Cluster {
             source,
             stream_source: OnceLock::new(),
             local_leaves: OnceLock::new(),
+            ping_fails: OnceLock::new(),
             join_sessions: Arc::default(),
             runtime,
             failovers: counters.add("leaf_failovers", "Leaf requests rerouted from a failed or silent server"),
@@ -116,6 +118,11 @@ impl Cluster {
 
     pub fn is_draining(&self, node: NodeId) -> bool {
         self.observed.borrow().servers.get(&node).is_some_and(|report| report.draining)
+    }
+
+    /// Whether its query port does not respond. Such a server is recorded as draining, which is cheaper to look up.
+    pub fn is_unreachable(&self, node: NodeId) -> bool {
+        self.is_draining(node) && self.ping_fails.get().is_some_and(|ping_fails| ping_fails(node))
     }
 
     /// `None` for a server that is silent, or has not reported the partition.

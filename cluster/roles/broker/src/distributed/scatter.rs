@@ -19,6 +19,8 @@ use std::time::{Duration, Instant};
 
 /// A call's head start over its replacement. It keeps a broker without reports from calling all replicas at once.
 const HEAD_START: Duration = Duration::from_millis(50);
+/// As often as a query port is pinged.
+const REACHABILITY_INTERVAL: Duration = Duration::from_millis(500);
 /// A call is hedged when it takes this many times as long as its plan usually does.
 const HEDGE_FACTOR: u32 = 4;
 /// The longest chain of replacements for one segment.
@@ -90,6 +92,7 @@ impl<T: Send> Scatter<'_, T> {
             biased;
             result = &mut primary => return self.settle(result, node, segments, attempts).await,
             backup = self.wait_for_backup(node, segments, attempts) => backup,
+            backup = self.wait_for_reachable_backup(node, segments, attempts) => backup,
         };
         // The first call keeps running: the server may only be slow.
         let mut backup = self.gather(&route, &with_this);
@@ -117,6 +120,27 @@ impl<T: Send> Scatter<'_, T> {
             biased;
             result = (self.call)(node, segments.clone()) => result,
             () = self.table.cluster.presumed_dead(node, self.deadline) => Err(Failure::Unavailable(SILENT.to_owned())),
+        }
+    }
+
+    /// Resolves with a replacement route when `node` is unreachable and other replicas are not, even if they are sick.
+    async fn wait_for_reachable_backup(
+        &self,
+        node: NodeId,
+        segments: &SegmentSet,
+        attempts: &[Attempt],
+    ) -> (Route, Vec<Attempt>) {
+        let cluster = &self.table.cluster;
+        loop {
+            tokio::time::sleep(REACHABILITY_INTERVAL).await;
+            if cluster.is_unreachable(node) {
+                let (route, attempts) = self.replace(node, None, "its query port does not respond", segments, attempts);
+                let responds = |other: &NodeId| cluster.is_live(*other) && !cluster.is_unreachable(*other);
+                if route.unroutable.is_empty() && route.servers.keys().all(responds) {
+                    cluster.failovers.inc();
+                    return (route, attempts);
+                }
+            }
         }
     }
 

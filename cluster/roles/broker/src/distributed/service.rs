@@ -81,6 +81,11 @@ impl ClusterLeaves {
         self.cluster.local_leaves.get_or_init(|| leaves);
     }
 
+    /// Makes the servers whose query port does not respond the last resort, after those that are only sick.
+    pub fn avoid_unreachable(&self, is_unreachable: impl Fn(NodeId) -> bool + Send + Sync + 'static) {
+        self.cluster.ping_fails.get_or_init(|| Box::new(is_unreachable));
+    }
+
     pub fn metrics(&self) -> Counters {
         self.cluster.counters.clone()
     }

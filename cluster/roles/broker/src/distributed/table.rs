@@ -132,9 +132,19 @@ impl RoutedTable {
 
     /// Routes `segments`, or all of them.
     pub fn route(&self, segments: Option<&SegmentSet>, rotation: usize) -> Arc<Route> {
+        let route = self.cached_route(segments, rotation);
+        if !route.servers.keys().any(|node| self.cluster.is_unreachable(*node)) {
+            return route;
+        }
+        Arc::new(self.reroute(segments.unwrap_or(&self.units()), rotation, &|_, _| false))
+    }
+
+    /// By the reports alone, in which an unreachable server is no worse than a sick one.
+    fn cached_route(&self, segments: Option<&SegmentSet>, rotation: usize) -> Arc<Route> {
         let routing = self.routing.get_or_init(|| {
             let partitions = self.table.stream().partitions().map(|partition| partition_ordinal(partition.id));
-            self.routing_table(self.table.segments().map(|segment| segment.ordinal).chain(partitions))
+            let ordinals = self.table.segments().map(|segment| segment.ordinal).chain(partitions);
+            self.routing_table(ordinals, &self.cluster.newest().1)
         });
         let rotation = rotation % routing.rotations();
         let cacheable = segments.is_none() && self.settings.strategy != Some(Strategy::Adaptive);
@@ -156,7 +166,15 @@ impl RoutedTable {
         rotation: usize,
         excluded: &dyn Fn(NodeId, SegmentOrdinal) -> bool,
     ) -> Route {
-        self.select(&self.routing_table(segments.iter().map(|(ordinal, _)| ordinal)), None, rotation, excluded)
+        let (_, mut observed) = self.cluster.newest();
+        let unreachable: Vec<_> =
+            observed.servers.keys().copied().filter(|id| self.cluster.is_unreachable(*id)).collect();
+        for node in unreachable {
+            let Observed { servers, silent } = Arc::make_mut(&mut observed);
+            silent.extend(servers.remove_entry(&node));
+        }
+        let routing = self.routing_table(segments.iter().map(|(ordinal, _)| ordinal), &observed);
+        self.select(&routing, None, rotation, excluded)
     }
 
     pub fn segments_in<'a>(&'a self, segments: &'a SegmentSet) -> impl Iterator<Item = &'a Arc<Segment>> {
@@ -217,11 +235,11 @@ impl RoutedTable {
         routing.route(&Selection { strategy, rotation, segments, excluded, cost: &cost })
     }
 
-    fn routing_table(&self, ordinals: impl Iterator<Item = SegmentOrdinal>) -> RoutingTable {
-        let (state, observed): (Arc<State>, Arc<Observed>) = self.cluster.newest();
+    fn routing_table(&self, ordinals: impl Iterator<Item = SegmentOrdinal>, observed: &Observed) -> RoutingTable {
+        let (state, _) = self.cluster.newest();
         let (topology, table) = (state.topology(), self.table.incarnation);
         let placed = ordinals.filter_map(|ordinal| PlacedSegment::of(topology, &self.table, ordinal));
-        RoutingTable::new(table, placed, &observed, |node| {
+        RoutingTable::new(table, placed, observed, |node| {
             topology.node(node).is_some_and(|node| node.enabled && !topology.is_claimed(node.id))
         })
     }
