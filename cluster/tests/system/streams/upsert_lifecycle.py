@@ -1,6 +1,7 @@
 """Upsert and dedup tables under TTLs, compaction, retention and loads of history, on one node and on two replicas."""
 
 import json
+import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -312,3 +313,22 @@ def test_replicas_agree(args):
     with deployed(args.gamay, clustered=True) as site:
         scenarios = (compaction_with_a_ttl, retention_beside_updates, merged_segments, history, history_with_a_ttl)
         check_across_a_restart(site, *scenarios)
+
+
+def test_retention_does_not_wait_for_a_segment_that_is_gone(args):
+    with deployed(args.gamay, clustered=True) as site, ThreadPoolExecutor() as pool:
+        table = with_retention(site, upsertConfig={})
+        for key in range(6):
+            table.append([row(key, NOW)], commit=True)
+        names = [name for [name] in site.rows(f"SELECT name FROM system.segments WHERE table_name = '{table}'")]
+        # Retention asks the servers whether the earlier segments have replaced rows.
+        table.append([row(100, OLD)], commit=True)
+        server = site.nodes["server"].process
+        server.send_signal(signal.SIGSTOP)
+        retention = pool.submit(expire, table)
+        time.sleep(0.3)
+        site.call("POST", f"/segments/{table}_REALTIME/delete", names).ok()
+        server.send_signal(signal.SIGCONT)
+        # A server waits 10 s for a segment that it has yet to index.
+        retention.result(timeout=8)
+        eventually(lambda: expire(table) == 0 and table.site.rows(f"SELECT count(*) FROM {table}"), [[0]])

@@ -73,10 +73,19 @@ impl Consumers {
             let generation = view.indexed.get(&offsets.sequence)?.key().generation;
             (generation == request.generation.0).then_some((view, offsets.sequence))
         };
+        let is_outdated = || {
+            let state = self.services.state();
+            let segment = state.table(request.table).and_then(|table| table.segment_by_ordinal(request.ordinal));
+            state.applied_index() >= request.index && segment.is_none_or(|of| of.generation != request.generation)
+        };
         let started = Instant::now();
         while started.elapsed() < PATIENCE {
             if let Some(found) = find() {
                 return Ok(found);
+            }
+            // No later view will have it, and the caller may hold up the retention of other tables.
+            if is_outdated() {
+                return Err(RpcError::Failed("it was replaced or deleted meanwhile".to_owned()));
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
