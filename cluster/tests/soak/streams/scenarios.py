@@ -9,8 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 from harness import request
 
-from soak.faults import copy_running, fill_disk
-from soak.nodes import run
+from soak.faults import copy_running, dropped, fill_disk
+from soak.nodes import PLANES, run
 from soak.scenarios import scenario, soon
 from soak.tables import Flagged, select_ids
 
@@ -74,6 +74,20 @@ def appends_leave_a_host_whose_fsync_hangs(lab):
     lab.await_health()
     assert stream.host() is not hung
     stream.append_and_check()
+
+
+@scenario("one-controller")
+def an_unreachable_host_does_not_drop_the_follower_that_must_replace_it(lab):
+    stream = Stream(lab)
+    host = stream.host()
+    others = [node for node in lab.servers if node is not host]
+    with dropped(lab.cluster.members, [host], PLANES["bulk"]):
+        # Otherwise the follower usually wins the race.
+        for step, seconds in (signal.SIGSTOP, 4), (signal.SIGCONT, 0):
+            for node in others:
+                node.signal(step)
+            time.sleep(seconds)
+        stream.append_and_check()
 
 
 @scenario("one-controller")
