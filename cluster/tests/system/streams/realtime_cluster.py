@@ -6,7 +6,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from harness import Playground, wait_for
+from harness import Playground, request, wait_for
 
 from system.streams.kafka_fixture import shared_kafka
 from system.streams.realtime_operations import FLUSH_ROWS, UPSERT, documents, events, repeatedly
@@ -93,7 +93,10 @@ def lose_deep_store(cluster, store):
     hidden = folder.rename(store / "hidden")
     folder.touch()
     await_commits(cluster, 6)
-    segments = cluster.request("controller-1", "/segments/appended/metadata").values()
+    # This controller may have just restarted, and be behind the broker that saw the commits.
+    url = cluster.nodes["controller-1"]["url"] + "/segments/appended/metadata"
+    consistent = {"X-Gamay-Consistent-Read": "true"}
+    segments = wait_for("a current catalog", lambda: request("GET", url, headers=consistent).checked()).ok().values()
     keys = [segment["segment.download.url"] for segment in segments]
     assert not all((hidden / key.split("/", 1)[1]).exists() for key in keys)
     folder.unlink()
