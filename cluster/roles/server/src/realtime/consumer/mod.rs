@@ -21,8 +21,8 @@ use cluster_routing::partitions::Freshness;
 use cluster_stream::StreamError;
 use cluster_types::stream_config::{LostOffsetPolicy, MessageFormat};
 use cluster_types::sync::lock;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 /// Batches and catalog changes wake a consumer. This is for timers, and for files that are being loaded.
@@ -52,6 +52,8 @@ pub(super) struct Consumer {
     peers: Peers,
     /// When it dropped its fetcher to get an end offset that is newer than a gap in its turns.
     refetched: Option<Instant>,
+    /// The outcome of a catalog barrier that began after the last gap.
+    barrier: Option<Arc<OnceLock<bool>>>,
     last_turn: Instant,
     journal_checked: Option<Instant>,
     recovery_epoch: u64,
@@ -92,6 +94,7 @@ impl Consumer {
             replay: None,
             peers: Peers::new(partition),
             refetched: None,
+            barrier: None,
             last_turn: Instant::now(),
             journal_checked: None,
             recovery_epoch: state.recovery_epoch(),

@@ -11,15 +11,13 @@ use cluster_routing::partitions::Freshness;
 use cluster_stream::StreamError;
 use cluster_types::feature_level;
 use cluster_types::sync::lock;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 /// A segment is sealed when its journal is this large. Dropped duplicates fill the journal but not the memory.
 const JOURNAL_BYTES_MAX: u64 = 8 << 30;
 const JOURNAL_CHECK_INTERVAL: Duration = Duration::from_millis(900);
-/// After a gap, the time for the catalog to show that a pause has ended meanwhile.
-const CATALOG_DELAY: Duration = Duration::from_secs(2);
 
 impl Consumer {
     pub(super) fn publish(&mut self, end_offset: Option<u64>, urgent: bool, limits: &Limits) -> Freshness {
@@ -90,19 +88,37 @@ impl Consumer {
         check.note_turn();
         self.partition.compare_if_overdue();
         let follows_gap = std::mem::replace(&mut self.last_turn, Instant::now()).elapsed() >= UNCHECKED_MAX;
+        // Meanwhile a pause may have ended, or another server may have taken over the embedded log.
+        let needs_catalog = self.is_every_replica_stopped() || self.segments.timeline.table.stream().log().is_some();
         if follows_gap || !check.is_unanswered() {
+            (self.refetched, self.barrier) = (None, None);
+        } else if needs_catalog && !self.has_current_catalog() {
             self.refetched = None;
         } else if self.refetched.is_none() {
             (self.fetcher, self.pending, self.refetched) = (None, None, Some(Instant::now()));
         } else if self.unpublished.is_none() && self.segments.is_at_head() {
             let caught_up = self.readiness.caught_up_as_of().filter(|at| Some(*at) > self.refetched);
-            let is_stopped =
-                self.refetched.is_some_and(|at| at.elapsed() >= CATALOG_DELAY) && self.is_every_replica_stopped();
-            if let Some(checked) = caught_up.or_else(|| is_stopped.then(Instant::now)) {
-                check.renew(checked);
-                self.refetched = None;
+            if let Some(checked) = caught_up.or_else(|| self.is_every_replica_stopped().then(Instant::now)) {
+                self.partition.last_check.renew(checked);
+                (self.refetched, self.barrier) = (None, None);
             }
         }
+    }
+
+    /// Starts a barrier unless one has passed or is running.
+    fn has_current_catalog(&mut self) -> bool {
+        self.barrier.take_if(|outcome| outcome.get() == Some(&false));
+        let outcome = self.barrier.get_or_insert_with(|| {
+            let (outcome, partition) = (Arc::new(OnceLock::new()), self.partition.clone());
+            let shared = outcome.clone();
+            self.partition.services.runtime.spawn_blocking(move || {
+                if *shared.get_or_init(|| partition.services.catalog.barrier().is_ok()) {
+                    partition.wake();
+                }
+            });
+            outcome
+        });
+        outcome.get() == Some(&true)
     }
 
     /// Why this replica answers no queries.
