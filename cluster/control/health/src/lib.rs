@@ -32,7 +32,7 @@ use boot::BootCounter;
 pub use clock::ClusterClock;
 use freshness::Freshness;
 use peers::{Peer, Port};
-pub use probes::{is_halted, log_position};
+pub use probes::{is_halted, log_position, reaches_controllers};
 pub use problem::{Cause, Problem};
 pub use witnesses::Witnesses;
 

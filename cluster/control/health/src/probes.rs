@@ -54,6 +54,19 @@ pub async fn is_halted(link: &Arc<dyn Link>, node: NodeId) -> Result<bool, RpcEr
     Ok(heartbeat_of(link, node).await?.halted)
 }
 
+/// Whether at least half of the running controllers answer this node on the bulk port.
+pub async fn reaches_controllers(link: &Arc<dyn Link>, state: &State) -> bool {
+    let controllers = state.topology().nodes_with(NodeRole::Controller).filter(|node| node.up);
+    let mut pings: JoinSet<_> = controllers.map(|node| ping(link.clone(), node.id, Port::Bulk, FAST.1)).collect();
+    let mut missing = pings.len().div_ceil(2);
+    while missing > 0
+        && let Some(joined) = pings.join_next().await
+    {
+        missing -= usize::from(matches!(report_join("ping", joined), Some(Ok(_))));
+    }
+    missing == 0
+}
+
 async fn heartbeat_of(link: &Arc<dyn Link>, node: NodeId) -> Result<Heartbeat, RpcError> {
     link.call_json(node, &HEARTBEAT, &(), NORMAL.1).await
 }

@@ -40,6 +40,10 @@ class Stream:
         (host,) = (node for node in self.lab.servers if list(node.data.glob(f"streams/*/*/{self.log()['epoch']}")))
         return host
 
+    def follower(self):
+        (follower,) = (node for node in self.lab.servers if list(node.data.glob("streams/*/*/*.replica")))
+        return follower
+
     def append(self):
         row = next(self.ids)
         headers = {"Idempotency-Key": str(row)}
@@ -51,6 +55,15 @@ class Stream:
     def append_and_check(self):
         expected = list(range(self.append() + 1))
         soon("every row", lambda: sorted(select_ids(self.lab.brokers[0], "s")) == expected)
+
+
+@contextlib.contextmanager
+def suspended(nodes):
+    for node in nodes:
+        node.signal(signal.SIGSTOP)
+    yield
+    for node in nodes:
+        node.signal(signal.SIGCONT)
 
 
 @scenario("one-controller")
@@ -82,12 +95,54 @@ def an_unreachable_host_does_not_drop_the_follower_that_must_replace_it(lab):
     host = stream.host()
     others = [node for node in lab.servers if node is not host]
     with dropped(lab.cluster.members, [host], PLANES["bulk"]):
-        # Otherwise the follower usually wins the race.
-        for step, seconds in (signal.SIGSTOP, 4), (signal.SIGCONT, 0):
-            for node in others:
-                node.signal(step)
-            time.sleep(seconds)
+        # A follower is as silent while it waits for a large response.
+        with suspended(others):
+            time.sleep(9)
         stream.append_and_check()
+
+
+@scenario("combined")
+def appends_from_its_own_process_do_not_make_a_host_reachable(lab):
+    stream = Stream(lab)
+    host, follower = stream.host(), stream.follower()
+    stream.url = follower.url("controller")
+    with dropped(lab.cluster.members, [host], PLANES["bulk"]):
+        with suspended([follower]), contextlib.suppress(TimeoutError):
+            time.sleep(1.5)
+            request("POST", host.url("controller") + "/tables/s/rows", {"id": 1}, {"Idempotency-Key": "1"}, 6)
+        stream.append_and_check()
+
+
+@scenario("one-controller")
+def an_unreachable_follower_does_not_replace_a_healthy_host(lab):
+    stream = Stream(lab)
+    host, follower = stream.host(), stream.follower()
+    with dropped(lab.cluster.members, [follower], PLANES["bulk"]):
+        time.sleep(7)
+        stream.append_and_check()
+    assert stream.host() is host
+
+
+@scenario("one-controller")
+def a_host_that_was_replaced_while_suspended_does_not_trust_its_old_log(lab):
+    stream, broker = Stream(lab), lab.brokers[0]
+    old, new = stream.host(), stream.follower()
+    with dropped(lab.cluster.members, [old], PLANES["control"]):
+        with suspended([old]):
+            stream.append_and_check()
+            time.sleep(3)
+            for node in new, broker:
+                node.kill()
+            broker.start()
+            broker.await_ready()
+        time.sleep(5)
+    deadline = time.monotonic() + 15
+    while time.monotonic() < deadline:
+        with contextlib.suppress(Flagged):
+            assert sorted(select_ids(broker, "s")) == [0, 1]
+        time.sleep(0.25)
+    new.start()
+    stream.append_and_check()
 
 
 @scenario("one-controller")

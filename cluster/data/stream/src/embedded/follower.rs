@@ -14,11 +14,12 @@ use cluster_base::durable;
 use cluster_base::rpc::{from_json, to_json};
 use cluster_catalog::State;
 use cluster_catalog::realtime::{RealtimeChange, StreamLog};
+use cluster_health::reaches_controllers;
 use cluster_types::{NodeId, TableIncarnation, feature_level};
 use serde::de::DeserializeOwned;
 
 use super::client::call;
-use super::host::{LogHost, failed, remove_dir};
+use super::host::{CUT_OFF_DELAY, LogHost, failed, remove_dir};
 use super::keys::{self, write_synced};
 use super::log::{FROZEN, Log};
 use super::protocol::{Base, Call, Follow, Followed, LogError};
@@ -80,7 +81,10 @@ pub(super) async fn follow(host: Arc<LogHost>, table: TableIncarnation, at: Stre
             Err(Failure::Ahead) => (follower.copy, follower.rebuilds) = (None, true),
             Err(Failure::Host(error)) => {
                 let delay = if error == LogError::Moving && !has_responded { OPEN_TIMEOUT } else { FAILOVER_DELAY };
-                if is_in_sync && failing_since.get_or_insert(started).elapsed() >= delay {
+                let failed_for = is_in_sync.then(|| failing_since.get_or_insert(started).elapsed());
+                if failed_for >= Some(delay)
+                    && (failed_for >= Some(CUT_OFF_DELAY) || reaches_controllers(&follower.host.link, &state).await)
+                {
                     tracing::warn!(%table, %error, "the host of a stream log has failed");
                     return follower.take_over(false).await;
                 }

@@ -18,6 +18,7 @@ use cluster_base::tasks::{Task, report_join};
 use cluster_catalog::realtime::{RealtimeChange, StreamLog};
 use cluster_catalog::state::Subject;
 use cluster_catalog::{Body, CatalogClient, Command, State, Table, Tombstone};
+use cluster_health::reaches_controllers;
 use cluster_types::stream_config::StreamSource;
 use cluster_types::sync::lock;
 use cluster_types::{NodeId, StreamConfig, TableIncarnation, feature_level};
@@ -30,12 +31,15 @@ use tokio::task::JoinHandle;
 use super::client::call;
 use super::follower;
 use super::keys::write_synced;
-use super::leader::Leader;
+use super::leader::{LAG_MAX, Leader};
 use super::log::{Log, file_offset, is_log_file};
 use super::protocol::{Call, LOG, LogError, Request, pack, unpack};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const WAIT_MAX: Duration = Duration::from_secs(5);
+/// When a host and its follower lose each other, the log must end up on the one that appends can reach. So a server that
+/// is cut off from the controllers waits this long, which outlasts any call, before it drops or replaces the other.
+pub(super) const CUT_OFF_DELAY: Duration = Duration::from_secs(20);
 /// The replacement of a lost log starts this far ahead, so that no offset is used twice and consumers record the loss.
 const LOST_LOG_GAP: u64 = 1_000_000_000_000;
 
@@ -243,7 +247,11 @@ impl LogHost {
             return self.install(table, at.epoch, |dir| self.copy(table, at, dir)).map(|()| None);
         }
         let trimmed = leader.log.trim(partition.first_open().start.offset);
-        if let Some(change) = leader.choose_followers(&state, table, local)? {
+        let mut change = leader.choose_followers(&state, table, local, LAG_MAX)?;
+        if change.is_some() && !block_on(reaches_controllers(&self.link, &state)) {
+            change = leader.choose_followers(&state, table, local, CUT_OFF_DELAY)?;
+        }
+        if let Some(change) = change {
             self.propose(change)?;
             // Appends that wait for a dropped follower can go on at once.
             let state = self.catalog.snapshot();

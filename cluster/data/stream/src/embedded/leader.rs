@@ -23,11 +23,7 @@ use super::protocol::{Appended, Follow, Followed, LogError};
 
 const REQUIRED_FILE: &str = "followers.json";
 /// A follower that has not caught up for this long is dropped, so that appends go on.
-const LAG_MAX: Duration = Duration::from_secs(3);
-/// The same while no append shows that this host can be reached. A follower that cannot reach it takes over sooner.
-const UNREACHED_LAG_MAX: Duration = Duration::from_secs(6);
-/// A follower that reaches its host calls again within this time.
-const CALL_INTERVAL_MAX: Duration = Duration::from_secs(1);
+pub(super) const LAG_MAX: Duration = Duration::from_secs(3);
 /// Longer than any call of a follower, which may hold rows that this log has lost.
 const FIRST_CALL_TIMEOUT: Duration = Duration::from_secs(12);
 /// Dropping a follower needs the controllers, so an append may wait in vain.
@@ -61,7 +57,6 @@ struct Followers {
 pub(super) struct Leader {
     pub log: Log,
     opened: Instant,
-    last_append: Mutex<Option<Instant>>,
     followers: Mutex<Followers>,
     /// The high watermark. `None` until every required follower has called.
     acknowledged: watch::Sender<Option<u64>>,
@@ -76,20 +71,14 @@ impl Leader {
             bytes => from_json(&bytes?).map_err(io::Error::other)?,
         };
         let followers = Mutex::new(Followers { required, progress: HashMap::new(), ahead: HashSet::new() });
-        let leader = Leader {
-            log: Log::open(dir)?,
-            opened: Instant::now(),
-            last_append: Mutex::new(None),
-            followers,
-            acknowledged: watch::Sender::new(None),
-        };
+        let leader =
+            Leader { log: Log::open(dir)?, opened: Instant::now(), followers, acknowledged: watch::Sender::new(None) };
         leader.adopt_followers(state, table);
         Ok(leader)
     }
 
     /// Writes to this server's disk. [`Leader::await_followers`] must follow.
     pub fn append(&self, key: u128, lines: &[u8], backlog_max: u64) -> Result<Appended, LogError> {
-        *lock(&self.last_append) = Some(Instant::now());
         // If this log has lost its tail, a follower must find that out before the offsets are used again.
         self.acknowledged.borrow().ok_or(LogError::Moving)?;
         let appended = self.log.append(key, lines, cluster_types::clock::now_ms(), backlog_max)?;
@@ -172,6 +161,7 @@ impl Leader {
         state: &State,
         table: TableIncarnation,
         host: NodeId,
+        lag_max: Duration,
     ) -> io::Result<Option<RealtimeChange>> {
         self.adopt_followers(state, table);
         let (listed, consumers) = (state.log_followers(table), state.consumers(table, 0));
@@ -181,13 +171,12 @@ impl Leader {
             return Ok(None);
         }
 
-        let last_append = *lock(&self.last_append);
+        let is_new = self.opened.elapsed() < FIRST_CALL_TIMEOUT.max(lag_max);
         let is_healthy = |node: &NodeId| {
             let is_listed = listed.nodes.contains(node);
             match followers.progress.get(node).and_then(|progress| progress.caught_up) {
-                Some(at) if is_listed && last_append < Some(at + CALL_INTERVAL_MAX) => at.elapsed() < UNREACHED_LAG_MAX,
-                Some(at) => at.elapsed() < LAG_MAX,
-                None => is_listed && (followers.ahead.contains(node) || self.opened.elapsed() < FIRST_CALL_TIMEOUT),
+                Some(at) => at.elapsed() < if is_listed { lag_max } else { LAG_MAX },
+                None => is_listed && (followers.ahead.contains(node) || is_new),
             }
         };
         let others = || consumers.iter().filter(|node| **node != host);
