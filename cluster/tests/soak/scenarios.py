@@ -10,6 +10,7 @@ import subprocess
 import threading
 import time
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 
 from harness import Process, request, wait_for
 
@@ -195,6 +196,22 @@ def a_restored_voter_does_not_vote_before_it_has_caught_up(lab):
     leader.start()
     lab.await_health()
     assert lab.is_whole(table)
+
+
+@scenario("one-controller")
+def retention_does_not_wait_for_a_slow_purge(lab):
+    table, dropped_table = lab.table("t"), lab.table("dropped")
+    dropped_table.call("DELETE", "/tables/dropped?retention=1s")
+    time.sleep(1.5)
+    # The purge waits for this server to delete its files.
+    lab.servers[0].signal(signal.SIGSTOP)
+    with ThreadPoolExecutor() as pool:
+        purge = pool.submit(table.call, "POST", "/periodictask/run?taskname=DeletedSegmentPurger")
+        time.sleep(0.5)
+        table.retention()
+        time.sleep(0.5)
+        assert not purge.done()
+        lab.servers[0].signal(signal.SIGCONT)
 
 
 @scenario("combined")

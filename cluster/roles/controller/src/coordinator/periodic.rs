@@ -103,12 +103,14 @@ impl TaskRun {
     }
 }
 
-type LatestRuns = BTreeMap<(PeriodicTask, Option<String>), TaskRun>;
+/// A task, and its table if it has one.
+type RunKey = (PeriodicTask, Option<String>);
+type LatestRuns = BTreeMap<RunKey, TaskRun>;
 
 #[derive(Default)]
 pub(super) struct Tasks {
-    /// When the run behind each of the latest results began. Held during a run, so that runs do not overlap.
-    started: Mutex<BTreeMap<(PeriodicTask, Option<String>), Instant>>,
+    /// When the run behind each of the latest results began. Each is locked during its run, so runs do not overlap.
+    started: Mutex<BTreeMap<RunKey, Arc<Mutex<Option<Instant>>>>>,
     latest: Mutex<LatestRuns>,
 }
 
@@ -131,35 +133,34 @@ impl Coordinator {
         });
     }
 
+    /// Each task has its own loop, because a purge can take minutes.
     pub(super) async fn schedule_tasks(self: &Arc<Self>) {
-        // When each task last ran for a partition, or else when this node became its lead.
-        let mut clocks: BTreeMap<(PeriodicTask, u32), (Instant, bool)> = BTreeMap::new();
+        join_all(PeriodicTask::ALL.iter().map(|task| self.schedule(*task))).await;
+    }
+
+    async fn schedule(self: &Arc<Self>, task: PeriodicTask) {
+        // When the task last ran for a partition, or else when this node became its lead.
+        let mut clocks: BTreeMap<u32, (Instant, bool)> = BTreeMap::new();
         loop {
             tokio::time::sleep(SCHEDULE_INTERVAL).await;
             let state = self.state();
-            let settings = Settings::of(state.configs());
             let led: Vec<u32> = (0..LEAD_PARTITIONS).filter(|p| self.lead_epoch(&state, *p).is_some()).collect();
-            clocks.retain(|(_, partition), _| led.contains(partition));
-            for &task in PeriodicTask::ALL {
-                let Some(period) = task.period(&settings) else { continue };
-                let (now, mut due) = (Instant::now(), BTreeSet::new());
-                for &partition in &led {
-                    let (since, has_run) = clocks.entry((task, partition)).or_insert((now, false));
-                    if now - *since >= if *has_run { period } else { period.min(FIRST_RUN_DELAY) } {
-                        (*since, *has_run) = (now, true);
-                        due.insert(partition);
-                    }
+            clocks.retain(|partition, _| led.contains(partition));
+            let Some(period) = task.period(&Settings::of(state.configs())) else { continue };
+            let (now, mut due) = (Instant::now(), BTreeSet::new());
+            for &partition in &led {
+                let (since, has_run) = clocks.entry(partition).or_insert((now, false));
+                if now - *since >= if *has_run { period } else { period.min(FIRST_RUN_DELAY) } {
+                    (*since, *has_run) = (now, true);
+                    due.insert(partition);
                 }
-                if due.is_empty() {
-                    continue;
-                }
-                let (this, mut targets) = (self.clone(), task.targets(&state));
-                targets.retain(|target| due.contains(&target.partition));
-                report_join(
-                    "periodic-tasks",
-                    tokio::task::spawn_blocking(move || this.run_locally(task, targets)).await,
-                );
             }
+            if due.is_empty() {
+                continue;
+            }
+            let (this, mut targets) = (self.clone(), task.targets(&state));
+            targets.retain(|target| due.contains(&target.partition));
+            report_join("periodic-tasks", tokio::task::spawn_blocking(move || this.run_locally(task, targets)).await);
         }
     }
 
@@ -203,8 +204,8 @@ impl Coordinator {
             }
         }
         runs.sort_by_key(|run| run.time_ms);
-        let mut latest = LatestRuns::new();
-        remember(&mut latest, &state, runs);
+        let mut latest: LatestRuns = runs.into_iter().map(|run| ((run.task, run.table.clone()), run)).collect();
+        latest.retain(|key, _| exists(&state, key));
         (latest.into_values().collect(), unreachable)
     }
 
@@ -218,19 +219,19 @@ impl Coordinator {
 
     fn run_locally(&self, task: PeriodicTask, targets: Vec<Target>) -> Vec<TaskRun> {
         let requested = Instant::now();
-        let mut started = lock(&self.tasks.started);
-        let (mut runs, mut executed, mut recorded_ms, now) = (Vec::new(), Vec::new(), None, Instant::now());
+        let (mut runs, mut recorded_ms, mut began) = (Vec::new(), None, None);
         for target in targets {
-            // Requests that queued behind a slow run share the next one, or their queue could grow without end.
             let key = (task, target.table.clone());
-            if started.get(&key).is_some_and(|at| *at > requested)
+            let slot = lock(&self.tasks.started).entry(key.clone()).or_default().clone();
+            let mut started = lock(&slot);
+            // Requests that queued behind a slow run share the next one, or their queue could grow without end.
+            if *started > Some(requested)
                 && let Some(run) = lock(&self.tasks.latest).get(&key)
             {
                 runs.push(run.clone());
                 continue;
             }
-            executed.push(key);
-            let state = self.state();
+            let (began, state) = (*began.get_or_insert_with(Instant::now), self.state());
             let table = target.table.as_ref().and_then(|name| state.table_by_name(name));
             let result = match self.lead_epoch(&state, target.partition) {
                 Some(epoch) => {
@@ -242,12 +243,14 @@ impl Coordinator {
             if let Err(error) = &result {
                 tracing::warn!(?task, table = target.table, error, "periodic task failed");
             }
-            runs.push(TaskRun::new(&state, task, target, Some(self.link.local()), result));
+            let run = TaskRun::new(&state, task, target, Some(self.link.local()), result);
+            lock(&self.tasks.latest).insert(key, run.clone());
+            *started = Some(began);
+            runs.push(run);
         }
-        let mut latest = lock(&self.tasks.latest);
-        remember(&mut latest, &self.state(), runs.clone());
-        started.extend(executed.into_iter().map(|key| (key, now)));
-        started.retain(|key, _| latest.contains_key(key));
+        let state = self.state();
+        lock(&self.tasks.latest).retain(|key, _| exists(&state, key));
+        lock(&self.tasks.started).retain(|key, slot| exists(&state, key) || Arc::strong_count(slot) > 1);
         runs
     }
 
@@ -286,7 +289,6 @@ impl Coordinator {
     }
 }
 
-fn remember(latest: &mut LatestRuns, state: &State, runs: Vec<TaskRun>) {
-    latest.extend(runs.into_iter().map(|run| ((run.task, run.table.clone()), run)));
-    latest.retain(|(_, table), _| table.as_ref().is_none_or(|name| state.table_by_name(name).is_some()));
+fn exists(state: &State, (_, table): &RunKey) -> bool {
+    table.as_ref().is_none_or(|name| state.table_by_name(name).is_some())
 }
