@@ -182,8 +182,8 @@ def a_replica_that_was_suspended_does_not_answer_with_its_old_rows(lab):
     soon("both rows", lambda: sorted(select_ids(node, "s")) == [0, 1])
 
 
-@scenario("one-controller")
-def requests_for_retention_share_a_run_when_one_is_slow(lab):
+def upsert_table(lab, segments_wanted):
+    """Creates `s` with one old row in each segment. Returns another table, through which to send requests."""
     table = lab.table("t")
     time_column = {"name": "ts", "dataType": "LONG", "format": "EPOCH", "granularity": "1:SECONDS"}
     schema = {"schemaName": "s", "primaryKeyColumns": ["ts"], "dateTimeFieldSpecs": [time_column]}
@@ -191,9 +191,30 @@ def requests_for_retention_share_a_run_when_one_is_slow(lab):
     config = {"tableName": "s", "tableType": "REALTIME", "segmentsConfig": segments, "upsertConfig": {"mode": "FULL"}}
     table.call("POST", "/schemas", schema)
     table.call("POST", "/tables", config | {"tableIndexConfig": {"streamConfigs": {"streamType": "http"}}})
-    soon("an append", lambda: table.call("POST", "/tables/s/rows", {"ts": 1_700_000_000_000}))
-    soon("the row", lambda: "1700000000000" in table.command("sql", "--csv", "SELECT ts FROM s"))
-    table.command("stream", "commit", "s")
+    for ts in range(1_700_000_000_000, 1_700_000_000_000 + segments_wanted):
+        soon("an append", lambda ts=ts: table.call("POST", "/tables/s/rows", {"ts": ts}))
+        soon("the row", lambda ts=ts: str(ts) in table.command("sql", "--csv", "SELECT ts FROM s"))
+        table.command("stream", "commit", "s")
+    return table
+
+
+@scenario("one-controller")
+def a_task_is_planned_without_a_server_whose_fsync_hangs(lab):
+    table = upsert_table(lab, 3)
+    lab.await_health()
+    lab.servers[0].control.hang_syncs = 1
+    table.call("POST", "/cluster/configs", {"key": "value"})
+    task = {"taskType": "UpsertCompactionTask", "tableName": "s_REALTIME", "taskConfigs": {"bufferTimePeriod": "0s"}}
+    # The first request comes before the server is recorded as down, and the second after.
+    for seconds in 20, 4:
+        table.timeout = seconds
+        table.call("POST", "/tasks/execute", task)
+    lab.servers[0].control.hang_syncs = 0
+
+
+@scenario("one-controller")
+def requests_for_retention_share_a_run_when_one_is_slow(lab):
+    table = upsert_table(lab, 1)
 
     def run_time(_):
         (found,) = table.call("POST", "/periodictask/run?taskname=RetentionManager&tableName=s")["runs"]

@@ -14,9 +14,11 @@ use roaring::RoaringBitmap;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::io::Write;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const QUERY_TIMEOUT: Duration = Duration::from_secs(600);
+/// How long a server that is recorded as down may stay silent. It may be sick and still have the only copy.
+const DOWN_TIMEOUT: Duration = Duration::from_secs(5);
 const CANCEL_POLL: Duration = Duration::from_millis(200);
 
 impl Controller {
@@ -53,14 +55,19 @@ impl Controller {
 }
 
 impl Distribution {
-    /// Rotated by ordinal, which spreads the work on a table over its servers.
+    /// Rotated by ordinal, which spreads the work on a table over its servers. Those that are down come last.
     pub(crate) fn loaded_replicas(&self, table: &Table, segment: &Segment) -> Vec<NodeId> {
         let (state, observed) = (self.catalog.snapshot(), self.observed.borrow().clone());
         let mut nodes = state.topology().replicas(table.incarnation, segment.ordinal).to_vec();
         nodes.retain(|node| observed.has(*node, table.incarnation, segment.ordinal, segment.generation));
         let first = segment.ordinal.0 as usize % nodes.len().max(1);
         nodes.rotate_left(first);
+        nodes.sort_by_cached_key(|node| self.is_down(*node));
         nodes
+    }
+
+    fn is_down(&self, node: NodeId) -> bool {
+        self.catalog.snapshot().topology().node(node).is_none_or(|node| !node.up)
     }
 
     pub(crate) fn request(&self, table: &Table, segment: &Segment) -> SegmentRequest {
@@ -132,9 +139,16 @@ impl Distribution {
     ) -> Result<(), RpcError> {
         block_on(async {
             let mut frames = self.link.call(node, method, to_json(request), Some(limit));
+            let mut last_frame = Instant::now();
             while !cancel.is_cancelled() {
-                let Ok(frame) = tokio::time::timeout(CANCEL_POLL, frames.try_next()).await else { continue };
+                let Ok(frame) = tokio::time::timeout(CANCEL_POLL, frames.try_next()).await else {
+                    if last_frame.elapsed() >= DOWN_TIMEOUT && self.is_down(node) {
+                        return Err(RpcError::Unreachable("it is down; see `gamay cluster status`".to_owned()));
+                    }
+                    continue;
+                };
                 let Some(frame) = frame? else { return Ok(()) };
+                last_frame = Instant::now();
                 out.write_all(&frame).map_err(|error| RpcError::Failed(error.to_string()))?;
             }
             Err(RpcError::Failed("cancelled".to_owned()))
