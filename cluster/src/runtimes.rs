@@ -10,6 +10,9 @@ use tokio::runtime::{Builder, Handle, Runtime};
 /// Nice value of bulk threads (E-15).
 const BULK_NICE: i32 = 15;
 
+/// A request to the controller keeps its thread while it waits for a server, so a few must not be able to take them all.
+const REQUEST_THREADS_MIN: usize = 32;
+
 /// Stack of a query above the leaves: DataFusion follows a chain of ANDs term by term. Only what is used of it takes memory.
 const STACK_BYTES: usize = 256 << 20;
 
@@ -54,7 +57,7 @@ impl Runtimes {
         };
         let bulk = Builder::new_multi_thread()
             .worker_threads(cores.max(1))
-            .max_blocking_threads(cores.max(2) * 2)
+            .max_blocking_threads((cores * 2).max(REQUEST_THREADS_MIN))
             .thread_name("bulk")
             .on_thread_start(behind.clone())
             .enable_all()

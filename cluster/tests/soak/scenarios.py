@@ -199,6 +199,18 @@ def a_restored_voter_does_not_vote_before_it_has_caught_up(lab):
 
 
 @scenario("one-controller")
+def requests_that_wait_for_a_server_do_not_delay_others(lab):
+    table = lab.table("t")
+    lab.servers[0].signal(signal.SIGSTOP)
+    with ThreadPoolExecutor(8) as pool:
+        reloads = [pool.submit(table.reload) for _ in range(8)]
+        time.sleep(1)
+        table.call("POST", "/cluster/configs", {"key": "value"})
+        assert not any(reload.done() for reload in reloads)
+        lab.servers[0].signal(signal.SIGCONT)
+
+
+@scenario("one-controller")
 def retention_does_not_wait_for_a_slow_purge(lab):
     table, dropped_table = lab.table("t"), lab.table("dropped")
     dropped_table.call("DELETE", "/tables/dropped?retention=1s")
