@@ -7,6 +7,7 @@ import json
 import tarfile
 import tempfile
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from harness import SingleNode, request, wait_for
@@ -100,6 +101,25 @@ def jobs_replace_a_range_or_the_table(node):
 class QuietFiles(http.server.SimpleHTTPRequestHandler):
     def log_message(self, *_):
         pass
+
+
+def test_batch_archives_are_unpacked_one_at_a_time(args):
+    manifest, packed = tarfile.TarInfo("all_segments_metadata"), io.BytesIO()
+    manifest.size = 60 << 20
+    with tarfile.open(fileobj=packed, mode="w:gz") as archive:
+        archive.addfile(manifest, io.BytesIO(b"a" * manifest.size))
+    with SingleNode(args.gamay) as node, ThreadPoolExecutor(16) as pool:
+        table = ChangingTable(node, "batches", {"id": "INT"})
+
+        def peak_mib():
+            return int(Path(f"/proc/{node.process.pid}/status").read_text().partition("VmHWM:")[2].split()[0]) >> 10
+
+        def push(_):
+            return refusal(lambda: table.call("/segments/batchUpload?tableName=@", packed.getvalue()))
+
+        before = peak_mib()
+        assert all("needs two lines" in error for error in pool.map(push, range(16)))
+        assert peak_mib() - before < 400
 
 
 def segments_are_fetched_from_allowed_uris(node):

@@ -1,6 +1,7 @@
 //! Pushes that name their files by URI. The controller always copies and verifies the file, so it needs no metadata.
 
 use crate::extract::Parameters;
+use crate::memory::reserve_body;
 use crate::parameters::{flag, in_database, parse_type};
 use crate::staging::Staging;
 use crate::{ApiError, AppState, receive, uploads};
@@ -14,10 +15,13 @@ use cluster_types::TableType;
 use serde_json::{Value, json};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use tokio::sync::Mutex;
 
 /// The file of a batch's archive that has a line with a name and a line with a URI for each segment.
 const MANIFEST: &str = "all_segments_metadata";
 const UNPACKED_BYTES_MAX: u64 = 64 << 20;
+/// One archive is unpacked at a time, because its memory can be reserved only afterwards.
+static UNPACKING: Mutex<()> = Mutex::const_new(());
 
 /// Writes a pushed segment to `path`, from the body or from the header `DOWNLOAD_URI`.
 pub(crate) async fn receive_segment(app: &AppState, request: Request, path: &Path) -> Result<(), ApiError> {
@@ -65,14 +69,20 @@ pub(super) async fn batch(
     let archive = staging.path().join("archive");
     receive::file(request, &archive, &app.limits).await?;
     let unreadable = |error| ApiError::bad_request(format!("cannot read the archive: {error}"));
+    let turn = UNPACKING.lock().await;
+    let unpack = move |_: &_| read_manifest(&archive).map(|manifest| (manifest, turn)).map_err(unreadable);
+    let (manifest, turn) = app.control(unpack).await?;
+    let mut memory = None;
+    reserve_body(&mut memory, manifest.iter().map(|(name, uri)| name.len() + uri.len()).sum()).await?;
+    drop(turn);
     let mut files = Vec::new();
-    for (name, uri) in app.control(move |_| read_manifest(&archive).map_err(unreadable)).await? {
+    for (name, uri) in manifest {
         let path = staging.path().join(files.len().to_string());
         fetch(&app, uri, path.clone()).await?;
         files.push(SegmentFile { name, path, checked: false });
     }
     let pushed = app.control(move |controller| {
-        let _in_use = staging;
+        let _in_use = (staging, memory);
         controller.push(&table, files, Vec::new(), if refresh { PushMode::ReplaceByName } else { PushMode::Append })
     });
     let pushed = pushed.await;
