@@ -14,6 +14,8 @@ from soak.nodes import PLANES, run
 from soak.scenarios import scenario, soon
 from soak.tables import Flagged, select_ids
 
+COMPACTION = {"taskType": "UpsertCompactionTask", "tableName": "s_REALTIME", "taskConfigs": {"bufferTimePeriod": "0s"}}
+
 
 class Stream:
     """A table in which the row at each offset has that offset as its id."""
@@ -182,12 +184,13 @@ def a_replica_that_was_suspended_does_not_answer_with_its_old_rows(lab):
     soon("both rows", lambda: sorted(select_ids(node, "s")) == [0, 1])
 
 
-def upsert_table(lab, segments_wanted):
+def upsert_table(lab, segments_wanted, replication=3):
     """Creates `s` with one old row in each segment. Returns another table, through which to send requests."""
     table = lab.table("t")
     time_column = {"name": "ts", "dataType": "LONG", "format": "EPOCH", "granularity": "1:SECONDS"}
     schema = {"schemaName": "s", "primaryKeyColumns": ["ts"], "dateTimeFieldSpecs": [time_column]}
-    segments = {"timeColumnName": "ts", "replication": 3, "retentionTimeUnit": "DAYS", "retentionTimeValue": "7"}
+    retention = {"retentionTimeUnit": "DAYS", "retentionTimeValue": "7"}
+    segments = {"timeColumnName": "ts", "replication": replication, **retention}
     config = {"tableName": "s", "tableType": "REALTIME", "segmentsConfig": segments, "upsertConfig": {"mode": "FULL"}}
     table.call("POST", "/schemas", schema)
     table.call("POST", "/tables", config | {"tableIndexConfig": {"streamConfigs": {"streamType": "http"}}})
@@ -204,21 +207,39 @@ def a_task_is_planned_without_a_server_whose_fsync_hangs(lab):
     lab.await_health()
     lab.servers[0].control.hang_syncs = 1
     table.call("POST", "/cluster/configs", {"key": "value"})
-    task = {"taskType": "UpsertCompactionTask", "tableName": "s_REALTIME", "taskConfigs": {"bufferTimePeriod": "0s"}}
     # The first request comes before the server is recorded as down, and the second after.
     for seconds in 20, 4:
         table.timeout = seconds
-        table.call("POST", "/tasks/execute", task)
+        table.call("POST", "/tasks/execute", COMPACTION)
     lab.servers[0].control.hang_syncs = 0
+
+
+@scenario("one-controller")
+def a_task_waits_for_a_sick_server_that_has_the_only_copy(lab):
+    table = upsert_table(lab, 1, replication=1)
+    (server,) = (node for node in lab.servers if list(node.data.glob("streams/*/*/*")))
+    server.control.hang_syncs = 1
+    table.call("POST", "/cluster/configs", {"key": "value"})
+    lab.await_cause(server, "catalog", "disk_failed")
+    with ThreadPoolExecutor() as pool:
+        planned = pool.submit(table.call, "POST", "/tasks/execute", COMPACTION)
+        # After 5 s the controller would try another replica. After 10 s the server itself gives up.
+        time.sleep(6.5)
+        assert not planned.done(), planned.result()
+        server.control.hang_syncs = 0
+    planned.result()
 
 
 @scenario("one-controller")
 def requests_for_retention_share_a_run_when_one_is_slow(lab):
     table = upsert_table(lab, 1)
 
-    def run_time(_):
-        (found,) = table.call("POST", "/periodictask/run?taskname=RetentionManager&tableName=s")["runs"]
-        return found["timeMs"]
+    def run_time(number):
+        # Each request passes the other table first, and at another time.
+        time.sleep(0.1 * number)
+        runs = table.call("POST", "/periodictask/run?taskname=RetentionManager")["runs"]
+        assert [run["table"] for run in runs] == ["t_OFFLINE", "s_REALTIME"], runs
+        return runs[1]["timeMs"]
 
     # The first run waits for this consumer.
     lab.servers[0].signal(signal.SIGSTOP)

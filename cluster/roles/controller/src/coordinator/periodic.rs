@@ -223,7 +223,11 @@ impl Coordinator {
         for target in targets {
             let key = (task, target.table.clone());
             let slot = lock(&self.tasks.started).entry(key.clone()).or_default().clone();
-            let mut started = lock(&slot);
+            let mut started = slot.try_lock().unwrap_or_else(|_| {
+                // What follows a wait counts as a new run, which the requests that came meanwhile can share.
+                (recorded_ms, began) = (None, None);
+                lock(&slot)
+            });
             // Requests that queued behind a slow run share the next one, or their queue could grow without end.
             if *started > Some(requested)
                 && let Some(run) = lock(&self.tasks.latest).get(&key)

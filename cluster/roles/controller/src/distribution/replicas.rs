@@ -17,9 +17,22 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 const QUERY_TIMEOUT: Duration = Duration::from_secs(600);
-/// How long a server that is recorded as down may stay silent. It may be sick and still have the only copy.
+/// How long a server that is recorded as down may stay silent, if another replica could answer instead.
 const DOWN_TIMEOUT: Duration = Duration::from_secs(5);
 const CANCEL_POLL: Duration = Duration::from_millis(200);
+
+/// The server that a call goes to.
+#[derive(Clone, Copy)]
+pub(crate) struct Callee {
+    node: NodeId,
+    has_fallback: bool,
+}
+
+impl From<NodeId> for Callee {
+    fn from(node: NodeId) -> Callee {
+        Callee { node, has_fallback: false }
+    }
+}
 
 impl Controller {
     /// The rows of a committed upsert segment, delete markers included, that no committed row has replaced.
@@ -80,15 +93,17 @@ impl Distribution {
         &self,
         table: &Table,
         segment: &Segment,
-        call: impl Fn(NodeId, SegmentRequest) -> Result<T, RpcError>,
+        call: impl Fn(Callee, SegmentRequest) -> Result<T, RpcError>,
     ) -> Result<T> {
         let name = &segment.name;
         let mut failure = match self.load_failure(table, segment) {
             Some(reason) => Error::Refused(format!("segment `{name}` cannot be loaded: {reason}")),
             None => Error::Busy(format!("no server has loaded segment `{name}`; see `gamay cluster status`")),
         };
-        for node in self.loaded_replicas(table, segment) {
-            failure = match call(node, self.request(table, segment)) {
+        let nodes = self.loaded_replicas(table, segment);
+        for (tried, &node) in nodes.iter().enumerate() {
+            let has_fallback = nodes[tried + 1..].iter().any(|other| !self.is_down(*other));
+            failure = match call(Callee { node, has_fallback }, self.request(table, segment)) {
                 Ok(value) => return Ok(value),
                 Err(RpcError::Refused(reason)) => Error::Refused(reason),
                 Err(error) => Error::Busy(format!("segment `{name}`: {error}")),
@@ -118,19 +133,19 @@ impl Distribution {
 
     pub(crate) fn query<T: DeserializeOwned>(
         &self,
-        node: NodeId,
+        callee: impl Into<Callee>,
         method: &'static Method,
         request: &impl Serialize,
     ) -> Result<T, RpcError> {
         let mut bytes = Vec::new();
-        self.receive(node, method, request, QUERY_TIMEOUT, &Cancel::new(), &mut bytes)?;
+        self.receive(callee.into(), method, request, QUERY_TIMEOUT, &Cancel::new(), &mut bytes)?;
         from_json(&bytes)
     }
 
     /// Writes the response frames to `out`. Blocks.
     pub(crate) fn receive(
         &self,
-        node: NodeId,
+        Callee { node, has_fallback }: Callee,
         method: &'static Method,
         request: &impl Serialize,
         limit: Duration,
@@ -142,7 +157,7 @@ impl Distribution {
             let mut last_frame = Instant::now();
             while !cancel.is_cancelled() {
                 let Ok(frame) = tokio::time::timeout(CANCEL_POLL, frames.try_next()).await else {
-                    if last_frame.elapsed() >= DOWN_TIMEOUT && self.is_down(node) {
+                    if has_fallback && last_frame.elapsed() >= DOWN_TIMEOUT && self.is_down(node) {
                         return Err(RpcError::Unreachable("it is down; see `gamay cluster status`".to_owned()));
                     }
                     continue;
