@@ -54,10 +54,11 @@ pub async fn is_halted(link: &Arc<dyn Link>, node: NodeId) -> Result<bool, RpcEr
     Ok(heartbeat_of(link, node).await?.halted)
 }
 
-/// Whether at least half of the running controllers answer this node on the bulk port.
+/// Whether at least half of the other running controllers answer this node on the bulk port.
 pub async fn reaches_controllers(link: &Arc<dyn Link>, state: &State) -> bool {
-    let controllers = state.topology().nodes_with(NodeRole::Controller).filter(|node| node.up);
-    let mut pings: JoinSet<_> = controllers.map(|node| ping(link.clone(), node.id, Port::Bulk, FAST.1)).collect();
+    let controllers = state.topology().nodes_with(NodeRole::Controller);
+    let others = controllers.filter(|node| node.up && node.id != link.local());
+    let mut pings: JoinSet<_> = others.map(|node| ping(link.clone(), node.id, Port::Bulk, FAST.1)).collect();
     let mut missing = pings.len().div_ceil(2);
     while missing > 0
         && let Some(joined) = pings.join_next().await

@@ -110,7 +110,8 @@ def appends_from_its_own_process_do_not_make_a_host_reachable(lab):
     stream.url = follower.url("controller")
     with dropped(lab.cluster.members, [host], PLANES["bulk"]):
         with suspended([follower]), contextlib.suppress(TimeoutError):
-            time.sleep(1.5)
+            # Long enough for the follower to be recorded as down, which leaves the host one other controller.
+            time.sleep(3.5)
             request("POST", host.url("controller") + "/tables/s/rows", {"id": 1}, {"Idempotency-Key": "1"}, 6)
         stream.append_and_check()
 
