@@ -241,7 +241,7 @@ test-api: $(CONSOLE)/dist/index.html.gz
 	python3 cluster/tests/api/check.py $(RELEASE)
 
 compat: dev
-	python3 cluster/tests/compat/check.py --gamay $(GAMAY_DEV)
+	$(TESTS_PATH) python3 cluster/tests/compat/check.py --gamay $(GAMAY_DEV)
 
 WORKERS ?= 3
 PYTHON_TESTS := cluster/tests/system perf/test_bench.py perf/test_analytics.py
