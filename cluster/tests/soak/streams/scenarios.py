@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from harness import request
 
-from soak.faults import copy_running, dropped, fill_disk
+from soak.faults import Faults, copy_running, dropped, fill_disk
 from soak.nodes import PLANES, run
 from soak.scenarios import scenario, soon
 from soak.tables import Flagged, select_ids
@@ -148,21 +148,87 @@ def a_host_that_was_replaced_while_suspended_does_not_trust_its_old_log(lab):
     stream.append_and_check()
 
 
-@scenario("one-controller")
-def a_restored_host_takes_back_no_acknowledged_row(lab):
-    stream, copy = Stream(lab), lab.cluster.folder / "old-data"
-    host = stream.host()
-    copy_running(host, copy)
+def restore(stream, node, while_down=lambda: None):
+    """Restarts a server from a copy of its directory that lacks five acknowledged rows."""
+    copy = stream.lab.cluster.folder / "old-data"
+    copy_running(node, copy)
     for _ in range(5):
         stream.append()
-    host.kill()
-    shutil.rmtree(host.data)
-    run("mv", copy, host.data)
-    host.start()
-    host.await_ready()
+    node.kill()
+    while_down()
+    shutil.rmtree(node.data)
+    run("mv", copy, node.data)
+    node.start()
+    node.await_ready()
+
+
+@scenario("one-controller")
+def a_restored_host_takes_back_no_acknowledged_row(lab):
+    stream = Stream(lab)
+    restore(stream, stream.host())
     stream.append_and_check()
     stream.host()
     stream.append_and_check()
+
+
+@scenario("one-controller")
+def a_follower_whose_fsync_fails_keeps_its_copy(lab):
+    stream = Stream(lab)
+    host, follower = stream.host(), stream.follower()
+    restore(stream, host, lambda: setattr(follower.control, "syncs_to_fail", 1 << 60))
+    time.sleep(6)
+    follower.control.syncs_to_fail = 0
+    stream.append_and_check()
+
+
+def outlast_failover(stream, other):
+    """While the only whole copy is down, no query lacks its rows without a flag."""
+    deadline = time.monotonic() + 25
+    while time.monotonic() < deadline:
+        with contextlib.suppress(Flagged):
+            assert len(select_ids(stream.lab.brokers[0], "s")) == 6
+        time.sleep(0.5)
+    other.start()
+    stream.append_and_check()
+
+
+@scenario("one-controller")
+def a_restored_host_waits_for_a_follower_that_is_down(lab):
+    stream = Stream(lab)
+    host, follower = stream.host(), stream.follower()
+    restore(stream, host, follower.kill)
+    outlast_failover(stream, follower)
+
+
+@scenario("one-controller")
+def a_restored_follower_does_not_replace_a_host_that_is_down(lab):
+    stream = Stream(lab)
+    host, follower = stream.host(), stream.follower()
+    restore(stream, follower, host.kill)
+    outlast_failover(stream, host)
+
+
+def lose_one_of_two(stream, lost, restarted):
+    for node in lost, restarted:
+        node.kill()
+    restarted.start()
+    restarted.await_ready()
+    stream.lab.cluster.forget(lost)
+    Faults(stream.lab.cluster, rng=None, proxy=None).remove(lost, "--force")
+    stream.append_and_check()
+
+
+@scenario("one-controller")
+def a_restarted_host_goes_on_once_its_lost_follower_is_removed(lab):
+    stream = Stream(lab)
+    host = stream.host()
+    lose_one_of_two(stream, stream.follower(), host)
+
+
+@scenario("one-controller")
+def a_restarted_follower_takes_over_once_its_lost_host_is_removed(lab):
+    stream = Stream(lab)
+    lose_one_of_two(stream, stream.host(), stream.follower())
 
 
 @scenario("combined")

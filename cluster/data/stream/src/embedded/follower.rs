@@ -21,7 +21,7 @@ use serde::de::DeserializeOwned;
 use super::client::call;
 use super::host::{CUT_OFF_DELAY, LogHost, failed, remove_dir};
 use super::keys::{self, write_synced};
-use super::log::{FROZEN, Log};
+use super::log::{FROZEN, Log, unless_damaged};
 use super::protocol::{Base, Call, Follow, Followed, LogError};
 
 const BASE_FILE: &str = "base.json";
@@ -82,7 +82,9 @@ pub(super) async fn follow(host: Arc<LogHost>, table: TableIncarnation, at: Stre
             Err(Failure::Host(error)) => {
                 let delay = if error == LogError::Moving && !has_responded { OPEN_TIMEOUT } else { FAILOVER_DELAY };
                 let failed_for = is_in_sync.then(|| failing_since.get_or_insert(started).elapsed());
+                let has_every_row = follower.host.is_verified(table) || state.topology().node(at.host).is_none();
                 if failed_for >= Some(delay)
+                    && has_every_row
                     && (failed_for >= Some(CUT_OFF_DELAY) || reaches_controllers(&follower.host.link, &state).await)
                 {
                     tracing::warn!(%table, %error, "the host of a stream log has failed");
@@ -179,6 +181,9 @@ impl Follower {
             let log = self.local(move || finish_copy(&dir, epoch)).await?;
             (self.copy, self.rebuilds) = (Some(LocalCopy { log: Arc::new(log), is_partial: false }), false);
         }
+        if self.acknowledges() && !self.is_behind {
+            self.host.mark_verified(self.table);
+        }
         Ok(())
     }
 
@@ -230,7 +235,7 @@ impl Follower {
         let is_open = self.acknowledges();
         let propose = move || {
             let node = host.link.local();
-            if is_open || newest_copy(&dir, epoch)?.is_some_and(|(_, copy)| Log::open(&copy).is_ok()) {
+            if is_open || has_intact_copy(&dir, epoch)? {
                 return host.propose(RealtimeChange::TakeOverLog { table, node, expected_epoch: epoch, keep_host });
             }
             let mut listed = host.catalog.snapshot().log_followers(table);
@@ -284,6 +289,11 @@ fn newest_copy(dir: &Path, epoch: u64) -> io::Result<Option<(u64, PathBuf)>> {
     Ok(copies.map(|(of, _, path)| (of, path)).max())
 }
 
+fn has_intact_copy(dir: &Path, epoch: u64) -> io::Result<bool> {
+    let Some((_, copy)) = newest_copy(dir, epoch)? else { return Ok(false) };
+    Ok(unless_damaged(Log::open(&copy))?.is_some())
+}
+
 fn rename(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
     // The folders of the table, the cluster and all streams may be new.
@@ -324,18 +334,14 @@ pub(super) fn reuse_copy(dir: &Path, epoch: u64, base: Option<Base>) -> io::Resu
     let current = copy_dir(dir, epoch, REPLICA);
     if of < epoch {
         let Some(base) = base.filter(|base| base.epoch == of) else { return Ok(None) };
-        if let Err(error) = Log::truncate(&copy, base.end) {
-            tracing::warn!(%error, "the copy of a stream log is unusable; making a new one");
+        if unless_damaged(Log::truncate(&copy, base.end))?.is_none() {
             return remove_dir(&copy).map(|()| None);
         }
         rename(&copy, &current)?;
     }
-    match Log::open(&current) {
-        Ok(log) => remove_copies_except(dir, epoch, &current).map(|()| Some(log)),
-        Err(error) => {
-            tracing::warn!(%error, "the copy of a stream log is unusable; making a new one");
-            remove_dir(&current).map(|()| None)
-        }
+    match unless_damaged(Log::open(&current))? {
+        Some(log) => remove_copies_except(dir, epoch, &current).map(|()| Some(log)),
+        None => remove_dir(&current).map(|()| None),
     }
 }
 

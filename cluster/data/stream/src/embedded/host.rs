@@ -4,7 +4,7 @@
 //! the log of epoch `e` for good, copies it to the directory of `e + 1`, and then swaps the epoch in the catalog. After an
 //! abandoned move the host moves the log to itself.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
@@ -52,6 +52,8 @@ pub struct LogHost {
     pub(super) catalog: Arc<dyn CatalogClient>,
     runtime: Handle,
     logs: Mutex<HashMap<TableIncarnation, Opened>>,
+    /// See [`LogHost::is_verified`].
+    verified: Mutex<HashSet<TableIncarnation>>,
 }
 
 impl LogHost {
@@ -63,7 +65,8 @@ impl LogHost {
         runtime: Handle,
     ) -> Arc<LogHost> {
         let root = data_dir.join("streams").join(catalog.snapshot().cluster().to_string());
-        let host = Arc::new(LogHost { root, link, catalog, runtime, logs: Mutex::default() });
+        let host =
+            Arc::new(LogHost { root, link, catalog, runtime, logs: Mutex::default(), verified: Mutex::default() });
         let weak = Arc::downgrade(&host);
         let handler = move |request: rpc::Request| {
             let answer = LogHost::answer(weak.clone(), request.caller, request.body);
@@ -83,6 +86,7 @@ impl LogHost {
             return Ok(());
         }
         self.logs().remove(&tombstone.table);
+        lock(&self.verified).remove(&tombstone.table);
         remove_dir(&self.root.join(tombstone.table.to_string()))
     }
 
@@ -97,6 +101,16 @@ impl LogHost {
             }
         }
         Ok(offsets.into_iter().min())
+    }
+
+    /// Whether this process has compared its copy with another in-sync one, or has the only one. A server cannot tell a
+    /// crash from a restore of its directory, so until then it neither drops a silent follower nor replaces a silent host.
+    pub(super) fn is_verified(&self, table: TableIncarnation) -> bool {
+        lock(&self.verified).contains(&table)
+    }
+
+    pub(super) fn mark_verified(&self, table: TableIncarnation) {
+        lock(&self.verified).insert(table);
     }
 
     fn logs(&self) -> MutexGuard<'_, HashMap<TableIncarnation, Opened>> {
@@ -247,9 +261,13 @@ impl LogHost {
             return self.install(table, at.epoch, |dir| self.copy(table, at, dir)).map(|()| None);
         }
         let trimmed = leader.log.trim(partition.first_open().start.offset);
-        let mut change = leader.choose_followers(&state, table, local, LAG_MAX)?;
+        if !has_followers(&state, table) || leader.covers_any(&state.log_followers(table).nodes) {
+            self.mark_verified(table);
+        }
+        let choose = |lag_max| leader.choose_followers(&state, table, local, lag_max, self.is_verified(table));
+        let mut change = choose(LAG_MAX)?;
         if change.is_some() && !block_on(reaches_controllers(&self.link, &state)) {
-            change = leader.choose_followers(&state, table, local, CUT_OFF_DELAY)?;
+            change = choose(CUT_OFF_DELAY)?;
         }
         if let Some(change) = change {
             self.propose(change)?;

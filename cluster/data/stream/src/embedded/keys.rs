@@ -27,7 +27,10 @@ impl Keys {
         while let Some((header, _)) = frame::next(&mut rest) {
             keys.insert(header);
         }
-        if rest.is_empty() { Ok(keys) } else { Err(io::Error::other(format!("{} is damaged", path.display()))) }
+        if !rest.is_empty() {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, format!("{} is damaged", path.display())));
+        }
+        Ok(keys)
     }
 
     pub fn get(&self, key: u128) -> Option<Header> {

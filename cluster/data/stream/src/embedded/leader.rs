@@ -80,10 +80,24 @@ impl Leader {
     /// Writes to this server's disk. [`Leader::await_followers`] must follow.
     pub fn append(&self, key: u128, lines: &[u8], backlog_max: u64) -> Result<Appended, LogError> {
         // If this log has lost its tail, a follower must find that out before the offsets are used again.
-        self.acknowledged.borrow().ok_or(LogError::Moving)?;
+        self.high_watermark()?;
         let appended = self.log.append(key, lines, cluster_types::clock::now_ms(), backlog_max)?;
         self.advance(&lock(&self.followers));
         Ok(appended)
+    }
+
+    fn high_watermark(&self) -> Result<u64, LogError> {
+        let reason = "its host has started and waits for a server with another copy; start that server, or remove it \
+                      from the cluster if it is lost";
+        let is_overdue = || self.opened.elapsed() >= FIRST_CALL_TIMEOUT;
+        let unknown = || if is_overdue() { LogError::Failed(reason.to_owned()) } else { LogError::Moving };
+        self.acknowledged.borrow().ok_or_else(unknown)
+    }
+
+    /// Whether one of these followers has reported a complete copy that is no longer than this log.
+    pub fn covers_any(&self, nodes: &[NodeId]) -> bool {
+        let followers = lock(&self.followers);
+        nodes.iter().any(|node| followers.progress.contains_key(node))
     }
 
     pub async fn await_followers(&self, end: u64) -> Result<(), LogError> {
@@ -105,7 +119,7 @@ impl Leader {
 
     /// The high watermark, and acknowledged frames from the one that holds `offset`.
     pub fn read(&self, offset: u64) -> Result<(u64, Vec<u8>), LogError> {
-        let end = self.acknowledged.borrow().ok_or(LogError::Moving)?;
+        let end = self.high_watermark()?;
         // The consumer may have read further from an earlier host or process, or the log may have moved on.
         if offset > end && (offset <= *self.log.durable.borrow() || self.log.is_frozen()) {
             return Err(LogError::Moving);
@@ -115,7 +129,7 @@ impl Leader {
     }
 
     pub fn offset_at(&self, time_ms: i64) -> Result<u64, LogError> {
-        let end = self.acknowledged.borrow().ok_or(LogError::Moving)?;
+        let end = self.high_watermark()?;
         Ok(self.log.offset_at(time_ms)?.min(end))
     }
 
@@ -162,6 +176,7 @@ impl Leader {
         table: TableIncarnation,
         host: NodeId,
         lag_max: Duration,
+        is_verified: bool,
     ) -> io::Result<Option<RealtimeChange>> {
         self.adopt_followers(state, table);
         let (listed, consumers) = (state.log_followers(table), state.consumers(table, 0));
@@ -171,7 +186,7 @@ impl Leader {
             return Ok(None);
         }
 
-        let is_new = self.opened.elapsed() < FIRST_CALL_TIMEOUT.max(lag_max);
+        let is_new = !is_verified || self.opened.elapsed() < FIRST_CALL_TIMEOUT.max(lag_max);
         let is_healthy = |node: &NodeId| {
             let is_listed = listed.nodes.contains(node);
             match followers.progress.get(node).and_then(|progress| progress.caught_up) {

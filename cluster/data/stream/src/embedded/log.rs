@@ -86,10 +86,22 @@ fn list_files(dir: &Path) -> io::Result<Vec<u64>> {
 }
 
 fn damaged(dir: &Path, offset: u64) -> io::Error {
-    io::Error::other(format!(
+    let message = format!(
         "{} is damaged at offset {offset}; restore it, or move it away and restart to go on without its uncommitted rows",
         dir.display()
-    ))
+    );
+    io::Error::new(io::ErrorKind::InvalidData, message)
+}
+
+/// `None` if the log's files are damaged or missing. Any other error may pass, and is no reason to give up its rows.
+pub(super) fn unless_damaged<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::NotFound) => {
+            tracing::warn!(%error, "the copy of a stream log is damaged");
+            Ok(None)
+        }
+        other => other.map(Some),
+    }
 }
 
 impl Log {
