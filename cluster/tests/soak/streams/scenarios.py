@@ -208,6 +208,27 @@ def a_restored_follower_does_not_replace_a_host_that_is_down(lab):
     outlast_failover(stream, host)
 
 
+def restart_both_after(stream, harm):
+    host, follower = stream.host(), stream.follower()
+    stream.append()
+    for node in host, follower:
+        node.kill()
+    harm(next(host.data.glob(f"streams/*/*/{stream.log()['epoch']}")))
+    for node in host, follower:
+        node.start()
+    stream.append_and_check()
+
+
+@scenario("one-controller")
+def a_restarted_follower_replaces_a_host_whose_log_is_missing(lab):
+    restart_both_after(Stream(lab), shutil.rmtree)
+
+
+@scenario("one-controller")
+def a_restarted_follower_replaces_a_host_whose_log_is_damaged(lab):
+    restart_both_after(Stream(lab), lambda log: (log / "keys").write_text("damaged"))
+
+
 def lose_one_of_two(stream, lost, restarted):
     for node in lost, restarted:
         node.kill()

@@ -22,7 +22,7 @@ use super::client::call;
 use super::host::{CUT_OFF_DELAY, LogHost, failed, remove_dir};
 use super::keys::{self, write_synced};
 use super::log::{FROZEN, Log, unless_damaged};
-use super::protocol::{Base, Call, Follow, Followed, LogError};
+use super::protocol::{Base, Call, Follow, Followed, LOST, LogError};
 
 const BASE_FILE: &str = "base.json";
 const REPLICA: &str = "replica";
@@ -82,9 +82,9 @@ pub(super) async fn follow(host: Arc<LogHost>, table: TableIncarnation, at: Stre
             Err(Failure::Host(error)) => {
                 let delay = if error == LogError::Moving && !has_responded { OPEN_TIMEOUT } else { FAILOVER_DELAY };
                 let failed_for = is_in_sync.then(|| failing_since.get_or_insert(started).elapsed());
-                let has_every_row = follower.host.is_verified(table) || state.topology().node(at.host).is_none();
+                let is_host_lost = error == LOST || state.topology().node(at.host).is_none();
                 if failed_for >= Some(delay)
-                    && has_every_row
+                    && (is_host_lost || follower.host.is_verified(table))
                     && (failed_for >= Some(CUT_OFF_DELAY) || reaches_controllers(&follower.host.link, &state).await)
                 {
                     tracing::warn!(%table, %error, "the host of a stream log has failed");

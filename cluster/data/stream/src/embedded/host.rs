@@ -32,8 +32,8 @@ use super::client::call;
 use super::follower;
 use super::keys::write_synced;
 use super::leader::{LAG_MAX, Leader};
-use super::log::{Log, file_offset, is_log_file};
-use super::protocol::{Call, LOG, LogError, Request, pack, unpack};
+use super::log::{Log, file_offset, is_damage, is_log_file};
+use super::protocol::{Call, LOG, LOST, LogError, Request, pack, unpack};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const WAIT_MAX: Duration = Duration::from_secs(5);
@@ -54,6 +54,8 @@ pub struct LogHost {
     logs: Mutex<HashMap<TableIncarnation, Opened>>,
     /// See [`LogHost::is_verified`].
     verified: Mutex<HashSet<TableIncarnation>>,
+    /// The epoch at which a table's log was found damaged or missing.
+    lost: Mutex<HashMap<TableIncarnation, u64>>,
 }
 
 impl LogHost {
@@ -65,8 +67,15 @@ impl LogHost {
         runtime: Handle,
     ) -> Arc<LogHost> {
         let root = data_dir.join("streams").join(catalog.snapshot().cluster().to_string());
-        let host =
-            Arc::new(LogHost { root, link, catalog, runtime, logs: Mutex::default(), verified: Mutex::default() });
+        let host = Arc::new(LogHost {
+            root,
+            link,
+            catalog,
+            runtime,
+            logs: Mutex::default(),
+            verified: Mutex::default(),
+            lost: Mutex::default(),
+        });
         let weak = Arc::downgrade(&host);
         let handler = move |request: rpc::Request| {
             let answer = LogHost::answer(weak.clone(), request.caller, request.body);
@@ -87,6 +96,7 @@ impl LogHost {
         }
         self.logs().remove(&tombstone.table);
         lock(&self.verified).remove(&tombstone.table);
+        lock(&self.lost).remove(&tombstone.table);
         remove_dir(&self.root.join(tombstone.table.to_string()))
     }
 
@@ -103,7 +113,7 @@ impl LogHost {
         Ok(offsets.into_iter().min())
     }
 
-    /// Whether this process has compared its copy with another in-sync one, or has the only one. A server cannot tell a
+    /// Whether this process has created the log, or compared its copy with another in-sync one. A server cannot tell a
     /// crash from a restore of its directory, so until then it neither drops a silent follower nor replaces a silent host.
     pub(super) fn is_verified(&self, table: TableIncarnation) -> bool {
         lock(&self.verified).contains(&table)
@@ -132,7 +142,8 @@ impl LogHost {
     async fn answer(host: Weak<LogHost>, caller: NodeId, frame: Bytes) -> Result<Bytes, LogError> {
         let host = host.upgrade().ok_or(LogError::Moving)?;
         let (Request { table, epoch, call }, body) = unpack(&frame)?;
-        let leader = host.log(table, epoch)?;
+        let is_lost = || matches!(call, Call::Base | Call::Follow(_)) && lock(&host.lost).get(&table) == Some(&epoch);
+        let leader = host.log(table, epoch).map_err(|error| if is_lost() { LOST } else { error })?;
         match call {
             Call::Append { key } => {
                 let state = host.catalog.snapshot();
@@ -250,21 +261,26 @@ impl LogHost {
             let dir = self.dir(table, at.epoch);
             self.close_below(table, at.epoch);
             if !dir.try_exists()? && !follower::promote(&self.table_dir(table), at.epoch, &dir)? {
+                lock(&self.lost).insert(table, at.epoch);
                 return self.install(table, at.epoch, replace_lost).map(|()| None);
             }
             self.remove_epochs_below(table, at.epoch)?;
-            let opened = Leader::open(&dir, &state, table).map(Arc::new).map_err(LogError::from);
-            self.logs().insert(table, (at.epoch, opened));
+            let opened = Leader::open(&dir, &state, table);
+            if opened.as_ref().is_err_and(is_damage) {
+                lock(&self.lost).insert(table, at.epoch);
+            }
+            self.logs().insert(table, (at.epoch, opened.map(Arc::new).map_err(LogError::from)));
         }
         let leader = self.log(table, at.epoch)?;
         if leader.log.is_frozen() && consumers.contains(&local) {
             return self.install(table, at.epoch, |dir| self.copy(table, at, dir)).map(|()| None);
         }
         let trimmed = leader.log.trim(partition.first_open().start.offset);
-        if !has_followers(&state, table) || leader.covers_any(&state.log_followers(table).nodes) {
+        if leader.covers_any(&state.log_followers(table).nodes) {
             self.mark_verified(table);
         }
-        let choose = |lag_max| leader.choose_followers(&state, table, local, lag_max, self.is_verified(table));
+        let is_verified = self.is_verified(table) || !has_followers(&state, table);
+        let choose = |lag_max| leader.choose_followers(&state, table, local, lag_max, is_verified);
         let mut change = choose(LAG_MAX)?;
         if change.is_some() && !block_on(reaches_controllers(&self.link, &state)) {
             change = choose(CUT_OFF_DELAY)?;
@@ -307,6 +323,7 @@ impl LogHost {
         dir.ancestors().skip(1).take(4).try_for_each(sync_dir)?;
         // The old copy is deleted next, so this one must be whole.
         Log::open(&dir)?;
+        self.mark_verified(table);
         self.propose(RealtimeChange::MoveStreamLog { table, expected_epoch: epoch, host: self.link.local() })?;
         self.maintain(table).map(drop)
     }

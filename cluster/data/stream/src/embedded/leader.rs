@@ -197,7 +197,7 @@ impl Leader {
         let others = || consumers.iter().filter(|node| **node != host);
         let is_up = |node: &NodeId| state.topology().node(*node).is_some_and(|node| node.up);
         // A server that has lost the partition keeps its copy until the new ones have theirs.
-        let is_replaced = others().all(|node| listed.nodes.contains(node) || !is_up(node));
+        let is_replaced = is_verified && others().all(|node| listed.nodes.contains(node) || !is_up(node));
         let leaving = listed.nodes.iter().filter(|node| !is_replaced && !consumers.contains(node));
         let wanted: Vec<_> = others().chain(leaving).copied().filter(is_healthy).collect();
 

@@ -93,10 +93,14 @@ fn damaged(dir: &Path, offset: u64) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, message)
 }
 
-/// `None` if the log's files are damaged or missing. Any other error may pass, and is no reason to give up its rows.
+/// Whether a log's files are damaged or missing. Any other error may pass, and is no reason to give up its rows.
+pub(super) fn is_damage(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::NotFound)
+}
+
 pub(super) fn unless_damaged<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
-        Err(error) if matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::NotFound) => {
+        Err(error) if is_damage(&error) => {
             tracing::warn!(%error, "the copy of a stream log is damaged");
             Ok(None)
         }

@@ -91,6 +91,9 @@ pub enum LogError {
     Failed(String),
 }
 
+/// What a host answers its followers if its log is damaged or missing: it holds nothing.
+pub(super) const LOST: LogError = LogError::OutOfRange { oldest: 0, end: 0 };
+
 impl From<std::io::Error> for LogError {
     fn from(error: std::io::Error) -> LogError {
         LogError::Failed(error.to_string())
