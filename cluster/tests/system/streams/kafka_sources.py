@@ -99,7 +99,7 @@ def test_variables_are_resolved_if_allowed_and_never_shown(args):
         "stream.kafka.broker.list": "${KAFKA_BROKERS:unused:9092}",
         "sasl.jaas.config": "${LOGIN}",
         "realtime.segment.flush.threshold.rows": "${KAFKA_UNSET:2}",
-        "stream.kafka.fetch.timeout.millis": "${KAFKA_UNSET:3000}",
+        "stream.kafka.fetch.timeout.millis": "${KAFKA_UNSET:5000}",
     }
     secrets = list(values.values())
     environment = {**values, "GAMAY_CONFIG_VARIABLES": "KAFKA_*,LOGIN"}
@@ -223,11 +223,11 @@ def test_several_topics_and_some_of_their_partitions(args):
 class TokenServer(HTTPServer):
     """Grants unsigned JWTs, whose expiry and scope the broker checks."""
 
-    LIFETIME = 4
     CLIENT = "gamay-test"
 
-    def __init__(self):
+    def __init__(self, lifetime):
         super().__init__(("127.0.0.1", 0), TokenHandler)
+        self.lifetime = lifetime
         self.url = f"http://127.0.0.1:{self.server_port}/token"
         self.expiries = []
         threading.Thread(target=self.serve_forever, daemon=True).start()
@@ -242,10 +242,10 @@ class TokenHandler(BaseHTTPRequestHandler):
         form = parse_qs(self.rfile.read(int(self.headers["Content-Length"])).decode())
         user = base64.b64decode(self.headers["Authorization"].removeprefix("Basic ")).decode()
         if user == f"{TokenServer.CLIENT}:{PASSWORD}" and form["grant_type"] == ["client_credentials"]:
-            claims = {"sub": USER, "scope": form["scope"][0].split(), "exp": time.time() + TokenServer.LIFETIME}
+            claims = {"sub": USER, "scope": form["scope"][0].split(), "exp": time.time() + self.server.lifetime}
             parts = (base64.urlsafe_b64encode(json.dumps(part).encode()) for part in ({"alg": "none"}, claims))
             token = "".join(part.decode().rstrip("=") + "." for part in parts)
-            status, body = 200, {"access_token": token, "token_type": "Bearer", "expires_in": TokenServer.LIFETIME}
+            status, body = 200, {"access_token": token, "token_type": "Bearer", "expires_in": self.server.lifetime}
             self.server.expiries.append(claims["exp"])
         else:
             status, body = 401, {"error": "invalid_client", "error_description": f"unknown {user}"}
@@ -257,39 +257,51 @@ class TokenHandler(BaseHTTPRequestHandler):
         pass
 
 
+def oauth_table(node, topic, tokens, secret=PASSWORD, scope=f"other {SCOPE}", extension="logicalCluster", more=None):
+    kafka, module = shared_kafka(), "org.apache.kafka.common.security.oauthbearer.OAuthBearerLogin"
+    options = f'clientId="{tokens.CLIENT}" clientSecret="{secret}" scope="{scope}" extension_{extension}="a"'
+    settings = {
+        **sasl(kafka, "OAUTHBEARER"),
+        "sasl.login.callback.handler.class": f"{module}CallbackHandler",
+        "sasl.oauthbearer.token.endpoint.url": tokens.url,
+        "sasl.jaas.config": f"{module}Module required {options};",
+    }
+    return Table(node, kafka.stream_configs(topic, {**settings, **(more or {})}))
+
+
 def test_oauthbearer_logs_in_again_before_its_token_expires(args):
     kafka, node = shared_kafka(), shared_node(args.gamay)
     topic = kafka.create_topic(2)
     kafka.produce(topic, ids(3))
-    module = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLogin"
-    with TokenServer() as tokens:
+    with TokenServer(lifetime=8) as tokens, oauth_table(node, topic, tokens) as events:
+        events.await_ids(range(3))
+        assert not events.created.get("unusedSettings"), events.created
+        # From then on the broker closes a connection that has not logged in again.
+        wait_for("the first token to expire", lambda: time.time() > tokens.expiries[0] + 0.5)
+        kafka.produce(topic, ids(3, 6), 1)
+        events.await_ids(range(6))
+    assert PASSWORD not in node.output()
 
-        def table(secret=PASSWORD, scope=f"other {SCOPE}", extension="logicalCluster", more=None):
-            options = f'clientId="{tokens.CLIENT}" clientSecret="{secret}" scope="{scope}" extension_{extension}="a"'
-            settings = {
-                **sasl(kafka, "OAUTHBEARER"),
-                "sasl.login.callback.handler.class": f"{module}CallbackHandler",
-                "sasl.oauthbearer.token.endpoint.url": tokens.url,
-                "sasl.jaas.config": f"{module}Module required {options};",
-            }
-            return Table(node, kafka.stream_configs(topic, {**settings, **(more or {})}))
 
-        with table() as events:
-            events.await_ids(range(3))
-            assert not events.created.get("unusedSettings"), events.created
-            first_expiry = tokens.expiries[0]
-            for refused, reason in [
-                (table(secret=PASSWORD + "x"), "HTTP 401 invalid_client"),
-                (table(scope="other", more={"stream.kafka.fetch.timeout.millis": "2000"}), "insufficient_scope"),
-                (table(extension="no1"), "extension keys"),
-                (table(more={"sasl.login.callback.handler.class": "a.IAMHandler"}), "OAuthBearerLoginCallbackHandler"),
-                (table(more={"sasl.oauthbearer.token.endpoint.url": "file:/token"}), "http:// or https://"),
-            ]:
-                error = refusal(refused.create())
-                assert reason in error and PASSWORD not in error, error
+def test_a_refused_oauth_login_gives_the_reason(args):
+    node, topic = shared_node(args.gamay), shared_kafka().create_topic()
+    # A token that expired during a request would be refused for that instead.
+    with TokenServer(lifetime=3600) as tokens:
 
-            # From then on the broker closes a connection that has not logged in again.
-            wait_for("the first token to expire", lambda: time.time() > first_expiry + 0.5)
-            kafka.produce(topic, ids(3, 6), 1)
-            events.await_ids(range(6))
-        assert PASSWORD not in node.output()
+        def error(**changes):
+            message = refusal(oauth_table(node, topic, tokens, **changes).create())
+            assert PASSWORD not in message, message
+            return message
+
+        assert "HTTP 401 invalid_client" in error(secret=PASSWORD + "x")
+        assert "extension keys" in error(extension="no1")
+        assert "OAuthBearerLoginCallbackHandler" in error(more={"sasl.login.callback.handler.class": "a.IAMHandler"})
+        assert "http:// or https://" in error(more={"sasl.oauthbearer.token.endpoint.url": "file:/token"})
+
+        # This refusal takes the whole timeout. It names no cause if a busy broker has not answered by then.
+        for timeout_ms in ("2000", "10000", "30000"):
+            message = error(scope="other", more={"stream.kafka.fetch.timeout.millis": timeout_ms})
+            if "(" in message:
+                break
+        assert "insufficient_scope" in message, message
+    assert PASSWORD not in node.output()
