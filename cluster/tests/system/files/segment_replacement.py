@@ -194,7 +194,8 @@ def copies_and_metadata_are_repaired(node, store):
 
 def a_partition_is_consumed_again(node):
     table = Table(node, stream={ROWS: 1}, backlog=[{"id": key, "ts": JANUARY} for key in (1, 2, 3)])
-    table.commit()
+    # Not a forced commit, which would put the rows that still wait for their seal into one segment.
+    table.expect("SELECT committed_offset FROM system.partitions WHERE table_name = '@'", [[3]])
     first, second, third = sorted(table.call("/segments/@/crc", method="GET"))
     file = request("GET", f"{node.nodes['controller-1']['url']}/segments/{table.name}/{second}").checked()
     table.call("/segments/reingested?tableName=@", file.body)
