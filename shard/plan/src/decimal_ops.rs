@@ -186,6 +186,21 @@ pub fn to_text(a: &[u8]) -> Result<String> {
     Ok(text)
 }
 
+/// The number of digits after the point that a numeric literal is written with.
+pub fn written_scale(literal: &str) -> u16 {
+    let (mantissa, exponent) = literal.split_once(['e', 'E']).unwrap_or((literal, "0"));
+    let digits = mantissa.split_once('.').map_or(0, |(_, fraction)| fraction.len() as i64);
+    digits.saturating_sub(exponent.parse().unwrap_or(0)).clamp(0, u16::MAX.into()) as u16
+}
+
+/// A number without an exponent, with at least `scale` digits after the point.
+pub fn with_trailing_zeros(mut plain: String, scale: usize) -> String {
+    let digits = plain.split_once('.').map_or(0, |(_, fraction)| fraction.len());
+    plain.extend((digits == 0 && scale > 0).then_some('.'));
+    plain.extend(std::iter::repeat_n('0', scale.saturating_sub(digits)));
+    plain
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -5,8 +5,10 @@
 
 pub mod calendar;
 pub mod format;
+pub mod interval;
 pub mod pattern;
 pub mod period;
+pub mod postgres;
 pub mod template;
 pub mod text;
 pub mod unit;
@@ -14,6 +16,7 @@ pub mod zone;
 
 pub use calendar::Civil;
 pub use format::{Granularity, TimeFormat};
+pub use interval::Interval;
 pub use pattern::Pattern;
 pub use period::parse_period;
 pub use template::Template;

@@ -288,6 +288,7 @@ struct Time<'z> {
     civil: Civil,
     /// Days since 1970.
     days: i64,
+    utc: i64,
     offset: i64,
     zone: &'z Zone,
 }
@@ -296,7 +297,7 @@ impl Time<'_> {
     fn new(ms: i64, zone: &Zone) -> Time<'_> {
         let offset = zone.offset(ms);
         let local = ms.saturating_add(offset);
-        Time { civil: Civil::from_millis(local), days: day_of(local), offset, zone }
+        Time { civil: Civil::from_millis(local), days: day_of(local), utc: ms, offset, zone }
     }
 
     /// Years before Christ are counted back from 1.
@@ -379,7 +380,7 @@ impl Time<'_> {
                 if case == Case::Lower { text.to_ascii_lowercase() } else { text }
             }
             Field::ZoneName(case) => {
-                let name = self.zone.short_name(self.offset);
+                let name = self.zone.short_name(self.utc);
                 if case == Case::Lower { name.to_lowercase() } else { name }
             }
             Field::ZoneHours => offset_text(self.offset, true)[..3].to_owned(),
@@ -441,6 +442,8 @@ mod tests {
     fn in_a_zone() {
         let kolkata = Zone::parse("Asia/Kolkata").unwrap();
         assert_eq!(Template::new("HH24:MI TZ OF").unwrap().format(0, &kolkata), "05:30 IST +05:30");
+        let new_york = Zone::parse("America/New_York").unwrap();
+        assert_eq!(Template::new("MM TZ OF").unwrap().format(1_720_000_000_000, &new_york), "07 EDT -04");
         assert!(Template::new("TMMonth").is_err());
     }
 }

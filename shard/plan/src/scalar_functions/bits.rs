@@ -28,12 +28,12 @@ pub(super) fn register(r: &mut Registry) {
     add(Function::typed("bitnot", one, |s| unary(s, |a| !a, |a| !a)));
     add(Function::typed(
         "byteswapint",
-        |_| Ok(Signature { args: vec![Type::INT], result: Type::INT }),
+        |s| super::define::coerce(s, "SINGLE").map(|_| Signature { args: vec![Type::INT], result: Type::INT }),
         |s| unary(s, i32::swap_bytes, i64::swap_bytes),
     ));
     add(Function::typed(
         "byteswaplong",
-        |_| Ok(Signature { args: vec![Type::LONG], result: Type::LONG }),
+        |s| super::define::coerce(s, "SINGLE").map(|_| Signature { args: vec![Type::LONG], result: Type::LONG }),
         |s| unary(s, i32::swap_bytes, i64::swap_bytes),
     ));
     add(Function::typed(

@@ -27,8 +27,8 @@ pub(super) fn register(r: &mut Registry) {
                 buckets(|ms, n| Some(ms / $unit.millis() / n))
             })
             .monotone());
-            add(Function::new($from, "LONG", Type::LONG, |_| longs(|v| whole(v, $unit.millis()))).monotone());
-            add(Function::new($from_bucket, "LONG, LONG", Type::LONG, |_| {
+            add(Function::new($from, "EPOCH", Type::LONG, |_| longs(|v| whole(v, $unit.millis()))).monotone());
+            add(Function::new($from_bucket, "EPOCH, LONG", Type::LONG, |_| {
                 longs2(|v, n| $unit.millis().checked_mul(n).ok_or_else(too_far).and_then(|step| whole(v, step)))
             })
             .monotone());
@@ -74,6 +74,10 @@ pub(super) fn register(r: &mut Registry) {
             Ok(as_timestamps(millis_to_longs(&args[0], rows, |ms| ms.saturating_add(offsets.offset(ms)))?))
         })
     }));
+    add(Function::new("fromlocaltimestamp", "TIMESTAMP, STRING", Type::TIMESTAMP, |site| {
+        let zone = Zone::parse(site.literal(1, "a time zone")?)?;
+        kernel(move |args, rows| Ok(as_timestamps(millis_to_longs(&args[0], rows, |local| zone.to_utc(local, None))?)))
+    }));
     add(Function::new("timestampoftext", "STRING, STRING, BOOLEAN", Type::TIMESTAMP, |site| {
         let zone = zone(site, 1)?;
         let Some(Some(Scalar::Boolean(lenient))) = site.constants.get(2).cloned() else {
@@ -115,7 +119,7 @@ pub(super) fn register(r: &mut Registry) {
             Ok(Arc::new((0..rows).map(|i| v.get(i).map(read).transpose()).collect::<Result<Int64Array>>()?))
         })
     }));
-    add(Function::new("timeconvert", "LONG, STRING, STRING", Type::LONG, |s| {
+    add(Function::new("timeconvert", "EPOCH, STRING, STRING", Type::LONG, |s| {
         let from = TimeUnit::parse(s.literal(1, "a time unit")?)?;
         let to = TimeUnit::parse(s.literal(2, "a time unit")?)?;
         kernel(move |args, rows| Ok(Arc::new(millis_to_longs(&args[0], rows, |v| from.convert(v, to))?)))
@@ -219,7 +223,7 @@ pub(super) fn convert_type(site: &Site) -> Result<Signature> {
         _ => return Err(site.mismatch("ANY, STRING, STRING, STRING[, STRING]")),
     };
     let takes = match input {
-        TimeFormat::Epoch { .. } => "LONG, STRING, STRING, STRING[, STRING]",
+        TimeFormat::Epoch { .. } => "EPOCH, STRING, STRING, STRING[, STRING]",
         TimeFormat::Text { .. } => "TEXT, STRING, STRING, STRING[, STRING]",
         TimeFormat::Timestamp => "INSTANT, STRING, STRING, STRING[, STRING]",
     };

@@ -57,7 +57,11 @@ fn trunc(site: &Site) -> Result<Arc<dyn Kernel>> {
     let unit = TruncUnit::parse(site.literal(0, "a date part")?)?;
     let given = |i: usize| i < site.args.len() && !site.is_null(i);
     let input = if given(2) { TimeUnit::parse(site.literal(2, "a time unit")?)? } else { TimeUnit::Milliseconds };
-    let input = if times { TimeUnit::Milliseconds } else { input };
+    if times && input != TimeUnit::Milliseconds {
+        return Err(Error::Signature(
+            "datetrunc reads a TIMESTAMP as 'MILLISECONDS'; write that as its input unit".to_owned(),
+        ));
+    }
     let zone = if given(3) { Zone::parse(site.literal(3, "a time zone")?)? } else { Zone::Utc };
     let output = if given(4) { TimeUnit::parse(site.literal(4, "a time unit")?)? } else { input };
     let times = times && site.args.len() < 5;

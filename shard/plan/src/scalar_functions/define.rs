@@ -119,7 +119,7 @@ pub struct Function {
 }
 
 impl Function {
-    /// `takes` lists kinds of arguments: a type's name, `NUMBER`, `INSTANT`, `ANY`, `ARRAY`; `[, X]` is optional, `X...`
+    /// `takes` lists kinds of arguments: a type's name, `NUMBER`, `INSTANT`, `EPOCH`, `ANY`, `ARRAY`; `[, X]` is optional, `X...`
     /// is one or more, `X|Y` is the first that fits.
     pub fn new(name: &'static str, takes: &'static str, result: Type, bind: Bind) -> Function {
         Function::with(name, Takes::Text(takes, result), Body::Columns(bind))
@@ -310,6 +310,9 @@ fn fit(kind: &str, ty: Type, constant: Option<&Scalar>) -> Option<Type> {
         "NUMBER" if ty.is_numeric() => Some(ty),
         "NUMBER" => null.then_some(Type::DOUBLE),
         "INSTANT" if instant(ty) => Some(if ty.data == Timestamp { ty } else { Type::single(Long) }),
+        // As in Pinot, a quotient such as `millis / 1000` is truncated.
+        "INSTANT" | "EPOCH" if ty.is_numeric() => Some(Type::LONG),
+        "EPOCH" => fit("LONG", ty, constant),
         "INSTANT" if null || literal_text => Some(Type::TIMESTAMP),
         "JSON" if null || ty == Type::STRING || ty == Type::JSON => Some(Type::STRING),
         _ if kind.ends_with("_ARRAY") => {

@@ -41,8 +41,11 @@ pub(super) fn register(r: &mut Registry) {
     add(one("sinh", |_| doubles(f64::sinh)));
     add(one("cosh", |_| doubles(f64::cosh)));
     add(one("tanh", |_| doubles(f64::tanh)));
-    add(one("asinh", |_| doubles(f64::asinh)));
-    add(one("acosh", |_| doubles(f64::acosh)));
+    // The standard library doubles the argument, which overflows near the largest DOUBLE.
+    add(one("asinh", |_| {
+        doubles(|x| if x.abs() > 1e300 { (x.abs().ln() + 2f64.ln()).copysign(x) } else { x.asinh() })
+    }));
+    add(one("acosh", |_| doubles(|x| if x > 1e300 { x.ln() + 2f64.ln() } else { x.acosh() })));
     add(one("atanh", |_| doubles(f64::atanh)));
     add(one("degrees", |_| doubles(f64::to_degrees)));
     add(one("radians", |_| doubles(f64::to_radians)));
@@ -70,8 +73,10 @@ pub(super) fn register(r: &mut Registry) {
     add(Function::new("casttodecimal", "BIG_DECIMAL, INT, INT", Type::BIG_DECIMAL, |s| to_precision(s, false))
         .monotone());
     add(Function::new("trycasttodecimal", "BIG_DECIMAL, INT, INT", Type::BIG_DECIMAL, |s| to_precision(s, true)));
-    add(Function::typed("greatest", extreme_type, |s| extreme(s, true)));
-    add(Function::typed("least", extreme_type, |s| extreme(s, false)));
+    add(Function::typed("greatest", extreme_type, |_| extreme(true, false)));
+    add(Function::typed("least", extreme_type, |_| extreme(false, false)));
+    add(Function::typed("pggreatest", extreme_type, |_| extreme(true, true)).sees_nulls());
+    add(Function::typed("pgleast", extreme_type, |_| extreme(false, true)).sees_nulls());
 }
 
 fn constant(v: f64) -> Result<Arc<dyn Kernel>> {
@@ -337,16 +342,18 @@ fn extreme_type(site: &Site) -> Result<Signature> {
 }
 
 /// The greatest or least of each row, in the order that comparisons use (NaN is greatest).
-fn extreme(_: &Site, greatest: bool) -> Result<Arc<dyn Kernel>> {
+fn extreme(greatest: bool, skips_nulls: bool) -> Result<Arc<dyn Kernel>> {
     kernel(move |args, rows| {
         let mut best = into_array(args[0].clone(), rows)?;
         for arg in &args[1..] {
             let other = into_array(arg.clone(), rows)?;
             let keep = {
                 let order = row_order(&best, &other)?;
-                // A NULL on either side must win, so that it reaches the end.
-                BooleanBuffer::collect_bool(rows, |i| {
-                    best.is_null(i) || (other.is_valid(i) && if greatest { order(i).is_ge() } else { order(i).is_le() })
+                // Unless it is skipped, a NULL on either side must win, so that it reaches the end.
+                BooleanBuffer::collect_bool(rows, |i| match best.is_null(i) || other.is_null(i) {
+                    true => best.is_null(i) != skips_nulls,
+                    false if greatest => order(i).is_ge(),
+                    false => order(i).is_le(),
                 })
             };
             best = arrow_select::zip::zip(&BooleanArray::new(keep, None), &best, &other)

@@ -16,6 +16,7 @@ mod encodings;
 mod geo_grids;
 mod geospatial;
 mod hashes;
+mod intervals;
 mod ip_addresses;
 mod json;
 mod json_conversions;
@@ -25,6 +26,7 @@ mod like_pattern;
 mod logical_types;
 mod math;
 mod pinot_dialect;
+mod postgres;
 mod random;
 mod regex_engine;
 mod regexps;
@@ -41,6 +43,11 @@ mod window_hop;
 pub use define::{common_type, promote};
 
 use crate::function::Registry;
+
+/// Whether a function exists only for the planner to call, for dates, intervals and the PostgreSQL dialect.
+pub fn is_internal(name: &str) -> bool {
+    name.starts_with("pg") || name.starts_with("interval") || name == "fromlocaltimestamp"
+}
 
 /// Adds every scalar function of this crate.
 pub fn register_all(registry: &mut Registry) {
@@ -73,6 +80,8 @@ pub fn register_all(registry: &mut Registry) {
     uuids::register(registry);
     window_hop::register(registry);
     lifted::register(registry);
+    intervals::register(registry);
+    postgres::register(registry);
     strings::register(registry);
     regexps::register(registry);
     like_pattern::register(registry);

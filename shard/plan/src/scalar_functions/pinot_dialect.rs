@@ -52,6 +52,13 @@ pub(super) fn register(registry: &mut Registry) {
         let end = text.char_indices().nth(last_start + wanted.chars().count()).map_or(text.len(), |(at, _)| at);
         Ok(Int(text[..end].rfind(wanted).map_or(-1, |at| text[..at].chars().count() as i32)))
     }));
+    add(Function::per_row("pinotbitmask", "LONG[, LONG]", Type::LONG, |r| {
+        Ok(Long(if r.width() == 2 { r.long(0) & r.long(1) } else { bit(r.long(0)) }))
+    }));
+    add(Function::typed_per_row("pinotbitextract", value_and_position, |r| {
+        let value = if r.types[0] == Type::INT { r.long(0) & i64::from(u32::MAX) } else { r.long(0) };
+        Ok(Long((value & bit(r.long(1)) != 0).into()))
+    }));
     add(Function::new("pinotjsonpathexists", "JSON, STRING", Type::BOOLEAN, json::has_value));
     add(Function::new("pinotjsonpathlong", "JSON, STRING[, LONG]", Type::LONG, |s| json::or_else(s, Long(i64::MIN)))
         .sees_nulls());
@@ -59,6 +66,17 @@ pub(super) fn register(registry: &mut Registry) {
         json::or_else(s, Scalar::Double(f64::NAN))
     })
     .sees_nulls());
+}
+
+/// An INT has only 32 bits.
+fn value_and_position(site: &Site) -> Result<Signature> {
+    let takes = if site.args.first() == Some(&Type::INT) { "INT, LONG" } else { "LONG, LONG" };
+    Ok(Signature { args: coerce(site, takes)?, result: Type::LONG })
+}
+
+/// Zero for a position outside a LONG.
+fn bit(position: i64) -> i64 {
+    if (0..64).contains(&position) { 1 << position } else { 0 }
 }
 
 /// Integers stay exact.

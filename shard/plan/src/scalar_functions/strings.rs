@@ -53,7 +53,7 @@ pub(super) fn register(r: &mut Registry) {
     .sees_nulls());
     add(Function::new("trim", "STRING[, STRING, STRING]", Type::STRING, |s| match s.args.len() {
         3 => sql_trim(),
-        _ => trim(1, true, true),
+        count => trim(count, true, true),
     }));
     add(Function::new("btrim", "STRING[, STRING]", Type::STRING, |s| trim(s.args.len(), true, true)));
     add(Function::new("ltrim", "STRING[, STRING]", Type::STRING, |s| trim(s.args.len(), true, false)));

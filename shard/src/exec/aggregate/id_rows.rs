@@ -717,7 +717,8 @@ impl IdAggregate {
         let used = args.iter().chain(filter).flat_map(|e| e.columns()).map(|column| *column as usize);
         let columns = decode::shared_columns(input, &selection.rows, used, scratch)?;
         let rows = selection.rows.len();
-        let args = args.iter().map(|a| a.eval_shared(&columns, rows, &scratch.shared)).collect::<Result<Vec<_>, _>>()?;
+        let argument = |position| bound.argument(index, position, &columns, rows, &scratch.shared);
+        let args = (0..args.len()).map(argument).collect::<Result<Vec<_>>>()?;
         let filter = filter.map(|f| f.eval_filter_shared(&columns, rows, &scratch.shared)).transpose()?;
         if let ([column], None, true) = (&args[..], &filter, alone)
             && feed_double_total(input.simd, accumulator.as_mut(), column)

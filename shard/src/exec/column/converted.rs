@@ -8,17 +8,21 @@ use crate::exec::column::decode::{self, Scratch};
 use crate::rt::task::Slice;
 use crate::source::stored::Fetched;
 use crate::source::{BlockColumn, ColumnKind};
+use segfmt::Value;
 use shard_plan::ColumnRef;
 use shard_plan::cast::cast_array;
 use std::sync::Arc;
 
 impl BoundColumn {
     /// Wraps a column whose type is not that of its reference.
-    pub fn converted(mut self) -> BoundColumn {
+    pub fn converted(mut self, has_nulls: bool) -> BoundColumn {
         let (reference, nullable) = (self.reference.clone(), self.nullable);
-        if self.stored().is_none() {
-            // The default has the plan's type, so it can replace an array's nulls only after the cast.
+        // A default that the user chose stays with its rows. That of the old type gives way to the current one.
+        let stored = self.stored().and_then(|stored| stored.column().default_null().ok());
+        if stored.is_none_or(|value| value == Value::default_null(value.data_type(), false)) {
+            // The default has the plan's type, so it can replace nulls only after the cast.
             self.reference = Arc::new(ColumnRef { nulls: true, ..ColumnRef::clone(&reference) });
+            self.nullable = has_nulls;
         }
         let (ty, kind) = (reference.ty, ColumnKind::Arrays(Arc::new([])));
         BoundColumn { reference, ty, kind, dict: None, nulls: None, nullable, original: Some(Box::new(self)) }

@@ -173,7 +173,7 @@ impl Binder {
                 nullable,
                 original: None,
             };
-            columns.push(if column.ty == reference.ty { column } else { column.converted() });
+            columns.push(if column.ty == reference.ty { column } else { column.converted(handle.has_nulls) });
         }
         Ok(Binder {
             index,

@@ -73,7 +73,8 @@ impl KeyPlans {
                 None => expr.eval_shared(&decoded, rows, &shared)?,
             });
         }
-        bound.inputs.evaluate((&bound.args, &bound.filters), &decoded, rows, &shared, &mut columns)?;
+        let argument = |aggregate, position| bound.argument(aggregate, position, &decoded, rows, &shared);
+        bound.inputs.evaluate(argument, &bound.filters, &decoded, rows, &shared, &mut columns)?;
         // A row counts once for each element of a multi-value key, and for each combination of several (E-4).
         for key in 0..bound.keys.len() {
             let Some(lists) = decode::as_list(&columns[key]) else { continue };

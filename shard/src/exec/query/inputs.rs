@@ -28,14 +28,15 @@ impl Inputs {
     pub fn new(calls: &[AggregateCall], args: &[Vec<BoundExpr>], filters: &[Option<BoundExpr>]) -> Inputs {
         let (mut inputs, mut known) = (Inputs::default(), Vec::new());
         for (aggregate, call) in calls.iter().enumerate() {
-            let argument = |(position, (expr, bound))| {
-                inputs.add(&mut known, expr, bound, Source::Argument { aggregate, position })
+            let argument = |(position, (expr, bound)): (usize, (_, &BoundExpr))| {
+                let guard = call.filter.as_ref().filter(|_| bound.is_fallible());
+                inputs.add(&mut known, (expr, guard), bound, Source::Argument { aggregate, position })
             };
             let positions = call.args.iter().zip(&args[aggregate]).enumerate().map(argument).collect();
             inputs.args.push(positions);
             let filter = call.filter.as_ref().zip(filters[aggregate].as_ref());
             let position =
-                filter.map(|(expr, bound)| inputs.add(&mut known, expr, bound, Source::Filter { aggregate }));
+                filter.map(|(expr, bound)| inputs.add(&mut known, (expr, None), bound, Source::Filter { aggregate }));
             inputs.filters.push(position);
         }
         inputs
@@ -43,13 +44,13 @@ impl Inputs {
 
     fn add<'e>(
         &mut self,
-        known: &mut Vec<(bool, &'e Expr)>,
-        expr: &'e Expr,
+        known: &mut Vec<(bool, &'e Expr, Option<&'e Expr>)>,
+        (expr, guard): (&'e Expr, Option<&'e Expr>),
         bound: &BoundExpr,
         source: Source,
     ) -> usize {
         // A filter turns NULL into false, so it differs from an equal argument.
-        let input = (matches!(source, Source::Filter { .. }), expr);
+        let input = (matches!(source, Source::Filter { .. }), expr, guard);
         known.iter().position(|known| *known == input).filter(|_| bound.is_deterministic()).unwrap_or_else(|| {
             known.push(input);
             self.sources.push(source);
@@ -60,7 +61,8 @@ impl Inputs {
     /// Appends the inputs for `rows` rows of the plan's `columns` to `out`.
     pub fn evaluate(
         &self,
-        (args, filters): (&[Vec<BoundExpr>], &[Option<BoundExpr>]),
+        argument: impl Fn(usize, usize) -> Result<ArrayRef>,
+        filters: &[Option<BoundExpr>],
         columns: &[ArrayRef],
         rows: usize,
         shared: &SharedValues,
@@ -68,9 +70,7 @@ impl Inputs {
     ) -> Result<()> {
         for source in &self.sources {
             match *source {
-                Source::Argument { aggregate, position } => {
-                    out.push(args[aggregate][position].eval_shared(columns, rows, shared)?);
-                }
+                Source::Argument { aggregate, position } => out.push(argument(aggregate, position)?),
                 Source::Filter { aggregate } => {
                     if let Some(filter) = &filters[aggregate] {
                         out.push(Arc::new(filter.eval_filter_shared(columns, rows, shared)?));

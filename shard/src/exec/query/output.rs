@@ -6,11 +6,11 @@ use crate::exec::query::inputs::Inputs;
 use crate::exec::query::linear::Linear;
 use arrow_array::{ArrayRef, Int64Array};
 use arrow_schema::DataType as ArrowType;
-use shard_plan::eval::SharedExprs;
+use shard_plan::eval::{SharedExprs, SharedValues};
 use shard_plan::gather::is_variable_width;
 use shard_plan::merge::BoundAggregate;
 use shard_plan::sort::TopK;
-use shard_plan::{BoundExpr, Error as PlanError, Expr, LeafPlan, Output, Registry, Scalar, SortKey};
+use shard_plan::{AggregateCall, BoundExpr, Error as PlanError, Expr, LeafPlan, Output, Registry, Scalar, SortKey};
 use std::sync::Arc;
 
 /// Segments in a place (see [`BoundOutput::top`]) come above this many bits for the row.
@@ -31,6 +31,8 @@ pub(crate) struct BoundGroups {
     pub aggregates: Vec<BoundAggregate>,
     pub args: Vec<Vec<BoundExpr>>,
     pub filters: Vec<Option<BoundExpr>>,
+    /// The arguments that can fail, as `CASE WHEN filter THEN argument END`.
+    guarded_args: Vec<Vec<Option<BoundExpr>>>,
     pub decimals: Vec<Option<DecimalArgument>>,
     pub inputs: Inputs,
     /// By aggregate, or empty.
@@ -42,6 +44,22 @@ pub(crate) struct BoundGroups {
 }
 
 impl BoundGroups {
+    /// Evaluates an argument for all rows, which is faster, and if that fails only for those that pass the aggregate's filter.
+    pub fn argument(
+        &self,
+        aggregate: usize,
+        position: usize,
+        columns: &[ArrayRef],
+        rows: usize,
+        shared: &SharedValues,
+    ) -> Result<ArrayRef> {
+        let values = self.args[aggregate][position].eval_shared(columns, rows, shared);
+        Ok(match (values, &self.guarded_args[aggregate][position]) {
+            (Err(_), Some(guarded)) => guarded.eval(columns, rows)?,
+            (values, _) => values?,
+        })
+    }
+
     /// Whether all arguments and aggregate states are numbers, so that a row or a group has a small fixed size.
     pub fn has_fixed_width_states(&self) -> bool {
         let mut states = self.aggregates.iter().flat_map(BoundAggregate::state_fields);
@@ -68,6 +86,7 @@ impl BoundOutput {
                 let combined = if limit.is_none() { combined(keys) } else { None };
                 let operands = aggregates.iter().flat_map(|a| a.args.iter().chain(&a.filter));
                 let shared = SharedExprs::find(keys.iter().chain(operands))?;
+                let guarded_args = aggregates.iter().map(|call| guarded_args(call, bind)).collect::<Result<_>>()?;
                 let bind = |e: &Expr| BoundExpr::bind_shared(e, registry, params, &names, &shared);
                 let keys = keys.iter().map(bind).collect::<Result<Vec<_>, _>>()?;
                 let args = aggregates.iter().map(|a| a.args.iter().map(bind).collect::<Result<Vec<_>, _>>());
@@ -82,6 +101,7 @@ impl BoundOutput {
                     linear: Linear::of_calls(aggregates),
                     args,
                     filters,
+                    guarded_args,
                     aggregates: aggregates
                         .iter()
                         .map(|a| BoundAggregate::bind_named(a, registry, &names))
@@ -139,6 +159,20 @@ impl BoundOutput {
             }
         }
     }
+}
+
+fn guarded_args(
+    call: &AggregateCall,
+    bind: impl Fn(&Expr) -> shard_plan::Result<BoundExpr>,
+) -> Result<Vec<Option<BoundExpr>>> {
+    let guarded = |arg: &Expr| {
+        let is_computed = !matches!(arg, Expr::Column { .. } | Expr::Literal(_));
+        let Some(filter) = call.filter.as_ref().filter(|_| is_computed) else { return Ok(None) };
+        let case = bind(&Expr::Case { branches: vec![(filter.clone(), arg.clone())], otherwise: None, ty: arg.ty() })?;
+        // A random filter would choose other rows the second time.
+        Ok(Some(case).filter(|case| case.is_fallible() && case.is_deterministic()))
+    };
+    call.args.iter().map(guarded).collect()
 }
 
 /// The columns of keys, one of which reads several.
