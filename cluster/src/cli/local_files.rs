@@ -16,6 +16,8 @@ use std::path::Path;
 const ENDINGS: [&str; 15] =
     ["csv", "tsv", "tab", "psv", "txt", "json", "jsonl", "ndjson", "parquet", "parq", "pq", "avro", "orc", "gz", "zst"];
 
+const OTHER_ENDINGS: [&str; 9] = ["xlsx", "xls", "ods", "xml", "arrow", "feather", "zip", "bz2", "xz"];
+
 /// The files of a query, loaded.
 pub struct LocalFiles {
     node: Node,
@@ -93,7 +95,9 @@ fn file_of(sql: &str, before: &Token, token: &Token) -> Option<String> {
     let text = token.text(sql);
     let file = text[1..text.len() - 1].replace("''", "'");
     let ending = Path::new(&file).extension().and_then(|ending| ending.to_str()).unwrap_or_default().to_lowercase();
-    ENDINGS.contains(&ending.as_str()).then_some(file)
+    // The loader says what is wrong with a file of another format.
+    let is_other_file = OTHER_ENDINGS.contains(&ending.as_str()) || !ending.is_empty() && Path::new(&file).is_file();
+    (ENDINGS.contains(&ending.as_str()) || is_other_file).then_some(file)
 }
 
 /// `data/trips.csv.gz` is the table `trips`.

@@ -29,6 +29,8 @@ pub const SCALED_DECIMALS: u32 = 4;
 
 /// The recorded time up to which a hybrid table's offline half is complete.
 pub const HYBRID_WATERMARK: u32 = 5;
+/// The functions behind INTERVAL values and the PostgreSQL dialect.
+pub const INTERVALS: u32 = 5;
 /// Restarts that rely on the journal alone.
 pub const JOURNAL: u32 = 5;
 /// Followers of the embedded stream's log.

@@ -39,3 +39,17 @@ impl LogicalType {
         }
     }
 }
+
+const DATE_KEY: &str = "logicalType";
+
+/// A DATE keeps the `dataType` TIMESTAMP, so that Pinot's clients can read the schema.
+impl FieldJson {
+    pub(crate) fn is_date(&self) -> bool {
+        self.data_type == "TIMESTAMP" && self.other.get(DATE_KEY).is_some_and(|value| value == "DATE")
+    }
+
+    /// Declares a TIMESTAMP field to be a DATE.
+    pub fn make_date(&mut self) {
+        self.other.insert(DATE_KEY.to_owned(), "DATE".into());
+    }
+}

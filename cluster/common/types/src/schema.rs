@@ -5,7 +5,7 @@
 //! not store (STRUCT, LIST, OPEN_STRUCT, nested MAP) are kept in the document and listed by [`Schema::unsupported`]: a
 //! table on such a schema is refused, never made without the column.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use segfmt::{DataType, Value};
@@ -74,6 +74,7 @@ struct Checked {
     /// Position of each column.
     positions: HashMap<String, usize>,
     logical_types: HashMap<String, LogicalType>,
+    dates: HashSet<String>,
     unsupported: Vec<(String, String)>,
 }
 
@@ -109,7 +110,9 @@ impl Schema {
         let positions = columns.iter().enumerate().map(|(i, column)| (column.name.clone(), i)).collect();
         let fields = json.dimension_field_specs.iter().chain(&json.complex_field_specs);
         let logical_types = fields.filter_map(|field| Some((field.name.clone(), LogicalType::of(field)?))).collect();
-        Ok(Schema(Arc::new(Checked { json, columns, positions, logical_types, unsupported })))
+        let fields = json.dimension_field_specs.iter().chain(&json.date_time_field_specs);
+        let dates = fields.filter(|field| field.is_date()).map(|field| field.name.clone()).collect();
+        Ok(Schema(Arc::new(Checked { json, columns, positions, logical_types, dates, unsupported })))
     }
 
     /// The document, in Pinot's order of keys.
@@ -137,6 +140,11 @@ impl Schema {
     /// The declared type of a MAP or UUID column, whose [`FieldSpec`] has the stored type.
     pub fn logical_type(&self, column: &str) -> Option<LogicalType> {
         self.0.logical_types.get(column).copied()
+    }
+
+    /// Whether the column is a DATE, which is stored as a TIMESTAMP at midnight UTC.
+    pub fn is_date(&self, column: &str) -> bool {
+        self.0.dates.contains(column)
     }
 
     /// Where a column stands in [`Schema::columns`].
@@ -201,6 +209,9 @@ impl Schema {
                 }
                 Some(_) if newer.logical_type(&old.name) != self.logical_type(&old.name) => {
                     format!("column `{}` cannot change to or from UUID or a MAP type; add a new column", old.name)
+                }
+                Some(_) if newer.is_date(&old.name) && !self.is_date(&old.name) => {
+                    format!("column `{}` may hold times of day and cannot become a DATE; add a new column", old.name)
                 }
                 Some(_) => continue,
             };

@@ -77,7 +77,14 @@ fn column_type(arrow: &Arrow) -> Inferred {
             one(DataType::BigDecimal)
         }
         Arrow::Boolean => one(DataType::Boolean),
-        Arrow::Timestamp(..) | Arrow::Date32 | Arrow::Date64 => one(DataType::Timestamp),
+        Arrow::Timestamp(unit, _) => {
+            let typed_fine_time =
+                matches!(unit, arrow_schema::TimeUnit::Microsecond | arrow_schema::TimeUnit::Nanosecond);
+            Inferred { typed_fine_time, ..one(DataType::Timestamp) }
+        }
+        Arrow::Date32 => Inferred { dates_only: true, ..one(DataType::Timestamp) },
+        // Some writers put times of day into it.
+        Arrow::Date64 => one(DataType::Timestamp),
         Arrow::Binary | Arrow::LargeBinary | Arrow::BinaryView | Arrow::FixedSizeBinary(_) => one(DataType::Bytes),
         // What each of several types can be kept in; lists and records beside plain values as their JSON text.
         Arrow::Union(variants, _) => {

@@ -174,7 +174,8 @@ impl TablePlan {
                 _ => String::new(),
             };
             let width = width.min(u16::MAX.into());
-            format!("  {:width$}  {}{array}{time}", column.name, column.data_type.pinot_name())
+            let date = if self.schema.is_date(&column.name) { "  (DATE)" } else { "" };
+            format!("  {:width$}  {}{array}{date}{time}", column.name, column.data_type.pinot_name())
         };
         let lines: Vec<String> = self.schema.columns().iter().map(line).collect();
         lines.join("\n")

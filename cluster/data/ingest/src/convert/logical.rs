@@ -1,7 +1,9 @@
-//! Validates MAP and UUID values and brings them into their stored form.
+//! Validates DATE, MAP and UUID values and brings them into their stored form.
 
 use cluster_types::LogicalType;
 use segfmt::DataType;
+use shard_plan::datetime::calendar::DAY;
+use shard_plan::datetime::format_timestamp;
 use uuid::Uuid;
 
 use super::{Misfit, Misfits, Target, lenient, scalar};
@@ -10,12 +12,33 @@ use crate::column::{Column, Data};
 use crate::error::Shown;
 use crate::json;
 
+fn row_of(column: &Column, index: usize) -> usize {
+    column.lists.as_ref().map_or(index, |ends| ends.partition_point(|end| *end as usize <= index) - 1)
+}
+
+fn check_dates(column: &Column, misfits: &mut Misfits) {
+    let Data::I64(values) = &column.data else { return };
+    for (index, millis) in values.iter().enumerate().filter(|(_, millis)| *millis % DAY != 0) {
+        let row = row_of(column, index);
+        if !column.nulls.as_ref().is_some_and(|nulls| nulls.get(row)) {
+            let reason = format!(
+                "{} has a time of day, and the column is a DATE; to store times, remove logicalType from it in the schema",
+                format_timestamp(*millis)
+            );
+            misfits.push(Misfit { row, reason });
+        }
+    }
+}
+
 pub(crate) fn apply(column: &mut Column, target: &Target, misfits: &mut Misfits) {
+    if target.is_date {
+        return check_dates(column, misfits);
+    }
     let (Some(logical), Data::Bytes { offsets, data }) = (target.logical, &column.data) else { return };
     let mut stored = Data::with_capacity(target.data_type, column.data.len(), data.len());
     for (index, bounds) in offsets.windows(2).enumerate() {
         let value = &data[bounds[0] as usize..bounds[1] as usize];
-        let row = column.lists.as_ref().map_or(index, |ends| ends.partition_point(|end| *end as usize <= index) - 1);
+        let row = row_of(column, index);
         let converted = match logical {
             _ if column.nulls.as_ref().is_some_and(|nulls| nulls.get(row)) => Ok(value.to_vec()),
             LogicalType::Map(values) => map(value, values, target.lenient),

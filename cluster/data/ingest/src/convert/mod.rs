@@ -45,6 +45,7 @@ pub(crate) struct Target {
     /// Refuses values that the type could hold.
     pub(crate) check: Option<suspect::Check>,
     pub(crate) logical: Option<LogicalType>,
+    pub(crate) is_date: bool,
     /// Numbers that do not fit exactly are truncated or rounded.
     pub(crate) coerces: bool,
     /// What is still refused gets a second try by Pinot's rules.
@@ -71,6 +72,7 @@ impl Target {
             max_length_exceed: field.max_length_exceed_strategy,
             check: None,
             logical: None,
+            is_date: false,
             coerces: false,
             lenient: false,
         }
@@ -79,7 +81,7 @@ impl Target {
     pub(crate) fn in_table(self, schema: &Schema, config: &TableConfig) -> Self {
         // Nobody chose the types of an inferred schema, so a value that contradicts them stays an error.
         let coerces = config.dialect() == Some(Dialect::Pinot) && !has_inferred_schema(config);
-        Self { logical: schema.logical_type(&self.name), coerces, ..self }
+        Self { logical: schema.logical_type(&self.name), is_date: schema.is_date(&self.name), coerces, ..self }
     }
 
     /// Appends a value that the strict rules refused for `reason`, if the table's dialect accepts it.

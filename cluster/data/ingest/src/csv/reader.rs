@@ -241,8 +241,10 @@ impl CsvReader {
     /// A header of one cell that holds what separates cells elsewhere is likely one of several.
     fn check_delimiter(&self) -> Result<()> {
         let ([name], [field]) = (self.header.names.as_slice(), self.fields.as_slice()) else { return Ok(()) };
-        let others = [b';', b'\t', b'|', b','];
-        match others.iter().find(|c| **c != self.dialect.delimiter && !field.quoted && name.as_bytes().contains(c)) {
+        // The name has spaces in the place of tabs.
+        let is_there =
+            |c: &&u8| **c != self.dialect.delimiter && !field.quoted && self.header_text.trim_ascii().contains(c);
+        match delimiter::DELIMITERS.iter().find(is_there) {
             None => Ok(()),
             Some(other) => {
                 let (name, other, own) =

@@ -84,6 +84,8 @@ pub(super) struct Cells {
     pub(super) has_leading_zeros: bool,
     pub(super) has_undotted_dates: bool,
     pub(super) has_short_years: bool,
+    /// A date in a regional format has a time of day.
+    pub(super) has_times: bool,
     pub(super) samples: Vec<Vec<u8>>,
     /// The line of the first cell that is not empty.
     pub(super) first_line: u64,
@@ -171,6 +173,7 @@ impl Cells {
             self.orders.add([DateOrder::DayFirst, DateOrder::MonthFirst].map(|order| date.millis(order)), cell, line);
             self.has_undotted_dates |= !date.dotted;
             self.has_short_years |= date.short_year;
+            self.has_times |= date.has_time;
             self.dates.add(cell, line);
         } else {
             self.has_leading_zeros |= look(cell) == Look::Code;
@@ -200,6 +203,12 @@ impl Cells {
     /// Quoted cells such as "1.1" and "1.10": no number format pads some values and not others.
     pub(super) fn are_versions(&self) -> bool {
         !self.has_unquoted && self.has_padded_fraction && self.fraction_lengths.count_ones() > 1
+    }
+
+    /// Cells such as "1234e56". A program that writes numbers puts one digit before the exponent.
+    pub(super) fn are_quoted_codes(&self, others_are_unquoted: bool) -> bool {
+        let is_long = |cell: &Vec<u8>| look(cell) == Look::BareExponent && cell.get(1).is_some_and(u8::is_ascii_digit);
+        !self.has_unquoted && self.plain.may_be_codes() && (others_are_unquoted || self.samples.iter().any(is_long))
     }
 
     /// Whether `name` looks like the cells below it; `None` for free text, which any name resembles.

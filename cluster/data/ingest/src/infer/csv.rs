@@ -79,7 +79,15 @@ fn kinds(profile: &Profile, column: usize, keep_text: bool) -> Result<Seen> {
         }
         return Ok(text);
     }
-    if cells.are_versions() && profile.columns.iter().any(|other| other.has_unquoted) {
+    let others_are_unquoted = profile.columns.iter().any(|other| other.has_unquoted);
+    if cells.are_quoted_codes(others_are_unquoted) {
+        profile.note(
+            column,
+            &format!("is text because its quoted values look like codes, such as {}", Shown(&cells.samples[0])),
+        );
+        return Ok(text);
+    }
+    if cells.are_versions() && others_are_unquoted {
         profile.note(column, "is text because its quoted values look like versions, such as 1.1 and 1.10");
         return Ok(text);
     }
@@ -97,7 +105,7 @@ fn kinds(profile: &Profile, column: usize, keep_text: bool) -> Result<Seen> {
     }
     let seen = if cells.dates.any() {
         profile.date_order(column)?;
-        Seen::of_type(DataType::Timestamp)
+        cells.plain.and(if cells.has_times { Seen::of_type(DataType::Timestamp) } else { Seen::DATES })
     } else {
         match profile.decimal_mark(column)? {
             DecimalMark::Comma if !cells.marks.only[0].any() => {
@@ -111,7 +119,7 @@ fn kinds(profile: &Profile, column: usize, keep_text: bool) -> Result<Seen> {
             }
         }
     };
-    if seen.data_type() != DataType::String || seen.are_dates() {
+    if seen.data_type() != DataType::String || seen.time_like() {
         profile.note_missing(column);
     }
     Ok(seen)

@@ -1,15 +1,15 @@
 //! Finds a schema for files that come without one, by looking at all of every file.
 //!
 //! A type is chosen so that nothing is lost: every value of the column must come back as it was written (numbers by value).
-//! So one code with a leading zero makes its column STRING, one integer past 64 bits makes it BIG_DECIMAL, and a text
-//! timestamp finer than a millisecond stays STRING. In JSON the quotes are the type: "5" is text. Text that is a full
-//! timestamp in every row becomes TIMESTAMP; so do dates, unless `ParseOptions::keep_text` is set.
+//! So one code with a leading zero makes its column STRING, and one integer past 64 bits makes it BIG_DECIMAL. In JSON the
+//! quotes are the type: "5" is text. [`temporal`] has the rules for dates and timestamps.
 
 mod cells;
 mod csv;
 mod profile;
 mod schema;
 mod seen;
+mod temporal;
 mod time;
 mod values;
 
@@ -58,6 +58,10 @@ pub(crate) struct Inferred {
     pub(crate) time_like: bool,
     /// A file has them as timestamps of a type of its own, not as texts.
     pub(crate) typed_time: bool,
+    /// All values are dates without a time.
+    pub(crate) dates_only: bool,
+    /// A file has them as timestamps of a type that is finer than a millisecond.
+    pub(crate) typed_fine_time: bool,
     /// A file has them as floats or doubles of a type of its own.
     pub(crate) typed_double: bool,
     /// A file has them as unsigned numbers of 64 bits.
@@ -77,6 +81,8 @@ impl Inferred {
             seen: None,
             time_like: data_type == DataType::Timestamp,
             typed_time: data_type == DataType::Timestamp,
+            dates_only: false,
+            typed_fine_time: false,
             typed_double: matches!(data_type, DataType::Float | DataType::Double),
             unsigned: false,
         }
@@ -94,6 +100,8 @@ impl Inferred {
             seen: Some(*seen),
             time_like: seen.time_like(),
             typed_time: false,
+            dates_only: *seen == Seen::DATES,
+            typed_fine_time: false,
             typed_double: false,
             unsigned: false,
         }
@@ -114,6 +122,8 @@ impl Inferred {
         self.multi_value |= other.multi_value;
         self.time_like &= other.time_like;
         self.typed_time |= other.typed_time;
+        self.dates_only &= other.dates_only;
+        self.typed_fine_time |= other.typed_fine_time;
         self.typed_double |= other.typed_double;
         self.unsigned |= other.unsigned;
         self.whole |= other.whole;
@@ -208,9 +218,9 @@ pub fn infer_schema_with(
         if let Some(shape) = &shape {
             found = complex::infer(source, shape, &found, &options.read, &mut tick, &mut on_bad_row)?;
         }
-        for column in found.iter_mut().filter(|column| !parse.keep_text && !column.whole && column.kinds().are_dates())
-        {
-            (column.data_type, column.seen) = (DataType::Timestamp, Some(Seen::of_type(DataType::Timestamp)));
+        for column in &mut found {
+            let is_time_column = options.time_column.as_ref() == Some(&column.name);
+            temporal::decide(column, source, is_time_column, &parsing, cancel)?;
         }
         for column in
             found.iter().filter(|c| c.kinds().has_regional_date() && options.time_column.as_ref() != Some(&c.name))
@@ -356,7 +366,10 @@ fn infer_source(
                 rows += 1;
                 if rows % 4_096 == 0 { tick(4_096) } else { Ok(()) }
             };
-            let stats = json::infer_places(source.open(consumed)?, lines, &options.read, &mut on_record, on_bad_row)?;
+            // Transforms and `complexTypeConfig` refer to the file as it is.
+            let is_transformed = options.complex_types.is_some() || parsing.options.keep_text;
+            let (input, parsing) = (source.open(consumed)?, Some(parsing).filter(|_| !is_transformed));
+            let stats = json::infer_places(input, lines, &options.read, parsing, &mut on_record, on_bad_row)?;
             Ok(json::columns(&stats))
         }
         Format::Csv { delimiter } => csv::infer(source, delimiter, options, consumed, tick, on_bad_row, parsing),

@@ -10,10 +10,21 @@ use super::Inferred;
 use crate::error::{Error, Result, Shown};
 
 /// `time` is the field of the column that has its name.
-pub(super) fn build(table: &str, columns: Vec<Inferred>, time: Option<FieldJson>, keep_order: bool) -> Result<Schema> {
+pub(super) fn build(
+    table: &str,
+    columns: Vec<Inferred>,
+    mut time: Option<FieldJson>,
+    keep_order: bool,
+) -> Result<Schema> {
     let mut schema = SchemaJson { schema_name: table.to_owned(), ..SchemaJson::default() };
     for column in columns {
-        if time.as_ref().is_some_and(|time| time.name == column.name) {
+        let declare_date = |field: &mut FieldJson| {
+            if column.dates_only && field.data_type == DataType::Timestamp.pinot_name() {
+                field.make_date();
+            }
+        };
+        if let Some(time) = time.as_mut().filter(|time| time.name == column.name) {
+            declare_date(time);
             continue;
         }
         if column.name.starts_with('$') {
@@ -26,6 +37,7 @@ pub(super) fn build(table: &str, columns: Vec<Inferred>, time: Option<FieldJson>
         }
         let mut field = FieldJson::new(&column.name, column.data_type.pinot_name());
         field.single_value_field = !column.multi_value;
+        declare_date(&mut field);
         let metric = matches!(column.data_type, DataType::Float | DataType::Double | DataType::BigDecimal)
             && !column.multi_value
             && !keep_order;

@@ -140,9 +140,15 @@ impl Seen {
         if self.0 & FRACTION == 0 { self } else { Self(self.0 & !FRACTION | INT) }
     }
 
-    /// Dates, alone or beside timestamps that a TIMESTAMP holds exactly.
-    pub(super) fn are_dates(self) -> bool {
-        self.0 & !TIMESTAMP == DATE
+    pub(crate) const DATES: Seen = Seen(DATE);
+
+    pub(super) fn has_sub_millisecond(self) -> bool {
+        self.0 & FINE_TIMESTAMP != 0
+    }
+
+    /// Only values such as `12E4` or `NaN`, which are numbers only by accident if they are quoted.
+    pub(super) fn may_be_codes(self) -> bool {
+        self.0 & !INTEGERS == BARE_EXPONENT || self.0 & !BARE_EXPONENT == SPECIAL
     }
 
     /// Timestamps and dates only.

@@ -10,6 +10,7 @@
 //! places that a given schema calls the same, is an error.
 
 mod columns;
+mod envelope;
 pub(crate) mod flat;
 pub(crate) mod message;
 mod names;

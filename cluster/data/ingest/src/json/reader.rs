@@ -5,6 +5,7 @@ use super::places::{PlaceId, PlaceStats};
 use super::records::{Found, Misfit, Next, Records, Sink};
 use crate::batch::{BATCH_BYTES, BATCH_ROWS_MAX, Batch, CellKind, OnBadRow, ReadOptions, RowReader, Texts, Wanted};
 use crate::error::Result;
+use crate::parse_options::Parsing;
 use crate::source::Input;
 
 pub(crate) struct JsonReader {
@@ -14,7 +15,9 @@ pub(crate) struct JsonReader {
 
 impl JsonReader {
     pub(crate) fn open(input: Input, lines: bool, options: &ReadOptions, wanted: &Wanted) -> Result<Self> {
-        Ok(Self { records: Records::new(input, lines, options)?, columns: Columns::new(wanted) })
+        let mut records = Records::new(input, lines, options)?;
+        records.unwrap(&wanted.parsing, Some(wanted))?;
+        Ok(Self { records, columns: Columns::new(wanted) })
     }
 }
 
@@ -95,10 +98,12 @@ pub(crate) fn infer_places(
     input: Input,
     lines: bool,
     options: &ReadOptions,
+    unwrap: Option<&Parsing>,
     on_record: &mut dyn FnMut() -> Result<()>,
     on_bad_row: &mut OnBadRow<'_>,
 ) -> Result<PlaceStats> {
     let mut records = Records::new(input, lines, options)?;
+    unwrap.map_or(Ok(()), |parsing| records.unwrap(parsing, None))?;
     let mut sink =
         Stats { stats: PlaceStats::new(), open: vec![0], pending: None, quoted_numbers: options.quoted_numbers };
     loop {

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use super::envelope::{self, Envelope};
 use super::scan::{Cell, DEPTH_MAX, Fault, Scanner};
-use crate::batch::{BadRow, CellKind, OnBadRow, ReadOptions, TextColumn};
+use crate::batch::{BadRow, CellKind, OnBadRow, ReadOptions, TextColumn, Wanted};
 use crate::error::{Error, Place, Result};
+use crate::parse_options::Parsing;
 use crate::source::Input;
 use crate::window::Window;
 
@@ -50,6 +52,8 @@ pub(super) struct Records {
     window: Window,
     framing: Framing,
     lines_asked: bool,
+    /// The number of objects around the array, and where notes about them go.
+    envelope: Option<(usize, Parsing)>,
     scratch: Vec<u8>,
     key: Vec<u8>,
     /// Keys of the open objects, and of the value that is being read.
@@ -79,12 +83,59 @@ impl Records {
             window,
             framing: Framing::Unknown,
             lines_asked: lines,
+            envelope: None,
             scratch: Vec::new(),
             key: Vec::new(),
             path: Vec::new(),
             texts: options.with_texts.then(TextColumn::default),
             records: 0,
         })
+    }
+
+    /// Goes into the list of a file that is one object around its records. Without `wanted`, a schema is being inferred.
+    pub(super) fn unwrap(&mut self, parsing: &Parsing, wanted: Option<&Wanted>) -> Result<()> {
+        if self.lines_asked || parsing.options.keep_all_rows || self.skip_space()? != Some(b'{') {
+            return Ok(());
+        }
+        if Envelope::find(self.window.bytes()).is_none() {
+            return Ok(());
+        }
+        while Envelope::is_whole_file(self.window.bytes()) && !self.window.at_eof() && !self.window.is_full() {
+            self.window.fill()?;
+        }
+        let (text, file) = (self.window.bytes(), self.window.name());
+        let fits =
+            |envelope: &Envelope| Envelope::is_whole_file(text) && wanted.is_none_or(|wanted| envelope.fits(wanted));
+        let Some(envelope) = Envelope::find(text).filter(fits) else { return Ok(()) };
+        let path = envelope.path.join(".");
+        let key = crate::error::Shown(path.as_bytes());
+        if !envelope.is_wrapped {
+            parsing.notes.add(format!(
+                "{file}: the file is one row; for a row per element of {key}, name it in complexTypeConfig.fieldsToUnnest"
+            ));
+            return Ok(());
+        }
+        parsing.notes.add(format!(
+            "{file}: read the records in {key} and nothing else of the object (--keep-all-rows loads it as one row)"
+        ));
+        self.consume(envelope.start);
+        (self.framing, self.envelope) = (Framing::Array, Some((envelope.path.len(), parsing.clone())));
+        Ok(())
+    }
+
+    /// Passes the rest of the objects around the array.
+    fn close_envelope(&mut self) -> Result<()> {
+        let Some((depth, parsing)) = self.envelope.take() else { return Ok(()) };
+        while !self.window.at_eof() {
+            self.window.fill()?;
+        }
+        if envelope::check_end(self.window.bytes(), depth).map_err(|fault| self.error_here(fault.reason))? {
+            parsing
+                .notes
+                .add(format!("{}: the object has another list of records, which is not read", self.window.name()));
+        }
+        self.consume(self.window.bytes().len());
+        Ok(())
     }
 
     pub(super) fn digest(&self) -> u64 {
@@ -135,6 +186,7 @@ impl Records {
             (Framing::Array, Some(b']')) => {
                 self.consume(1);
                 self.framing = Framing::Done;
+                self.close_envelope()?;
                 self.advance()
             }
             _ => Ok(true),

@@ -12,6 +12,7 @@ pub(crate) struct Date {
     pub(crate) dotted: bool,
     /// Like `11/12/13`, where any part could be the year.
     pub(crate) short_year: bool,
+    pub(crate) has_time: bool,
 }
 
 impl Date {
@@ -22,12 +23,14 @@ impl Date {
         let (b, rest) = split(rest, char::is_ascii_alphanumeric);
         let (second_separator, rest) = split(rest, is_separator);
         let (c, rest) = split(rest, char::is_ascii_digit);
+        let has_time = !rest.is_empty();
         let time = if rest.is_empty() { 0 } else { time_of_day(rest.strip_prefix([' ', ',', 'T'])?.trim())? };
         let at = |year: &str, month: Option<u32>, day: &str| {
             let date = NaiveDate::from_ymd_opt(full_year(year)?, month?, two_digits(day)?)?;
             Some(date.and_time(NaiveTime::MIN).and_utc().timestamp_millis() + time)
         };
-        let certain = |millis| Date { day_first: millis, month_first: millis, dotted: false, short_year: false };
+        let certain =
+            |millis| Date { day_first: millis, month_first: millis, dotted: false, short_year: false, has_time };
         let named = |name: &str| name.parse::<Month>().ok().map(|month| month.number_from_month());
         let dotted = separator == ".";
         // Unpadded, these are more likely versions: 1.2.10, 2024.1.2.
@@ -44,7 +47,7 @@ impl Date {
             return None;
         } else {
             let (day_first, month_first) = (at(c, two_digits(b), a), at(c, two_digits(a), b));
-            Date { day_first, month_first, dotted, short_year: c.len() == 2 }
+            Date { day_first, month_first, dotted, short_year: c.len() == 2, has_time }
         };
         date.day_first.or(date.month_first).map(|_| date)
     }

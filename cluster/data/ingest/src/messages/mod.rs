@@ -120,7 +120,7 @@ impl MessageReader {
         let is_plain = !times.iter().flatten().any(TimeConversion::has_input_format)
             && !config.reshapes_rows(schema)
             && checked_time.is_none()
-            && !targets.iter().any(|t| is_metadata(&t.name) || t.logical.is_some());
+            && !targets.iter().any(|t| is_metadata(&t.name) || t.logical.is_some() || t.is_date);
         let field = |t: &Target| Field::new(&t.name, Type { data: t.data_type, multi: t.multi_value }.arrow(), true);
         Ok(MessageReader {
             schema: Arc::new(arrow_schema::Schema::new(targets.iter().map(field).collect::<Vec<_>>())),

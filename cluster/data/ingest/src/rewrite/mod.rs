@@ -175,10 +175,12 @@ fn column_of(batch: &RecordBatch, spec: &ColumnSpec) -> Result<ArrayRef> {
 }
 
 /// Without null handling, queries see the default that a null row was stored with. A rewrite must not change that.
+/// Only the default of a former type gives way to the current one.
 fn keep_stored_default(footer: &Segment, spec: &mut ColumnSpec) -> segfmt::Result<()> {
     let Some(column) = footer.column(&spec.name).filter(|column| column.has_nulls()) else { return Ok(()) };
     spec.default_null = match (column.default_null()?, spec.data_type) {
         (value, wanted) if value.data_type() == wanted => value,
+        (value, _) if value == Value::default_null(value.data_type(), false) => return Ok(()),
         (Value::Int(value), DataType::Long) => Value::Long(value.into()),
         (Value::Int(value), DataType::Double) => Value::Double(value.into()),
         (Value::Float(value), DataType::Double) => Value::Double(value.into()),
