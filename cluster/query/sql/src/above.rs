@@ -1,12 +1,15 @@
 //! Plans above the leaves: DataFusion's optimizer, then every maximal part over one table becomes a leaf.
 
 use crate::catalog::{TableCatalog, TableInfo};
+use crate::decorrelation::decorrelate;
 use crate::error::{Result, from_datafusion};
 use crate::execution::leaf_table::LeafTable;
 use crate::optimizer::cardinality::Estimator;
 use crate::optimizer::eager::Eager;
+use crate::optimizer::guards::guard_arguments;
 use crate::optimizer::join_order;
 use crate::optimizer::optimize::exactly_optimized;
+use crate::optimizer::shared_plans::SharedPlans;
 use crate::plan::LeafQuery;
 use crate::pushdown::extract::Extractor;
 use crate::traverse::TraversePlan;
@@ -20,37 +23,48 @@ use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, TableScanBuilder};
 use datafusion::optimizer::analyzer::AnalyzerRule;
 use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
 use shard_plan::{LeafOptions, Registry, Scalar};
+use std::collections::HashSet;
 use std::sync::Arc;
+
+/// What a plan above the leaves depends on, besides the statement.
+pub struct Context<'a> {
+    pub registry: &'a Arc<Registry>,
+    pub catalog: &'a dyn TableCatalog,
+    pub nulls: &'a dyn Fn(&TableInfo, &str) -> bool,
+    pub options: &'a LeafOptions,
+    /// The WITH queries that are used more than once.
+    pub repeated_ctes: &'a HashSet<String>,
+}
 
 /// Optimizes the plan and puts leaves into it. `params` are the first values of its parameters.
 pub fn over_leaves(
     plan: LogicalPlan,
-    registry: &Arc<Registry>,
-    catalog: &dyn TableCatalog,
-    nulls: &dyn Fn(&TableInfo, &str) -> bool,
-    options: &LeafOptions,
+    &Context { registry, catalog, nulls, options, repeated_ctes }: &Context<'_>,
     params: &[Scalar],
     leaves: &mut Vec<Arc<LeafQuery>>,
 ) -> Result<LogicalPlan> {
     crate::depth::check_conjuncts(&plan)?;
     let failed = |e| from_datafusion(e, ErrorCode::QueryPlanning);
-    let plan = crate::analyzer::correlate::joined(plan).map_err(failed)?;
+    let mut shared = SharedPlans::default();
+    let plan = shared.add_with_queries(plan, repeated_ctes).map_err(failed)?;
+    let plan = decorrelate(plan, &mut shared, registry).map_err(failed)?;
     // Our analyzer typed the expressions; this adds what only DataFusion knows: window frames and the like.
-    let plan = TypeCoercion::new().analyze(plan, &ConfigOptions::default()).map_err(failed)?;
-    let plan = exactly_optimized(plan, registry).map_err(failed)?;
-    let estimator = Estimator::new(catalog, registry, params);
-    let plan = join_order::ordered(plan, &estimator).map_err(failed)?;
-    let eager = Eager { registry, catalog };
-    // A limit on the groups that a query asks for is none on those.
-    let plan = match options.num_groups_limit {
-        None => plan.rewrite_down(|node| eager.split(node)).map_err(failed)?.data,
-        Some(_) => plan,
+    let coerce = |plan| TypeCoercion::new().analyze(plan, &ConfigOptions::default());
+    let simplify = |plan| exactly_optimized(coerce(guard_arguments(plan, registry)?)?, registry);
+    let (estimator, eager) = (Estimator::new(catalog, registry, params), Eager { registry, catalog });
+    let mut finish = |plan| {
+        let plan = join_order::ordered(plan, &estimator)?;
+        // A limit on the groups that a query asks for is none on those.
+        let plan = match options.num_groups_limit {
+            None => plan.rewrite_down(|node| eager.split(node))?.data,
+            Some(_) => plan,
+        };
+        let plan = plan.rewrite_up(each_key_once)?.data;
+        let plan = plan.rewrite_down(|node| leaf_of(node, nulls, options, &estimator, leaves))?.data;
+        let plan = plan.rewrite_up(crate::analyzer::elements::taken_apart)?.data;
+        plan.rewrite_up(whole_order).map(|t| t.data)
     };
-    let plan = plan.rewrite_up(each_key_once).map_err(failed)?.data;
-    let leaf_of = |node| leaf_of(node, nulls, options, &estimator, leaves);
-    let plan = plan.rewrite_down(leaf_of).map_err(failed)?.data;
-    let plan = plan.rewrite_up(crate::analyzer::elements::taken_apart).map_err(failed)?.data;
-    plan.rewrite_up(whole_order).map(|t| t.data).map_err(failed)
+    shared.optimize(plan, &estimator, &simplify, &mut finish).map_err(failed)
 }
 
 /// Rows that are equal in the order of a LIMIT come in that of their other columns, so that no row is on two pages. Leaves see to

@@ -98,10 +98,8 @@ fn first_paragraph(text: &str) -> String {
             return advice.to_owned();
         }
     }
-    if text.contains("does not support logical expression") || text.contains("Correlated scalar subquery can only") {
-        return "this subquery cannot be joined to the query around it: a correlated scalar subquery has to aggregate, to compare \
-                with the outer columns by = alone, and to stand in SELECT, WHERE or HAVING"
-            .to_owned();
+    if text.contains("does not support logical expression") {
+        return "a subquery is not supported in this place; move it to SELECT or WHERE, or rewrite it as a join".to_owned();
     }
     let text =
         ["Error during planning: ", "This feature is not implemented: ", "Internal error: ", "Execution error: ", "Resources exhausted: "]

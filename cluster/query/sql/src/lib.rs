@@ -12,7 +12,7 @@
 //! leaf, because both run `shard-plan`'s (E-1).
 //!
 //! The folders are layers. Each imports only the shared types (`error`, `catalog`, `plan`, `stats`, `typing`, `spill`,
-//! `context`, `depth`, `traverse`) and the folders before it: `functions`, `syntax`, `analyzer`, `pushdown`, `optimizer`,
+//! `context`, `depth`, `description`, `traverse`) and the folders before it: `functions`, `syntax`, `analyzer`, `pushdown`, `optimizer`,
 //! `execution`, `distributed`.
 //! `above` and `planner` drive them.
 
@@ -21,7 +21,9 @@ mod analyzer;
 pub mod catalog;
 mod checkpoint;
 mod context;
+mod decorrelation;
 mod depth;
+mod description;
 pub mod distributed;
 pub mod error;
 mod execution;
@@ -38,13 +40,14 @@ pub mod typing;
 
 pub use catalog::{ColumnFacts, ColumnInfo, ColumnSummary, TableCatalog, TableInfo};
 pub use cluster_statement::QueryOptions;
+pub use description::{Description, ResultType};
 pub use dialect::Explain;
 pub use error::{Position, SqlError};
 pub use execution::execute::{ExecuteContext, LeafAnswer, LeafFuture, LeafRunner, Portion, QueryResult, execute};
 pub use execution::{execute, explain, operators};
 pub use operators::Operator;
 pub use plan::{Body, LeafQuery, Plan, Profile, ResultColumn, SqlRequest};
-pub use planner::{Begun, NOW_IS_TIMESTAMP, Planned, Planner, PlannerOptions, Unplanned};
+pub use planner::{Begun, COMPARE_WITH_POSTGRES, NOW_IS_TIMESTAMP, Planned, Planner, PlannerOptions, Unplanned};
 pub use spill::SpillDisk;
 pub use stats::{LeafStats, Step};
 pub use syntax::rewrite::window_functions;

@@ -1,31 +1,38 @@
 //! From a request to a plan with its parameters bound.
 
+use crate::above::{Context, over_leaves};
 use crate::analyzer::analyze::{analyze, in_zone};
 use crate::analyzer::provider::Provider;
+use crate::analyzer::representations::intervals_as_text;
 use crate::analyzer::session::Session;
 use crate::catalog::{TableCatalog, TableInfo};
 use crate::checkpoint::{copy, interruptible, planning_bytes, when_slow};
 use crate::depth;
+use crate::description::{Description, Descriptions, ResultType};
 use crate::error::{Result, SqlError, from_datafusion};
 use crate::optimizer::cardinality::Estimator;
 use crate::optimizer::parameters::{has_unbound, parameterized};
+use crate::optimizer::shared_plans::is_shared;
 use crate::plan::{Body, Explain, First, LeafQuery, Plan, Profile, ResultColumn, SqlRequest};
 use crate::pushdown::convert::Params;
 use crate::pushdown::extract::{Extractor, Leaf};
 use crate::syntax::commands;
-use crate::syntax::dialect::parse;
+use crate::syntax::dialect::{Grammar, parse_with};
 use crate::syntax::places;
 use crate::syntax::rewrite::{OutputName, Rewriter};
+use crate::traverse::TraversePlan;
 use crate::typing::type_of;
 use cluster_statement::params::CLOCK;
 use cluster_statement::{PlanCache, QueryOptions, Shape, Statement, params, shape, split};
-use cluster_types::{Dialect, ErrorCode};
+use cluster_types::{Dialect, ErrorCode, feature_level};
 use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::optimizer::AnalyzerRule;
 use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingFunction;
 use datafusion::sql::planner::{NullOrdering, ParserOptions, SqlToRel};
 use datafusion::sql::sqlparser::ast;
+use shard_plan::datetime::Zone;
 use shard_plan::memory::MemoryBudget;
 use shard_plan::{LeafOptions, Registry, Scalar, Type};
 use std::any::Any;
@@ -36,6 +43,9 @@ pub use crate::plan::Planned;
 
 /// The query option of doors whose clients take `now()` for a time.
 pub const NOW_IS_TIMESTAMP: &str = "nowIsTimestamp";
+
+/// The query option that asks for [`Description::postgres_differences`]. Its value is the session's time zone.
+pub const COMPARE_WITH_POSTGRES: &str = "compareWithPostgres";
 
 /// The planner's stack is its own: a hostile query never reaches the end of a caller's. Only touched pages cost memory.
 const STACK_BYTES: usize = 256 << 20;
@@ -65,6 +75,16 @@ pub struct Planner {
     registry: Arc<Registry>,
     options: PlannerOptions,
     cache: PlanCache<Plan>,
+    descriptions: Descriptions,
+}
+
+/// A new plan.
+struct Fresh {
+    plan: Plan,
+    description: Description,
+    explain: Option<Explain>,
+    /// It must not be cached.
+    volatile: bool,
 }
 
 /// What [`Planner::begin`] found.
@@ -119,11 +139,16 @@ impl Planner {
 
     pub fn with_options(registry: Arc<Registry>, options: PlannerOptions) -> Planner {
         let cache = PlanCache::new(options.cache_entries);
-        Planner { registry, options, cache }
+        Planner { registry, options, cache, descriptions: Descriptions::default() }
     }
 
     pub fn registry(&self) -> &Arc<Registry> {
         &self.registry
+    }
+
+    /// Describes a plan that this planner made.
+    pub fn description(&self, plan: &Arc<Plan>) -> Arc<Description> {
+        self.descriptions.get(plan)
     }
 
     /// Plans a query, or finds its plan, and binds its values. A query that is planned anew holds the caller up for as
@@ -214,8 +239,20 @@ impl Planner {
         let options = std::mem::take(&mut statement.options);
         let text = statement.sql.clone();
         let mut shape = Shape::of(&text, &statement.tokens, context(&options, profile));
-        let (plan, explain, volatile, sql) = self.fresh(statement, profile, &options, catalog, now_ms)?;
-        let plan = Arc::new(plan);
+        let fresh = self.fresh(&mut statement, profile, &options, catalog, now_ms);
+        let is_postgres = options.get(Dialect::OPTION).is_some_and(|name| name == Dialect::Postgres.name());
+        let differences = match options.get(COMPARE_WITH_POSTGRES).filter(|_| !is_postgres) {
+            Some(zone) => self.postgres_differences(&mut statement, zone, catalog, now_ms),
+            None => Vec::new(),
+        };
+        let Fresh { plan, description, explain, volatile } = fresh.map_err(|mut error| {
+            if !differences.is_empty() && matches!(error.code, ErrorCode::QueryValidation | ErrorCode::SqlParsing) {
+                error.message.push_str("; for PostgreSQL's SQL, SET dialect = 'postgres'");
+            }
+            error
+        })?;
+        let (plan, sql) = (Arc::new(plan), statement.sql);
+        self.descriptions.insert(&plan, Description { postgres_differences: differences, ..description });
         let params = params::bind(&plan.params, &shape, || now_ms)?;
         let kept = !volatile && explain.is_none();
         if kept {
@@ -234,26 +271,58 @@ impl Planner {
         self.cache.len()
     }
 
+    /// Rewrites the statement in the PostgreSQL dialect, as far as it is valid there.
+    fn postgres_differences(
+        &self,
+        statement: &mut Statement,
+        zone: &str,
+        catalog: &dyn TableCatalog,
+        now_ms: i64,
+    ) -> Vec<String> {
+        let mut parse = |grammar| parse_with(statement, self.options.max_depth, grammar).map(|(_, query)| query);
+        let Ok(mut query) = parse(Grammar::PostgresOperators) else { return Vec::new() };
+        let is_read_alike = parse(Grammar::Gamay).is_ok_and(|own| own == query);
+        let places = HashMap::new();
+        let mut rewriter = Rewriter::new(&self.registry, catalog, Profile::Mse, now_ms, &places);
+        (rewriter.dialect, rewriter.zone) = (Dialect::Postgres, Zone::parse(zone).unwrap_or(Zone::Utc));
+        rewriter.differences.extend((!is_read_alike).then(|| "the precedence or syntax of an operator".to_owned()));
+        // What it found before an error still holds.
+        let outputs = rewriter.run(&mut query).unwrap_or_default();
+        let has_zone = |output: &OutputName| output.ty.and_then(|ty| ty.result_type()) == Some(ResultType::TimestampTz);
+        if rewriter.differences.is_empty() && rewriter.zone != Zone::Utc && outputs.iter().any(has_zone) {
+            rewriter.differences.push("the session's time zone".to_owned());
+        }
+        rewriter.differences
+    }
+
     fn fresh(
         &self,
-        mut statement: Statement,
+        statement: &mut Statement,
         profile: Profile,
         options: &QueryOptions,
         catalog: &dyn TableCatalog,
         now_ms: i64,
-    ) -> Result<(Plan, Option<Explain>, bool, Arc<str>)> {
-        let command = commands::as_query(&statement, catalog)?;
+    ) -> Result<Fresh> {
+        let command = commands::as_query(statement, catalog)?;
         let (is_command, profile) = (command.is_some(), if command.is_some() { Profile::Mse } else { profile });
         if let Some(query) = command {
-            statement = split(query.into(), QueryOptions::default())?;
+            *statement = split(query.into(), QueryOptions::default())?;
         }
         let mut session = Session::new(&self.registry, profile, options, self.options.null_handling)?;
         session.feature_level = catalog.feature_level();
         if is_command {
             session.dialect = Dialect::Gamay;
         }
+        let (profile, zone) = (session.profile, session.zone_for_rewrite());
+        let grammar = if session.dialect == Dialect::Postgres { Grammar::Postgres } else { Grammar::Gamay };
+        if grammar == Grammar::Postgres && session.feature_level < feature_level::INTERVALS {
+            return Err(SqlError::validation(format!(
+                "the PostgreSQL dialect needs feature level {}; upgrade all nodes first",
+                feature_level::INTERVALS
+            )));
+        }
         let standard_nulls = |table: &TableInfo| session.standard_nulls(table);
-        let (explain, mut query) = parse(&mut statement, self.options.max_depth)?;
+        let (explain, mut query) = parse_with(statement, self.options.max_depth, grammar)?;
         // A command or an EXPLAIN has other literals than its query: none is a parameter.
         let places = if is_command || explain.is_some() {
             HashMap::new()
@@ -262,11 +331,15 @@ impl Planner {
         };
         let mut rewriter = Rewriter::new(&self.registry, catalog, profile, now_ms, &places);
         (rewriter.dialect, rewriter.standard_nulls) = (session.dialect, &standard_nulls);
+        rewriter.zone = zone;
         rewriter.clock_is_param = !is_command && explain.is_none();
         rewriter.now_is_time = options.boolean(NOW_IS_TIMESTAMP) == Some(true);
         let names = rewriter.run(&mut query)?;
         let clocks = std::mem::take(&mut rewriter.clocks);
         let (tables, volatile) = (rewriter.tables, rewriter.volatile || is_command);
+        (session.repeated_ctes, session.date_columns) = (rewriter.repeated_ctes, rewriter.date_columns);
+        let types: Vec<_> = names.iter().map(|name| name.ty?.result_type()).collect();
+        let intervals: Vec<_> = (0..types.len()).filter(|at| types[*at] == Some(ResultType::Interval)).collect();
         let provider = Provider::new(&self.registry, profile, &tables);
         let plan = |query: Box<ast::Query>| -> Result<LogicalPlan> {
             let logical = SqlToRel::new_with_options(&provider, parser_options())
@@ -278,7 +351,7 @@ impl Planner {
             let logical = ResolveGroupingFunction::new()
                 .analyze(logical, &ConfigOptions::default())
                 .map_err(|e| from_datafusion(e, ErrorCode::QueryValidation))?;
-            in_zone(&session, analyze(&session, logical)?)
+            intervals_as_text(&session, in_zone(&session, analyze(&session, logical)?)?, &intervals)
         };
         let logical = match plan(copy(&query)) {
             Ok(logical) => logical,
@@ -290,7 +363,13 @@ impl Planner {
             }
             Err(error) => return Err(error),
         };
+        let representations: Vec<_> = names.iter().map(|name| name.ty.map(|ty| ty.representation())).collect();
         let mut plan = self.finish(logical, names, tables, &session, options, catalog)?;
+        // Operators do not keep JSON and STRING apart.
+        let is_text = |ty: &Type| matches!(*ty, Type::JSON | Type::STRING) && session.dialect == Dialect::Postgres;
+        for (column, ty) in plan.columns.iter_mut().zip(representations).filter(|(column, _)| is_text(&column.ty)) {
+            column.ty = ty.filter(is_text).unwrap_or(column.ty);
+        }
         depth::check_leaves(&plan)?;
         let mut lasting = true;
         for (away, clock) in clocks.into_iter().zip(CLOCK..) {
@@ -299,7 +378,8 @@ impl Planner {
             lasting &= params.peek().is_some();
             params.for_each(|param| param.away = away);
         }
-        Ok((plan, explain, volatile || !lasting, statement.sql))
+        let description = Description { types: if explain.is_none() { types } else { Vec::new() }, ..Default::default() };
+        Ok(Fresh { plan, description, explain, volatile: volatile || !lasting })
     }
 
     fn finish(
@@ -329,8 +409,16 @@ impl Planner {
             session.standard_nulls(table) && !not_null
         };
         let mut params = Params::default();
-        let mut whole = Extractor { params: Some(&mut params) }.leaf(&logical);
-        if whole.is_none() {
+        let failed = |e| from_datafusion(e, ErrorCode::QueryPlanning);
+        let repeated_ctes = &session.repeated_ctes;
+        let mut needs_sharing = false;
+        let find_shared = |node: &LogicalPlan| {
+            needs_sharing = needs_sharing || is_shared(node, repeated_ctes)?;
+            Ok(TreeNodeRecursion::Continue)
+        };
+        logical.visit_nodes(find_shared).map_err(failed)?;
+        let mut whole = Extractor { params: Some(&mut params) }.leaf(&logical).filter(|_| !needs_sharing);
+        if whole.is_none() && !needs_sharing {
             params = Params::with_lists();
             whole = Extractor { params: Some(&mut params) }.leaf(&logical);
             let estimator = Estimator::new(catalog, &self.registry, &[]);
@@ -338,8 +426,8 @@ impl Planner {
         }
         let above = |logical: LogicalPlan, columns: Vec<ResultColumn>, tables: Vec<Arc<TableInfo>>, values: &[Scalar]| {
             let mut leaves: Vec<Arc<LeafQuery>> = Vec::new();
-            let (registry, options) = (&self.registry, &leaf_options);
-            let plan = crate::above::over_leaves(logical, registry, catalog, &nulls, options, values, &mut leaves)?;
+            let context = Context { registry: &self.registry, catalog, nulls: &nulls, options: &leaf_options, repeated_ctes };
+            let plan = over_leaves(logical, &context, values, &mut leaves)?;
             let body = Body::Above { plan: Box::new(plan), leaves, operators: OnceLock::new() };
             Ok::<_, SqlError>(Plan {
                 columns,
@@ -384,7 +472,6 @@ impl Planner {
                 joined,
             });
         }
-        let failed = |e| from_datafusion(e, ErrorCode::QueryPlanning);
         let mut params = Params::default();
         if let Some(general) = parameterized(copy(&logical), &self.registry, &mut params).map_err(failed)?
             && !params.slots.is_empty()
@@ -436,6 +523,7 @@ fn context(options: &QueryOptions, profile: Profile) -> Vec<u8> {
         NOW_IS_TIMESTAMP,
         "database",
         Dialect::OPTION,
+        COMPARE_WITH_POSTGRES,
     ];
     for (n, name) in names.iter().enumerate() {
         if let Some(value) = options.get(name) {

@@ -48,6 +48,9 @@ pub(crate) trait TraversePlan: Sized {
 
     /// Visits every node, parents first, including those of subqueries.
     fn visit_nodes(&self, f: impl FnMut(&Self) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion>;
+
+    /// Whether any subexpression of any node matches, including those of subqueries.
+    fn has_expression(&self, matches: impl Fn(&Expr) -> bool) -> Result<bool>;
 }
 
 impl TraversePlan for LogicalPlan {
@@ -65,5 +68,11 @@ impl TraversePlan for LogicalPlan {
 
     fn visit_nodes(&self, mut f: impl FnMut(&Self) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
         self.apply_with_subqueries(&mut f as &mut dyn FnMut(&Self) -> Result<TreeNodeRecursion>)
+    }
+
+    fn has_expression(&self, matches: impl Fn(&Expr) -> bool) -> Result<bool> {
+        let stop_if = |found| if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue };
+        let search = |root: &Expr| Traverse::exists(root, |e| Ok(matches(e))).map(stop_if);
+        Ok(self.visit_nodes(|node| node.apply_expressions(search))? == TreeNodeRecursion::Stop)
     }
 }

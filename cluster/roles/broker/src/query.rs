@@ -12,6 +12,7 @@ use crate::database;
 use crate::view::View;
 use crate::{distributed, replan};
 use cluster_base::metrics::QueryOutcome;
+use cluster_sql::Description;
 use cluster_sql::explain::explain;
 use cluster_sql::operators;
 use cluster_sql::{
@@ -76,6 +77,24 @@ impl Broker {
         database: Option<String>,
         correlation: Option<String>,
     ) -> Answer {
+        self.answer_and_describe(query, door, database, correlation, None).await
+    }
+
+    /// [`Broker::answer`] in multi-stage mode, with the SQL types of the columns.
+    pub async fn described_answer(&self, query: QueryRequest) -> (Answer, Arc<Description>) {
+        let mut description = None;
+        let answer = self.answer_and_describe(query, Profile::Mse, None, None, Some(&mut description)).await;
+        (answer, description.unwrap_or_default())
+    }
+
+    async fn answer_and_describe(
+        &self,
+        query: QueryRequest,
+        door: Profile,
+        database: Option<String>,
+        correlation: Option<String>,
+        description: Option<&mut Option<Arc<Description>>>,
+    ) -> Answer {
         let started = Instant::now();
         let id = self.running().next_id();
         let mut client_id = query.options.get("clientQueryId").map(str::to_owned);
@@ -83,7 +102,7 @@ impl Broker {
             Some(health) if !health.is_current() => Box::pin(health.catch_up()).await.err(),
             _ => None,
         };
-        let mut answer = match self.run(id, query, door, database, started, &mut client_id).await {
+        let mut answer = match self.run((id, started), query, door, database, &mut client_id, description).await {
             Ok(answer) => answer,
             Err(error) => Answer::failed(error),
         };
@@ -127,16 +146,19 @@ impl Broker {
 
     async fn run(
         &self,
-        id: u64,
+        (id, started): (u64, Instant),
         query: QueryRequest,
         door: Profile,
         database: Option<String>,
-        started: Instant,
         client_id: &mut Option<String>,
+        description: Option<&mut Option<Arc<Description>>>,
     ) -> Result<Answer, SqlError> {
         let view = self.server.view();
         let (sql, trace) = (query.sql.clone(), query.trace);
         let planned = self.plan_as(Some(id), query, door, database, &view, started).await?;
+        if let Some(description) = description {
+            *description = Some(self.planner.description(&planned.plan));
+        }
         if client_id.is_none() {
             *client_id = planned.options.get("clientQueryId").map(str::to_owned);
         }
@@ -369,13 +391,23 @@ impl Broker {
 
     /// The columns that a query's answer will have.
     pub async fn columns_of(&self, query: QueryRequest, profile: Profile) -> Result<Vec<ResultColumn>, SqlError> {
+        self.described_columns(query, profile).await.map(|(columns, _)| columns)
+    }
+
+    /// [`Broker::columns_of`] with their SQL types.
+    pub async fn described_columns(
+        &self,
+        query: QueryRequest,
+        profile: Profile,
+    ) -> Result<(Vec<ResultColumn>, Arc<Description>), SqlError> {
         let view = self.server.view();
         let planned = self.plan(query, profile, None, &view, Instant::now()).await?;
-        match planned.explain {
-            None => Ok(planned.plan.columns.clone()),
+        let columns = match planned.explain {
+            None => planned.plan.columns.clone(),
             // What EXPLAIN ANALYZE answers has the columns of EXPLAIN.
-            Some(_) => Ok(explain(&planned)?.columns),
-        }
+            Some(_) => explain(&planned)?.columns,
+        };
+        Ok((columns, self.planner.description(&planned.plan)))
     }
 
     /// Runs what is no plan of Gamay's and still a query to the one who asks: it is listed, waits for a slot, and is told to end

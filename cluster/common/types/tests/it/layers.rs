@@ -28,12 +28,12 @@ const SHARD: Layers = &[
 
 const SQL: Layers = &[
     &["error", "catalog", "plan", "stats", "typing", "spill", "context", "checkpoint", "depth", "traverse"],
-    &["functions"],
+    &["functions", "description"],
     &["syntax"],
     &["analyzer"],
     &["pushdown"],
     &["optimizer"],
-    &["execution"],
+    &["execution", "decorrelation"],
     &["distributed"],
     &["above"],
     &["planner"],

@@ -2,8 +2,10 @@
 
 use crate::analyzer::asof;
 use crate::analyzer::lower::{Lowering, each_set};
+use crate::analyzer::outer_references::outer_columns;
 use crate::analyzer::session::Session;
 use crate::analyzer::subqueries::Subqueries;
+use crate::analyzer::subquery_inputs::prepare_for_subqueries;
 use crate::checkpoint::checkpoint;
 use crate::error::{Result, SqlError, external, from_datafusion};
 use crate::functions::aggregates::BoundAggregate;
@@ -11,7 +13,7 @@ use crate::functions::calls::{BoundCall, Expand};
 use crate::functions::coerce::{Asks, unify};
 use crate::traverse::{Traverse, TraversePlan};
 use crate::typing::{field, literal_of, type_of, type_of_arrow};
-use cluster_types::ErrorCode;
+use cluster_types::{Dialect, ErrorCode};
 use datafusion::arrow::datatypes::Fields;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema, ExprSchema, Result as DfResult};
@@ -32,14 +34,44 @@ pub fn analyze(session: &Session, plan: LogicalPlan) -> Result<LogicalPlan> {
 
 /// Inputs first, then subqueries, which see the types that the columns around them have by then.
 fn analyze_plan(session: &Session, plan: LogicalPlan) -> DfResult<LogicalPlan> {
-    let plan = asof::push_down_filter(plan)?;
-    let plan = plan.map_children(|input| analyze_plan(session, input).map(Transformed::yes))?.data;
+    let plan = analyze_inputs(session, prepare_for_subqueries(asof::push_down_filter(plan)?)?)?;
     let schema = merge_schema(&plan.inputs());
     let typed = plan.map_subqueries(|subquery| {
         let subquery = subquery.rewrite_down(|node| outer_types(node, &schema))?.data;
         analyze_plan(session, subquery).map(Transformed::yes)
     })?;
     analyze_node(session, typed.data)
+}
+
+fn analyze_inputs(session: &Session, plan: LogicalPlan) -> DfResult<LogicalPlan> {
+    let analyzed = |input: Arc<LogicalPlan>| analyze_plan(session, Arc::unwrap_or_clone(input)).map(Arc::new);
+    match plan {
+        LogicalPlan::Join(mut join) => {
+            join.left = match Arc::unwrap_or_clone(join.left) {
+                // The DISTINCT of INTERSECT and EXCEPT compares whole arrays.
+                LogicalPlan::Distinct(Distinct::All(input)) if !join.on.is_empty() => {
+                    Arc::new(LogicalPlan::Distinct(Distinct::All(analyzed(input)?)))
+                }
+                left => Arc::new(analyze_plan(session, left)?),
+            };
+            if !outer_columns(&join.right)?.is_empty() {
+                let lateral =
+                    Arc::unwrap_or_clone(join.right).rewrite_down(|node| outer_types(node, join.left.schema()))?;
+                join.right = Arc::new(lateral.data);
+            }
+            join.right = analyzed(join.right)?;
+            Ok(LogicalPlan::Join(join))
+        }
+        // DataFusion's list lacks the columns that only nested subqueries read.
+        LogicalPlan::Subquery(mut subquery) => {
+            subquery.subquery = analyzed(subquery.subquery)?;
+            let columns = outer_columns(&subquery.subquery)?.into_iter();
+            subquery.outer_ref_columns =
+                columns.map(|(field, column)| Expr::OuterReferenceColumn(field, column)).collect();
+            Ok(LogicalPlan::Subquery(subquery))
+        }
+        other => Ok(other.map_children(|input| analyze_plan(session, input).map(Transformed::yes))?.data),
+    }
 }
 
 fn outer_types(node: LogicalPlan, outer: &DFSchema) -> DfResult<Transformed<LogicalPlan>> {
@@ -52,21 +84,15 @@ fn outer_types(node: LogicalPlan, outer: &DFSchema) -> DfResult<Transformed<Logi
             _ => Ok(Transformed::no(e)),
         })
     };
-    match node {
-        LogicalPlan::Subquery(mut subquery) => {
-            let columns = subquery.outer_ref_columns.into_iter().map(|e| typed(e).map(|t| t.data));
-            subquery.outer_ref_columns = columns.collect::<DfResult<_>>()?;
-            Ok(Transformed::yes(LogicalPlan::Subquery(subquery)))
-        }
-        other => other.rewrite_expressions(typed),
-    }
+    node.rewrite_expressions(typed)
 }
 
 fn analyze_node(session: &Session, plan: LogicalPlan) -> DfResult<LogicalPlan> {
     checkpoint();
     match &plan {
         // LIMIT's numbers are DataFusion's own; scans and the like have no expressions of ours.
-        LogicalPlan::Limit(_) | LogicalPlan::TableScan(_) | LogicalPlan::EmptyRelation(_) | LogicalPlan::Unnest(_) => {
+        LogicalPlan::TableScan(_) => return super::representations::dates_in_zone(session, plan.recompute_schema()?),
+        LogicalPlan::Limit(_) | LogicalPlan::EmptyRelation(_) | LogicalPlan::Unnest(_) => {
             return plan.recompute_schema();
         }
         LogicalPlan::Values(_) => return values(session, plan),
@@ -94,10 +120,12 @@ fn analyze_node(session: &Session, plan: LogicalPlan) -> DfResult<LogicalPlan> {
         LogicalPlan::Join(join) => subqueries.beside(join_keys(join, &lowering)?)?,
         LogicalPlan::Union(union) => union_types(session, union)?,
         LogicalPlan::Aggregate(aggregate) => {
-            let plan = LogicalPlan::Aggregate(expand_keys(subqueries.below(aggregate)?)?).recompute_schema()?;
+            let aggregate = subqueries.below(aggregate)?;
+            let aggregate = if session.dialect == Dialect::Postgres { aggregate } else { expand_keys(aggregate)? };
+            let plan = LogicalPlan::Aggregate(aggregate).recompute_schema()?;
             if session.aggregates_may_be_null(&plan)? { plan } else { without_nulls(plan)? }
         }
-        LogicalPlan::Distinct(Distinct::All(input)) => distinct(input)?,
+        LogicalPlan::Distinct(Distinct::All(input)) if session.dialect != Dialect::Postgres => distinct(input)?,
         other => other,
     };
     let plan = plan.recompute_schema()?;
@@ -203,13 +231,13 @@ fn expand_keys(mut aggregate: Aggregate) -> DfResult<Aggregate> {
     Ok(aggregate)
 }
 
-/// DISTINCT over multi-value columns groups by their elements.
+/// DISTINCT over multi-value columns groups by their elements. That of UNION compares whole arrays.
 fn distinct(input: Arc<LogicalPlan>) -> DfResult<LogicalPlan> {
     let mut multi = false;
     for field in input.schema().fields() {
         multi |= type_of(field).map_err(external)?.is_some_and(|ty| ty.multi);
     }
-    if !multi {
+    if !multi || matches!(*input, LogicalPlan::Union(_)) {
         return Ok(LogicalPlan::Distinct(Distinct::All(input)));
     }
     let keys = input.schema().columns().into_iter().map(Expr::Column).collect();

@@ -6,20 +6,24 @@
 //! | `analyze` | The analyzer pass over plan nodes |
 //! | `lower` | Type checking and binding of expressions |
 //! | `session` | Engine profile, null handling and time zone |
+//! | `representations` | Stored dates in the session's zone, and intervals as text |
 //! | `subqueries` | Null-aware rewriting of IN and EXISTS |
-//! | `correlate` | Decorrelation of scalar subqueries with non-equality predicates |
+//! | `subquery_inputs` | Inputs for subqueries in VALUES and ORDER BY |
+//! | `outer_references` | Scoping of correlated columns |
 //! | `elements` | Unnesting of multi-value group keys |
 //! | `asof`, `unnest` | Plans of ASOF JOIN and UNNEST |
 //! | `frames` | Normalization of window frames |
 
 pub(crate) mod analyze;
 mod asof;
-pub(crate) mod correlate;
 pub(crate) mod elements;
 mod frames;
 pub(crate) mod index_options;
 pub(crate) mod lower;
+pub(crate) mod outer_references;
 pub(crate) mod provider;
+pub(crate) mod representations;
 pub(crate) mod session;
 mod subqueries;
+mod subquery_inputs;
 mod unnest;

@@ -13,6 +13,7 @@ use datafusion::logical_expr::LogicalPlan;
 use shard_plan::datetime::{Zone, parse_timestamp_in};
 use shard_plan::eval::scalar_text;
 use shard_plan::{Expr as Ir, Registry, Scalar, Type, cast_scalar};
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 /// One query's reading of SQL.
@@ -23,6 +24,10 @@ pub struct Session {
     pub dialect: Dialect,
     /// See [`crate::catalog::TableCatalog::feature_level`].
     pub(crate) feature_level: u32,
+    /// The WITH queries that the statement uses more than once.
+    pub(crate) repeated_ctes: HashSet<String>,
+    /// The DATE columns of the statement's tables, by table.
+    pub(crate) date_columns: HashMap<String, Vec<String>>,
     /// `enableNullHandling`, when the query says it.
     null_handling: Option<bool>,
     /// Where neither query nor table says it.
@@ -38,14 +43,16 @@ impl Session {
         options: &QueryOptions,
         null_default: bool,
     ) -> Result<Session> {
-        let dialect = options.get(Dialect::OPTION).map(str::parse::<Dialect>).transpose();
+        let dialect = options.get(Dialect::OPTION).map(Dialect::of_query).transpose();
         let dialect =
             dialect.map_err(|error| SqlError::validation(format!("query option {error}")))?.unwrap_or_default();
         Ok(Session {
             dialect,
+            date_columns: HashMap::new(),
             feature_level: u32::MAX,
+            repeated_ctes: HashSet::new(),
             registry: registry.clone(),
-            profile,
+            profile: if dialect == Dialect::Postgres { Profile::Mse } else { profile },
             null_handling: options.boolean("enableNullHandling"),
             null_default: null_default && dialect != Dialect::Pinot,
             zone: options.get("timeZone").map(Zone::parse).transpose()?.filter(|zone| *zone != Zone::Utc),
@@ -59,7 +66,9 @@ impl Session {
 
     /// Whether an aggregate over the plan's rows may be NULL. Where nulls are off for every table it never is.
     pub fn aggregates_may_be_null(&self, plan: &LogicalPlan) -> DfResult<bool> {
-        if self.dialect == Dialect::Pinot && self.profile == Profile::Mse && self.null_handling.is_none() {
+        let is_pinot_default =
+            self.dialect == Dialect::Pinot && self.profile == Profile::Mse && self.null_handling.is_none();
+        if is_pinot_default || self.dialect == Dialect::Postgres {
             return Ok(true);
         }
         let (mut tables, mut standard) = (false, false);
@@ -73,6 +82,11 @@ impl Session {
             Ok(TreeNodeRecursion::Continue)
         })?;
         Ok(if tables { standard } else { self.null_handling.unwrap_or(self.null_default) })
+    }
+
+    /// The zone for the rewriter. In the PostgreSQL dialect it writes every conversion, so the analyzer is left with none.
+    pub(crate) fn zone_for_rewrite(&mut self) -> Zone {
+        if self.dialect == Dialect::Postgres { self.zone.take() } else { self.zone }.unwrap_or(Zone::Utc)
     }
 
     pub fn is_utc(&self) -> bool {

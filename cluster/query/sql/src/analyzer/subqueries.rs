@@ -1,6 +1,6 @@
 //! `[NOT] IN (subquery)` and EXISTS in the forms that decorrelation answers by SQL's three-valued logic.
 //!
-//! DataFusion makes joins of the subqueries of a WHERE. Right as they are: IN and [NOT] EXISTS joined by AND and OR, and
+//! The subqueries of a WHERE become joins. Right as they are: IN and [NOT] EXISTS joined by AND and OR, and
 //! an uncorrelated NOT IN that stands alone. But a mark join knows no NULL, a null-aware anti join no second key, and
 //! outside of WHERE nothing becomes a join. Those are written out here, S being the subquery's rows:
 //!
@@ -13,13 +13,14 @@
 //!
 //! Aggregations and joins hold no subqueries: theirs become columns of what they read.
 
+use crate::analyzer::outer_references::{has_subquery, is_repeatable, subquery_of};
 use crate::analyzer::session::Session;
 use crate::error::{SqlError, external};
-use crate::functions::aggregates::{BoundAggregate, NamedAggregate};
+use crate::functions::aggregates::bound_call;
 use crate::traverse::Traverse;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, ExprSchema, JoinType, Result as DfResult};
-use datafusion::logical_expr::expr::{AggregateFunction, Exists, InSubquery};
+use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{
     Aggregate, BinaryExpr, Case, Expr, Filter, Join, LogicalPlan, Operator, Projection, Subquery, lit,
@@ -121,17 +122,7 @@ impl Subqueries<'_> {
         if self.joins {
             return Ok(Expr::Exists(Exists { subquery, negated: false }));
         }
-        let count = self
-            .session
-            .registry
-            .aggregate("count")
-            .ok_or_else(|| external(SqlError::planning("the aggregate count is missing")))?;
-        let (named, args) = NamedAggregate::split(count, Vec::new(), self.session.profile, None).map_err(external)?;
-        let Some(named) = named.inner().downcast_ref::<NamedAggregate>() else {
-            return Err(external(SqlError::planning("count was split into something else")));
-        };
-        let bound = BoundAggregate::udaf(named, &[]).map_err(external)?;
-        let count = Expr::AggregateFunction(AggregateFunction::new_udf(bound, args, false, None, Vec::new(), None));
+        let count = bound_call(&self.session.registry, "count", Vec::new()).map_err(external)?;
         let plan = LogicalPlan::Aggregate(Aggregate::try_new(subquery.subquery, Vec::new(), vec![count])?);
         let counted = Expr::ScalarSubquery(Subquery { subquery: Arc::new(plan), ..subquery });
         Ok(join(counted, Operator::Gt, lit(0_i64)))
@@ -174,8 +165,11 @@ impl Subqueries<'_> {
                 continue;
             }
             let name = names.save(expr);
-            let moved = std::mem::take(expr).transform_down(|e| {
-                if !is_subquery(&e) {
+            let moved = std::mem::take(expr).transform_down(|mut e| {
+                if let Expr::AggregateFunction(call) = &mut e {
+                    guard_subqueries(&mut call.params.args, call.params.filter.as_deref())?;
+                }
+                if !is_subquery(&e) && !guards_subquery(&e)? {
                     return Ok(Transformed::no(e));
                 }
                 let column = format!("{VALUE}{}", values.len());
@@ -199,15 +193,19 @@ impl Subqueries<'_> {
         let columns = join.schema.columns();
         let (mut left, mut right, mut both) = (Vec::new(), Vec::new(), false);
         let moved = on.clone().transform_down(|e| {
-            if !is_subquery(&e) {
+            let is_guard = guards_subquery(&e)?;
+            if !is_subquery(&e) && !is_guard {
                 return Ok(Transformed::no(e));
             }
-            let outer = outer_columns(&e);
+            let mut outer = outer_columns(&e)?;
+            outer.retain(|column| self.schema.has_column(column));
             let reads = |side: &LogicalPlan| outer.iter().all(|column| side.schema().has_column(column));
             let (side, name) = if reads(&join.right) {
                 (&mut right, "right")
             } else if reads(&join.left) {
                 (&mut left, "left")
+            } else if is_guard && join.join_type != JoinType::Inner {
+                return Ok(Transformed::no(e));
             } else {
                 both = true;
                 return Ok(Transformed::new(e, false, TreeNodeRecursion::Jump));
@@ -242,19 +240,36 @@ fn with_columns(plan: Arc<LogicalPlan>, values: Vec<Expr>) -> DfResult<Arc<Logic
     Ok(Arc::new(LogicalPlan::Projection(Projection::try_new(columns.chain(values).collect(), plan)?)))
 }
 
-/// The columns of the query around it that a subquery, or the value before its IN, reads.
-fn outer_columns(expr: &Expr) -> Vec<Column> {
-    let (subquery, mut columns) = match expr {
-        Expr::Exists(exists) => (&exists.subquery, Vec::new()),
-        Expr::ScalarSubquery(subquery) => (subquery, Vec::new()),
-        Expr::InSubquery(within) => (&within.subquery, within.expr.column_refs().into_iter().cloned().collect()),
-        _ => return Vec::new(),
-    };
-    columns.extend(subquery.outer_ref_columns.iter().filter_map(|outer| match outer {
-        Expr::OuterReferenceColumn(_, column) => Some(column.clone()),
-        _ => None,
-    }));
-    columns
+/// The columns of the query around it that an expression and its subqueries read.
+fn outer_columns(expr: &Expr) -> DfResult<Vec<Column>> {
+    let mut columns: Vec<Column> = expr.column_refs().into_iter().cloned().collect();
+    expr.apply(|e| {
+        let references = subquery_of(e).into_iter().flat_map(|subquery| &subquery.outer_ref_columns);
+        columns.extend(references.filter_map(|outer| match outer {
+            Expr::OuterReferenceColumn(_, column) => Some(column.clone()),
+            _ => None,
+        }));
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(columns)
+}
+
+/// A CASE or COALESCE moves together with the subqueries that it guards.
+fn guards_subquery(expr: &Expr) -> DfResult<bool> {
+    let is_guard =
+        matches!(expr, Expr::Case(_)) || matches!(expr, Expr::ScalarFunction(call) if call.name() == "coalesce");
+    Ok(is_guard && has_subquery(expr)?)
+}
+
+/// Repeats the FILTER of an aggregate as a CASE around its arguments with subqueries.
+fn guard_subqueries(args: &mut [Expr], filter: Option<&Expr>) -> DfResult<()> {
+    let Some(filter) = filter else { return Ok(()) };
+    for arg in args {
+        if has_subquery(arg)? && is_repeatable(filter)? {
+            *arg = Expr::Case(Case::new(None, vec![(Box::new(filter.clone()), Box::new(std::mem::take(arg)))], None));
+        }
+    }
+    Ok(())
 }
 
 fn is_subquery(expr: &Expr) -> bool {
@@ -282,10 +297,6 @@ fn has_one_row(plan: &LogicalPlan) -> bool {
         LogicalPlan::Sort(sort) => has_one_row(&sort.input),
         _ => false,
     }
-}
-
-fn has_subquery(expr: &Expr) -> DfResult<bool> {
-    expr.exists(|e| Ok(is_subquery(e)))
 }
 
 fn join(left: Expr, op: Operator, right: Expr) -> Expr {

@@ -17,6 +17,7 @@ use crate::execution::explain::explain_analyze;
 use crate::execution::leaves::{LeafContext, only_reads};
 use crate::execution::operators::Operator;
 use crate::execution::run_above;
+use crate::execution::shared::physical_plan;
 use crate::functions::batch_memory::{self, BATCH_ROWS, batch_rows};
 use crate::functions::watch::WatchPlan;
 use crate::plan::{Body, Explain, LeafQuery, Plan, Planned};
@@ -204,7 +205,7 @@ impl Query<'_> {
         let work = async move {
             let logical = start_sizing(&plan, &leaves.context, batch_rows_max)?;
             let state = planning_session(logical, &leaves);
-            let mut planning = state.query_planner().create_physical_plan(logical, &state);
+            let mut planning = Box::pin(physical_plan(logical, &state));
             let poll = |context: &mut std::task::Context<'_>| {
                 interruptible(None, 0, || planning.as_mut().poll(context)).map_err(external)?
             };

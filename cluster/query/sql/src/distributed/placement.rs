@@ -13,6 +13,7 @@ use super::stages::{Location, Stages};
 use crate::error::external;
 use crate::execution::join::ChosenJoin;
 use crate::execution::leaf_table::LeafExec;
+use crate::execution::shared::{SharedScanExec, WithSharedExec};
 use crate::plan::LeafQuery;
 use datafusion::arrow::datatypes::FieldRef;
 use datafusion::common::tree_node::TreeNode;
@@ -197,6 +198,9 @@ fn row_by_row(node: &Node) -> Option<Vec<Option<usize>>> {
 fn size_above(node: &Node, inputs: &[Placed]) -> Size {
     let size = match (Join::of(node), inputs) {
         (Some(join), [left, right]) => Size::of_join(left.size, right.size, join.kind, join.has_equalities),
+        _ if let Some(scan) = node.downcast_ref::<SharedScanExec>() => {
+            Size { rows_max: f64::INFINITY, ..Size::exactly(scan.estimated_rows()) }
+        }
         (_, []) => Size::SMALL,
         _ if node.downcast_ref::<AggregateExec>().is_some_and(|groups| groups.group_expr().is_empty()) => {
             Size::exactly(1.0)
@@ -224,7 +228,8 @@ impl Placement<'_> {
     /// The distributed form of a plan, whose rows arrive on the broker.
     pub fn distribute(&mut self, plan: &Node) -> DfResult<Node> {
         // A stage is sent with the values of its scalar subqueries, so each of them is a distributed plan of its own.
-        if plan.exists(|node| Ok(node.is::<ScalarSubqueryExec>()))? {
+        // So is each shared subplan, whose rows the broker keeps.
+        if plan.is::<WithSharedExec>() || plan.exists(|node| Ok(node.is::<ScalarSubqueryExec>()))? {
             let inputs = plan.children().into_iter().map(|input| self.distribute(input));
             return with_inputs(plan, inputs.collect::<DfResult<_>>()?);
         }

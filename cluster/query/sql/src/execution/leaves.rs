@@ -3,6 +3,7 @@
 use crate::context::ExecuteContext;
 use crate::error::{Result, SqlError, external};
 use crate::execution::execute::{LeafRunner, Portion, reduced};
+use crate::execution::shared::SharedResults;
 use crate::plan::LeafQuery;
 use crate::stats::LeafStats;
 use cluster_types::sync::lock;
@@ -22,6 +23,7 @@ pub struct LeafContext {
     pub(crate) context: ExecuteContext,
     /// The values of the plan's parameters.
     pub(crate) params: Arc<[Scalar]>,
+    pub(super) shared: SharedResults,
     runs: Mutex<Vec<LeafRun>>,
 }
 
@@ -37,7 +39,7 @@ pub struct LeafRun {
 
 impl LeafContext {
     pub fn new(runner: Arc<dyn LeafRunner>, context: ExecuteContext) -> LeafContext {
-        LeafContext { runner, context, params: Arc::from([]), runs: Mutex::default() }
+        LeafContext { runner, context, params: Arc::from([]), shared: SharedResults::default(), runs: Mutex::default() }
     }
 
     pub fn with_params(self, params: Arc<[Scalar]>) -> LeafContext {

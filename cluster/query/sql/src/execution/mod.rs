@@ -9,6 +9,7 @@
 //! | `join` | Adaptive choice of join algorithm and build side, and runtime filters |
 //! | `window` | Ranking functions and top-N per partition |
 //! | `scan` | The rows of one leaf, dealt out to partitions |
+//! | `shared` | Subplans that are computed once for several readers |
 //! | `shared_state` | State that the partitions of an operator share |
 //! | `workers` | Threads for the partitions of one query |
 //! | `orders` | Suppression of unsound sort-order equivalences |
@@ -27,6 +28,7 @@ mod orders;
 pub(crate) mod pool;
 pub(crate) mod run_above;
 mod scan;
+pub(crate) mod shared;
 mod shared_state;
 mod window;
 mod workers;

@@ -9,6 +9,7 @@ use crate::execution::leaves::LeafContext;
 use crate::execution::operators::{self, Operator};
 use crate::execution::orders::HideEqualities;
 use crate::execution::pool::BudgetPool;
+use crate::execution::shared::physical_plan;
 use crate::execution::window::{PushTopN, StreamWindows};
 use crate::execution::workers;
 use crate::functions::batch_memory::{self, BATCH_ROWS, batch_rows};
@@ -63,12 +64,14 @@ const REPEATABLE: &[&str] = &[
     "PlaceholderRowExec",
     "ProjectionExec",
     "RepartitionExec",
+    "SharedScanExec",
     "SortExec",
     "SortExec(TopK)",
     "SortPreservingMergeExec",
     "StreamingWindowExec",
     "UnionExec",
     "WindowAggExec",
+    "WithSharedExec",
 ];
 
 type Answer = (Vec<RecordBatch>, Option<Operator>);
@@ -163,7 +166,7 @@ async fn operators(
         return reset_plan_states(known.clone());
     }
     let state = session(logical, config.clone(), runtime.clone());
-    let mut planning = state.query_planner().create_physical_plan(logical, &state);
+    let mut planning = Box::pin(physical_plan(logical, &state));
     let made =
         std::future::poll_fn(|context| interruptible(None, 0, || planning.as_mut().poll(context)).map_err(external)?)
             .await?;

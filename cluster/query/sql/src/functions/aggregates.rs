@@ -21,7 +21,7 @@ use datafusion::logical_expr::{
 };
 use datafusion::scalar::ScalarValue;
 use shard_plan::memory::column_bytes;
-use shard_plan::{Aggregate, AggregateCall, Scalar, Type};
+use shard_plan::{Aggregate, AggregateCall, Registry, Scalar, Type};
 use std::collections::VecDeque;
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -134,6 +134,14 @@ impl NamedAggregate {
         let result = if self.profile == Profile::Sse { signature.result_sse } else { signature.result };
         Ok((signature.args, result))
     }
+}
+
+/// A call that the planner adds to an analyzed plan, such as COUNT(*) without arguments.
+pub fn bound_call(registry: &Registry, name: &str, args: Vec<(Expr, Type)>) -> Result<Expr> {
+    let missing = || SqlError::planning(format!("the aggregate {name} is missing"));
+    let (args, types): (Vec<_>, Vec<_>) = args.into_iter().unzip();
+    let (named, args) = NamedAggregate::split(registry.aggregate(name).ok_or_else(missing)?, args, Profile::Mse, None)?;
+    Ok(BoundAggregate::udaf(named.inner().downcast_ref().ok_or_else(missing)?, &types)?.call(args))
 }
 
 impl PartialEq for NamedAggregate {

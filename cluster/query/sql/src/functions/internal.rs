@@ -1,4 +1,4 @@
-//! Scalar functions that only the planner writes, for ASOF JOIN, UNNEST and GAPFILL. They run in the upper stages.
+//! Scalar functions that only the planner writes, for ASOF JOIN, UNNEST, GAPFILL and subqueries. They run in the upper stages.
 
 use crate::error::{SqlError, external};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Int32Array, Int64Array, ListArray};
@@ -31,6 +31,8 @@ pub enum Internal {
     Zero,
     /// `(x)`: x, with what the optimizer knows about it hidden.
     Opaque,
+    /// `(x, count)`: x, the value of a scalar subquery that has `count` rows.
+    SingleRow,
 }
 
 impl Internal {
@@ -42,6 +44,7 @@ impl Internal {
             Internal::Buckets => "gamay_buckets",
             Internal::Zero => "gamay_zero",
             Internal::Opaque => "gamay_opaque",
+            Internal::SingleRow => "gamay_single_row",
         }
     }
 
@@ -73,12 +76,12 @@ impl ScalarUDFImpl for Internal {
             Internal::Positions => DataType::new_list(DataType::Int32, true),
             Internal::Bucket => DataType::Int64,
             Internal::Buckets => DataType::new_list(DataType::Int64, true),
-            Internal::Zero | Internal::Opaque => args[0].clone(),
+            Internal::Zero | Internal::Opaque | Internal::SingleRow => args[0].clone(),
         })
     }
 
     fn return_field_from_args(&self, call: ReturnFieldArgs) -> DfResult<FieldRef> {
-        if *self == Internal::Opaque {
+        if matches!(self, Internal::Opaque | Internal::SingleRow) {
             return Ok(call.arg_fields[0].clone());
         }
         let types: Vec<DataType> = call.arg_fields.iter().map(|arg| arg.data_type().clone()).collect();
@@ -92,7 +95,12 @@ impl ScalarUDFImpl for Internal {
         Ok(ColumnarValue::Array(match self {
             Internal::AsOf => return Err(external(SqlError::planning("an ASOF JOIN was not planned"))),
             Internal::Zero => return zero(args[0].data_type()).map(ColumnarValue::Scalar),
-            Internal::Opaque => args[0].clone(),
+            Internal::SingleRow if args[1].as_primitive::<Int64Type>().iter().any(|count| count > Some(1)) => {
+                let message =
+                    "a scalar subquery returned more than one row; aggregate its rows, or add ORDER BY and LIMIT 1";
+                return Err(external(SqlError::execution(message)));
+            }
+            Internal::Opaque | Internal::SingleRow => args[0].clone(),
             Internal::Positions => {
                 let longest = |row: usize| {
                     let lists = args.iter().filter(|list| list.is_valid(row));

@@ -5,6 +5,7 @@ use crate::catalog::{ColumnSummary, TableCatalog, TableInfo};
 use crate::checkpoint::{checkpoint, copy};
 use crate::optimizer::estimate::{ColumnEstimate, DEFAULT_SELECTIVITY, DEPTH_MAX, Estimate, UNKNOWN_ROWS};
 use crate::optimizer::selectivity::Selectivity;
+use crate::optimizer::shared_nodes::SharedTable;
 use crate::pushdown::convert::Converter;
 use crate::pushdown::extract::LISTED;
 use crate::traverse::Traverse;
@@ -147,7 +148,8 @@ impl<'a> Estimator<'a> {
     fn scan(&self, scan: &TableScan) -> Estimate {
         let fields = scan.projected_schema.fields();
         let Some(RawTable { info, .. }) = scan.source.downcast_ref::<RawTable>() else {
-            return Estimate::unknown(UNKNOWN_ROWS, fields.len());
+            let shared = SharedTable::read(scan, |table| table.estimate(scan.projection.as_ref()));
+            return shared.unwrap_or_else(|| Estimate::unknown(UNKNOWN_ROWS, fields.len()));
         };
         let summaries: Vec<_> = fields.iter().map(|field| self.summary(info, field.name())).collect();
         let any =

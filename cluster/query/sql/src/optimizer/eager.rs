@@ -4,7 +4,7 @@
 //! instead of all rows of f, and adds the sums up by name. After W. P. Yan and P.-Å. Larson, "Eager Aggregation and Lazy
 //! Aggregation", VLDB 1995. `GROUP BY ROLLUP(a, b)` adds the rows up by a and b in the leaf, and its other sets are made of these groups.
 
-pub(super) mod exact;
+pub(crate) mod exact;
 
 use crate::analyzer::lower::each_set;
 use crate::analyzer::provider::RawTable;

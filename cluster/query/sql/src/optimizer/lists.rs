@@ -15,8 +15,8 @@ use datafusion::common::{Column, DFSchema, Result as DfResult};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};
-use shard_plan::{Expr as Ir, Registry, Type};
+use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator};
+use shard_plan::{CompareOp, Expr as Ir, Registry, Type};
 use std::sync::Arc;
 
 /// Turns what DataFusion would get wrong into calls of ours.
@@ -29,6 +29,7 @@ pub fn lists_as_calls(node: LogicalPlan, registry: &Arc<Registry>) -> DfResult<T
             let wrong = (is_junction(&e) && count(&e, is_list)? > 1) || has_open_list(&e);
             match if wrong { called(&e, &schema, registry)? } else { None } {
                 Some(call) => Ok(Transformed::new(call, true, TreeNodeRecursion::Jump)),
+                None if has_open_list(&e) => as_equalities(e, &schema, registry),
                 None => Ok(Transformed::no(e)),
             }
         })
@@ -103,6 +104,22 @@ fn count(expr: &Expr, wanted: impl Fn(&Expr) -> bool) -> DfResult<usize> {
 /// A list of more than literals. One with a single element is an equality, by which tables are joined.
 fn has_open_list(expr: &Expr) -> bool {
     matches!(expr, Expr::InList(list) if list.list.len() > 1 && list.list.iter().any(Expr::any_column_refs))
+}
+
+/// A list as one call over its operands. DataFusion takes an element for a constant if it is one on an empty batch, as CASE may be.
+fn as_equalities(expr: Expr, schema: &DFSchema, registry: &Arc<Registry>) -> DfResult<Transformed<Expr>> {
+    let Expr::InList(list) = &expr else { return Ok(Transformed::no(expr)) };
+    let args: Vec<Expr> = std::iter::once(&*list.expr).chain(&list.list).cloned().collect();
+    let mut operands = Vec::new();
+    for (index, arg) in (0..).zip(&args) {
+        let Ok(Some(ty)) = type_of(&arg.to_field(schema)?.1) else { return Ok(Transformed::no(expr)) };
+        operands.push(Ir::Column { index, ty });
+    }
+    let equal =
+        |right: &Ir| Ir::Compare { op: CompareOp::Eq, left: operands[0].clone().into(), right: right.clone().into() };
+    let any = Ir::Or(operands[1..].iter().map(equal).collect());
+    let template = if list.negated { Ir::Not(Box::new(any)) } else { any };
+    Ok(Transformed::yes(BoundCall::udf("in_list", template, true, registry).call(args)))
 }
 
 /// The expression as one call over its columns; `None` when only DataFusion can evaluate it.

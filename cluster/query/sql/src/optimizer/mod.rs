@@ -4,16 +4,21 @@
 //! |---|---|
 //! | `optimize` | DataFusion's rules, restricted to those that preserve results |
 //! | `lists` | Protection of IN lists from simplifications that ignore NULL |
+//! | `guards` | Lazy evaluation of what CASE, FILTER and COALESCE guard |
 //! | `eager` | Eager aggregation below joins and grouping sets |
 //! | `parameters` | Literals of scan filters as parameters of a cached plan |
 //! | `estimate`, `selectivity`, `cardinality` | Row counts from column statistics |
 //! | `join_order` | The order of inner joins |
+//! | `shared_plans`, `shared_nodes` | Subplans that are computed once for several readers |
 
 pub(crate) mod cardinality;
 pub(crate) mod eager;
 pub(crate) mod estimate;
+pub(crate) mod guards;
 pub(crate) mod join_order;
 mod lists;
 pub(crate) mod optimize;
 pub(crate) mod parameters;
 mod selectivity;
+pub(crate) mod shared_nodes;
+pub(crate) mod shared_plans;

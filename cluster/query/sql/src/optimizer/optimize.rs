@@ -2,6 +2,7 @@
 
 use crate::checkpoint::checkpoint;
 use crate::functions::calls::Expand;
+use crate::optimizer::guards::keep_boolean_cases;
 use crate::optimizer::lists::lists_as_calls;
 use crate::traverse::{Traverse, TraversePlan};
 use datafusion::common::Result as DfResult;
@@ -24,6 +25,7 @@ const PUSHDOWN_GROWTH_MAX: usize = 100_000;
 pub fn exactly_optimized(plan: LogicalPlan, registry: &Arc<Registry>) -> DfResult<LogicalPlan> {
     let plan = plan.rewrite_up(lists_without_null)?.data;
     let plan = plan.rewrite_up(|node| lists_as_calls(node, registry))?.data;
+    let plan = plan.rewrite_up(keep_boolean_cases)?.data;
     let context = OptimizerContext::new().with_skip_failing_rules(false).with_max_passes(4);
     let mut optimizer = Optimizer::new();
     for rule in &mut optimizer.rules {

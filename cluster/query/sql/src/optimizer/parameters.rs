@@ -10,7 +10,7 @@ use crate::optimizer::lists::called_with;
 use crate::pushdown::convert::Params;
 use crate::traverse::{Traverse, TraversePlan};
 use datafusion::common::Result as DfResult;
-use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction};
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan};
 use shard_plan::{Expr as Ir, Registry};
@@ -55,19 +55,13 @@ pub fn parameterized(
     // The rewriter copies expressions. A literal cannot be a parameter in one copy and a constant in another.
     let is_constant_too =
         |expr: &Expr| mark(expr).is_some_and(|mark| params.slots.iter().any(|slot| slot.literal == mark));
-    Ok((!has_expr(&plan.data, is_constant_too)?).then_some(plan.data))
+    Ok((!plan.data.has_expression(is_constant_too)?).then_some(plan.data))
 }
 
 /// The number of a literal that may be a parameter.
 fn mark(expr: &Expr) -> Option<u32> {
     let Expr::Literal(_, Some(metadata)) = expr else { return None };
     Some(mark_of(metadata.inner().get(PARAM_KEY)?)?.literal)
-}
-
-fn has_expr(plan: &LogicalPlan, wanted: impl Fn(&Expr) -> bool) -> DfResult<bool> {
-    let stop_if = |found| if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue };
-    let visit = plan.visit_nodes(|node| node.apply_expressions(|expr| expr.exists(|e| Ok(wanted(e))).map(stop_if)))?;
-    Ok(visit == TreeNodeRecursion::Stop)
 }
 
 /// Whether the condition has a literal that may be a parameter, and reads stored columns of one table through inner joins.
@@ -84,7 +78,7 @@ fn is_candidate(condition: &Expr, input: &LogicalPlan) -> DfResult<bool> {
 
 /// Whether an operator outside of the leaves has a parameter.
 pub fn has_unbound(plan: &LogicalPlan) -> DfResult<bool> {
-    has_expr(plan, |expr| {
+    plan.has_expression(|expr| {
         let mut found = false;
         if let Expr::ScalarFunction(call) = expr
             && let Some(call) = call.func.inner().downcast_ref::<BoundCall>()

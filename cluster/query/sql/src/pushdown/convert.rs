@@ -1,10 +1,10 @@
 //! A DataFusion expression, after the analyzer, as one of ours for a leaf or a reduce.
 
-use crate::analyzer::correlate::as_list;
 use crate::analyzer::lower::{PARAM_KEY, compare_op, mark_of};
 use crate::checkpoint::checkpoint;
 use crate::functions::calls::BoundCall;
 use crate::pushdown::extract::{Extractor, Leaf};
+use crate::pushdown::semi_join::as_list;
 use crate::typing::{scalar_of, type_of};
 use cluster_statement::ParamSlot;
 use cluster_statement::params::SUBQUERY;

@@ -408,8 +408,8 @@ fn filtered(mut call: AggregateCall) -> AggregateCall {
     {
         call.args = vec![then];
         call.filter = Some(match call.filter.take() {
-            Some(filter) => Ir::And(vec![filter, when]),
-            None => when,
+            Some(filter) if filter != when => Ir::And(vec![filter, when]),
+            _ => when,
         });
     }
     call

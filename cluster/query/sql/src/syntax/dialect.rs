@@ -8,10 +8,10 @@ use cluster_statement::lexer;
 use cluster_statement::nesting::{check_tokens, limit_depth};
 use cluster_statement::options::{Statement, deepest};
 use datafusion::sql::sqlparser::ast::{self, Expr};
-use datafusion::sql::sqlparser::dialect::{Dialect, Precedence};
+use datafusion::sql::sqlparser::dialect::{Dialect, GenericDialect, PostgreSqlDialect, Precedence};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError, ParserOptions};
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer, Word};
 use std::cell::Cell;
 
 pub use crate::plan::Explain;
@@ -24,11 +24,25 @@ pub struct PinotDialect {
     left: Cell<usize>,
     /// The next expression is the right side of IS DISTINCT FROM.
     in_distinct_from: Cell<bool>,
+    grammar: Grammar,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Grammar {
+    Gamay,
+    /// PostgreSQL's operator precedence and escape strings.
+    PostgresOperators,
+    /// Also folds unquoted names to lower case.
+    Postgres,
 }
 
 impl PinotDialect {
     pub fn new(sql: &str) -> PinotDialect {
-        PinotDialect { left: Cell::new(100_000 + 4 * sql.len()), in_distinct_from: Cell::new(false) }
+        PinotDialect {
+            left: Cell::new(100_000 + 4 * sql.len()),
+            in_distinct_from: Cell::new(false),
+            grammar: Grammar::Gamay,
+        }
     }
 }
 
@@ -38,6 +52,13 @@ impl Dialect for PinotDialect {
         match self.left.get().checked_sub(1) {
             Some(left) => {
                 self.left.set(left);
+                // There a sign binds more tightly than `^`.
+                if self.grammar != Grammar::Gamay && parser.consume_token(&Token::Minus) {
+                    let operand = parser.parse_subexpr(self.prec_value(Precedence::Caret));
+                    return Some(
+                        operand.map(|expr| Expr::UnaryOp { op: ast::UnaryOperator::Minus, expr: Box::new(expr) }),
+                    );
+                }
                 extensions::parse_lower_bound(parser, self.prec_value(Precedence::Between))
             }
             // The one error that ends every other reading too.
@@ -55,6 +76,40 @@ impl Dialect for PinotDialect {
 
     fn is_delimited_identifier_start(&self, ch: char) -> bool {
         ch == '"' || ch == '`'
+    }
+
+    fn prec_value(&self, precedence: Precedence) -> u8 {
+        match self.grammar {
+            Grammar::Gamay => GenericDialect.prec_value(precedence),
+            _ => PostgreSqlDialect {}.prec_value(precedence),
+        }
+    }
+
+    fn get_next_precedence(&self, parser: &Parser<'_>) -> Option<Result<u8, ParserError>> {
+        use Token::{ExclamationMarkTilde, ExclamationMarkTildeAsterisk, Tilde, TildeAsterisk};
+        match &parser.peek_token_ref().token {
+            _ if self.grammar == Grammar::Gamay => None,
+            Tilde | TildeAsterisk | ExclamationMarkTilde | ExclamationMarkTildeAsterisk => {
+                Some(Ok(self.prec_value(Precedence::PgOther)))
+            }
+            _ => PostgreSqlDialect {}.get_next_precedence(parser),
+        }
+    }
+
+    fn supports_string_escape_constant(&self) -> bool {
+        self.grammar != Grammar::Gamay
+    }
+
+    fn supports_array_typedef_with_brackets(&self) -> bool {
+        self.grammar != Grammar::Gamay
+    }
+
+    fn supports_bitwise_shift_operators(&self) -> bool {
+        self.grammar != Grammar::Gamay
+    }
+
+    fn allow_extract_single_quotes(&self) -> bool {
+        true
     }
 
     fn supports_filter_during_aggregation(&self) -> bool {
@@ -141,6 +196,14 @@ impl Dialect for PinotDialect {
 /// Parses one query. `EXPLAIN PLAN FOR`, `EXPLAIN PLAN WITHOUT IMPLEMENTATION FOR`, `EXPLAIN IMPLEMENTATION PLAN FOR`,
 /// `EXPLAIN` and `EXPLAIN ANALYZE` may stand before it.
 pub fn parse(statement: &mut Statement, max_depth: usize) -> Result<(Option<Explain>, Box<ast::Query>)> {
+    parse_with(statement, max_depth, Grammar::Gamay)
+}
+
+pub(crate) fn parse_with(
+    statement: &mut Statement,
+    max_depth: usize,
+    grammar: Grammar,
+) -> Result<(Option<Explain>, Box<ast::Query>)> {
     let explain = cut_explain(statement)?;
     let sql = &*statement.sql;
     let (depth, at) = deepest(sql, &statement.tokens);
@@ -155,8 +218,21 @@ pub fn parse(statement: &mut Statement, max_depth: usize) -> Result<(Option<Expl
     // The parser keeps a token for each space too.
     let tokens = statement.tokens.len() + sql.bytes().filter(u8::is_ascii_whitespace).count();
     shard_plan::limits::reserve(tokens * size_of::<TokenWithSpan>())?;
-    let dialect = PinotDialect::new(sql);
-    let tokens = Tokenizer::new(&dialect, sql).tokenize_with_location().map_err(|error| failed(error.into()))?;
+    let dialect = PinotDialect { grammar, ..PinotDialect::new(sql) };
+    let mut tokens = Tokenizer::new(&dialect, sql).tokenize_with_location().map_err(|error| failed(error.into()))?;
+    check_numbers(&tokens)?;
+    if grammar == Grammar::Postgres {
+        check_escape_strings(statement)?;
+    }
+    for TokenWithSpan { token, .. } in &mut tokens {
+        match token {
+            Token::Word(word @ Word { quote_style: None, .. }) if grammar == Grammar::Postgres => {
+                word.value.make_ascii_lowercase()
+            }
+            Token::EscapedStringLiteral(text) => *token = Token::SingleQuotedString(std::mem::take(text)),
+            _ => {}
+        }
+    }
     let mut parser = Parser::new(&dialect)
         .with_recursion_limit(max_depth * 8)
         .with_options(ParserOptions::new().with_trailing_commas(false))
@@ -183,6 +259,37 @@ pub fn parse(statement: &mut Statement, max_depth: usize) -> Result<(Option<Expl
     limit_depth(&mut query, MAX_SYNTAX_DEPTH)?;
     repetition::check(&query)?;
     Ok((explain, query))
+}
+
+/// The lexer that finds cached plans would end `E'it\'s'` at the second quote.
+fn check_escape_strings(statement: &Statement) -> Result<()> {
+    let sql = &*statement.sql;
+    let has_escaped_quote = |pair: &[lexer::Token]| {
+        let is_string = pair[0].is_word(sql, "E") && pair[0].end == pair[1].start && pair[1].kind == lexer::Kind::Text;
+        is_string && pair[1].text(sql).replace("\\\\", "").contains("\\'")
+    };
+    match statement.tokens.windows(2).any(has_escaped_quote) {
+        true => Err(SqlError::parsing("syntax error: \\' in an escape string is not supported; write ''")),
+        false => Ok(()),
+    }
+}
+
+/// The tokenizer reads `1_000` and `0b11` as a number and an alias.
+fn check_numbers(tokens: &[TokenWithSpan]) -> Result<()> {
+    for pair in tokens.windows(2) {
+        let (Token::Number(digits, _), Token::Word(word)) = (&pair[0].token, &pair[1].token) else { continue };
+        let continues = match word.value.as_bytes() {
+            [b'_', ..] => true,
+            [b'b' | b'B' | b'o' | b'O' | b'X', next, ..] => digits == "0" && next.is_ascii_hexdigit(),
+            _ => false,
+        };
+        if continues && word.quote_style.is_none() {
+            let message =
+                format!("syntax error: `{digits}{word}` is not a number; write decimal digits without separators");
+            return Err(SqlError::parsing(message).at(pair[0].span.start.line, pair[0].span.start.column));
+        }
+    }
+    Ok(())
 }
 
 /// How to do what a statement of other databases does.

@@ -5,6 +5,8 @@
 //! | `LEFT ASOF JOIN` | `GLOBAL ASOF JOIN` |
 //! | `OVER (w ROWS ... EXCLUDE TIES)` | A base window with the unquoted name `w EXCLUDE TIES` |
 //! | `GROUPING SETS (a, GROUPING SETS (b))` | `GROUPING SETS (a, b)` |
+//! | `TRIM(LEADING FROM s)` | `TRIM(LEADING ' ' FROM s)` |
+//! | `x IN ((SELECT a), b)` | `x IN (COALESCE((SELECT a)), b)` |
 //! | `BETWEEN SYMMETRIC a AND b` | A lower bound with the prefix `SYMMETRIC` |
 
 use crate::functions::exclusion::Exclusion;
@@ -51,6 +53,12 @@ fn edits(tokens: &Significant<'_>) -> HashMap<usize, Vec<Token>> {
         let before = &tokens[..at];
         if **token == Token::LParen {
             parentheses.push(at);
+        } else if is_word(token, "FROM")
+            && let [.., (_, trim), (_, Token::LParen), (_, side)] = before
+            && is_word(trim, "TRIM")
+            && ["LEADING", "TRAILING", "BOTH"].iter().any(|word| is_word(side, word))
+        {
+            replace(&tokens[at..=at], vec![Token::SingleQuotedString(" ".to_owned()), (*token).clone()]);
         } else if is_word(token, "JOIN") {
             let left = ["LEFT ASOF", "LEFT OUTER ASOF", "ASOF LEFT", "ASOF LEFT OUTER"];
             if let Some(start) = left.iter().find_map(|phrase| suffix(before, phrase)) {
@@ -65,6 +73,9 @@ fn edits(tokens: &Significant<'_>) -> HashMap<usize, Vec<Token>> {
             if let Some(start) = grouping_sets(&open).filter(|_| parentheses.last().and_then(grouping_sets).is_some()) {
                 replace(&tokens[start..=open], Vec::new());
                 replace(&tokens[at..=at], Vec::new());
+            } else if starts_list(tokens, open, at) {
+                replace(&tokens[open..=open], vec![Token::make_keyword("COALESCE"), Token::LParen, Token::LParen]);
+                replace(&tokens[at..=at], vec![Token::RParen, Token::RParen]);
             } else if let Some((start, exclusion)) = frame_exclusion(before) {
                 replace(&before[start..], Vec::new());
                 let first = match tokens[open + 1].1 {
@@ -78,6 +89,15 @@ fn edits(tokens: &Significant<'_>) -> HashMap<usize, Vec<Token>> {
         }
     }
     edits
+}
+
+/// Whether the parentheses hold a subquery that begins the first value of an IN list. The parser would take it for the whole list.
+fn starts_list(tokens: &Significant<'_>, open: usize, close: usize) -> bool {
+    const CLAUSES: [&str; 8] = ["UNION", "EXCEPT", "INTERSECT", "MINUS", "ORDER", "LIMIT", "OFFSET", "FETCH"];
+    let continues_query = |next: &Token| *next == Token::RParen || CLAUSES.iter().any(|word| is_word(next, word));
+    matches!(&tokens[..open], [.., (_, keyword), (_, Token::LParen)] if is_word(keyword, "IN"))
+        && ["SELECT", "WITH"].iter().any(|word| is_word(tokens[open + 1].1, word))
+        && tokens.get(close + 1).is_some_and(|(_, next)| !continues_query(next))
 }
 
 fn frame_exclusion(window: &Significant<'_>) -> Option<(usize, Exclusion)> {

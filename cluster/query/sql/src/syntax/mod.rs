@@ -8,6 +8,7 @@
 //! | `commands` | SHOW and DESCRIBE as queries on system tables |
 //! | `names` | Default names of output columns |
 //! | `scope` | Scopes for name resolution |
+//! | `sql_type` | The types of expressions, such as DATE and INTERVAL |
 //! | `places` | Source positions of calls, for error messages |
 //! | `visit` | Expression visitors |
 //! | `rewrite` | Name resolution, desugaring and parameterization of literals |
@@ -20,4 +21,5 @@ pub(crate) mod places;
 mod repetition;
 pub(crate) mod rewrite;
 mod scope;
+pub(crate) mod sql_type;
 mod visit;

@@ -1,6 +1,7 @@
 //! Names in sight of an expression: relations of FROM with their columns, aliases of SELECT, outer queries.
 
 use crate::error::{Result, SqlError};
+use crate::syntax::sql_type::SqlType;
 use cluster_types::{ErrorCode, LogicalType, did_you_mean};
 use datafusion::sql::sqlparser::ast::{Expr, Ident, WindowSpec};
 
@@ -24,6 +25,7 @@ pub struct Column {
     /// What its name alone means, when that is not the column: both sides of a FULL JOIN's USING.
     pub value: Option<Expr>,
     pub logical: Option<Logical>,
+    pub ty: Option<SqlType>,
 }
 
 /// The declared type of a MAP or UUID column.
@@ -43,7 +45,7 @@ pub struct Lookup {
 impl Column {
     pub fn new(name: impl Into<String>) -> Column {
         let name = name.into();
-        Column { hidden: name.starts_with('$'), name, merged: false, value: None, logical: None }
+        Column { hidden: name.starts_with('$'), name, merged: false, value: None, logical: None, ty: None }
     }
 
     pub fn qualified(&self, relation: &Relation) -> Expr {
@@ -60,6 +62,8 @@ pub struct Scope {
     pub relations: Vec<Relation>,
     /// (as written, as the planner knows it)
     pub aliases: Vec<(String, String)>,
+    /// The types of the output columns, by the names that the planner knows.
+    pub output_types: Vec<(String, Option<SqlType>)>,
     /// The WINDOW clause: names in small letters, windows as they were written.
     pub windows: Vec<(String, WindowSpec)>,
     /// `None` where a call cannot add a join, as in ON.

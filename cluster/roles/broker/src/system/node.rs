@@ -147,6 +147,7 @@ fn functions(known: &Known<'_>, rows: &mut Rows) {
         registry.aggregate_names().filter_map(|name| Some((name, "aggregate", registry.aggregate(name)?.name()))),
     );
     found.extend(cluster_sql::window_functions().map(|name| (name, "window", name)));
+    found.retain(|(name, ..)| !shard_plan::scalar_functions::is_internal(name));
     found.sort_unstable();
     for (name, kind, canonical) in found {
         let page = REFERENCE.get(canonical_name(canonical).as_str());

@@ -165,7 +165,7 @@ pub fn of_schema(schema: &Schema) -> Vec<UnusedSetting> {
                     s.name(),
                     s.columns(),
                     s.unsupported(),
-                    s.columns().iter().map(|column| s.logical_type(&column.name)).collect::<Vec<_>>(),
+                    s.columns().iter().map(|c| (s.logical_type(&c.name), s.is_date(&c.name))).collect::<Vec<_>>(),
                     s.column_based_null_handling(),
                     cluster_ingest::input_time_formats(&s)
                 )

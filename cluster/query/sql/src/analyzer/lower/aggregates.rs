@@ -3,10 +3,11 @@
 use super::Lowering;
 use crate::error::{Result, SqlError};
 use crate::functions::aggregates::{BoundAggregate, NamedAggregate};
+use crate::functions::coerce::unify;
 use crate::functions::exclusion;
 use datafusion::logical_expr::expr::{AggregateFunction, WindowFunction};
 use datafusion::logical_expr::{AggregateUDF, Expr, WindowFunctionDefinition};
-use shard_plan::Type;
+use shard_plan::{Scalar, Type, cast_scalar};
 use std::sync::Arc;
 
 impl Lowering<'_> {
@@ -55,13 +56,28 @@ impl Lowering<'_> {
                  around the call"
             )));
         }
-        // DataFusion would take the bytes of a default value for those of a BIG_DECIMAL.
-        if let ("lag" | "lead", [value, _, default]) = (function.fun.name(), function.params.args.as_mut_slice())
-            && self.typed(value.clone())?.ty == Some(Type::BIG_DECIMAL)
-        {
-            *default = self.cast(self.typed(default.clone())?, Type::BIG_DECIMAL)?;
+        if let ("lag" | "lead", [value, _, default]) = (function.fun.name(), function.params.args.as_mut_slice()) {
+            self.unify_with_default(value, default)?;
         }
         exclusion::apply(&mut function)?;
         Ok(Expr::WindowFunction(Box::new(function)))
+    }
+
+    /// DataFusion casts a default to the type of the value. That drops a fraction, and takes a number's bytes for a BIG_DECIMAL's.
+    fn unify_with_default(&self, value: &mut Expr, default: &mut Expr) -> Result<()> {
+        let (typed_value, typed_default) = (self.typed(value.clone())?, self.typed(default.clone())?);
+        let (Some(own), Some(other)) = (typed_value.ty, typed_default.ty) else { return Ok(()) };
+        let fits = |literal: &Scalar| {
+            cast_scalar(literal, own).and_then(|cast| cast_scalar(&cast, other)).is_ok_and(|back| back == *literal)
+        };
+        let common = match own {
+            Type::BIG_DECIMAL => own,
+            _ if own.is_integer() && other.is_numeric() && !typed_default.literal.as_ref().is_some_and(fits) => {
+                unify(Some(own), Some(other)).flatten().unwrap_or(own)
+            }
+            _ => return Ok(()),
+        };
+        (*value, *default) = (self.cast(typed_value, common)?, self.cast(typed_default, common)?);
+        Ok(())
     }
 }

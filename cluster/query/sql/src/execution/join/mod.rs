@@ -9,7 +9,7 @@
 //! | `sort_merge` | The join of inputs that do not fit in memory |
 
 mod algorithm;
-mod input;
+pub(super) mod input;
 mod runtime_filter;
 mod size;
 mod sort_merge;

@@ -3,6 +3,7 @@
 use crate::execution::join::ChosenJoin;
 use crate::execution::leaf_table::LeafExec;
 use crate::execution::leaves::LeafContext;
+use crate::execution::shared::SharedScanExec;
 use crate::optimizer::estimate::{DEFAULT_SELECTIVITY, DEPTH_MAX, Estimate, UNKNOWN_ROWS};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::projection::ProjectionRef;
@@ -23,6 +24,9 @@ fn at_depth(plan: &Arc<dyn ExecutionPlan>, leaves: &LeafContext, depth: usize) -
     let width = plan.schema().fields().len();
     if let Some(leaf) = plan.downcast_ref::<LeafExec>() {
         return leaf.estimate(leaves);
+    }
+    if let Some(scan) = plan.downcast_ref::<SharedScanExec>() {
+        return scan.estimate(leaves);
     }
     if depth > DEPTH_MAX {
         return Estimate::unknown(UNKNOWN_ROWS, width);

@@ -76,6 +76,15 @@ impl Rewriter<'_> {
         ) {
             return self.arguments(function, aliases);
         }
+        let takes_clauses = self.registry.aggregate(&name).is_some()
+            || name.starts_with("percentile")
+            || WINDOW_FUNCTIONS.iter().any(|(known, _)| *known == name);
+        if !takes_clauses && has_clauses(function) {
+            self.known_name(&name, &written, function).map_err(|e| e.at(place.line, place.column))?;
+            let message =
+                format!("{written} is not an aggregate, so it takes no DISTINCT, ORDER BY, FILTER or IGNORE NULLS");
+            return Err(SqlError::validation(message).at(place.line, place.column));
+        }
         match name.as_str() {
             "now" if arguments(function).is_some_and(<[FunctionArg]>::is_empty) => {
                 if self.now_is_time {
@@ -108,7 +117,18 @@ impl Rewriter<'_> {
             | "clocktimestamp"
             | "statementtimestamp"
             | "transactiontimestamp" => {
-                *expr = self.now_timestamp(span);
+                let now = self.now_timestamp(span);
+                let digits: Vec<_> = expressions(function)?.iter().map(super::inference::constant_number).collect();
+                *expr = match digits.as_slice() {
+                    [] => now,
+                    [Some(digits)] if matches!(digits.parse(), Ok(3..=9)) => now,
+                    [Some(digits)] if digits == "0" => self.expand("datetrunc('SECOND', $1)", [now])?,
+                    _ => {
+                        return Err(SqlError::validation(format!(
+                            "{written} takes a precision of 0, or of 3 to 9 digits"
+                        )));
+                    }
+                };
                 return Ok(());
             }
             "totimestamp" | "todate" if arguments(function).is_some_and(|args| args.len() == 2) => {
@@ -297,13 +317,19 @@ impl Rewriter<'_> {
         for key in &mut spec.order_by {
             self.expr(&mut key.expr, Aliases::None)?;
         }
-        Ok(())
+        self.frame_in_days(spec)
     }
 
     /// The planner's name of a function, and the percentile of `percentile95(x)`.
     fn known_name(&mut self, name: &str, written: &str, function: &mut Function) -> Result<(String, Option<u32>)> {
         let is_window = function.over.is_some();
         if let Some((_, known)) = WINDOW_FUNCTIONS.iter().find(|(ours, _)| *ours == name) {
+            if matches!(*known, "first_value" | "last_value")
+                && arguments(function).is_some_and(|args| args.len() > 1)
+                && is_window
+            {
+                return Err(SqlError::validation(format!("{written} takes one argument")));
+            }
             if is_window {
                 return Ok(((*known).to_owned(), None));
             }
@@ -345,7 +371,7 @@ impl Rewriter<'_> {
         {
             return Ok((aggregate.name().to_owned(), Some(percent)));
         }
-        let scalars = self.registry.scalar_names();
+        let scalars = self.registry.scalar_names().filter(|name| !shard_plan::scalar_functions::is_internal(name));
         let known = scalars.chain(self.registry.aggregate_names()).chain(WINDOW_FUNCTIONS.iter().map(|(n, _)| *n));
         // Nothing but COUNT takes a star.
         let star = arguments(function).is_some_and(|args| {
@@ -358,6 +384,14 @@ impl Rewriter<'_> {
         };
         Err(SqlError::validation(format!("unknown function {written}{hint}")))
     }
+}
+
+/// Whether the call has syntax that only aggregates and window functions take.
+pub(super) fn has_clauses(function: &Function) -> bool {
+    let in_list = matches!(&function.args, FunctionArguments::List(list) if list.duplicate_treatment.is_some() || !list.clauses.is_empty());
+    let after_list =
+        function.filter.is_some() || function.null_treatment.is_some() || !function.within_group.is_empty();
+    in_list || after_list || function.over.is_some()
 }
 
 fn arguments(function: &Function) -> Option<&[FunctionArg]> {
@@ -420,8 +454,9 @@ fn distinct_form(name: String, function: &mut Function) -> Result<String> {
         "count" => "distinctcount",
         "sum" => "distinctsum",
         "avg" => "distinctavg",
-        "min" | "max" | "mode" | "minmaxrange" | "distinctcount" | "distinctsum" | "distinctavg" | "boolor"
-        | "booland" => name.as_str(),
+        "min" | "max" | "minmaxrange" | "distinctcount" | "distinctsum" | "distinctavg" | "boolor" | "booland" => {
+            name.as_str()
+        }
         // `LISTAGG(DISTINCT x, ',')` as `listagg(x, ',', true)`.
         "listagg" | "arrayagg" if list.args.len() == 2 => {
             list.args.push(FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::value(Value::Boolean(true)))));

@@ -8,13 +8,15 @@ use crate::error::{Result, SqlError};
 use crate::functions::calls::{DISTINCT, NOT_DISTINCT};
 use crate::syntax::extensions::SYMMETRIC;
 use crate::syntax::scope::{Aliases, resolve};
+use crate::syntax::sql_type::{Base, SqlType};
 use cluster_statement::chain::{balanced, flatten};
 use cluster_statement::nesting::too_deep;
 use cluster_statement::shape::double_literal;
+use cluster_types::Dialect;
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, BinaryOperator, CaseWhen, CastKind, CeilFloorKind, DataType, DateTimeField, ExactNumberInfo, Expr,
-    Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, Interval, Spanned,
-    Subscript, TrimWhereField, UnaryOperator, Value, ValueWithSpan, helpers::attached_token::AttachedToken,
+    Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, Spanned, Subscript,
+    TrimWhereField, UnaryOperator, Value, ValueWithSpan, helpers::attached_token::AttachedToken,
 };
 use datafusion::sql::sqlparser::tokenizer::Span;
 use shard_plan::Scalar;
@@ -42,7 +44,7 @@ impl Rewriter<'_> {
     fn with_nested_calls(&mut self, calls: usize, rewrite: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
         self.nested_calls += calls;
         if self.nested_calls > MAX_LEAF_DEPTH {
-            return Err(too_deep("subscripts and the parts of intervals are", MAX_LEAF_DEPTH));
+            return Err(too_deep("subscripts are", MAX_LEAF_DEPTH));
         }
         rewrite(self)?;
         self.nested_calls -= calls;
@@ -86,8 +88,11 @@ impl Rewriter<'_> {
             }
             Expr::InList { expr, list, .. } if is_column(expr) && list.len() > 1 && list.iter().all(is_literal) => {
                 // The whole list is one parameter: its first element carries the mark.
-                self.mark(&mut list[0]);
+                if self.dialect != Dialect::Postgres || !list.iter().any(is_fraction) {
+                    self.mark(&mut list[0]);
+                }
             }
+            Expr::AnyOp { .. } | Expr::AllOp { .. } if self.dialect == Dialect::Postgres => {}
             _ => write_out(expr, Some(positive))?,
         }
         self.expr(expr, Aliases::None)
@@ -111,6 +116,13 @@ impl Rewriter<'_> {
 
     /// Wraps a literal into its mark, if the shape took it out.
     fn mark(&mut self, expr: &mut Expr) {
+        if self.dialect == Dialect::Postgres {
+            super::postgres::drop_bigint_cast(expr);
+            // It is a numeric there, and the shape holds a DOUBLE.
+            if is_fraction(expr) {
+                return;
+            }
+        }
         let (value, negated) = match expr {
             Expr::Value(value) => (value, false),
             Expr::UnaryOp { op: UnaryOperator::Minus, expr } => match expr.as_mut() {
@@ -142,7 +154,9 @@ impl Rewriter<'_> {
         }
         self.enter()?;
         let span = expr.span();
-        let rewritten = self.node(expr, aliases).and_then(|()| self.compare_as_uuids(expr));
+        let rewritten = self.node(expr, aliases).and_then(|()| self.compare_as_uuids(expr)).and_then(|()| {
+            if self.dialect == Dialect::Postgres { self.postgres_types(expr) } else { self.temporal(expr) }
+        });
         rewritten.map_err(|e| e.at(span.start.line, span.start.column))?;
         self.leave();
         Ok(())
@@ -157,8 +171,16 @@ impl Rewriter<'_> {
             *expr = membership;
             return Ok(());
         }
+        if super::table_access::simplify(expr)? {
+            return self.expr(expr, aliases);
+        }
+        if self.dialect == Dialect::Postgres && self.postgres_node(expr, aliases)? {
+            return Ok(());
+        }
         let span = expr.span();
-        let similar = matches!(expr, Expr::SimilarTo { .. });
+        if let Expr::SimilarTo { pattern, escape_char, .. } = expr {
+            similar_as_regexp(pattern, escape_char.as_ref())?;
+        }
         write_out(expr, None)?;
         super::index_syntax::pack_vectors(expr);
         if let Some(truncated) = super::index_syntax::truncated_column(&self.scopes, expr, aliases) {
@@ -202,24 +224,13 @@ impl Rewriter<'_> {
                 *expr = negate(negated, matched);
                 Ok(())
             }
-            Expr::BinaryOp { left, op, right } => {
-                if matches!((&*op, left.as_ref()), (BinaryOperator::Plus, Expr::Interval(_))) {
-                    std::mem::swap(left, right);
+            Expr::BinaryOp { left, right, .. } => {
+                let is_clock = super::temporal::is_epoch_millis(right);
+                self.each([left.as_mut(), right.as_mut()], aliases)?;
+                if is_clock && self.type_of(right) == Some(Base::Long.into()) {
+                    **right = self.typed(take(right), Base::Millis);
                 }
-                if let (BinaryOperator::Plus | BinaryOperator::Minus, Expr::Interval(interval)) = (&*op, right.as_ref())
-                {
-                    let parts = interval_parts(interval, *op == BinaryOperator::Minus)?;
-                    self.with_nested_calls(parts.len(), |rewriter| rewriter.expr(left, aliases))?;
-                    *expr = parts.into_iter().fold(take(left), |moment, (unit, count)| {
-                        call("timestampadd", vec![text(&unit), signed(count), moment], span)
-                    });
-                    return Ok(());
-                }
-                if let Some(days) = super::dates::days(left, op, right, span) {
-                    *expr = days;
-                    return self.expr(expr, aliases);
-                }
-                self.each([left.as_mut(), right.as_mut()], aliases)
+                Ok(())
             }
             Expr::UnaryOp {
                 op: op @ (UnaryOperator::Minus | UnaryOperator::Plus | UnaryOperator::Not),
@@ -232,7 +243,7 @@ impl Rewriter<'_> {
                 }
                 self.expr(inner, aliases)?;
                 // The planner knows no sign of a BIG_DECIMAL; a literal keeps its sign.
-                if *op == UnaryOperator::Minus && !matches!(inner.as_ref(), Expr::Value(_) | Expr::Interval(_)) {
+                if *op == UnaryOperator::Minus && !matches!(inner.as_ref(), Expr::Value(_)) {
                     *expr = call("negate", vec![take(inner)], span);
                 } else if *op == UnaryOperator::Plus && !matches!(inner.as_ref(), Expr::Value(_)) {
                     *expr = take(inner);
@@ -265,7 +276,8 @@ impl Rewriter<'_> {
             }
             Expr::InSubquery { expr, subquery, .. } => {
                 self.expr(expr, aliases)?;
-                self.subquery(subquery).map(drop)
+                let outputs = self.subquery(subquery)?;
+                self.unify_with_subquery(expr, subquery, &outputs)
             }
             Expr::Exists { subquery, .. } => {
                 super::syntax::without_limit(subquery);
@@ -278,6 +290,9 @@ impl Rewriter<'_> {
                         "a scalar subquery has one column, this one has {}",
                         outputs.len()
                     )));
+                }
+                if let Some(ty) = outputs[0].ty {
+                    *expr = self.typed(take(expr), SqlType::resolved(ty));
                 }
                 Ok(())
             }
@@ -301,9 +316,6 @@ impl Rewriter<'_> {
             Expr::SimilarTo { negated, expr: value, pattern, .. }
             | Expr::RLike { negated, expr: value, pattern, .. } => {
                 let negated = *negated;
-                if similar {
-                    similar_as_regexp(pattern)?;
-                }
                 let args = vec![take(value), take(pattern)];
                 let mut matched = call("regexplike", args, span);
                 self.node(&mut matched, aliases)?;
@@ -316,7 +328,9 @@ impl Rewriter<'_> {
                 }
                 let lenient = matches!(kind, CastKind::TryCast | CastKind::SafeCast);
                 self.expr(value, aliases)?;
-                *expr = if *array {
+                *expr = if matches!(data_type, DataType::Interval { fields: None, precision: None }) && !lenient {
+                    self.interval_operand(take(value))?
+                } else if *array {
                     let to = text(&format!("{}_ARRAY", type_name(data_type)?));
                     call(if lenient { TRY_CAST } else { CAST }, vec![take(value), to], span)
                 } else {
@@ -356,6 +370,7 @@ impl Rewriter<'_> {
             }
             Expr::Trim { trim_where, trim_what, expr: value, trim_characters } => {
                 let name = match trim_where {
+                    None | Some(TrimWhereField::Both) if trim_what.is_some() => "btrim",
                     None | Some(TrimWhereField::Both) => "trim",
                     Some(TrimWhereField::Leading) => "ltrim",
                     Some(TrimWhereField::Trailing) => "rtrim",
@@ -425,9 +440,7 @@ impl Rewriter<'_> {
                 *expr = value;
                 Ok(())
             }
-            Expr::Interval(_) => {
-                Err(SqlError::validation("an INTERVAL can only be added to a time or subtracted from one"))
-            }
+            Expr::Interval(interval) => self.interval_literal(interval, aliases).map(|value| *expr = value),
             other => Err(SqlError::validation(format!("not supported: {other}"))),
         }
     }
@@ -459,22 +472,32 @@ pub(crate) fn take(expr: &mut Expr) -> Expr {
 }
 
 /// A pattern of SIMILAR TO is one of the whole text: `%` and `_` stand for any characters, a point for itself.
-fn similar_as_regexp(pattern: &mut Expr) -> Result<()> {
-    let Expr::Value(value) = pattern else {
+pub(super) fn similar_as_regexp(pattern: &mut Expr, escape: Option<&ValueWithSpan>) -> Result<()> {
+    if matches!(pattern, Expr::Value(value) if value.value == Value::Null) {
+        return Ok(());
+    }
+    let Some(written) = string_literal(pattern) else {
         return Err(SqlError::validation("the pattern of SIMILAR TO has to be a text"));
     };
-    let written = value.value.clone().into_string().unwrap_or_default();
-    let (mut regexp, mut escaped) = (String::from("^(?:"), false);
+    let escape = escape.map_or(Some("\\".to_owned()), |escape| escape.value.clone().into_string());
+    let Some(escape) = escape.filter(|escape| escape.chars().count() <= 1) else {
+        return Err(SqlError::validation("ESCAPE takes one character"));
+    };
+    let (mut regexp, mut escaped, mut in_brackets) = (String::from("^(?:"), false, false);
     for c in written.chars() {
         match c {
             _ if escaped => regexp.extend(['\\', c]),
-            '\\' => {}
-            '%' => regexp.push_str(".*"),
-            '_' => regexp.push('.'),
-            '.' | '^' | '$' => regexp.extend(['\\', c]),
-            c => regexp.push(c),
+            _ if escape.contains(c) => {}
+            '\\' => regexp.push_str("\\\\"),
+            '%' if !in_brackets => regexp.push_str(".*"),
+            '_' if !in_brackets => regexp.push('.'),
+            '.' | '^' | '$' if !in_brackets => regexp.extend(['\\', c]),
+            c => {
+                in_brackets = c == '[' || in_brackets && c != ']';
+                regexp.push(c);
+            }
         }
-        escaped = !escaped && c == '\\';
+        escaped = !escaped && escape.contains(c);
     }
     *pattern = text(&(regexp + ")$"));
     Ok(())
@@ -494,6 +517,10 @@ pub(super) fn is_comparison(op: &BinaryOperator) -> bool {
 
 fn is_column(expr: &Expr) -> bool {
     matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_))
+}
+
+fn is_fraction(expr: &Expr) -> bool {
+    super::inference::constant_number(expr).is_some_and(|digits| digits.parse::<i64>().is_err())
 }
 
 fn is_literal(expr: &Expr) -> bool {
@@ -549,6 +576,9 @@ pub(super) fn string_literal(expr: &Expr) -> Option<&str> {
 
 /// Makes a literal that is marked as a parameter a constant again.
 pub(super) fn unmark(expr: &mut Expr) {
+    if super::inference::is_typed(expr) {
+        return super::inference::call_arguments_mut(expr).into_iter().for_each(unmark);
+    }
     if let Expr::Function(mark) = expr
         && super::query::last_part(&mark.name) == PARAM
         && let Some(literal) = super::calls::expressions(mark).ok().and_then(|mut args| args.pop())
@@ -571,7 +601,7 @@ pub(crate) fn number(value: u32) -> Expr {
     Expr::value(Value::Number(value.to_string(), false))
 }
 
-fn signed(value: i64) -> Expr {
+pub(super) fn signed(value: i64) -> Expr {
     let digits = Expr::value(Value::Number(value.unsigned_abs().to_string(), false));
     if value < 0 { Expr::UnaryOp { op: UnaryOperator::Minus, expr: Box::new(digits) } } else { digits }
 }
@@ -587,7 +617,7 @@ fn regex_operator(op: &BinaryOperator) -> Option<(bool, bool)> {
     })
 }
 
-fn negate(negated: bool, expr: Expr) -> Expr {
+pub(super) fn negate(negated: bool, expr: Expr) -> Expr {
     if negated { Expr::UnaryOp { op: UnaryOperator::Not, expr: Box::new(expr) } } else { expr }
 }
 
@@ -718,7 +748,7 @@ pub(crate) fn cast(
 }
 
 pub(crate) fn extract(field: &str, value: Expr, span: datafusion::sql::sqlparser::tokenizer::Span) -> Result<Expr> {
-    let name = match field.to_uppercase().as_str() {
+    let name = match field.trim_matches('\'').to_uppercase().as_str() {
         "YEAR" | "YEARS" => "year",
         "QUARTER" => "quarter",
         "MONTH" | "MONTHS" => "month",
@@ -736,40 +766,4 @@ pub(crate) fn extract(field: &str, value: Expr, span: datafusion::sql::sqlparser
         other => return Err(SqlError::validation(format!("EXTRACT({other} FROM ...) is not supported"))),
     };
     Ok(call(name, vec![value], span))
-}
-
-/// Counts with their units. Of several, all months come first and together: `2 days 1 year 1 month` is 13 months and then two days.
-fn interval_parts(interval: &Interval, negative: bool) -> Result<Vec<(String, i64)>> {
-    let wrong = || SqlError::validation(format!("{interval} is not supported; write INTERVAL '1' DAY"));
-    let value = match interval.value.as_ref() {
-        Expr::Value(value) => match &value.value {
-            Value::SingleQuotedString(text) => text.clone(),
-            Value::Number(digits, _) => digits.clone(),
-            _ => return Err(wrong()),
-        },
-        _ => return Err(wrong()),
-    };
-    if interval.last_field.is_some() {
-        return Err(wrong());
-    }
-    let words: Vec<&str> = value.split_whitespace().collect();
-    let part = |count: &str, unit: &str| -> Result<(String, i64)> {
-        let (count, unit) = (count.parse::<i64>().map_err(|_| wrong())?, unit.to_uppercase());
-        Ok((unit.strip_suffix('S').unwrap_or(&unit).to_owned(), if negative { -count } else { count }))
-    };
-    match (&interval.leading_field, words.as_slice()) {
-        (Some(field), [count]) => Ok(vec![part(count, &field.to_string())?]),
-        (None, [count, unit]) => Ok(vec![part(count, unit)?]),
-        (None, [_, _, ..]) if words.len().is_multiple_of(2) => {
-            let parts = words.chunks(2).map(|pair| part(pair[0], pair[1])).collect::<Result<Vec<_>>>()?;
-            let of_months = |unit: &str| ["MONTH", "QUARTER", "YEAR"].iter().position(|known| *known == unit);
-            let (months, others): (Vec<_>, Vec<_>) = parts.into_iter().partition(|(unit, _)| of_months(unit).is_some());
-            let sum = |sum: i64, (unit, count): (String, i64)| {
-                count.checked_mul([1, 3, 12][of_months(&unit)?]).and_then(|months| sum.checked_add(months))
-            };
-            let months = months.into_iter().try_fold(0, sum).ok_or_else(wrong)?;
-            Ok([("MONTH".to_owned(), months)].into_iter().chain(others).collect())
-        }
-        _ => Err(wrong()),
-    }
 }

@@ -6,6 +6,7 @@ use super::query::{OutputName, last_part};
 use super::{Rewriter, name_of};
 use crate::error::{Result, SqlError};
 use crate::syntax::scope::{Aliases, Column, Relation, Scope, quoted};
+use crate::syntax::sql_type::SqlType;
 use cluster_statement::chain::balanced;
 use cluster_types::Dialect;
 use datafusion::sql::sqlparser::ast::{
@@ -50,7 +51,11 @@ impl Rewriter<'_> {
             };
             if let Some(columns) = columns {
                 let equal = columns.iter().map(|column| merge(scope, first, before, column, kept));
-                let equal = equal.collect::<Result<Vec<_>>>()?;
+                let mut equal = equal.collect::<Result<Vec<_>>>()?;
+                self.scopes.push(scope.clone());
+                let done = equal.iter_mut().try_for_each(|equal| self.using_types(equal));
+                self.scopes.pop();
+                done?;
                 let on = if equal.is_empty() {
                     Expr::value(Value::Boolean(true))
                 } else {
@@ -69,6 +74,22 @@ impl Rewriter<'_> {
             scope.relations.truncate(before);
         }
         Ok(())
+    }
+
+    /// Compares the two columns of USING by their types.
+    fn using_types(&mut self, equal: &mut Expr) -> Result<()> {
+        if self.dialect != Dialect::Postgres {
+            return self.temporal(equal);
+        }
+        if let Expr::BinaryOp { left, right, .. } = equal
+            && let Some((a, b)) = self.type_of(left).zip(self.type_of(right))
+            && !(a.base.is_like(b.base) || a.base.is_integer() && b.base.is_integer())
+        {
+            return Err(SqlError::validation(format!(
+                "USING joins columns of the types {a} and {b}; write the join with ON"
+            )));
+        }
+        self.postgres_types(equal)
     }
 
     fn factor(&mut self, factor: &mut TableFactor, scope: &mut Scope) -> Result<()> {
@@ -94,7 +115,8 @@ impl Rewriter<'_> {
                 }
                 if args.is_some() {
                     return Err(SqlError::validation(format!(
-                        "{name} is called like a function; UNNEST is the only table function"
+                        "{name} is called like a function; UNNEST is the only table function, besides generate_series in the \
+                         PostgreSQL dialect"
                     )));
                 }
                 let place = name.span();
@@ -106,7 +128,12 @@ impl Rewriter<'_> {
                 self.grow(cte.as_ref().map_or(0, |cte| cte.size))?;
                 let mut sorts_by_name = false;
                 let (known, columns, also) = match cte {
-                    Some(cte) => (cte.internal, cte.columns, vec![written]),
+                    Some(cte) => {
+                        if self.cte_uses.insert(cte.internal.clone(), true) == Some(true) {
+                            self.repeated_ctes.insert(cte.internal.clone());
+                        }
+                        (cte.internal, cte.columns, vec![written])
+                    }
                     None => {
                         let table = self.table(name)?;
                         let columns = self.table_columns(&table);
@@ -120,6 +147,12 @@ impl Rewriter<'_> {
                     Some(alias) => {
                         let columns = rename(alias, columns)?;
                         let also = self.name_alias(alias);
+                        Relation { name: alias.name.value.clone(), also, columns }
+                    }
+                    None if self.is_visible_to_cte(&known) => {
+                        let name = Ident::new(&known);
+                        let alias = alias.insert(TableAlias { explicit: true, name, columns: Vec::new(), at: None });
+                        let also = [also, self.name_alias(alias)].concat();
                         Relation { name: alias.name.value.clone(), also, columns }
                     }
                     None => Relation { name: known, also, columns },
@@ -137,7 +170,11 @@ impl Rewriter<'_> {
                 if *lateral {
                     self.scopes.pop();
                 }
-                let columns = self.alias_columns(alias.as_mut(), outputs?)?;
+                let outputs = outputs?;
+                if *lateral {
+                    super::column_types::hide_dependencies(subquery, &outputs)?;
+                }
+                let columns = self.alias_columns(alias.as_mut(), outputs)?;
                 let mut also = Vec::new();
                 let name = match alias {
                     Some(alias) => {
@@ -176,11 +213,17 @@ impl Rewriter<'_> {
     pub(super) fn name_alias(&self, alias: &mut TableAlias) -> Vec<String> {
         let written = alias.name.value.clone();
         let mut name = written.clone();
-        while self.columns.contains(&name) {
+        while self.columns.contains(&name) || self.is_visible_to_cte(&name) {
             name.push('_');
         }
         alias.name = quoted(&name, &alias.name);
         if name == written { Vec::new() } else { vec![written] }
+    }
+
+    /// A WITH query is copied to its uses, where a relation of this name would capture its outer references.
+    fn is_visible_to_cte(&self, name: &str) -> bool {
+        let scopes = self.scopes.iter().take(self.ctes.last().map_or(0, |cte| cte.scopes));
+        scopes.flat_map(|scope| &scope.relations).any(|relation| relation.name == name)
     }
 
     /// The columns of a derived table or CTE, after `AS x(a, b)`.
@@ -191,7 +234,12 @@ impl Rewriter<'_> {
     ) -> Result<Vec<Column>> {
         let columns = outputs
             .into_iter()
-            .map(|o| Column { name: o.internal, hidden: false, merged: false, value: None, logical: o.logical })
+            .map(|o| Column {
+                hidden: false,
+                logical: o.logical,
+                ty: o.ty.map(SqlType::resolved),
+                ..Column::new(o.internal)
+            })
             .collect();
         match alias {
             Some(alias) => rename(alias, columns),

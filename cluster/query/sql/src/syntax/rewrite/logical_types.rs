@@ -2,19 +2,32 @@
 
 use super::expr::{call, is_comparison, or_default, string_literal, take, text};
 use super::{CAST, Rewriter};
-use crate::catalog::{TableInfo, scalar_of};
+use crate::catalog::{ColumnInfo, TableInfo, scalar_of};
 use crate::error::{Result, SqlError};
 use crate::syntax::scope::{Column, Logical};
+use crate::syntax::sql_type::{Base, SqlType};
+use cluster_types::Dialect;
 use cluster_types::{LogicalType, default_null};
 use datafusion::sql::sqlparser::ast::{Expr, Spanned};
 use datafusion::sql::sqlparser::tokenizer::Span;
+use shard_plan::datetime::Zone;
 
 impl Rewriter<'_> {
     pub(super) fn table_columns(&self, table: &TableInfo) -> Vec<Column> {
         let (schema, standard_nulls) = (self.catalog.schema(&table.name), (self.standard_nulls)(table));
         let logical = |name: &str| Some(Logical { ty: schema?.logical_type(name)?, standard_nulls });
-        let columns = table.columns.iter();
-        columns.map(|column| Column { logical: logical(&column.name), ..Column::new(&column.name) }).collect()
+        let column = |column: &ColumnInfo| {
+            let ty = Some(self.column_type(table, column));
+            Column { logical: logical(&column.name), ty, ..Column::new(&column.name) }
+        };
+        table.columns.iter().map(column).collect()
+    }
+
+    pub(super) fn column_type(&self, table: &TableInfo, column: &ColumnInfo) -> SqlType {
+        let is_date = self.catalog.schema(&table.name).is_some_and(|schema| schema.is_date(&column.name));
+        // The dates of a list are not moved to the session's zone.
+        let is_moved = !column.ty.multi || self.zone == Zone::Utc || self.dialect == Dialect::Postgres;
+        if is_date && is_moved { SqlType { base: Base::Date, is_array: column.ty.multi } } else { column.ty.into() }
     }
 
     /// The declared type of a resolved column reference.

@@ -41,7 +41,9 @@ impl Rewriter<'_> {
             lookups.len() - 1
         });
         let value = qualified(index, &wanted.name);
-        Ok(if (self.standard_nulls)(&table) || wanted.ty.multi { value } else { or_default(value, &wanted.default) })
+        let has_nulls = (self.standard_nulls)(&table) || wanted.ty.multi;
+        let value = if has_nulls { value } else { or_default(value, &wanted.default) };
+        Ok(self.typed(value, self.column_type(&table, wanted)))
     }
 
     fn check_primary_key(&self, Lookup { table, keys }: &Lookup) -> Result<()> {

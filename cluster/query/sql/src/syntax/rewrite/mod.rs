@@ -4,23 +4,30 @@
 //! After it every name is the catalog's own spelling in double quotes, and the planner needs no rule of its own.
 
 mod calls;
+mod column_types;
 mod dates;
 mod expr;
 mod from;
 mod gapfill;
 mod in_subquery;
 mod index_syntax;
+mod inference;
+mod intervals;
 mod joins;
 mod logical_types;
 mod lookup;
 mod ordered_aggregates;
 mod pinot_calls;
+mod postgres;
 mod quantified;
 mod query;
 pub(super) mod rows;
 mod set_all;
 mod sets;
 mod syntax;
+mod table_access;
+mod templates;
+mod temporal;
 mod ties;
 mod unnest;
 
@@ -33,10 +40,12 @@ use crate::error::Result;
 use crate::functions::calls::{CAST, DAY, DECIMAL, PARAM, TRY_CAST};
 use crate::plan::Profile;
 use crate::syntax::scope::{Column, Scope};
+use crate::syntax::sql_type::SqlType;
 use cluster_statement::nesting::{limit_depth, too_deep};
 use cluster_types::Dialect;
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName, ObjectNamePart, Query, Spanned, visit_relations};
 use shard_plan::Registry;
+use shard_plan::datetime::Zone;
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -72,6 +81,8 @@ pub(crate) struct Cte {
     pub height: usize,
     /// See [`Rewriter::size`].
     pub size: usize,
+    /// The number of enclosing queries, whose columns it may read.
+    pub scopes: usize,
 }
 
 /// What the pass knows and finds.
@@ -80,6 +91,13 @@ pub struct Rewriter<'a> {
     catalog: &'a dyn TableCatalog,
     pub(crate) profile: Profile,
     pub dialect: Dialect,
+    pub zone: Zone,
+    /// In the PostgreSQL dialect: the constructs whose result may be another outside it.
+    pub differences: Vec<String>,
+    /// The types that wrappers of expressions refer to. See [`inference`].
+    types: Vec<SqlType>,
+    /// The DATE columns of the query's tables, by table.
+    pub date_columns: HashMap<String, Vec<String>>,
     /// Whether NULL is NULL in a table, and not the default value.
     pub standard_nulls: &'a dyn Fn(&TableInfo) -> bool,
     /// Milliseconds since 1970 that `now()` stands for.
@@ -91,6 +109,10 @@ pub struct Rewriter<'a> {
     pub(crate) scopes: Vec<Scope>,
     /// CTEs in sight, inner ones last.
     pub(crate) ctes: Vec<Cte>,
+    /// The planner's names of all CTEs so far, with whether each has been used.
+    cte_uses: HashMap<String, bool>,
+    /// Those of them that are used more than once.
+    pub repeated_ctes: HashSet<String>,
     /// Tables of the query, by the name that the planner knows.
     pub tables: Vec<Arc<TableInfo>>,
     /// Names of columns that no relation is called by: the planner would take `g.id` for a field of the column `g`.
@@ -110,7 +132,7 @@ pub struct Rewriter<'a> {
     height: usize,
     /// Expressions and relations so far, counting a CTE once for each reference.
     size: usize,
-    /// Calls that lists of subscripts and interval parts add around the current expression.
+    /// Calls that lists of subscripts add around the current expression.
     nested_calls: usize,
     /// Subqueries inside of expressions that are open now.
     pub(crate) subqueries: usize,
@@ -129,12 +151,18 @@ impl<'a> Rewriter<'a> {
             catalog,
             profile,
             dialect: Dialect::default(),
+            zone: Zone::Utc,
+            differences: Vec::new(),
+            types: Vec::new(),
+            date_columns: HashMap::new(),
             standard_nulls: &|_| true,
             now_ms,
             now_is_time: false,
             literals,
             scopes: Vec::new(),
             ctes: Vec::new(),
+            cte_uses: HashMap::new(),
+            repeated_ctes: HashSet::new(),
             tables: Vec::new(),
             columns: HashSet::new(),
             outermost: true,
@@ -163,6 +191,9 @@ impl<'a> Rewriter<'a> {
         let names = self.query(query)?;
         if self.profile == Profile::Sse && !ties {
             syntax::default_limit(query);
+        }
+        if !self.types.is_empty() {
+            inference::erase_types(query);
         }
         limit_depth(query, MAX_SYNTAX_DEPTH)?;
         Ok(names)
@@ -195,6 +226,10 @@ impl<'a> Rewriter<'a> {
         let table = find_table(self.catalog, &written).map_err(|e| e.at(place.line, place.column))?;
         if !self.tables.iter().any(|t| t.name == table.name) {
             self.tables.push(table.clone());
+            let schema = self.catalog.schema(&table.name);
+            for column in table.columns.iter().filter(|column| schema.is_some_and(|s| s.is_date(&column.name))) {
+                self.date_columns.entry(table.name.clone()).or_default().push(column.name.clone());
+            }
         }
         Ok(table)
     }

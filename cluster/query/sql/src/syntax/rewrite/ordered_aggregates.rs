@@ -1,16 +1,16 @@
 //! LISTAGG and ARRAY_AGG with an order, written in the call or as WITHIN GROUP.
 
 use super::calls::expressions;
-use super::expr::{call, string_literal, take, text};
-use super::quantified::binary;
+use super::expr::{call, case, string_literal, take, text};
 use super::{CAST, Rewriter};
 use crate::checkpoint::copy;
 use crate::error::{Result, SqlError};
 use crate::functions::internal::ORDERED_ARRAY_AGG;
 use crate::syntax::scope::Aliases;
+use crate::syntax::sql_type::SqlType;
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
-    FunctionArguments, OrderByExpr, Spanned, Value,
+    DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments,
+    OrderByExpr, Spanned, Value,
 };
 
 impl Rewriter<'_> {
@@ -25,6 +25,7 @@ impl Rewriter<'_> {
             return Ok(None);
         };
         let joins = name == "listagg";
+        let keeps_nulls = !joins && self.dialect == cluster_types::Dialect::Postgres;
         if joins && list.args.len() == 1 {
             list.args.push(FunctionArg::Unnamed(FunctionArgExpr::Expr(text(","))));
         }
@@ -33,7 +34,7 @@ impl Rewriter<'_> {
             ([FunctionArgumentClause::OrderBy(keys)], [], None) => keys.clone(),
             ([], keys @ [_, ..], None) => keys.to_vec(),
             // The unordered aggregate takes DISTINCT only after a type.
-            ([], [], None) if distinct && list.args.len() == 1 => Vec::new(),
+            ([], [], None) if (distinct || keeps_nulls) && list.args.len() == 1 => Vec::new(),
             _ => return Ok(None),
         };
         let usage = || {
@@ -57,15 +58,19 @@ impl Rewriter<'_> {
         // Ties are broken by value, so that the result does not depend on the order in which rows arrive.
         keys.push(OrderByExpr { expr: copy(&value), options: Default::default(), with_fill: None });
         keys.retain(|key| !matches!(key.expr, Expr::Value(_)));
-        let present = Expr::IsNotNull(Box::new(copy(&value)));
-        let filter = filter.into_iter().fold(present, |present, filter| binary(*filter, BinaryOperator::And, present));
+        let present = (!keeps_nulls).then(|| Expr::IsNotNull(Box::new(copy(&value))));
+        let filter = filter.map(|own| *own).into_iter().chain(present).reduce(|a, b| case(vec![(a, b)], None));
+        let ty = self.declared_type(&value);
         let mut values = call(ORDERED_ARRAY_AGG, vec![value], span);
         if let Expr::Function(Function { args: FunctionArguments::List(list), filter: slot, .. }) = &mut values {
             list.clauses.push(FunctionArgumentClause::OrderBy(keys));
-            *slot = Some(Box::new(filter));
+            *slot = filter.map(Box::new);
         }
         if distinct {
             values = call("arraydistinct", vec![values], span);
+        }
+        if let Some(ty) = ty {
+            values = self.typed(values, SqlType::array_of(ty.resolved().base));
         }
         Ok(Some(match option {
             Some(separator) if joins => call("arraytostring", vec![values, text(separator)], span),

@@ -7,7 +7,9 @@ use crate::error::{Result, SqlError};
 use crate::plan::Profile;
 use crate::syntax::names::output_name;
 use crate::syntax::scope::{Aliases, Column, Logical, Relation, Scope, quoted};
+use crate::syntax::sql_type::SqlType;
 use crate::syntax::visit::{visit_expressions, visit_expressions_mut};
+use cluster_types::Dialect;
 use datafusion::sql::sqlparser::ast::{
     Expr, GroupByExpr, Ident, LimitClause, NamedWindowDefinition, NamedWindowExpr, ObjectName, ObjectNamePart, OrderBy,
     OrderByKind, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, SetOperator, SetQuantifier,
@@ -23,6 +25,7 @@ pub struct OutputName {
     /// As the planner knows it; unique.
     pub internal: String,
     pub logical: Option<Logical>,
+    pub ty: Option<SqlType>,
 }
 
 impl Rewriter<'_> {
@@ -62,11 +65,14 @@ impl Rewriter<'_> {
                 let size = std::mem::replace(&mut self.size, outer_size);
                 let columns = self.alias_columns(Some(&mut cte.alias), outputs)?;
                 let name = cte.alias.name.value.clone();
-                // The planner knows no name twice: the inner one gets a number, which no name that is written ends with.
-                let is_known = self.ctes[..ctes].iter().any(|cte| cte.name.eq_ignore_ascii_case(&name));
-                let internal = if is_known { format!("{name} #{}", self.ctes.len()) } else { name.clone() };
+                // The planner knows no name twice: the later one gets a number, which no name that is written ends with.
+                let is_duplicate = self.ctes[ctes..].iter().any(|cte| cte.internal == name);
+                let is_known = !is_duplicate && self.cte_uses.contains_key(&name);
+                let internal = if is_known { format!("{name} #{}", self.cte_uses.len()) } else { name.clone() };
+                self.cte_uses.insert(internal.clone(), false);
                 cte.alias.name = quoted(&internal, &cte.alias.name);
-                self.ctes.push(Cte { name, internal, columns, size, height: std::mem::take(&mut self.height) });
+                let (height, scopes) = (std::mem::take(&mut self.height), self.scopes.len());
+                self.ctes.push(Cte { name, internal, columns, size, height, scopes });
             }
         }
         if let Some(pipe) = query.pipe_operators.first() {
@@ -76,14 +82,17 @@ impl Rewriter<'_> {
         super::ties::distinct_on(query)?;
         query.order_by = query.order_by.take().or_else(|| gapfill::implied_order(query));
         let order_by = query.order_by.as_mut();
-        let outputs = match query.body.as_mut() {
+        let mut outputs = match query.body.as_mut() {
             SetExpr::Select(select) if gapfill::position(select).is_none() => {
                 self.select(select, order_by, outermost)?
             }
             body => {
+                // A LIMIT behind the parentheses needs the order inside them, so aliases are restored after it.
+                self.outermost = order_by.is_none() && matches!(body, SetExpr::Query(_));
                 let outputs = self.set_expr(body, 0)?;
                 if let Some(order_by) = order_by {
-                    let columns = outputs.iter().map(|o| Column::new(o.internal.clone())).collect();
+                    let columns =
+                        outputs.iter().map(|o| Column { ty: o.ty, ..Column::new(o.internal.clone()) }).collect();
                     let relation = Relation { name: String::new(), also: Vec::new(), columns };
                     let aliases = outputs.iter().map(|o| (o.visible.clone(), o.internal.clone())).collect();
                     self.scopes.push(Scope { relations: vec![relation], aliases, ..Scope::default() });
@@ -97,10 +106,19 @@ impl Rewriter<'_> {
         if let Some(fetch) = query.fetch.take() {
             super::syntax::fetch_as_limit(query, &fetch)?;
         }
+        if let Some(LimitClause::LimitOffset { limit, offset, .. }) = &mut query.limit_clause
+            && self.dialect == Dialect::Postgres
+        {
+            let counts = limit.iter_mut().chain(offset.as_mut().map(|offset| &mut offset.value));
+            counts.for_each(super::postgres::drop_bigint_cast);
+        }
         if let Some(LimitClause::LimitOffset { limit_by, .. }) = &query.limit_clause
             && !limit_by.is_empty()
         {
             return Err(SqlError::validation("LIMIT BY is not supported"));
+        }
+        if !outermost {
+            super::column_types::restore_aliases(query, &mut outputs)?;
         }
         self.ctes.truncate(ctes);
         self.stack_relation(outer_height)?;
@@ -135,6 +153,7 @@ impl Rewriter<'_> {
                         others.len()
                     )));
                 }
+                self.unify_sides((left, &mut outputs), (right, &others))?;
                 if matches!(
                     set_quantifier,
                     SetQuantifier::ByName | SetQuantifier::AllByName | SetQuantifier::DistinctByName
@@ -161,13 +180,11 @@ impl Rewriter<'_> {
                         self.expr(value, Aliases::None)?;
                     }
                 }
-                Ok((1..=width)
-                    .map(|n| OutputName {
-                        visible: format!("column{n}"),
-                        internal: format!("column{n}"),
-                        logical: None,
-                    })
-                    .collect())
+                let output = |index: usize| {
+                    let (name, ty) = (format!("column{}", index + 1), self.unify_rows(values, index)?);
+                    Ok(OutputName { visible: name.clone(), internal: name, logical: None, ty })
+                };
+                (0..width).map(output).collect()
             }
             other => Err(SqlError::validation(format!("only queries can be run, not: {other}"))),
         }
@@ -203,8 +220,8 @@ impl Rewriter<'_> {
             self.condition(selection, true)?;
             self.in_filter = outer;
         }
-        let read = if outermost { order_by.as_deref().map(read_by).unwrap_or_default() } else { Vec::new() };
-        let outputs = self.projection(&mut select.projection, &read)?;
+        let read = order_by.as_deref().map(|order_by| read_by(order_by, outermost)).unwrap_or_default();
+        let outputs = self.projection(&mut select.projection, &read, outermost)?;
         self.implicit_group(select);
         Self::reserve_aliases(select);
         match &mut select.group_by {
@@ -229,6 +246,15 @@ impl Rewriter<'_> {
                     }
                     super::sets::each_key_once(expr)?;
                 }
+            }
+        }
+        if self.dialect == Dialect::Postgres {
+            let is_array = |expr: &Expr| self.type_of(expr).is_some_and(|ty| ty.is_array);
+            let groups_arrays = self.groups(select).is_some_and(|keys| keys.iter().any(is_array));
+            if groups_arrays
+                || select.distinct.is_some() && outputs.iter().any(|output| output.ty.is_some_and(|ty| ty.is_array))
+            {
+                self.note_difference("grouping by an array");
             }
         }
         if let Some(mut having) = select.having.take() {
@@ -286,11 +312,11 @@ impl Rewriter<'_> {
 
     /// Writes `*` out, resolves the expressions, and gives every column a name. An alias that is one of the names
     /// in `read` is another one to the planner, which would not tell it from the column.
-    fn projection(&mut self, items: &mut Vec<SelectItem>, read: &[String]) -> Result<Vec<OutputName>> {
+    fn projection(&mut self, items: &mut Vec<SelectItem>, read: &[String], outermost: bool) -> Result<Vec<OutputName>> {
         let mut outputs: Vec<OutputName> = Vec::new();
         let mut rewritten = Vec::with_capacity(items.len());
         let written = items.len();
-        let numbered = self.dialect == cluster_types::Dialect::Pinot && self.profile == Profile::Mse;
+        let numbered = self.dialect == Dialect::Pinot && self.profile == Profile::Mse;
         for item in std::mem::take(items) {
             if written.max(outputs.len()) > super::MAX_COLUMNS {
                 return Err(too_large(format_args!("{} columns", super::MAX_COLUMNS)));
@@ -324,8 +350,11 @@ impl Rewriter<'_> {
                 }
                 SelectItem::UnnamedExpr(mut expr) => {
                     let is_column = matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_));
-                    let mut visible =
-                        if numbered && !is_column { format!("EXPR${}", outputs.len()) } else { output_name(&expr) };
+                    let mut visible = match self.dialect {
+                        Dialect::Postgres => super::postgres::names::output_name(&expr),
+                        _ if numbered && !is_column => format!("EXPR${}", outputs.len()),
+                        _ => output_name(&expr),
+                    };
                     self.expr(&mut expr, Aliases::None)?;
                     // A plain column is called what the schema calls it.
                     match &expr {
@@ -335,34 +364,44 @@ impl Rewriter<'_> {
                         }
                         _ => {}
                     }
-                    push(expr, visible, is_column, &mut rewritten, &mut outputs);
+                    // The planner would name a column of an outer query after its table too.
+                    let is_local = is_column && self.is_local_column(&expr);
+                    push(expr, visible, is_local, &mut rewritten, &mut outputs);
                 }
                 SelectItem::ExprWithAlias { mut expr, alias } => {
                     self.expr(&mut expr, Aliases::None)?;
                     push(expr, alias.value, false, &mut rewritten, &mut outputs);
-                    if let Some(output) = outputs.last_mut()
-                        && read.contains(&output.internal.to_lowercase())
-                        && let Some(SelectItem::ExprWithAlias { alias, .. }) = rewritten.last_mut()
-                    {
-                        output.internal.push('#');
-                        alias.value.clone_from(&output.internal);
-                    }
                 }
                 SelectItem::ExprWithAliases { expr, .. } => {
                     return Err(SqlError::validation(format!("{expr} has several aliases; write one")));
                 }
             }
+            if let Some(output) = outputs.last_mut()
+                && read.contains(&output.internal.to_lowercase())
+                && let Some(SelectItem::ExprWithAlias { expr, alias }) = rewritten.last_mut()
+                && (outermost || !(is_named(expr, alias) && self.is_local_column(expr)))
+            {
+                output.internal.push('#');
+                alias.value.clone_from(&output.internal);
+            }
         }
         for (output, item) in outputs.iter_mut().zip(&rewritten) {
             if let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = item {
                 output.logical = self.logical_type(expr);
+                output.ty = self.type_of(expr);
             }
         }
         *items = rewritten;
         if let Some(scope) = self.scopes.last_mut() {
             scope.aliases = outputs.iter().map(|o| (o.visible.clone(), o.internal.clone())).collect();
+            scope.output_types = outputs.iter().map(|o| (o.internal.clone(), o.ty.map(SqlType::resolved))).collect();
         }
         Ok(outputs)
+    }
+
+    fn is_local_column(&self, column: &Expr) -> bool {
+        let Expr::CompoundIdentifier(parts) = column else { return true };
+        self.scopes.last().is_some_and(|scope| scope.relations.iter().any(|relation| relation.name == parts[0].value))
     }
 
     /// Grafana quotes aliases like texts, and then groups and orders by them.
@@ -468,13 +507,13 @@ fn by_output(order_by: &mut OrderBy, items: &[SelectItem]) {
 }
 
 /// The columns that an ORDER BY reads, with their tables or within expressions; in small letters.
-fn read_by(order_by: &OrderBy) -> Vec<String> {
+fn read_by(order_by: &OrderBy, with_unqualified: bool) -> Vec<String> {
     let mut names = Vec::new();
     let OrderByKind::Expressions(items) = &order_by.kind else { return names };
     for item in items.iter().filter(|item| !matches!(item.expr, Expr::Identifier(_))) {
         let _ = visit_expressions(&item.expr, |expr| {
             match expr {
-                Expr::Identifier(name) => names.push(name.value.to_lowercase()),
+                Expr::Identifier(name) if with_unqualified => names.push(name.value.to_lowercase()),
                 Expr::CompoundIdentifier(parts) => names.extend(parts.last().map(|part| part.value.to_lowercase())),
                 _ => {}
             }
@@ -527,6 +566,10 @@ fn expand(
     }
 }
 
+fn is_named(column: &Expr, name: &Ident) -> bool {
+    matches!(column, Expr::CompoundIdentifier(parts) if parts.last().is_some_and(|last| last.value == name.value))
+}
+
 /// Adds an output column under a name of its own.
 fn push(expr: Expr, visible: String, is_column: bool, items: &mut Vec<SelectItem>, outputs: &mut Vec<OutputName>) {
     let taken = |name: &str, outputs: &[OutputName]| outputs.iter().any(|o| o.internal.eq_ignore_ascii_case(name));
@@ -549,5 +592,5 @@ fn push(expr: Expr, visible: String, is_column: bool, items: &mut Vec<SelectItem
     } else {
         SelectItem::ExprWithAlias { expr, alias: Ident::with_quote('"', internal.clone()) }
     });
-    outputs.push(OutputName { visible, internal, logical: None });
+    outputs.push(OutputName { visible, internal, logical: None, ty: None });
 }

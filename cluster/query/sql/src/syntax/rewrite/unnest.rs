@@ -2,10 +2,13 @@
 
 use super::calls::plain_arguments;
 use super::from::rename;
+use super::query::last_part;
 use super::{Rewriter, joins};
 use crate::error::{Result, SqlError};
 use crate::syntax::names::output_name;
 use crate::syntax::scope::{Aliases, Column, Relation, Scope};
+use crate::syntax::sql_type::Base;
+use cluster_types::Dialect;
 use datafusion::sql::sqlparser::ast::{Ident, TableAliasColumnDef, TableFactor, TableFunctionArgs, TableWithJoins};
 
 impl Rewriter<'_> {
@@ -23,19 +26,30 @@ impl Rewriter<'_> {
         else {
             return Ok(None);
         };
-        if !name.to_string().eq_ignore_ascii_case("unnest") {
+        let is_series = self.dialect == Dialect::Postgres && last_part(name).eq_ignore_ascii_case("generate_series");
+        if !is_series && !name.to_string().eq_ignore_ascii_case("unnest") {
             return Ok(None);
         }
         let (mut arrays, with_ordinality) = (plain_arguments(name, args)?, *with_ordinality);
         let mut columns = match (&*alias, arrays.as_slice()) {
+            (None, _) if is_series => vec![Column::new("generate_series")],
+            (Some(alias), _) if is_series => vec![Column::new(&alias.name.value)],
+            (None, [_]) if self.dialect == Dialect::Postgres => vec![Column::new("unnest")],
             (_, []) => return Err(SqlError::validation("UNNEST takes at least one array")),
             (Some(alias), [_]) => vec![Column::new(&alias.name.value)],
             _ => arrays.iter().map(output_name).map(Column::new).collect(),
         };
-        columns.extend(with_ordinality.then(|| Column::new("ordinality")));
         self.stack_relation(0)?;
         self.scopes.push(scope.clone());
-        arrays.iter_mut().try_for_each(|array| self.expr(array, Aliases::None))?;
+        if is_series {
+            arrays = vec![self.series(&mut arrays)?];
+        } else {
+            arrays.iter_mut().try_for_each(|array| self.expr(array, Aliases::None))?;
+        }
+        for (column, array) in columns.iter_mut().zip(&arrays) {
+            column.ty = self.type_of(array).map(|ty| ty.base.into());
+        }
+        columns.extend(with_ordinality.then(|| Column { ty: Some(Base::Int.into()), ..Column::new("ordinality") }));
         self.scopes.pop();
 
         let mut alias = alias.take().unwrap_or_else(|| joins::alias(&format!("unnest{}", scope.relations.len() + 1)));

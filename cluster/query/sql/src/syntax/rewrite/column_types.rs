@@ -1,0 +1,134 @@
+//! The common types of the columns of set operations, VALUES and IN subqueries.
+
+use super::expr::{case, take};
+use super::inference::{merge, untyped};
+use super::query::OutputName;
+use super::set_all::{derived, parsed};
+use super::{Rewriter, quote};
+use crate::error::{Result, SqlError};
+use crate::syntax::sql_type::{Base, SqlType};
+use cluster_types::Dialect;
+use datafusion::sql::sqlparser::ast::{Expr, Ident, Query, SelectItem, SetExpr, Value, Values};
+
+impl Rewriter<'_> {
+    /// Converts the sides of a set operation where the analyzer would not, and gives `outputs` the common types.
+    pub(super) fn unify_sides(
+        &mut self,
+        (left, outputs): (&mut SetExpr, &mut [OutputName]),
+        (right, others): (&mut SetExpr, &[OutputName]),
+    ) -> Result<()> {
+        let (mut left_columns, mut right_columns) = (self.column_references(outputs), self.column_references(others));
+        for ((output, other), pair) in
+            outputs.iter_mut().zip(others).zip(left_columns.iter_mut().zip(&mut right_columns))
+        {
+            let types = output.ty.zip(other.ty);
+            output.ty = if self.dialect == Dialect::Postgres && types.is_some() {
+                Some(self.unify_as_postgres(vec![pair.0, pair.1], "a set operation")?)
+            } else if types.is_some_and(|(a, b)| a.base == Base::Interval || b.base == Base::Interval) {
+                self.unify_temporal(vec![pair.0, pair.1])?
+            } else {
+                types.and_then(|(a, b)| merge(a, b))
+            };
+        }
+        for (side, outputs, columns) in [(left, &*outputs, left_columns), (right, others, right_columns)] {
+            if !is_unchanged(&columns) {
+                project(side, outputs, columns)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn unify_rows(&mut self, values: &mut Values, column: usize) -> Result<Option<SqlType>> {
+        let cells: Vec<&mut Expr> = values.rows.iter_mut().filter_map(|row| row.content.get_mut(column)).collect();
+        if self.dialect == Dialect::Postgres {
+            return self.unify_as_postgres(cells, "VALUES").map(Some);
+        }
+        let plain = cells.iter().map(|cell| self.type_of(cell)).reduce(|a, b| merge(a?, b?)).flatten();
+        Ok(self.unify_temporal(cells)?.or(plain))
+    }
+
+    /// Prepares `value IN (subquery)` like a comparison of the two.
+    pub(super) fn unify_with_subquery(
+        &mut self,
+        value: &mut Expr,
+        query: &mut Query,
+        outputs: &[OutputName],
+    ) -> Result<()> {
+        let mut columns = self.column_references(outputs);
+        let [column] = columns.as_mut_slice() else { return Ok(()) };
+        if self.dialect == Dialect::Postgres {
+            if self.type_of(column).is_some_and(|ty| ty.base.is_untyped()) {
+                *column = self.typed(take(column), Base::String);
+            }
+            self.compare_as_postgres(vec![value, column], false)?;
+        } else if [&*value, column].iter().any(|side| self.declared_type(side) == Some(Base::Interval.into())) {
+            (*value, *column) = (self.interval_span(take(value))?, self.interval_span(take(column))?);
+        }
+        if is_unchanged(&columns) { Ok(()) } else { project_query(query, outputs, columns) }
+    }
+
+    /// The columns of a query, for [`project`].
+    fn column_references(&mut self, outputs: &[OutputName]) -> Vec<Expr> {
+        let reference = |output: &OutputName| {
+            let column = side_column(output);
+            if let Some(ty) = output.ty { self.typed(column, ty) } else { column }
+        };
+        outputs.iter().map(reference).collect()
+    }
+}
+
+const SIDE: &str = "gamay_side";
+
+fn is_unchanged(columns: &[Expr]) -> bool {
+    columns.iter().all(|column| matches!(untyped(column), Expr::CompoundIdentifier(_)))
+}
+
+fn side_column(output: &OutputName) -> Expr {
+    Expr::CompoundIdentifier([SIDE, &output.internal].map(|name| Ident::with_quote('"', name)).into())
+}
+
+/// Gives back the aliases that got a `#` because ORDER BY reads a column of the same name.
+pub(super) fn restore_aliases(query: &mut Query, outputs: &mut [OutputName]) -> Result<()> {
+    let is_renamed = |output: &OutputName| output.internal.strip_suffix('#') == Some(&output.visible);
+    if !outputs.iter().any(is_renamed) {
+        return Ok(());
+    }
+    let columns = outputs.iter().map(side_column).collect();
+    outputs
+        .iter_mut()
+        .filter(|output| is_renamed(output))
+        .for_each(|output| output.internal.clone_from(&output.visible));
+    project_query(query, outputs, columns)
+}
+
+/// A key of a LATERAL subquery determines its other columns for one outer row only. The planner would group by them all.
+pub(super) fn hide_dependencies(query: &mut Query, outputs: &[OutputName]) -> Result<()> {
+    let hidden = |output| case(vec![(Expr::value(Value::Boolean(true)), side_column(output))], None);
+    project_query(query, outputs, outputs.iter().map(hidden).collect())
+}
+
+fn project_query(query: &mut Query, outputs: &[OutputName], columns: Vec<Expr>) -> Result<()> {
+    let mut whole = SetExpr::Query(Box::new(std::mem::replace(query, *parsed("SELECT 1")?)));
+    project(&mut whole, outputs, columns)?;
+    if let SetExpr::Query(projected) = whole {
+        *query = *projected;
+    }
+    Ok(())
+}
+
+/// Selects `columns` from `body`, under the names of `outputs`.
+fn project(body: &mut SetExpr, outputs: &[OutputName], columns: Vec<Expr>) -> Result<()> {
+    let items: Vec<String> = outputs.iter().map(|output| format!("1 AS {}", quote(&output.internal))).collect();
+    let mut query = parsed(&format!("SELECT {} FROM (SELECT 1) AS \"{SIDE}\"", items.join(", ")))?;
+    let inner = derived(&mut query).ok_or_else(|| SqlError::planning("a projection could not be written"))?;
+    std::mem::swap(&mut *inner.body, body);
+    if let SetExpr::Select(select) = query.body.as_mut() {
+        for (item, column) in select.projection.iter_mut().zip(columns) {
+            if let SelectItem::ExprWithAlias { expr, .. } = item {
+                *expr = column;
+            }
+        }
+    }
+    *body = SetExpr::Query(query);
+    Ok(())
+}
