@@ -128,8 +128,9 @@ impl Node {
         let shards = Shards::start_tuned(shard_options(&options, &hardware), hardware.tuning(), registry.clone())?;
         shards.report().iter().for_each(|line| tracing::info!("{line}"));
         let edge_cpus: Vec<usize> = limits.edge_cpus.iter().map(|cpu| cpu as usize).collect();
-        let runtimes =
-            Runtimes::start(shards.count(), options.queries_max, &edge_cpus).map_err(io_error("start the runtimes"))?;
+        let join_nice = extra.join_nice.map_or(crate::runtimes::BULK_NICE, i32::from);
+        let runtimes = Runtimes::start_with(shards.count(), options.queries_max, &edge_cpus, join_nice)
+            .map_err(io_error("start the runtimes"))?;
 
         let names = extra.allowed_hosts.iter().map(|name| name.host().to_owned());
         let names: Vec<_> = [options.listen.to_string(), "localhost".to_owned()].into_iter().chain(names).collect();

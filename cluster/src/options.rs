@@ -112,5 +112,6 @@ pub struct ExtraOptions {
     pub allowed_hosts: Vec<HostName>,
     pub(crate) quic_port: Option<u16>,
     pub(crate) dialect: cluster_types::Dialect,
+    pub(crate) join_nice: Option<u8>,
     pub(crate) cluster: crate::roles::ClusterOptions,
 }

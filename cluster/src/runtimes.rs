@@ -8,7 +8,7 @@ use std::sync::{Arc, mpsc};
 use tokio::runtime::{Builder, Handle, Runtime};
 
 /// Nice value of bulk threads (E-15).
-const BULK_NICE: i32 = 15;
+pub(crate) const BULK_NICE: i32 = 15;
 
 /// A request to the controller keeps its thread while it waits for a server, so a few must not be able to take them all.
 const REQUEST_THREADS_MIN: usize = 32;
@@ -31,6 +31,16 @@ impl Runtimes {
     /// Each edge thread has a part of the CPUs for itself. Beside a long scan Linux leaves two of them waiting for each other
     /// on one CPU, since it moves a thread that waits only to a CPU that is idle.
     pub fn start(cores: usize, queries: usize, edge_cpus: &[usize]) -> io::Result<Runtimes> {
+        Runtimes::start_with(cores, queries, edge_cpus, BULK_NICE)
+    }
+
+    /// `join_nice` is the nice value of the threads that run joins, windows and subqueries.
+    pub(crate) fn start_with(
+        cores: usize,
+        queries: usize,
+        edge_cpus: &[usize],
+        join_nice: i32,
+    ) -> io::Result<Runtimes> {
         let all: Arc<[usize]> = shard::usable_cpus().into();
         let own = if edge_cpus.is_empty() { all.to_vec() } else { edge_cpus.to_vec() };
         let workers = cores.clamp(1, 4).min(own.len().max(1));
@@ -51,22 +61,25 @@ impl Runtimes {
             .build()?;
         settling.iter().take(workers).for_each(drop);
         // These threads are started by edge threads too, and would stay on their CPUs.
-        let behind = move || {
-            settle(&all);
-            lower_priority();
+        let behind = |nice: i32| {
+            let all = all.clone();
+            move || {
+                settle(&all);
+                lower_priority(nice);
+            }
         };
         let bulk = Builder::new_multi_thread()
             .worker_threads(cores.max(1))
             .max_blocking_threads((cores * 2).max(REQUEST_THREADS_MIN))
             .thread_name("bulk")
-            .on_thread_start(behind.clone())
+            .on_thread_start(behind(BULK_NICE))
             .enable_all()
             .build()?;
         let above = Builder::new_current_thread()
             .thread_stack_size(STACK_BYTES)
             .max_blocking_threads(queries.max(1))
             .thread_name("above")
-            .on_thread_start(behind)
+            .on_thread_start(behind(join_nice))
             .build()?;
         Ok(Runtimes { edge, bulk, above })
     }
@@ -103,8 +116,8 @@ fn settle(cpus: &[usize]) {
     }
 }
 
-fn lower_priority() {
-    if let Err(error) = shard::yield_to_edge(BULK_NICE) {
+fn lower_priority(nice: i32) {
+    if let Err(error) = shard::yield_to_edge(nice) {
         tracing::warn!(%error, "bulk threads keep normal priority, so that long queries can delay short ones");
     }
 }

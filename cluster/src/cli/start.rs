@@ -76,6 +76,9 @@ pub struct NodeArgs {
     /// Default dialect of queries and new tables: gamay or pinot; the cluster config gamay.dialect overrides it
     #[arg(long, default_value = "gamay", value_name = "NAME")]
     dialect: cluster_types::Dialect,
+    /// Nice value, 0 to 19, of the threads that run joins, windows and subqueries; lower it on a shared host
+    #[arg(long, default_value_t = 15, value_name = "N", value_parser = clap::value_parser!(u8).range(..20))]
+    join_nice: u8,
     /// Maximum number of concurrent queries; further queries wait
     #[arg(long, default_value_t = 64, value_name = "N")]
     queries_max: usize,
@@ -103,6 +106,7 @@ impl NodeArgs {
             allowed_hosts: self.allowed_host.clone(),
             quic_port: self.quic_port,
             dialect: self.dialect,
+            join_nice: Some(self.join_nice),
             cluster,
         };
         Node::start_with(self.options(data_dir), extra).context("the node does not start")
@@ -159,6 +163,7 @@ pub fn print_doors(node: &Node) {
     }
     if let Some(address) = node.postgres_address() {
         println!("postgres   postgresql://{address}/gamay");
+        println!("bi tools   postgresql://{address}/{}", cluster_doors::POSTGRES_DATABASE);
     }
     if let Some(address) = node.flight_address() {
         println!("flight sql {}://{address}", if node.secure { "grpc+tls" } else { "grpc" });

@@ -33,6 +33,9 @@ pub async fn set(State(app): State<AppState>, request: Request) -> Result<Json<V
         if key == Dialect::CLUSTER_CONFIG {
             text.parse::<Dialect>().map_err(|error| ApiError::bad_request(error.to_string()))?;
         }
+        if Dialect::port_config_user(&key).is_some() {
+            Dialect::of_query(&text).map_err(|error| ApiError::bad_request(error.to_string()))?;
+        }
         cluster_controller::settings::Settings::check(&key, &text)?;
         cluster_server::replica::Settings::check(&key, &text).map_err(ApiError::bad_request)?;
         texts.push((key, text));

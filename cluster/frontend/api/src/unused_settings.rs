@@ -25,7 +25,8 @@ fn read_cluster_configs(configs: &[(&str, &str)]) -> String {
     let sources = (allows_local_files(configs()), cluster_controller::push_source::allowed_prefixes(configs()));
     let controller =
         (cluster_controller::settings::Settings::of(configs()), cluster_minion::config::Settings::of(configs()));
-    let dialect = Dialect::of_cluster(configs());
+    let of_port: Vec<_> = configs().filter(|(key, _)| Dialect::port_config_user(key).is_some()).collect();
+    let dialect = (Dialect::of_cluster(configs()), of_port);
     format!("{:?}", (controller, dialect, sources, cluster_server::replica::Settings::of(configs())))
 }
 

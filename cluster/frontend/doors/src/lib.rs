@@ -25,6 +25,9 @@ const WRITE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
 /// The name of the one database, for clients that ask for one.
 pub const DATABASE: &str = "gamay";
 
+/// The same database in the PostgreSQL dialect.
+pub const POSTGRES_DATABASE: &str = "gamay_postgres";
+
 /// The schema of tables whose name has none.
 pub const SCHEMA: &str = "public";
 

@@ -2,8 +2,8 @@
 //!
 //! Values go into the text as literals: the plan cache knows a statement by its shape, so that the next values find the plan.
 
-use super::types::ty_of;
-use super::{DATABASE, SCHEMA};
+use super::types::{declared_ty, stored_type};
+use super::{DATABASE, POSTGRES_DATABASE, SCHEMA};
 use cluster_pgcatalog::Ty;
 use cluster_sql::{SqlError, TableCatalog, TableInfo};
 use cluster_statement::lexer::{self, Kind, Token, tokens};
@@ -72,11 +72,15 @@ impl Prepared {
         if let Some(last) = prepared.marks.iter().map(|mark| mark.number).max() {
             prepared.types = vec![None; last + 1];
             let named = tables_named(sql, &found, tables);
+            let column = |name: &str| {
+                let (table, column) = named.iter().find_map(|table| Some((table, table.column(name)?)))?;
+                Some(declared_ty(column.ty, stored_type(tables, &table.name, &column.name)))
+            };
             let mut lead = Lead::default();
             for mark in &prepared.marks {
                 let at = found.partition_point(|token| token.start < mark.start);
                 let known = &mut prepared.types[mark.number];
-                *known = known.or_else(|| type_at(sql, &found, at, &named, &mut lead));
+                *known = known.or_else(|| type_at(sql, &found, at, &column, &mut lead));
             }
         }
         Ok(prepared)
@@ -89,6 +93,27 @@ impl Prepared {
 
     /// [`Prepared::bind`] with a limit on the result, because a repeated placeholder multiplies its value.
     pub(crate) fn bind_within(&self, values: &[Scalar], bytes_max: usize) -> Result<Bound, SqlError> {
+        self.bind_with(values, bytes_max, write_literal)
+    }
+
+    /// [`Prepared::bind`], where a timestamp stands for a date if `types` says so.
+    pub(crate) fn bind_typed(&self, values: &[Scalar], types: &[Ty]) -> Result<Bound, SqlError> {
+        let typed: Vec<_> =
+            values.iter().enumerate().map(|(n, value)| (value, types.get(n) == Some(&Ty::DATE))).collect();
+        self.bind_with(&typed, BOUND_BYTES_MAX, |typed, out| match typed {
+            (Scalar::Timestamp(millis), true) => {
+                out.push_str(&format!("CAST(TIMESTAMP '{}' AS DATE)", format_timestamp(*millis)))
+            }
+            (value, _) => write_literal(value, out),
+        })
+    }
+
+    /// [`Prepared::bind`] with values that are SQL already.
+    pub(crate) fn bind_literals(&self, literals: &[String]) -> Result<Bound, SqlError> {
+        self.bind_with(literals, BOUND_BYTES_MAX, |literal, out| out.push_str(literal))
+    }
+
+    fn bind_with<T>(&self, values: &[T], bytes_max: usize, write: fn(&T, &mut String)) -> Result<Bound, SqlError> {
         if values.len() != self.types.len() {
             return Err(SqlError::validation(format!(
                 "the statement has {} parameters, and {} values came for them",
@@ -101,7 +126,7 @@ impl Prepared {
         for mark in &self.marks {
             bound.sql.push_str(&self.text[at..mark.start]);
             bound.shifts.push((bound.sql.len(), mark.start));
-            write_literal(&values[mark.number], &mut bound.sql);
+            write(&values[mark.number], &mut bound.sql);
             bound.shifts.push((bound.sql.len(), mark.end));
             at = mark.end;
             if bound.sql.len() + (self.text.len() - at) > bytes_max {
@@ -118,7 +143,7 @@ impl Prepared {
         let unknown = |n: usize, ty: Ty| ty == Ty::TEXT && self.types.get(n).is_some_and(Option::is_none);
         let of = |(n, ty): (usize, &Ty)| if unknown(n, *ty) { Scalar::Null(Type::STRING) } else { sample(*ty) };
         let samples: Vec<Scalar> = types.iter().enumerate().map(of).collect();
-        self.bind(&samples)
+        self.bind_typed(&samples, types)
     }
 
     /// A query for the expression that a parameter is compared with, and whether the parameter is an array of its type.
@@ -199,7 +224,11 @@ fn without_schema(sql: &str, found: &[Token], tables: &dyn TableCatalog) -> Stri
         }
         let Some(name) = found.get(at + 2).filter(|token| is_name(token)) else { continue };
         if !matches!(tables.table(&unquoted(name.text(sql))), Ok(None)) {
-            let from = if at >= 2 && dot(at - 1) && is(at - 2, DATABASE) { at - 2 } else { at };
+            let from = if at >= 2 && dot(at - 1) && (is(at - 2, DATABASE) || is(at - 2, POSTGRES_DATABASE)) {
+                at - 2
+            } else {
+                at
+            };
             let (start, end) = (found[from].start, name.start);
             text.replace_range(start..end, &" ".repeat(end - start));
         }
@@ -237,7 +266,13 @@ struct Lead {
 }
 
 /// What the text around a parameter says of its type: a cast, LIMIT, or the column that it is compared with.
-fn type_at(sql: &str, found: &[Token], at: usize, tables: &[Arc<TableInfo>], lead: &mut Lead) -> Option<Ty> {
+fn type_at(
+    sql: &str,
+    found: &[Token],
+    at: usize,
+    of_column: &dyn Fn(&str) -> Option<Ty>,
+    lead: &mut Lead,
+) -> Option<Ty> {
     let word = |at: Option<usize>| {
         at.and_then(|at| found.get(at)).filter(|t| t.kind == Kind::Word).map(|t| t.text(sql).to_ascii_uppercase())
     };
@@ -260,7 +295,7 @@ fn type_at(sql: &str, found: &[Token], at: usize, tables: &[Arc<TableInfo>], lea
             return Some(Ty::TIMESTAMPTZ);
         }
         let name = unquoted(found.get(at).filter(|token| is_name(token))?.text(sql));
-        tables.iter().find_map(|table| table.column(&name)).map(|column| ty_of(column.ty))
+        of_column(&name)
     };
     let is = |at: usize, words: &[&str]| words.iter().any(|word| found[at].is_word(sql, word));
     let is_between = |at: usize| match found[at].kind {

@@ -1,6 +1,7 @@
 //! PostgreSQL's types for Gamay's, and back.
 
 use cluster_pgcatalog::Ty;
+use cluster_sql::{ResultType, TableCatalog};
 use segfmt::DataType;
 use shard_plan::Type;
 
@@ -19,6 +20,23 @@ pub fn ty_of(ty: Type) -> Ty {
         DataType::Bytes => Ty::BYTEA,
     };
     if ty.multi { element.array() } else { element }
+}
+
+/// [`ty_of`] for a column whose SQL type may be another than its representation.
+pub(crate) fn declared_ty(ty: Type, declared: Option<ResultType>) -> Ty {
+    let element = match declared {
+        Some(ResultType::Date) => Ty::DATE,
+        Some(ResultType::TimestampTz) => Ty::TIMESTAMPTZ,
+        Some(ResultType::Interval) => Ty::INTERVAL,
+        Some(ResultType::Jsonb) => Ty::JSONB,
+        _ => return ty_of(ty),
+    };
+    if ty.multi { element.array() } else { element }
+}
+
+/// The SQL type of a table's column, if it is not its representation.
+pub(crate) fn stored_type(tables: &dyn TableCatalog, table: &str, column: &str) -> Option<ResultType> {
+    tables.schema(table)?.is_date(column).then_some(ResultType::Date)
 }
 
 /// What a value of this type is in a query.

@@ -60,12 +60,14 @@ pub fn is_of_session(name: &str) -> bool {
                 | "inet_server_port"
                 | "inet_client_addr"
                 | "txid_current"
-                | "array_to_string"
-                | "string_to_array"
-                | "generate_series"
-                | "unnest"
                 | "generate_subscripts"
         )
+        || is_in_dialect(name)
+}
+
+/// Those of them that the PostgreSQL dialect has too.
+pub fn is_in_dialect(name: &str) -> bool {
+    matches!(name, "array_to_string" | "string_to_array" | "generate_series" | "unnest")
 }
 
 /// By name and number of arguments.

@@ -113,7 +113,13 @@ impl CatalogQuery {
 
     /// [`CatalogQuery::parse`] within a memory budget.
     pub fn parse_within(sql: &str, budget: Option<&dyn MemoryBudget>) -> Result<Option<CatalogQuery>> {
-        let found = may_be_catalog(sql) && deep(budget, || Ok(tree(sql).is_some_and(|query| is_catalog(&query))))?;
+        CatalogQuery::parse_in(sql, false, budget)
+    }
+
+    /// [`CatalogQuery::parse_within`]. With `has_dialect`, the functions of the PostgreSQL dialect are left to the SQL engine.
+    pub fn parse_in(sql: &str, has_dialect: bool, budget: Option<&dyn MemoryBudget>) -> Result<Option<CatalogQuery>> {
+        let is_catalog = || Ok(tree(sql).is_some_and(|query| is_catalog(&query, has_dialect)));
+        let found = may_be_catalog(sql) && deep(budget, is_catalog)?;
         Ok(found.then(|| CatalogQuery(sql.into())))
     }
 
@@ -195,9 +201,9 @@ fn tree(sql: &str) -> Option<Box<Query>> {
     }
 }
 
-fn is_catalog(query: &Query) -> bool {
+fn is_catalog(query: &Query, has_dialect: bool) -> bool {
     let nothing = Database::default();
-    let mut look = Look { ctes: Vec::new(), tables: Tables::new(&nothing), found: false };
+    let mut look = Look { ctes: Vec::new(), tables: Tables::new(&nothing), found: false, has_dialect };
     let foreign = query.visit(&mut look).is_break();
     look.found && !foreign
 }
@@ -219,6 +225,13 @@ struct Look<'a> {
     ctes: Vec<String>,
     tables: Tables<'a>,
     found: bool,
+    has_dialect: bool,
+}
+
+impl Look<'_> {
+    fn is_left_to_engine(&self, name: &str) -> bool {
+        self.has_dialect && functions::is_in_dialect(&name.to_ascii_lowercase())
+    }
 }
 
 impl Visitor for Look<'_> {
@@ -233,7 +246,7 @@ impl Visitor for Look<'_> {
     fn pre_visit_relation(&mut self, name: &ObjectName) -> ControlFlow<()> {
         let parts = parts(name);
         let Some((table, before)) = parts.split_last() else { return ControlFlow::Break(()) };
-        if before.is_empty() && self.ctes.iter().any(|cte| cte.eq_ignore_ascii_case(table)) {
+        if self.is_left_to_engine(table) || before.is_empty() && self.ctes.iter().any(|cte| cte.eq_ignore_ascii_case(table)) {
             return ControlFlow::Continue(());
         }
         self.found = true;
@@ -253,7 +266,11 @@ impl Visitor for Look<'_> {
     }
 
     fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<()> {
-        self.found |= matches!(factor, TableFactor::UNNEST { .. } | TableFactor::Function { .. });
+        self.found |= match factor {
+            TableFactor::UNNEST { .. } => !self.has_dialect,
+            TableFactor::Function { name, .. } => !parts(name).last().is_some_and(|name| self.is_left_to_engine(name)),
+            _ => false,
+        };
         ControlFlow::Continue(())
     }
 
@@ -262,10 +279,12 @@ impl Visitor for Look<'_> {
             return ControlFlow::Break(());
         }
         self.found |= match expr {
-            Expr::Function(function) => {
-                parts(&function.name).last().is_some_and(|name| functions::is_of_session(&name.to_ascii_lowercase()))
+            Expr::Function(function) => parts(&function.name)
+                .last()
+                .is_some_and(|name| functions::is_of_session(&name.to_ascii_lowercase()) && !self.is_left_to_engine(name)),
+            Expr::Identifier(name) => {
+                functions::is_of_session(&name.value.to_ascii_lowercase()) && !self.is_left_to_engine(&name.value)
             }
-            Expr::Identifier(name) => functions::is_of_session(&name.value.to_ascii_lowercase()),
             Expr::Cast { data_type, .. } => Ty::parse(&data_type.to_string()).is_some_and(Ty::is_object),
             _ => false,
         };

@@ -50,6 +50,7 @@ types! {
     DATE = 1082, "date", "date", 4, "D", 1182;
     TIMESTAMP = 1114, "timestamp", "timestamp without time zone", 8, "D", 1115;
     TIMESTAMPTZ = 1184, "timestamptz", "timestamp with time zone", 8, "D", 1185;
+    INTERVAL = 1186, "interval", "interval", 16, "T", 1187;
     NUMERIC = 1700, "numeric", "numeric", -1, "N", 1231;
     REGPROCEDURE = 2202, "regprocedure", "regprocedure", 4, "N", 2207;
     REGCLASS = 2205, "regclass", "regclass", 4, "N", 2210;

@@ -126,6 +126,11 @@ const SERVER_CONFIGS: &[Setting] = &[
 const OTHER_CONFIGS: &[Setting] = &[
     ["gamay.dialect", "The node's `--dialect`", "The default [dialect](dialect.md): `gamay` or `pinot`"],
     [
+        "gamay.postgres.dialect",
+        "`gamay.dialect`",
+        "The dialect of the PostgreSQL port: [`postgres`](postgres.md), `gamay` or `pinot`. Append `.user.NAME` for one user",
+    ],
+    [
         "gamay.controller.push.allowedUriPrefixes",
         "None",
         "Directories from which segments may be [pushed by URI](../guides/segments.md#pushing-by-uri), separated by commas",
@@ -151,13 +156,18 @@ const QUERY_OPTIONS: &[Setting] = &[
         "Depends on the endpoint",
         "Selects the [SQL mode](semantics.md#sql-modes); `false` implies LIMIT 10 and DOUBLE integer sums",
     ],
-    ["dialect", "The cluster's", "`pinot` selects [Pinot's behaviour](dialect.md) where the two differ"],
+    ["dialect", "The cluster's", "`gamay`, [`pinot`](dialect.md) or [`postgres`](postgres.md)"],
     ["database", "`default`", "The [database](../guides/databases.md) of unqualified table names"],
     ["timeZone", "`UTC`", "The time zone for parsing and formatting TIMESTAMP values"],
     [
         "nowIsTimestamp",
         "`false`",
         "`now()` returns a TIMESTAMP instead of epoch milliseconds. The PostgreSQL port sets it",
+    ],
+    [
+        "compareWithPostgres",
+        "None",
+        "A time zone. The PostgreSQL port sets it, to [warn](postgres.md) of results that differ in the `postgres` dialect",
     ],
     ["numGroupsLimit", "Unlimited", "The maximum number of groups to keep"],
     [

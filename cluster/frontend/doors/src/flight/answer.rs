@@ -7,7 +7,7 @@ use arrow_flight::encode::FlightDataEncoderBuilder;
 use arrow_flight::error::FlightError;
 use arrow_schema::SchemaRef;
 use cluster_base::net::stall_deadline;
-use cluster_sql::{ResultColumn, SqlError};
+use cluster_sql::{Description, ResultColumn, SqlError};
 use cluster_types::ErrorCode;
 use futures_util::{Stream, StreamExt, TryStreamExt};
 use std::pin::Pin;
@@ -16,8 +16,8 @@ use tonic::{Response, Status};
 pub type Batches = Pin<Box<dyn Stream<Item = Result<FlightData, Status>> + Send>>;
 
 /// Sends rows a slice at a time, as the client reads.
-pub fn stream(columns: &[ResultColumn], batches: Vec<RecordBatch>) -> Response<Batches> {
-    let (schema, slices) = crate::batches::slices(columns, batches);
+pub fn stream(columns: &[ResultColumn], description: &Description, batches: Vec<RecordBatch>) -> Response<Batches> {
+    let (schema, slices) = crate::batches::slices(columns, &|at| description.type_of(at), batches);
     let mut messages = encoded(schema, futures_util::stream::iter(slices).map_err(FlightError::from)).into_inner();
     // HTTP/2 stops polling the response of a stalled client, so a task owns the rows and can free them.
     let (sender, mut receiver) = tokio::sync::mpsc::channel(1);

@@ -143,9 +143,11 @@ pub fn table_types(command: CommandGetTableTypes) -> Made {
 
 pub fn all_tables(broker: &Broker, command: CommandGetTables) -> Made {
     let mut found = command.into_builder();
-    for table in tables(&broker.view()) {
+    let view = broker.view();
+    for table in tables(&view) {
         let columns = table.columns.into_iter().map(|column| ResultColumn { name: column.name, ty: column.ty });
-        let schema = schema_of(&columns.collect::<Vec<_>>());
+        let columns: Vec<_> = columns.collect();
+        let schema = schema_of(&columns, &|at| crate::types::stored_type(&*view, &table.info.name, &columns[at].name));
         found.append(DATABASE, table.schema, table.name, TABLE, &schema)?;
     }
     found.build()

@@ -82,14 +82,16 @@ impl FlightSql {
         Prepared::new(sql, &*self.broker.view()).map_err(|error| status(&error))
     }
 
-    async fn columns(&self, sql: &str) -> Result<Vec<ResultColumn>, Status> {
+    async fn schema(&self, sql: &str) -> Result<arrow_schema::SchemaRef, Status> {
         let request = QueryRequest { sql: sql.into(), ..QueryRequest::default() };
-        self.broker.columns_of(request, Profile::Mse).await.map_err(|error| status(&error))
+        let planned = self.broker.described_columns(request, Profile::Mse).await;
+        let (columns, description) = planned.map_err(|error| status(&error))?;
+        Ok(schema_of(&columns, &|at| description.type_of(at)))
     }
 
     /// Plans a query and gives the ticket that runs it.
     async fn ask(&self, sql: String, request: Request<FlightDescriptor>) -> Result<Response<FlightInfo>, Status> {
-        let schema = schema_of(&self.columns(&sql).await?);
+        let schema = self.schema(&sql).await?;
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let id = format!("flight-{number}-{:016x}", self.secret.hash_one(number));
@@ -112,7 +114,7 @@ impl FlightSql {
 }
 
 /// The values of the one row that a client bound.
-async fn bound_values(stream: PeekableFlightDataStream, types: &[Option<Ty>]) -> Result<Vec<Scalar>, Status> {
+async fn bound_values(stream: PeekableFlightDataStream, types: &[Option<Ty>]) -> Result<Vec<(Scalar, Ty)>, Status> {
     let stream = FlightRecordBatchStream::new_from_flight_data(stream.map_err(FlightError::from));
     let batches: Vec<RecordBatch> = stream.try_collect().await.map_err(Status::from)?;
     let rows: usize = batches.iter().map(RecordBatch::num_rows).sum();
@@ -125,8 +127,9 @@ async fn bound_values(stream: PeekableFlightDataStream, types: &[Option<Ty>]) ->
     }
     let values = batch.columns().iter().map(|column| {
         let ty = natural(column.data_type())?;
+        let declared = if *column.data_type() == arrow_schema::DataType::Date32 { Ty::DATE } else { Ty::UNKNOWN };
         let column = arrow_cast::cast(column, &ty.arrow()).map_err(flight_error)?;
-        scalar_at(&column, ty, 0).map_err(flight_error)
+        Ok((scalar_at(&column, ty, 0).map_err(flight_error)?, declared))
     });
     values.collect()
 }
@@ -194,7 +197,7 @@ impl FlightSqlService for FlightSql {
         let asked: Asked = handle::read(&ticket.statement_handle)?;
         let mut request = QueryRequest { sql: asked.sql.into(), ..QueryRequest::default() };
         request.options.set("clientQueryId", &asked.id);
-        let answer = self.broker.answer(request, Profile::Mse, None, None).await;
+        let (answer, description) = self.broker.described_answer(request).await;
         if let Some(error) = &answer.error {
             return Err(status(error));
         }
@@ -203,7 +206,7 @@ impl FlightSqlService for FlightSql {
             return Err(status(&SqlError::new(ErrorCode::BrokerSegmentUnavailable, missing.message.as_str())));
         }
         let rows = answer.rows.ok_or_else(|| Status::internal("the answer has neither rows nor an error"))?;
-        Ok(answer::stream(&rows.columns, rows.batches))
+        Ok(answer::stream(&rows.columns, &description, rows.batches))
     }
 
     async fn do_action_create_prepared_statement(
@@ -214,14 +217,14 @@ impl FlightSqlService for FlightSql {
         let prepared = self.prepared(&query.query)?;
         let types = prepared.known_types();
         let sample = prepared.bind_samples(&types).map_err(|error| status(&error))?;
-        let columns = self.columns(&sample.sql).await?;
+        let schema = self.schema(&sample.sql).await?;
         let parameters = types.iter().enumerate();
         let parameters: Vec<_> =
             parameters.map(|(n, ty)| ResultColumn { name: (n + 1).to_string(), ty: type_of(*ty) }).collect();
         Ok(ActionCreatePreparedStatementResult {
             prepared_statement_handle: handle::write(&handle::Prepared { sql: query.query, bound: None })?,
-            dataset_schema: ipc(&schema_of(&columns))?,
-            parameter_schema: ipc(&schema_of(&parameters))?,
+            dataset_schema: ipc(&schema)?,
+            parameter_schema: ipc(&schema_of(&parameters, &|_| None))?,
         })
     }
 
@@ -240,8 +243,9 @@ impl FlightSqlService for FlightSql {
     ) -> Result<DoPutPreparedStatementResult, Status> {
         let statement: handle::Prepared = handle::read(&query.prepared_statement_handle)?;
         let prepared = self.prepared(&statement.sql)?;
-        let values = bound_values(request.into_inner(), &prepared.types).await?;
-        let bound = prepared.bind(&values).map_err(|error| status(&error))?;
+        let (values, types): (Vec<_>, Vec<_>) =
+            bound_values(request.into_inner(), &prepared.types).await?.into_iter().unzip();
+        let bound = prepared.bind_typed(&values, &types).map_err(|error| status(&error))?;
         let handle = handle::write(&handle::Prepared { bound: Some(bound.sql), ..statement })?;
         Ok(DoPutPreparedStatementResult { prepared_statement_handle: Some(handle) })
     }

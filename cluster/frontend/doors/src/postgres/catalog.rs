@@ -2,8 +2,8 @@
 
 use super::encode::timestamp;
 use super::settings::Settings;
-use crate::types::ty_of;
-use crate::{DATABASE, DoorTable, tables};
+use crate::types::{declared_ty, stored_type};
+use crate::{DoorTable, tables};
 use bytes::BytesMut;
 use cluster_broker::Broker;
 use cluster_pgcatalog::{Column, Database, Table};
@@ -22,10 +22,13 @@ fn now() -> String {
     String::from_utf8_lossy(&text).into_owned()
 }
 
-pub fn database(broker: &Broker, settings: &Settings, user: &str) -> Database {
+pub fn database(broker: &Broker, settings: &Settings, name: &str, user: &str) -> Database {
     let view = broker.view();
     let table = |(n, table): (usize, DoorTable)| {
-        let column = |column: ColumnInfo| Column { name: column.name, ty: ty_of(column.ty), not_null: column.not_null };
+        let column = |column: ColumnInfo| {
+            let ty = declared_ty(column.ty, stored_type(&*view, &table.info.name, &column.name));
+            Column { name: column.name, ty, not_null: column.not_null }
+        };
         let served = view.table_named(&table.info.name).map(|served| served.table());
         Table {
             oid: match served {
@@ -49,9 +52,10 @@ pub fn database(broker: &Broker, settings: &Settings, user: &str) -> Database {
     let registry = broker.registry();
     let mut functions: Vec<String> =
         registry.scalar_names().chain(registry.aggregate_names()).map(str::to_owned).collect();
+    functions.retain(|name| !shard_plan::scalar_functions::is_internal(name));
     functions.sort();
     Database {
-        name: DATABASE.to_owned(),
+        name: name.to_owned(),
         user: user.to_owned(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         now: now(),

@@ -53,6 +53,14 @@ pub enum Command {
     Ignored(&'static str),
 }
 
+/// What reading a query needs besides its text.
+#[derive(Clone, Copy)]
+pub struct Context<'a> {
+    pub tables: &'a dyn TableCatalog,
+    pub budget: Option<&'a dyn MemoryBudget>,
+    pub is_postgres_dialect: bool,
+}
+
 /// The statements of a text, without the semicolons between them.
 pub fn split(sql: &str) -> Result<Vec<Range<usize>>, PgError> {
     let found = tokens(sql)?;
@@ -136,8 +144,7 @@ impl Command {
     pub fn parse(
         sql: &str,
         settings: impl Fn(&str) -> bool,
-        tables: &dyn TableCatalog,
-        budget: Option<&dyn MemoryBudget>,
+        context: Context<'_>,
     ) -> Result<Command, PgError> {
         let mut words = Words { sql, found: tokens(sql)?, at: 0 };
         let verb = words.peek();
@@ -161,7 +168,7 @@ impl Command {
                     _ => words.name()?,
                 };
                 // SHOW TABLES and its like are Gamay's.
-                if settings(&name) { Ok(Command::Show(Some(name))) } else { query(sql, tables, budget) }
+                if settings(&name) { Ok(Command::Show(Some(name))) } else { query(sql, context) }
             }
             "BEGIN" | "START" => Ok(Command::Begin),
             "COMMIT" | "END" => Ok(Command::Commit),
@@ -192,7 +199,7 @@ impl Command {
                 let start = words.found.get(words.at).map_or(sql.len(), |token| token.start);
                 // Places in its errors are those of the whole text.
                 let text = format!("{}{}", " ".repeat(start), &sql[start..]);
-                Ok(Command::Declare { name, query: Box::new(query(&text, tables, budget)?), hold })
+                Ok(Command::Declare { name, query: Box::new(query(&text, context)?), hold })
             }
             "FETCH" | "MOVE" => {
                 words.skip(&["FORWARD", "NEXT"]);
@@ -212,11 +219,19 @@ impl Command {
             | "REVOKE" | "COMMENT" | "VACUUM" | "ANALYZE" | "REINDEX" | "CLUSTER" | "REFRESH" | "LOCK" | "CALL"
             | "DO" => Err(PgError::new("25006", format!("cannot execute {verb}: this connection only reads"))
                 .hint("load data with `gamay ingest`, and change tables over the controller's REST API")),
-            "COPY" => copy(words, tables, budget),
+            "COPY" => copy(words, context),
             "PREPARE" | "EXECUTE" | "LISTEN" | "NOTIFY" => {
                 Err(PgError::new("0A000", format!("{verb} is not supported")))
             }
-            _ => query(sql, tables, budget),
+            _ => query(sql, context),
+        }
+    }
+
+    /// Whether the catalog interpreter runs its query.
+    pub fn reads_catalog(&self) -> bool {
+        match self {
+            Command::Declare { query, .. } | Command::Copy { query, .. } => query.reads_catalog(),
+            other => matches!(other, Command::Catalog(..)),
         }
     }
 
@@ -240,15 +255,16 @@ impl Command {
     }
 }
 
-fn query(sql: &str, tables: &dyn TableCatalog, budget: Option<&dyn MemoryBudget>) -> Result<Command, PgError> {
-    let prepared = Arc::new(Prepared::new(sql, tables)?);
-    Ok(match CatalogQuery::parse_within(sql, budget).map_err(|error| PgError::of_catalog(&error, sql))? {
+fn query(sql: &str, context: Context<'_>) -> Result<Command, PgError> {
+    let prepared = Arc::new(Prepared::new(sql, context.tables)?);
+    let of_catalog = CatalogQuery::parse_in(sql, context.is_postgres_dialect, context.budget);
+    Ok(match of_catalog.map_err(|error| PgError::of_catalog(&error, sql))? {
         Some(query) => Command::Catalog(prepared, query),
         None => Command::Query(prepared),
     })
 }
 
-fn copy(mut words: Words<'_>, tables: &dyn TableCatalog, budget: Option<&dyn MemoryBudget>) -> Result<Command, PgError> {
+fn copy(mut words: Words<'_>, context: Context<'_>) -> Result<Command, PgError> {
     let unsupported = || {
         PgError::new("0A000", "this form of COPY is not supported")
             .hint("use COPY (query) TO STDOUT with the options FORMAT and HEADER; load data with `gamay ingest`")
@@ -281,7 +297,7 @@ fn copy(mut words: Words<'_>, tables: &dyn TableCatalog, budget: Option<&dyn Mem
     if header && format == CopyFormat::Binary {
         return Err(PgError::new("0A000", "the binary format has no HEADER option"));
     }
-    Ok(Command::Copy { query: Box::new(query(&text, tables, budget)?), format, header })
+    Ok(Command::Copy { query: Box::new(query(&text, context)?), format, header })
 }
 
 fn set(mut words: Words<'_>) -> Result<Command, PgError> {
@@ -332,7 +348,8 @@ mod tests {
     }
 
     fn parsed(sql: &str) -> String {
-        match Command::parse(sql, |name| name.eq_ignore_ascii_case("timezone"), &None_, None) {
+        let context = Context { tables: &None_, budget: None, is_postgres_dialect: false };
+        match Command::parse(sql, |name| name.eq_ignore_ascii_case("timezone"), context) {
             Ok(Command::Query(_)) => "query".to_owned(),
             Ok(Command::Catalog(..)) => "catalog".to_owned(),
             Ok(command) => format!("{command:?}"),

@@ -1,5 +1,6 @@
 //! Values of parameters, from PostgreSQL's text and binary forms.
 
+use super::encode::EPOCH_MS;
 use super::error::PgError;
 use crate::types::type_of;
 use bytes::Buf;
@@ -7,10 +8,7 @@ use cluster_pgcatalog::{Ty, Value};
 use segfmt::DataType;
 use shard_plan::Scalar;
 use shard_plan::cast::parse_hex;
-use shard_plan::datetime::parse_timestamp;
-
-/// Milliseconds from 1970 to 2000.
-const EPOCH_MS: i64 = 946_684_800_000;
+use shard_plan::datetime::{Interval, parse_timestamp};
 
 fn wrong(ty: Ty) -> PgError {
     PgError::new("22P03", format!("a parameter is no {ty}"))
@@ -90,6 +88,11 @@ fn from_binary(mut bytes: &[u8], ty: Ty) -> Result<Scalar, PgError> {
         Ty::TIMESTAMP | Ty::TIMESTAMPTZ => {
             let micros = bytes.try_get_i64().map_err(|_| wrong())?;
             Scalar::Timestamp(micros.div_euclid(1000).saturating_add(EPOCH_MS))
+        }
+        Ty::INTERVAL => {
+            let micros = bytes.try_get_i64().map_err(|_| wrong())?;
+            let (days, months) = (bytes.try_get_i32().map_err(|_| wrong())?, bytes.try_get_i32().map_err(|_| wrong())?);
+            Scalar::String(Interval::new(months.into(), days.into(), micros).map_err(|_| wrong())?.to_string().into())
         }
         Ty::NUMERIC => return numeric(bytes).ok_or_else(wrong),
         Ty::BYTEA => return Ok(Scalar::Bytes(bytes.into())),

@@ -4,10 +4,12 @@ use super::error::PgError;
 use bytes::{BufMut, BytesMut};
 use chrono::{DateTime, Datelike, Timelike};
 use cluster_pgcatalog::{Ty, Value};
-use shard_plan::datetime::parse_timestamp;
+use shard_plan::datetime::postgres::{format_date, format_time};
+use shard_plan::datetime::{Interval, Zone, parse_timestamp};
+use shard_plan::decimal_ops::with_trailing_zeros;
 
 /// Milliseconds from 1970 to 2000, where PostgreSQL counts from.
-const EPOCH_MS: i64 = 946_684_800_000;
+pub const EPOCH_MS: i64 = 946_684_800_000;
 
 /// One value on its way out.
 #[derive(Debug, Clone, Copy)]
@@ -19,10 +21,15 @@ pub enum Cell<'a> {
     Bool(bool),
     /// Milliseconds since 1970.
     Timestamp(i64),
+    /// The same, at midnight.
+    Date(i64),
+    TimestampTz(i64, &'a Zone),
     Text(&'a str),
     Bytes(&'a [u8]),
     /// In segfmt's form.
     Decimal(&'a [u8]),
+    /// The same, with at least this many digits after the point.
+    Scaled(&'a [u8], u16),
 }
 
 impl<'a> Cell<'a> {
@@ -120,6 +127,12 @@ fn write_text(cell: Cell<'_>, out: &mut BytesMut) -> Result<(), PgError> {
         Cell::Double(value) => float(value, ryu::Buffer::new().format(value), out),
         Cell::Bool(value) => out.put_u8(if value { b't' } else { b'f' }),
         Cell::Timestamp(ms) => timestamp(ms, out)?,
+        Cell::Date(ms) => out.put_slice(format_date(ms).as_bytes()),
+        Cell::TimestampTz(ms, zone) => {
+            let text = format_time(ms, Some(zone)).map_err(|error| PgError::new("22008", error.to_string()))?;
+            out.put_slice(text.as_bytes());
+        }
+        Cell::Scaled(value, scale) => out.put_slice(with_trailing_zeros(plain(value)?, scale.into()).as_bytes()),
         Cell::Text(value) => out.put_slice(value.as_bytes()),
         Cell::Bytes(value) => {
             out.put_slice(b"\\x");
@@ -199,7 +212,18 @@ fn write_binary(cell: Cell<'_>, ty: Ty, out: &mut BytesMut) -> Result<(), PgErro
         (Cell::Double(value), Ty::FLOAT4) => out.put_f32(value as f32),
         (Cell::Double(value), Ty::FLOAT8) => out.put_f64(value),
         (Cell::Bool(value), Ty::BOOL) => out.put_u8(value.into()),
-        (Cell::Timestamp(ms), _) => {
+        (Cell::Date(ms), _) => {
+            out.put_i32(i32::try_from(ms.saturating_sub(EPOCH_MS).div_euclid(86_400_000)).map_err(|_| out_of_range())?);
+        }
+        (Cell::Text(text), Ty::INTERVAL) => {
+            let interval = Interval::parse(text).map_err(|_| wrong())?;
+            out.put_i64(interval.micros);
+            out.put_i32(interval.days);
+            out.put_i32(interval.months);
+        }
+        // Its binary form is a version and the text.
+        (Cell::Text(text), Ty::JSONB) => out.put_slice(&[&[1], text.as_bytes()].concat()),
+        (Cell::Timestamp(ms) | Cell::TimestampTz(ms, _), _) => {
             out.put_i64(ms.checked_sub(EPOCH_MS).and_then(|ms| ms.checked_mul(1000)).ok_or_else(out_of_range)?);
         }
         (Cell::Decimal(value), _) => numeric(&plain(value)?, out),
@@ -215,8 +239,7 @@ fn write_binary(cell: Cell<'_>, ty: Ty, out: &mut BytesMut) -> Result<(), PgErro
             write_binary(Cell::Timestamp(parse_timestamp(text).ok_or_else(wrong)?), ty, out)?;
         }
         (Cell::Text(text), Ty::DATE) => {
-            let days = (parse_timestamp(text).ok_or_else(wrong)? - EPOCH_MS).div_euclid(86_400_000);
-            out.put_i32(i32::try_from(days).map_err(|_| wrong())?);
+            write_binary(Cell::Date(parse_timestamp(text).ok_or_else(wrong)?), ty, out)?;
         }
         (Cell::Text(text), _) => match Value::from(text).cast(ty) {
             Ok(value) if !matches!(value, Value::Text(_)) => {

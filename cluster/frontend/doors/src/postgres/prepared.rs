@@ -4,11 +4,12 @@ use super::Waiting;
 use super::command::Command;
 use super::decode::parameter;
 use super::error::{PgError, no_portal, no_statement};
+use super::literals::{Parameters, literal};
 use super::rows::{Column, Formats, Rows, description};
 use super::session::Session;
 use super::wire::Fault;
 use crate::statement::Prepared;
-use crate::types::ty_of;
+use crate::types::declared_ty;
 use cluster_pgcatalog::Ty;
 use cluster_sql::Profile;
 use pgwire::messages::PgWireBackendMessage as Out;
@@ -18,7 +19,6 @@ use pgwire::messages::extendedquery::{
     TARGET_TYPE_BYTE_STATEMENT,
 };
 use pgwire::messages::response::EmptyQueryResponse;
-use shard_plan::Scalar;
 use std::sync::Arc;
 
 /// Prepared statements and open cursors of one connection at most, and the bytes of their texts and values.
@@ -40,7 +40,7 @@ pub(super) struct Statement {
 /// A statement with its values, and rows once it runs.
 pub(super) struct Portal {
     pub(super) command: Command,
-    pub(super) values: Vec<Scalar>,
+    pub(super) values: Parameters,
     pub(super) formats: Formats,
     pub(super) told: Option<Arc<[Column]>>,
     pub(super) bytes: usize,
@@ -81,12 +81,14 @@ impl Session {
                 (0..types.len()).filter(|n| prepared.types[*n].is_none() && undeclared(*n)).take(PROBES_MAX).collect();
             for number in unknown {
                 let Some((probe, array)) = prepared.type_probe(number) else { continue };
-                let (broker, request) = (self.broker.clone(), self.request(&probe));
+                let (broker, request) = (self.broker.clone(), self.request(&probe)?);
                 let planned =
-                    self.unless_stopped(async move { broker.columns_of(request, Profile::Mse).await }).await?;
+                    self.unless_stopped(async move { broker.described_columns(request, Profile::Mse).await }).await?;
                 // An expression that cannot be planned alone, such as a correlated one, leaves the default.
-                if let Ok([column]) = planned.as_deref() {
-                    let ty = ty_of(column.ty);
+                if let Ok((columns, description)) = planned
+                    && let [column] = columns.as_slice()
+                {
+                    let ty = declared_ty(column.ty, description.type_of(0));
                     let ty = ty.element().unwrap_or(ty);
                     types[number] = if array { ty.array() } else { ty };
                 }
@@ -119,11 +121,21 @@ impl Session {
         }
         let formats = Formats::new(bind.parameter_format_codes);
         let values = bind.parameters.iter().zip(&statement.types).enumerate();
-        let values = values.map(|(n, (value, ty))| parameter(value.as_deref(), *ty, formats.is_binary(n)));
+        let values = values.map(|(n, (value, ty))| (value.as_deref(), *ty, formats.is_binary(n)));
+        let values = if self.is_postgres_dialect() && !statement.command.reads_catalog() {
+            Parameters::Literals(
+                values.map(|(bytes, ty, binary)| literal(bytes, ty, binary)).collect::<Result<_, _>>()?,
+            )
+        } else {
+            Parameters::Values(
+                values.map(|(bytes, ty, binary)| parameter(bytes, ty, binary)).collect::<Result<_, _>>()?,
+                statement.types.clone(),
+            )
+        };
         let bytes = bind.parameters.iter().flatten().map(|value| value.len()).sum();
         let portal = Portal {
             command: statement.command.clone(),
-            values: values.collect::<Result<_, _>>()?,
+            values,
             formats: Formats::new(bind.result_column_format_codes),
             told: statement.told.clone(),
             bytes,

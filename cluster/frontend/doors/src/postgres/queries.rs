@@ -3,20 +3,22 @@
 use super::catalog::database;
 use super::command::Command;
 use super::decode::catalog_value;
+use super::dialect::postgres_zone;
 use super::error::{PgError, cancelled, no_portal, no_statement, warning};
+use super::literals::{Parameters, sample};
 use super::prepared::{Lifetime, Portal};
-use super::rows::{Column, Formats, Rows};
+use super::rows::{Column, Formats, Rows, result_columns};
 use super::session::Session;
 use super::wire::Fault;
 use crate::statement::{Bound, Prepared};
-use crate::types::ty_of;
 use cluster_broker::request::QueryRequest;
 use cluster_pgcatalog::{CatalogQuery, Ty, Value};
-use cluster_sql::{NOW_IS_TIMESTAMP, Profile, SqlError};
+use cluster_sql::{Description, NOW_IS_TIMESTAMP, Profile, ResultColumn, SqlError};
 use pgwire::messages::PgWireBackendMessage as Out;
 use pgwire::messages::response::TransactionStatus;
 use pgwire::messages::startup::ParameterStatus;
 use shard_plan::Scalar;
+use shard_plan::datetime::Zone;
 use shard_plan::memory::MemoryBudget;
 use std::future::Future;
 use std::sync::Arc;
@@ -28,24 +30,27 @@ impl Session {
         &mut self,
         command: &Command,
         types: &[Ty],
-        values: Option<&[Scalar]>,
+        values: Option<&Parameters>,
     ) -> Result<Option<Arc<[Column]>>, Fault> {
         Ok(match command {
             Command::Query(prepared) => {
                 let bound = match values {
-                    Some(values) => prepared.bind(values)?,
+                    Some(values) => values.bind(prepared)?,
+                    None if self.is_postgres_dialect() => {
+                        prepared.bind_literals(&types.iter().map(|ty| sample(*ty)).collect::<Vec<_>>())?
+                    }
                     None => prepared.bind_samples(types)?,
                 };
-                let (broker, request) = (self.broker.clone(), self.request(&bound));
+                let (broker, request) = (self.broker.clone(), self.request(&bound)?);
                 let planned =
-                    self.unless_stopped(async move { broker.columns_of(request, Profile::Mse).await }).await?;
-                let columns = planned.map_err(|error| PgError::of_query(&error, Some(&bound)))?;
-                Some(columns.into_iter().map(|column| Column { name: column.name, ty: ty_of(column.ty) }).collect())
+                    self.unless_stopped(async move { broker.described_columns(request, Profile::Mse).await }).await?;
+                let (columns, description) = planned.map_err(|error| PgError::of_query(&error, Some(&bound)))?;
+                Some(self.result_columns(&columns, &description)?)
             }
             Command::Catalog(prepared, query) => {
                 let nulls;
                 let values = match values {
-                    Some(values) => values,
+                    Some(values) => values.values(),
                     None => {
                         nulls = types.iter().map(|ty| Scalar::Null(crate::types::type_of(*ty))).collect::<Vec<_>>();
                         &nulls
@@ -63,17 +68,23 @@ impl Session {
     }
 
     /// Runs a command; rows where it has some.
-    pub(super) async fn start(&mut self, command: &Command, values: &[Scalar]) -> Result<Option<Rows>, Fault> {
+    pub(super) async fn start(&mut self, command: &Command, values: &Parameters) -> Result<Option<Rows>, Fault> {
         match command {
             Command::Query(prepared) => return Ok(Some(self.of_tables(prepared, values).await?)),
-            Command::Catalog(prepared, query) => return Ok(Some(self.of_catalog(prepared, query, values).await?)),
+            Command::Catalog(prepared, query) => {
+                return Ok(Some(self.of_catalog(prepared, query, values.values()).await?));
+            }
             Command::Show(name) => return Ok(Some(self.shown(name.as_deref()))),
             Command::Set { name, value } => {
-                self.settings.set(name, value)?;
-                if name.eq_ignore_ascii_case("TimeZone") && !value.eq_ignore_ascii_case("UTC") {
-                    let message = "timestamps stay in UTC; SET gamay.timeZone to show them in another zone";
+                let is_zone = name.eq_ignore_ascii_case("TimeZone") && !value.eq_ignore_ascii_case("UTC");
+                if is_zone && self.is_postgres_dialect() {
+                    postgres_zone(value)?;
+                } else if is_zone {
+                    let message = "timestamps stay in UTC; SET gamay.timeZone to show them in another zone, or SET dialect = \
+                                   'postgres' for PostgreSQL's time zones";
                     self.wire.put(Out::NoticeResponse(warning(message)))?;
                 }
+                self.settings.set(name, value)?;
                 self.tell_setting(name)?;
             }
             Command::SetLocal { name, value } => {
@@ -122,7 +133,7 @@ impl Session {
                 let waiting = Some(self.door.hold(&mut rows).await?);
                 let portal = Portal {
                     command: Command::clone(query),
-                    values: Vec::new(),
+                    values: Parameters::NONE,
                     formats: Formats::default(),
                     told: None,
                     bytes: 0,
@@ -150,10 +161,10 @@ impl Session {
         Ok(None)
     }
 
-    async fn of_query(&mut self, query: &Command, values: &[Scalar]) -> Result<Rows, Fault> {
+    async fn of_query(&mut self, query: &Command, values: &Parameters) -> Result<Rows, Fault> {
         match query {
             Command::Query(prepared) => self.of_tables(prepared, values).await,
-            Command::Catalog(prepared, query) => self.of_catalog(prepared, query, values).await,
+            Command::Catalog(prepared, query) => self.of_catalog(prepared, query, values.values()).await,
             _ => Err(PgError::new("42601", "DECLARE CURSOR and COPY need a query").into()),
         }
     }
@@ -184,17 +195,32 @@ impl Session {
         }
     }
 
-    pub(super) fn request(&self, bound: &Bound) -> QueryRequest {
+    pub(super) fn request(&self, bound: &Bound) -> Result<QueryRequest, PgError> {
         let mut options = self.settings.options();
         // To these clients now() is a time.
         options.set(NOW_IS_TIMESTAMP, "true");
-        QueryRequest { sql: bound.sql.as_str().into(), options, trace: false }
+        self.add_dialect_options(&mut options)?;
+        Ok(QueryRequest { sql: bound.sql.as_str().into(), options, trace: false })
     }
 
-    pub(super) async fn of_tables(&mut self, prepared: &Prepared, values: &[Scalar]) -> Result<Rows, Fault> {
-        let bound = prepared.bind(values)?;
-        let (broker, request) = (self.broker.clone(), self.request(&bound));
-        let answer = self.unless_stopped(async move { broker.answer(request, Profile::Mse, None, None).await }).await?;
+    fn result_columns(&self, columns: &[ResultColumn], description: &Description) -> Result<Arc<[Column]>, PgError> {
+        let zone = if self.is_postgres_dialect() { self.zone()? } else { Zone::Utc };
+        let columns = result_columns(columns, description, zone);
+        let has_other_style =
+            || self.settings.get("IntervalStyle").is_some_and(|(_, style)| !style.eq_ignore_ascii_case("postgres"));
+        if columns.iter().any(|column| column.ty == Ty::INTERVAL) && has_other_style() {
+            return Err(
+                PgError::new("0A000", "intervals are written in one style").hint("SET IntervalStyle = postgres")
+            );
+        }
+        Ok(columns)
+    }
+
+    pub(super) async fn of_tables(&mut self, prepared: &Prepared, values: &Parameters) -> Result<Rows, Fault> {
+        let bound = values.bind(prepared)?;
+        let (broker, request) = (self.broker.clone(), self.request(&bound)?);
+        let (answer, description) = self.unless_stopped(async move { broker.described_answer(request).await }).await?;
+        self.warn_of_differences(&description)?;
         if let Some(error) = &answer.error {
             return Err(PgError::of_query(error, Some(&bound)).into());
         }
@@ -202,7 +228,8 @@ impl Session {
             self.wire.put(Out::NoticeResponse(warning(&exception.message)))?;
         }
         let rows = answer.rows.ok_or_else(|| PgError::new("XX000", "the answer has neither rows nor an error"))?;
-        Ok(Rows::of_answer(rows))
+        let columns = self.result_columns(&rows.columns, &description)?;
+        Ok(Rows::of_answer(rows, columns))
     }
 
     pub(super) async fn of_catalog(
@@ -211,7 +238,7 @@ impl Session {
         query: &CatalogQuery,
         values: &[Scalar],
     ) -> Result<Rows, Fault> {
-        let database = database(&self.broker, &self.settings, &self.user);
+        let database = database(&self.broker, &self.settings, self.database, &self.user);
         let (query, values) = (query.clone(), values.iter().map(catalog_value).collect::<Vec<_>>());
         let work = move |stop: &(dyn Fn() -> Result<(), SqlError> + Sync), budget: &dyn MemoryBudget| {
             let stop = || stop().map_err(|error| cluster_pgcatalog::Error::new("57014", error.message));

@@ -3,16 +3,18 @@
 use super::encode::{self, Cell};
 use super::error::PgError;
 use super::spill::{PAGE_BYTES, SpillFile};
-use crate::types::{ty_of, type_of};
+use crate::types::{declared_ty, type_of};
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Float32Type, Float64Type, Int32Type, Int64Type, TimestampMillisecondType};
 use arrow_array::{Array, ArrayRef, RecordBatch};
 use bytes::{BufMut, BytesMut};
 use cluster_broker::answer::AnswerRows;
 use cluster_pgcatalog::{Ty, Value, row_bytes};
+use cluster_sql::{Description, ResultColumn, ResultType};
 use pgwire::messages::data::{FieldDescription, RowDescription};
 use segfmt::DataType;
 use shard_plan::cast::cast_array;
+use shard_plan::datetime::Zone;
 use std::sync::Arc;
 
 /// Bytes after which rows are sent.
@@ -22,6 +24,19 @@ const CHUNK_BYTES: usize = 64 * 1024;
 pub struct Column {
     pub name: String,
     pub ty: Ty,
+    /// The digits after the point that a `numeric` has at least.
+    scale: u16,
+    /// The zone that a `timestamptz` is shown in.
+    zone: Zone,
+}
+
+pub fn result_columns(columns: &[ResultColumn], description: &Description, zone: Zone) -> Arc<[Column]> {
+    let column = |(at, column): (usize, &ResultColumn)| {
+        let declared = description.type_of(at);
+        let scale = if let Some(ResultType::Decimal(scale)) = declared { scale } else { 0 };
+        Column { name: column.name.clone(), ty: declared_ty(column.ty, declared), scale, zone }
+    };
+    columns.iter().enumerate().map(column).collect()
 }
 
 /// Which columns the client wants in binary form: all alike, or each by itself.
@@ -66,14 +81,13 @@ enum Data {
 }
 
 impl Rows {
-    pub fn of_answer(answer: AnswerRows) -> Rows {
-        let columns = answer.columns.iter().map(|column| Column { name: column.name.clone(), ty: ty_of(column.ty) });
+    pub fn of_answer(answer: AnswerRows, columns: Arc<[Column]>) -> Rows {
         let left = answer.batches.iter().map(RecordBatch::num_rows).sum();
-        Rows { columns: columns.collect(), data: Data::Arrow(answer.batches.into()), left }
+        Rows { columns, data: Data::Arrow(answer.batches.into()), left }
     }
 
     pub fn of_catalog(columns: Vec<(String, Ty)>, rows: Vec<Vec<Value>>) -> Rows {
-        let columns = columns.into_iter().map(|(name, ty)| Column { name, ty }).collect();
+        let columns = columns.into_iter().map(|(name, ty)| Column { name, ty, scale: 0, zone: Zone::Utc }).collect();
         Rows { columns, left: rows.len(), data: Data::Catalog(rows.into_iter()) }
     }
 
@@ -183,7 +197,7 @@ impl Rows {
                 {
                     let arrays = batch.columns().iter().zip(columns.iter()).enumerate();
                     let arrays: Vec<Source<'_>> = arrays
-                        .map(|(n, (array, column))| Source { array, ty: column.ty, binary: formats.is_binary(n) })
+                        .map(|(n, (array, column))| Source { array, column, binary: formats.is_binary(n) })
                         .collect();
                     let mut row = 0;
                     while row < batch.num_rows() && out.len() < CHUNK_BYTES {
@@ -244,14 +258,15 @@ fn catalog_field(value: &Value, ty: Ty, binary: bool, out: &mut BytesMut) -> Res
 /// A column of a batch.
 struct Source<'a> {
     array: &'a ArrayRef,
-    ty: Ty,
+    column: &'a Column,
     binary: bool,
 }
 
 impl Source<'_> {
     fn write(&self, row: usize, out: &mut BytesMut) -> Result<(), PgError> {
-        let Some(element) = self.ty.element() else {
-            return encode::field(cell(self.array, type_of(self.ty).data, row), self.ty, self.binary, out);
+        let ty = self.column.ty;
+        let Some(element) = ty.element() else {
+            return encode::field(self.declared(cell(self.array, type_of(ty).data, row), ty), ty, self.binary, out);
         };
         if self.array.is_null(row) {
             out.put_i32(-1);
@@ -261,7 +276,17 @@ impl Source<'_> {
         let (from, to) = (list.value_offsets()[row], list.value_offsets()[row + 1]);
         let data = type_of(element).data;
         // Offsets of a list are not negative.
-        encode::array((from as usize..to as usize).map(|at| cell(list.values(), data, at)), element, self.binary, out)
+        let cells = (from as usize..to as usize).map(|at| self.declared(cell(list.values(), data, at), element));
+        encode::array(cells, element, self.binary, out)
+    }
+
+    fn declared<'a>(&'a self, cell: Cell<'a>, ty: Ty) -> Cell<'a> {
+        match (cell, ty) {
+            (Cell::Timestamp(ms), Ty::DATE) => Cell::Date(ms),
+            (Cell::Timestamp(ms), Ty::TIMESTAMPTZ) => Cell::TimestampTz(ms, &self.column.zone),
+            (Cell::Decimal(value), _) if self.column.scale > 0 => Cell::Scaled(value, self.column.scale),
+            _ => cell,
+        }
     }
 }
 

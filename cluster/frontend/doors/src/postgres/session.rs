@@ -1,7 +1,8 @@
 //! One connection from its first message to its last.
 
-use super::command::{Command, split};
+use super::command::{Command, Context, split};
 use super::error::{PgError, cancelled};
+use super::literals::Parameters;
 use super::login::log_in;
 use super::prepared::{Portal, Statement};
 use super::rows::{Formats, Rows, description};
@@ -41,6 +42,8 @@ pub(super) struct Session {
     pub(super) wire: Wire,
     pub(super) entry: Entry,
     pub(super) user: String,
+    /// The name that the catalog gives the database.
+    pub(super) database: &'static str,
     pub(super) settings: Settings,
     pub(super) status: TransactionStatus,
     pub(super) statements: HashMap<String, Statement>,
@@ -82,6 +85,7 @@ pub async fn run(
         wire,
         entry,
         user,
+        database: crate::DATABASE,
         status: TransactionStatus::Idle,
         statements: HashMap::new(),
         portals: HashMap::new(),
@@ -137,6 +141,7 @@ impl Session {
             self.principal = Some(principal);
         }
         self.wire.put(Out::Authentication(Authentication::Ok))?;
+        self.choose_dialect(startup.parameters.get("database").map(String::as_str))?;
         for (name, value) in &startup.parameters {
             match name.as_str() {
                 "user" | "database" | "replication" => {}
@@ -250,7 +255,7 @@ impl Session {
     async fn simple_statement(&mut self, sql: &str) -> Result<(), Fault> {
         let command = self.command(sql)?;
         let formats = Formats::default();
-        if let Some(mut rows) = self.start(&command, &[]).await? {
+        if let Some(mut rows) = self.start(&command, &Parameters::NONE).await? {
             self.wire.put(Out::RowDescription(description(&rows.columns, &formats)))?;
             let count = rows.len();
             self.send(&mut rows, &formats).await?;
@@ -267,7 +272,9 @@ impl Session {
     pub(super) fn command(&self, sql: &str) -> Result<Command, PgError> {
         let view = self.broker.view();
         let budget = self.broker.parsing_budget(sql)?;
-        let command = Command::parse(sql, |name| self.settings.get(name).is_some(), &*view, Some(&*budget))?;
+        let context =
+            Context { tables: &*view, budget: Some(&*budget), is_postgres_dialect: self.is_postgres_dialect() };
+        let command = Command::parse(sql, |name| self.settings.get(name).is_some(), context)?;
         let ends = matches!(command, Command::Commit | Command::Rollback | Command::Savepoint("ROLLBACK"));
         if self.status == TransactionStatus::Error && !ends {
             let message = "current transaction is aborted, commands ignored until end of transaction block";

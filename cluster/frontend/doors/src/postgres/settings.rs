@@ -3,6 +3,7 @@
 use super::error::PgError;
 use cluster_pgcatalog::SERVER_VERSION;
 use cluster_sql::QueryOptions;
+use cluster_types::Dialect;
 
 /// PostgreSQL's settings that clients read or set, as they are at the start.
 const KNOWN: &[(&str, &str)] = &[
@@ -131,6 +132,7 @@ impl Settings {
     }
 
     pub fn get(&self, name: &str) -> Option<&(String, String)> {
+        let name = one_name(name);
         self.values.iter().find(|(known, _)| known.eq_ignore_ascii_case(name))
     }
 
@@ -144,10 +146,14 @@ impl Settings {
     /// Changes a setting; what Gamay cannot do otherwise is refused.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), PgError> {
         // Drivers quote what they send at the start.
-        let value = value.trim_matches('\'');
+        let (name, value) = (one_name(name), value.trim_matches('\''));
         let lower = value.to_ascii_lowercase();
         let possible = match name.to_ascii_lowercase().as_str() {
             "client_encoding" => matches!(lower.replace(['-', '_'], "").as_str(), "utf8" | "unicode"),
+            "dialect" => {
+                Dialect::of_query(value).map_err(|error| PgError::new("22023", error.to_string()))?;
+                true
+            }
             "datestyle" => lower.starts_with("iso"),
             "standard_conforming_strings" => matches!(lower.as_str(), "on" | "true" | "1"),
             "statement_timeout" | "lock_timeout" | "idle_in_transaction_session_timeout" => {
@@ -176,7 +182,7 @@ impl Settings {
         if let Some(session) = &mut self.on_commit {
             session.reset(name);
         }
-        match name {
+        match name.map(one_name) {
             None => self.values.clone_from(&self.at_start),
             Some(name) => {
                 self.values.retain(|(known, _)| !known.eq_ignore_ascii_case(name));
@@ -202,6 +208,11 @@ impl Settings {
         }
         options
     }
+}
+
+/// The session reads its dialect too, so both spellings are one setting.
+fn one_name(name: &str) -> &str {
+    if name.eq_ignore_ascii_case("gamay.dialect") { Dialect::OPTION } else { name }
 }
 
 fn duration_ms(text: &str) -> Option<u64> {

@@ -68,7 +68,7 @@ pub(super) async fn delivered(mut stream: SendStream) {
 }
 
 async fn write_rows(stream: &mut SendStream, rows: AnswerRows, statistics: &BrokerResponse) -> Result<(), Failure> {
-    let (schema, slices) = batches::slices(&rows.columns, rows.batches);
+    let (schema, slices) = batches::slices(&rows.columns, &|_| None, rows.batches);
     let options = IpcWriteOptions::try_new(8, false, MetadataVersion::V5)?;
     let mut encoder = StreamWriter::try_new_with_options(Vec::<u8>::new(), &schema, options)?;
     for batch in slices {
