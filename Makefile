@@ -186,6 +186,25 @@ $(TARGET)/seaweedfs/bin/weed:
 	@command -v micromamba >/dev/null || { echo "gamay: install micromamba, or SeaweedFS and set WEED=/path/to/weed" >&2; exit 1; }
 	micromamba create --quiet --yes --prefix $(abspath $(TARGET))/seaweedfs --channel conda-forge seaweedfs
 
+.PHONY: test-sql test-bi-tools
+# Three generators, for DURATION seconds each.
+test-sql: $(OPTIMISED) $(VENV)/ready
+	@sh .ci/packages test
+	for generator in subqueries dates postgres; do $(TESTS_PATH) $(VENV)/bin/python -m system.query.random_$$generator \
+	    --gamay $(GAMAY) --seconds $(or $(DURATION),400) $(addprefix --seed=,$(SEED)) || exit 1; done
+
+# Each client has an environment of its own, because they need different versions of the same libraries.
+BI_TOOLS := $(TARGET)/bi-tools
+test-bi-tools: $(OPTIMISED) $(VENV)/ready $(BI_TOOLS)/superset/ready $(BI_TOOLS)/ibis/ready
+	@sh .ci/packages test
+	$(TESTS_PATH) $(VENV)/bin/python -m bi_tools.compare --gamay $(GAMAY) --environments $(BI_TOOLS) $(ARGS)
+
+$(BI_TOOLS)/%/ready: cluster/tests/bi_tools/requirements-%.txt
+	@sh .ci/packages python
+	python3 -m venv $(@D)
+	$(@D)/bin/python -m pip install --quiet --disable-pip-version-check -r $<
+	touch $@
+
 .PHONY: test-memory
 test-memory: $(OPTIMISED)
 	$(TESTS_PATH) python3 -m system.query.memory_stress --gamay $(GAMAY) --seconds $(or $(DURATION),600) $(ARGS)

@@ -46,6 +46,8 @@ LONGEST = [
     "reloads",
     "maintenance",
     "random_sql",
+    "random_subqueries",
+    "random_postgres",
     "disaster_recovery",
     "drivers",
     "indexes",

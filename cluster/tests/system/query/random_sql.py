@@ -33,7 +33,7 @@ TABLES = {
     "groups": {"id": NUMBER, "g": TEXT, "h": NUMBER, "v": NUMBER, "w": REAL},
 }
 # What Gamay may refuse by name.
-REFUSED = ("not supported", "cannot be joined to the query around it", "CAST", "nested more than")
+REFUSED = ("not supported", "CAST", "nested more than")
 
 
 class Generator:

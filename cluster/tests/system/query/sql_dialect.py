@@ -47,7 +47,7 @@ def test_query_option(args):
             db.check((sql, ours), (PINOT + sql, pinot))
         names = db.response(f"{PINOT} SELECT id, id + 1 FROM fruit")["resultTable"]["dataSchema"]["columnNames"]
         assert names == ["id", "EXPR$1"], names
-        db.check(("SET dialect = 'mysql'; SELECT 1", "use gamay or pinot"))
+        db.check(("SET dialect = 'mysql'; SELECT 1", "use gamay, pinot or postgres"))
 
 
 def test_flag_cluster_config_and_ingestion(args):

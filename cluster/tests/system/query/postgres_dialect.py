@@ -1,0 +1,210 @@
+"""Statements in the style of BI tools against a real PostgreSQL, and the ways to choose the dialect."""
+
+import contextlib
+import datetime
+import decimal
+
+import psycopg
+import pytest
+from harness import Node, call
+
+from system.query.postgres_server import Session, port_url, postgres_server
+from system.query.postgres_values import difference, load_edges
+from system.query.sql_tables import Database
+from system.streams.stream_tables import shared_node
+
+# The default dialect gives these another value.
+DIFFERENT = [
+    "SELECT extract(dow from timestamp '2024-01-07')",
+    "SELECT id FROM edges WHERE strpos(text1, 'a') > 0 ORDER BY id",
+    "SELECT substr('abcdef', 1, 2), split_part('a-b', '-', 1)",
+    "SELECT to_timestamp(1700000000)",
+    "SELECT round(491, 2), round(count(*), 2), round(sum(id), 2) FROM edges",
+    "SELECT cast(16777217 as float)",
+    "SELECT 2.7::int",
+    "SELECT log(100)",
+    "SELECT concat('a', '-', 'b'), concat('a', null)",
+    r"SELECT 'a_b' like 'a\_b'",
+    "SELECT sum(id::bigint) / count(*) FROM edges",
+    "SELECT timestamp '2024-01-02' - timestamp '2024-01-01 22:30'",
+    "SELECT 0.1 + 0.2 = 0.3",
+    "SELECT 1 | 2 & 4",
+    "SELECT count(*) FROM edges GROUP BY text_1 ORDER BY 1",
+]
+SAME = [
+    "SELECT count(*), avg(id), max(timestamp1) FROM edges WHERE id > 3 AND text1 LIKE 'a%' "
+    "AND timestamp1 > '2024-01-01'",
+    "SELECT id, length(text1), id / 2, double_precision1 * 0 FROM edges WHERE id = 0",
+    "SELECT date_trunc('month', timestamp1) AS m, count(*) FROM edges GROUP BY 1 ORDER BY 1",
+    "SELECT date1, date1 + 5, date1 - date2, date1 > '2024-01-31' FROM edges ORDER BY id",
+]
+GRAIN = "DATE_TRUNC('hour', timestamp1) + INTERVAL '5 MINUTES' * FLOOR(EXTRACT(MINUTE FROM timestamp1) / 5)"
+STATEMENTS = [
+    f"SELECT {GRAIN} AS t, COUNT(*) AS count FROM edges GROUP BY {GRAIN} ORDER BY 1",
+    "SELECT (timestamp 'epoch' + id * interval '1 second') FROM edges ORDER BY id",
+    "SELECT EXTRACT('week' FROM timestamp1), timestamp1 AT TIME ZONE 'UTC' AT TIME ZONE 'Asia/Tokyo' "
+    "FROM edges ORDER BY id",
+    'SELECT floor(extract(epoch from timestamp1) / 300) * 300 AS "time", count(*) FROM edges GROUP BY 1 ORDER BY 1',
+    "SELECT '3m'::interval, json1->>'a', json1->'b'->>'a', (json1 #>> array['a']::text[])::decimal "
+    "FROM edges ORDER BY id",
+    "SELECT id FROM edges WHERE id = ANY('{1,2}') OR id = ANY('{5}'::bigint[]) OR 'b' = ANY(text_1) ORDER BY 1",
+    "SELECT regexp_replace(text1, '[a-b]', '<\\&>', 'g'), log(2, 8), log(10, 1000) FROM edges ORDER BY id",
+    "SELECT n, g FROM generate_series(1, 3) AS n, generate_series(n, 1, -2) g ORDER BY 1, 2",
+    "SELECT d::date, count(id) FROM generate_series(date '2024-01-30', '2024-03-12', '10 days') AS s(d) "
+    "LEFT JOIN edges ON date1 >= d AND date1 < d + interval '10 days' GROUP BY 1 ORDER BY 1",
+    "SELECT * FROM generate_series(timestamp '2024-01-31', '2024-05-01', '1 month')",
+    "SELECT id, tag FROM edges, unnest(text_1) AS tag ORDER BY 1, 2",
+    "SELECT id FROM edges WHERE timestamp1 >= TO_TIMESTAMP('2024-01-01 00:00:00.000000', 'YYYY-MM-DD HH24:MI:SS.US') "
+    "AND timestamp1 <= '2024-02-28 23:59:59.999999' AND date1 < TO_DATE('2024-03-01', 'YYYY-MM-DD') ORDER BY 1",
+    "SELECT id FROM edges WHERE timestamp1 BETWEEN '2024-01-31T10:20:30.4559Z' "
+    "AND '2024-01-31T10:20:30.4561Z' ORDER BY 1",
+    "SELECT round(100.0 * count(text1) / count(*), 1) || '%', round(avg(id), 2)::text, 1.50 * 2.0 FROM edges",
+    "SELECT CAST(date_trunc('week', date1 + INTERVAL '1 day') AS date) + INTERVAL '-1 day' AS Week "
+    "FROM edges ORDER BY id",
+    "SELECT sum(timestamp1 - date1), avg(timestamp1 - timestamp2), max(age(timestamp1, timestamp2)) "
+    "FROM edges WHERE id < 9",
+    "SELECT gap, count(*) FROM (SELECT timestamp1 - timestamp2 AS gap FROM edges) q "
+    "WHERE gap > '1 mon' GROUP BY 1 ORDER BY 1",
+    "SELECT date1 FROM edges WHERE id < 3 UNION SELECT timestamp1::timestamptz FROM edges WHERE id < 3 ORDER BY 1",
+    "SELECT * FROM (VALUES (1, date '2024-01-01', interval '1 h'), (2.5, '2024-02-01', '2 d'), (NULL, "
+    "NULL, NULL)) v ORDER BY 1",
+    "SELECT id, count(*) OVER (ORDER BY date1 RANGE BETWEEN interval '40 days' PRECEDING "
+    "AND CURRENT ROW) FROM edges ORDER BY id",
+    "SELECT id, (SELECT max(e.date1) + 1 FROM edges e WHERE e.id < edges.id) FROM edges ORDER BY id",
+    "SELECT CASE WHEN id > 2 THEN 1 ELSE id END, CASE WHEN id > 2 THEN 'a' END, id::text, 1::int, -id, "
+    "true, (SELECT 1), "
+    "pg_catalog.upper('a'), E'a\\tb', 'a' COLLATE \"C\", exists(SELECT 1) FROM edges WHERE id = 3",
+    "SELECT current_date - now()::date, now() = current_timestamp, "
+    "localtimestamp::timestamptz = now(), age(current_date)",
+    "SELECT 1::int, count(*) FROM edges GROUP BY 1::int HAVING count(*) > 1.5 LIMIT CAST(1 AS bigint)",
+    "SELECT id, real1 = ANY(ARRAY[0.1, 1.5]), date1 BETWEEN '2024-01-31 10:00' "
+    "AND timestamp '2025-01-01' FROM edges ORDER BY id",
+    "SELECT * FROM (SELECT interval '1 day' k) a JOIN (SELECT interval '24 hours' k) b USING (k)",
+    "SELECT date '2024-02-01' + interval '1 month - 1 day', date_trunc(NULL, now()), 'a' ~ NULL",
+    "SELECT 1e23::float8::text, 1700999936::real::text, 1e22::float8::text",
+    "SELECT DISTINCT ON (boolean1) boolean1, id FROM edges ORDER BY boolean1, id DESC",
+    "SELECT sum(id), min(text1), avg(id), array_agg(id), string_agg(text1, ',') FROM edges WHERE id < 0",
+]
+PARAMETERS = [
+    datetime.date(2024, 2, 29),
+    datetime.datetime(2024, 2, 29, 1, 2, 3, 4000),  # noqa: DTZ001
+    datetime.datetime(2024, 2, 29, 1, 2, 3, tzinfo=datetime.timezone(datetime.timedelta(hours=2))),
+    datetime.timedelta(days=-2, microseconds=5),
+    decimal.Decimal("-1.25"),
+    -2.5,
+    -(2**40),
+    -7,
+    True,
+    "it's",
+    b"\x00\xff",
+    [1, 2],
+    [datetime.date(2024, 2, 29)],
+    None,
+]
+
+
+@contextlib.contextmanager
+def both_servers(node):
+    with Database(node) as db, postgres_server() as url, Session(url) as postgres:
+        load_edges(db, postgres)
+        with Session(port_url(node, "gamay_postgres")) as gamay:
+            yield postgres, gamay
+
+
+def check_statements(postgres, gamay):
+    problems = []
+    for zone in ("UTC", "America/New_York"):
+        for session in (postgres, gamay):
+            session.rows(f"SET TIME ZONE '{zone}'")
+        for sql in DIFFERENT + SAME + STATEMENTS:
+            found, expected = gamay.run(sql), postgres.run(sql)
+            if problem := expected.error or found.error or found.warnings or difference(found, expected):
+                problems.append(f"{zone}: {sql}\n    {problem}")
+    return problems
+
+
+def described(session, expression):
+    """Its type, before the parameters have values."""
+    connection = session.connection.pgconn
+    connection.prepare(b"", f"SELECT {expression} FROM edges".encode())
+    result = connection.describe_prepared(b"")
+    assert result.nfields, result.error_message
+    return result.ftype(0)
+
+
+def test_statements_agree_with_postgres_or_warn(args):
+    node = shared_node(args.gamay)
+    with both_servers(node) as (postgres, gamay), Session(port_url(node, "gamay")) as default:
+        problems = check_statements(postgres, gamay)
+        for sql in DIFFERENT + SAME:
+            result = default.run(sql)
+            if result.error or any("dialect = 'postgres'" in warning for warning in result.warnings) != (
+                sql in DIFFERENT
+            ):
+                problems.append(f"{sql}\n    {result.error or result.warnings}")
+        assert not problems, "\n".join(problems)
+        assert "dialect = 'postgres'" in default.run("SELECT json1->>'a' FROM edges").error
+
+        for value in PARAMETERS:
+            for placeholder, binary in (("%t", False), ("%b", True)):
+                sql = f"SELECT {placeholder} FROM edges WHERE id = %s LIMIT %s"
+                found, expected = (
+                    s.connection.execute(sql, [value, 1, 2**33], binary=binary).fetchall() for s in (gamay, postgres)
+                )
+                assert found == expected, (value, binary, found, expected)
+        for expression in (
+            "date_trunc($1, timestamp1)",
+            "timestamp1 AT TIME ZONE $1",
+            "text1 ~ $1",
+            "text1 SIMILAR TO $1",
+        ):
+            assert described(gamay, expression) == described(postgres, expression), expression
+        for sql in ("SELECT count(*) FROM edges WHERE date1 > %s - 7", "SELECT max(%s - date1) FROM edges"):
+            found = [s.connection.execute(sql, PARAMETERS[:1]).fetchall() for s in (gamay, default, postgres)]
+            assert found == found[2:] * 3, (sql, found)
+        assert gamay.connection.execute("SELECT %s::text FROM edges LIMIT 1", [-5]).fetchall() == [("-5",)]
+        bound = datetime.datetime(2024, 1, 31, 10, 20, 30, 456001)  # noqa: DTZ001
+        sql = "SELECT id FROM edges WHERE timestamp1 >= %s AND date1 + %s > %s ORDER BY id"
+        found, expected = (s.connection.execute(sql, [bound, 1, "2024-01-01"]).fetchall() for s in (gamay, postgres))
+        assert found == expected
+
+
+def test_each_scope_chooses_the_dialect(args):
+    with Node(args.gamay, "start", ["--postgres-port", "0", "--flight-port", "0"]) as node:
+
+        def configure(key, value):
+            return call("POST", f"{node.controller}/cluster/configs", {key: value})
+
+        def dialect(database="gamay", user="ann", *statements):
+            with Session(port_url(node, database, user)) as session:
+                for sql in statements:
+                    session.rows(sql)
+                [answer] = session.rows("SELECT substr('ab', 1, 2), 'Ann' LIKE 'ann%'")
+                name = {("ab", "f"): "postgres", ("b", "f"): "gamay", ("b", "t"): "pinot"}[tuple(answer)]
+                return name + "!" * len(session.warnings)
+
+        assert f"{port_url(node, 'gamay_postgres').split('@')[1]}\n" in node.output()
+        assert [dialect(), dialect("postgres"), dialect("gamay_postgres")] == ["gamay!", "gamay!", "postgres"]
+        assert dialect("gamay", "ann", "SET dialect = 'gamay'") == "gamay"
+        assert configure("gamay.dialect", "pinot")[0] == 200
+        assert [dialect(), dialect("gamay_postgres"), dialect("gamay?options=-c%20dialect%3Dpostgres")] == [
+            "pinot!",
+            *["postgres"] * 2,
+        ]
+        assert configure("gamay.postgres.dialect", "gamay")[1]["unusedSettings"] == []
+        assert configure("gamay.postgres.dialect.user.bob", "postgres")[1]["unusedSettings"] == []
+        assert [dialect(), dialect("gamay", "bob"), dialect("gamay_postgres")] == ["gamay", "postgres", "postgres"]
+        assert dialect("gamay", "bob", "SET gamay.dialect = pinot") == "pinot"
+        assert dialect("gamay", "bob", "SET dialect = pinot", "RESET dialect") == "postgres"
+        assert dialect("gamay_postgres", "ann", "BEGIN", "SET dialect = gamay", "ROLLBACK") == "postgres"
+        assert node.rows("SET dialect = 'postgres'; SELECT substr('ab', 1, 2), 7 / 2") == [["ab", 3]]
+        assert node.rows("SELECT 'Ann' LIKE 'ann%'") == [[True]]
+
+        assert configure("gamay.postgres.dialect", "oracle")[0] == 400
+        assert "gamay.postgres.dialect" in configure("gamay.dialect", "postgres")[1]["error"]
+        with Session(port_url(node, "gamay_postgres")) as session:
+            assert session.rows("SELECT current_database()") == [["gamay_postgres"]]
+            assert "unknown" in session.run("SET dialect = 'oracle'").error
+            assert "not recognized" in session.run("SET TIME ZONE 'Mars/Olympus'").error
+        with pytest.raises(psycopg.OperationalError, match="unknown"):
+            Session(port_url(node, "gamay?options=-c%20dialect%3Doracle"))
