@@ -68,6 +68,8 @@ SUBQUERIES = [
     "SELECT id, c FROM o, LATERAL (SELECT 10 % (o.k - 1) c) q WHERE k <> 1",
     "SELECT q.k, count(*) FROM o, LATERAL (SELECT k, sum(v * o.id) t FROM i GROUP BY k) q GROUP BY q.k",
     "SELECT o.id FROM o JOIN i ON o.id = i.id WHERE (SELECT 20) IN (0, 1, 2, CASE WHEN o.k = 1 THEN 3 ELSE i.v END)",
+    "SELECT id, (SELECT max(n) FROM (SELECT count(*) n FROM (SELECT min(v) m, v FROM i WHERE i.id < o.v GROUP BY v) a "
+    "WHERE a.m >= o.id GROUP BY a.v) b) FROM o",
     # The innermost o hides the outer one.
     "SELECT id, (SELECT count(*) FROM i WHERE i.k >= o.k AND EXISTS "
     "(SELECT 1 FROM o WHERE o.id = i.id AND EXISTS (SELECT 1 FROM i j WHERE j.k = o.k))) FROM o",
