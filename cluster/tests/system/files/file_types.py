@@ -3,7 +3,6 @@
 import datetime
 import io
 import json
-import re
 
 import adbc_driver_flightsql.dbapi
 import psycopg
@@ -72,11 +71,12 @@ def check_a_date_column_takes_no_time_of_day(t):
 def check_an_extra_cell_is_an_error_with_each_delimiter(t):
     for delimiter in DELIMITERS:
         content = "id,name\n1,Ann\n2,Bob,extra\n3,Eve\n".replace(",", delimiter)
-        assert re.search("--delimiter|line 3", t.new_table().load(content, ok=False)), delimiter
-        t.load(content, "--delimiter", delimiter, "--on-error", "reject=rejects")
+        t.new_table().load(content, ok=False, says=["line 3"])
+        t.load(content, "--on-error", "reject=rejects")
         t.expect([[1, "Ann"], [3, "Eve"]])
         for rejects in t.folder.glob("rejects*"):
             rejects.unlink()
+    t.new_table().load("id\tlast, first\n1\tLee, Ann\n2\tFox, Bob\tx\n", name="input.tsv", ok=False, says=["line 3"])
 
 
 def check_quoted_codes_stay_text(t):
@@ -105,7 +105,8 @@ def check_wrapped_records(t):
 def check_records_with_a_list_stay_rows(t):
     t.load('{"id": 7, "items": [{"sku": "a"}, {"sku": "b"}]}', name="input.json", says=["fieldsToUnnest"])
     t.expect([[1, 7]], "count(*), max(id)")
-    t.new_table().load('{"data": [{"id": 1}]}\n{"data": [{"id": 2}, {"id": 3}]}\n', name="input.json")
+    pages = '{"data": [{"id": 1}]}\n{"data": [{"id": 2}, {"id": 3}]}\n'
+    t.new_table().load(pages, name="input.json", says=["pages of records"])
     t.expect([[2]], "count(*)")
     t.new_table().load('{"data": [{"id": 1}, {"id": 2}]}', "--keep-all-rows", name="input.json")
     t.load('{"data": [{"id": 3}, {"id": 4}]}', name="input.json")

@@ -15,8 +15,19 @@ pub(super) fn find(bytes: &[u8], eof: bool, own: Dialect, comment: Option<u8>) -
     if fits.is_empty() {
         fits.extend(b"\t|".iter().filter(|d| is_table(Dialect { delimiter: **d, ..own.unquoted() })));
     }
+    // A ragged row is an error of that row, and no reason for another delimiter.
+    let is_ragged_table = |delimiter: &u8| {
+        let rows = sample::rows(bytes, eof, Dialect { delimiter: *delimiter, ..own }, comment);
+        // The header speaks only for the delimiter that the name promises.
+        let evidence = rows.get(usize::from(*delimiter != own.delimiter)..).unwrap_or_default();
+        2 * evidence.iter().filter(|row| fits_header(row, &rows[0])).count() > evidence.len()
+    };
+    // Files of all kinds are called CSV, so only other names are a promise.
+    if own.delimiter != b',' && !fits.contains(&own.delimiter) && is_ragged_table(&own.delimiter) {
+        return Ok(own.delimiter);
+    }
     match fits.as_slice() {
-        [] => Ok(own.delimiter),
+        [] => Ok(std::iter::once(own.delimiter).chain(DELIMITERS).find(is_ragged_table).unwrap_or(own.delimiter)),
         [one] => Ok(*one),
         [one, other, ..] => Err([*one, *other]),
     }
@@ -24,8 +35,12 @@ pub(super) fn find(bytes: &[u8], eof: bool, own: Dialect, comment: Option<u8>) -
 
 fn is_table(rows: &[Row]) -> bool {
     let Some(header) = rows.first() else { return false };
-    let fits = |row: &Row| row.cells.len() >= header.used().max(2) && row.used() <= header.cells.len();
-    rows.iter().all(|row| !row.is_malformed && fits(row))
+    rows.iter().all(|row| fits_header(row, header))
+}
+
+fn fits_header(row: &Row, header: &Row) -> bool {
+    let width = header.cells.len();
+    !row.is_malformed && width > 1 && row.cells.len() >= header.used().max(2) && row.used() <= width
 }
 
 /// The delimiter that Excel's first line names, `sep=;`, and the length of that line.
@@ -53,6 +68,8 @@ mod tests {
             ("a,b\n1\n", b',', Ok(b',')),
             ("note\nx; y\n", b',', Ok(b',')),
             ("\"a;b\",c\n\"1;2\",3\n", b',', Ok(b',')),
+            ("a\tb, c\n1\tx, y\n2\tx, y\tz\n", b'\t', Ok(b'\t')),
+            ("a;b;c\n1;x;3\n2;y\n3;z;5\n", b',', Ok(b';')),
             ("name;price, EUR\nx;1,5\n", b',', Err([b',', b';'])),
         ] {
             assert_eq!(find(text.as_bytes(), true, own.into(), None), want, "{text:?}");

@@ -104,6 +104,15 @@ impl Records {
             self.window.fill()?;
         }
         let (text, file) = (self.window.bytes(), self.window.name());
+        if wanted.is_none()
+            && !Envelope::is_whole_file(text)
+            && Envelope::find(text).is_some_and(|page| page.is_wrapped)
+        {
+            parsing.notes.add(format!(
+                "{file}: each object is one row; if they are pages of records, load a file for each, or name the list in \
+                 complexTypeConfig.fieldsToUnnest"
+            ));
+        }
         let fits =
             |envelope: &Envelope| Envelope::is_whole_file(text) && wanted.is_none_or(|wanted| envelope.fits(wanted));
         let Some(envelope) = Envelope::find(text).filter(fits) else { return Ok(()) };
