@@ -87,8 +87,7 @@ pub fn find(name: &str, args: usize) -> Option<Function> {
             (ty(Ty::NAME), |t, _| Ok(t.database.user.as_str().into()))
         }
         ("current_setting", 1 | 2) => (text, setting),
-        // A setting that is changed so holds for nothing: SET does that.
-        ("set_config", 3) => (text, |_, a| Ok(a[1].clone())),
+        ("set_config", 3) => (text, set_config),
         ("pg_backend_pid" | "txid_current" | "inet_server_port", 0) => (int, |_, _| Ok(0i64.into())),
         ("inet_server_addr" | "inet_client_addr", 0) => (text, |_, _| Ok(Value::Null)),
         ("pg_is_in_recovery" | "pg_is_wal_replay_paused", 0) => (truth, |_, _| Ok(false.into())),
@@ -333,6 +332,20 @@ fn setting(tables: &Tables<'_>, args: &[Value]) -> Result<Value> {
         None if args.get(1).is_some_and(Value::holds) => Ok(Value::Null),
         None => Err(Error::new("42704", format!("unrecognized configuration parameter \"{name}\""))),
     }
+}
+
+/// Changes nothing, so it refuses the settings that would change a result.
+fn set_config(tables: &Tables<'_>, args: &[Value]) -> Result<Value> {
+    let (name, value) = (args[0].text().to_ascii_lowercase(), args[1].text());
+    let name = if name == "gamay.dialect" { "dialect".to_owned() } else { name };
+    let is_set = |name: &str, value: &str| {
+        tables.database.settings.iter().any(|set| set.0.eq_ignore_ascii_case(name) && set.1.eq_ignore_ascii_case(value))
+    };
+    let matters = name == "dialect" || name.starts_with("gamay.") || name == "timezone" && is_set("dialect", "postgres");
+    if matters && !is_set(&name, &value) {
+        return Err(Error::new("0A000", format!("set_config cannot change {name}; use SET {name} = ...")));
+    }
+    Ok(args[1].clone())
 }
 
 fn trimmed(name: &str) -> (Returns, Call) {

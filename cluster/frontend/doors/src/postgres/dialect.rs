@@ -26,6 +26,14 @@ impl Session {
         Dialect::of_query(&self.settings.get(Dialect::OPTION)?.1).ok()
     }
 
+    /// A setting's name and value. A session without a dialect has the cluster's.
+    pub(super) fn setting(&self, name: &str) -> Option<(String, String)> {
+        let of_cluster =
+            || Dialect::of_cluster(self.broker.view().state().configs()).unwrap_or_default().name().to_owned();
+        let is_dialect = [Dialect::OPTION, Dialect::CLUSTER_CONFIG].iter().any(|key| key.eq_ignore_ascii_case(name));
+        self.settings.get(name).cloned().or_else(|| is_dialect.then(|| (Dialect::OPTION.to_owned(), of_cluster())))
+    }
+
     pub(super) fn is_postgres_dialect(&self) -> bool {
         self.dialect() == Some(Dialect::Postgres)
     }

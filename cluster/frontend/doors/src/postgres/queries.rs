@@ -14,6 +14,7 @@ use crate::statement::{Bound, Prepared};
 use cluster_broker::request::QueryRequest;
 use cluster_pgcatalog::{CatalogQuery, Ty, Value};
 use cluster_sql::{Description, NOW_IS_TIMESTAMP, Profile, ResultColumn, SqlError};
+use cluster_types::Dialect;
 use pgwire::messages::PgWireBackendMessage as Out;
 use pgwire::messages::response::TransactionStatus;
 use pgwire::messages::startup::ParameterStatus;
@@ -185,8 +186,8 @@ impl Session {
 
     pub(super) fn shown(&self, name: Option<&str>) -> Rows {
         let text = |text: &str| Value::from(text);
-        match name.map(|name| (name, self.settings.get(name))) {
-            Some((_, Some((name, value)))) => Rows::of_catalog(vec![(name.clone(), Ty::TEXT)], vec![vec![text(value)]]),
+        match name.and_then(|name| self.setting(name)) {
+            Some((name, value)) => Rows::of_catalog(vec![(name, Ty::TEXT)], vec![vec![text(&value)]]),
             _ => {
                 let columns = ["name", "setting"].map(|name| (name.to_owned(), Ty::TEXT));
                 let rows = self.settings.all().iter().map(|(name, value)| vec![text(name), text(value)]);
@@ -238,7 +239,10 @@ impl Session {
         query: &CatalogQuery,
         values: &[Scalar],
     ) -> Result<Rows, Fault> {
-        let database = database(&self.broker, &self.settings, self.database, &self.user);
+        let mut database = database(&self.broker, &self.settings, self.database, &self.user);
+        if self.settings.get(Dialect::OPTION).is_none() {
+            database.settings.extend(self.setting(Dialect::OPTION));
+        }
         let (query, values) = (query.clone(), values.iter().map(catalog_value).collect::<Vec<_>>());
         let work = move |stop: &(dyn Fn() -> Result<(), SqlError> + Sync), budget: &dyn MemoryBudget| {
             let stop = || stop().map_err(|error| cluster_pgcatalog::Error::new("57014", error.message));

@@ -274,7 +274,7 @@ impl Session {
         let budget = self.broker.parsing_budget(sql)?;
         let context =
             Context { tables: &*view, budget: Some(&*budget), is_postgres_dialect: self.is_postgres_dialect() };
-        let command = Command::parse(sql, |name| self.settings.get(name).is_some(), context)?;
+        let command = Command::parse(sql, |name| self.setting(name).is_some(), context)?;
         let ends = matches!(command, Command::Commit | Command::Rollback | Command::Savepoint("ROLLBACK"));
         if self.status == TransactionStatus::Error && !ends {
             let message = "current transaction is aborted, commands ignored until end of transaction block";
