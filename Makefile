@@ -190,7 +190,7 @@ $(TARGET)/seaweedfs/bin/weed:
 # Three generators, for DURATION seconds each.
 test-sql: $(OPTIMISED) $(VENV)/ready
 	@sh .ci/packages test
-	for generator in subqueries dates postgres; do $(TESTS_PATH) $(VENV)/bin/python -m system.query.random_$$generator \
+	for generator in postgres subqueries dates; do $(TESTS_PATH) $(VENV)/bin/python -m system.query.random_$$generator \
 	    --gamay $(GAMAY) --seconds $(or $(DURATION),400) $(addprefix --seed=,$(SEED)) || exit 1; done
 
 # Each client has an environment of its own, because they need different versions of the same libraries.

@@ -108,6 +108,10 @@ pub trait Aggregate: Send + Sync + Debug {
     fn is_parameter(&self, at: usize, _literals: &[Option<Scalar>]) -> bool {
         at >= *self.arguments().end()
     }
+    /// If not, the planner refuses a call that has any.
+    fn takes_parameters(&self) -> bool {
+        true
+    }
     fn state_kind(&self, _params: &[Scalar]) -> Result<StateKind> {
         Ok(StateKind { family: self.name(), parameters: Vec::new() })
     }

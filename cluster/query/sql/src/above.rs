@@ -9,6 +9,7 @@ use crate::optimizer::eager::Eager;
 use crate::optimizer::guards::guard_arguments;
 use crate::optimizer::join_order;
 use crate::optimizer::optimize::exactly_optimized;
+use crate::optimizer::prepare::prepare;
 use crate::optimizer::shared_plans::SharedPlans;
 use crate::plan::LeafQuery;
 use crate::pushdown::extract::Extractor;
@@ -46,7 +47,7 @@ pub fn over_leaves(
     crate::depth::check_conjuncts(&plan)?;
     let failed = |e| from_datafusion(e, ErrorCode::QueryPlanning);
     let mut shared = SharedPlans::default();
-    let plan = shared.add_with_queries(plan, repeated_ctes).map_err(failed)?;
+    let plan = shared.add_with_queries(prepare(plan).map_err(failed)?, repeated_ctes).map_err(failed)?;
     let plan = decorrelate(plan, &mut shared, registry).map_err(failed)?;
     // Our analyzer typed the expressions; this adds what only DataFusion knows: window frames and the like.
     let coerce = |plan| TypeCoercion::new().analyze(plan, &ConfigOptions::default());

@@ -1,6 +1,9 @@
 //! What a protocol may want to know about a plan besides its columns.
 
 use crate::plan::Plan;
+use shard_plan::datetime::calendar::DAY;
+use shard_plan::datetime::parse_timestamp;
+use shard_plan::datetime::postgres::TimeLiteral;
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, RwLock, Weak};
 
@@ -56,4 +59,14 @@ impl Descriptions {
         let entries = self.0.read().unwrap_or_else(PoisonError::into_inner);
         entries.get(&Arc::as_ptr(plan).addr()).map(|(_, description)| description.clone()).unwrap_or_default()
     }
+}
+
+/// The properties of a string that decide whether PostgreSQL reads it as another time, as bits. A warning is cached with
+/// its plan, so strings that differ in them must not share one.
+pub(crate) fn time_literal_form(text: &str) -> u8 {
+    let text = text.trim();
+    let has_year = text.len() >= 8 && text.bytes().take(4).all(|byte| byte.is_ascii_digit());
+    let Some(Ok(time)) = has_year.then(|| TimeLiteral::parse(text)) else { return 0 };
+    let is_read_alike = text.parse::<i64>().is_err() && parse_timestamp(text) == Some(time.local);
+    u8::from(time.zone.is_some()) | u8::from(time.local.rem_euclid(DAY) != 0) << 1 | u8::from(!is_read_alike) << 2
 }

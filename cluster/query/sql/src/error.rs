@@ -98,6 +98,11 @@ fn first_paragraph(text: &str) -> String {
             return advice.to_owned();
         }
     }
+    if text.contains("Aggregate functions are not allowed in the WHERE clause") {
+        return "Aggregate functions are not allowed in the WHERE clause; use HAVING, or compute the aggregate of an outer \
+                query in a query in FROM"
+            .to_owned();
+    }
     if text.contains("does not support logical expression") {
         return "a subquery is not supported in this place; move it to SELECT or WHERE, or rewrite it as a join".to_owned();
     }

@@ -8,7 +8,7 @@ use crate::analyzer::session::Session;
 use crate::catalog::{TableCatalog, TableInfo};
 use crate::checkpoint::{copy, interruptible, planning_bytes, when_slow};
 use crate::depth;
-use crate::description::{Description, Descriptions, ResultType};
+use crate::description::{Description, Descriptions, ResultType, time_literal_form};
 use crate::error::{Result, SqlError, from_datafusion};
 use crate::optimizer::cardinality::Estimator;
 use crate::optimizer::parameters::{has_unbound, parameterized};
@@ -22,6 +22,7 @@ use crate::syntax::places;
 use crate::syntax::rewrite::{OutputName, Rewriter};
 use crate::traverse::TraversePlan;
 use crate::typing::type_of;
+use cluster_statement::lexer::Token;
 use cluster_statement::params::CLOCK;
 use cluster_statement::{PlanCache, QueryOptions, Shape, Statement, params, shape, split};
 use cluster_types::{Dialect, ErrorCode, feature_level};
@@ -214,7 +215,7 @@ impl Planner {
     }
 
     fn find(&self, statement: Statement, profile: Profile, catalog: &dyn TableCatalog) -> Result<Begun> {
-        let mut shape = Shape::of(&statement.sql, &statement.tokens, context(&statement.options, profile));
+        let mut shape = shape_of(&statement.sql, &statement.tokens, &statement.options, profile);
         if let Some(plan) = self.cache.get(&mut shape)
             && current(&plan, catalog)?
         {
@@ -238,7 +239,7 @@ impl Planner {
         let now_ms = cluster_types::clock::now_ms();
         let options = std::mem::take(&mut statement.options);
         let text = statement.sql.clone();
-        let mut shape = Shape::of(&text, &statement.tokens, context(&options, profile));
+        let mut shape = shape_of(&text, &statement.tokens, &options, profile);
         let fresh = self.fresh(&mut statement, profile, &options, catalog, now_ms);
         let is_postgres = options.get(Dialect::OPTION).is_some_and(|name| name == Dialect::Postgres.name());
         let differences = match options.get(COMPARE_WITH_POSTGRES).filter(|_| !is_postgres) {
@@ -508,6 +509,14 @@ fn current(plan: &Plan, catalog: &dyn TableCatalog) -> Result<bool> {
         }
     }
     Ok(true)
+}
+
+fn shape_of<'s>(sql: &'s str, tokens: &[Token], options: &QueryOptions, profile: Profile) -> Shape<'s> {
+    let mut shape = Shape::of(sql, tokens, context(options, profile));
+    if options.get(COMPARE_WITH_POSTGRES).is_some() {
+        shape.refine(time_literal_form);
+    }
+    shape
 }
 
 /// What a plan depends on besides its text and its tables.

@@ -13,16 +13,18 @@ use std::collections::HashMap;
 pub struct Shape<'s> {
     /// The shape behind what else a plan depends on.
     key: Vec<u8>,
-    literals: Vec<Literal>,
+    literals: Vec<Literal<'s>>,
     values: Vec<Value<'s>>,
 }
 
 /// A literal of the text, or all of an IN list: the place of its values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Literal {
+struct Literal<'s> {
     start: usize,
     end: usize,
     list: bool,
+    /// As a `numeric`, `1.50` is not `1.5`.
+    written: &'s str,
 }
 
 /// A value as the text has it.
@@ -47,6 +49,8 @@ enum Class {
 
 /// Stands in a key where a literal is a parameter; no UTF-8 text and no [`Class`] has it.
 const PARAMETER: u8 = 0xff;
+/// Precedes the text of a literal in a key.
+const WRITTEN: u8 = 0xfe;
 
 impl<'s> Shape<'s> {
     /// `key` holds everything besides the text that a plan depends on, table versions excepted.
@@ -63,7 +67,8 @@ impl<'s> Shape<'s> {
                 && let Some((class, next)) = in_list(sql, tokens, at, &mut values)
             {
                 key.extend_from_slice(&[b'(', 0, b'*', class as u8, b')', b' ']);
-                literals.push(Literal { start, end: values.len(), list: true });
+                let written = &sql[token.start..tokens[next - 1].end];
+                literals.push(Literal { start, end: values.len(), list: true, written });
                 at = next;
                 continue;
             }
@@ -72,7 +77,7 @@ impl<'s> Shape<'s> {
                 Some(value) => {
                     key.extend_from_slice(&[0, b'?', value.class() as u8, b' ']);
                     values.push(value);
-                    literals.push(Literal { start, end: start + 1, list: false });
+                    literals.push(Literal { start, end: start + 1, list: false, written: token.text(sql) });
                 }
                 None => {
                     let from = copied.take().unwrap_or(token.start);
@@ -93,6 +98,14 @@ impl<'s> Shape<'s> {
             at += 1;
         }
         Shape { key, literals, values }
+    }
+
+    /// Tells shapes apart by properties of their strings. `flags` gives those of one string as bits.
+    pub fn refine(&mut self, flags: impl Fn(&str) -> u8) {
+        for literal in &self.literals {
+            let of_value = |value: &Value<'_>| if let Value::Text(text) = value { flags(text) } else { 0 };
+            self.key.push(self.values[literal.start..literal.end].iter().map(of_value).fold(0, |all, one| all | one));
+        }
     }
 
     pub fn key(&self) -> &[u8] {
@@ -126,7 +139,14 @@ impl<'s> Shape<'s> {
             }
             self.key.push(u8::from(literal.list));
             self.key.extend_from_slice(&(literal.end - literal.start).to_le_bytes());
-            for value in &self.values[literal.start..literal.end] {
+            let values = &self.values[literal.start..literal.end];
+            if values.iter().any(|value| matches!(value, Value::Double(_))) {
+                self.key.push(WRITTEN);
+                self.key.extend_from_slice(&literal.written.len().to_le_bytes());
+                self.key.extend_from_slice(literal.written.as_bytes());
+                continue;
+            }
+            for value in values {
                 self.key.push(value.class() as u8);
                 match value {
                     Value::Int(v) => self.key.extend_from_slice(&v.to_le_bytes()),

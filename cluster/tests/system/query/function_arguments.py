@@ -1,5 +1,6 @@
 """No function accepts an argument or a clause and ignores it."""
 
+import itertools
 import re
 
 from system.query.sql_tables import Database
@@ -73,6 +74,10 @@ CLAUSES = [
     "ntile(2, 3) OVER (ORDER BY k)",
     f"dateTrunc('day', {T}, 'SECONDS')",
     "sum(k, 2)",
+    "max(k, 0)",
+    "percentileCont(k, 0.5, 'junk')",
+    "max(k, 2) OVER ()",
+    "any_value(k ORDER BY k DESC)",
     "array_agg(k) RESPECT NULLS",
 ]
 
@@ -106,6 +111,22 @@ def test_one_argument_too_many_is_refused(args):
         assert not accepted, accepted
 
 
+def test_aggregates_refuse_extra_arguments(args):
+    rows = "FROM (VALUES (1, 'b', 10), (2, 'a', 20)) AS v(x, s, t)"
+    with Database(shared_node(args.gamay)) as db:
+        listed = db.query("SELECT name, syntax, example FROM system.functions WHERE kind = 'aggregate' LIMIT 9999")
+        calls = [(name, call) for name, syntax, call in listed if syntax.startswith(f"{name}(") and "..." not in syntax]
+        # It counts tuples of any length.
+        calls.remove(("distinctcount", "distinctcount(x)"))
+        assert len(calls) > 60, len(calls)
+        accepted = []
+        for (name, call), extra in itertools.product(calls, (", 7" * 4, ", 'junk'" * 4)):
+            longer = re.sub(rf"\b({name}\((?:[^()]|\([^()]*\))*)\)", rf"\1{extra})", call)
+            if not isinstance(db.query(f"SELECT {longer} {rows}"), str):
+                accepted.append(longer)
+        assert not accepted, "\n".join(accepted)
+
+
 def test_clauses_without_a_meaning_are_refused(args):
     with Database(shared_node(args.gamay)) as db:
         accepted = [
@@ -126,5 +147,6 @@ def test_arguments_as_pinot_converts_them(args):
                 f"{pinot} dateTimeConvert(ms / 1000, '1:SECONDS:EPOCH', '1:DAYS:EPOCH', '1:DAYS') FROM quotients",
                 [[19753]],
             ),
+            (f"{pinot} distinctCountOffHeap(ms, 'initialCapacity=100') FROM quotients", [[1]]),
             (f"{pinot} bitMask(64), bitExtract(ms, 64), bitExtract(ms, 0) FROM quotients", [[0, 0, 1]]),
         )

@@ -29,6 +29,10 @@ DIFFERENT = [
     "SELECT timestamp '2024-01-02' - timestamp '2024-01-01 22:30'",
     "SELECT 0.1 + 0.2 = 0.3",
     "SELECT 1 | 2 & 4",
+    "SELECT nullif('1.5 weeks', NULL::interval)",
+    "SELECT '1 mon' BETWEEN '1 day'::interval AND '3m'",
+    "SELECT percentile_disc(0.5) WITHIN GROUP (ORDER BY id) / 4 FROM edges",
+    "SELECT count(*) FROM edges WHERE id + 9007199254740992 = ANY(ARRAY[0::float8, 9007199254740993])",
     "SELECT count(*) FROM edges GROUP BY text_1 ORDER BY 1",
 ]
 SAME = [
@@ -82,6 +86,14 @@ STATEMENTS = [
     "SELECT * FROM (SELECT interval '1 day' k) a JOIN (SELECT interval '24 hours' k) b USING (k)",
     "SELECT date '2024-02-01' + interval '1 month - 1 day', date_trunc(NULL, now()), 'a' ~ NULL",
     "SELECT 1e23::float8::text, 1700999936::real::text, 1e22::float8::text",
+    "SELECT 100000001490116.125::float8::text, 0.00025::float8::text, 1200::real::text, 0::float8::text",
+    "SELECT id FROM edges WHERE id = ANY (((SELECT id + 1 FROM edges WHERE id < 3))) ORDER BY 1",
+    "SELECT id = ANY('{}'::int[]), id < ALL(ARRAY[]::bigint[]), id = ANY('{}') FROM edges WHERE id = 1",
+    "SELECT id, string_agg(text1, ',') OVER (ORDER BY id DESC) FROM edges ORDER BY id",
+    "SELECT -(-2147483648), -(2147483648), -(-(-1.50)), - (-9223372036854775808)",
+    # The second must not get the plan of the first.
+    "SELECT 2.5::text",
+    "SELECT 2.50::text",
     "SELECT DISTINCT ON (boolean1) boolean1, id FROM edges ORDER BY boolean1, id DESC",
     "SELECT sum(id), min(text1), avg(id), array_agg(id), string_agg(text1, ',') FROM edges WHERE id < 0",
 ]
@@ -143,6 +155,12 @@ def test_statements_agree_with_postgres_or_warn(args):
             ):
                 problems.append(f"{sql}\n    {result.error or result.warnings}")
         assert not problems, "\n".join(problems)
+        for sql in ("SELECT timestamp1::timestamp(0) FROM edges", "SELECT text1::char(1) FROM edges"):
+            assert "not supported" in gamay.run(sql).error and "a cast to" in default.run(sql).warnings[0], sql
+        for time, warns in (("2024-01-31 10:00:00", False), ("2024-01-31 10:00:00+02", True), ("20240131", True)):
+            assert bool(default.run(f"SELECT id FROM edges WHERE timestamp1 > '{time}'").warnings) == warns, time
+        assert "before ANY" in gamay.run("SELECT integer_1 = ANY('{}') FROM edges").error
+        assert "cannot be matched" in gamay.run("SELECT id = ANY('{}'::text[]) FROM edges").error
         assert "dialect = 'postgres'" in default.run("SELECT json1->>'a' FROM edges").error
 
         for value in PARAMETERS:
@@ -181,7 +199,11 @@ def test_each_scope_chooses_the_dialect(args):
                     session.rows(sql)
                 [answer] = session.rows("SELECT substr('ab', 1, 2), 'Ann' LIKE 'ann%'")
                 name = {("ab", "f"): "postgres", ("b", "f"): "gamay", ("b", "t"): "pinot"}[tuple(answer)]
-                return name + "!" * len(session.warnings)
+                marks = "!" * len(session.warnings)
+                assert session.rows("SHOW dialect") == [[name]]
+                same = f"SELECT current_setting('dialect'), set_config('gamay.dialect', '{name}', false)"
+                assert session.rows(same) == [[name, name]]
+                return name + marks
 
         assert f"{port_url(node, 'gamay_postgres').split('@')[1]}\n" in node.output()
         assert [dialect(), dialect("postgres"), dialect("gamay_postgres")] == ["gamay!", "gamay!", "postgres"]
@@ -205,6 +227,9 @@ def test_each_scope_chooses_the_dialect(args):
         with Session(port_url(node, "gamay_postgres")) as session:
             assert session.rows("SELECT current_database()") == [["gamay_postgres"]]
             assert "unknown" in session.run("SET dialect = 'oracle'").error
+            for name, value in (("dialect", "gamay"), ("TimeZone", "Asia/Tokyo")):
+                assert "use SET" in session.run(f"SELECT set_config('{name}', '{value}', false)").error
+            assert session.rows("SELECT set_config('TimeZone', 'UTC', false)") == [["UTC"]]
             assert "not recognized" in session.run("SET TIME ZONE 'Mars/Olympus'").error
         with pytest.raises(psycopg.OperationalError, match="unknown"):
             Session(port_url(node, "gamay?options=-c%20dialect%3Doracle"))

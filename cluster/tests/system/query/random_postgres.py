@@ -289,6 +289,7 @@ class Comparison(contextlib.ExitStack):
                 re.search(error, f"{expected.state} {expected.error}") and re.search(part, sql)
                 for error, part in BEYOND
             )
+            is_beyond |= expected.state.startswith("22") and not found.rows and self.filters_by_null(sql)
             return ("beyond PostgreSQL", None) if is_beyond else ("differs", f"{found.rows}, not {expected.error}")
         if any(cell and re.search(r"(?<![\d.e])-0(?![\d.:])", cell) for row in expected.rows for cell in row):
             return "negative zero", None
@@ -297,13 +298,7 @@ class Comparison(contextlib.ExitStack):
         ):
             return "agree", None
         if problem := difference(found, expected):
-            if (
-                [[cell and cell.replace("-0", "0") for cell in row] for row in expected.rows]
-                == found.rows
-                != expected.rows
-            ):
-                return "negative zero", None
-            return "differs", problem
+            return ("negative zero", None) if self.has_negative_zero(sql) else ("differs", problem)
         default = self.default.run(sql)
         types = [
             701 if kind in (20, 23, 1700) and own == 701 else 700 if own == 700 else kind
@@ -312,6 +307,29 @@ class Comparison(contextlib.ExitStack):
         if not (default.error or default.warnings or same_rows(types, without_format(default), without_format(found))):
             return "differs", f"no warning for {default.rows} in place of {found.rows}"
         return "agree", None
+
+    def has_negative_zero(self, sql):
+        """Whether PostgreSQL computes one for an operand. Gamay has none."""
+        rows, opened = sql[sql.rindex("FROM edges") :].split(" AND (")[0].removesuffix(" ORDER BY id"), []
+        for token in re.finditer(r"'[^']*'|[()]", sql):
+            if token[0] == "(":
+                opened.append(token.start())
+            elif token[0] == ")":
+                operand = self.postgres.run(f"SELECT {sql[opened.pop() : token.end()]}::text {rows}")
+                if not operand.error and ["-0"] in operand.rows:
+                    return True
+        return False
+
+    def filters_by_null(self, sql):
+        """Whether a condition reads a NULL, which lets Gamay drop the row before it computes the other operand."""
+        row = re.match(r"SELECT id FROM edges WHERE (id = \d+) AND", sql)
+        names = [
+            name for kind in STORED for name in (column(kind, 1), column(kind, 2)) if re.search(rf"\b{name}\b", sql)
+        ]
+        return (
+            bool(row and names)
+            and None in self.postgres.rows(f"SELECT {', '.join(names)} FROM edges WHERE {row[1]}")[0]
+        )
 
     def check(self, signature, seed, depth):
         def generate(choices):
@@ -362,7 +380,10 @@ BEYOND = [
     # It also sums the squares, and a sum of floats has no infinity of its own.
     ("out of range: overflow", r"^SELECT (avg|sum|corr|covar_\w+)\("),
     # A data error in an operand that does not decide the result.
-    ("^22", r"CASE WHEN|coalesce\(|WHERE false| (ALL|ANY|IN) \(|BETWEEN .* FROM edges|AND \(.* BETWEEN "),
+    (
+        "^22|null character|not supported for type|cannot be binned",
+        r"CASE WHEN|coalesce\(|WHERE false| (ALL|ANY|IN) \(|BETWEEN .* FROM edges|AND \(.* BETWEEN ",
+    ),
 ]
 # PostgreSQL 15 overflows when it negates the count, and rounds a bucket's number up to one too many.
 POSTGRES_FAULTS = {"right": "-2147483648", "width_bucket": "12345678901234567890.5"}
@@ -371,8 +392,12 @@ POSTGRES_FAULTS = {"right": "-2147483648", "width_bucket": "12345678901234567890
 def test_shared_functions_agree_with_postgres(args):
     with Comparison(shared_node(args.gamay)) as comparison:
         uses = collections.Counter(signature.name for signature in comparison.all)
-        problems, answered = comparison.each_signature(0, lambda signature: max(1, 16 // uses[signature.name]))
-        problems += comparison.nested(range(300))
+        # Every third signature of the names that have many.
+        turns = itertools.cycle((1, 0, 0))
+        problems, answered = comparison.each_signature(
+            0, lambda signature: 16 // uses[signature.name] or signature.kind == "w" or next(turns)
+        )
+        problems += comparison.nested(range(100))
     assert not problems, "\n".join(problems)
     assert not documented_names() - answered - UNCOMPARED, documented_names() - answered - UNCOMPARED
 

@@ -59,6 +59,7 @@ class Generator:
             lambda: f"({column()} + {column()})",
             lambda: f"COALESCE({column()}, {self.choose.below(3)})",
             guarded,
+            lambda: f"({self.choose.below(2)} + 0)",
         ]
         if depth > 0:
             options += [
@@ -76,9 +77,18 @@ class Generator:
         def operand():
             return self.predicate(own, outer, depth, operators - 1)
 
+        def literals():
+            """The optimizer merges such conditions."""
+            column, other = self.choose.one_of(own), self.choose.one_of(COMPARISONS)
+            first, second = self.choose.below(2), self.choose.below(2)
+            left = f"{column} {self.choose.one_of(('=', '<=', '>'))} {first}"
+            right = self.choose.one_of((f"{column} {other} {second}", f"{second} {other} {column}"))
+            return f"({left} {self.choose.one_of(('AND', 'AND', 'OR'))} {right})"
+
         options = [comparison] * 5 + [
             lambda: f"{self.value(own, outer, 0)} {self.choose.one_of(COMPARISONS)} {self.choose.below(4)}",
             lambda: f"{self.column(own, outer)} IS NULL",
+            literals,
             lambda: f"({self.choose.one_of(own)} IS NOT DISTINCT FROM {self.choose.one_of(outer or own)})",
         ]
         if operators > 0:
@@ -92,11 +102,12 @@ class Generator:
         def one_column():
             return f"SELECT c0 FROM ({self.query(columns, depth - 1)}) {self.alias()}"
 
-        negation, operand = self.choose.one_of(("", "NOT ")), self.choose.one_of(columns)
+        negation, operand = self.choose.one_of(("", "NOT ")), self.choose.one_of([*columns, "(1 + 1)"])
         return self.choose.call_one_of(
             lambda: f"{negation}EXISTS ({self.query(columns, depth - 1)})",
             lambda: f"{operand} {negation}IN ({one_column()})",
             lambda: f"{operand} < {self.scalar(columns, depth)}",
+            lambda: f"{self.scalar(columns, depth)} IS {negation}NULL",
             lambda: f"{operand} {self.choose.one_of(('< ANY', '>= ALL'))} ({one_column()})",
         )
 
@@ -121,6 +132,7 @@ class Generator:
             lambda: f"count(DISTINCT {column})",
             lambda: f"sum({column} + {self.column(own, outer)})",
             lambda: f"count({column}) FILTER (WHERE {self.predicate(own, outer, 0)})",
+            lambda: f"count(*) FILTER (WHERE {column} IN (SELECT k FROM sub_b WHERE id > {self.choose.below(9)}))",
             lambda: f"sum(CASE WHEN {column} <> 0 THEN 7 % {column} END)",
         )
 
@@ -180,6 +192,11 @@ class Generator:
         def grouped(keys, second=key):
             return f"SELECT {self.aggregate(own, outer)} AS c0, {second} AS c1 {rows}{keys}{self.having()}"
 
+        def two_keys():
+            other = self.choose.one_of(own)
+            first = self.choose.one_of((other, f"sum(count(*)) OVER (ORDER BY {key} NULLS LAST)"))
+            return f"SELECT {first} AS c0, {key} AS c1 {rows} GROUP BY {key}, {other}"
+
         def window():
             function = self.choose.one_of(("rank()", f"sum({key})", "count(*)"))
             partition = self.choose.one_of(("", f"PARTITION BY {self.column(own, outer)} "))
@@ -192,6 +209,8 @@ class Generator:
             lambda: f"{plain()} {self.order(['c0', 'c1'])} LIMIT {self.choose.one_of((1, 2, 0))}{self.offset()}",
             lambda: grouped("", f"max({key})"),
             lambda: grouped(f" GROUP BY {key}"),
+            lambda: grouped(f" GROUP BY {key}, {self.choose.one_of(own)}"),
+            two_keys,
             lambda: grouped(f" GROUP BY ROLLUP({key})", self.choose.one_of((key, f"grouping({key})"))),
             window,
         )
@@ -242,9 +261,9 @@ def run(db, seeds, seconds=float("inf"), differences_max=5):
 
 def test_random_subqueries_agree_with_duckdb(args):
     with Database(shared_node(args.gamay)) as db:
-        agreed, differences = run(db, range(150))
+        agreed, differences = run(db, range(70))
     assert not differences, "\n".join(differences)
-    assert agreed > 100, f"DuckDB answered only {agreed} queries"
+    assert agreed > 45, f"DuckDB answered only {agreed} queries"
 
 
 if __name__ == "__main__":

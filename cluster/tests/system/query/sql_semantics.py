@@ -70,6 +70,10 @@ SUBQUERIES = [
     "SELECT o.id FROM o JOIN i ON o.id = i.id WHERE (SELECT 20) IN (0, 1, 2, CASE WHEN o.k = 1 THEN 3 ELSE i.v END)",
     "SELECT id, (SELECT max(n) FROM (SELECT count(*) n FROM (SELECT min(v) m, v FROM i WHERE i.id < o.v GROUP BY v) a "
     "WHERE a.m >= o.id GROUP BY a.v) b) FROM o",
+    "SELECT count(*) FILTER (WHERE k IN (SELECT k FROM i)), count(*) FILTER (WHERE k IN (SELECT k FROM i WHERE v > 5)) "
+    "FROM o",
+    "SELECT sum((SELECT max(v) FROM i)), sum((SELECT max(v) FROM o)) FROM o",
+    "SELECT k, (SELECT max(v) FROM i WHERE i.k = o.k), (SELECT max(v) FROM i) FROM o GROUP BY 1, 2, 3",
     # The innermost o hides the outer one.
     "SELECT id, (SELECT count(*) FROM i WHERE i.k >= o.k AND EXISTS "
     "(SELECT 1 FROM o WHERE o.id = i.id AND EXISTS (SELECT 1 FROM i j WHERE j.k = o.k))) FROM o",
@@ -77,8 +81,45 @@ SUBQUERIES = [
     "GROUP BY CUBE(i.v, i.s)) q) FROM o WHERE k = 1",
 ]
 
+KEYS = "(SELECT k FROM o GROUP BY k) a"
+PAIRS = f"(SELECT a.k, i.v, count(*) c FROM {KEYS}, i GROUP BY a.k, i.v) x"
+OUTER_JOIN = "o LEFT JOIN i ON o.k = i.k"
+# What the optimizer may conclude from keys, literals and NOT NULL.
+DEDUCTIONS = [
+    f"SELECT sum(c) FROM {PAIRS} GROUP BY k, v",
+    f"SELECT k, count(*) FROM {PAIRS} GROUP BY k",
+    f"WITH w AS (SELECT * FROM {PAIRS}) SELECT k, count(*) FROM w GROUP BY k",
+    f"SELECT DISTINCT k FROM {PAIRS}",
+    f"SELECT DISTINCT k FROM (SELECT DISTINCT a.k, i.v FROM {KEYS}, i) x",
+    f"SELECT k, v FROM {PAIRS} ORDER BY k, v DESC NULLS LAST LIMIT 2",
+    f"SELECT count(*) FROM o JOIN {PAIRS} ON o.k = x.k",
+    f"SELECT count(*) FROM o LEFT JOIN {PAIRS} ON o.k = x.k",
+    f"SELECT sum(count(*)) OVER (ORDER BY a.k) FROM {KEYS}, i GROUP BY a.k, i.v",
+    f"SELECT o.id FROM {OUTER_JOIN} WHERE o.id = 1 AND o.id = 1",
+    f"SELECT o.id = 1 AND o.id <> 1 FROM {OUTER_JOIN}",
+    f"SELECT count(*) FROM (SELECT o.id FROM {OUTER_JOIN} WHERE o.id = 4) x WHERE id = 4",
+    f"SELECT o.k + 1, count(*) FROM {OUTER_JOIN} GROUP BY ROLLUP(o.k + 1)",
+    "SELECT o.id FROM o JOIN i ON o.k = i.k AND 1 = i.k AND o.k = 1",
+    "SELECT o.id FROM o JOIN i ON o.id = i.id AND o.id >= 2 AND 2 < o.id",
+    "SELECT r FROM (SELECT r, 2 a FROM (SELECT row_number() OVER () r FROM o) p) q WHERE a = r AND r = 2",
+    *(
+        f"SELECT o.id FROM {OUTER_JOIN} WHERE {operand} NOT IN (SELECT k FROM i)"
+        for operand in ("1 + 2", "COALESCE(3, o.k)", "(SELECT id FROM o WHERE id = 3)", "o.k + 2")
+    ),
+    "SELECT x, count(*) FROM o LEFT JOIN (SELECT (SELECT 1 WHERE false) x, count(*) c FROM o GROUP BY 1) q "
+    "ON q.c = o.id GROUP BY x",
+    "SELECT (SELECT 1 WHERE false) IS NULL",
+    "SELECT id, (SELECT row_number() OVER () FROM i WHERE id < 0) FROM o",
+    "SELECT id FROM o WHERE (SELECT 1 FROM i WHERE id < 0) IS NULL",
+    "SELECT id, x IS NULL FROM (SELECT id, (SELECT 1 FROM i WHERE i.id = o.k + 4) x FROM o) q",
+    "WITH w AS (SELECT DISTINCT (SELECT 1 WHERE false) x FROM o) SELECT a.x IS NULL, b.x FROM w a, w b",
+]
+
 NESTED = functools.reduce(lambda inner, n: f"COALESCE({inner}, o.k + i.k + {n})", range(18), "o.v")
 GUARDS = [
+    "SELECT id FROM o WHERE CASE WHEN 'all' = 'all' THEN true ELSE id = CAST('all' AS INT) END",
+    "SELECT COALESCE(o.id, CAST('x' AS INT)) FROM o JOIN i ON o.id = i.id",
+    "SELECT CASE WHEN id > 0 THEN id ELSE CAST('x' AS INT) END FROM o",
     f"SELECT {NESTED} FROM o JOIN i ON o.id = i.id",
     "SELECT COALESCE(o.k + i.id * 0, 5, i.v % (i.id - 3)) FROM o JOIN i ON o.id = i.id",
     "SELECT COALESCE(o.v, CASE WHEN i.id > 0 THEN 7 % (o.id - 1) END) FROM o JOIN i ON o.id = i.id",
@@ -97,6 +138,9 @@ SET_OPERATIONS = [
 ]
 
 WITH_QUERIES = [
+    "WITH w AS (SELECT o.id, c FROM o, LATERAL (SELECT count(*) c FROM i WHERE i.k < o.k) q) SELECT o.id FROM o JOIN "
+    "(SELECT a.c FROM w a JOIN LATERAL (SELECT id FROM w WHERE c = 0) b ON TRUE "
+    "UNION ALL SELECT id FROM i) u ON o.id = c",
     "WITH g AS (SELECT k, count(v) c FROM i GROUP BY k) "
     "SELECT k FROM g WHERE c <> 0 AND 100 % c > 0 UNION ALL SELECT k FROM g",
     "WITH g AS (SELECT k, sum(v) t, min(s) m FROM i GROUP BY k) SELECT k FROM g WHERE t = (SELECT max(t) FROM g)",
@@ -109,6 +153,19 @@ WITH_QUERIES = [
 SAMPLE = "WITH r AS (SELECT id, rand() AS x FROM i)"
 # DuckDB refuses these, or departs from the standard.
 BY_THE_STANDARD = [
+    ("SELECT count(*) FROM (SELECT DISTINCT o.id, rand() FROM o JOIN i ON o.k = i.k) q", [[8]]),
+    ("SELECT CASE WHEN id > 1 THEN id ELSE CAST('x' AS INT) END FROM o", "cannot cast"),
+    (
+        "SELECT c, n FROM (SELECT a.k, c, count(*) n FROM (SELECT k, count(*) c FROM o GROUP BY k) a "
+        "JOIN i ON a.k = i.k GROUP BY a.k, c) z WHERE k = 1 GROUP BY k",
+        [[2, 3]],
+    ),
+    (
+        "SELECT listagg(s, '') OVER w, array_agg(id) OVER (w ROWS 1 PRECEDING), listagg(s, '' ORDER BY s) OVER w "
+        "FROM o WHERE id IN (1, 2, 4) WINDOW w AS (ORDER BY id DESC) ORDER BY id LIMIT 1",
+        [["abba", [2, 1], "aabb"]],
+    ),
+    ("SELECT k, c FROM (SELECT k, count(*) c FROM o GROUP BY k) x WHERE k = 1 GROUP BY k", [[1, 2]]),
     ("SELECT count(*) FROM o WHERE EXISTS (SELECT 1 FROM i WHERE i.k = o.k GROUP BY ROLLUP(i.k))", [[6]]),
     ("SELECT DISTINCT (SELECT count(*) FROM i a LEFT JOIN i b ON a.id = b.id AND b.k = o.k) FROM o", [[7]]),
     ("SELECT (SELECT v FROM i WHERE i.k = o.k) FROM o", "more than one row"),
@@ -166,6 +223,13 @@ BY_THE_STANDARD = [
         "SELECT count(*) FROM (SELECT * FROM w LIMIT 1) a, (SELECT * FROM w LIMIT 2) b",
         [[2]],
     ),
+    (
+        "SELECT kk, c FROM o, LATERAL (SELECT o.k kk, count(*) c FROM i GROUP BY ROLLUP(o.k)) q "
+        "WHERE id = 2 ORDER BY 1",
+        [[2, 7], [None, 7]],
+    ),
+    ("SELECT k, (SELECT count(*) FROM i WHERE i.v < max(o.v)) FROM o GROUP BY k", "aggregate of an outer query"),
+    ("SELECT array(SELECT k FROM o)", "array_agg"),
     ("SELECT (SELECT sum(o.v) FROM i) FROM o", "reads only outer columns"),
     ("SELECT k, (SELECT count(*) FROM i WHERE i.v = o.v) FROM o GROUP BY k", "GROUP BY"),
     ("SELECT 1 FROM o RIGHT JOIN LATERAL (SELECT o.k FROM i) q ON TRUE", "LATERAL"),
@@ -195,7 +259,7 @@ def check(db, options=""):
         oracle.execute(f"CREATE TABLE {name} (id INT, k INT, v INT, s VARCHAR, tags VARCHAR[])")
         oracle.executemany(f"INSERT INTO {name} VALUES (?, ?, ?, ?, ?)", rows)
     failures = []
-    for sql in SUBQUERIES + GUARDS + SET_OPERATIONS + WITH_QUERIES:
+    for sql in SUBQUERIES + DEDUCTIONS + GUARDS + SET_OPERATIONS + WITH_QUERIES:
         found, expected = db.query(options + sql), [list(row) for row in oracle.execute(sql).fetchall()]
         if not isinstance(found, str) and "FROM o ORDER BY" not in sql:
             found, expected = sorted(found, key=repr), sorted(expected, key=repr)
@@ -248,6 +312,12 @@ def test_a_date_column_in_a_time_zone(args):
             ("min(toEpochDays(d)), min(year(d)), min(CAST(d AS LONG)) FROM zoned", [[19723, 2024, 1704067200000]]),
             ("count(*) FROM zoned WHERE d = 1704067200000 AND d = '2024-01-01'", [[1]]),
             ("count(*) FROM zoned WHERE d - (now() - 1000) < 0", [[3]]),
+            ("min(to_char(date_trunc('month', d), 'YYYY-MM-DD')) FROM zoned", [["2024-01-01"]]),
+            ("max(to_char(datebin('P1D', d, DATE '2024-01-01'), 'MM-DD HH24')) FROM zoned", [["11-04 00"]]),
+            ("listagg(d, ' '), listagg(d, ' ' ORDER BY d) FROM zoned", [[" ".join(days)] * 2]),
+            ("max(d - '2024-01-01') FROM zoned", [[308]]),
+            ("percentile_disc(0.5) WITHIN GROUP (ORDER BY d) - min(d) FROM zoned", [[307]]),
+            ("min(x - DATE '2023-12-31') FROM (SELECT NULL x UNION ALL SELECT d FROM zoned) q", [[1]]),
             (frame.format(1), [[1], [1], [2]]),
             (frame.format("INTERVAL '1' DAY"), [[1], [1], [2]]),
             ("count(coalesce(d + INTERVAL '1' HOUR, NULL + INTERVAL '1' DAY)) FROM zoned", [[3]]),

@@ -28,6 +28,10 @@ impl Aggregate for Avg {
         &["avgmv", "mean"]
     }
 
+    fn takes_parameters(&self) -> bool {
+        false
+    }
+
     fn resolve(&self, args: &[Type], _params: &[Scalar]) -> Result<AggregateSignature> {
         let arg = number_type("avg", args[0])?;
         let mut state = match arg.data {

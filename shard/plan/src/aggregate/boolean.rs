@@ -36,6 +36,10 @@ impl Aggregate for BoolFold {
         }
     }
 
+    fn takes_parameters(&self) -> bool {
+        false
+    }
+
     fn resolve(&self, args: &[Type], _params: &[Scalar]) -> Result<AggregateSignature> {
         if !matches!(args[0].data, DataType::Boolean | DataType::Int) {
             return Err(wrong_args(self.name(), "a BOOLEAN", args));

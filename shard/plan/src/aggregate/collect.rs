@@ -1,7 +1,7 @@
 //! ARRAYAGG and LISTAGG: the values of a group as an array, or joined by a separator.
 //!
 //! State: one column `values`, a list in ascending order (SQL leaves the order open; a fixed one makes the answer the same
-//! however rows are cut). A group without values is NULL.
+//! however rows are cut), or with [`ROW_ORDER`] in the order of the rows. A group without values is NULL.
 
 use super::distinct::DistinctSets;
 use super::rows::{column, required, text_param, unnest};
@@ -25,6 +25,17 @@ pub struct ArrayAgg;
 #[derive(Debug)]
 pub struct ListAgg;
 
+/// A last parameter that keeps the values in the order of the rows, as an ordered window needs.
+pub const ROW_ORDER: &str = "gamay_row_order";
+
+/// The other parameters, and whether [`ROW_ORDER`] follows them.
+fn split_order(params: &[Scalar]) -> (&[Scalar], bool) {
+    match params {
+        [others @ .., Scalar::String(last)] if &**last == ROW_ORDER => (others, true),
+        _ => (params, false),
+    }
+}
+
 fn distinct_param(name: &str, param: Option<&Scalar>) -> Result<bool> {
     match param {
         None => Ok(false),
@@ -47,6 +58,7 @@ impl Aggregate for ArrayAgg {
     }
 
     fn resolve(&self, args: &[Type], params: &[Scalar]) -> Result<AggregateSignature> {
+        let (params, _) = split_order(params);
         if params.len() > 2 {
             return Err(Error::Signature("arrayagg takes a type and distinct after its argument".into()));
         }
@@ -62,7 +74,8 @@ impl Aggregate for ArrayAgg {
     }
 
     fn accumulator(&self, args: &[Type], params: &[Scalar], _result: Type) -> Result<Box<dyn Accumulator>> {
-        collected(element(args, params)?, distinct_param("arrayagg", params.get(1))?, None)
+        let (params, keeps_order) = split_order(params);
+        collected(element(args, params)?, distinct_param("arrayagg", params.get(1))?, keeps_order, None)
     }
 }
 
@@ -76,6 +89,7 @@ impl Aggregate for ListAgg {
     }
 
     fn resolve(&self, _args: &[Type], params: &[Scalar]) -> Result<AggregateSignature> {
+        let (params, _) = split_order(params);
         let Some(separator) = params.first().filter(|_| params.len() <= 2) else {
             return Err(Error::Signature("listagg takes a separator, and perhaps distinct, after its argument".into()));
         };
@@ -91,18 +105,19 @@ impl Aggregate for ListAgg {
 
     fn accumulator(&self, args: &[Type], params: &[Scalar], _result: Type) -> Result<Box<dyn Accumulator>> {
         self.resolve(args, params)?;
+        let (params, keeps_order) = split_order(params);
         let separator = text_param("listagg", &params[0])?.to_owned();
-        collected(Type::STRING, distinct_param("listagg", params.get(1))?, Some(separator))
+        collected(Type::STRING, distinct_param("listagg", params.get(1))?, keeps_order, Some(separator))
     }
 }
 
-fn collected(ty: Type, distinct: bool, separator: Option<String>) -> Result<Box<dyn Accumulator>> {
+fn collected(ty: Type, distinct: bool, keeps_order: bool, separator: Option<String>) -> Result<Box<dyn Accumulator>> {
     let values = if distinct {
         Values::Distinct(DistinctSets::new(ty.arrow())?.into())
     } else {
         Values::All { keys: ValueKeys::new(ty.arrow())?, pairs: Vec::new() }
     };
-    Ok(Box::new(Collected { values, groups: 0, separator }))
+    Ok(Box::new(Collected { values, groups: 0, keeps_order, separator }))
 }
 
 #[derive(Debug)]
@@ -116,6 +131,7 @@ enum Values {
 struct Collected {
     values: Values,
     groups: usize,
+    keeps_order: bool,
     separator: Option<String>,
 }
 
@@ -124,7 +140,11 @@ impl Collected {
         let sorted;
         let (keys, pairs) = match &mut self.values {
             Values::All { keys, pairs } => {
-                keys.sort(pairs);
+                if self.keeps_order {
+                    pairs.sort_by_key(|(group, _)| *group)
+                } else {
+                    keys.sort(pairs)
+                }
                 (&*keys, &*pairs)
             }
             Values::Distinct(sets) => {

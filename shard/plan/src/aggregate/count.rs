@@ -39,6 +39,10 @@ impl Aggregate for CountRows {
         0..=1
     }
 
+    fn takes_parameters(&self) -> bool {
+        false
+    }
+
     fn resolve(&self, args: &[Type], _params: &[Scalar]) -> Result<AggregateSignature> {
         if args.len() > 1 {
             return Err(wrong_args("count", "* or one argument (DISTINCTCOUNT takes several)", args));
@@ -54,6 +58,10 @@ impl Aggregate for CountRows {
 impl Aggregate for CountElements {
     fn name(&self) -> &'static str {
         "countmv"
+    }
+
+    fn takes_parameters(&self) -> bool {
+        false
     }
 
     fn resolve(&self, args: &[Type], _params: &[Scalar]) -> Result<AggregateSignature> {

@@ -86,6 +86,10 @@ impl Aggregate for Covariance {
         2..=2
     }
 
+    fn takes_parameters(&self) -> bool {
+        false
+    }
+
     fn resolve(&self, args: &[Type], _params: &[Scalar]) -> Result<AggregateSignature> {
         for arg in args {
             number_type(self.name(), *arg)?;

@@ -47,6 +47,10 @@ impl Aggregate for DistinctFold {
         }
     }
 
+    fn takes_parameters(&self) -> bool {
+        false
+    }
+
     fn resolve(&self, args: &[Type], _params: &[Scalar]) -> Result<AggregateSignature> {
         let arg = number_type(self.name(), args[0])?;
         let folded = self.fold().resolve(&[arg], &[])?;

@@ -50,6 +50,10 @@ impl Aggregate for Extreme {
         self.aliases
     }
 
+    fn takes_parameters(&self) -> bool {
+        false
+    }
+
     fn resolve(&self, args: &[Type], _params: &[Scalar]) -> Result<AggregateSignature> {
         let ty = match self.only {
             Some(DataType::Long) if matches!(args[0].data, DataType::Int | DataType::Timestamp) => Type::LONG,

@@ -27,6 +27,10 @@ impl Aggregate for MinMaxRange {
         &["minmaxrangemv"]
     }
 
+    fn takes_parameters(&self) -> bool {
+        false
+    }
+
     fn resolve(&self, args: &[Type], _params: &[Scalar]) -> Result<AggregateSignature> {
         let ty = if number_type("minmaxrange", args[0])?.is_integer() { Type::LONG } else { Type::DOUBLE };
         Ok(AggregateSignature {

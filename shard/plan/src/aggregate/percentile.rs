@@ -54,7 +54,7 @@ impl Percentile {
         let name = self.name();
         let percent = match (self, params) {
             (Percentile::Median, []) => return Ok(50.0),
-            (Percentile::Continuous | Percentile::Discrete, [fraction, rest @ ..]) if rest.len() <= 1 => {
+            (Percentile::Continuous | Percentile::Discrete, [fraction] | [fraction, Scalar::Boolean(_)]) => {
                 let fraction = number_param(name, fraction)?;
                 if !(0.0..=1.0).contains(&fraction) {
                     return Err(Error::Signature(format!("{name} takes a fraction from 0 to 1, not {fraction}")));

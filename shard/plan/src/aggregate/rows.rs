@@ -229,6 +229,10 @@ impl<A: Aggregate> Aggregate for Elements<A> {
         self.0.is_parameter(at, literals)
     }
 
+    fn takes_parameters(&self) -> bool {
+        self.0.takes_parameters()
+    }
+
     fn resolve(&self, args: &[Type], params: &[Scalar]) -> Result<AggregateSignature> {
         let counts = self.0.arguments();
         if !counts.contains(&args.len()) {

@@ -91,6 +91,10 @@ impl Aggregate for Shape {
         }
     }
 
+    fn takes_parameters(&self) -> bool {
+        false
+    }
+
     fn resolve(&self, args: &[Type], _params: &[Scalar]) -> Result<AggregateSignature> {
         number_type(self.name(), args[0])?;
         Ok(AggregateSignature {

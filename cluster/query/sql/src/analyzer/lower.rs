@@ -78,7 +78,36 @@ impl Lowering<'_> {
         if let Expr::GroupingSet(set) = expr {
             return self.grouping_set(set);
         }
-        expr.transform_up(|e| self.node(e).map(Transformed::yes).map_err(external)).map(|t| t.data)
+        self.lower_operands_first(expr, false)
+    }
+
+    /// `is_guarded`: the expression is part of a CASE or COALESCE, so no row may need it.
+    fn lower_operands_first(&self, expr: Expr, is_guarded: bool) -> DfResult<Expr> {
+        let guards = is_guarded
+            || matches!(expr, Expr::Case(_))
+            || matches!(&expr, Expr::ScalarFunction(call) if call.func.name() == "coalesce");
+        let expr = expr.map_children(|operand| self.lower_operands_first(operand, guards).map(Transformed::yes))?.data;
+        if is_guarded && let Some(cast) = self.failing_cast(&expr).map_err(external)? {
+            return Ok(cast);
+        }
+        self.node(expr).map_err(external)
+    }
+
+    /// A cast of a literal that fails, as a call that fails only when it runs.
+    fn failing_cast(&self, expr: &Expr) -> Result<Option<Expr>> {
+        let Expr::ScalarFunction(call) = expr else { return Ok(None) };
+        let named = call.func.inner().downcast_ref::<NamedCall>().map(|call| &call.named);
+        let (Some(Named::Cast { lenient: false }), [Expr::Literal(value, _), Expr::Literal(to, _)]) = (named, &call.args[..])
+        else {
+            return Ok(None);
+        };
+        let to = cast_target(scalar_of(to).as_ref())?;
+        let text = scalar_of(value).filter(|value| value.ty() == Type::STRING && self.session.literal(value, to).is_err());
+        Ok(text.map(|text| {
+            // The evaluator takes a bare cast of a literal in COALESCE for an implicit one, which is never guarded.
+            let branch = (Ir::Literal(Scalar::Boolean(true)), self.session.cast(Ir::Literal(text), to, false));
+            Template::new(self.session).call("cast", Ir::Case { branches: vec![branch], otherwise: None, ty: to }, true)
+        }))
     }
 
     /// Names inside grouping sets are the aggregate's output names.

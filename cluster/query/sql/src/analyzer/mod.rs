@@ -10,16 +10,20 @@
 //! | `subqueries` | Null-aware rewriting of IN and EXISTS |
 //! | `subquery_inputs` | Inputs for subqueries in VALUES and ORDER BY |
 //! | `outer_references` | Scoping of correlated columns |
+//! | `dependencies` | Sound functional dependencies |
+//! | `names` | Rewrites that keep the names of columns |
 //! | `elements` | Unnesting of multi-value group keys |
 //! | `asof`, `unnest` | Plans of ASOF JOIN and UNNEST |
 //! | `frames` | Normalization of window frames |
 
 pub(crate) mod analyze;
 mod asof;
+pub(crate) mod dependencies;
 pub(crate) mod elements;
 mod frames;
 pub(crate) mod index_options;
 pub(crate) mod lower;
+pub(crate) mod names;
 pub(crate) mod outer_references;
 pub(crate) mod provider;
 pub(crate) mod representations;

@@ -1,11 +1,11 @@
 //! Scoping of correlated columns: which references of a subquery name a column outside of it.
 
+use crate::analyzer::names::rewrite_keeping_names;
 use crate::checkpoint::checkpoint;
 use crate::traverse::{Traverse, TraversePlan};
 use datafusion::arrow::datatypes::FieldRef;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchemaRef, Result as DfResult};
-use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan, Subquery};
 use std::sync::Arc;
 
@@ -100,16 +100,11 @@ fn rename(node: LogicalPlan, scopes: &Scopes, target: &dyn Fn(&Column) -> Option
     let (mut of_inputs, of_subqueries) = (of_inputs.iter(), scopes.of_subqueries(&node));
     let node =
         node.map_children(|input| rename(input, of_inputs.next().unwrap_or(scopes), target).map(Transformed::yes))?;
-    let names = NamePreserver::new(&node.data);
-    let node = node.data.rewrite_expressions(|root| {
-        let name = names.save(&root);
-        let renamed = root.transform_up(|expr| match expr {
-            Expr::OuterReferenceColumn(field, column) if !scopes.binds(&column) => {
-                Ok(Transformed::yes(Expr::OuterReferenceColumn(field, target(&column).unwrap_or(column))))
-            }
-            other => map_subquery(other, |plan| rename(plan, &of_subqueries, target)).map(Transformed::yes),
-        })?;
-        Ok(Transformed::yes(name.restore(renamed.data)))
+    let node = rewrite_keeping_names(node.data, &|expr| match expr {
+        Expr::OuterReferenceColumn(field, column) if !scopes.binds(&column) => {
+            Ok(Transformed::yes(Expr::OuterReferenceColumn(field, target(&column).unwrap_or(column))))
+        }
+        other => map_subquery(other, |plan| rename(plan, &of_subqueries, target)).map(Transformed::yes),
     })?;
     Ok(node.data)
 }

@@ -1,5 +1,6 @@
 //! What DataFusion's SQL planner asks us: tables, functions, what operators mean.
 
+use crate::analyzer::dependencies::DependencyPlanner;
 use crate::analyzer::unnest::UnnestPlanner;
 use crate::catalog::TableInfo;
 use crate::checkpoint::checkpoint;
@@ -44,7 +45,7 @@ impl Provider {
             profile,
             tables: tables.to_vec(),
             options: ConfigOptions::default(),
-            relation_planners: vec![Arc::new(UnnestPlanner)],
+            relation_planners: vec![Arc::new(DependencyPlanner::default()), Arc::new(UnnestPlanner)],
             planners: vec![Arc::new(Operators { registry: registry.clone(), profile })],
         }
     }

@@ -17,6 +17,7 @@ use crate::analyzer::outer_references::{has_subquery, is_repeatable, subquery_of
 use crate::analyzer::session::Session;
 use crate::error::{SqlError, external};
 use crate::functions::aggregates::bound_call;
+use crate::functions::calls::is_coalesce;
 use crate::traverse::Traverse;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, ExprSchema, JoinType, Result as DfResult};
@@ -32,6 +33,15 @@ use std::sync::Arc;
 const ROW: &str = "gamay_row";
 /// The name of a value that is computed below an aggregation.
 const VALUE: &str = "gamay_value";
+
+/// Whether the expression still reads a column after any simplification.
+fn is_never_constant(expr: &Expr) -> bool {
+    match expr {
+        Expr::Column(_) => true,
+        Expr::ScalarFunction(call) => !is_coalesce(call) && call.args.iter().any(is_never_constant),
+        _ => false,
+    }
+}
 
 /// Writes the subqueries of one plan node.
 pub struct Subqueries<'a> {
@@ -76,9 +86,7 @@ impl Subqueries<'_> {
             Expr::InSubquery(subquery) if !subquery.negated => Ok(Expr::InSubquery(subquery)),
             // The anti join compares a constant like a column, but does not see that it is NULL.
             Expr::InSubquery(subquery)
-                if alone
-                    && subquery.subquery.outer_ref_columns.is_empty()
-                    && !matches!(*subquery.expr, Expr::Literal(..)) =>
+                if alone && subquery.subquery.outer_ref_columns.is_empty() && is_never_constant(&subquery.expr) =>
             {
                 Ok(Expr::InSubquery(subquery))
             }

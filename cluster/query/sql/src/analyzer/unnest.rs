@@ -2,7 +2,6 @@
 
 use crate::error::{SqlError, external};
 use crate::functions::internal::Internal;
-use crate::traverse::Traverse;
 use crate::typing::type_of;
 use datafusion::common::{Column, NullHandling, Result as DfResult, TableReference, UnnestOptions};
 use datafusion::logical_expr::planner::{PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning};
@@ -62,7 +61,6 @@ fn unnest(input: LogicalPlan, join: Join, context: &mut dyn RelationPlannerConte
         arrays.push(ScalarUDF::from(Internal::Positions).call(arrays.clone()));
     }
     let kept: Vec<Expr> = input.schema().columns().into_iter().map(Expr::Column).collect();
-    let repeated = repeated_columns(&input)?;
     let elements: Vec<_> = (0..arrays.len()).map(|n| Column::from_name(format!("gamay_unnest_{n}"))).collect();
     let arrays = arrays.into_iter().zip(&elements).map(|(array, element)| array.alias(&element.name));
     let table = TableReference::bare(alias.name.value);
@@ -71,29 +69,12 @@ fn unnest(input: LogicalPlan, join: Join, context: &mut dyn RelationPlannerConte
         .zip(alias.columns)
         .map(|(element, column)| Expr::Column(element.clone()).alias_qualified(Some(table.clone()), column.name.value));
     let mut rows = LogicalPlanBuilder::from(input)
-        .project(kept.into_iter().chain(arrays))?
+        .project(kept.iter().cloned().chain(arrays))?
         .unnest_columns_with_options(elements.clone(), UnnestOptions::new().with_null_handling(empty_arrays))?
-        .project(repeated.into_iter().chain(outputs))?;
+        .project(kept.into_iter().chain(outputs))?;
     if let Some(condition) = condition {
         let condition = context.sql_to_expr(condition, rows.schema())?;
         rows = rows.filter(condition)?;
     }
     rows.build()
-}
-
-/// The input's columns with its unique keys hidden. DataFusion believes that they stay unique after an UNNEST, and
-/// would drop a DISTINCT or a sort key.
-fn repeated_columns(input: &LogicalPlan) -> DfResult<Vec<Expr>> {
-    // The key of a DISTINCT reaches the schema only during optimization.
-    let has_distinct = input.exists(|plan| Ok(matches!(plan, LogicalPlan::Distinct(_))))?;
-    let keys = input.schema().functional_dependencies();
-    let columns = input.schema().columns().into_iter().enumerate().map(|(index, column)| {
-        let value = Expr::Column(column.clone());
-        if has_distinct || keys.iter().any(|key| key.source_indices.contains(&index)) {
-            ScalarUDF::from(Internal::Opaque).call(vec![value]).alias_qualified(column.relation, column.name)
-        } else {
-            value
-        }
-    });
-    Ok(columns.collect())
 }

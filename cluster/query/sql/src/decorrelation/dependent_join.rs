@@ -2,14 +2,13 @@
 
 use super::build::{Names, filter, join, named, project};
 use crate::analyzer::outer_references::{has_subquery, outer_columns, rename_outer_columns, subquery_of};
-use crate::functions::internal::Internal;
 use crate::optimizer::eager::exact::may_fail;
 use crate::traverse::{Traverse, TraversePlan};
 use datafusion::arrow::datatypes::FieldRef;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, JoinType, Result as DfResult};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::{Aggregate, BinaryExpr, Expr, LogicalPlan, Operator, ScalarUDF, binary_expr};
+use datafusion::logical_expr::{Aggregate, BinaryExpr, Expr, LogicalPlan, Operator, binary_expr};
 use std::sync::Arc;
 
 /// An outer column that the subquery reads.
@@ -74,10 +73,7 @@ impl<'a> DependentJoin<'a> {
     pub fn domain(&self) -> DfResult<LogicalPlan> {
         let keys = self.keys.iter().map(|key| named(Expr::Column(key.outer.clone()), key.inner.clone())).collect();
         let keys = Arc::new(project(self.outer_rows.clone(), keys)?);
-        let distinct = LogicalPlan::Aggregate(Aggregate::try_new(keys, self.key_columns().collect(), Vec::new())?);
-        // If it knew them to be unique, DataFusion would believe that they determine the other keys of a later aggregation.
-        let hidden = |key: &Key| ScalarUDF::from(Internal::Opaque).call(vec![Expr::Column(key.inner.clone())]);
-        project(distinct, self.keys.iter().map(|key| named(hidden(key), key.inner.clone())).collect())
+        Aggregate::try_new(keys, self.key_columns().collect(), Vec::new()).map(LogicalPlan::Aggregate)
     }
 
     /// The expression over rows that have the domain's columns. References in nested subqueries then find them by name.

@@ -9,13 +9,13 @@ use crate::analyzer::outer_references::{has_subquery, map_subquery, outer_column
 use crate::checkpoint::{checkpoint, copy};
 use crate::error::{SqlError, external};
 use crate::functions::aggregates::bound_call;
+use crate::functions::calls::is_coalesce;
 use crate::functions::internal::Internal;
 use crate::optimizer::eager::exact::may_fail;
-use crate::optimizer::guards::is_coalesce;
 use crate::optimizer::shared_plans::SharedPlans;
 use crate::traverse::{Traverse, TraversePlan};
 use crate::typing::type_of;
-use datafusion::common::tree_node::Transformed;
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, JoinType, Result as DfResult};
 use datafusion::functions_aggregate::first_last::first_value_udaf;
 use datafusion::logical_expr::expr::{Exists, InSubquery};
@@ -52,7 +52,13 @@ struct OuterRows {
 
 impl Decorrelation<'_> {
     fn statement(&mut self, plan: LogicalPlan) -> DfResult<LogicalPlan> {
-        if !plan.has_expression(|expr| matches!(expr, Expr::OuterReferenceColumn(..)))? {
+        // A LATERAL subquery keeps its node even if all outer references have moved into a shared plan.
+        let mut has_lateral = false;
+        plan.visit_nodes(|node| {
+            has_lateral |= node.inputs().iter().any(|input| matches!(input, LogicalPlan::Subquery(_)));
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+        if !has_lateral && !plan.has_expression(|expr| matches!(expr, Expr::OuterReferenceColumn(..)))? {
             return Ok(plan);
         }
         self.plan(plan)
@@ -291,7 +297,8 @@ fn is_correlated_with(subquery: &LogicalPlan, rows: &LogicalPlan) -> DfResult<bo
 fn reject_outer_reference(expr: &Expr) -> DfResult<bool> {
     let Expr::OuterReferenceColumn(_, column) = expr else { return Ok(false) };
     let message = format!(
-        "a subquery reads {}, which is not available there; add it to GROUP BY, or to the columns of SELECT DISTINCT",
+        "a subquery reads {}, which is not available there; add it to GROUP BY or to the columns of SELECT DISTINCT, or \
+         compute its aggregate in a query in FROM",
         column.name
     );
     Err(external(SqlError::validation(message)))

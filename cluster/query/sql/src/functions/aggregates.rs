@@ -113,6 +113,10 @@ impl NamedAggregate {
                 SqlError::validation(format!("argument {} of {name} must be a literal", at + 1)).at_place(place)
             })?);
         }
+        if !params.is_empty() && !aggregate.takes_parameters() {
+            let message = format!("{name} takes {} argument(s), not {}", values.len(), literals.len());
+            return Err(SqlError::validation(message).at_place(place));
+        }
         Ok((NamedAggregate::udaf(aggregate, params, profile, place), values))
     }
 

@@ -13,6 +13,7 @@ use crate::typing::{field, scalar_of, type_of};
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef};
 use datafusion::common::Result as DfResult;
+use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::interval_arithmetic::Interval;
 use datafusion::logical_expr::{
     ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
@@ -242,6 +243,10 @@ impl ScalarUDFImpl for NamedCall {
     fn invoke_with_args(&self, _args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
         Err(external(SqlError::planning(format!("{} was not bound by the analyzer", self.name))))
     }
+}
+
+pub fn is_coalesce(call: &ScalarFunction) -> bool {
+    call.name() == "coalesce" && call.func.inner().is::<BoundCall>()
 }
 
 impl BoundCall {

@@ -82,7 +82,7 @@ impl ScalarUDFImpl for Internal {
 
     fn return_field_from_args(&self, call: ReturnFieldArgs) -> DfResult<FieldRef> {
         if matches!(self, Internal::Opaque | Internal::SingleRow) {
-            return Ok(call.arg_fields[0].clone());
+            return Ok(Arc::new(Field::clone(&call.arg_fields[0]).with_nullable(true)));
         }
         let types: Vec<DataType> = call.arg_fields.iter().map(|arg| arg.data_type().clone()).collect();
         Ok(Arc::new(Field::new(self.sql_name(), self.return_type(&types)?, true)))

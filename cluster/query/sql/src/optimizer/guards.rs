@@ -1,9 +1,10 @@
 //! Keeps DataFusion from evaluating what CASE, FILTER and COALESCE guard on rows for which it could fail.
 
+use crate::analyzer::names::rewrite_keeping_names;
 use crate::analyzer::outer_references::{is_repeatable, subquery_of};
 use crate::checkpoint::copy;
 use crate::error::{SqlError, external};
-use crate::functions::calls::BoundCall;
+use crate::functions::calls::{BoundCall, is_coalesce};
 use crate::optimizer::eager::exact::may_fail;
 use crate::pushdown::convert::map_columns;
 use crate::traverse::{Traverse, TraversePlan};
@@ -11,7 +12,6 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result as DfResult;
 use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::expr::{AggregateFunction, ScalarFunction};
-use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Case, Expr, ExprSchemable, LogicalPlan, lit};
 use datafusion::scalar::ScalarValue;
@@ -58,28 +58,9 @@ pub fn keep_boolean_cases(node: LogicalPlan) -> DfResult<Transformed<LogicalPlan
     })
 }
 
-fn rewrite_keeping_names(
-    node: LogicalPlan,
-    rewrite: &dyn Fn(Expr) -> DfResult<Transformed<Expr>>,
-) -> DfResult<Transformed<LogicalPlan>> {
-    let names = NamePreserver::new(&node);
-    let named = |expr: Expr| {
-        let name = names.save(&expr);
-        let rewritten = expr.transform_up(rewrite)?;
-        Ok(if rewritten.transformed { rewritten.update_data(|expr| name.restore(expr)) } else { rewritten })
-    };
-    node.rewrite_expressions(
-        |expr| if matches!(expr, Expr::GroupingSet(_)) { expr.map_children(named) } else { named(expr) },
-    )
-}
-
 /// Even a sum can overflow, so every call counts.
 fn can_fail(expr: &Expr) -> DfResult<bool> {
     expr.exists(|e| Ok(matches!(e, Expr::ScalarFunction(_) | Expr::Cast(_)) || subquery_of(e).is_some()))
-}
-
-pub fn is_coalesce(call: &ScalarFunction) -> bool {
-    call.name() == "coalesce" && call.func.inner().is::<BoundCall>()
 }
 
 pub fn only_if(condition: Expr, value: Expr) -> Expr {

@@ -2,6 +2,7 @@
 //!
 //! | Module | Contents |
 //! |---|---|
+//! | `prepare` | Literals and scalar subqueries in the form that the optimizer expects |
 //! | `optimize` | DataFusion's rules, restricted to those that preserve results |
 //! | `lists` | Protection of IN lists from simplifications that ignore NULL |
 //! | `guards` | Lazy evaluation of what CASE, FILTER and COALESCE guard |
@@ -19,6 +20,7 @@ pub(crate) mod join_order;
 mod lists;
 pub(crate) mod optimize;
 pub(crate) mod parameters;
+pub(crate) mod prepare;
 mod selectivity;
 pub(crate) mod shared_nodes;
 pub(crate) mod shared_plans;

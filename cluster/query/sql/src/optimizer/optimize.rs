@@ -1,5 +1,6 @@
 //! DataFusion's optimizer, kept from what would change an answer.
 
+use crate::analyzer::dependencies::with_sound_dependencies;
 use crate::checkpoint::checkpoint;
 use crate::functions::calls::Expand;
 use crate::optimizer::guards::keep_boolean_cases;
@@ -10,9 +11,13 @@ use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::split_conjunction;
-use datafusion::logical_expr::{Aggregate, Expr, Filter, LogicalPlan};
+use datafusion::logical_expr::{Aggregate, BinaryExpr, Expr, Filter, LogicalPlan};
+use datafusion::optimizer::eliminate_duplicated_expr::EliminateDuplicatedExpr;
+use datafusion::optimizer::eliminate_join::EliminateJoin;
 use datafusion::optimizer::extract_equijoin_predicate::ExtractEquijoinPredicate;
+use datafusion::optimizer::optimize_projections::OptimizeProjections;
 use datafusion::optimizer::push_down_filter::PushDownFilter;
+use datafusion::optimizer::replace_distinct_aggregate::ReplaceDistinctWithAggregate;
 use datafusion::optimizer::{ApplyOrder, Optimizer, OptimizerConfig, OptimizerContext, OptimizerRule};
 use datafusion::scalar::ScalarValue;
 use shard_plan::Registry;
@@ -28,11 +33,15 @@ pub fn exactly_optimized(plan: LogicalPlan, registry: &Arc<Registry>) -> DfResul
     let plan = plan.rewrite_up(keep_boolean_cases)?.data;
     let context = OptimizerContext::new().with_skip_failing_rules(false).with_max_passes(4);
     let mut optimizer = Optimizer::new();
+    let dependency_readers: [&dyn OptimizerRule; 4] =
+        [&ReplaceDistinctWithAggregate {}, &EliminateJoin, &EliminateDuplicatedExpr, &OptimizeProjections {}];
     for rule in &mut optimizer.rules {
         if rule.name() == ExtractEquijoinPredicate.name() {
             *rule = Arc::new(EqualKeys::default());
         } else if rule.name() == PushDownFilter::new().name() {
             *rule = Arc::new(Filters(PushDownFilter::new()));
+        } else if dependency_readers.iter().any(|reader| reader.name() == rule.name()) {
+            *rule = Arc::new(SoundDependencies(rule.clone()));
         }
     }
     optimizer.rules = optimizer.rules.into_iter().map(|rule| Arc::new(Interruptible(rule)) as _).collect();
@@ -57,6 +66,29 @@ impl OptimizerRule for Interruptible {
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> DfResult<Transformed<LogicalPlan>> {
         checkpoint();
         self.0.rewrite(plan, config)
+    }
+}
+
+/// A rule that reads functional dependencies. Every rule that rebuilds a node brings DataFusion's own back.
+#[derive(Debug)]
+struct SoundDependencies(Arc<dyn OptimizerRule + Send + Sync>);
+
+impl OptimizerRule for SoundDependencies {
+    fn name(&self) -> &str {
+        self.0.name()
+    }
+
+    fn apply_order(&self) -> Option<ApplyOrder> {
+        self.0.apply_order()
+    }
+
+    fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> DfResult<Transformed<LogicalPlan>> {
+        // It takes DISTINCT to hide duplicates, but each of them may have another random value.
+        if self.name() == EliminateJoin.name() && plan.has_expression(Expr::is_volatile_node)? {
+            return Ok(Transformed::no(plan));
+        }
+        let reads = self.apply_order().is_none() || matches!(plan, LogicalPlan::Distinct(_) | LogicalPlan::Sort(_));
+        self.0.rewrite(if reads { with_sound_dependencies(plan)? } else { plan }, config)
     }
 }
 
@@ -125,6 +157,7 @@ impl OptimizerRule for Filters {
     }
 
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> DfResult<Transformed<LogicalPlan>> {
+        let plan = with_literals_on_the_right(plan)?;
         let LogicalPlan::Filter(filter) = &plan else { return self.0.rewrite(plan, config) };
         match filter.input.as_ref() {
             LogicalPlan::Aggregate(aggregate) if has_row_without_input(aggregate) || has_multi_value_key(aggregate) => {
@@ -143,6 +176,22 @@ impl OptimizerRule for Filters {
             _ => self.0.rewrite(plan, config),
         }
     }
+}
+
+/// DataFusion merges the comparisons of a column with literals as if all had that form.
+fn with_literals_on_the_right(plan: LogicalPlan) -> DfResult<LogicalPlan> {
+    let LogicalPlan::Filter(mut filter) = plan else { return Ok(plan) };
+    let flip = |expr: Expr| match expr {
+        Expr::BinaryExpr(BinaryExpr { left, op, right })
+            if matches!((&*left, &*right), (Expr::Literal(..), Expr::Column(_)))
+                && let Some(op) = op.swap() =>
+        {
+            Ok(Transformed::yes(Expr::BinaryExpr(BinaryExpr::new(right, op, left))))
+        }
+        other => Ok(Transformed::no(other)),
+    };
+    filter.predicate = filter.predicate.transform_up(flip)?.data;
+    Ok(LogicalPlan::Filter(filter))
 }
 
 /// The expression nodes that moving a filter down would add in one step, which has no checkpoint.

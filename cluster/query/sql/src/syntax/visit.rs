@@ -21,3 +21,31 @@ pub(crate) fn visit_expressions_mut(
 ) -> ControlFlow<()> {
     ast::visit_expressions_mut(node, &mut visitor as &mut dyn FnMut(&mut Expr) -> ControlFlow<()>)
 }
+
+/// Whether an expression under `node` matches, apart from those of nested queries.
+pub(crate) fn has_outside_subqueries(node: &impl Visit, matches: &dyn Fn(&Expr) -> bool) -> bool {
+    struct Search<'a> {
+        depth: usize,
+        matches: &'a dyn Fn(&Expr) -> bool,
+    }
+
+    impl ast::Visitor for Search<'_> {
+        type Break = ();
+
+        fn pre_visit_query(&mut self, _query: &ast::Query) -> ControlFlow<()> {
+            self.depth += 1;
+            ControlFlow::Continue(())
+        }
+
+        fn post_visit_query(&mut self, _query: &ast::Query) -> ControlFlow<()> {
+            self.depth -= 1;
+            ControlFlow::Continue(())
+        }
+
+        fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
+            if self.depth == 0 && (self.matches)(expr) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        }
+    }
+
+    node.visit(&mut Search { depth: 0, matches }).is_break()
+}

@@ -97,7 +97,7 @@ fn parse_boolean(row: &Row) -> Result<Scalar> {
 }
 
 /// The shortest digits that read back, with an exponent below 1e-4 and from `10^limit` on.
-/// Unlike Rust, PostgreSQL never chooses digits that lie halfway to a neighbour of the value.
+/// Unlike Rust, PostgreSQL rounds a tie to even, and never chooses digits that lie halfway to a neighbour of the value.
 fn float_text<T: LowerExp + Display + Copy + Into<f64>>([value, below, above]: [T; 3], limit: i32) -> Scalar {
     let exact = |value: T| BigDecimal::try_from(value.into()).ok();
     let is_between = |digits: &str| {
@@ -105,6 +105,12 @@ fn float_text<T: LowerExp + Display + Copy + Into<f64>>([value, below, above]: [
         Some(exact(below)? < twice && twice < exact(above)?)
     };
     let mut scientific = format!("{value:e}");
+    let decimals = |digits: &str| digits.find('e').zip(digits.find('.')).map_or(0, |(end, point)| end - point - 1);
+    // With a precision, Rust rounds to even too.
+    let rounded = format!("{value:.*e}", decimals(&scientific));
+    if rounded != scientific && is_between(&rounded) == Some(true) {
+        scientific = rounded;
+    }
     if value.into().abs() >= 10f64.powi(limit) && is_between(&scientific) == Some(false) {
         let mut longer = (1..17).map(|precision| format!("{value:.precision$e}"));
         scientific = longer.find(|digits| is_between(digits) == Some(true)).unwrap_or(scientific);
@@ -112,7 +118,9 @@ fn float_text<T: LowerExp + Display + Copy + Into<f64>>([value, below, above]: [
     let parts = scientific.split_once('e').and_then(|(digits, exponent)| Some((digits, exponent.parse::<i32>().ok()?)));
     string(&match parts {
         None => scientific.replace("inf", "Infinity"),
-        Some((_, exponent)) if (-4..limit).contains(&exponent) => value.to_string(),
+        Some((_, exponent)) if (-4..limit).contains(&exponent) => {
+            scientific.parse::<BigDecimal>().map_or_else(|_| value.to_string(), |digits| digits.to_plain_string())
+        }
         Some((digits, exponent)) => format!("{digits}e{exponent:+03}"),
     })
 }

@@ -8,12 +8,14 @@ use crate::functions::exclusion::Exclusion;
 use crate::syntax::extensions::take_exclusion;
 use crate::syntax::scope::Aliases;
 use cluster_statement::params::CLOCK;
-use cluster_types::{Dialect, did_you_mean};
+use cluster_types::{Dialect, did_you_mean, feature_level};
 use datafusion::sql::sqlparser::ast::{
     DataType, DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
-    FunctionArguments, Ident, ObjectName, OrderByExpr, Spanned, UnaryOperator, Value, WindowSpec, WindowType,
+    FunctionArguments, Ident, ObjectName, OrderByExpr, Spanned, UnaryOperator, Value, WindowFrame, WindowFrameBound,
+    WindowFrameUnits, WindowSpec, WindowType,
 };
 use datafusion::sql::sqlparser::tokenizer::Span;
+use shard_plan::aggregate::collect::ROW_ORDER;
 use shard_plan::datetime::parse_period;
 use shard_plan::function::canonical_name;
 
@@ -210,6 +212,7 @@ impl Rewriter<'_> {
             *expr = ordered;
             return Ok(());
         }
+        let collects = matches!(name.as_str(), "listagg" | "arrayagg") && !has_order_or_distinct(function);
         if self.registry.aggregate(&name).is_some() {
             in_order(&name, function).map_err(|e| e.at(place.line, place.column))?;
         }
@@ -237,6 +240,19 @@ impl Rewriter<'_> {
         {
             // Passes EXCLUDE on for functions that use the frame. DataFusion would drop a bare constant.
             spec.partition_by.push(Expr::Nested(Box::new(text(&clause.value))));
+        }
+        if let Some(WindowType::WindowSpec(spec)) = &mut function.over
+            && !spec.order_by.is_empty()
+        {
+            // DataFusion would default to ROWS wherever it believes the key to be unique.
+            let (units, start_bound) = (WindowFrameUnits::Range, WindowFrameBound::Preceding(None));
+            spec.window_frame.get_or_insert(WindowFrame { units, start_bound, end_bound: None });
+            if collects
+                && self.catalog.feature_level() >= feature_level::INTERVALS
+                && let FunctionArguments::List(list) = &mut function.args
+            {
+                list.args.push(FunctionArg::Unnamed(FunctionArgExpr::Expr(text(ROW_ORDER))));
+            }
         }
         function.name = super::name_of(Ident { value: name, quote_style: Some('"'), span: function.name.span() });
         self.arguments(function, aliases)
@@ -274,6 +290,9 @@ impl Rewriter<'_> {
                 Ok(())
             }
             FunctionArguments::None => Ok(()),
+            FunctionArguments::Subquery(_) if function.name.to_string().eq_ignore_ascii_case("\"array\"") => {
+                Err(SqlError::validation("ARRAY(query) is not supported; write (SELECT array_agg(...) FROM ...)"))
+            }
             FunctionArguments::Subquery(_) => {
                 Err(SqlError::validation("a query as argument needs brackets of its own"))
             }
@@ -420,6 +439,12 @@ pub(super) fn plain_arguments(function: &ObjectName, args: &[FunctionArg]) -> Re
         .collect()
 }
 
+fn has_order_or_distinct(function: &Function) -> bool {
+    let FunctionArguments::List(list) = &function.args else { return false };
+    let is_order = |clause: &FunctionArgumentClause| matches!(clause, FunctionArgumentClause::OrderBy(_));
+    list.duplicate_treatment == Some(DuplicateTreatment::Distinct) || list.clauses.iter().any(is_order)
+}
+
 /// `ARRAY_AGG(x ORDER BY x)` is what it is without the order. Another one would be ignored, and changes nothing elsewhere.
 fn in_order(name: &str, function: &mut Function) -> Result<()> {
     let FunctionArguments::List(list) = &mut function.args else { return Ok(()) };
@@ -434,10 +459,12 @@ fn in_order(name: &str, function: &mut Function) -> Result<()> {
         _ => None,
     };
     if matches!(name, "arrayagg" | "listagg") && list.clauses.iter().any(|clause| ordered(clause) == Some(false)) {
-        let message = format!(
-            "{name} over a window has its values in ascending order; another ORDER BY within it is not supported"
-        );
+        let message =
+            format!("{name} over a window sorts only its own values, in ascending order; order the window instead");
         return Err(SqlError::validation(message));
+    }
+    if matches!(name, "anyvalue" | "any") && list.clauses.iter().any(|clause| ordered(clause).is_some()) {
+        return Err(SqlError::validation("any_value takes no ORDER BY; use exprMin or exprMax"));
     }
     list.clauses.retain(|clause| !matches!(clause, FunctionArgumentClause::OrderBy(_)));
     Ok(())

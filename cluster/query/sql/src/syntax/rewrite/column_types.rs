@@ -1,14 +1,15 @@
 //! The common types of the columns of set operations, VALUES and IN subqueries.
 
-use super::expr::{case, take};
+use super::expr::take;
 use super::inference::{merge, untyped};
 use super::query::OutputName;
 use super::set_all::{derived, parsed};
+use super::templates::cast_to;
 use super::{Rewriter, quote};
 use crate::error::{Result, SqlError};
 use crate::syntax::sql_type::{Base, SqlType};
 use cluster_types::Dialect;
-use datafusion::sql::sqlparser::ast::{Expr, Ident, Query, SelectItem, SetExpr, Value, Values};
+use datafusion::sql::sqlparser::ast::{Expr, Ident, Query, SelectItem, SetExpr, Values};
 
 impl Rewriter<'_> {
     /// Converts the sides of a set operation where the analyzer would not, and gives `outputs` the common types.
@@ -27,6 +28,10 @@ impl Rewriter<'_> {
             } else if types.is_some_and(|(a, b)| a.base == Base::Interval || b.base == Base::Interval) {
                 self.unify_temporal(vec![pair.0, pair.1])?
             } else {
+                // The planner would take the first side's type.
+                if let Some((_, date)) = types.filter(|(a, b)| a.base == Base::Null && b.base.is_date()) {
+                    *pair.0 = cast_to(take(pair.0), &date.representation().to_string());
+                }
                 types.and_then(|(a, b)| merge(a, b))
             };
         }
@@ -99,12 +104,6 @@ pub(super) fn restore_aliases(query: &mut Query, outputs: &mut [OutputName]) -> 
         .filter(|output| is_renamed(output))
         .for_each(|output| output.internal.clone_from(&output.visible));
     project_query(query, outputs, columns)
-}
-
-/// A key of a LATERAL subquery determines its other columns for one outer row only. The planner would group by them all.
-pub(super) fn hide_dependencies(query: &mut Query, outputs: &[OutputName]) -> Result<()> {
-    let hidden = |output| case(vec![(Expr::value(Value::Boolean(true)), side_column(output))], None);
-    project_query(query, outputs, outputs.iter().map(hidden).collect())
 }
 
 fn project_query(query: &mut Query, outputs: &[OutputName], columns: Vec<Expr>) -> Result<()> {

@@ -171,9 +171,6 @@ impl Rewriter<'_> {
                     self.scopes.pop();
                 }
                 let outputs = outputs?;
-                if *lateral {
-                    super::column_types::hide_dependencies(subquery, &outputs)?;
-                }
                 let columns = self.alias_columns(alias.as_mut(), outputs)?;
                 let mut also = Vec::new();
                 let name = match alias {

@@ -24,6 +24,7 @@ mod query;
 pub(super) mod rows;
 mod set_all;
 mod sets;
+mod subquery_names;
 mod syntax;
 mod table_access;
 mod templates;
@@ -196,6 +197,7 @@ impl<'a> Rewriter<'a> {
             inference::erase_types(query);
         }
         limit_depth(query, MAX_SYNTAX_DEPTH)?;
+        subquery_names::number_subqueries(query);
         Ok(names)
     }
 

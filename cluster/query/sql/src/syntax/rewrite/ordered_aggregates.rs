@@ -52,6 +52,9 @@ impl Rewriter<'_> {
         for expr in keys.iter_mut().map(|key| &mut key.expr).chain([&mut value]).chain(filter.as_deref_mut()) {
             self.expr(expr, aliases)?;
         }
+        if joins {
+            value = self.text_operand(value)?;
+        }
         if let Some(ty) = if joins { Some("STRING") } else { option } {
             value = call(CAST, vec![value, text(&ty.to_ascii_uppercase())], span);
         }

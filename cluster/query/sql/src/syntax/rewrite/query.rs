@@ -8,7 +8,7 @@ use crate::plan::Profile;
 use crate::syntax::names::output_name;
 use crate::syntax::scope::{Aliases, Column, Logical, Relation, Scope, quoted};
 use crate::syntax::sql_type::SqlType;
-use crate::syntax::visit::{visit_expressions, visit_expressions_mut};
+use crate::syntax::visit::{has_outside_subqueries, visit_expressions, visit_expressions_mut};
 use cluster_types::Dialect;
 use datafusion::sql::sqlparser::ast::{
     Expr, GroupByExpr, Ident, LimitClause, NamedWindowDefinition, NamedWindowExpr, ObjectName, ObjectNamePart, OrderBy,
@@ -442,11 +442,7 @@ impl Rewriter<'_> {
     }
 
     pub(super) fn has_aggregate(&self, node: &impl Visit) -> bool {
-        let found = visit_expressions(node, |expr| match self.is_aggregate(expr) {
-            true => ControlFlow::Break(()),
-            false => ControlFlow::Continue(()),
-        });
-        found.is_break()
+        has_outside_subqueries(node, &|expr| self.is_aggregate(expr))
     }
 
     fn is_aggregate(&self, expr: &Expr) -> bool {

@@ -182,6 +182,10 @@ impl Rewriter<'_> {
             std::mem::swap(left, right);
             (a, b) = (b, a);
         }
+        if a.is_date() && *op == Minus && b == Literal {
+            super::expr::unmark(right);
+            (*right, b) = (self.expand("gamay_day(gamay_cast($1, 'TIMESTAMP'))", [take(right)])?, Base::CastDate);
+        }
         let (is_utc, is_minus) = (self.zone == Zone::Utc, *op == Minus);
         let (template, result) = match (a, op, b) {
             (Interval, Plus | Minus, Interval) | (Interval, Minus, Millis | Literal | Null) => {
@@ -229,7 +233,7 @@ impl Rewriter<'_> {
     }
 
     /// A date from a cast keeps the text of a TIMESTAMP.
-    fn text_operand(&mut self, value: Expr) -> Result<Expr> {
+    pub(super) fn text_operand(&mut self, value: Expr) -> Result<Expr> {
         let template = match self.declared_type(&value).and_then(SqlType::single) {
             Some(Base::Interval) => "intervaltext($1)",
             Some(Base::Date) => "todatetime($1, 'yyyy-MM-dd', zone)",
@@ -272,6 +276,12 @@ impl Rewriter<'_> {
             }
             ("concat" | "concatws", args) => {
                 args.iter_mut().try_for_each(|arg| self.text_operand(take(arg)).map(|t| **arg = t))
+            }
+            ("listagg", [value, ..]) => self.text_operand(take(value)).map(|text| **value = text),
+            ("percentiledisc", [value, _]) if self.declared_type(value) == Some(Base::Date.into()) => {
+                let date = self.expand("gamay_cast(long($1), 'TIMESTAMP')", [take(expr)])?;
+                *expr = self.typed(date, Base::Date);
+                Ok(())
             }
             _ if has_interval => self.interval_call(&name, expr),
             _ => self.date_call(&name, expr),
@@ -330,7 +340,15 @@ impl Rewriter<'_> {
                     }
                     &[]
                 }
-                ("timestampadd" | "timestampdiff" | DAY, _) => &[],
+                ("datebin", 3) => {
+                    let args: Vec<_> = call_arguments_mut(expr).into_iter().map(take).collect();
+                    let local =
+                        "datebin($1, tolocaltimestamp($2, zone), tolocaltimestamp(gamay_cast($3, 'TIMESTAMP'), zone))";
+                    *expr = self.expand(&format!("fromlocaltimestamp({local}, zone)"), args)?;
+                    &[]
+                }
+                // The analyzer adds the zone to `to_char`.
+                ("timestampadd" | "timestampdiff" | DAY, _) | ("tochar", 2) => &[],
                 (CAST | TRY_CAST, _) if constant_text(args[1]) == Some("TIMESTAMP") => &[],
                 _ if args.iter().any(|arg| constant_text(arg) == Some(&self.zone.name())) => &[],
                 _ => return self.as_stored(call_arguments_mut(expr)),

@@ -111,6 +111,9 @@ impl Rewriter<'_> {
                 return self.selected(call, base);
             }
             ("percentile_disc", Some(base @ (Base::Int | Base::Long | Base::Float | Base::Double))) => {
+                if base.is_integer() {
+                    self.note_difference("percentile_disc of integers");
+                }
                 plain_fractions(&mut call);
                 return self.selected(call, base);
             }

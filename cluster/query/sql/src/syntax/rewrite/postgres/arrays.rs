@@ -95,6 +95,9 @@ impl Rewriter<'_> {
         let (Expr::AnyOp { left, compare_op, right, .. } | Expr::AllOp { left, compare_op, right }) = expr else {
             return Ok(None);
         };
+        while let Expr::Nested(inner) = &mut **right {
+            **right = take(inner);
+        }
         if matches!(**right, Expr::Subquery(_)) {
             return Ok(None);
         }
@@ -102,7 +105,7 @@ impl Rewriter<'_> {
             return Err(unsupported(format_args!("{compare_op} with ANY or ALL")));
         }
         // The elements of `'{...}'` take the type of the operand, and those of a constructor their own common type.
-        let is_untyped = is_literal(right);
+        let is_untyped = string_literal(right).is_some();
         if let Some(mut list) = elements(right)? {
             for value in list.iter_mut().chain([&mut **left]) {
                 self.expr(value, aliases)?;
@@ -110,8 +113,18 @@ impl Rewriter<'_> {
             if self.type_of(left) == Some(Base::Literal.into()) && !is_untyped {
                 self.note_difference("a string literal before ANY or ALL");
             }
-            if !is_untyped {
-                self.unify_as_postgres(list.iter_mut().collect(), "ARRAY")?;
+            if let Some(ty) = self.type_of(left).filter(|ty| ty.is_array || ty.base == Base::Json) {
+                return Err(unsupported(format_args!("a value of type {ty} before ANY or ALL")));
+            }
+            if !is_untyped && list.is_empty() {
+                let (value, array) = (self.operand(take(left))?, self.rewritten(right, aliases)?);
+                common_type([value.ty, array.ty.base.into()].into_iter(), "ANY")?;
+            } else if !is_untyped {
+                let is_wide = |ty: SqlType| matches!(ty.base, Base::Long | Base::Decimal(_));
+                let has_wide = list.iter().filter_map(|element| self.type_of(element)).any(is_wide);
+                if self.unify_as_postgres(list.iter_mut().collect(), "ARRAY")?.base == Base::Double && has_wide {
+                    self.note_difference("exact and floating-point numbers in one array");
+                }
             }
             let expr = if list.is_empty() {
                 Expr::value(Value::Boolean(is_all))
@@ -144,10 +157,6 @@ impl Rewriter<'_> {
         let expr = self.expand(if is_all { "not(pgany($1, $2))" } else { "pgany($1, $2)" }, operands)?;
         Ok(Some(Operand { expr, ty: Base::Boolean.into() }))
     }
-}
-
-fn is_literal(expr: &Expr) -> bool {
-    if let Expr::Nested(inner) = expr { is_literal(inner) } else { string_literal(expr).is_some() }
 }
 
 fn is_membership(op: &BinaryOperator, is_all: bool) -> bool {

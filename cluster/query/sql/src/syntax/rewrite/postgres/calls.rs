@@ -149,6 +149,9 @@ impl Rewriter<'_> {
 
     fn null_if(&mut self, value: Operand, other: Operand) -> Result<Operand> {
         let common = super::coercion::common_type([value.ty, other.ty].into_iter(), "nullif")?;
+        if value.ty.base == Base::Literal && common != Base::String.into() {
+            self.note_difference(&format!("a string literal as {common} in nullif"));
+        }
         // The result has the type that the first argument is compared in. Integers and times have mixed operators.
         let is_mixed = value.ty.base.is_integer() && common.base.is_integer() || !common.base.is_number();
         let to = match (value.ty.base, common.base) {

@@ -129,6 +129,9 @@ impl Rewriter<'_> {
             elements.iter_mut().for_each(|item| *item = arrays::with_cast(take(item), element));
             return self.array(&mut elements, Some(base), aliases);
         }
+        if let DataType::Timestamp(Some(..3), _) | DataType::Char(_) | DataType::Character(_) = data_type {
+            self.note_difference(&format!("a cast to {data_type}"));
+        }
         let (operand, to) = (self.rewritten(value, aliases)?, target(data_type)?);
         if matches!(data_type, DataType::Float(_)) && to.base == Base::Double {
             self.note_difference("a cast to float");

@@ -69,6 +69,9 @@ impl Rewriter<'_> {
         if common(low)?.base.is_like(common(high)?.base) {
             return self.compare_as_postgres(vec![value, low, high], true);
         }
+        if self.type_of(value) == Some(Base::Literal.into()) {
+            self.note_difference("a string literal before BETWEEN");
+        }
         [&mut **low, &mut **high].into_iter().for_each(unmark);
         let from = self.comparison(value, BinaryOperator::GtEq, take(low))?;
         let to = self.comparison(value, BinaryOperator::LtEq, take(high))?;

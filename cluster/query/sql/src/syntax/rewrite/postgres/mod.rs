@@ -66,6 +66,26 @@ fn numeric_literal(expr: &Expr) -> Option<String> {
     super::inference::constant_number(expr).filter(|digits| digits.parse::<i64>().is_err())
 }
 
+/// The digits of a number inside any parentheses and minus signs, and whether it is negative.
+fn signed_literal(expr: &Expr) -> Option<(&str, bool)> {
+    match expr {
+        Expr::Value(value) if let Value::Number(digits, _) = &value.value => Some((digits, false)),
+        Expr::Nested(inner) => signed_literal(inner),
+        Expr::UnaryOp { op: UnaryOperator::Minus, expr } => signed_literal(expr).map(|(digits, sign)| (digits, !sign)),
+        _ => None,
+    }
+}
+
+/// PostgreSQL applies the signs before it gives a literal its type, so `-(-2147483648)` is a `bigint`.
+fn fold_signs(expr: &mut Expr) {
+    if matches!(expr, Expr::UnaryOp { expr, .. } if !matches!(**expr, Expr::Value(_)))
+        && let Some((digits, is_negative)) = signed_literal(expr)
+    {
+        let value = Expr::value(Value::Number(digits.to_owned(), false));
+        *expr = if is_negative { Expr::UnaryOp { op: UnaryOperator::Minus, expr: Box::new(value) } } else { value };
+    }
+}
+
 /// Drivers write `CAST(5 AS bigint)` where only the value matters.
 pub(super) fn drop_bigint_cast(expr: &mut Expr) {
     if let Expr::Cast { expr: value, data_type: DataType::BigInt(None), .. } = expr
@@ -102,6 +122,7 @@ impl Rewriter<'_> {
 
     /// Rewrites an expression unless the common rules apply to it, and tells which it was.
     pub(super) fn postgres_node(&mut self, expr: &mut Expr, aliases: Aliases) -> Result<bool> {
+        fold_signs(expr);
         let result = match expr {
             _ if let Some(digits) = numeric_literal(expr) => Some(Operand {
                 ty: Base::Decimal(Scale::Fixed(written_scale(&digits))).into(),

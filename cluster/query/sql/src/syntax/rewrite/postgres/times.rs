@@ -71,7 +71,10 @@ impl Rewriter<'_> {
             Base::Timestamp => literal.local,
             _ => literal.instant(&self.zone)?,
         };
-        if shard_plan::datetime::parse_timestamp(written).is_some_and(|other| other != millis) {
+        // The other dialects read digits alone as milliseconds.
+        if written.trim().parse::<i64>().is_ok()
+            || shard_plan::datetime::parse_timestamp(written).is_some_and(|other| other != millis)
+        {
             self.note_difference(&format!("this {} literal", SqlType::from(ty)));
         }
         Ok(Some(millis).filter(|_| ty == Base::Date || !literal.has_sub_millisecond))
