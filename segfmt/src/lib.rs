@@ -79,3 +79,5 @@ pub const MAX_BLOCK_VALUES: u32 = 1 << 26;
 pub const EDITION: u32 = 4;
 /// Edition of a segment that stores decimals as scaled integers; see [`SegmentWriter::scale_decimals`].
 pub const SCALED_DECIMALS_EDITION: u32 = 5;
+/// Edition of a segment that has FSST pages; see [`SegmentWriter::allow_fsst`].
+pub const FSST_EDITION: u32 = 6;

@@ -95,6 +95,7 @@ pub struct SegmentWriter<W: Write> {
     /// Integers of the column at hand; kept so that its memory is asked for once.
     wide: Vec<i64>,
     scales_decimals: bool,
+    allows_fsst: bool,
     /// The oldest edition that can read the columns so far.
     edition: u32,
 }
@@ -130,6 +131,7 @@ impl<W: Write> SegmentWriter<W> {
             blob: Vec::new(),
             wide: Vec::new(),
             scales_decimals: false,
+            allows_fsst: false,
             edition: crate::EDITION,
         })
     }
@@ -138,6 +140,12 @@ impl<W: Write> SegmentWriter<W> {
     /// [`crate::SCALED_DECIMALS_EDITION`], which older readers cannot read.
     pub fn scale_decimals(&mut self, allowed: bool) {
         self.scales_decimals = allowed;
+    }
+
+    /// Allows FSST for raw strings and bytes whose encoding is [`EncodingHint::Auto`]. A segment with such a page has
+    /// [`crate::FSST_EDITION`], which older readers cannot read.
+    pub fn allow_fsst(&mut self, allowed: bool) {
+        self.allows_fsst = allowed;
     }
 
     /// Writes one column. Columns may come in any order, each once.
@@ -179,7 +187,7 @@ impl<W: Write> SegmentWriter<W> {
             None => (choose::choose(spec, &p, self.block_rows as usize)?, None),
         };
         if scaled.is_some() {
-            self.edition = crate::SCALED_DECIMALS_EDITION;
+            self.edition = self.edition.max(crate::SCALED_DECIMALS_EDITION);
         }
         let sorted = p.lists.is_none() && is_sorted(&p, &choice);
         let null_rows = p.nulls.map_or(0, |n| n.count_ones() as u64);
@@ -200,7 +208,9 @@ impl<W: Write> SegmentWriter<W> {
         }
         self.sink.start_column(&spec.name, spec.data_type, flags);
         let directory_from = self.directory.len();
-        let zone = self.write_pages(&p, &choice, scaled)?;
+        let fsst =
+            self.allows_fsst && spec.encoding == EncodingHint::Auto && spec.data_type != crate::DataType::BigDecimal;
+        let zone = self.write_pages(&p, &choice, scaled, fsst)?;
         self.write_side_regions(spec, &p, &choice, sorted)?;
         let digest = self.sink.finish_column(&self.directory[directory_from..]);
         self.digests.push((spec.name.clone(), digest));
@@ -280,7 +290,13 @@ impl<W: Write> SegmentWriter<W> {
     }
 
     /// Writes all pages; returns the zone of the whole column.
-    fn write_pages(&mut self, p: &Prepared<'_>, choice: &Choice<'_>, scaled: Option<ScaledInts>) -> Result<Zone> {
+    fn write_pages(
+        &mut self,
+        p: &Prepared<'_>,
+        choice: &Choice<'_>,
+        scaled: Option<ScaledInts>,
+        fsst: bool,
+    ) -> Result<Zone> {
         self.sink.start_region(RegionKind::Pages)?;
         let rows = self.info.rows as usize;
         let block_rows = self.block_rows as usize;
@@ -305,8 +321,14 @@ impl<W: Write> SegmentWriter<W> {
                     (Normal::Ints(v), _) => ints::encode(&v[range.clone()], n as u32),
                     (Normal::Floats { values, single }, _) => floats::encode(&values[range.clone()], *single, n as u32),
                     (Normal::Var { .. }, _) => {
-                        let start = range.start;
-                        chunks::encode(*codec, range.len(), |i| p.bytes(start + i), n as u32)?
+                        let value = |i| p.bytes(range.start + i);
+                        match if fsst { chunks::encode_fsst(range.len(), value, n as u32)? } else { None } {
+                            Some(page) => {
+                                self.edition = self.edition.max(crate::FSST_EDITION);
+                                page
+                            }
+                            None => chunks::encode(*codec, range.len(), value, n as u32)?,
+                        }
                     }
                 },
             };

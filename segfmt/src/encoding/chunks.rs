@@ -1,8 +1,10 @@
 //! Raw byte strings of one block, in chunks of about 64 KiB that are compressed one by one.
 
+use super::fsst::{self, SymbolTable};
 use super::{Encoding, PageHeader, SECTIONS};
 use crate::buffer;
 use crate::error::{Error, Result};
+use std::ops::Range;
 
 /// How chunks of raw byte strings are compressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -47,11 +49,18 @@ const SMALL_CHUNK: u64 = 1024 * 1024;
 const MAX_RATIO: u64 = 4096;
 const ENTRY: usize = 16;
 const ZSTD_LEVEL: i32 = 3;
+/// A page's `param` for FSST, in place of a codec.
+const FSST: u8 = 3;
+/// FSST may take this many times the bytes of LZ4: decoding single values is worth that much.
+const FSST_ALLOWANCE: f64 = 1.2;
+/// Smaller pages decompress quickly as a whole, and would not pay for a symbol table.
+const FSST_FROM_BYTES: usize = 8 * 1024;
 
 /// Byte strings of a page.
 #[derive(Debug, Clone, Copy)]
 pub struct VarPage<'a> {
     codec: Codec,
+    symbols: Option<SymbolTable<'a>>,
     len: usize,
     table: &'a [u32],
     data: &'a [u8],
@@ -113,12 +122,18 @@ impl<'a> VarPage<'a> {
         if header.encoding != Encoding::VarChunks {
             return Err(Error::corrupt(format!("{} is no encoding of byte strings", header.encoding.name())));
         }
-        let codec = Codec::from_code(header.param)
-            .ok_or_else(|| Error::corrupt(format!("unknown chunk codec {}", header.param)))?;
+        let (codec, symbols, data) = match Codec::from_code(header.param) {
+            Some(codec) => (codec, None, sections[1]),
+            None if header.param == FSST => {
+                let (symbols, data) = SymbolTable::parse(sections[1])?;
+                (Codec::default(), Some(symbols), data)
+            }
+            None => return Err(Error::corrupt(format!("unknown chunk codec {}", header.param))),
+        };
         if !sections[2].len().is_multiple_of(ENTRY) {
             return Err(Error::corrupt("the chunk table has a fraction of an entry"));
         }
-        let page = Self { codec, len: header.values as usize, table: buffer::cast(sections[2])?, data: sections[1] };
+        let page = Self { codec, symbols, len: header.values as usize, table: buffer::cast(sections[2])?, data };
         let (mut next, mut used) = (0u64, 0u64);
         for c in 0..page.chunks() {
             let [first, raw, offset, stored] = page.entry(c);
@@ -165,7 +180,12 @@ impl<'a> VarPage<'a> {
         self.len == 0
     }
 
-    /// Codec of the page.
+    /// Whether the values are compressed one by one, so that [`VarPage::append`] decodes only those that it returns.
+    pub const fn is_fsst(&self) -> bool {
+        self.symbols.is_some()
+    }
+
+    /// Codec of the page; the default one if it [`is_fsst`](VarPage::is_fsst).
     pub const fn codec(&self) -> Codec {
         self.codec
     }
@@ -209,7 +229,23 @@ impl<'a> VarPage<'a> {
         let count = self.count(c)?;
         let bytes = buffer::slice(self.data, u64::from(offset), u64::from(stored), "chunk")?;
         let raw_len = raw as usize;
-        let raw: &'b [u8] = if raw == stored {
+        let raw: &'b [u8] = if let Some(symbols) = &self.symbols {
+            let offsets = 4 * (count + 1);
+            buf.clear();
+            buf.resize(raw_len, 0);
+            let mut end = offsets;
+            for i in 0..count {
+                end = symbols.decode(bytes, count, i, buf, end)?;
+                if end > raw_len {
+                    break;
+                }
+                buf[4 * i + 4..4 * i + 8].copy_from_slice(&((end - offsets) as u32).to_le_bytes());
+            }
+            if end != raw_len {
+                return Err(Error::corrupt(format!("chunk {c} does not decode to {raw_len} bytes (FSST)")));
+            }
+            &buf[..end]
+        } else if raw == stored {
             bytes
         } else {
             buf.clear();
@@ -245,11 +281,66 @@ impl<'a> VarPage<'a> {
         Ok(Chunk { first: first as usize, offsets, data })
     }
 
+    /// Appends the values of ascending `rows` to `bytes`, and their lengths to `lengths`.
+    ///
+    /// # Errors
+    /// As [`VarPage::chunk`].
+    ///
+    /// # Panics
+    /// When a row is not in the page.
+    pub fn append(&self, mut rows: &[u32], bytes: &mut Vec<u8>, lengths: &mut Vec<usize>) -> Result<()> {
+        let (mut end, mut buf) = (bytes.len(), Vec::new());
+        while let Some(row) = rows.first() {
+            assert!((*row as usize) < self.len, "value {row} of {}", self.len);
+            let c = self.chunk_of(*row as usize);
+            let ([first, raw, offset, stored], count) = (self.entry(c), self.count(c)?);
+            let these = rows.split_off(..rows.partition_point(|row| (*row as usize) < first as usize + count));
+            let these = these.unwrap_or_default().iter().map(|row| (row - first) as usize);
+            let Some(symbols) = &self.symbols else {
+                let chunk = self.chunk(c, &mut buf)?;
+                for value in these.map(|i| chunk.get(i)) {
+                    bytes.extend_from_slice(value);
+                    lengths.push(value.len());
+                }
+                end = bytes.len();
+                continue;
+            };
+            let chunk = buffer::slice(self.data, u64::from(offset), u64::from(stored), "chunk")?;
+            // Growing once is cheaper than growing for each value.
+            bytes.resize(bytes.len().max(end + raw as usize / count * these.len()), 0);
+            for i in these {
+                let start = end;
+                end = symbols.decode(chunk, count, i, bytes, start)?;
+                lengths.push(end - start);
+            }
+        }
+        bytes.truncate(end);
+        Ok(())
+    }
+
+    /// The first value of an ascending page for which `is_before` does not hold, or the page's length.
+    ///
+    /// # Errors
+    /// As [`VarPage::chunk`].
+    pub fn partition_point(&self, is_before: impl Fn(&[u8]) -> bool) -> Result<usize> {
+        let (mut low, mut high, mut buf) = (0, self.len, Vec::new());
+        while low < high {
+            let chunk = self.chunk(self.chunk_of(low.midpoint(high)), &mut buf)?;
+            // Every step inside one chunk is taken while it is decompressed.
+            while let Some(at) =
+                low.midpoint(high).checked_sub(chunk.first()).filter(|at| low < high && *at < chunk.len())
+            {
+                if is_before(chunk.get(at)) { low = chunk.first() + at + 1 } else { high = chunk.first() + at }
+            }
+        }
+        Ok(low)
+    }
+
     /// Calls `f(value number, value)` for values `range` in order.
     ///
     /// # Errors
     /// As [`VarPage::chunk`].
-    pub fn for_each(&self, range: std::ops::Range<usize>, mut f: impl FnMut(usize, &[u8])) -> Result<()> {
+    pub fn for_each(&self, range: Range<usize>, mut f: impl FnMut(usize, &[u8])) -> Result<()> {
         let mut buf = Vec::new();
         let end = range.end.min(self.len);
         let mut at = range.start;
@@ -275,46 +366,83 @@ fn compress(codec: Codec, raw: &[u8]) -> Result<Option<Vec<u8>>> {
     Ok((packed.len() < raw.len() && fits).then_some(packed))
 }
 
-/// Header and sections 1 and 2 of `count` byte strings.
-pub(crate) fn encode<'v>(
-    codec: Codec,
-    count: usize,
-    value: impl Fn(usize) -> &'v [u8],
-    rows: u32,
-) -> Result<(PageHeader, Vec<u8>, Vec<u8>)> {
-    let mut header = PageHeader::new(Encoding::VarChunks, rows, count as u32);
-    header.param = codec as u8;
-    let (mut data, mut table) = (Vec::new(), Vec::new());
-    let limit = |n: usize| {
-        u32::try_from(n).map_err(|_| Error::too_large("the byte strings of one block", n as u64, u64::from(u32::MAX)))
-    };
-    let mut first = 0;
-    while first < count {
-        let (mut end, mut bytes) = (first, 0);
-        while end < count && (end == first || bytes + value(end).len() <= CHUNK_BYTES) {
-            bytes += value(end).len();
-            end += 1;
-        }
-        let mut raw = Vec::with_capacity(4 * (end - first + 1) + bytes);
-        let mut offset = 0;
-        raw.extend_from_slice(&0u32.to_le_bytes());
-        for i in first..end {
-            offset += value(i).len();
-            raw.extend_from_slice(&limit(offset)?.to_le_bytes());
-        }
-        for i in first..end {
-            raw.extend_from_slice(value(i));
-        }
-        let packed = compress(codec, &raw)?;
-        let stored = packed.as_deref().unwrap_or(&raw);
-        for n in [first, raw.len(), data.len(), stored.len()] {
-            table.extend_from_slice(&limit(n)?.to_le_bytes());
-        }
-        data.extend_from_slice(stored);
-        first = end;
+/// A page's header, and its sections 1 and 2.
+type Encoded = (PageHeader, Vec<u8>, Vec<u8>);
+
+fn within_u32(n: usize) -> Result<u32> {
+    u32::try_from(n).map_err(|_| Error::too_large("the byte strings of one block", n as u64, u64::from(u32::MAX)))
+}
+
+/// The values of the chunk that starts at `first`, and their bytes.
+fn next_chunk<'v>(first: usize, count: usize, value: impl Fn(usize) -> &'v [u8], most: usize) -> (Range<usize>, usize) {
+    let (mut end, mut bytes) = (first, 0);
+    while end < count && (end == first || bytes + value(end).len() <= most) {
+        bytes += value(end).len();
+        end += 1;
     }
-    limit(data.len())?;
+    (first..end, bytes)
+}
+
+/// Cuts the values into chunks of `chunk_bytes`, which `pack` encodes. They follow `data` in section 1.
+fn encode_chunks<'v>(
+    header: PageHeader,
+    mut data: Vec<u8>,
+    value: impl Fn(usize) -> &'v [u8],
+    chunk_bytes: usize,
+    pack: impl Fn(Range<usize>) -> Result<Vec<u8>>,
+) -> Result<Encoded> {
+    let (count, chunks_from) = (header.values as usize, data.len());
+    let (mut first, mut table) = (0, Vec::new());
+    while first < count {
+        let (values, bytes) = next_chunk(first, count, &value, chunk_bytes);
+        let stored = pack(values.clone())?;
+        for n in [first, 4 * (values.len() + 1) + bytes, data.len() - chunks_from, stored.len()] {
+            table.extend_from_slice(&within_u32(n)?.to_le_bytes());
+        }
+        data.extend_from_slice(&stored);
+        first = values.end;
+    }
+    within_u32(data.len())?;
     Ok((header, data, table))
+}
+
+fn pack<'v>(codec: Codec, values: Range<usize>, value: impl Fn(usize) -> &'v [u8]) -> Result<Vec<u8>> {
+    let (mut raw, mut offset) = (0u32.to_le_bytes().to_vec(), 0);
+    for i in values.clone() {
+        offset += value(i).len();
+        raw.extend_from_slice(&within_u32(offset)?.to_le_bytes());
+    }
+    raw.reserve(offset);
+    values.for_each(|i| raw.extend_from_slice(value(i)));
+    Ok(compress(codec, &raw)?.unwrap_or(raw))
+}
+
+/// Encodes `count` byte strings.
+pub(crate) fn encode<'v>(codec: Codec, count: usize, value: impl Fn(usize) -> &'v [u8], rows: u32) -> Result<Encoded> {
+    let header = PageHeader { param: codec as u8, ..PageHeader::new(Encoding::VarChunks, rows, count as u32) };
+    encode_chunks(header, Vec::new(), &value, CHUNK_BYTES, |values| pack(codec, values, &value))
+}
+
+/// As [`encode`] with FSST. `None` if the default codec suits the values better.
+pub(crate) fn encode_fsst<'v>(count: usize, value: impl Fn(usize) -> &'v [u8], rows: u32) -> Result<Option<Encoded>> {
+    let (bytes, longest) = (0..count).map(|i| value(i).len()).fold((0, 0), |(sum, max), n| (sum + n, n.max(max)));
+    if bytes < FSST_FROM_BYTES || longest > fsst::CHUNK_BYTES {
+        return Ok(None);
+    }
+    let encoder = fsst::Encoder::train(count, &value);
+    let (sample, _) = next_chunk(0, count, &value, CHUNK_BYTES);
+    let (mut first, mut sample_bytes) = (0, fsst::TABLE_BYTES * sample.len() / count);
+    while first < sample.end {
+        let (values, _) = next_chunk(first, sample.end, &value, fsst::CHUNK_BYTES);
+        first = values.end;
+        sample_bytes += encoder.chunk(values.map(&value)).len();
+    }
+    if sample_bytes as f64 > FSST_ALLOWANCE * pack(Codec::default(), sample, &value)?.len() as f64 {
+        return Ok(None);
+    }
+    let header = PageHeader { param: FSST, ..PageHeader::new(Encoding::VarChunks, rows, count as u32) };
+    let pack = |values: Range<usize>| Ok(encoder.chunk(values.map(&value)));
+    encode_chunks(header, encoder.table(), &value, fsst::CHUNK_BYTES, pack).map(Some)
 }
 
 /// Size of a sample once compressed, in relation to its own: 0.0..=1.0.

@@ -54,6 +54,19 @@ impl<'a> DeltaPage<'a> {
         (self.min_delta >= 0).then_some(self.checkpoints)
     }
 
+    fn get(&self, i: usize) -> i64 {
+        let (first, steps) = (i / GROUP * GROUP, i % GROUP);
+        let sum = if self.packed.width() <= 32 {
+            let mut deltas = [0; GROUP];
+            let n = (self.packed.len() - first).min(GROUP);
+            self.packed.decode_u32(first..first + n, &mut deltas[..n]);
+            deltas[1..=steps].iter().map(|delta| u64::from(*delta)).sum()
+        } else {
+            (first + 1..=i).fold(0u64, |sum, at| sum.wrapping_add(self.packed.get(at)))
+        };
+        self.checkpoints[i / GROUP].wrapping_add(self.min_delta.wrapping_mul(steps as i64)).wrapping_add(sum as i64)
+    }
+
     fn decode_group(&self, g: usize, out: &mut [i64; GROUP]) -> usize {
         let n = (self.packed.len() - g * GROUP).min(GROUP);
         let mut deltas = [0; GROUP];
@@ -121,13 +134,27 @@ impl<'a> IntPage<'a> {
             Self::For { base, packed } => base.wrapping_add(packed.get(i) as i64),
             Self::Delta(d) => {
                 assert!(i < d.packed.len(), "value {i} of {}", d.packed.len());
-                let mut group = [0; GROUP];
-                d.decode_group(i / GROUP, &mut group);
-                group[i % GROUP]
+                d.get(i)
             }
             Self::Frames(f) => f.get(i),
             Self::Repeats { starts, values } => values.get(starts.run_of(i)),
         }
+    }
+
+    /// The first value of an ascending page for which `is_before` does not hold, or the page's length.
+    pub fn partition_point(&self, is_before: impl Fn(i64) -> bool) -> usize {
+        if let Self::Delta(d) = self {
+            let Some(g) = d.checkpoints.partition_point(|first| is_before(*first)).checked_sub(1) else { return 0 };
+            let mut group = [0; GROUP];
+            let n = d.decode_group(g, &mut group);
+            return g * GROUP + group[..n].partition_point(|value| is_before(*value));
+        }
+        let (mut low, mut high) = (0, self.len());
+        while low < high {
+            let middle = low.midpoint(high);
+            if is_before(self.get(middle)) { low = middle + 1 } else { high = middle }
+        }
+        low
     }
 
     /// Values `range` into `out`, whose length must be that of the range.

@@ -7,6 +7,7 @@
 pub mod chunks;
 pub mod floats;
 pub mod frames;
+mod fsst;
 pub mod ids;
 pub mod ints;
 pub mod lists;

@@ -2,6 +2,7 @@
 
 mod corruption;
 mod decimals;
+mod fsst;
 mod golden;
 mod roundtrip;
 mod star_tree;

@@ -27,6 +27,8 @@ pub const DISTRIBUTED_JOINS: u32 = 4;
 pub const ROW_PATTERNS: u32 = 4;
 pub const SCALED_DECIMALS: u32 = 4;
 
+/// Segments whose raw strings are compressed with FSST.
+pub const FSST: u32 = 5;
 /// The recorded time up to which a hybrid table's offline half is complete.
 pub const HYBRID_WATERMARK: u32 = 5;
 /// The functions behind INTERVAL values and the PostgreSQL dialect.

@@ -150,6 +150,7 @@ impl StreamSegment<'_> {
         let file = File::create(path).map_err(Error::io("cannot create", path))?;
         let mut writer = SegmentWriter::new(BufWriter::with_capacity(1 << 20, file), info).map_err(in_file)?;
         writer.scale_decimals(self.feature_level >= SCALED_DECIMALS_LEVEL);
+        writer.allow_fsst(self.feature_level >= cluster_types::feature_level::FSST);
         let mut write = |spec: &ColumnSpec, mut column: Column| {
             if let Some(order) = &order {
                 column = column.in_order(order, spec.data_type);

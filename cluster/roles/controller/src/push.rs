@@ -133,11 +133,14 @@ impl Controller {
         let schema = self.schema_of(table)?;
         let can_cast = self.state().feature_level() >= feature_level::SEGMENT_CASTS;
         let verified = files.into_iter().map(|file| verify(file, &schema, can_cast)).collect::<Result<Vec<_>>>()?;
-        let is_scaled = |footer: &Segment| footer.edition() >= segfmt::SCALED_DECIMALS_EDITION;
-        if let Some((file, ..)) = verified.iter().find(|(_, footer, _)| is_scaled(footer)) {
-            let feature = format!("the scaled decimals of segment `{}`", file.name);
-            let level = cluster_ingest::SCALED_DECIMALS_LEVEL;
-            self.state().require_level(level, &feature).map_err(cluster_catalog::Error::from)?;
+        for (edition, level, encoding) in [
+            (segfmt::FSST_EDITION, feature_level::FSST, "FSST strings"),
+            (segfmt::SCALED_DECIMALS_EDITION, feature_level::SCALED_DECIMALS, "scaled decimals"),
+        ] {
+            if let Some((file, ..)) = verified.iter().find(|(_, footer, _)| footer.edition() >= edition) {
+                let feature = format!("the {encoding} of segment `{}`", file.name);
+                self.state().require_level(level, &feature).map_err(cluster_catalog::Error::from)?;
+            }
         }
         crash_point::reached(crash_point::PUSH_VERIFIED);
         let mut verified = self.number(table, verified)?;

@@ -103,6 +103,7 @@ impl SegmentPlan {
         let mut out = BufWriter::with_capacity(1 << 20, file);
         let mut writer = SegmentWriter::new(&mut out, info).map_err(in_file)?;
         writer.scale_decimals(self.feature_level >= SCALED_DECIMALS_LEVEL);
+        writer.allow_fsst(self.feature_level >= cluster_types::feature_level::FSST);
         let (mut min_time, mut max_time) = (None, None);
         let mut need = 0;
         for (c, spec) in self.columns.iter().enumerate() {
