@@ -24,16 +24,16 @@ pub struct LeafPlan {
 /// What the last run made of its plan, for the next one. It is no part of the plan: a copy begins without it, and plans are equal
 /// whatever it is.
 #[derive(Default)]
-pub struct Made(OnceLock<Arc<dyn Any + Send + Sync>>);
+pub struct Made([OnceLock<Arc<dyn Any + Send + Sync>>; 4]);
 
 impl Made {
     pub fn get<T: Any + Send + Sync>(&self) -> Option<Arc<T>> {
-        self.0.get()?.clone().downcast().ok()
+        self.0.iter().map_while(OnceLock::get).find(|made| made.is::<T>())?.clone().downcast().ok()
     }
 
-    /// The first that is kept stays.
+    /// The first of each type that is kept stays, for up to four types.
     pub fn keep<T: Any + Send + Sync>(&self, made: Arc<T>) {
-        let _ = self.0.set(made);
+        let _ = self.0.iter().any(|slot| slot.get_or_init(|| made.clone()).is::<T>());
     }
 }
 

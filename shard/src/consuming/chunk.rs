@@ -140,6 +140,12 @@ impl RowSource for Chunk {
         (self.range.len() as u32).next_multiple_of(512)
     }
 
+    fn column_for_rows(&self, name: &str) -> Option<ColumnHandle> {
+        let Some(at) = self.layout.position(name) else { return self.column(name) };
+        self.layout.queried[at].store(true, Relaxed);
+        Some(self.encoded[at].get().cloned().unwrap_or_else(|| self.unencoded(at)))
+    }
+
     fn column(&self, name: &str) -> Option<ColumnHandle> {
         if let Some(at) = self.layout.position(name) {
             self.layout.queried[at].store(true, Relaxed);

@@ -65,6 +65,15 @@ pub(crate) fn stored_form(value: &Scalar) -> Option<ScalarRef<'_>> {
     })
 }
 
+/// Like `==`, but NaN equals itself.
+pub(crate) fn is_identical(a: &Scalar, b: &Scalar) -> bool {
+    match (a, b) {
+        (Scalar::Float(a), Scalar::Float(b)) => a.to_bits() == b.to_bits(),
+        (Scalar::Double(a), Scalar::Double(b)) => a.to_bits() == b.to_bits(),
+        (a, b) => a == b,
+    }
+}
+
 /// A column, by itself or under a cast that changes no order: `CAST(time AS LONG) > ago('PT1H')` asks of the column what is stored,
 /// and so does `CAST(price AS DOUBLE) > 9.5`.
 pub(crate) fn ordered_column(expr: &Expr) -> Option<(u32, Type)> {

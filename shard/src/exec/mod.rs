@@ -30,4 +30,5 @@ pub use column::read::read_rows;
 pub use column::selection;
 pub use driver::explain;
 pub use query::global_dictionary::DictionaryStats;
+pub use query::key_index::KeyIndexStats;
 pub use query::request;

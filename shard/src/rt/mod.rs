@@ -217,7 +217,8 @@ pub(crate) trait SegmentCache: std::any::Any + Send + Sync {
 
 pub(crate) struct Inner {
     pub segment_cache: OnceLock<Arc<dyn SegmentCache>>,
-    /// Memory limit of the global dictionaries.
+    pub key_indexes: OnceLock<Arc<dyn SegmentCache>>,
+    /// Memory limit of the global dictionaries, and of the key indexes.
     pub dictionary_bytes: u64,
     /// For threads that start later, which would inherit the affinity of a pinned one.
     pub background_cpus: Vec<usize>,
@@ -299,6 +300,7 @@ impl Shards {
         Ok(Shards {
             inner: Arc::new(Inner {
                 segment_cache: OnceLock::new(),
+                key_indexes: OnceLock::new(),
                 background_cpus: usable_cpus(),
                 dictionary_bytes: options.resident_bytes.map_or(DICTIONARY_BYTES, |resident| resident / 8),
                 running,
@@ -316,7 +318,7 @@ impl Shards {
     }
 
     pub(crate) fn segment_opened(&self, segment: &SegmentHandle) {
-        if let Some(cache) = self.inner.segment_cache.get() {
+        for cache in [&self.inner.segment_cache, &self.inner.key_indexes].into_iter().filter_map(OnceLock::get) {
             cache.segment_opened(segment);
         }
     }

@@ -60,6 +60,7 @@ fn write(spec: &ColumnSpec, arrays: &[ArrayRef], block_rows: u32) -> segfmt::Res
     };
     let info = SegmentInfo { rows: rows as u64, ..SegmentInfo::default() };
     let mut writer = SegmentWriter::with_block_rows(Vec::new(), info, block_rows)?;
+    writer.allow_fsst(true);
     writer.write_column(spec, input)?;
     let (summary, bytes) = writer.finish_into()?;
     Ok((Segment::open(&bytes, summary.bytes)?, Block::copy_of(&bytes)?))

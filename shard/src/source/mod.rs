@@ -36,6 +36,11 @@ pub trait RowSource: Send + Sync + Debug {
     /// The column of that schema name, if the source has it.
     fn column(&self, name: &str) -> Option<ColumnHandle>;
 
+    /// The same for reading a few rows, which is not worth encoding the column first.
+    fn column_for_rows(&self, name: &str) -> Option<ColumnHandle> {
+        self.column(name)
+    }
+
     fn blocks(&self) -> u32 {
         self.rows().div_ceil(u64::from(self.rows_per_block().max(1))) as u32
     }

@@ -9,6 +9,7 @@ mod global_dictionary;
 mod hash_aggregation;
 mod indexes;
 mod isolation;
+mod key_index;
 mod model;
 mod numbers;
 mod plans;

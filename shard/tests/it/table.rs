@@ -185,6 +185,7 @@ impl Table {
         let mut bytes = Vec::new();
         let mut writer = SegmentWriter::with_block_rows(&mut bytes, info, block_rows).unwrap();
         writer.scale_decimals(rows.start.is_multiple_of(2));
+        writer.allow_fsst(!rows.start.is_multiple_of(3));
         let first = rows.start == 0 && rows.end < self.rows;
         for column in &self.columns {
             if first && column.values[rows.clone()].iter().all(Scalar::is_null) {

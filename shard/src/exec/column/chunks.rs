@@ -50,6 +50,24 @@ pub(crate) struct ChunkCache {
 }
 
 impl ChunkCache {
+    /// Appends the values of ascending rows of a page.
+    pub fn append(
+        &mut self,
+        cell: &Arc<PageCell>,
+        page: &VarPage<'_>,
+        mut rows: &[u32],
+        bytes: &mut Vec<u8>,
+        lengths: &mut Vec<usize>,
+    ) -> segfmt::Result<()> {
+        if page.is_fsst() {
+            return page.append(rows, bytes, lengths);
+        }
+        while let Some(row) = rows.first() {
+            rows = &rows[self.get(cell, page, page.chunk_of(*row as usize))?.append(rows, bytes, lengths)..];
+        }
+        Ok(())
+    }
+
     /// Chunk `chunk` of a page.
     pub fn get(&mut self, cell: &Arc<PageCell>, page: &VarPage<'_>, chunk: usize) -> segfmt::Result<&ChunkValues> {
         let known = self.chunks.iter().position(|c| c.chunk == chunk && Arc::ptr_eq(&c.page, cell));

@@ -327,11 +327,7 @@ fn var(
 ) -> Result<ArrayRef, VarError> {
     let mut bytes = Vec::new();
     let mut lengths = Vec::with_capacity(rows.len());
-    let mut at = 0;
-    while at < rows.len() {
-        let values = chunks.get(cell, page, page.chunk_of(rows[at] as usize)).map_err(VarError::Segment)?;
-        at += values.append(&rows[at..], &mut bytes, &mut lengths);
-    }
+    chunks.append(cell, page, rows, &mut bytes, &mut lengths).map_err(VarError::Segment)?;
     bytes_array(data, bytes, lengths, nulls).map_err(VarError::Other)
 }
 

@@ -14,6 +14,9 @@
 //! | `chunks` | Cache of decompressed string chunks |
 //! | `frames` | Filtering and decoding of frame-of-reference integers |
 //! | `decode` | Materialization into Arrow arrays |
+//! | `resolve` | Finding a column in a source, and reading it outside a scan |
+//! | `directory` | The pages of a column in all segments, side by side |
+//! | `gather` | Reading a few rows from each of many blocks |
 //! | `converted` | Casts of columns that are stored in an older type |
 //! | `loads` | Unpacking of ids and numbers into plain vectors |
 //! | `computed` | Vectorized integer arithmetic |
@@ -37,8 +40,10 @@ pub(crate) mod decode;
 mod decoded_entries;
 pub(crate) mod dictionary;
 pub(crate) mod dictionary_pages;
+pub(crate) mod directory;
 pub(crate) mod entry_values;
 pub(crate) mod frames;
+pub(crate) mod gather;
 pub(crate) mod id_test;
 pub(crate) mod input;
 pub(crate) mod loads;
@@ -46,6 +51,7 @@ pub(crate) mod nulls;
 pub(crate) mod ranks;
 pub(crate) mod read;
 pub(crate) mod read_block;
+mod resolve;
 pub(crate) mod room;
 pub(crate) mod runs;
 pub mod selection;

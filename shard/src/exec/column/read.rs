@@ -2,7 +2,7 @@
 
 use crate::error::Result;
 use crate::exec::column::bound_column::BoundColumn;
-use crate::exec::column::decode::{self, Scratch, arrow};
+use crate::exec::column::decode::{Scratch, arrow};
 use crate::exec::column::dictionary::Dict;
 use crate::io::reads::Blocking;
 use crate::io::{ReadDone, ReadQueue, ReadRequest};
@@ -10,7 +10,7 @@ use crate::rt::Inbox;
 use crate::rt::task::Slice;
 use crate::source::encode::type_of;
 use crate::source::stored::Fetched;
-use crate::source::{BlockColumn, ColumnHandle, ColumnKind, SegmentHandle};
+use crate::source::{ColumnHandle, SegmentHandle};
 use arrow_array::{Array, ArrayRef, RecordBatch, RecordBatchOptions, UInt32Array, new_empty_array, new_null_array};
 use arrow_schema::{Field, Schema};
 use segfmt::{ColumnSpec, Physical};
@@ -101,13 +101,7 @@ pub(crate) fn read_column(
         let local: Vec<u32> =
             rest[..rest.partition_point(|row| row - first < block_rows)].iter().map(|row| row - first).collect();
         rest = &rest[local.len()..];
-        let values = match &bound.kind {
-            ColumnKind::Stored(stored) => BlockColumn::Page(fetch(|slice| stored.page(block, slice))?),
-            ColumnKind::Arrays(blocks) => BlockColumn::Array(blocks[block as usize].clone()),
-            ColumnKind::Constant(value) => BlockColumn::Constant(value.clone()),
-            ColumnKind::Sequence => BlockColumn::Sequence { first: first.into() },
-        };
-        let array = decode::column(&bound, &values, first.into(), &local, &mut scratch)?;
+        let array = bound.read(block, first.into(), &local, &mut scratch)?;
         arrays.push(cast_array(&array, bound.ty, ty, false)?);
     }
     Ok(arrays)

@@ -14,6 +14,7 @@ use crate::exec::driver::read_ahead::ReadAhead;
 use crate::exec::expr::{EVALUATED, at_column};
 use crate::exec::filter::conditions::{self, Condition};
 use crate::exec::filter::dict_eval::DictEval;
+use crate::exec::filter::estimate::rows_left;
 use crate::exec::filter::filter::Node;
 use crate::exec::filter::indexes::{self, Improved};
 use crate::exec::filter::integers::InSets;
@@ -21,6 +22,7 @@ use crate::exec::filter::lookups::{Found, SegmentLookups};
 use crate::exec::filter::predicate::Builder;
 use crate::exec::filter::second::Second;
 use crate::exec::filter::spans::SpansTerm;
+use crate::exec::filter::term::Term;
 use crate::exec::filter::time;
 use crate::exec::filter::valid_rows::ValidRows;
 use crate::exec::group_by::group_segment::GroupSegment;
@@ -32,9 +34,9 @@ use crate::exec::top_n::late::Chosen;
 use crate::memory::Budget;
 use crate::rt::task::Slice;
 use crate::source::stored::Fetched;
-use crate::source::{ColumnHandle, ColumnKind, RowSource, virtual_column};
+use crate::source::{ColumnKind, RowSource};
 use arrow_array::Array;
-use shard_plan::{ColumnRef, Error as PlanError, Output, Registry, Scalar};
+use shard_plan::{Output, Registry};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -75,6 +77,9 @@ impl BoundSegment {
 /// With fewer blocks for each row of an ordered LIMIT, most of them have one that is among the first when it is met.
 const BLOCKS_A_ROW: u64 = 8;
 
+/// Evaluating a condition for a row costs as much as for this many dictionary entries, which are decoded in order.
+const ROW_COST: u64 = 8;
+
 /// What a step of binding ended with.
 pub(crate) enum Step {
     /// Out of time; go on.
@@ -108,6 +113,8 @@ pub(crate) struct Binder {
     filter: Option<Node>,
     /// Joins the filter after indexes have been chosen.
     valid_rows: Option<Node>,
+    /// The rows that a key index found. They join the filter likewise.
+    key_rows: Option<SpansTerm>,
     conditions: Vec<Option<Condition>>,
     evals: Vec<DictEval>,
     lookups: Option<SegmentLookups>,
@@ -143,38 +150,18 @@ impl Binder {
         let mut columns = Vec::with_capacity(job.prepared.references.len());
         for reference in &job.prepared.references {
             let global = plans.dictionaries.iter().find(|(at, _)| *at == columns.len());
-            let mut handle = global
-                .and_then(|(_, ids)| ids.encoded_copy(index).cloned())
-                .or_else(|| source.column(&reference.name))
-                .or_else(|| virtual_column(&reference.name, &*source, &job.host))
-                .unwrap_or_else(|| absent(reference));
-            if !shard_plan::cast::can_cast(handle.ty, reference.ty) {
-                return Err(PlanError::Plan(format!(
-                    "segment {} holds column {} as {}, the schema says {}: change the schema back or push the segment again",
-                    source.name(),
-                    reference.name,
-                    handle.ty,
-                    reference.ty
-                ))
-                .into());
-            }
-            if let ColumnKind::Stored(stored) = &mut handle.kind
+            let copy = global.and_then(|(_, ids)| ids.encoded_copy(index).cloned());
+            let mut found = copy.or_else(|| source.column(&reference.name));
+            if let Some(ColumnKind::Stored(stored)) = found.as_mut().map(|column| &mut column.kind)
                 && let Some(copy) = stored.dictionary_copy()
             {
                 *stored = copy;
             }
-            let nullable = reference.nulls && handle.has_nulls;
-            let column = BoundColumn {
-                reference: reference.clone(),
-                ty: handle.ty,
-                kind: handle.kind,
-                dict: None,
-                nulls: None,
-                nullable,
-                original: None,
-            };
-            columns.push(if column.ty == reference.ty { column } else { column.converted(handle.has_nulls) });
+            columns.push(BoundColumn::resolve(reference, found, &*source, &job.host)?);
         }
+        let key_rows = job.scope.key.zip(Some(job.scope.rows_of(index))).filter(|(_, rows)| !rows.is_empty());
+        let key_rows =
+            key_rows.map(|(key, rows)| SpansTerm::of_key(key, rows.iter().map(|span| span.first..span.last + 1)));
         Ok(Binder {
             index,
             source,
@@ -182,6 +169,7 @@ impl Binder {
             columns,
             filter: None,
             valid_rows: ValidRows::of(&request.snapshot.segments[index]),
+            key_rows: key_rows.filter(|_| chosen.is_none()),
             conditions: Vec::new(),
             evals: Vec::new(),
             lookups: job.lookups.as_ref().and_then(|lookups| SegmentLookups::new(lookups, index, &job.budget)),
@@ -247,6 +235,7 @@ impl Binder {
                         self.conditions = conditions.collect::<Result<_>>()?;
                     }
                     self.evals = builder.evals;
+                    self.skip_large_dictionaries(request);
                     self.phase = Phase::Evaluate;
                 }
                 Phase::Evaluate => {
@@ -340,13 +329,28 @@ impl Binder {
         Ok(complete)
     }
 
+    /// A condition is evaluated for the rows that the cheap terms leave if those are far fewer than its dictionary's entries.
+    fn skip_large_dictionaries(&mut self, request: &LeafRequest) {
+        let entries = |eval: &DictEval| self.columns[eval.column].has_dict().map_or(0, Dict::len);
+        let has_tree = request.plan.options.use_star_tree && !self.source.star_trees().is_empty();
+        if has_tree || self.evals.iter().all(|eval| entries(eval) <= EVALUATED) {
+            return;
+        }
+        let estimated = self.filter.as_ref().map(|filter| rows_left(filter, &*self.source, &self.columns));
+        let Some(rows) = estimated.into_iter().chain(self.key_rows.as_ref().and_then(Term::rows)).min() else { return };
+        for eval in &mut self.evals {
+            let entries = self.columns[eval.column].has_dict().map_or(0, Dict::len);
+            eval.by_row = entries > EVALUATED && rows * ROW_COST < u64::from(entries);
+        }
+    }
+
     /// Evaluates some entries for predicate `i`; true when it is complete.
     fn evaluate(&mut self, i: usize, request: &LeafRequest) -> Result<bool> {
         let types = || request.plan.columns.iter().map(|column| column.ty);
         let eval = &mut self.evals[i];
         let column = &self.columns[eval.column];
         let dict = column.dict()?;
-        if eval.failed || eval.next >= dict.len() {
+        if eval.by_row || eval.next >= dict.len() {
             return Ok(true);
         }
         let end = (eval.next + EVALUATED).min(dict.len());
@@ -362,16 +366,16 @@ impl Binder {
                 }
                 eval.next = end;
             }
-            Err(_) => eval.failed = true,
+            Err(_) => eval.by_row = true,
         }
         if eval.next >= dict.len() && column.nullable {
             let null = shard_plan::eval::value::nulls(column.ty, 1);
             match eval.expr.eval_filter(&at_column(types(), eval.column, null), 1) {
                 Ok(passes) => eval.null_true = passes.value(0),
-                Err(_) => eval.failed = true,
+                Err(_) => eval.by_row = true,
             }
         }
-        Ok(eval.failed || eval.next >= dict.len())
+        Ok(eval.by_row || eval.next >= dict.len())
     }
 
     /// Replaces the filter's terms by what indexes know; false while one is on its way.
@@ -395,7 +399,9 @@ impl Binder {
         });
         while self.improved < terms.len() {
             let second = match &terms[self.improved] {
-                Node::Ids { column, .. } => Second::of(&*self.source, &self.columns, &terms, *column),
+                Node::Ids { column, .. } | Node::Ints { column, .. } => {
+                    Second::of(&*self.source, &self.columns, &terms, *column)
+                }
                 _ => None,
             };
             let (term, skip) = (&mut terms[self.improved], &request.plan.options.skip_indexes);
@@ -436,10 +442,9 @@ impl Binder {
     }
 
     fn finish(&mut self, request: &LeafRequest) -> Step {
-        let filter = match (self.valid_rows.take(), self.filter.take()) {
-            (Some(valid), Some(filter)) => Some(Node::and(vec![valid, filter])),
-            (valid, filter) => valid.or(filter),
-        };
+        let key_rows = self.key_rows.take().map(|rows| Node::Term(Box::new(rows)));
+        let terms = [key_rows, self.valid_rows.take(), self.filter.take()].into_iter().flatten();
+        let filter = terms.reduce(|a, b| Node::and(vec![a, b]));
         let blocks = self.source.blocks();
         let mut kept = Vec::with_capacity(blocks as usize);
         for block in 0..blocks {
@@ -528,24 +533,12 @@ impl OutputColumns {
     }
 }
 
-/// A column that came to the schema after the segment was built: every row is null (E-9).
-fn absent(reference: &ColumnRef) -> ColumnHandle {
-    let value = match &reference.default {
-        _ if reference.nulls => Scalar::Null(reference.ty),
-        default if reference.ty.multi && !default.ty().multi => {
-            Scalar::List(reference.ty.data, Arc::from([default.clone()]))
-        }
-        default => default.clone(),
-    };
-    ColumnHandle { ty: reference.ty, kind: ColumnKind::Constant(value), has_nulls: true }
-}
-
 /// Puts the results of dictionary evaluation into the filter.
 fn settle(node: Node, evals: &mut Vec<Option<DictEval>>) -> Node {
     match node {
         Node::Pending { eval, list } => match evals.get_mut(eval).and_then(Option::take) {
             None => Node::Const(false),
-            Some(eval) if eval.failed => eval.fallback,
+            Some(eval) if eval.by_row => eval.fallback,
             Some(eval) => {
                 let test = IdTest::from_set(eval.set);
                 if let Some(question) = eval.question {

@@ -166,7 +166,7 @@ impl Worker {
                             match job.pass {
                                 Pass::First => (places.into_iter().collect(), rows),
                                 _ if job.partial => {
-                                    columns.extend(places.map(|places| job.request.snapshot.ordinals(&places)));
+                                    columns.extend(places.map(|places| job.scope.ordinals(&job.request.snapshot, &places)));
                                     (columns, rows)
                                 }
                                 _ => (columns, rows),
@@ -301,9 +301,13 @@ impl Worker {
     fn finish(&mut self, answer: Merged) {
         let mut stats = std::mem::take(&mut *lock(&self.job.stats));
         stats.add(&self.stats);
-        stats.num_segments_matched =
-            self.job.segments.all().iter().filter(|s| s.matched.load(Ordering::Relaxed)).count() as u64;
-        self.job.count_chunks_once(&mut stats);
+        if self.job.scope.is_fetch() {
+            stats.num_blocks_pruned = self.job.scope.totals.blocks.saturating_sub(stats.num_blocks_scanned);
+        } else {
+            stats.num_segments_matched =
+                self.job.segments.all().iter().filter(|s| s.matched.load(Ordering::Relaxed)).count() as u64;
+            self.job.count_chunks_once(&mut stats);
+        }
         let pruned = stats.num_segments_processed + stats.num_segments_pruned_by_value;
         stats.num_segments_pruned_by_limit = stats.num_segments_queried.saturating_sub(pruned);
         self.state = State::Done;

@@ -3,9 +3,11 @@
 //! | Module | Contents |
 //! |---|---|
 //! | `job` | State shared by the workers of a query |
+//! | `start` | Starting a job on the caller's thread or on shards |
 //! | `worker` | The time-sliced state machine of one shard |
 //! | `bind` | Resumable binding of a plan to a segment |
 //! | `scan` | The vectorized pipeline from filter to sink |
+//! | `fetch` | The same for the few rows that a key index found |
 //! | `piece` | A morsel: one block and its pages |
 //! | `read_ahead` | Prefetching for streamed segments |
 //! | `slots` | Progress of each segment |
@@ -23,6 +25,7 @@ mod bind;
 mod cutoff;
 pub mod explain;
 mod expression_cutoff;
+mod fetch;
 mod finish;
 mod group_output;
 mod helping;
@@ -34,4 +37,5 @@ mod piece;
 mod read_ahead;
 mod scan;
 mod slots;
+mod start;
 mod worker;

@@ -11,6 +11,7 @@ use crate::exec::driver::worker::{Sink, State, Worker};
 use crate::exec::group_by::id_groups::IdGroups;
 use crate::exec::query::output::{BoundGroups, BoundOutput, places};
 use crate::kernels::{GROUP, Simd, count_ones};
+use arrow_array::ArrayRef;
 use shard_plan::BoundExpr;
 use shard_plan::sort::sort_indices;
 use std::sync::atomic::Ordering;
@@ -200,7 +201,7 @@ impl Worker {
 
     /// Chooses the next vector's length and the number of vectors, so that both take about [`LOOK_NANOS`]. Lengths are powers of
     /// two: vectors start at whole groups of 512 rows unless they are shorter than one.
-    fn fit(&mut self, rows: u64, nanos: u64) {
+    pub(super) fn fit(&mut self, rows: u64, nanos: u64) {
         if nanos > 2 * LOOK_NANOS {
             if self.burst > 1 {
                 self.burst /= 2;
@@ -360,19 +361,28 @@ impl Worker {
         }
         let columns =
             decode::columns(&segment.columns, &piece.columns, piece.first_row, rows, used, &mut self.scratch)?;
+        let (count, first_row, selection) = (rows.len(), piece.first_row, std::mem::take(&mut self.selection));
+        let pushed = self.push_rows(&columns, count, || places(segment.index, first_row, &selection.rows));
+        self.selection = selection;
+        pushed
+    }
+
+    /// Evaluates the output for some rows of the plan's columns, and gives it to a sink of rows.
+    pub(super) fn push_rows(&mut self, columns: &[ArrayRef], rows: usize, places: impl FnOnce() -> ArrayRef) -> Result<()> {
+        let job = &self.job;
         match (&mut self.sink, job.output()) {
             (Sink::Rows { batches }, BoundOutput::Rows { exprs, limit, .. }) => {
-                let mut values = exprs.iter().map(|e| e.eval(&columns, rows.len())).collect::<Result<Vec<_>, _>>()?;
-                let mut kept = rows.len();
+                let mut values = exprs.iter().map(|e| e.eval(columns, rows)).collect::<Result<Vec<_>, _>>()?;
+                let mut kept = rows;
                 if let Some(limit) = limit {
                     // What others have gathered counts too: enough is enough, whoever has it.
-                    let before = job.gathered.fetch_add(rows.len() as u64, Ordering::Relaxed);
+                    let before = job.gathered.fetch_add(rows as u64, Ordering::Relaxed);
                     let room = limit.saturating_sub(before);
-                    if room < rows.len() as u64 {
+                    if room < rows as u64 {
                         kept = room as usize;
                         values = values.iter().map(|v| v.slice(0, kept)).collect();
                     }
-                    if before + rows.len() as u64 >= *limit {
+                    if before + rows as u64 >= *limit {
                         job.stop.store(true, Ordering::Relaxed);
                         job.wake_all();
                     }
@@ -383,8 +393,8 @@ impl Worker {
                 batches.push((values, kept));
             }
             (Sink::Top(top), BoundOutput::Rows { exprs, .. }) => {
-                let mut values = exprs.iter().map(|e| e.eval(&columns, rows.len())).collect::<Result<Vec<_>, _>>()?;
-                values.push(places(segment.index, piece.first_row, rows));
+                let mut values = exprs.iter().map(|e| e.eval(columns, rows)).collect::<Result<Vec<_>, _>>()?;
+                values.push(places());
                 top.push(&values)?;
             }
             _ => {}
@@ -393,7 +403,7 @@ impl Worker {
     }
 
     /// DISTINCT with a limit: any groups will do, once there are enough.
-    fn stop_at_group_limit(&mut self) {
+    pub(super) fn stop_at_group_limit(&mut self) {
         if let (Sink::Groups { merge, ids }, BoundOutput::Groups(bound)) = (&mut self.sink, self.job.output())
             && let BoundGroups { limit: Some(limit), aggregates, .. } = &**bound
             && aggregates.is_empty()

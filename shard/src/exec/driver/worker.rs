@@ -6,6 +6,7 @@ use crate::exec::column::dictionary_pages;
 use crate::exec::column::selection::{Selection, VECTOR};
 use crate::exec::driver::bind::{Binder, BoundSegment, OutputColumns, Step};
 use crate::exec::driver::expression_cutoff::ExpressionCutoff;
+use crate::exec::driver::fetch::Fetch;
 use crate::exec::driver::group_output::GroupOutput;
 use crate::exec::driver::helping::Helped;
 use crate::exec::driver::id_answer::Answering;
@@ -72,6 +73,7 @@ pub(super) enum State {
     /// A segment's groups come out of a star-tree.
     Tree(usize, Box<TreeScan>),
     Scan,
+    Fetch,
     /// Groups leave the memory; `empty` when all are on their way.
     Overflow {
         empty: bool,
@@ -108,6 +110,8 @@ pub(crate) struct Worker {
     local_first: bool,
     /// Segments that are known to be finished, or to come too late.
     done: Vec<bool>,
+    /// While rows that a key index found are left.
+    pub(super) fetch: Option<Box<Fetch>>,
     pub(super) sink: Sink,
     pub(super) expression_cutoff: ExpressionCutoff,
     pub(super) selection: Selection,
@@ -142,9 +146,10 @@ impl Worker {
             BoundOutput::Rows { .. } => job.output().top()?.map_or(Sink::Rows { batches: Vec::new() }, Sink::Top),
             BoundOutput::Groups(bound) => Sink::Groups { merge: Box::new(job.group_merge(bound)), ids: None },
         };
-        let slow = job.output().is_slow();
+        let (slow, is_grouped) = (job.output().is_slow(), matches!(job.output(), BoundOutput::Groups(_)));
         Ok(Worker {
-            state: if matches!(job.output(), BoundOutput::Groups(_)) { State::Keys } else { State::Next },
+            state: if is_grouped && !job.scope.is_fetch() { State::Keys } else { State::Next },
+            fetch: job.scope.is_fetch().then(Box::default),
             pieces: VecDeque::new(),
             current: if job.best_first.is_some() { 0 } else { segments * number / workers.max(1) },
             binding: None,
@@ -175,7 +180,7 @@ impl Worker {
 
     /// Binds all segments and ends a slice there: how much there is to scan is known then.
     pub fn bind_first(&mut self) {
-        self.bind_first = true;
+        self.bind_first = self.fetch.is_none();
     }
 
     fn advance(&mut self, slice: &Slice<'_>) -> Result<Progress> {
@@ -192,7 +197,7 @@ impl Worker {
             if !matches!(self.state, State::Overflow { .. }) {
                 self.job.budget.check(self.operator())?;
             }
-            let evaluates = matches!(self.state, State::Keys | State::Bind(..) | State::Scan);
+            let evaluates = matches!(self.state, State::Keys | State::Bind(..) | State::Scan | State::Fetch);
             let _limit = (evaluates && !self.job.offloaded).then(|| StepLimit::new(now));
             match &mut self.state {
                 State::Keys => match self.job.plan_keys(slice)? {
@@ -246,6 +251,7 @@ impl Worker {
                     }
                     scanned => scanned?,
                 },
+                State::Fetch => self.fetch()?,
                 State::Overflow { .. } => match self.relieve(slice)? {
                     Relief::OnTheirWay => {}
                     Relief::Waiting => return Ok(Progress::Waiting),
@@ -366,6 +372,10 @@ impl Worker {
                     return Ok(None);
                 }
             }
+        }
+        if self.fetch.is_some() {
+            self.state = State::Fetch;
+            return Ok(None);
         }
         if self.job.stopped() {
             self.pieces.clear();
@@ -738,6 +748,7 @@ impl Work for Worker {
         match (&self.state, &self.sink) {
             (State::Next, Sink::Groups { .. }) => "hand groups over",
             (State::Scan, _) => "scan",
+            (State::Fetch, _) => "lookup",
             (State::Overflow { .. }, _) => "spill",
             (State::Flush, _) => "flush",
             (State::Emit, _) => "emit",

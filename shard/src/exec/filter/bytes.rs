@@ -18,6 +18,9 @@ use shard_plan::{CompareOp, Error as PlanError};
 use std::borrow::Cow;
 use std::sync::OnceLock;
 
+/// FSST values that are decoded at a time.
+const DECODED_ROWS: usize = 256;
+
 /// Which byte strings pass. Their order is the order of the values (E-10).
 #[derive(Debug)]
 pub(crate) enum Matches {
@@ -156,6 +159,21 @@ impl Term for BytesTerm {
         let PageValues::Var(page) = cell.borrow_dependent().values() else { return Ok(missing(mask)) };
         let mut rows = Vec::new();
         kernels::select::rows(input.simd, &mask[..words], vector.start as u32, &mut rows);
+        if page.is_fsst() {
+            let (mut bytes, mut lengths) = (Vec::new(), Vec::new());
+            for rows in rows.chunks(DECODED_ROWS) {
+                bytes.clear();
+                page.append(rows, &mut bytes, &mut lengths).map_err(|e| bound.broken(e))?;
+                let mut rest = &bytes[..];
+                for (row, length) in rows.iter().zip(lengths.drain(..)) {
+                    if !self.passes(rest.split_off(..length).unwrap_or_default())? {
+                        let bit = *row as usize - vector.start;
+                        mask[bit / 64] &= !(1 << (bit % 64));
+                    }
+                }
+            }
+            return Ok(rows.len() as u64);
+        }
         let mut at = 0;
         while at < rows.len() {
             let chunk = page.chunk_of(rows[at] as usize);

@@ -33,7 +33,7 @@ impl Combinations {
             let column = Some(&columns[*at]).filter(|column| !column.nullable || column.nulls.is_some())?;
             Some((*at, column.single_dict()?.len().checked_add(column.nullable.into())?))
         };
-        let stored = columns[*used.get(1)?].stored()?.column();
+        let stored = columns[*used.first()?].stored()?.column();
         let columns: Vec<(usize, u32)> = used.iter().map(with_ids).collect::<Option<_>>()?;
         let combinations = columns.iter().try_fold(1u64, |product, (_, ids)| product.checked_mul(u64::from(*ids)))?;
         let rows: u64 = (0..stored.blocks()).map(|block| u64::from(stored.block_rows(block))).sum();

@@ -10,14 +10,15 @@ use shard_plan::BoundExpr;
 pub(crate) struct DictEval {
     pub column: usize,
     pub expr: BoundExpr,
-    /// What to scan with when an entry fails that no passing row may hold.
+    /// What to scan with when few rows are left, or an entry fails that no passing row may hold.
     pub fallback: Node,
     /// What to keep the answer under.
     pub question: Option<Question>,
     pub next: u32,
     pub set: IdSet,
     pub null_true: bool,
-    pub failed: bool,
+    /// The fallback is used.
+    pub by_row: bool,
 }
 
 impl DictEval {
@@ -30,7 +31,7 @@ impl DictEval {
             next: 0,
             set: IdSet::new(cardinality),
             null_true: false,
-            failed: false,
+            by_row: false,
         }
     }
 }

@@ -9,6 +9,7 @@ use crate::exec::column::bound_column::BoundColumn;
 use crate::exec::column::id_test::IdTest;
 use crate::exec::filter::filter::Node;
 use crate::exec::filter::second::Second;
+use crate::exec::filter::sorted;
 use crate::exec::filter::spans::SpansTerm;
 use crate::rt::task::Slice;
 use crate::source::StoredColumn;
@@ -70,6 +71,18 @@ pub(crate) fn improve(
             *term = Node::and(vec![found, no_nulls(*column, &columns[*column])]);
             return Ok(if both { Improved::Both } else { Improved::Done });
         }
+    }
+    if let Some((column, mut rows)) = sorted::search(term, columns, slice)?
+        && !is_skipped(skip, &columns[column], "sorted")
+    {
+        let second = second.filter(|_| matches!(term, Node::Ints { lo, hi, .. } if lo == hi));
+        if let Some(second) = second {
+            rows = vec![second.within(rows[0].clone(), slice)?];
+        }
+        let spans = SpansTerm::new(column, second.map(|second| second.column), rows.into_iter());
+        let found = if spans.is_empty() { Node::Const(false) } else { Node::Term(Box::new(spans)) };
+        *term = Node::and(vec![found, no_nulls(column, &columns[column])]);
+        return Ok(if second.is_some() { Improved::Both } else { Improved::Done });
     }
     Ok(if by_rows(term, columns, skip, rows, slice)? { Improved::Done } else { Improved::Later })
 }

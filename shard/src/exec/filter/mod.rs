@@ -18,6 +18,8 @@
 //! | `time` | `dateTrunc` comparisons and the timestamp index |
 //! | `spans` | Row ranges from the sorted index |
 //! | `valid_rows` | The validity bitmap of an upsert segment |
+//! | `sorted` | Binary search on a sorted column without a dictionary |
+//! | `estimate` | The rows that the cheap terms leave |
 //! | `second` | Binary search on the second sort column |
 //! | `conditions` | Conditions of filtered aggregates (FILTER and CASE) |
 
@@ -27,6 +29,7 @@ pub(crate) mod compared;
 pub(crate) mod conditions;
 mod decimals;
 pub(crate) mod dict_eval;
+pub(crate) mod estimate;
 #[allow(clippy::module_inception)]
 pub(crate) mod filter;
 pub(crate) mod indexes;
@@ -36,7 +39,8 @@ pub(crate) mod masks;
 mod nearest;
 pub(crate) mod predicate;
 pub(crate) mod second;
+mod sorted;
 pub(crate) mod spans;
-mod term;
+pub(crate) mod term;
 pub(crate) mod time;
 pub(crate) mod valid_rows;

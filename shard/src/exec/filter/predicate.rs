@@ -37,7 +37,7 @@ pub(crate) struct Builder<'a> {
 }
 
 /// A comparison of a column with a value, which cannot fail.
-fn is_plain(expr: &Expr) -> bool {
+pub(crate) fn is_plain(expr: &Expr) -> bool {
     let column = |e: &Expr| matches!(e, Expr::Column { .. });
     let value = |e: &Expr| matches!(e, Expr::Param { .. } | Expr::Literal(_));
     match expr {

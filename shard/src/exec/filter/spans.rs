@@ -18,6 +18,7 @@ pub(crate) struct SpansTerm {
     pub column: Option<usize>,
     /// The second column that the spans are of.
     second: Option<usize>,
+    index: &'static str,
     spans: Vec<Range<u64>>,
 }
 
@@ -25,6 +26,11 @@ impl SpansTerm {
     /// `spans` ascend.
     pub fn chosen(spans: impl Iterator<Item = Range<u32>>) -> SpansTerm {
         SpansTerm { column: None, ..SpansTerm::new(0, None, spans) }
+    }
+
+    /// `spans` ascend.
+    pub fn of_key(column: usize, spans: impl Iterator<Item = Range<u32>>) -> SpansTerm {
+        SpansTerm { index: "key", ..SpansTerm::new(column, None, spans) }
     }
 
     /// `spans` ascend.
@@ -37,7 +43,7 @@ impl SpansTerm {
                 _ => joined.push(span),
             }
         }
-        SpansTerm { column: Some(column), second, spans: joined }
+        SpansTerm { column: Some(column), second, index: "sorted", spans: joined }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -92,12 +98,16 @@ impl Term for SpansTerm {
         self.spans.get(next).map_or(u64::MAX, |span| span.start.max(row))
     }
 
+    fn rows(&self) -> Option<u64> {
+        Some(self.spans.iter().map(|span| span.end - span.start).sum())
+    }
+
     fn describe(&self, columns: &[BoundColumn]) -> String {
-        let rows: u64 = self.spans.iter().map(|span| span.end - span.start).sum();
+        let rows = self.rows().unwrap_or(0);
         let name = |column: usize| &columns[column].reference.name;
         let second = self.second.map_or(String::new(), |second| format!(" and the order of {}", name(second)));
         match self.column {
-            Some(column) => format!("{rows} rows by the sorted index of {}{second}", name(column)),
+            Some(column) => format!("{rows} rows by the {} index of {}{second}", self.index, name(column)),
             None => format!("{rows} rows chosen by their order"),
         }
     }

@@ -23,6 +23,10 @@ pub(crate) trait Term: Send + Sync + Debug {
     fn next_row(&self, row: u64) -> u64 {
         row
     }
+    /// The rows that it leaves, if it lists them.
+    fn rows(&self) -> Option<u64> {
+        None
+    }
     /// For EXPLAIN.
     fn describe(&self, columns: &[BoundColumn]) -> String;
     /// The byte strings that it looks for, when it is true for no others: what a bloom filter can exclude.

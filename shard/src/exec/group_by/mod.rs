@@ -21,5 +21,5 @@ pub(crate) mod id_groups;
 pub(crate) mod keys;
 pub(crate) mod partition_buffers;
 pub(crate) mod partitions;
-mod row_keys;
+pub(crate) mod row_keys;
 mod segment_counts;

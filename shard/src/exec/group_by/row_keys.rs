@@ -60,32 +60,39 @@ impl KeyPlans {
             let nulls = column.null_buffer(input.first_row, rows);
             decoded[at] = decode::bytes_array(column.ty.data, Vec::new(), vec![0; rows.len()], nulls)?;
         }
-        let (mut columns, mut rows, shared) = (Vec::new(), selection.rows.len(), SharedValues::default());
-        for (key, expr) in bound.keys.iter().enumerate() {
-            columns.push(match self.encoded(key) {
-                Some(plan) => {
-                    let mut ids = Vec::new();
-                    if let Some(map) = plan.numbers(segment, input, selection, &mut scratch.ids, &mut ids) {
-                        lookup(input.simd, map, 0, &mut ids);
-                    }
-                    id_column(ids)
-                }
-                None => expr.eval_shared(&decoded, rows, &shared)?,
-            });
-        }
-        let argument = |aggregate, position| bound.argument(aggregate, position, &decoded, rows, &shared);
-        bound.inputs.evaluate(argument, &bound.filters, &decoded, rows, &shared, &mut columns)?;
-        // A row counts once for each element of a multi-value key, and for each combination of several (E-4).
-        for key in 0..bound.keys.len() {
-            let Some(lists) = decode::as_list(&columns[key]) else { continue };
-            let (parents, elements) = unnest(lists)?;
-            columns.remove(key);
-            columns = take(&columns, &parents)?;
-            columns.insert(key, elements);
-            rows = parents.len();
-        }
-        Ok((columns, rows))
+        evaluate(bound, &decoded, selection.rows.len(), |key| {
+            let mut ids = Vec::new();
+            if let Some(map) = self.encoded(key)?.numbers(segment, input, selection, &mut scratch.ids, &mut ids) {
+                lookup(input.simd, map, 0, &mut ids);
+            }
+            Some(id_column(ids))
+        })
     }
+}
+
+/// The keys and inputs of `rows` rows of the plan's columns. `encoded` gives the keys that enter as ids.
+pub(crate) fn evaluate(
+    bound: &BoundGroups,
+    decoded: &[ArrayRef],
+    mut rows: usize,
+    mut encoded: impl FnMut(usize) -> Option<ArrayRef>,
+) -> Result<Batch> {
+    let (mut columns, shared) = (Vec::new(), SharedValues::default());
+    for (key, expr) in bound.keys.iter().enumerate() {
+        columns.push(encoded(key).map_or_else(|| expr.eval_shared(decoded, rows, &shared), Ok)?);
+    }
+    let argument = |aggregate, position| bound.argument(aggregate, position, decoded, rows, &shared);
+    bound.inputs.evaluate(argument, &bound.filters, decoded, rows, &shared, &mut columns)?;
+    // A row counts once for each element of a multi-value key, and for each combination of several (E-4).
+    for key in 0..bound.keys.len() {
+        let Some(lists) = decode::as_list(&columns[key]) else { continue };
+        let (parents, elements) = unnest(lists)?;
+        columns.remove(key);
+        columns = take(&columns, &parents)?;
+        columns.insert(key, elements);
+        rows = parents.len();
+    }
+    Ok((columns, rows))
 }
 
 /// The stored byte string column that a call only counts, for which it needs the nulls and no value.

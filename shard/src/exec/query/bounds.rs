@@ -53,7 +53,7 @@ impl Known {
         let mut old = before.segments.iter().zip(&*self.bounds).peekable();
         let bounds = now.iter().map(|segment| {
             while old.next_if(|(handle, _)| handle.key() < segment.key()).is_some() {}
-            match old.next_if(|(handle, _)| Arc::ptr_eq(handle, segment)) {
+            match old.next_if(|(handle, _)| Arc::ptr_eq(handle.source(), segment.source())) {
                 Some((_, bounds)) => Ok(*bounds),
                 None => Known::segment(segment, &self.name, self.ty, self.nulls),
             }
@@ -95,20 +95,34 @@ impl TableBounds {
 }
 
 /// The numbers of the segments that may hold a row that passes, in their order.
-pub(crate) fn segments_left(request: &LeafRequest, registry: &Registry) -> Result<Vec<u32>> {
-    let mut left = (0..request.snapshot.segments.len() as u32).collect();
-    if let Some(filter) = &request.plan.filter {
-        retain(filter, request, registry, &mut left)?;
-    }
+pub(crate) fn segments_left(request: &LeafRequest, snapshot: &TableSnapshot, registry: &Registry) -> Result<Vec<u32>> {
+    let mut left = (0..snapshot.segments.len() as u32).collect();
+    prune(request, snapshot, registry, &mut left)?;
     Ok(left)
 }
 
-fn retain(filter: &Expr, request: &LeafRequest, registry: &Registry, left: &mut Vec<u32>) -> Result<()> {
+/// Removes the other segments from `left`.
+pub(crate) fn prune(
+    request: &LeafRequest,
+    snapshot: &TableSnapshot,
+    registry: &Registry,
+    left: &mut Vec<u32>,
+) -> Result<()> {
+    request.plan.filter.iter().try_for_each(|filter| retain(filter, request, snapshot, registry, left))
+}
+
+fn retain(
+    filter: &Expr,
+    request: &LeafRequest,
+    snapshot: &TableSnapshot,
+    registry: &Registry,
+    left: &mut Vec<u32>,
+) -> Result<()> {
     if let Expr::And(terms) = filter {
-        return terms.iter().try_for_each(|term| retain(term, request, registry, left));
+        return terms.iter().try_for_each(|term| retain(term, request, snapshot, registry, left));
     }
     if let Some((column, keys)) = runtime_filter(filter, request) {
-        let bounds = request.snapshot.bounds.of(&request.snapshot, column)?;
+        let bounds = snapshot.bounds.of(snapshot, column)?;
         left.retain(|segment| {
             let (min, max) = bounds[*segment as usize];
             keys.intersects(from_ordered_i64(min), from_ordered_i64(max))
@@ -116,7 +130,7 @@ fn retain(filter: &Expr, request: &LeafRequest, registry: &Registry, left: &mut 
         return Ok(());
     }
     let Some((column, spans)) = spans(filter, request, registry) else { return Ok(()) };
-    let bounds = request.snapshot.bounds.of(&request.snapshot, column)?;
+    let bounds = snapshot.bounds.of(snapshot, column)?;
     match *spans {
         [(low, high)] => left.retain(|segment| {
             let (min, max) = bounds[*segment as usize];
@@ -177,7 +191,7 @@ pub(crate) fn key(value: &Scalar, ty: Type) -> Option<u64> {
 
 /// What is the same for every row: a literal, a parameter, or what functions make of them. An expression that fails is left to
 /// whoever binds a segment.
-fn value<'a>(expr: &'a Expr, request: &'a LeafRequest, registry: &Registry) -> Option<Cow<'a, Scalar>> {
+pub(crate) fn value<'a>(expr: &'a Expr, request: &'a LeafRequest, registry: &Registry) -> Option<Cow<'a, Scalar>> {
     match expr {
         Expr::Literal(value) => Some(Cow::Borrowed(value)),
         Expr::Param { index, .. } => request.params.get(*index as usize).map(Cow::Borrowed),

@@ -197,8 +197,12 @@ pub(crate) fn row_of(place: i64) -> (usize, u32) {
     ((place >> ROW_BITS) as usize, (place & ((1 << ROW_BITS) - 1)) as u32)
 }
 
+pub(crate) fn place(segment: usize, row: u64) -> i64 {
+    ((segment as i64) << ROW_BITS) + row as i64
+}
+
 /// The places of a segment's rows, of which the first is number `first`.
 pub(crate) fn places(segment: usize, first: u64, rows: &[u32]) -> ArrayRef {
-    let first = ((segment as i64) << ROW_BITS) + first as i64;
+    let first = place(segment, first);
     Arc::new(Int64Array::from_iter_values(rows.iter().map(|row| first + i64::from(*row))))
 }

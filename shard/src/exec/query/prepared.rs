@@ -19,6 +19,7 @@ pub(crate) struct Prepared {
     pub output: BoundOutput,
     /// The plan's columns.
     pub references: Vec<Arc<ColumnRef>>,
+    pub names: Vec<String>,
     /// Those that the output reads, ascending.
     pub columns: Arc<[usize]>,
     /// Of an order's first key; without an order as `columns`.
@@ -56,6 +57,7 @@ impl Prepared {
         Ok(Prepared {
             output,
             references: plan.columns.iter().cloned().map(Arc::new).collect(),
+            names: plan.columns.iter().map(|column| column.name.clone()).collect(),
             first: first.map_or_else(|| columns.clone(), |key| self::columns([key]).into()),
             columns,
             whole: dictionary_pages::read_as_a_whole(plan).into(),
@@ -99,7 +101,7 @@ impl Prepared {
     }
 }
 
-fn expressions(output: &Output) -> Vec<&Expr> {
+pub(super) fn expressions(output: &Output) -> Vec<&Expr> {
     match output {
         Output::Rows { exprs, .. } => exprs.iter().collect(),
         Output::Groups { keys, aggregates, .. } => {

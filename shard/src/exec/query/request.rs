@@ -2,6 +2,7 @@
 
 use crate::error::{Error, Result};
 use crate::exec::query::bounds::TableBounds;
+use crate::exec::query::layout::Layout;
 use crate::exec::query::table_ids::Numberings;
 use crate::memory::Budget;
 use crate::source::{RowSource, SegmentHandle};
@@ -23,10 +24,13 @@ pub struct TableSnapshot {
     /// Handles that continue a consuming segment. Statistics do not count them as segments.
     pub(crate) later_chunks: usize,
     pub(crate) has_consuming: bool,
+    /// Some rows are hidden.
+    pub(crate) has_validity: bool,
     /// The snapshot that this one extends. Its segments come first.
     pub(crate) base: Option<Arc<TableSnapshot>>,
     pub(crate) numberings: Numberings,
     pub(crate) bounds: TableBounds,
+    pub(crate) layout: Arc<Layout>,
 }
 
 impl TableSnapshot {
@@ -35,12 +39,22 @@ impl TableSnapshot {
     }
 
     fn of(segments: Vec<Arc<SegmentHandle>>) -> TableSnapshot {
-        let rows = segments.iter().map(|s| s.rows()).sum();
-        let blocks = segments.iter().map(|s| u64::from(s.source().blocks())).sum();
-        let largest = segments.iter().map(|s| s.rows()).max().unwrap_or(0);
-        let later_chunks = segments.iter().filter(|s| s.first_row() > 0).count();
-        let has_consuming = segments.iter().any(|s| s.is_consuming());
-        TableSnapshot { segments, rows, blocks, largest, has_consuming, later_chunks, ..TableSnapshot::default() }
+        TableSnapshot::default().with(segments)
+    }
+
+    /// Adds segments and their totals.
+    fn with(mut self, mut segments: Vec<Arc<SegmentHandle>>) -> TableSnapshot {
+        for segment in &segments {
+            let rows = segment.rows();
+            self.rows += rows;
+            self.blocks += u64::from(segment.source().blocks());
+            self.largest = self.largest.max(rows);
+            self.later_chunks += usize::from(segment.first_row() > 0);
+            self.has_consuming |= segment.is_consuming();
+            self.has_validity |= segment.validity().is_some();
+        }
+        self.segments.append(&mut segments);
+        self
     }
 
     /// This snapshot plus segments that are pinned for one query. It reuses the cached pruning bounds.
@@ -48,14 +62,23 @@ impl TableSnapshot {
         if extra.is_empty() {
             return self.clone();
         }
-        let segments = self.segments.iter().cloned().chain(extra).collect();
-        Arc::new(TableSnapshot { base: Some(self.clone()), ..TableSnapshot::of(segments) })
+        let (segments, base) = (self.segments.clone(), Some(self.clone()));
+        let (numberings, bounds, layout) = Default::default();
+        Arc::new(TableSnapshot { segments, base, numberings, bounds, layout, ..**self }.with(extra))
     }
 
     /// The next snapshot of the same table. What filters have asked for of its segments is there before the next one asks.
     pub fn followed_by(&self, segments: Vec<Arc<SegmentHandle>>) -> Arc<TableSnapshot> {
         let bounds = TableBounds::follow(self, &segments);
-        Arc::new(TableSnapshot { bounds, ..TableSnapshot::of(segments) })
+        let is_same = segments.len() == self.segments.len()
+            && segments.iter().zip(&self.segments).all(|(a, b)| Arc::ptr_eq(a.source(), b.source()));
+        let layout = if is_same { self.layout.clone() } else { Arc::default() };
+        Arc::new(TableSnapshot { bounds, layout, ..TableSnapshot::of(segments) })
+    }
+
+    /// The least and the greatest segment name.
+    pub fn name_range(&self) -> Option<(&str, &str)> {
+        self.layout.name_range(&self.segments)
     }
 
     pub fn rows(&self) -> u64 {

@@ -4,7 +4,7 @@
 
 use crate::error::Result;
 use crate::exec::query::output::row_of;
-use crate::exec::query::request::{LeafAnswer, LeafRequest, TableSnapshot};
+use crate::exec::query::request::{LeafAnswer, LeafRequest};
 use arrow_array::cast::AsArray;
 use arrow_array::types::Int64Type;
 use shard_plan::{LeafPlan, Output, SortKey};
@@ -90,12 +90,4 @@ pub(crate) fn both(first: LeafAnswer, second: Result<LeafAnswer>) -> Result<Leaf
     stats.add(&second.stats);
     (stats.num_docs_scanned, stats.num_blocks_scanned) = (docs, blocks);
     Ok(LeafAnswer { stats, ..second })
-}
-
-impl TableSnapshot {
-    /// The segment ordinal of each row position.
-    pub(crate) fn ordinals(&self, places: &arrow_array::ArrayRef) -> arrow_array::ArrayRef {
-        let ordinal = |place: i64| i64::from(self.segments[row_of(place).0].key().ordinal);
-        Arc::new(places.as_primitive::<Int64Type>().unary::<_, Int64Type>(ordinal))
-    }
 }

@@ -1,11 +1,11 @@
 //! Resumable work on a global dictionary: a k-way merge that builds a version, and lookups that add segments to one.
 
 use super::dictionary::{Dictionary, EncodedCopy, SegmentMap, Source, check_len};
-use super::quota::{Quota, Reservation};
 use super::values::{STEP, Values};
 use crate::error::Result;
 use crate::exec::column::dictionary::Dict;
 use crate::exec::column::read::read_column;
+use crate::exec::query::quota::{Quota, Reservation};
 use crate::source::encode::encode;
 use crate::source::{ColumnHandle, ColumnKind, StoredColumn};
 use segfmt::ColumnSpec;

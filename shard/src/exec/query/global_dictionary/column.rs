@@ -4,6 +4,7 @@ use super::build::{Task, cardinality};
 use super::dictionary::{Dictionary, SegmentMap, Source, address};
 use super::{Context, Request};
 use crate::error::Result;
+use crate::exec::expr::is_identical;
 use crate::source::SegmentHandle;
 use crate::{lock, memory};
 use segfmt::ColumnSpec;
@@ -109,12 +110,7 @@ impl GlobalColumn {
 
     /// The default matters because it stands in for the column where a segment lacks it.
     pub fn matches(&self, column: &ColumnRef) -> bool {
-        let same_default = match (&self.default, &column.default) {
-            (Scalar::Float(a), Scalar::Float(b)) => a.to_bits() == b.to_bits(),
-            (Scalar::Double(a), Scalar::Double(b)) => a.to_bits() == b.to_bits(),
-            (a, b) => a == b,
-        };
-        self.spec.name == column.name && self.ty() == column.ty && same_default
+        self.spec.name == column.name && self.ty() == column.ty && is_identical(&self.default, &column.default)
     }
 
     fn ty(&self) -> Type {

@@ -1,9 +1,9 @@
 //! One version of a global dictionary: sorted values, values appended since, and an id map per segment.
 
-use super::quota::Reservation;
 use super::values::{Values, to_array};
 use crate::error::Result;
 use crate::exec::column::decode::arrow;
+use crate::exec::query::quota::Reservation;
 use crate::lock;
 use crate::source::{ColumnHandle, RowSource};
 use arrow_array::{ArrayRef, UInt32Array};

@@ -6,18 +6,17 @@
 mod build;
 mod column;
 mod dictionary;
-mod quota;
 mod values;
 
 pub(crate) use column::{GlobalColumn, Lookup, Survey};
 pub(crate) use dictionary::{Dictionary, Order, SegmentMap};
 
+use crate::exec::query::quota::Quota;
 use crate::rt::{SegmentCache, Shards, run_on, yield_to_edge};
 use crate::source::SegmentHandle;
 use crate::{lock, memory};
 use dictionary::Source;
 use flume::RecvTimeoutError;
-use quota::Quota;
 use segfmt::{ColumnSpec, EncodingHint, Value};
 use shard_plan::{ColumnRef, Scalar};
 use std::any::Any;
@@ -78,8 +77,13 @@ impl GlobalDictionaries {
         let _uncharged = memory::charge(None);
         let (requests, queue) = flume::unbounded();
         let (builds, failures, entries_mapped_by_queries) = Default::default();
-        let context =
-            Arc::new(Context { quota: Quota::new(limit), requests, builds, failures, entries_mapped_by_queries });
+        let context = Arc::new(Context {
+            quota: Quota::new("global dictionaries", limit),
+            requests,
+            builds,
+            failures,
+            entries_mapped_by_queries,
+        });
         let all = Arc::new(GlobalDictionaries { context, tables: Mutex::default(), groups_merged_by_value: 0.into() });
         let weak = Arc::downgrade(&all);
         if let Err(error) =

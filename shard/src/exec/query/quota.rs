@@ -1,4 +1,4 @@
-//! The memory limit that the global dictionaries of a node share.
+//! A memory limit that the caches of one kind on a node share.
 
 use crate::error::Result;
 use shard_plan::Error as PlanError;
@@ -6,14 +6,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 #[derive(Debug)]
-pub(super) struct Quota {
+pub(crate) struct Quota {
+    /// What it limits, in the plural.
+    name: &'static str,
     limit: u64,
     used: AtomicU64,
 }
 
 impl Quota {
-    pub fn new(limit: u64) -> Arc<Quota> {
-        Arc::new(Quota { limit, used: AtomicU64::new(0) })
+    pub fn new(name: &'static str, limit: u64) -> Arc<Quota> {
+        Arc::new(Quota { name, limit, used: AtomicU64::new(0) })
+    }
+
+    pub fn limit(&self) -> u64 {
+        self.limit
     }
 
     pub fn used(&self) -> u64 {
@@ -29,16 +35,16 @@ impl Quota {
 
 /// Released on drop.
 #[derive(Debug)]
-pub(super) struct Reservation {
+pub(crate) struct Reservation {
     quota: Arc<Quota>,
     bytes: AtomicU64,
 }
 
 impl Reservation {
     pub fn grow(&self, bytes: usize) -> Result<()> {
-        let (Quota { limit, used }, bytes) = (&*self.quota, bytes as u64);
+        let (Quota { name, limit, used }, bytes) = (&*self.quota, bytes as u64);
         if used.fetch_update(Relaxed, Relaxed, |used| Some(used + bytes).filter(|total| total <= limit)).is_err() {
-            let message = format!("global dictionaries need more than {limit} bytes: give the node more memory");
+            let message = format!("{name} need more than {limit} bytes: give the node more memory");
             return Err(PlanError::Memory(message).into());
         }
         self.bytes.fetch_add(bytes, Relaxed);
