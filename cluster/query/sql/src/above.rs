@@ -3,6 +3,7 @@
 use crate::catalog::{TableCatalog, TableInfo};
 use crate::decorrelation::decorrelate;
 use crate::error::{Result, from_datafusion};
+use crate::execution::inline::History;
 use crate::execution::leaf_table::LeafTable;
 use crate::optimizer::cardinality::Estimator;
 use crate::optimizer::eager::Eager;
@@ -53,6 +54,7 @@ pub fn over_leaves(
     let coerce = |plan| TypeCoercion::new().analyze(plan, &ConfigOptions::default());
     let simplify = |plan| exactly_optimized(coerce(guard_arguments(plan, registry)?)?, registry);
     let (estimator, eager) = (Estimator::new(catalog, registry, params), Eager { registry, catalog });
+    let history = Arc::default();
     let mut finish = |plan| {
         let plan = join_order::ordered(plan, &estimator)?;
         // A limit on the groups that a query asks for is none on those.
@@ -61,7 +63,7 @@ pub fn over_leaves(
             Some(_) => plan,
         };
         let plan = plan.rewrite_up(each_key_once)?.data;
-        let plan = plan.rewrite_down(|node| leaf_of(node, nulls, options, &estimator, leaves))?.data;
+        let plan = plan.rewrite_down(|node| leaf_of(node, nulls, options, &estimator, &history, leaves))?.data;
         let plan = plan.rewrite_up(crate::analyzer::elements::taken_apart)?.data;
         plan.rewrite_up(whole_order).map(|t| t.data)
     };
@@ -116,6 +118,7 @@ fn leaf_of(
     nulls: &dyn Fn(&TableInfo, &str) -> bool,
     options: &LeafOptions,
     estimator: &Estimator<'_>,
+    history: &Arc<History>,
     leaves: &mut Vec<Arc<LeafQuery>>,
 ) -> DfResult<Transformed<LogicalPlan>> {
     let Some(leaf) = (Extractor { params: None }).leaf(&node) else { return Ok(Transformed::no(node)) };
@@ -131,7 +134,8 @@ fn leaf_of(
     let schema = node.schema().clone();
     let (estimate, table_rows) = (estimator.of(&node), estimator.table_rows(&query.leaf.table));
     let table = |schema| {
-        provider_as_source(Arc::new(LeafTable::new(query.clone(), schema).estimated(estimate.clone(), table_rows)))
+        let table = LeafTable::new(query.clone(), schema).estimated(estimate.clone(), table_rows);
+        provider_as_source(Arc::new(table.with_history(history)))
     };
     let mut scan = TableScanBuilder::new(format!("leaf_{number}"), table(Arc::new(Schema::empty()))).build()?;
     // Above, the columns keep the qualifiers that they had: under the leaf's name alone two could be the same.

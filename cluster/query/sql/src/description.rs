@@ -55,6 +55,11 @@ impl Descriptions {
         entries.insert(Arc::as_ptr(plan).addr(), (Arc::downgrade(plan), Arc::new(description)));
     }
 
+    pub fn copy(&self, from: &Arc<Plan>, to: &Arc<Plan>) {
+        let Description { types, postgres_differences } = &*self.get(from);
+        self.insert(to, Description { types: types.clone(), postgres_differences: postgres_differences.clone() });
+    }
+
     pub fn get(&self, plan: &Arc<Plan>) -> Arc<Description> {
         let entries = self.0.read().unwrap_or_else(PoisonError::into_inner);
         entries.get(&Arc::as_ptr(plan).addr()).map(|(_, description)| description.clone()).unwrap_or_default()

@@ -18,6 +18,7 @@
 
 mod above;
 mod analyzer;
+mod cached_plan;
 pub mod catalog;
 mod checkpoint;
 mod context;

@@ -7,11 +7,13 @@ use crate::analyzer::representations::intervals_as_text;
 use crate::analyzer::session::Session;
 use crate::catalog::{TableCatalog, TableInfo};
 use crate::checkpoint::{copy, interruptible, planning_bytes, when_slow};
+use crate::cached_plan::{CachedPlan, PageLiterals};
 use crate::depth;
+use crate::syntax::name_template::{ColumnNames, NameTemplate};
 use crate::description::{Description, Descriptions, ResultType, time_literal_form};
 use crate::error::{Result, SqlError, from_datafusion};
 use crate::optimizer::cardinality::Estimator;
-use crate::optimizer::parameters::{has_unbound, parameterized};
+use crate::optimizer::parameters::parameterized;
 use crate::optimizer::shared_plans::is_shared;
 use crate::plan::{Body, Explain, First, LeafQuery, Plan, Profile, ResultColumn, SqlRequest};
 use crate::pushdown::convert::Params;
@@ -24,7 +26,9 @@ use crate::traverse::TraversePlan;
 use crate::typing::type_of;
 use cluster_statement::lexer::Token;
 use cluster_statement::params::CLOCK;
-use cluster_statement::{PlanCache, QueryOptions, Shape, Statement, params, shape, split};
+use cluster_statement::shape::Role;
+use cluster_statement::{PlanCache, QueryOptions, Shape, Statement, params, plans, shape, split};
+use cluster_types::sync::lock;
 use cluster_types::{Dialect, ErrorCode, feature_level};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -75,7 +79,7 @@ impl Default for PlannerOptions {
 pub struct Planner {
     registry: Arc<Registry>,
     options: PlannerOptions,
-    cache: PlanCache<Plan>,
+    cache: PlanCache<CachedPlan>,
     descriptions: Descriptions,
 }
 
@@ -86,6 +90,10 @@ struct Fresh {
     explain: Option<Explain>,
     /// It must not be cached.
     volatile: bool,
+    /// Literals whose parameter is that of another one.
+    ties: Vec<(u32, u32)>,
+    page: Option<PageLiterals>,
+    names: Vec<(usize, NameTemplate)>,
 }
 
 /// What [`Planner::begin`] found.
@@ -216,9 +224,10 @@ impl Planner {
 
     fn find(&self, statement: Statement, profile: Profile, catalog: &dyn TableCatalog) -> Result<Begun> {
         let mut shape = shape_of(&statement.sql, &statement.tokens, &statement.options, profile);
-        if let Some(plan) = self.cache.get(&mut shape)
-            && current(&plan, catalog)?
+        if let Some(cached) = self.cache.get(&mut shape)
+            && current(&cached.plan, catalog)?
         {
+            let plan = cached.get(&shape, |copy| self.descriptions.copy(&cached.plan, copy));
             let params = params::bind(&plan.params, &shape, cluster_types::clock::now_ms)?;
             let Statement { sql, options, .. } = statement;
             return Ok(Begun::Planned(Planned { plan, params, options, explain: None, sql, cached: true, kept: true }));
@@ -240,13 +249,18 @@ impl Planner {
         let options = std::mem::take(&mut statement.options);
         let text = statement.sql.clone();
         let mut shape = shape_of(&text, &statement.tokens, &options, profile);
-        let fresh = self.fresh(&mut statement, profile, &options, catalog, now_ms);
+        let mut is_marked = false;
+        let mut fresh = self.fresh(&mut statement, profile, &options, catalog, now_ms, (&shape, Some(&mut is_marked)));
+        // A parameter may stand where only a literal can, and an error must show the statement as it was written.
+        if is_marked && fresh.as_ref().is_err_and(|error| !is_limit(error)) {
+            fresh = self.fresh(&mut statement, profile, &options, catalog, now_ms, (&shape, None));
+        }
         let is_postgres = options.get(Dialect::OPTION).is_some_and(|name| name == Dialect::Postgres.name());
         let differences = match options.get(COMPARE_WITH_POSTGRES).filter(|_| !is_postgres) {
             Some(zone) => self.postgres_differences(&mut statement, zone, catalog, now_ms),
             None => Vec::new(),
         };
-        let Fresh { plan, description, explain, volatile } = fresh.map_err(|mut error| {
+        let Fresh { plan, description, explain, volatile, ties, page, names } = fresh.map_err(|mut error| {
             if !differences.is_empty() && matches!(error.code, ErrorCode::QueryValidation | ErrorCode::SqlParsing) {
                 error.message.push_str("; for PostgreSQL's SQL, SET dialect = 'postgres'");
             }
@@ -257,7 +271,18 @@ impl Planner {
         let params = params::bind(&plan.params, &shape, || now_ms)?;
         let kept = !volatile && explain.is_none();
         if kept {
-            self.cache.insert_sized(&mut shape, &plan.params, &plan, planning_bytes() + text.len());
+            let mut roles = plans::roles(&shape, &plan.params);
+            for (literal, same) in ties {
+                if roles[same as usize] == Role::Parameter {
+                    roles[literal as usize] = Role::SameAs(same);
+                }
+            }
+            let page = page.filter(|page| page.fit(&plan, &shape));
+            for literal in page.iter().flat_map(|page| page.offset.into_iter().chain([page.limit])) {
+                roles[literal as usize] = Role::Parameter;
+            }
+            let cached = Arc::new(CachedPlan::new(plan.clone(), page, names));
+            self.cache.insert_with_roles(&mut shape, roles, &cached, planning_bytes() + text.len());
         }
         Ok(Planned { plan, params, options, explain, sql, cached: false, kept })
     }
@@ -296,6 +321,7 @@ impl Planner {
         rewriter.differences
     }
 
+    /// With `marking`, literals outside the comparisons of WHERE may be parameters too, and its flag is raised if any is.
     fn fresh(
         &self,
         statement: &mut Statement,
@@ -303,6 +329,7 @@ impl Planner {
         options: &QueryOptions,
         catalog: &dyn TableCatalog,
         now_ms: i64,
+        (shape, marking): (&Shape<'_>, Option<&mut bool>),
     ) -> Result<Fresh> {
         let command = commands::as_query(statement, catalog)?;
         let (is_command, profile) = (command.is_some(), if command.is_some() { Profile::Mse } else { profile });
@@ -335,7 +362,20 @@ impl Planner {
         rewriter.zone = zone;
         rewriter.clock_is_param = !is_command && explain.is_none();
         rewriter.now_is_time = options.boolean(NOW_IS_TIMESTAMP) == Some(true);
+        let marking = marking.filter(|_| rewriter.clock_is_param);
+        rewriter.clock_is_param_everywhere = marking.is_some() && session.dialect != Dialect::Postgres;
+        let page = PageLiterals::of(&query, &statement.sql, &statement.tokens, &places);
         let names = rewriter.run(&mut query)?;
+        let mut ties = Vec::new();
+        if let Some(is_marked) = marking {
+            let marked = rewriter.mark_parameters(&mut query, shape);
+            *is_marked = !marked.is_empty() || !rewriter.clocks.is_empty();
+            ties = marked.into_iter().filter(|(literal, same)| literal != same).collect();
+        }
+        let visible: Vec<&str> = names.iter().map(|name| &*name.visible).collect();
+        let ColumnNames { templates, fixed } = ColumnNames::of(&visible, &rewriter.unnamed, shape, &statement.sql);
+        let tied = ties.iter().filter(|(literal, _)| fixed.contains(literal)).map(|(_, same)| same);
+        lock(&session.fixed_literals).extend(tied.chain(&fixed));
         let clocks = std::mem::take(&mut rewriter.clocks);
         let (tables, volatile) = (rewriter.tables, rewriter.volatile || is_command);
         (session.repeated_ctes, session.date_columns) = (rewriter.repeated_ctes, rewriter.date_columns);
@@ -380,7 +420,7 @@ impl Planner {
             params.for_each(|param| param.away = away);
         }
         let description = Description { types: if explain.is_none() { types } else { Vec::new() }, ..Default::default() };
-        Ok(Fresh { plan, description, explain, volatile: volatile || !lasting })
+        Ok(Fresh { plan, description, explain, volatile: volatile || !lasting, ties, page, names: templates })
     }
 
     fn finish(
@@ -409,7 +449,8 @@ impl Planner {
             let not_null = table.column_based_nulls && table.column(column).is_some_and(|c| c.not_null);
             session.standard_nulls(table) && !not_null
         };
-        let mut params = Params::default();
+        let fixed = lock(&session.fixed_literals).clone();
+        let mut params = Params::new(&fixed, false);
         let failed = |e| from_datafusion(e, ErrorCode::QueryPlanning);
         let repeated_ctes = &session.repeated_ctes;
         let mut needs_sharing = false;
@@ -420,7 +461,7 @@ impl Planner {
         logical.visit_nodes(find_shared).map_err(failed)?;
         let mut whole = Extractor { params: Some(&mut params) }.leaf(&logical).filter(|_| !needs_sharing);
         if whole.is_none() && !needs_sharing {
-            params = Params::with_lists();
+            params = Params::new(&fixed, true);
             whole = Extractor { params: Some(&mut params) }.leaf(&logical);
             let estimator = Estimator::new(catalog, &self.registry, &[]);
             whole = whole.filter(|_| !params.listed().any(|subquery| estimator.prefers_join(&logical, subquery)));
@@ -440,7 +481,14 @@ impl Planner {
                 joined: None,
             })
         };
+        // The plan with joins shares the parameters of the one with lists.
+        let mut general = None;
+        if whole.is_some() && params.lists {
+            general = parameterized(copy(&logical), &self.registry, &mut params).map_err(failed)?;
+            whole = whole.filter(|_| general.is_some());
+        }
         if let Some(leaf) = whole {
+            let joined = general.map(|general| above(general, columns.clone(), tables.clone(), &params.values())).transpose()?;
             // The leaf knows the exact types: a JSON column behind an alias is still JSON.
             for (column, ty) in columns.iter_mut().zip(leaf.types()) {
                 column.ty = ty;
@@ -459,10 +507,7 @@ impl Planner {
             });
             let first = first.collect::<Result<_>>()?;
             let (leaf, reduce) = finished(leaf, visible)?;
-            let joined = match params.lists {
-                true => Some(Arc::new(above(logical, columns.clone(), tables.clone(), &[])?)),
-                false => None,
-            };
+            let joined = joined.map(|joined| Arc::new(Plan { params: params.slots.clone(), columns: columns.clone(), ..joined }));
             return Ok(Plan {
                 columns,
                 tables,
@@ -473,19 +518,20 @@ impl Planner {
                 joined,
             });
         }
-        let mut params = Params::default();
+        let mut params = Params::new(&fixed, false);
         if let Some(general) = parameterized(copy(&logical), &self.registry, &mut params).map_err(failed)?
             && !params.slots.is_empty()
         {
-            let plan = above(general, columns.clone(), tables.clone(), &params.values())?;
-            if let Body::Above { plan: logical, .. } = &plan.body
-                && !has_unbound(logical).map_err(failed)?
-            {
-                return Ok(Plan { params: params.slots, ..plan });
-            }
+            return Ok(Plan { params: params.slots.clone(), ..above(general, columns, tables, &params.values())? });
         }
         above(logical, columns, tables, &[])
     }
+}
+
+/// Whether planning was stopped, as opposed to finding a fault in the statement.
+fn is_limit(error: &SqlError) -> bool {
+    use ErrorCode::{ExecutionTimeout, QueryCancellation, ServerResourceLimitExceeded};
+    matches!(error.code, ExecutionTimeout | QueryCancellation | ServerResourceLimitExceeded)
 }
 
 fn parser_options() -> ParserOptions {

@@ -4,7 +4,7 @@
 //! one version of the table and take no lock: a new plan, which has cost far more, makes the next version.
 
 use crate::params::ParamSlot;
-use crate::shape::Shape;
+use crate::shape::{Role, Shape};
 use arc_swap::ArcSwap;
 use cluster_types::sync::lock;
 use std::collections::HashMap;
@@ -26,7 +26,7 @@ pub struct PlanCache<P> {
 #[derive(Debug)]
 struct Known<P> {
     /// By shape: which literals are parameters.
-    shapes: HashMap<Arc<[u8]>, Arc<[bool]>, Seed>,
+    shapes: HashMap<Arc<[u8]>, Arc<[Role]>, Seed>,
     plans: HashMap<Arc<[u8]>, Arc<Entry<P>>, Seed>,
 }
 
@@ -59,8 +59,8 @@ impl<P> PlanCache<P> {
 
     pub fn get(&self, shape: &mut Shape<'_>) -> Option<Arc<P>> {
         let known = self.known.load();
-        let is_param = known.shapes.get(shape.key())?;
-        let entry = shape.with_fixed(is_param, |key| known.plans.get(key))?;
+        let roles = known.shapes.get(shape.key())?;
+        let entry = shape.with_fixed(roles, |key| known.plans.get(key))?;
         let now = self.clock.load(Ordering::Relaxed);
         // Written once a version, so that threads do not take the line from each other.
         if entry.used.load(Ordering::Relaxed) != now {
@@ -74,7 +74,7 @@ impl<P> PlanCache<P> {
         let known = self.known.load();
         let hash = |key: &[u8]| known.plans.hasher().hash_one(key);
         match known.shapes.get(shape.key()) {
-            Some(is_param) => shape.with_fixed(is_param, hash),
+            Some(roles) => shape.with_fixed(roles, hash),
             None => hash(shape.key()),
         }
     }
@@ -86,21 +86,20 @@ impl<P> PlanCache<P> {
 
     /// [`PlanCache::insert`] for a plan that takes `bytes` of memory.
     pub fn insert_sized(&self, shape: &mut Shape<'_>, params: &[ParamSlot], plan: &Arc<P>, bytes: usize) {
+        self.insert_with_roles(shape, roles(shape, params), plan, bytes);
+    }
+
+    /// [`PlanCache::insert_sized`] with the role of each literal.
+    pub fn insert_with_roles(&self, shape: &mut Shape<'_>, roles: Vec<Role>, plan: &Arc<P>, bytes: usize) {
         if self.entries == 0 {
             return;
         }
-        let mut is_param = vec![false; shape.literals()];
-        for slot in params {
-            if let Some(is_param) = is_param.get_mut(slot.literal as usize) {
-                *is_param = true;
-            }
-        }
-        let key: Arc<[u8]> = shape.with_fixed(&is_param, |key| key.into());
+        let key: Arc<[u8]> = shape.with_fixed(&roles, |key| key.into());
         let _adding = lock(&self.adding);
         let used = self.clock.fetch_add(1, Ordering::Relaxed) + 1;
         let mut known = Known::clone(&self.known.load());
         let shape = known.shapes.get_key_value(shape.key()).map_or_else(|| shape.key().into(), |(key, _)| key.clone());
-        known.shapes.insert(shape.clone(), is_param.into());
+        known.shapes.insert(shape.clone(), roles.into());
         known.plans.insert(key, Arc::new(Entry { plan: plan.clone(), used: AtomicU64::new(used), shape, bytes }));
         self.evict_and_store(known, usize::MAX);
     }
@@ -140,6 +139,17 @@ impl<P> PlanCache<P> {
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
+}
+
+/// The literals of these parameters are parameters, and the others are fixed.
+pub fn roles(shape: &Shape<'_>, params: &[ParamSlot]) -> Vec<Role> {
+    let mut roles = vec![Role::Fixed; shape.literals()];
+    for slot in params {
+        if let Some(role) = roles.get_mut(slot.literal as usize) {
+            *role = Role::Parameter;
+        }
+    }
+    roles
 }
 
 /// Hashes the bytes of a key at once. The seed is the process's own, so that nobody can send keys that meet.

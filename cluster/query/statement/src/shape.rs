@@ -45,12 +45,27 @@ enum Class {
     Text,
     /// See [`has_sub_millisecond`].
     PreciseTime,
+    /// As a LIKE pattern it is an error, which only planning finds.
+    OpenEscape,
+}
+
+/// What a literal is to a cached plan.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Role {
+    /// Its value is part of the plan.
+    Fixed,
+    Parameter,
+    /// It must be written like the literal with this number, whose parameter stands for both.
+    SameAs(u32),
 }
 
 /// Stands in a key where a literal is a parameter; no UTF-8 text and no [`Class`] has it.
 const PARAMETER: u8 = 0xff;
 /// Precedes the text of a literal in a key.
 const WRITTEN: u8 = 0xfe;
+/// Precedes the number of the literal that another one must equal.
+const SAME_AS: u8 = 0xfd;
 
 impl<'s> Shape<'s> {
     /// `key` holds everything besides the text that a plan depends on, table versions excepted.
@@ -121,6 +136,11 @@ impl<'s> Shape<'s> {
         self.literals.get(literal).filter(|literal| !literal.list).map(|literal| self.values[literal.start])
     }
 
+    /// The text of a literal, or of an IN list with its brackets.
+    pub fn written(&self, literal: usize) -> &'s str {
+        self.literals[literal].written
+    }
+
     /// The values of an IN list, signs applied.
     pub fn list(&self, literal: usize) -> Option<&[Value<'s>]> {
         self.literals
@@ -130,12 +150,21 @@ impl<'s> Shape<'s> {
     }
 
     /// Calls `look` with the key and the values of the literals that are no parameters.
-    pub(crate) fn with_fixed<T>(&mut self, is_param: &[bool], look: impl FnOnce(&[u8]) -> T) -> T {
+    pub(crate) fn with_fixed<T>(&mut self, roles: &[Role], look: impl FnOnce(&[u8]) -> T) -> T {
         let shape = self.key.len();
-        for (literal, is_param) in self.literals.iter().zip(is_param) {
-            if *is_param {
-                self.key.push(PARAMETER);
-                continue;
+        for (literal, role) in self.literals.iter().zip(roles) {
+            match *role {
+                Role::Fixed => {}
+                Role::Parameter => {
+                    self.key.push(PARAMETER);
+                    continue;
+                }
+                Role::SameAs(other) => {
+                    let is_same =
+                        self.literals.get(other as usize).is_some_and(|other| other.written == literal.written);
+                    self.key.extend([SAME_AS, u8::from(is_same)].into_iter().chain(other.to_le_bytes()));
+                    continue;
+                }
             }
             self.key.push(u8::from(literal.list));
             self.key.extend_from_slice(&(literal.end - literal.start).to_le_bytes());
@@ -225,6 +254,7 @@ impl Value<'_> {
             Value::Long(_) => Class::Long,
             Value::Double(_) => Class::Double,
             Value::Text(text) if has_sub_millisecond(text) => Class::PreciseTime,
+            Value::Text(text) if text.ends_with('\\') => Class::OpenEscape,
             Value::Text(_) => Class::Text,
         }
     }
@@ -388,7 +418,11 @@ mod tests {
 
     #[test]
     fn fixed_values_are_told_apart() {
-        let key = |sql, is_param: &[bool]| of(sql).with_fixed(is_param, <[u8]>::to_vec);
+        let role = |is_param: &bool| if *is_param { Role::Parameter } else { Role::Fixed };
+        let key =
+            |sql, is_param: &[bool]| of(sql).with_fixed(&is_param.iter().map(role).collect::<Vec<_>>(), <[u8]>::to_vec);
+        let tied = |sql| of(sql).with_fixed(&[Role::Parameter, Role::SameAs(0)], <[u8]>::to_vec);
+        assert!(tied("x + 5, x + 5") == tied("x + 7, x + 7") && tied("x + 5, x + 5") != tied("x + 5, x + 7"));
         assert_eq!(key("x = 5 LIMIT 10", &[true, false]), key("x = 7 LIMIT 10", &[true, false]));
         assert_ne!(key("x = 5 LIMIT 10", &[true, false]), key("x = 5 LIMIT 11", &[true, false]));
         assert_ne!(key("x = 5 LIMIT 10", &[true, false]), key("x = 5 LIMIT 10", &[false, true]));

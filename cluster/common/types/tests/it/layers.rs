@@ -35,7 +35,7 @@ const SQL: Layers = &[
     &["optimizer"],
     &["execution", "decorrelation"],
     &["distributed"],
-    &["above"],
+    &["above", "cached_plan"],
     &["planner"],
 ];
 

@@ -12,9 +12,11 @@ use crate::functions::internal::Internal;
 use crate::plan::Profile;
 use crate::traverse::Traverse;
 use crate::typing::{literal_of, scalar_of, type_of};
+use cluster_statement::params::CLOCK;
 use cluster_types::Dialect;
+use cluster_types::sync::lock;
 use datafusion::common::metadata::FieldMetadata;
-use datafusion::common::tree_node::Transformed;
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result as DfResult};
 use datafusion::logical_expr::expr::{Case, InList, InSubquery, Like, ScalarFunction};
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, GroupingSet, LogicalPlan, Operator, Projection, ScalarUDF};
@@ -55,10 +57,18 @@ impl<'a> Template<'a> {
             return Ok(Ir::Literal(self.session.literal(literal, ty)?));
         }
         let Some(own) = value.ty else { return Ok(Ir::Literal(Scalar::Null(ty))) };
-        let index = match self.args.iter().position(|a| *a == value.expr && !a.is_volatile()) {
+        // A number is cast once, when the parameter is bound.
+        let converted = match &value.literal {
+            Some(literal) if own != ty && own.is_numeric() && own != Type::TIMESTAMP => {
+                Some(parameter(self.session.literal(literal, ty)?, value.param))
+            }
+            _ => None,
+        };
+        let (expr, own) = converted.as_ref().map_or((&value.expr, own), |expr| (expr, ty));
+        let index = match self.args.iter().position(|a| a == expr && !a.is_volatile()) {
             Some(index) => index,
             None => {
-                self.args.push(value.expr.clone());
+                self.args.push(expr.clone());
                 self.args.len() - 1
             }
         };
@@ -90,7 +100,38 @@ impl Lowering<'_> {
         if is_guarded && let Some(cast) = self.failing_cast(&expr).map_err(external)? {
             return Ok(cast);
         }
-        self.node(expr).map_err(external)
+        let mut marks = Vec::new();
+        let expr = expr.map_children(|operand| {
+            marks.extend(mark(&operand));
+            Ok(Transformed::no(operand))
+        })?;
+        if marks.is_empty() {
+            return self.node(expr.data).map_err(external);
+        }
+        marks.sort_unstable();
+        marks.dedup();
+        let copies = |expr: &Expr| {
+            let mut copies = vec![0_usize; marks.len()];
+            expr.apply(|part| {
+                mark(part).and_then(|mark| marks.binary_search(&mark).ok()).into_iter().for_each(|at| copies[at] += 1);
+                Ok(TreeNodeRecursion::Continue)
+            })
+            .map(|_| copies)
+        };
+        let (before, is_list) = (copies(&expr.data)?, matches!(expr.data, Expr::InList(_)));
+        let lowered = self.node(expr.data).map_err(external)?;
+        // Other copies of a literal must not be a parameter if this one is not. A list is bound only from a written list.
+        for ((literal, before), after) in marks.iter().zip(before).zip(copies(&lowered)?) {
+            if after < before || is_list && *literal >= CLOCK {
+                lock(&self.session.fixed_literals).insert(*literal);
+            }
+        }
+        Ok(lowered)
+    }
+
+    /// Keeps a literal in the plan, and its copies too. Counting them is not enough where an operand is repeated.
+    fn fix(&self, param: &mut Option<Mark>) {
+        lock(&self.session.fixed_literals).extend(param.take().map(|mark| mark.literal));
     }
 
     /// A cast of a literal that fails, as a call that fails only when it runs.
@@ -144,10 +185,13 @@ impl Lowering<'_> {
 
     /// The value as an expression of type `ty`.
     pub fn cast(&self, value: Typed, ty: Type) -> Result<Expr> {
-        match (&value.literal, value.ty) {
+        // A parameter is cast from its text in one step, which for a time is not the same as in two.
+        let is_time = value.param.is_some() && value.ty == Some(Type::TIMESTAMP) && ty != Type::TIMESTAMP;
+        match (value.literal.as_ref().filter(|_| !is_time), value.ty) {
             (Some(literal), _) => {
                 // A parameter's value is bound later, where no zone is known.
                 let zoned = !self.session.is_utc() && ty == Type::TIMESTAMP && literal.ty() == Type::STRING;
+                self.fix(&mut value.param.filter(|_| zoned));
                 Ok(parameter(self.session.literal(literal, ty)?, value.param.filter(|_| !zoned)))
             }
             (None, None) => literal_of(&Scalar::Null(ty)).map(|v| Expr::Literal(v, None)),
@@ -242,7 +286,8 @@ impl Lowering<'_> {
         if let Some(value) = chosen.literal {
             let is_left = follower(&left, &right).is_some_and(|(side, _)| side == Side::Left);
             let side = if is_left { &mut left } else { &mut right };
-            (side.literal, side.ty, side.param) = (Some(value.clone()), Some(value.ty()), None);
+            (side.literal, side.ty) = (Some(value.clone()), Some(value.ty()));
+            self.fix(&mut side.param);
         }
         Ok((self.comparable(left, chosen.ty)?, self.comparable(right, chosen.ty)?))
     }
@@ -285,8 +330,11 @@ impl Lowering<'_> {
 
     fn element_compare(&self, template: &mut Template, op: CompareOp, element: Type, right: &Typed) -> Result<Ir> {
         let stand_in = Typed { expr: right.expr.clone(), ty: Some(element), literal: None, param: None };
-        let mut right = Typed { param: None, ..right.clone() };
+        let mut right = right.clone();
         let chosen = comparison(&stand_in, &right, asks(op))?;
+        if chosen.literal.is_some() || right.ty == Some(Type::STRING) && chosen.ty != Type::STRING {
+            self.fix(&mut right.param);
+        }
         if let Some(value) = chosen.literal {
             right.literal = Some(value);
         }
@@ -367,7 +415,7 @@ impl Lowering<'_> {
             return Ok(Expr::Case(case));
         }
         if !by_type && let Some(first) = elements.first_mut() {
-            first.param = None;
+            self.fix(&mut first.param);
         }
         if multi {
             return self.quantified(negated, value, |_, _, element| {
@@ -418,7 +466,12 @@ impl Lowering<'_> {
                 return Err(SqlError::validation(format!("LIKE compares texts, not a {ty}: {}", shown(&side.expr))));
             }
         }
-        let Some(pattern) = &pattern.literal else {
+        let is_parameter = pattern.param.is_some()
+            && self.session.feature_level >= cluster_types::feature_level::ROW_PATTERNS
+            && like.escape_char.is_none_or(|escape| escape == '\\')
+            && value.ty == Some(Type::STRING)
+            && matches!(&pattern.literal, Some(Scalar::String(text)) if !text.ends_with('\\'));
+        let Some(pattern) = pattern.literal.as_ref().filter(|_| !is_parameter) else {
             if pattern.ty.is_none() {
                 return Ok(Expr::Literal(ScalarValue::Boolean(None), None));
             }
@@ -504,6 +557,9 @@ impl Lowering<'_> {
                 }
                 if let (Some(literal), false) = (&value.literal, *lenient) {
                     let metadata = comparisons::cast_metadata(literal, to);
+                    if to == Type::TIMESTAMP && value.param.is_some() && metadata.is_none() {
+                        return self.cast(value, to);
+                    }
                     return Ok(Expr::Literal(literal_of(&self.session.literal(literal, to)?)?, metadata))
                         .map(|e| self.keep_json(e, to));
                 }
@@ -592,10 +648,25 @@ impl Lowering<'_> {
 
     /// `types`: of the arguments, with one for each untyped NULL.
     fn typed_call(&self, function: &Arc<dyn shard_plan::ScalarFn>, args: Vec<Typed>, types: Vec<Type>) -> Result<Expr> {
+        if args.iter().all(|arg| arg.param.is_none()) {
+            return Ok(self.bound_call(function, &args, &types)?.0);
+        }
+        // Literals stay parameters if the function takes any value in their place, with the same types.
+        let written: Vec<Typed> = args.iter().map(|arg| Typed { param: None, ..arg.clone() }).collect();
+        let (call, signature) = self.bound_call(function, &written, &types)?;
+        let reads_text = args.iter().zip(&signature).any(|(arg, ty)| {
+            arg.param.is_some() && arg.ty == Some(Type::STRING) && *ty != Type::STRING
+        });
+        let general = self.bound_call(function, &args, &types).ok().filter(|general| general.1 == signature && !reads_text);
+        Ok(general.map_or(call, |general| general.0))
+    }
+
+    /// The call, and the types of its arguments and its result.
+    fn bound_call(&self, function: &Arc<dyn shard_plan::ScalarFn>, args: &[Typed], types: &[Type]) -> Result<(Expr, Vec<Type>)> {
         let null = |arg: &Typed, ty: &Type| arg.ty.is_none().then_some(Scalar::Null(*ty));
-        let constants: Vec<Option<Scalar>> =
-            args.iter().zip(&types).map(|(arg, ty)| arg.literal.clone().or_else(|| null(arg, ty))).collect();
-        let signature = function.resolve(&types, &constants)?;
+        let constant = |(arg, ty): (&Typed, &Type)| arg.literal.clone().filter(|_| arg.param.is_none()).or_else(|| null(arg, ty));
+        let constants: Vec<Option<Scalar>> = args.iter().zip(types).map(constant).collect();
+        let signature = function.resolve(types, &constants)?;
         let mut template = Template::new(self.session);
         let operands =
             args.iter().zip(&signature.args).map(|(arg, ty)| template.operand(arg, *ty)).collect::<Result<Vec<_>>>()?;
@@ -606,10 +677,11 @@ impl Lowering<'_> {
             ty: signature.result,
         };
         // What a text makes impossible, such as a pattern that is none, is said here, where the call's place is known.
-        if constants.iter().any(|constant| matches!(constant, Some(Scalar::String(_)))) {
+        if args.iter().any(|arg| arg.param.is_some() || matches!(arg.literal, Some(Scalar::String(_)))) {
             BoundExpr::bind(&ir, &self.session.registry, &[])?;
         }
-        Ok(template.call(function.name(), ir, function.flags().deterministic))
+        let types = signature.args.iter().copied().chain([signature.result]).collect();
+        Ok((template.call(function.name(), ir, function.flags().deterministic), types))
     }
 
     fn case(&self, case: Case) -> Result<Expr> {
@@ -629,11 +701,20 @@ impl Lowering<'_> {
             }
             common => common?,
         };
+        // Beside other types, what a string says decides the type.
+        let is_text = |value: &Typed| value.ty.is_none_or(|ty| ty == Type::STRING);
+        let only_text = branches.iter().map(|(_, then)| then).chain(&otherwise).all(is_text);
+        let cast = |mut value: Typed| {
+            if !only_text && is_text(&value) {
+                self.fix(&mut value.param);
+            }
+            self.cast(value, ty)
+        };
         let when_then_expr = branches
             .into_iter()
-            .map(|(when, then)| Ok((Box::new(when), Box::new(self.cast(then, ty)?))))
+            .map(|(when, then)| Ok((Box::new(when), Box::new(cast(then)?))))
             .collect::<Result<Vec<_>>>()?;
-        let else_expr = otherwise.map(|e| self.cast(e, ty)).transpose()?.map(Box::new);
+        let else_expr = otherwise.map(cast).transpose()?.map(Box::new);
         Ok(Expr::Case(Case { expr: None, when_then_expr, else_expr }))
     }
 
@@ -712,6 +793,12 @@ fn parameter(value: Scalar, mark: Option<Mark>) -> Expr {
         // Only a NULL of a type without an Arrow form fails, and every type has one.
         Err(_) => Expr::Literal(ScalarValue::Null, None),
     }
+}
+
+/// The number of a literal that may be a parameter.
+pub fn mark(expr: &Expr) -> Option<u32> {
+    let Expr::Literal(_, Some(metadata)) = expr else { return None };
+    Some(mark_of(metadata.inner().get(PARAM_KEY)?)?.literal)
 }
 
 /// Reads `+3` or `-3`.

@@ -13,8 +13,8 @@ use datafusion::logical_expr::LogicalPlan;
 use shard_plan::datetime::{Zone, parse_timestamp_in};
 use shard_plan::eval::scalar_text;
 use shard_plan::{Expr as Ir, Registry, Scalar, Type, cast_scalar};
-use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::{Arc, Mutex};
 
 /// One query's reading of SQL.
 #[derive(Debug, Clone)]
@@ -28,6 +28,8 @@ pub struct Session {
     pub(crate) repeated_ctes: HashSet<String>,
     /// The DATE columns of the statement's tables, by table.
     pub(crate) date_columns: HashMap<String, Vec<String>>,
+    /// The marked literals whose values the analyzer has written into the plan somewhere.
+    pub(crate) fixed_literals: Arc<Mutex<BTreeSet<u32>>>,
     /// `enableNullHandling`, when the query says it.
     null_handling: Option<bool>,
     /// Where neither query nor table says it.
@@ -50,6 +52,7 @@ impl Session {
             dialect,
             date_columns: HashMap::new(),
             feature_level: u32::MAX,
+            fixed_literals: Arc::default(),
             repeated_ctes: HashSet::new(),
             registry: registry.clone(),
             profile: if dialect == Dialect::Postgres { Profile::Mse } else { profile },

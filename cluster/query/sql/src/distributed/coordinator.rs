@@ -20,6 +20,7 @@ use crate::execution::run_above;
 use crate::execution::shared::physical_plan;
 use crate::functions::batch_memory::{self, BATCH_ROWS, batch_rows};
 use crate::functions::watch::WatchPlan;
+use crate::optimizer::parameters::with_values;
 use crate::plan::{Body, Explain, LeafQuery, Plan, Planned};
 use crate::stats::LeafStats;
 use crate::traverse::TraversePlan;
@@ -76,6 +77,9 @@ pub async fn execute(
             || may_be_large(leaves, &*runner, Threshold::new(live_servers, runner.cores(), context.budget.limit())))
         && has_join(logical)
     {
+        if !forced && let Some(result) = local::run_inline(&planned.plan, &planned, &runner, context).await {
+            return Ok(result);
+        }
         run_above::parallelism(&planned.options)?;
         let params = if planned.plan.params.is_empty() { Arc::from([]) } else { planned.params.clone() };
         let query = Query { plan: &planned.plan, params, leaves, runner: &runner, cluster, sessions, context, forced };
@@ -204,6 +208,7 @@ impl Query<'_> {
         let leaves = Arc::new(leaves.with_params(self.params.clone()));
         let work = async move {
             let logical = start_sizing(&plan, &leaves.context, batch_rows_max)?;
+            let logical = &with_values(logical, &leaves.params, &leaves.context.registry).map_err(failed)?;
             let state = planning_session(logical, &leaves);
             let mut planning = Box::pin(physical_plan(logical, &state));
             let poll = |context: &mut std::task::Context<'_>| {

@@ -2,6 +2,7 @@
 
 use crate::error::{Result, SqlError};
 use crate::execution::explain::{explain, explain_analyze};
+use crate::execution::inline::History;
 use crate::execution::leaves::LeafContext;
 use crate::execution::operators::{self, Operator};
 use crate::plan::{Body, Explain, First, Plan, Planned, ResultColumn};
@@ -44,7 +45,7 @@ pub struct LeafAnswer {
 }
 
 impl LeafAnswer {
-    fn rows(&self) -> usize {
+    pub(super) fn rows(&self) -> usize {
         let spilled: usize = self.spilled.iter().map(|batch| batch.rows).sum();
         self.batches.iter().map(RecordBatch::num_rows).sum::<usize>() + spilled
     }
@@ -191,17 +192,46 @@ async fn reduce_anywhere(
     task.await.map_err(ended)?
 }
 
+fn leaf_context(plan: &Plan, planned: &Planned, runner: Arc<dyn LeafRunner>, context: &ExecuteContext) -> LeafContext {
+    let params = if plan.params.is_empty() { Arc::from([]) } else { planned.params.clone() };
+    LeafContext::new(runner, context.clone()).with_params(params)
+}
+
+fn may_be_inline(planned: &Planned, context: &ExecuteContext) -> bool {
+    planned.cached
+        && !context.measured
+        && matches!(crate::execution::run_above::parallelism(&planned.options), Ok(None))
+}
+
+/// Runs a plan on this thread if its last runs were small. `None` if they were not, or this one is not.
+pub(crate) async fn run_inline(
+    plan: &Plan,
+    planned: &Planned,
+    runner: &Arc<dyn LeafRunner>,
+    context: &ExecuteContext,
+) -> Option<QueryResult> {
+    let history = History::of(plan).filter(|history| history.is_small() && may_be_inline(planned, context))?;
+    let (leaves, start) = (leaf_context(plan, planned, runner.clone(), context).inline(), Instant::now());
+    let (batches, leaves) = Box::pin(history.run(plan, leaves)).await?;
+    let (columns, stats, reduce_nanos) = (plan.columns.clone(), leaves.stats(), nanos(start));
+    Some(QueryResult { columns, batches, stats, reduce_nanos, operators: None })
+}
+
 async fn run_above(
     plan: Arc<Plan>,
     planned: &Planned,
     runner: Arc<dyn LeafRunner>,
     context: &ExecuteContext,
 ) -> Result<QueryResult> {
-    let params = if plan.params.is_empty() { Arc::from([]) } else { planned.params.clone() };
-    let leaves = Arc::new(LeafContext::new(runner, context.clone()).with_params(params));
     let parallelism = crate::execution::run_above::parallelism(&planned.options)?;
     let start = Instant::now();
-    let (work, asked) = abortable(crate::execution::run_above::run(plan.clone(), leaves.clone(), parallelism));
+    if let Some(result) = run_inline(&plan, planned, &runner, context).await {
+        return Ok(result);
+    }
+    let (leaves, may_be_inline) =
+        (Arc::new(leaf_context(&plan, planned, runner, context)), may_be_inline(planned, context));
+    let (work, asked) =
+        abortable(crate::execution::run_above::run(plan.clone(), leaves.clone(), parallelism, may_be_inline));
     // Dropping this future drops the guard, which ends the work.
     let _guard = AbortOnDrop(asked.clone());
     let watched = context.clone();

@@ -1,6 +1,7 @@
 //! A leaf as DataFusion sees it: a table, and the operator that reads it.
 
 use crate::error::{SqlError, external};
+use crate::execution::inline::{History, LEAF_ROWS_MAX};
 use crate::execution::leaves::LeafContext;
 use crate::execution::scan::Scan;
 use crate::execution::shared_state::SharedState;
@@ -37,16 +38,53 @@ pub struct LeafTable {
     estimate: Estimate,
     /// The size of the table that the estimate assumes.
     table_rows: f64,
+    /// Only in the logical plan, because it holds operators.
+    pub history: Option<Arc<History>>,
+    /// The leaf as it has run, which keeps what the shards have prepared for it.
+    variants: Arc<Mutex<Vec<(Variant, Arc<LeafQuery>)>>>,
 }
+
+/// Whether the run is inline, and the conditions of its runtime filters.
+type Variant = (bool, Vec<Ir>);
+const VARIANTS_MAX: usize = 8;
 
 impl LeafTable {
     pub fn new(query: Arc<LeafQuery>, schema: SchemaRef) -> LeafTable {
         let estimate = Estimate::unknown(UNKNOWN_ROWS, schema.fields().len());
-        LeafTable { query, schema, estimate, table_rows: UNKNOWN_ROWS }
+        LeafTable { query, schema, estimate, table_rows: UNKNOWN_ROWS, history: None, variants: Arc::default() }
     }
 
     pub fn estimated(self, estimate: Estimate, table_rows: f64) -> LeafTable {
         LeafTable { estimate, table_rows, ..self }
+    }
+
+    pub fn with_history(self, history: &Arc<History>) -> LeafTable {
+        LeafTable { history: Some(history.clone()), ..self }
+    }
+
+    fn variant(&self, variant: Variant) -> Arc<LeafQuery> {
+        if variant == (false, Vec::new()) {
+            return self.query.clone();
+        }
+        let mut known = lock(&self.variants);
+        if let Some((_, query)) = known.iter().find(|(known, _)| *known == variant) {
+            return query.clone();
+        }
+        let LeafQuery { number, leaf, reduce, types } = &*self.query;
+        let (mut leaf, (is_inline, mut conditions)) = (LeafPlan::clone(leaf), variant.clone());
+        match leaf.filter.take() {
+            Some(Ir::And(parts)) => conditions.extend(parts),
+            filter => conditions.extend(filter),
+        }
+        leaf.filter = (!conditions.is_empty()).then_some(Ir::And(conditions));
+        // One row more shows that they are too many.
+        if let (Output::Rows { limit: limit @ None, .. }, true) = (&mut leaf.output, is_inline) {
+            *limit = Some(LEAF_ROWS_MAX + 1);
+        }
+        let query = Arc::new(LeafQuery { number: *number, leaf: Arc::new(leaf), reduce: reduce.clone(), types: types.clone() });
+        known.truncate(VARIANTS_MAX - 1);
+        known.push((variant, query.clone()));
+        query
     }
 
     /// The estimate for the table as large as it is now.
@@ -78,7 +116,7 @@ impl TableProvider for LeafTable {
     ) -> DfResult<Arc<dyn ExecutionPlan>> {
         // Several partitions would lose the order.
         let partitions = if self.query.reduce.order.is_empty() { state.config().target_partitions() } else { 1 };
-        Ok(Arc::new(LeafExec::try_new(Arc::new(self.clone()), projection.cloned(), partitions)?))
+        Ok(Arc::new(LeafExec::try_new(Arc::new(LeafTable { history: None, ..self.clone() }), projection.cloned(), partitions)?))
     }
 }
 
@@ -166,22 +204,13 @@ impl LeafExec {
     /// The scan with the runtime filters, whose keys are further parameters.
     fn start(&self, leaves: Arc<LeafContext>, partitions: usize) -> (Scan, Vec<KeyFilter>) {
         let filters = std::mem::take(&mut *self.filters());
-        if filters.is_empty() {
-            return (Scan::new(leaves.clone(), self.table.query.clone(), leaves.params.clone(), partitions), filters);
-        }
-        let LeafQuery { number, leaf, reduce, types } = self.query();
         let (mut params, mut conditions) = (leaves.params.to_vec(), Vec::new());
         for (column, keys) in filters.iter().filter_map(|filter| Some((self.column(filter.column)?, &filter.keys))) {
             let list = Box::new(Ir::Param { index: params.len() as u32, ty: Type::multi(column.ty().data) });
             params.push(Scalar::List(column.ty().data, keys.clone()));
             conditions.push(Ir::In { expr: Box::new(column), list, negated: false });
         }
-        match leaf.filter.clone() {
-            Some(Ir::And(parts)) => conditions.extend(parts),
-            filter => conditions.extend(filter),
-        }
-        let leaf = Arc::new(LeafPlan { filter: Some(Ir::And(conditions)), ..leaf.as_ref().clone() });
-        let query = Arc::new(LeafQuery { number: *number, leaf, reduce: reduce.clone(), types: types.clone() });
+        let query = self.table.variant((leaves.is_inline, conditions));
         (Scan::new(leaves, query, params.into(), partitions), filters)
     }
 }

@@ -3,6 +3,7 @@
 use crate::context::ExecuteContext;
 use crate::error::{Result, SqlError, external};
 use crate::execution::execute::{LeafRunner, Portion, reduced};
+use crate::execution::inline::{LEAF_BYTES_MAX, LEAF_ROWS_MAX};
 use crate::execution::shared::SharedResults;
 use crate::plan::LeafQuery;
 use crate::stats::LeafStats;
@@ -25,6 +26,8 @@ pub struct LeafContext {
     pub(crate) params: Arc<[Scalar]>,
     pub(super) shared: SharedResults,
     runs: Mutex<Vec<LeafRun>>,
+    /// The query runs on the thread that received it, and fails if its leaves return much.
+    pub(super) is_inline: bool,
 }
 
 /// A portion of a leaf that was answered.
@@ -32,6 +35,7 @@ pub struct LeafContext {
 pub struct LeafRun {
     /// The leaf's.
     number: usize,
+    returned: u64,
     pub rows: u64,
     pub nanos: u64,
     pub stats: LeafStats,
@@ -39,7 +43,17 @@ pub struct LeafRun {
 
 impl LeafContext {
     pub fn new(runner: Arc<dyn LeafRunner>, context: ExecuteContext) -> LeafContext {
-        LeafContext { runner, context, params: Arc::from([]), shared: SharedResults::default(), runs: Mutex::default() }
+        let (params, shared, runs) = Default::default();
+        LeafContext { runner, context, params, shared, runs, is_inline: false }
+    }
+
+    pub(super) fn inline(self) -> LeafContext {
+        LeafContext { is_inline: true, ..self }
+    }
+
+    /// What the leaves have returned so far, before it was reduced.
+    pub(super) fn rows(&self) -> u64 {
+        self.runs().iter().map(|run| run.returned).sum()
     }
 
     pub fn with_params(self, params: Arc<[Scalar]>) -> LeafContext {
@@ -90,13 +104,18 @@ impl LeafContext {
 
     /// Plain rows come portion by portion, so that none is a whole table; groups, orders and limits need all rows first.
     pub fn portions(&self, query: &LeafQuery) -> usize {
-        if only_reads(&query.reduce) { self.runner.portions(&query.leaf).max(1) } else { 1 }
+        if only_reads(&query.reduce) && !self.is_inline { self.runner.portions(&query.leaf).max(1) } else { 1 }
     }
 
     pub async fn scan(self: Arc<Self>, query: Arc<LeafQuery>, params: Arc<[Scalar]>, portion: Portion) -> Result<LeafRows> {
         self.context.check()?;
         let start = Instant::now();
         let mut answer = self.runner.run(query.leaf.clone(), params.clone(), portion).await?;
+        let returned = answer.rows() as u64;
+        let bytes = || column_bytes(answer.batches.iter().flat_map(RecordBatch::columns));
+        if self.is_inline && (self.rows() + returned > LEAF_ROWS_MAX || bytes() > LEAF_BYTES_MAX) {
+            return Err(SqlError::execution("the query needs a thread of its own"));
+        }
         let as_scanned = answer.batches.iter().map(|batch| selected(&query.reduce, batch)).collect::<Option<Vec<_>>>();
         let mut batches = match as_scanned.filter(|_| only_reads(&query.reduce)) {
             Some(batches) => batches,
@@ -109,7 +128,7 @@ impl LeafContext {
         batches.retain(|columns| row_count(columns) > 0);
         let nanos = u64::try_from(start.elapsed().as_nanos()).unwrap_or(u64::MAX);
         let rows = batches.iter().map(|columns| row_count(columns) as u64).sum();
-        self.runs().push(LeafRun { number: query.number, rows, nanos, stats: answer.stats });
+        self.runs().push(LeafRun { number: query.number, returned, rows, nanos, stats: answer.stats });
         let (bytes, mut memory) = (column_bytes(batches.iter().flatten()), Reservation::new(self.context.budget.clone()));
         memory.resize(bytes)?;
         Ok(LeafRows { batches: batches.into(), bytes, memory })

@@ -5,6 +5,7 @@
 //! | `execute` | The entry point, the `LeafRunner` trait and single-table queries |
 //! | `leaves` | Leaf calls and their statistics for one query |
 //! | `leaf_table` | A leaf plan as a DataFusion table and scan operator |
+//! | `inline` | Small plans on the thread that received the query |
 //! | `run_above` | Physical planning and execution |
 //! | `join` | Adaptive choice of join algorithm and build side, and runtime filters |
 //! | `window` | Ranking functions and top-N per partition |
@@ -20,6 +21,7 @@
 pub mod execute;
 pub mod explain;
 mod explain_indexes;
+pub(crate) mod inline;
 pub(crate) mod join;
 pub(crate) mod leaf_table;
 pub(crate) mod leaves;

@@ -3,6 +3,7 @@
 use crate::checkpoint::interruptible;
 use crate::error::{Result, SqlError, external, from_datafusion};
 use crate::execution::execute::{answer_schema, shaped};
+use crate::execution::inline::History;
 use crate::execution::join::ChooseJoins;
 use crate::execution::leaf_table::LeafTable;
 use crate::execution::leaves::LeafContext;
@@ -13,7 +14,7 @@ use crate::execution::shared::physical_plan;
 use crate::execution::window::{PushTopN, StreamWindows};
 use crate::execution::workers;
 use crate::functions::batch_memory::{self, BATCH_ROWS, batch_rows};
-use crate::functions::watch::WatchPlan;
+use crate::functions::watch::{self, WatchPlan};
 use crate::plan::{Body, Plan};
 use crate::spill::SpillDisk;
 use crate::traverse::TraversePlan;
@@ -32,7 +33,7 @@ use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, execute_
 use datafusion::prelude::SessionConfig;
 use futures::StreamExt;
 use shard_plan::memory::{Reservation, column_bytes};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// The most that a sort keeps for the merge of what it wrote to disk.
 const MERGE_BYTES: usize = 10 << 20;
@@ -86,13 +87,32 @@ pub fn parallelism(options: &QueryOptions) -> Result<Option<usize>> {
 }
 
 /// Runs the plan to the end: the answer, and what DataFusion measured if that is wanted.
-pub async fn run(plan: Arc<Plan>, leaves: Arc<LeafContext>, parallelism: Option<usize>) -> Result<Answer> {
+pub async fn run(
+    plan: Arc<Plan>,
+    leaves: Arc<LeafContext>,
+    parallelism: Option<usize>,
+    is_reused: bool,
+) -> Result<Answer> {
     let Body::Above { plan: logical, .. } = &plan.body else {
         return Err(SqlError::planning("a leaf has no operators above it"));
     };
     let failed = |e| from_datafusion(e, ErrorCode::QueryExecution);
+    watch::set_params(&leaves.params);
     batch_memory::start(logical, leaves.budget().limit()).map_err(failed)?;
     let usual = usual_partitions(logical, &leaves).map_err(failed)?;
+    let answer = run_in_partitions(&plan, &leaves, parallelism, usual).await?;
+    if let Some(history) = History::of(&plan).filter(|_| is_reused) {
+        history.record(logical, &leaves).await;
+    }
+    Ok(answer)
+}
+
+async fn run_in_partitions(
+    plan: &Arc<Plan>,
+    leaves: &Arc<LeafContext>,
+    parallelism: Option<usize>,
+    usual: usize,
+) -> Result<Answer> {
     let partitions = if batch_memory::allows_threads() { parallelism.unwrap_or(usual) } else { 1 };
     if partitions > 1 {
         // In memory only. One partition needs less, and can spill.
@@ -133,8 +153,22 @@ async fn run_once(plan: Arc<Plan>, leaves: Arc<LeafContext>, partitions: usize, 
     let disk = if partitions == 1 { leaves.context.disk.clone() } else { SpillDisk::none()? };
     let (config, runtime) = (config(&leaves).with_target_partitions(partitions), runtime_with(&leaves, &disk)?);
     let physical = operators(&plan, &config, &runtime, is_usual).await.map_err(failed)?;
-    let task = Arc::new(TaskContext::default().with_session_config(config).with_runtime(runtime));
-    let mut stream = execute_stream(physical.clone(), task).map_err(failed)?;
+    let batches = collect(&plan, physical.clone(), config, runtime, &leaves).await?;
+    Ok((batches, leaves.context.measured.then(|| operators::above(&physical, &leaves))))
+}
+
+/// Runs operators to their end.
+pub(super) async fn collect(
+    plan: &Plan,
+    physical: Arc<dyn ExecutionPlan>,
+    config: SessionConfig,
+    runtime: Arc<RuntimeEnv>,
+    leaves: &LeafContext,
+) -> Result<Vec<RecordBatch>> {
+    let failed = |e| from_datafusion(e, ErrorCode::QueryExecution);
+    let (scalar, higher_order, aggregate, window) = Default::default();
+    let task = TaskContext::new(None, String::new(), config, scalar, higher_order, aggregate, window, runtime);
+    let mut stream = execute_stream(physical, Arc::new(task)).map_err(failed)?;
     let mut batches = Vec::new();
     let mut held = 0;
     let mut memory = Reservation::new(leaves.budget().clone());
@@ -147,7 +181,7 @@ async fn run_once(plan: Arc<Plan>, leaves: Arc<LeafContext>, partitions: usize, 
     if batches.is_empty() {
         batches.push(RecordBatch::new_empty(answer_schema(&plan.columns)));
     }
-    Ok((batches, leaves.context.measured.then(|| operators::above(&physical, &leaves))))
+    Ok(batches)
 }
 
 /// The plan's operators, for one run.
@@ -165,15 +199,32 @@ async fn operators(
     if let Some(known) = known.get().filter(|known| is_default && fits(known, config.target_partitions())) {
         return reset_plan_states(known.clone());
     }
-    let state = session(logical, config.clone(), runtime.clone());
-    let mut planning = Box::pin(physical_plan(logical, &state));
-    let made =
-        std::future::poll_fn(|context| interruptible(None, 0, || planning.as_mut().poll(context)).map_err(external)?)
-            .await?;
+    let made = plan_operators(logical, config.clone(), runtime.clone()).await?;
     if !is_default || known.get().is_some() || !is_repeatable(&made) {
         return Ok(made);
     }
     reset_plan_states(known.get_or_init(|| made).clone())
+}
+
+async fn plan_operators(
+    plan: &LogicalPlan,
+    config: SessionConfig,
+    runtime: Arc<RuntimeEnv>,
+) -> DfResult<Arc<dyn ExecutionPlan>> {
+    let state = session(plan, config, runtime);
+    let mut planning = Box::pin(physical_plan(plan, &state));
+    std::future::poll_fn(|context| interruptible(None, 0, || planning.as_mut().poll(context)).map_err(external)?).await
+}
+
+/// The plan's operators for these settings, if they can be run many times.
+pub(super) async fn repeatable_operators(
+    plan: &LogicalPlan,
+    settings: &SessionConfig,
+    leaves: &Arc<LeafContext>,
+) -> DfResult<Option<Arc<dyn ExecutionPlan>>> {
+    let runtime = runtime_with(leaves, &leaves.context.disk).map_err(external)?;
+    Ok(Some(plan_operators(plan, settings.clone().with_extension(leaves.clone()), runtime).await?)
+        .filter(is_repeatable))
 }
 
 /// A table may have grown or shrunk since the operators were made. Those of several partitions must not run with a disk.
@@ -190,14 +241,18 @@ fn is_repeatable(plan: &Arc<dyn ExecutionPlan>) -> bool {
 }
 
 pub(crate) fn config(leaves: &Arc<LeafContext>) -> SessionConfig {
+    settings(leaves).with_extension(leaves.clone())
+}
+
+/// For one partition, and without anything of the query itself.
+pub(super) fn settings(leaves: &LeafContext) -> SessionConfig {
     let mut config = SessionConfig::new()
         .with_batch_size(batch_rows())
         .with_target_partitions(1)
         .with_repartition_joins(false)
         // Leaves and joins have all partitions from the start, and an input that has one keeps its order.
         .with_round_robin_repartition(false)
-        .with_sort_spill_reservation_bytes((leaves.budget().limit() / 16).min(MERGE_BYTES))
-        .with_extension(leaves.clone());
+        .with_sort_spill_reservation_bytes((leaves.budget().limit() / 16).min(MERGE_BYTES));
     // The planners of plans and of expressions disagree on whether `x IS TRUE` may be NULL.
     config.options_mut().execution.skip_physical_aggregate_schema_check = true;
     config.options_mut().execution.perfect_hash_join_min_key_density = DENSE_KEYS;
@@ -214,10 +269,17 @@ pub(crate) fn config(leaves: &Arc<LeafContext>) -> SessionConfig {
     config
 }
 
-fn runtime_with(leaves: &LeafContext, disk: &SpillDisk) -> Result<Arc<RuntimeEnv>> {
-    let pool = Arc::new(BudgetPool::new(leaves.budget().clone()));
-    let runtime = RuntimeEnvBuilder::new().with_memory_pool(pool).build();
-    let mut runtime = runtime.map_err(|e| from_datafusion(e, ErrorCode::QueryExecution))?;
+pub(super) fn runtime_with(leaves: &LeafContext, disk: &SpillDisk) -> Result<Arc<RuntimeEnv>> {
+    // No operator uses its caches or object stores, which take longer to make than a small query to run.
+    static SHARED: OnceLock<RuntimeEnv> = OnceLock::new();
+    let mut runtime = match SHARED.get() {
+        Some(shared) => shared.clone(),
+        None => {
+            let built = RuntimeEnvBuilder::new().build().map_err(|e| from_datafusion(e, ErrorCode::QueryExecution))?;
+            SHARED.get_or_init(|| built).clone()
+        }
+    };
+    runtime.memory_pool = Arc::new(BudgetPool::new(leaves.budget().clone()));
     runtime.disk_manager = disk.0.clone();
     Ok(Arc::new(runtime))
 }

@@ -43,7 +43,7 @@ pub enum Buffer {
     Sort(usize),
 }
 
-#[derive(Clone, Copy)]
+#[derive(Debug, Clone, Copy)]
 pub struct Sizing {
     rows: usize,
     bytes: usize,

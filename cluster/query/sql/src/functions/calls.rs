@@ -8,8 +8,10 @@
 use crate::checkpoint::{checkpoint, is_planning};
 use crate::error::{Position, Result, SqlError, external};
 use crate::functions::batch_memory::{admit_width, grow_window, value_bytes};
+use crate::functions::watch;
 use crate::plan::Profile;
 use crate::typing::{field, scalar_of, type_of};
+use cluster_types::sync::lock;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::{DataType as ArrowType, FieldRef};
 use datafusion::common::Result as DfResult;
@@ -22,7 +24,7 @@ use shard_plan::eval::{BoundExpr, scalar_text};
 use shard_plan::limits::{self, WorkLimit};
 use shard_plan::{Expr, Registry, Scalar, ScalarFn, Type};
 use std::hash::{Hash, Hasher};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex};
 
 /// Prefix of the calls that stand for syntax between the rewriter and the analyzer.
 pub const CAST: &str = "gamay_cast";
@@ -293,7 +295,9 @@ pub struct BoundCall {
     signature: Signature,
     /// Equal templates, equal keys.
     key: String,
-    bound: OnceLock<BoundExpr>,
+    pub has_parameters: bool,
+    /// With the values that it was bound to, if it has parameters.
+    bound: Mutex<Option<(Option<Arc<[Scalar]>>, Arc<BoundExpr>)>>,
 }
 
 impl std::fmt::Debug for BoundCall {
@@ -304,6 +308,8 @@ impl std::fmt::Debug for BoundCall {
 
 impl BoundCall {
     pub fn udf(name: &str, template: Expr, deterministic: bool, registry: &Arc<Registry>) -> Arc<ScalarUDF> {
+        let mut has_parameters = false;
+        template.walk(&mut |part| has_parameters |= matches!(part, Expr::Param { .. }));
         let volatility = if deterministic { Volatility::Immutable } else { Volatility::Volatile };
         Arc::new(ScalarUDF::new_from_impl(BoundCall {
             name: name.to_owned(),
@@ -312,8 +318,25 @@ impl BoundCall {
             template,
             registry: registry.clone(),
             signature: Signature::user_defined(volatility),
-            bound: OnceLock::new(),
+            has_parameters,
+            bound: Mutex::default(),
         }))
+    }
+
+    fn bound(&self) -> Result<Arc<BoundExpr>> {
+        // The optimizer leaves a constant unfolded if it fails, so no plan gets one query's values.
+        let params = self.has_parameters.then(|| watch::params().filter(|_| !is_planning()));
+        let params = params
+            .map(|params| params.ok_or_else(|| SqlError::planning("a parameter has no value yet")))
+            .transpose()?;
+        let address = |params: &Option<Arc<[Scalar]>>| params.as_ref().map(|params| params.as_ptr());
+        if let Some((_, bound)) = lock(&self.bound).as_ref().filter(|(known, _)| address(known) == address(&params)) {
+            return Ok(bound.clone());
+        }
+        // A failure is not cached: it may be this query's limit.
+        let bound = Arc::new(BoundExpr::bind(&self.template, &self.registry, params.as_deref().unwrap_or_default())?);
+        *lock(&self.bound) = Some((params, bound.clone()));
+        Ok(bound)
     }
 }
 
@@ -361,14 +384,7 @@ impl ScalarUDFImpl for BoundCall {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        // A failure is not cached: it may be this query's limit.
-        let bound = match self.bound.get() {
-            Some(bound) => bound,
-            None => {
-                let bound = BoundExpr::bind(&self.template, &self.registry, &[]).map_err(external)?;
-                self.bound.get_or_init(|| bound)
-            }
-        };
+        let bound = self.bound().map_err(external)?;
         let constant = self.signature.volatility == Volatility::Immutable
             && args.args.iter().all(|a| matches!(a, ColumnarValue::Scalar(_)));
         let rows = if constant { 1 } else { args.number_rows };

@@ -7,12 +7,13 @@
 
 use crate::context::ExecuteContext;
 use crate::error::{Result, SqlError, external};
-use crate::functions::batch_memory::{self, Buffer};
+use crate::functions::batch_memory::{self, Buffer, Sizing};
 use cluster_types::ErrorCode;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{FieldRef, Schema};
 use datafusion::common::Result as DfResult;
 use datafusion::common::config::ConfigOptions;
+use datafusion::common::runtime::{JoinSetTracer, set_join_set_tracer};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::ColumnarValue;
@@ -29,15 +30,15 @@ use datafusion::physical_plan::{
     ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, ReplaceChildrenOptions,
 };
 use futures::StreamExt;
-use futures::future::{AbortHandle, Abortable};
-use shard_plan::limits;
+use futures::future::{AbortHandle, Abortable, BoxFuture};
+use shard_plan::{Scalar, limits};
 use shard_plan::memory::ThreadMeter;
 use std::cell::RefCell;
 use std::fmt;
 use std::future::Future;
 use std::hash::{Hash, Hasher};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicIsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 thread_local! {
     /// The query that this thread runs.
@@ -47,6 +48,10 @@ thread_local! {
 
 /// Makes every few checks also look at memory.
 const CHECK_WORK: usize = 16 << 10;
+/// What an inline query may do: rows through all its operators, and work in functions between two pauses.
+const INLINE_ROWS: isize = 64 << 10;
+const ROWS_PER_CHECK: isize = 32;
+const INLINE_WORK: usize = 32 << 20;
 
 #[derive(Clone)]
 struct Query {
@@ -55,6 +60,65 @@ struct Query {
     asked: AbortHandle,
     /// Raised when the query no longer needs its helper threads.
     dismissed: Option<Arc<AtomicBool>>,
+    params: Option<Arc<[Scalar]>>,
+    /// For a query without a thread of its own: the rows that its operators may still handle.
+    rows_left: Option<Arc<AtomicIsize>>,
+}
+
+/// The values of the parameters of this thread's query.
+pub fn params() -> Option<Arc<[Scalar]>> {
+    QUERY.with_borrow(|query| query.as_ref()?.params.clone())
+}
+
+pub fn set_params(params: &Arc<[Scalar]>) {
+    QUERY.with_borrow_mut(|query| query.iter_mut().for_each(|query| query.params = Some(params.clone())));
+}
+
+/// Runs `work` on the caller's runtime. It fails as soon as it is more than a little.
+pub fn inline<F: Future>(
+    context: &ExecuteContext,
+    params: &Arc<[Scalar]>,
+    sizing: Sizing,
+    work: F,
+) -> impl Future<Output = F::Output> + use<F> {
+    let (asked, _) = AbortHandle::new_pair();
+    let (params, rows_left) = (Some(params.clone()), Some(Arc::new(INLINE_ROWS.into())));
+    as_part_of(Query { context: context.clone(), asked, dismissed: None, params, rows_left }, sizing, work)
+}
+
+/// Makes the polling thread the query's during each poll.
+async fn as_part_of<F: Future>(query: Query, mut sizing: Sizing, work: F) -> F::Output {
+    let (mut query, mut work) = (Some(query), std::pin::pin!(work));
+    let poll = |task: &mut std::task::Context<'_>| {
+        let _meter = query.as_ref().and_then(|query| query.context.budget.meter_thread());
+        let (_limit, _turn) = (limits::WorkLimit::new(INLINE_WORK), Turn);
+        QUERY.set(query.take());
+        batch_memory::adopt(sizing);
+        let polled = work.as_mut().poll(task);
+        (query, sizing) = (QUERY.take(), batch_memory::sizing());
+        polled
+    };
+    std::future::poll_fn(poll).await
+}
+
+/// Whether the tasks that DataFusion spawns for an inline query become part of it. A process has one such hook.
+pub fn follows_tasks() -> bool {
+    type Output = Box<dyn std::any::Any + Send>;
+    struct Follower;
+    impl JoinSetTracer for Follower {
+        fn trace_future(&self, task: BoxFuture<'static, Output>) -> BoxFuture<'static, Output> {
+            match QUERY.with_borrow(|query| query.clone().filter(|query| query.rows_left.is_some())) {
+                Some(query) => Box::pin(as_part_of(query, batch_memory::sizing(), task)),
+                None => task,
+            }
+        }
+
+        fn trace_block(&self, work: Box<dyn FnOnce() -> Output + Send>) -> Box<dyn FnOnce() -> Output + Send> {
+            work
+        }
+    }
+    static IS_SET: OnceLock<bool> = OnceLock::new();
+    *IS_SET.get_or_init(|| set_join_set_tracer(&Follower).is_ok())
 }
 
 /// Makes another thread part of this thread's query.
@@ -78,7 +142,16 @@ impl Helper {
 
 /// An error when the query of this thread has to end.
 pub fn check() -> Result<()> {
+    check_rows(0)
+}
+
+/// The same for an operator that has handled some rows.
+fn check_rows(rows: usize) -> Result<()> {
+    let cost = rows as isize + ROWS_PER_CHECK;
     QUERY.with_borrow(|query| match query {
+        Some(Query { rows_left: Some(left), .. }) if left.fetch_sub(cost, Ordering::Relaxed) < cost => {
+            Err(SqlError::execution("the query needs a thread of its own"))
+        }
         Some(query) if query.asked.is_aborted() => Err(abandoned()),
         Some(Query { dismissed: Some(flag), .. }) if flag.load(Ordering::Relaxed) => Err(abandoned()),
         Some(query) => query.context.check().and_then(|()| Ok(limits::tick(CHECK_WORK)?)),
@@ -99,7 +172,7 @@ pub fn run<T>(
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
     let runtime = runtime.map_err(|e| SqlError::new(ErrorCode::Internal, format!("start a query's runtime: {e}")))?;
     let _meter = context.budget.meter_thread();
-    QUERY.set(Some(Query { context, asked, dismissed: None }));
+    QUERY.set(Some(Query { context, asked, dismissed: None, params: None, rows_left: None }));
     let _turn = Turn;
     runtime.block_on(work).unwrap_or_else(|_| Err(abandoned()))
 }
@@ -166,7 +239,7 @@ fn condition(filter: &JoinFilter) -> JoinFilter {
 pub fn stream(batches: SendableRecordBatchStream) -> SendableRecordBatchStream {
     let schema = batches.schema();
     let checked = batches.map(|batch| {
-        check().map_err(external)?;
+        check_rows(batch.as_ref().map_or(0, RecordBatch::num_rows)).map_err(external)?;
         batch
     });
     Box::pin(RecordBatchStreamAdapter::new(schema, checked))
@@ -280,7 +353,7 @@ impl fmt::Display for WatchedExpr {
 
 impl PhysicalExpr for WatchedExpr {
     fn evaluate(&self, batch: &RecordBatch) -> DfResult<ColumnarValue> {
-        check().map_err(external)?;
+        check_rows(batch.num_rows()).map_err(external)?;
         self.expr.evaluate(batch)
     }
 

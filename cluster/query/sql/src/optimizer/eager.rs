@@ -411,7 +411,7 @@ fn bound_type(call: &Expr) -> Option<Type> {
 }
 
 /// What a sum or an average of LONG adds up.
-fn added_longs(call: &Expr) -> Option<&Expr> {
+pub(super) fn added_longs(call: &Expr) -> Option<&Expr> {
     let Expr::AggregateFunction(function) = call else { return None };
     let (_, bound) = bound(call)?;
     let adds = matches!(bound.aggregate.name(), "sum" | "avg") && bound.args.first() == Some(&Type::LONG);

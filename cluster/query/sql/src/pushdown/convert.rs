@@ -13,7 +13,7 @@ use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};
 use datafusion::scalar::ScalarValue;
 use shard_plan::{Expr as Ir, Scalar, Type};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 /// What a leaf is given when it runs.
 #[derive(Debug, Default)]
@@ -21,9 +21,10 @@ pub struct Params {
     pub slots: Vec<ParamSlot>,
     /// Subqueries whose values are parameters, in the order in which they run, and the parameter that each becomes.
     pub first: Vec<(usize, Leaf)>,
-    /// Those behind an IN may run first too. Literals are no parameters then: there is another plan, which has them written in, for
-    /// lists that get too long.
+    /// Those behind an IN may run first too. There is another plan with the same parameters, for lists that get too long.
     pub lists: bool,
+    /// Marked literals that stay in the plan.
+    pub fixed: BTreeSet<u32>,
     /// Their plans, and what stands for each: the rewriter copies expressions, and what it copies has one value.
     known: Vec<(LogicalPlan, Ir)>,
     /// The literals that became parameters, by the index of these.
@@ -31,8 +32,35 @@ pub struct Params {
 }
 
 impl Params {
-    pub fn with_lists() -> Params {
-        Params { lists: true, ..Params::default() }
+    pub fn new(fixed: &BTreeSet<u32>, lists: bool) -> Params {
+        Params { lists, fixed: fixed.clone(), ..Params::default() }
+    }
+
+    /// The parameter for a marked literal.
+    pub fn value(&mut self, literal: &Expr) -> Option<Ir> {
+        let value = scalar_of(literal.as_literal()?)?;
+        let (ty, index) = (value.ty(), self.slot(literal, value.ty(), false)?);
+        self.literals.insert(index, value);
+        Some(Ir::Param { index, ty })
+    }
+
+    /// The index of the parameter for an IN list whose first literal is marked.
+    pub fn list(&mut self, list: &[Expr], ty: Type) -> Option<u32> {
+        let index = self.slot(list.first()?, ty, true)?;
+        let values = list.iter().filter_map(|e| scalar_of(e.as_literal()?)).collect();
+        self.literals.insert(index, Scalar::List(ty.data, values));
+        Some(index)
+    }
+
+    fn slot(&mut self, literal: &Expr, ty: Type, list: bool) -> Option<u32> {
+        let Expr::Literal(_, Some(metadata)) = literal else { return None };
+        let mark = mark_of(metadata.inner().get(PARAM_KEY)?).filter(|mark| !self.fixed.contains(&mark.literal))?;
+        let slot = ParamSlot { literal: mark.literal, away: 0, negated: mark.negated, ty, list };
+        let index = self.slots.iter().position(|known| *known == slot).unwrap_or_else(|| {
+            self.slots.push(slot);
+            self.slots.len() - 1
+        });
+        u32::try_from(index).ok()
     }
 
     /// The subqueries that run first to become lists.
@@ -63,16 +91,9 @@ impl Converter<'_> {
         match expr {
             Expr::Alias(alias) => self.convert(&alias.expr),
             Expr::Column(column) => self.outputs.get(self.schema.maybe_index_of_column(column)?).cloned(),
-            Expr::Literal(value, metadata) => {
-                let scalar = scalar_of(value)?;
-                if let Some(mark) = metadata.as_ref().and_then(|m| m.inner().get(PARAM_KEY)) {
-                    let ty = scalar.ty();
-                    if let Some(index) = self.slot(mark, ty, false) {
-                        self.params.as_deref_mut()?.literals.insert(index, scalar);
-                        return Some(Ir::Param { index, ty });
-                    }
-                }
-                Some(Ir::Literal(scalar))
+            Expr::Literal(value, _) => {
+                let param = self.params.as_deref_mut().and_then(|params| params.value(expr));
+                param.or_else(|| scalar_of(value).map(Ir::Literal))
             }
             Expr::ScalarFunction(call) => {
                 let bound = call.func.inner().downcast_ref::<BoundCall>()?;
@@ -222,12 +243,7 @@ impl Converter<'_> {
     fn in_list(&mut self, value: &Expr, list: &[Expr], negated: bool) -> Option<Ir> {
         let value = Box::new(self.convert(value)?);
         let ty = value.ty();
-        if let Some(Expr::Literal(_, Some(metadata))) = list.first()
-            && let Some(mark) = metadata.inner().get(PARAM_KEY)
-            && let Some(index) = self.slot(mark, ty, true)
-        {
-            let values = list.iter().filter_map(|e| scalar_of(e.as_literal()?)).collect();
-            self.params.as_deref_mut()?.literals.insert(index, Scalar::List(ty.data, values));
+        if let Some(index) = self.params.as_deref_mut().and_then(|params| params.list(list, ty)) {
             let list = Box::new(Ir::Param { index, ty: Type::multi(ty.data) });
             return Some(Ir::In { expr: value, list, negated });
         }
@@ -254,21 +270,6 @@ impl Converter<'_> {
         let any = list.iter().map(|e| equal(value.as_ref().clone(), self.convert(e)?)).collect::<Option<Vec<_>>>()?;
         let any = if any.len() == 1 { any.into_iter().next()? } else { Ir::Or(any) };
         Some(if negated { Ir::Not(Box::new(any)) } else { any })
-    }
-
-    fn slot(&mut self, mark: &str, ty: Type, list: bool) -> Option<u32> {
-        let mark = mark_of(mark)?;
-        self.params.as_ref().filter(|params| !params.lists)?;
-        let slot = ParamSlot { literal: mark.literal, away: 0, negated: mark.negated, ty, list };
-        let params = &mut self.params.as_deref_mut()?.slots;
-        let index = match params.iter().position(|p| *p == slot) {
-            Some(index) => index,
-            None => {
-                params.push(slot);
-                params.len() - 1
-            }
-        };
-        u32::try_from(index).ok()
     }
 }
 
@@ -305,12 +306,19 @@ pub fn substitute(template: &Ir, args: &[Ir]) -> Option<Ir> {
 
 /// The expression with every column replaced by what `replace` makes of it.
 pub fn map_columns(expr: &Ir, replace: &mut dyn FnMut(u32, Type) -> Option<Ir>) -> Option<Ir> {
+    map_leaves(expr, &mut |leaf| match leaf {
+        Ir::Column { index, ty } => replace(*index, *ty),
+        other => Some(other.clone()),
+    })
+}
+
+/// The same for every part without operands.
+pub fn map_leaves(expr: &Ir, replace: &mut dyn FnMut(&Ir) -> Option<Ir>) -> Option<Ir> {
     checkpoint();
-    let mut each = |e: &Ir| map_columns(e, replace);
+    let mut each = |e: &Ir| map_leaves(e, replace);
     let mut boxed = |e: &Ir| each(e).map(Box::new);
     Some(match expr {
-        Ir::Column { index, ty } => return replace(*index, *ty),
-        Ir::Literal(_) | Ir::Param { .. } | Ir::Element { .. } => expr.clone(),
+        Ir::Column { .. } | Ir::Literal(_) | Ir::Param { .. } | Ir::Element { .. } => return replace(expr),
         Ir::Compare { op, left, right } => Ir::Compare { op: *op, left: boxed(left)?, right: boxed(right)? },
         Ir::In { expr, list, negated } => Ir::In { expr: boxed(expr)?, list: boxed(list)?, negated: *negated },
         Ir::Like { expr, pattern, escape, insensitive, negated } => Ir::Like {

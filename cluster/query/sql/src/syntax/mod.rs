@@ -7,6 +7,7 @@
 //! | `repetition` | The limit on copies of nested operands |
 //! | `commands` | SHOW and DESCRIBE as queries on system tables |
 //! | `names` | Default names of output columns |
+//! | `name_template` | Those names for other values of their literals |
 //! | `scope` | Scopes for name resolution |
 //! | `sql_type` | The types of expressions, such as DATE and INTERVAL |
 //! | `places` | Source positions of calls, for error messages |
@@ -16,6 +17,7 @@
 pub(crate) mod commands;
 pub mod dialect;
 mod extensions;
+pub(crate) mod name_template;
 pub mod names;
 pub(crate) mod places;
 mod repetition;

@@ -4,7 +4,7 @@
 //! is given. Numbers are compared by value, exactly unless `float_tol`.
 
 use crate::common::{World, rows};
-use cluster_sql::Profile;
+use cluster_sql::{Planner, PlannerOptions, Profile};
 use serde_json::Value;
 use shard_plan::{Scalar, Type, cast_scalar};
 use std::sync::Arc;
@@ -133,18 +133,69 @@ fn judge(world: &Arc<World>, case: &Value) -> Result<(), String> {
     compare(want, &got, case["ordered"].as_bool().unwrap_or(false), case.get("float_tol").and_then(Value::as_f64))
 }
 
+fn load(theme: &str) -> (Value, Arc<World>) {
+    let path = format!("{}/tests/cases/{theme}.json", env!("CARGO_MANIFEST_DIR"));
+    let document: Value = serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
+    let mut world = World::new();
+    for (name, table) in document["tables"].as_object().unwrap() {
+        world.add_json(name, table);
+    }
+    (document, Arc::new(world))
+}
+
+/// The statement with other last digits in its numbers and strings: of each one alone, and of all that are equal.
+fn with_other_literals(sql: &str) -> Vec<String> {
+    let bytes = sql.as_bytes();
+    let is_last = |at: &usize| bytes[*at].is_ascii_digit() && !bytes.get(at + 1).is_some_and(u8::is_ascii_digit);
+    let ends: Vec<usize> = (0..bytes.len()).filter(is_last).take(12).collect();
+    let changed = |is_chosen: &dyn Fn(usize) -> bool, to: &dyn Fn(u8) -> u8| {
+        let mut bytes = bytes.to_vec();
+        ends.iter().filter(|at| is_chosen(**at)).for_each(|at| bytes[*at] = to(bytes[*at]));
+        String::from_utf8(bytes).unwrap()
+    };
+    let next = |digit| b'0' + (digit - b'0' + 1) % 10;
+    let variants = ends.iter().flat_map(|end| {
+        let alone = |at| at == *end;
+        [changed(&alone, &next), changed(&alone, &|_| b'0'), changed(&|at| bytes[at] == bytes[*end], &next)]
+    });
+    variants.collect()
+}
+
+#[test]
+fn a_cached_plan_answers_other_literals_as_a_new_plan_does() {
+    let (mut cached, mut failed) = (0, Vec::new());
+    for theme in THEMES {
+        let (document, world) = load(theme);
+        let cold = PlannerOptions { cache_entries: 0, ..PlannerOptions::default() };
+        let cold = Planner::with_options(world.registry.clone(), cold);
+        let cases = document["cases"].as_array().unwrap().iter().filter(|case| case.get("grid").is_none());
+        for (number, case) in cases.enumerate() {
+            let sql = case["sql"].as_str().unwrap();
+            for sql in [sql.to_owned()].into_iter().chain(with_other_literals(sql)).filter(|sql| sql.len() < 2000) {
+                // The profiles name columns differently.
+                let request = world.request(&sql, "", if number % 2 == 0 { Profile::Mse } else { Profile::Sse });
+                let [bound, fresh] = [&world.planner, &cold].map(|planner| {
+                    let planned = planner.plan(&request, world.as_ref()).map_err(|error| error.code)?;
+                    cached += usize::from(planned.cached);
+                    let result = world.run(&planned).map_err(|error| error.code)?;
+                    Ok::<_, cluster_types::ErrorCode>(format!("{:?} {:?}", result.columns, rows(&result)))
+                });
+                if bound != fresh {
+                    failed.push(format!("{sql}\n    {bound:?}\n    {fresh:?}"));
+                }
+            }
+        }
+    }
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
+    assert!(cached > 200, "only {cached} statements found a plan");
+}
+
 #[test]
 fn every_case_passes() {
     let mut failed = Vec::new();
     let mut count = 0;
     for theme in THEMES {
-        let path = format!("{}/tests/cases/{theme}.json", env!("CARGO_MANIFEST_DIR"));
-        let document: Value = serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
-        let mut world = World::new();
-        for (name, table) in document["tables"].as_object().unwrap() {
-            world.add_json(name, table);
-        }
-        let world = Arc::new(world);
+        let (document, world) = load(theme);
         for case in document["cases"].as_array().unwrap() {
             count += 1;
             if let Err(reason) = judge(&world, case) {

@@ -582,13 +582,15 @@ fn select_without_from() {
 }
 
 #[test]
-fn the_clock_is_read_once_a_query_and_never_cached() {
+fn the_clock_is_read_once_a_query() {
     let world = flights();
     let sql = "SELECT now() - ago('PT1H'), now() = now() FROM flights LIMIT 1";
     assert_eq!(answer(&world, sql), [[long(3_600_000), Scalar::Boolean(true)]]);
-    let request = world.request(sql, "", Profile::Mse);
-    assert!(!world.planner.plan(&request, world.as_ref()).unwrap().cached);
-    assert!(!world.planner.plan(&request, world.as_ref()).unwrap().cached);
+    for sql in ["SELECT now() FROM flights LIMIT 1", "SELECT now()", "SELECT max(flights + now()) FROM flights"] {
+        let first = answer(&world, sql);
+        std::thread::sleep(std::time::Duration::from_millis(2));
+        assert_ne!(first, answer(&world, sql), "{sql}");
+    }
 }
 
 #[test]

@@ -179,8 +179,7 @@ fn one_plan_serves_every_value_of_the_scan_filters() {
             count(format!("t0.c0 IN ({a}, {b}) AND t1.c1 < 8"), at > 0),
             expected(&|n, key| [a, b].contains(&n) && key % 10 < 8)
         );
-        // A condition on both tables is no scan filter.
-        assert_eq!(count(format!("t0.c0 < {a} OR t1.c0 < {b}"), false), expected(&|n, key| n < a || key < b));
+        assert_eq!(count(format!("t0.c0 < {a} OR t1.c0 < {b}"), at > 0), expected(&|n, key| n < a || key < b));
     }
 }
 

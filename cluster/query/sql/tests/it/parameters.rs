@@ -97,11 +97,91 @@ fn one_shape_one_plan() {
         rows(&world.run(&less).unwrap()),
         rows(&world.run(&plan("SELECT count(*) FROM t WHERE i IS NOT NULL")).unwrap())
     );
-    // A literal that is no operand of a comparison with a column stays in the key.
-    let ten = plan("SELECT i FROM t WHERE i = 1 LIMIT 10");
-    let five = plan("SELECT i FROM t WHERE i = 1 LIMIT 5");
-    assert!(!five.cached && !Arc::ptr_eq(&ten.plan, &five.plan));
-    assert!(plan("SELECT i FROM t WHERE i = 3 LIMIT 5").cached);
+    // An ordinal decides the plan's shape, so it stays in the key.
+    plan("SELECT i, l FROM t WHERE i = 1 ORDER BY 1");
+    assert!(!plan("SELECT i, l FROM t WHERE i = 1 ORDER BY 2").cached);
+    assert!(plan("SELECT i, l FROM t WHERE i = 3 ORDER BY 2").cached);
+}
+
+#[test]
+fn literals_are_parameters_in_every_clause() {
+    let world = Arc::new(world());
+    let cold = PlannerOptions { cache_entries: 0, ..PlannerOptions::default() };
+    let cold = Planner::with_options(world.registry.clone(), cold);
+    for template in [
+        "SELECT i, l FROM t ORDER BY l, i LIMIT {a} OFFSET {b}",
+        "SELECT s, sum(l) FROM t GROUP BY s HAVING sum(l) > {a} * {b} ORDER BY s LIMIT {b}",
+        "SELECT count(*) FILTER (WHERE l > {a}), sum(CASE WHEN s = '{b}' THEN l * {a} ELSE {b} END) + {a} FROM t",
+        "SELECT l % {a}, count(*) FROM t WHERE i + {b} > {a} GROUP BY l % {a} ORDER BY l % {a}",
+        "SELECT count(*) FROM t WHERE s LIKE '%{a}%' OR regexp_like(s, '[0-{b}]') AND upper(s) <> 'X{a}'",
+        "SELECT count(*) FROM t WHERE t >= fromDateTime('1970-01-01 0{a}', 'yyyy-MM-dd HH')",
+        "SELECT avg(n) FROM (SELECT s, sum(l) AS n FROM t WHERE l > {a} GROUP BY s) x WHERE n > {b}",
+        "SELECT a.s, max(b.l + {a}) FROM t a JOIN t b ON a.i = b.l AND a.d < b.i + {b} GROUP BY a.s ORDER BY a.s",
+        "SELECT t, sum(l) OVER (ORDER BY t) + {a} FROM t WHERE l < {b} ORDER BY t",
+        "SELECT t, rank() OVER (PARTITION BY l > {a} ORDER BY i < {b}, t) FROM t ORDER BY l >= {b}, t",
+    ] {
+        for (round, (a, b)) in [(2, 3), (5, 4), (3, 3), (7, 2)].into_iter().enumerate() {
+            let sql = template.replace("{a}", &a.to_string()).replace("{b}", &b.to_string());
+            let request = world.request(&sql, "", Profile::Mse);
+            let [bound, fresh] = [&world.planner, &cold].map(|planner| planner.plan(&request, world.as_ref()).unwrap());
+            assert_eq!(rows(&world.run(&bound).unwrap()), rows(&world.run(&fresh).unwrap()), "{sql}");
+            assert!(bound.cached || round % 2 == 0, "{sql}");
+        }
+    }
+}
+
+/// Plans each statement with the cache and without, and compares names and rows.
+fn check_against_new_plans(world: &Arc<World>, statements: &[String]) {
+    let cold = PlannerOptions { cache_entries: 0, ..PlannerOptions::default() };
+    let cold = Planner::with_options(world.registry.clone(), cold);
+    for (sql, profile) in statements.iter().flat_map(|sql| [(sql, Profile::Mse), (sql, Profile::Sse)]) {
+        let request = world.request(sql, "", profile);
+        let [bound, fresh] = [&world.planner, &cold].map(|planner| {
+            let result = planner.plan(&request, world.as_ref()).and_then(|planned| world.run(&planned));
+            result.map(|result| format!("{:?} {:?}", result.columns, rows(&result))).map_err(|error| error.message)
+        });
+        assert!(fresh.is_ok() || profile == Profile::Sse, "{sql}: {fresh:?}");
+        assert_eq!(bound, fresh, "{sql}");
+    }
+}
+
+#[test]
+fn no_literal_of_an_earlier_statement_shows() {
+    let world = Arc::new(world());
+    for template in [
+        // In the names of columns.
+        "SELECT sum(l * {a}), count(*) FILTER (WHERE s = '{b}'), max(d + {a}E0) FROM t",
+        "SELECT * FROM (SELECT l * {a}, l * {a}, CASE WHEN s = 'it''s {b}' THEN -{a} END FROM t) x ORDER BY 1",
+        "SELECT count(*) FILTER (WHERE l IN ({a}, 9)) FROM t WHERE i > {b}",
+        "SELECT (SELECT max(l) FROM t WHERE l < {a} AND i NOT IN ({b}, 8)), count(*) FROM t",
+        "SELECT l + {a}, count(*) OVER (PARTITION BY l % {b}) FROM t UNION ALL SELECT {b}, {a} ORDER BY 1, 2",
+        // One copy of a literal decides a type, and another does not.
+        "SELECT CASE WHEN t < '1970-01-0{a}' THEN '1970-01-0{b}' ELSE t END AS x FROM t ORDER BY t",
+        "SELECT CASE WHEN s = '{a}' THEN '{b}' ELSE 0 END AS x FROM t ORDER BY t",
+        "SELECT count(*) AS n FROM t WHERE CASE WHEN d > {a}.5 THEN l ELSE 0 END > {b}.5",
+        "SELECT count(*) AS n FROM t WHERE CASE WHEN d > {a}.5 THEN l ELSE 0 END BETWEEN {b}.5 AND 99",
+    ] {
+        let sql = |(a, b): (u8, u8)| template.replace("{a}", &a.to_string()).replace("{b}", &b.to_string());
+        check_against_new_plans(&world, &[(2, 2), (3, 3), (2, 3), (3, 2), (1, 1)].map(sql));
+    }
+    // The rewrite merges equal expressions.
+    let distinct = |(x, y)| format!("SELECT DISTINCT l % {x} AS x, l % {y} AS y FROM t ORDER BY l % 5, 1, 2");
+    check_against_new_plans(&world, &[(5, 7), (7, 5)].map(distinct));
+}
+
+#[test]
+fn the_clock_may_stand_where_only_a_constant_can() {
+    let world = Arc::new(world());
+    for sql in [
+        "SELECT count(*) FROM (VALUES (now()), (now() + 1)) v(x) WHERE x >= now()",
+        "SELECT count(*) FROM (SELECT lag(l, 2, now()) OVER (ORDER BY t) AS x FROM t) v WHERE x = now()",
+        "SELECT count(*) FROM t WHERE l * 0 + now() IN (now(), 0) AND t < 7200000",
+    ] {
+        for _ in 0..2 {
+            assert_eq!(rows(&world.query(sql, "", Profile::Mse).unwrap()), [[Scalar::Long(2)]], "{sql}");
+            std::thread::sleep(std::time::Duration::from_millis(2));
+        }
+    }
 }
 
 #[test]
@@ -124,10 +204,10 @@ fn the_cache_is_bounded() {
     let options = PlannerOptions { cache_entries: 3, ..PlannerOptions::default() };
     let planner = Planner::with_options(world.registry.clone(), options);
     for n in 0..20 {
-        planner.plan(&world.request(&format!("SELECT i FROM t LIMIT {n}"), "", Profile::Mse), &world).unwrap();
+        planner.plan(&world.request(&format!("SELECT i AS a{n} FROM t"), "", Profile::Mse), &world).unwrap();
     }
     assert_eq!(planner.cached_plans(), 3);
-    assert!(planner.plan(&world.request("SELECT i FROM t LIMIT 19", "", Profile::Mse), &world).unwrap().cached);
+    assert!(planner.plan(&world.request("SELECT i AS a19 FROM t", "", Profile::Mse), &world).unwrap().cached);
 }
 
 /// The clock of a filter is a parameter: the plan is kept and the moment is that of each query.

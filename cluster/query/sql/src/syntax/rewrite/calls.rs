@@ -57,12 +57,16 @@ impl Rewriter<'_> {
     /// So many milliseconds from the query's own clock, in milliseconds since 1970.
     fn clock(&mut self, away: i64, span: Span) -> Expr {
         let ms = Expr::value(Value::Number(self.now_ms.saturating_add(away).to_string(), false));
-        if !(self.clock_is_param && self.in_filter) {
+        if !(self.clock_is_param && (self.in_filter || self.clock_is_param_everywhere)) {
             self.volatile = true;
             return ms;
         }
-        self.clocks.push(away);
-        call(super::PARAM, vec![number(CLOCK + self.clocks.len() as u32 - 1), text("+"), ms], span)
+        // Equal expressions must stay equal, as GROUP BY needs them.
+        let at = self.clocks.iter().position(|known| *known == away).unwrap_or_else(|| {
+            self.clocks.push(away);
+            self.clocks.len() - 1
+        });
+        call(super::PARAM, vec![number(CLOCK + at as u32), text("+"), ms], span)
     }
 
     pub(crate) fn function(&mut self, expr: &mut Expr, aliases: Aliases) -> Result<()> {

@@ -17,6 +17,7 @@ mod joins;
 mod logical_types;
 mod lookup;
 mod ordered_aggregates;
+mod parameters;
 mod pinot_calls;
 mod postgres;
 mod quantified;
@@ -124,8 +125,12 @@ pub struct Rewriter<'a> {
     pub volatile: bool,
     /// The clock may be a parameter of the plan, which then outlives the moment.
     pub clock_is_param: bool,
+    /// Also outside WHERE.
+    pub clock_is_param_everywhere: bool,
     /// Uses of the clock that are marked as one: how many milliseconds from it.
     pub clocks: Vec<i64>,
+    /// The output columns that are named after their expressions.
+    pub(crate) unnamed: Vec<(String, super::name_template::NameTemplate)>,
     /// The WHERE of a SELECT is being rewritten.
     pub(crate) in_filter: bool,
     pub(crate) depth: usize,
@@ -169,7 +174,9 @@ impl<'a> Rewriter<'a> {
             outermost: true,
             volatile: false,
             clock_is_param: false,
+            clock_is_param_everywhere: false,
             clocks: Vec::new(),
+            unnamed: Vec::new(),
             in_filter: false,
             depth: 0,
             height: 0,

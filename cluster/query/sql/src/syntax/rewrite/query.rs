@@ -5,6 +5,7 @@ use super::{Cte, MAX_SET_DEPTH, MAX_SUBQUERY_DEPTH, Rewriter, gapfill};
 use crate::checkpoint::{checkpoint, copy, too_large};
 use crate::error::{Result, SqlError};
 use crate::plan::Profile;
+use crate::syntax::name_template::NameTemplate;
 use crate::syntax::names::output_name;
 use crate::syntax::scope::{Aliases, Column, Logical, Relation, Scope, quoted};
 use crate::syntax::sql_type::SqlType;
@@ -353,7 +354,12 @@ impl Rewriter<'_> {
                     let mut visible = match self.dialect {
                         Dialect::Postgres => super::postgres::names::output_name(&expr),
                         _ if numbered && !is_column => format!("EXPR${}", outputs.len()),
-                        _ => output_name(&expr),
+                        _ if is_column => output_name(&expr),
+                        _ => {
+                            let name = output_name(&expr);
+                            self.unnamed.push((name.clone(), NameTemplate::of(&expr, self.literals)));
+                            name
+                        }
                     };
                     self.expr(&mut expr, Aliases::None)?;
                     // A plain column is called what the schema calls it.
