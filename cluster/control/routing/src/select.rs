@@ -76,6 +76,16 @@ struct Unit<'a> {
 
 impl RoutingTable {
     pub fn route(&self, selection: &Selection<'_>) -> Route {
+        self.route_with(selection, false)
+    }
+
+    /// For a query that costs a server less than being asked: few servers, which differ between rotations so that the
+    /// load stays even. The strategy only decides which segments stay together.
+    pub fn route_to_few(&self, selection: &Selection<'_>) -> Route {
+        self.route_with(selection, true)
+    }
+
+    fn route_with(&self, selection: &Selection<'_>, few: bool) -> Route {
         let entries: Vec<&Entry> = match selection.segments {
             Some(segments) => segments.iter().filter_map(|(ordinal, _)| self.entries.get(&ordinal)).collect(),
             None => self.entries.values().collect(),
@@ -94,6 +104,7 @@ impl RoutingTable {
         };
         units.iter_mut().for_each(|unit| unit.rotate(selection.rotation));
         let chosen: Vec<NodeId> = match selection.strategy {
+            _ if few => cover_in_turn(&units, selection.rotation),
             Strategy::Balanced | Strategy::PartitionAware => balance(&units),
             Strategy::ReplicaGroup | Strategy::StrictReplicaGroup => units.iter().map(|u| u.candidates[0]).collect(),
             Strategy::MinimalServers => cover(&units),
@@ -157,6 +168,29 @@ fn balance(units: &[Unit<'_>]) -> Vec<NodeId> {
         node
     };
     units.iter().map(choose).collect()
+}
+
+/// Takes the server whose turn it is, and then always the one that has the most of the remaining units.
+fn cover_in_turn(units: &[Unit<'_>], rotation: usize) -> Vec<NodeId> {
+    let mut held: BTreeMap<NodeId, Vec<usize>> = BTreeMap::new();
+    for (index, unit) in units.iter().enumerate() {
+        unit.candidates.iter().for_each(|node| held.entry(*node).or_default().push(index));
+    }
+    let mut servers: Vec<(NodeId, Vec<usize>)> = held.into_iter().collect();
+    // A server that is not needed would only add to the cost.
+    if servers.iter().any(|(_, held)| held.len() == units.len()) {
+        servers.retain(|(_, held)| held.len() == units.len());
+    }
+    let first = rotation % servers.len().max(1);
+    servers.rotate_left(first);
+    let (mut chosen, mut next): (Vec<Option<NodeId>>, _) = (vec![None; units.len()], 0);
+    while servers.get(next).is_some_and(|(_, held)| !held.is_empty()) {
+        let (node, held) = servers.remove(next);
+        held.into_iter().for_each(|unit| chosen[unit] = Some(node));
+        servers.iter_mut().for_each(|(_, held)| held.retain(|unit| chosen[*unit].is_none()));
+        next = (0..servers.len()).min_by_key(|at| usize::MAX - servers[*at].1.len()).unwrap_or(0);
+    }
+    chosen.into_iter().flatten().collect()
 }
 
 /// For each unit that is still uncovered, takes its candidate that covers the most uncovered units.

@@ -6,7 +6,7 @@ use cluster_catalog::Table;
 use cluster_catalog::realtime::ordinal_partition;
 use cluster_catalog::topology::Topology;
 use cluster_types::{Generation, NodeId, SegmentOrdinal, TableIncarnation};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A segment and its target placement.
 #[derive(Debug, Clone, Copy)]
@@ -62,6 +62,7 @@ pub(crate) struct Entry {
 pub struct RoutingTable {
     pub(crate) entries: BTreeMap<SegmentOrdinal, Entry>,
     replication: usize,
+    servers: usize,
 }
 
 impl RoutingTable {
@@ -100,7 +101,13 @@ impl RoutingTable {
             }
         }
         let replication = entries.values().map(|entry| entry.assigned.len()).max().unwrap_or(0);
-        RoutingTable { entries, replication }
+        let servers = entries.values().flat_map(|entry| entry.assigned.iter()).collect::<BTreeSet<_>>().len();
+        RoutingTable { entries, replication, servers }
+    }
+
+    /// How many servers the segments are assigned to.
+    pub fn servers(&self) -> usize {
+        self.servers
     }
 
     /// The number of [`crate::Selection::rotation`]s to cycle through. With `r` replicas, `r * (r - 1)` rotations spread

@@ -67,13 +67,15 @@ proptest! {
         draining in 0..6_u64,
         strategy in select(STRATEGIES),
         rotation in any::<usize>(),
+        few in any::<bool>(),
     ) {
         let mut observed = observe(&placement, |node, ordinal| stale.contains(&(node, ordinal)));
         observed.servers.entry(NodeId(draining)).and_modify(|report| Arc::make_mut(report).draining = true);
         observed.silent.extend(silent.iter().filter_map(|node| observed.servers.remove_entry(&NodeId(*node))));
         let excluded = |node: NodeId, ordinal: SegmentOrdinal| failed.contains(&(node.0, ordinal.0));
         let selection = Selection { excluded: &excluded, ..Selection::new(strategy, rotation) };
-        let route = table(&placement, &observed).route(&selection);
+        let table = table(&placement, &observed);
+        let route = if few { table.route_to_few(&selection) } else { table.route(&selection) };
         for (assigned, ordinal) in placement.iter().zip((0..).map(SegmentOrdinal)) {
             let rank = |node: &NodeId| match node.0 {
                 node if silent.contains(&node) => 3,
@@ -127,6 +129,22 @@ fn a_lost_replica_group_shifts_its_load_evenly() {
             }
         }
         assert_eq!(load, [0, 0, 36, 36, 36, 36], "{strategy:?}");
+    }
+}
+
+#[test]
+fn small_queries_go_to_few_servers_in_turn() {
+    let spread: Vec<Vec<NodeId>> = (0..24).map(|n| vec![NodeId(n % 3), NodeId((n + 1) % 3)]).collect();
+    let everywhere = vec![vec![NodeId(0), NodeId(1), NodeId(2)]; 24];
+    for (placement, needed, servers) in [(replica_groups(), 2, 6), (spread, 2, 3), (everywhere, 1, 3)] {
+        let table = table(&placement, &observe(&placement, |_, _| false));
+        let mut asked = BTreeSet::new();
+        for rotation in 0..table.servers() {
+            let route = table.route_to_few(&Selection::new(Strategy::Balanced, rotation));
+            assert_eq!(route.servers.len(), needed);
+            asked.extend(route.servers.into_keys());
+        }
+        assert_eq!(asked.len(), servers);
     }
 }
 

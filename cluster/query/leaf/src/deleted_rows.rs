@@ -39,7 +39,7 @@ impl DeletedRows {
         if !state.has_deleted_rows(table) {
             return all;
         }
-        TableSnapshot::new(all.segments.iter().map(|handle| self.hide(state, handle.clone())).collect())
+        all.followed_by(all.segments.iter().map(|handle| self.hide(state, handle.clone())).collect())
     }
 
     /// Leaves out a recent `DELETE` after `last_delete`. Other servers of the query may not have applied it yet.
@@ -59,7 +59,7 @@ impl DeletedRows {
             let rows = state.deleted_rows_until(table, ordinal, generation, last_delete.unwrap_or(0));
             if rows.is_empty() { handle.clone() } else { handle.without_rows(&rows.into_iter().collect::<Validity>()) }
         };
-        TableSnapshot::new(all.segments.iter().map(hide).collect())
+        all.followed_by(all.segments.iter().map(hide).collect())
     }
 
     /// Frees the bitmaps of erased files.

@@ -55,6 +55,20 @@ pub trait StreamSource: Send + Sync {
         min.offsets.is_empty().then(|| (snapshot, stats, Vec::new()))
     }
 
+    /// Like `pin_at_least`, as the snapshots that [`shard::Shards::run_extended`] takes: at least one.
+    fn pin_parts(
+        &self,
+        table: &Table,
+        segments: &SegmentSet,
+        partitions: &[PartitionRead],
+        skip_upsert: bool,
+        cache: bool,
+        min: &MinOffsets,
+    ) -> Option<(Vec<Arc<TableSnapshot>>, ConsumingStats, PartitionOffsets)> {
+        let (snapshot, stats, offsets) = self.pin_at_least(table, segments, partitions, skip_upsert, cache, min)?;
+        Some((vec![snapshot], stats, offsets))
+    }
+
     /// Reports how long a scan of such a snapshot took, so that background work can back off when queries slow down.
     fn observe_scan(&self, _latency: std::time::Duration) {}
 }

@@ -58,7 +58,7 @@ impl LeafRunner for QueryLeaves {
 
     fn table_rows(&self, leaf: &LeafPlan) -> u64 {
         let served = self.view.table_named(&leaf.table);
-        served.map_or(0, |served| served.snapshot().segments.iter().map(|segment| segment.rows()).sum())
+        served.map_or(0, |served| served.snapshot().rows())
     }
 
     fn cores(&self) -> usize {

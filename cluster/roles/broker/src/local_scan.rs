@@ -17,8 +17,9 @@ use std::sync::Arc;
 
 pub(crate) struct LocalScan {
     plan: Arc<LeafPlan>,
-    snapshot: Arc<TableSnapshot>,
-    /// The snapshot is the whole table, so the scan may finish its groups.
+    /// At least one.
+    parts: Vec<Arc<TableSnapshot>>,
+    /// They are the whole table, so the scan may finish its groups.
     is_whole: bool,
     /// Segments of the table that are not open.
     missing: u64,
@@ -30,7 +31,11 @@ pub(crate) struct LocalScan {
 
 impl LocalScan {
     pub fn new(plan: Arc<LeafPlan>, snapshot: Arc<TableSnapshot>, portion: Portion) -> LocalScan {
-        LocalScan { plan, snapshot, is_whole: portion == Portion::WHOLE, missing: 0, unavailable: 0, consuming: None }
+        LocalScan::of_parts(plan, vec![snapshot], portion)
+    }
+
+    pub fn of_parts(plan: Arc<LeafPlan>, parts: Vec<Arc<TableSnapshot>>, portion: Portion) -> LocalScan {
+        LocalScan { plan, parts, is_whole: portion == Portion::WHOLE, missing: 0, unavailable: 0, consuming: None }
     }
 
     /// Pins the open segments of a table, and makes the query's result partial if some are unavailable.
@@ -74,12 +79,13 @@ impl LocalScan {
 
     /// Adds the offline half of a hybrid table, so that groups merge by dictionary id and are trimmed in the scan.
     /// `None` if the halves must be scanned separately.
-    pub fn with_offline(self, offline: &ServedTable, boundary: &TimeBoundary) -> Option<LocalScan> {
+    pub fn with_offline(mut self, offline: &ServedTable, boundary: &TimeBoundary) -> Option<LocalScan> {
         if !offline.holds_all_segments() || !matches!(self.plan.output, Output::Groups { .. }) {
             return None;
         }
-        let plan = Arc::new(boundary.restrict_both(&self.plan, offline.snapshot(), &self.snapshot)?);
-        Some(LocalScan { plan, snapshot: offline.snapshot().extended(self.snapshot.segments.clone()), ..self })
+        self.plan = boundary.restrict_both(&self.plan, offline.snapshot(), &self.parts)?;
+        self.parts.insert(0, offline.snapshot().clone());
+        Some(self)
     }
 
     /// Runs the scan. A damaged segment fails it with [`ErrorCode::BrokerSegmentUnavailable`].
@@ -89,7 +95,7 @@ impl LocalScan {
         let request = LeafRequest {
             plan,
             params,
-            snapshot: self.snapshot.clone(),
+            snapshot: self.parts[0].clone(),
             deadline: query.deadline,
             budget: query.budget.clone(),
             // Dropping a scan cancels it, and a query that restarts drops its scans.
@@ -97,8 +103,9 @@ impl LocalScan {
             profile: query.profile,
             whole: self.is_whole,
         };
+        let run = query.shards.run_extended(request, self.parts[1..].to_vec(), false);
         let shard::LeafAnswer { batches, spilled, finished, mut stats } =
-            query.shards.run(request).await.map_err(|error| scan_error(query, &self.snapshot, error))?;
+            run.await.map_err(|error| scan_error(query, &self.parts, error))?;
         let batches = if query.loopback_codec { round_trip_batches(batches)? } else { batches };
 
         let (processed, matched) = stats.take_consuming_segments();
@@ -136,9 +143,10 @@ pub(crate) fn split_by_rows(counts: impl Iterator<Item = u64>, rows_max: u64) ->
 }
 
 /// Names an unreadable segment in the error and reports it to the server.
-fn scan_error(query: &QueryLeaves, snapshot: &TableSnapshot, error: shard::Error) -> SqlError {
+fn scan_error(query: &QueryLeaves, parts: &[Arc<TableSnapshot>], error: shard::Error) -> SqlError {
     if let shard::Error::Segment { file, .. } | shard::Error::Io { file, .. } = &error
-        && let Some(handle) = snapshot.segments.iter().find(|handle| handle.path().to_string_lossy() == **file)
+        && let Some(handle) =
+            parts.iter().flat_map(|part| &part.segments).find(|handle| handle.path().to_string_lossy() == **file)
         && let Some(served) = query.view.table(TableIncarnation(handle.key().table_incarnation))
     {
         // A stream may have committed the segment after the query took its view.

@@ -4,6 +4,7 @@ use cluster_catalog::{State, Table};
 use cluster_ingest::TimeColumn;
 use cluster_routing::hybrid::{Hybrid, NullTimes, Split, TimeRanges, push_period_ms};
 use cluster_sql::ColumnInfo;
+use cluster_types::sync::lock;
 use cluster_types::{FieldSpec, TableConfig, TableType, feature_level};
 use shard::TableSnapshot;
 use shard::source::SEGMENT_NAME;
@@ -11,7 +12,11 @@ use shard_plan::eval::compare_scalars;
 use shard_plan::leaf::ColumnRef;
 use shard_plan::{CompareOp, Expr, LeafPlan, Scalar, Type, wire};
 use std::cmp::Ordering;
+use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::{Arc, Mutex};
+
+const RESTRICTIONS_MAX: usize = 4;
 
 #[derive(Debug, Clone)]
 pub struct TimeBoundary {
@@ -21,6 +26,22 @@ pub struct TimeBoundary {
     /// `None` until the task has run. Then the stream also answers for offline times, unless the row was copied.
     moved: Option<Moved>,
     text: String,
+    /// Shared by its clones, and by no other boundary.
+    identity: Arc<()>,
+}
+
+/// The latest restrictions of a plan, which keep what shards and servers have prepared for them.
+#[derive(Default)]
+struct Restrictions(Mutex<VecDeque<Restricted>>);
+
+/// The identity of a boundary, one of its sides, and the plan for that side.
+type Restricted = (Arc<()>, Side, Arc<LeafPlan>);
+
+#[derive(PartialEq)]
+enum Side {
+    Half(TableType),
+    /// With the least and the greatest name of a real-time segment.
+    Both(String, String),
 }
 
 #[derive(Debug, Clone)]
@@ -67,7 +88,13 @@ impl TimeBoundary {
                 listed: Scalar::List(Type::STRING.data, listed.map(|of| Scalar::String(of.name.clone())).collect()),
             }
         });
-        Some(TimeBoundary { column: ColumnRef { name, ty, nulls: false, default }, offline, moved, text })
+        Some(TimeBoundary {
+            column: ColumnRef { name, ty, nulls: false, default },
+            offline,
+            moved,
+            text,
+            identity: Arc::default(),
+        })
     }
 
     /// The newest push period may be incomplete, so the stream answers for it if it can.
@@ -137,7 +164,7 @@ impl TimeBoundary {
                 _ => (set(sets)?, None),
             };
             let column = ColumnRef { name: name.to_string(), ty: default.ty(), nulls: false, default: default.clone() };
-            Some(TimeBoundary { column, offline, moved, text: text.to_string() })
+            Some(TimeBoundary { column, offline, moved, text: text.to_string(), identity: Arc::default() })
         };
         read(&wire::decode_params(bytes)?)
             .ok_or_else(|| shard_plan::Error::Plan("bytes are not an encoded time boundary".to_owned()))
@@ -155,15 +182,45 @@ impl TimeBoundary {
         &self,
         plan: &LeafPlan,
         offline: &TableSnapshot,
-        realtime: &TableSnapshot,
-    ) -> Option<LeafPlan> {
-        let names = || realtime.segments.iter().map(|segment| segment.source().name());
-        let Some((first, last)) = names().min().zip(names().max()) else {
-            return Some(self.restrict(plan, TableType::Offline));
+        realtime: &[Arc<TableSnapshot>],
+    ) -> Option<Arc<LeafPlan>> {
+        let ranges = realtime.iter().filter_map(|part| part.name_range());
+        let Some((first, last)) = ranges.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))) else {
+            return Some(self.restricted(plan, TableType::Offline));
         };
-        if offline.segments.iter().any(|segment| (first..=last).contains(&segment.source().name())) {
+        if offline.name_range().is_some_and(|(least, greatest)| least <= last && first <= greatest)
+            && offline.segments.iter().any(|segment| (first..=last).contains(&segment.name()))
+        {
             return None;
         }
+        Some(
+            self.cached(plan, Side::Both(first.to_owned(), last.to_owned()), || {
+                self.restrict_by_name(plan, first, last)
+            }),
+        )
+    }
+
+    /// [`TimeBoundary::restrict`], kept with the plan.
+    pub(crate) fn restricted(&self, plan: &LeafPlan, half: TableType) -> Arc<LeafPlan> {
+        self.cached(plan, Side::Half(half), || self.restrict(plan, half))
+    }
+
+    fn cached(&self, plan: &LeafPlan, side: Side, restrict: impl FnOnce() -> LeafPlan) -> Arc<LeafPlan> {
+        let restrictions = plan.made.get::<Restrictions>().unwrap_or_default();
+        plan.made.keep(restrictions.clone());
+        let mut known = lock(&restrictions.0);
+        if let Some((.., plan)) = known.iter().find(|(of, known, _)| Arc::ptr_eq(of, &self.identity) && *known == side)
+        {
+            return plan.clone();
+        }
+        let restricted = Arc::new(restrict());
+        known.truncate(RESTRICTIONS_MAX - 1);
+        known.push_front((self.identity.clone(), side, restricted.clone()));
+        restricted
+    }
+
+    /// The real-time segments are those with names from `first` to `last`.
+    fn restrict_by_name(&self, plan: &LeafPlan, first: &str, last: &str) -> LeafPlan {
         let mut plan = plan.clone();
         let name = segment_name(&mut plan);
         let is_realtime = Expr::And(vec![
@@ -174,7 +231,7 @@ impl TimeBoundary {
             Expr::And(vec![Expr::Not(Box::new(is_realtime.clone())), self.side(&mut plan, TableType::Offline)]),
             Expr::And(vec![is_realtime, self.side(&mut plan, TableType::Realtime)]),
         ]);
-        Some(with_filter(plan, sides))
+        with_filter(plan, sides)
     }
 
     fn side(&self, plan: &mut LeafPlan, half: TableType) -> Expr {
@@ -307,7 +364,7 @@ mod tests {
             let column = ColumnRef { name: "ts".into(), ty: Type::LONG, nulls: false, default: default.clone() };
             let listed = Scalar::List(Type::STRING.data, [Scalar::String("a".into())].into());
             let moved = replaced.map(|replaced| Moved { replaced, listed });
-            let sent = TimeBoundary { column, offline, moved, text: "7".into() };
+            let sent = TimeBoundary { column, offline, moved, text: "7".into(), identity: Arc::default() };
             let received = TimeBoundary::decode(&sent.encode()).unwrap();
             prop_assert_eq!(format!("{received:?}"), format!("{sent:?}"));
 

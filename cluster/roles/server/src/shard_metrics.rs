@@ -27,12 +27,26 @@ fn series<M: EncodeMetric>(
     Ok(())
 }
 
+fn total(encoder: &mut DescriptorEncoder<'_>, name: &str, help: &str, value: &impl EncodeMetric) -> fmt::Result {
+    value.encode(encoder.encode_descriptor(name, help, None, value.metric_type())?)
+}
+
 impl Collector for ShardCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let readings = self.0.metrics();
         let seconds = |nanos: u64| nanos as f64 / 1e9;
         let unit = Some(&Unit::Seconds);
         let e = &mut encoder;
+        let keys = self.0.key_index_stats();
+        total(e, "key_index_bytes", "Memory of the key indexes", &ConstGauge::new(keys.bytes as i64))?;
+        total(
+            e,
+            "key_index_lookups",
+            "Scans whose rows or segments a key index found",
+            &ConstCounter::new(keys.lookups),
+        )?;
+        let help = "Builds and merges of key indexes that were given up";
+        total(e, "key_index_failures", help, &ConstCounter::new(keys.failures))?;
         series(e, ("shard_slices", "Slices of work run", None), &readings, |r| ConstCounter::new(r.slices))?;
         series(e, ("shard_busy", "Time in slices", unit), &readings, |r| ConstCounter::new(seconds(r.busy_nanos)))?;
         series(e, ("shard_slice_overruns", "Slices of more than 500 µs", None), &readings, |r| {

@@ -3,12 +3,15 @@
 //! A frame of [`EXECUTE`] is a sequence of sections, each prefixed with its length (u32, little-endian). The first section
 //! is a JSON header, which lets later versions add fields; plans, parameters and Arrow batches follow in binary.
 
+mod batch;
+mod columns;
 mod offsets;
 mod request;
 mod response;
 #[cfg(test)]
 mod tests;
 
+pub use batch::{BATCH_ENTRY_BYTES_MAX, BATCH_REQUESTS_MAX, BatchedRequest, BatchedResponse, segments_hash};
 pub use offsets::{BEHIND, MinOffsets, PartitionOffsets, UNCHECKED};
 pub use request::{
     AggregateMode, EncodedPlan, ExecuteHeader, ExecuteRequest, PartitionRead, decode_params, encode_params,
@@ -27,6 +30,8 @@ pub const QUERY_ROLES: Roles = Roles::BROKER.with(NodeRole::Controller);
 
 /// Runs a leaf plan.
 pub static EXECUTE: Method = Method { name: "leaf.execute", plane: Plane::Query, callers: QUERY_ROLES };
+/// Runs several [`BatchedRequest`]s. Earlier versions refuse it as unknown.
+pub static EXECUTE_BATCH: Method = Method { name: "leaf.executeBatch", plane: Plane::Query, callers: QUERY_ROLES };
 /// A [`MetadataRequest`] with a column name; returns each segment's [`crate::metadata::ColumnStatistics`].
 pub static STATISTICS: Method = Method { name: "leaf.statistics", plane: Plane::Query, callers: QUERY_ROLES };
 /// A [`MetadataRequest`] that says whether to include columns; returns each segment's [`crate::metadata::SegmentDetails`].

@@ -1,8 +1,9 @@
 use super::response::CHUNK_BYTES;
 use super::*;
 use crate::ranking::batch_of;
-use arrow_array::StringArray;
-use cluster_types::{Generation, SegmentOrdinal};
+use arrow_array::types::Int64Type;
+use arrow_array::{ArrayRef, BooleanArray, Int64Array, ListArray, StringArray};
+use cluster_types::{Generation, SegmentOrdinal, TableVersion};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -57,11 +58,55 @@ proptest! {
             remaining_micros: 5,
             profile: false,
         };
+        let batched = ExecuteHeader { segments: SegmentSet::default(), cache_version: Some(TableVersion(9)), ..header.clone() };
+        let hash = segments_hash(&header.segments);
+        let batched = BatchedRequest::new(batched, hash, encode_params(&params).unwrap(), MinOffsets::default());
+        let body = Bytes::from(batched.encode().repeat(BATCH_REQUESTS_MAX + 1));
+        let one = body.len() / (BATCH_REQUESTS_MAX + 1);
+        prop_assert_eq!(BatchedRequest::decode_all(body.slice(one..)).unwrap(), vec![batched; BATCH_REQUESTS_MAX]);
+        prop_assert!(BatchedRequest::decode_all(body.slice(..=cut.index(one - 1))).is_err());
+        prop_assert!(BatchedRequest::decode_all(body).is_err());
+
         let request = ExecuteRequest { header, plan: plan.bytes, params: encode_params(&params).unwrap() };
         let frame = request.encode();
         prop_assert!(ExecuteRequest::decode(frame.slice(..cut.index(frame.len()))).is_err());
         prop_assert_eq!(&ExecuteRequest::decode(frame).unwrap(), &request);
         prop_assert_eq!(decode_params(request.params).unwrap(), params);
+    }
+
+    #[test]
+    fn batched_responses_round_trip_and_damaged_ones_do_not_panic(
+        values in vec(any::<Option<i64>>(), 0..40),
+        skipped in any::<prop::sample::Index>(),
+        damaged in any::<prop::sample::Index>(),
+        with_list in any::<bool>(),
+    ) {
+        let strings: StringArray = values.iter().map(|value| value.map(|n| n.to_string())).collect();
+        let flags: BooleanArray = values.iter().map(|value| value.map(|n| n > 0)).collect();
+        let mut columns: Vec<ArrayRef> = vec![Arc::new(Int64Array::from(values.clone())), Arc::new(strings), Arc::new(flags)];
+        if with_list {
+            let lists = values.iter().map(|value| value.map(|n| [Some(n), None]));
+            columns.push(Arc::new(ListArray::from_iter_primitive::<Int64Type, _, _>(lists)));
+        }
+        let skipped = skipped.index(values.len() + 1);
+        let batch = batch_of(columns, values.len()).unwrap().slice(skipped, values.len() - skipped);
+        let consuming = Some(ConsumingStats { queried: 3, processed: 2, matched: 1, min_freshness_ms: Some(-5) });
+        let mut summary = Summary { finalized: true, peak_memory_bytes: 7, consuming, ..Summary::default() };
+        (summary.stats.num_docs_scanned, summary.stats.bytes_read) = (11, 13);
+        let mut frame = Vec::new();
+        BatchedResponse::Done(Box::new((vec![batch.clone()], summary.clone(), Default::default()))).encode(&mut frame).unwrap();
+        let at = damaged.index(frame.len());
+        BatchedResponse::TooLarge.encode(&mut frame).unwrap();
+
+        let mut whole = Bytes::from(frame.clone());
+        let Ok(BatchedResponse::Done(done)) = BatchedResponse::decode(&mut whole) else { panic!("it is not done") };
+        prop_assert_eq!((done.0[0].columns(), &done.1), (batch.columns(), &summary));
+        prop_assert_eq!(BatchedResponse::decode(&mut whole), Ok(BatchedResponse::TooLarge));
+        prop_assert!(BatchedResponse::decode(&mut Bytes::copy_from_slice(&frame[..at])).is_err());
+        if !with_list {
+            frame[at] ^= 0x41;
+            let _error_or_other_values = BatchedResponse::decode(&mut frame.into());
+        }
     }
 }
 

@@ -19,6 +19,11 @@ impl ResponseBuffer {
         ResponseBuffer { batches: Vec::new(), spilled: Vec::new(), bytes: 0, memory: Reservation::new(budget) }
     }
 
+    /// Of the batches in memory.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// `undecoded` bytes are charged to the query until the next call.
     pub fn push(&mut self, batches: Vec<RecordBatch>, undecoded: usize) -> Result<(), Failure> {
         self.bytes += column_bytes(batches.iter().flat_map(RecordBatch::columns));

@@ -1,6 +1,7 @@
 //! One round of a leaf plan on the servers of a route.
 
 use super::buffer::ResponseBuffer;
+use super::remote_plan::RemotePlan;
 use super::scatter::{Gathered, Scatter, transport_failure, truncated};
 use super::table::RoutedTable;
 use crate::leaf_runner::QueryLeaves;
@@ -8,8 +9,8 @@ use bytes::Bytes;
 use cluster_base::rpc::FRAME_BYTES_MAX;
 use cluster_catalog::realtime::ordinal_partition;
 use cluster_leaf::protocol::{
-    AggregateMode, BEHIND, EXECUTE, EncodedPlan, ExecuteHeader, ExecuteRequest, Failure, MinOffsets, ResponseDecoder,
-    Summary, UNCHECKED,
+    AggregateMode, BATCH_ENTRY_BYTES_MAX, BEHIND, BatchedRequest, BatchedResponse, EXECUTE, EncodedPlan, ExecuteHeader,
+    ExecuteRequest, Failure, MinOffsets, ResponseDecoder, Summary, UNCHECKED,
 };
 use cluster_routing::Route;
 use cluster_routing::observed::SegmentSet;
@@ -61,7 +62,8 @@ impl LeafCall<'_> {
         top: Option<&TopGroups>,
         mode: AggregateMode,
     ) -> Result<Gathered<Response>, SqlError> {
-        let encoded = EncodedPlan::new(plan, top);
+        let remote = &*RemotePlan::of(plan);
+        let encoded = remote.encoded(plan, top);
         let may_spill = matches!(&plan.output, Output::Groups { keys, .. } if !keys.is_empty());
         let (was_behind, may_fail_over) = (AtomicBool::new(false), AtomicBool::new(true));
         let note_behind = |failure: &Failure| {
@@ -72,16 +74,21 @@ impl LeafCall<'_> {
         let call = |node, segments: Arc<SegmentSet>| {
             let split = mode == AggregateMode::Final && !self.route.servers.values().any(|set| *set == segments);
             let (plan, mode) = match split {
-                true => (EncodedPlan::new(plan, None), AggregateMode::Partial),
+                true => (remote.encoded(plan, None), AggregateMode::Partial),
                 false => (encoded.clone(), mode),
             };
             let may_fail_over = may_fail_over.load(Ordering::Relaxed);
-            self.execute(node, segments, plan, mode, may_spill, may_fail_over).inspect_err(&note_behind).boxed()
+            self.execute(node, segments, (plan, remote), mode, may_spill, may_fail_over)
+                .inspect_err(&note_behind)
+                .boxed()
         };
         let usual_latency = self.table.cluster.usual_latency(encoded.hash);
         let (table, rotation, deadline) = (self.table, self.rotation, self.query.deadline);
         let scatter = Scatter { table, rotation, deadline, usual_latency, call: &call };
         let mut gathered = scatter.run(self.route).await?;
+        let nanos = gathered.responses.iter().map(|response| response.summary.stats.cpu_nanos).max();
+        let bytes = gathered.responses.iter().map(|response| response.buffer.bytes()).max();
+        remote.record(nanos.unwrap_or(0), bytes.unwrap_or(0));
         if !was_behind.load(Ordering::Relaxed) {
             return Ok(gathered);
         }
@@ -105,37 +112,74 @@ impl LeafCall<'_> {
         &self,
         node: NodeId,
         segments: Arc<SegmentSet>,
-        plan: EncodedPlan,
+        (plan, remote): (EncodedPlan, &RemotePlan),
         mode: AggregateMode,
         may_spill: bool,
         may_fail_over: bool,
     ) -> Result<Response, Failure> {
         let (cluster, table) = (&self.table.cluster, &self.table.table);
-        let request = |plan_bytes: Bytes| {
-            let (segments, partitions) = self.table.reads(&segments);
-            let header = ExecuteHeader {
-                table: table.incarnation,
-                cache_version: self.cache_segments.then_some(table.version),
-                segments,
-                partitions,
-                skip_upsert: self.skip_upsert,
-                last_delete: self.query.view.state().last_delete(table.incarnation),
-                plan_hash: plan.hash,
-                mode,
-                remaining_micros: self.query.deadline.saturating_duration_since(Instant::now()).as_micros() as u64,
-                profile: self.query.profile,
-            };
-            ExecuteRequest { header, plan: plan_bytes, params: self.params.clone() }
+        let reads = self.table.routed_reads(&segments);
+        let header = |segments: SegmentSet| ExecuteHeader {
+            table: table.incarnation,
+            cache_version: self.cache_segments.then_some(table.version),
+            segments,
+            partitions: reads.partitions.clone(),
+            skip_upsert: self.skip_upsert,
+            last_delete: self.query.view.state().last_delete(table.incarnation),
+            plan_hash: plan.hash,
+            mode,
+            remaining_micros: self.query.deadline.saturating_duration_since(Instant::now()).as_micros() as u64,
+            profile: self.query.profile,
         };
-        let timer = cluster.start_call(node);
+        let (timer, has_plan) = (cluster.start_call(node), cluster.has_plan(node, plan.hash));
+        if has_plan && remote.is_small() && self.cache_segments && !self.query.profile {
+            let min_offsets = MinOffsets::new(self.table.history.offsets.of(&reads.partitions), may_fail_over);
+            let request = BatchedRequest::new(
+                header(SegmentSet::default()),
+                reads.segments_hash,
+                self.params.clone(),
+                min_offsets,
+            );
+            if let Some(response) = self.send_batched(node, &request, remote).await? {
+                timer.succeeded(plan.hash);
+                return Ok(response);
+            }
+        }
+        let request =
+            |plan: Bytes| ExecuteRequest { header: header(reads.segments.clone()), plan, params: self.params.clone() };
         let mut result = Err(Failure::UnknownPlan);
-        if cluster.has_plan(node, plan.hash) {
-            result = self.send(node, request(Bytes::new()), may_spill, may_fail_over).await;
+        if has_plan {
+            result = Box::pin(self.send(node, request(Bytes::new()), may_spill, may_fail_over)).await;
         }
         if matches!(result, Err(Failure::UnknownPlan)) {
-            result = self.send(node, request(plan.bytes.clone()), may_spill, may_fail_over).await;
+            result = Box::pin(self.send(node, request(plan.bytes.clone()), may_spill, may_fail_over)).await;
         }
         result.inspect(|_| timer.succeeded(plan.hash))
+    }
+
+    /// `None` if the request needs a call of its own.
+    async fn send_batched(
+        &self,
+        node: NodeId,
+        request: &BatchedRequest,
+        remote: &RemotePlan,
+    ) -> Result<Option<Response>, Failure> {
+        let Some(bytes) = Some(request.encode()).filter(|bytes| bytes.len() <= BATCH_ENTRY_BYTES_MAX) else {
+            return Ok(None);
+        };
+        let patience = Duration::from_micros(request.header.remaining_micros);
+        let (batches, summary, offsets) = match self.table.cluster.batcher.send(node, bytes, patience).await {
+            BatchedResponse::Done(done) => *done,
+            BatchedResponse::TooLarge => {
+                remote.was_too_large();
+                return Ok(None);
+            }
+            _ => return Ok(None),
+        };
+        let mut buffer = ResponseBuffer::new(self.budget.clone());
+        buffer.push(batches, 0)?;
+        self.table.history.offsets.record(&offsets);
+        Ok(Some(Response { node, mode: request.header.mode, buffer, summary }))
     }
 
     async fn send(

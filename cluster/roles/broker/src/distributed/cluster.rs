@@ -1,5 +1,6 @@
 //! What all queries of a broker share: the link, the newest cluster state and what was measured of each server.
 
+use super::batcher::Batcher;
 use cluster_base::rpc::{Handler, Link};
 use cluster_catalog::State;
 use cluster_leaf::counters::{Counter, Counters};
@@ -32,6 +33,7 @@ pub(crate) struct Cluster {
     pub local_leaves: OnceLock<Handler>,
     pub ping_fails: OnceLock<Box<dyn Fn(NodeId) -> bool + Send + Sync>>,
     pub join_sessions: Arc<Sessions>,
+    pub(super) batcher: Arc<Batcher>,
     pub runtime: tokio::runtime::Handle,
     pub counters: Counters,
     pub failovers: Counter,
@@ -68,7 +70,9 @@ impl Cluster {
         runtime: tokio::runtime::Handle,
     ) -> Cluster {
         let mut counters = Counters::default();
+        let batches = counters.add("leaf_batches", "Calls to servers that carried one or more small leaf requests");
         Cluster {
+            batcher: Batcher::new(link.clone(), runtime.clone(), batches),
             link,
             catalog,
             observed,
@@ -148,6 +152,7 @@ impl Cluster {
         let (state, observed) = self.newest();
         let is_known = |node: &NodeId| state.topology().node(*node).is_some();
         lock(&self.loads).retain(|node, _| is_known(node));
+        self.batcher.retain(is_known);
         let mut silent_since = lock(&self.silent_since);
         silent_since.retain(|node, _| is_known(node) && !observed.servers.contains_key(node));
         for node in observed.silent.keys() {

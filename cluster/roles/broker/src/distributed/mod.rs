@@ -4,6 +4,7 @@
 //!   catalog + reports ─▶ view (service) ─▶ prune ─▶ route (table) ─▶ scatter with failover ─▶ merge (gather, top_n)
 //! ```
 
+mod batcher;
 mod buffer;
 mod call;
 mod cluster;
@@ -15,6 +16,7 @@ mod metadata;
 mod peers;
 mod prune;
 mod realtime;
+mod remote_plan;
 mod runner;
 mod scatter;
 #[cfg(test)]

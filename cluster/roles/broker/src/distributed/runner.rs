@@ -4,7 +4,8 @@ use super::call::{LeafCall, Response};
 use super::metadata::RemoteRows;
 use super::prune::prune;
 use super::realtime::RealtimeStats;
-use super::table::{ClusterView, RoutedTable, set_of, subset};
+use super::remote_plan::RemotePlan;
+use super::table::{ClusterView, Reads, RoutedTable, set_of, subset};
 use super::{gather, peers};
 use crate::leaf_runner::{QueryLeaves, portion_rows};
 use crate::local_scan::LocalScan;
@@ -18,7 +19,6 @@ use cluster_types::{ErrorCode, SegmentOrdinal, TableIncarnation, TableType};
 use futures_util::future::try_join_all;
 use shard_plan::memory::MemoryBudget;
 use shard_plan::{LeafPlan, Scalar};
-use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
@@ -52,7 +52,9 @@ pub(crate) fn runner(
 /// The part of a leaf that reads one table; a leaf over a hybrid table has two.
 struct Scan<'a> {
     table: &'a RoutedTable,
-    plan: Cow<'a, LeafPlan>,
+    /// Set for a half of a hybrid table.
+    restricted: Option<Arc<LeafPlan>>,
+    leaf: &'a LeafPlan,
     /// `None` is the whole table.
     portion: Option<SegmentSet>,
 }
@@ -139,25 +141,28 @@ impl ClusterRunner {
         let Halves { offline, realtime } = self.local_halves(leaf)?;
         let pin_offline = |plan| Some(LocalScan::of_segments(&self.local, offline?, plan, portion));
         let Some(realtime) = realtime else { return pin_offline(leaf.clone()) };
-        let pin_realtime = |plan, units: &SegmentSet| {
-            let (segments, partitions) = realtime.reads(units);
+        let pin_realtime = |plan, Reads { segments, partitions, .. }: &Reads| {
             let source = self.view.cluster.stream_source.get()?;
             let cache = portion == Portion::WHOLE;
-            let min = MinOffsets::new(realtime.history.offsets.of(&partitions), false);
-            let (snapshot, consuming, offsets) =
-                source.pin_at_least(&realtime.table, &segments, &partitions, self.skip_upsert, cache, &min)?;
+            let min = MinOffsets::new(realtime.history.offsets.of(partitions), false);
+            let (parts, consuming, offsets) =
+                source.pin_parts(&realtime.table, segments, partitions, self.skip_upsert, cache, &min)?;
             realtime.history.offsets.record(&offsets);
-            Some(LocalScan::new(plan, snapshot, portion).with_consuming(consuming))
+            Some(LocalScan::of_parts(plan, parts, portion).with_consuming(consuming))
         };
 
         if portion != Portion::WHOLE {
             let scan = self.scan_of(leaf, portion);
-            let plan = if let Cow::Owned(restricted) = scan.plan { Arc::new(restricted) } else { leaf.clone() };
+            let plan = scan.restricted.unwrap_or_else(|| leaf.clone());
             // The portions of the offline half come first, so they keep their numbers.
-            return if scan.table.tails.is_none() { pin_offline(plan) } else { pin_realtime(plan, &scan.portion?) };
+            return if scan.table.tails.is_none() {
+                pin_offline(plan)
+            } else {
+                pin_realtime(plan, &realtime.reads(&scan.portion?))
+            };
         }
 
-        let scan = pin_realtime(leaf.clone(), &realtime.tails.as_ref()?.units)?;
+        let scan = pin_realtime(leaf.clone(), realtime.all_reads())?;
         if let Some(offline) = offline
             && let Some(boundary) = self.view.boundary(self.local.view.state(), offline.table(), &realtime.table)
         {
@@ -187,14 +192,14 @@ impl ClusterRunner {
 
     fn scans<'a>(&'a self, leaf: &'a LeafPlan) -> Vec<Scan<'a>> {
         let halves = self.local.view.halves(&leaf.table).map(|served| &*self.view.tables[&served.table().incarnation]);
-        let mut scans: Vec<_> = halves.map(|table| Scan { table, plan: Cow::Borrowed(leaf), portion: None }).collect();
+        let mut scans: Vec<_> = halves.map(|table| Scan { table, restricted: None, leaf, portion: None }).collect();
         let [offline, realtime] = &mut scans[..] else { return scans };
         let Some(boundary) = self.view.boundary(self.local.view.state(), &offline.table.table, &realtime.table.table)
         else {
             return scans.split_off(1);
         };
-        offline.plan = Cow::Owned(boundary.restrict(leaf, TableType::Offline));
-        realtime.plan = Cow::Owned(boundary.restrict(leaf, TableType::Realtime));
+        offline.restricted = Some(boundary.restricted(leaf, TableType::Offline));
+        realtime.restricted = Some(boundary.restricted(leaf, TableType::Realtime));
         scans
     }
 
@@ -233,14 +238,16 @@ impl ClusterRunner {
         params: &[Scalar],
         only: bool,
     ) -> Result<(Vec<Response>, LeafStats), SqlError> {
-        let (table, plan, id) = (scan.table, &*scan.plan, scan.table.table.incarnation);
+        let (table, plan, id) =
+            (scan.table, scan.restricted.as_deref().unwrap_or(scan.leaf), scan.table.table.incarnation);
         let mut segments = prune(table, plan, params).await;
         if let Some(portion) = &scan.portion {
             segments =
                 Some(subset(portion, |ordinal, at| segments.as_ref().is_none_or(|left| left.contains(ordinal, at))));
         }
         let rotation = *lock(&self.rotations).entry(id).or_insert_with(|| table.next_rotation(self.fixed_replica));
-        let route = table.route(segments.as_ref(), rotation);
+        let is_small = RemotePlan::of(plan).is_small() && !table.has_fixed_replica(self.fixed_replica);
+        let route = table.route_for(segments.as_ref(), rotation, is_small);
         let params = encode_params(params)?;
         if self.has_join_fallback && params.len() * route.servers.len() > LIST_BROADCAST_BYTES_MAX {
             let message = format!("sending a subquery's list would take more than {LIST_BROADCAST_BYTES_MAX} bytes");
@@ -325,7 +332,8 @@ impl ClusterRunner {
 fn route_statistics(scan: &Scan<'_>, left: Option<&SegmentSet>, responses: &[Response]) -> LeafStats {
     let table = scan.table;
     let size = |units: &SegmentSet| (units.len(), table.segments_in(units).map(|segment| segment.rows).sum::<u64>());
-    let all = scan.portion.as_ref().or(table.tails.as_ref().map(|tails| &tails.units));
+    // Of an unpruned real-time table only what the servers report counts.
+    let all = scan.portion.as_ref().or(table.tails.as_ref().filter(|_| left.is_some()).map(|tails| &tails.units));
     let (segments, rows) = all.map_or((table.table.segment_count() as u64, table.table.rows()), size);
     let (segments_left, rows_left) = left.map_or((segments, rows), size);
     let (mut num_segments_queried, mut total_docs) = (segments_left, rows);

@@ -19,6 +19,8 @@ use std::time::{Duration, Instant};
 
 /// A call's head start over its replacement. It keeps a broker without reports from calling all replicas at once.
 const HEAD_START: Duration = Duration::from_millis(50);
+/// Most calls end within this time, which is too short to be worth watching their server.
+const UNWATCHED: Duration = Duration::from_millis(20);
 /// As often as a query port is pinged.
 const REACHABILITY_INTERVAL: Duration = Duration::from_millis(500);
 /// A call is hedged when it takes this many times as long as its plan usually does.
@@ -87,7 +89,23 @@ impl<T: Send> Scatter<'_, T> {
 
     /// Gets the result of `segments` from `node` or from other replicas.
     async fn fetch(&self, node: NodeId, segments: &Arc<SegmentSet>, attempts: &[Attempt]) -> Outcome<T> {
-        let mut primary = pin!(self.call_while_alive(node, segments));
+        let mut call = (self.call)(node, segments.clone());
+        match tokio::time::timeout(UNWATCHED, &mut call).await {
+            Ok(Ok(response)) => Ok(Gathered { responses: vec![response], missing: Vec::new() }),
+            Ok(failure) => Box::pin(self.settle(failure, node, segments, attempts)).await,
+            Err(_) => Box::pin(self.watch(call, node, segments, attempts)).await,
+        }
+    }
+
+    /// Waits for a call that is under way, and replaces it if need be.
+    async fn watch(
+        &self,
+        call: BoxFuture<'_, Result<T, Failure>>,
+        node: NodeId,
+        segments: &SegmentSet,
+        attempts: &[Attempt],
+    ) -> Outcome<T> {
+        let mut primary = pin!(self.call_while_alive(node, call));
         let (route, with_this) = tokio::select! {
             biased;
             result = &mut primary => return self.settle(result, node, segments, attempts).await,
@@ -115,10 +133,10 @@ impl<T: Send> Scatter<'_, T> {
         }
     }
 
-    async fn call_while_alive(&self, node: NodeId, segments: &Arc<SegmentSet>) -> Result<T, Failure> {
+    async fn call_while_alive(&self, node: NodeId, call: BoxFuture<'_, Result<T, Failure>>) -> Result<T, Failure> {
         tokio::select! {
             biased;
-            result = (self.call)(node, segments.clone()) => result,
+            result = call => result,
             () = self.table.cluster.presumed_dead(node, self.deadline) => Err(Failure::Unavailable(SILENT.to_owned())),
         }
     }
@@ -153,7 +171,7 @@ impl<T: Send> Scatter<'_, T> {
     ) -> (Route, Vec<Attempt>) {
         let cluster = &self.table.cluster;
         let was_draining = cluster.is_draining(node);
-        tokio::time::sleep(HEAD_START).await;
+        tokio::time::sleep(HEAD_START - UNWATCHED).await;
         if let Some(usual) = self.usual_latency {
             let delay = (usual * HEDGE_FACTOR).saturating_sub(HEAD_START);
             if tokio::time::timeout(delay, cluster.wait_for_doubt(node, was_draining)).await.is_err() {

@@ -88,7 +88,8 @@ impl Broker {
             cache_segments: false,
             skip_upsert: true,
         };
-        let mut gathered = call.partial(plan, None).await?;
+        // A plan keeps its encoding, and the caller may change this one between calls.
+        let mut gathered = call.partial(&plan.clone(), None).await?;
         let reason = gathered.missing.first().map_or("no server has it", |(_, reason)| reason);
         Ok(gathered.responses.pop().ok_or_else(|| unavailable(reason))?.buffer.batches)
     }

@@ -7,7 +7,7 @@ use crate::time_boundary::TimeBoundary;
 use cluster_catalog::realtime::{ordinal_partition, partition_ordinal};
 use cluster_catalog::{Segment, State, Table};
 use cluster_leaf::metadata::ColumnStatistics;
-use cluster_leaf::protocol::PartitionRead;
+use cluster_leaf::protocol::{PartitionRead, segments_hash};
 use cluster_routing::observed::{Observed, SegmentSet};
 use cluster_routing::{PlacedSegment, Route, RoutingTable, Selection, Strategy, Tails};
 use cluster_types::sync::lock;
@@ -18,6 +18,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
 const CACHED_ROUTES_MAX: usize = 64;
+/// Small queries take turns between at most this many routes, because each takes time to build.
+const FEW_ROTATIONS_MAX: usize = 12;
 
 /// The `routing` section of a table config, as the broker acts on it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -92,8 +94,18 @@ pub(super) struct RoutedTable {
     pub tails: Option<Tails>,
     /// Built by the first query that leaves the process.
     routing: OnceLock<RoutingTable>,
-    /// Unpruned routes by rotation.
-    routes: Mutex<HashMap<usize, Arc<Route>>>,
+    /// Unpruned routes by rotation, and by whether they go to few servers.
+    routes: Mutex<HashMap<(usize, bool), Arc<Route>>>,
+    /// What the sets of those routes read, by their address.
+    reads: Mutex<HashMap<usize, Arc<Reads>>>,
+    all_reads: OnceLock<Reads>,
+}
+
+/// A set of units as a request names it: the tails apart from the segments.
+pub(super) struct Reads {
+    pub segments: SegmentSet,
+    pub segments_hash: u128,
+    pub partitions: Vec<PartitionRead>,
 }
 
 impl RoutedTable {
@@ -118,13 +130,20 @@ impl RoutedTable {
             is_local,
             routing: OnceLock::new(),
             routes: Mutex::default(),
+            reads: Mutex::default(),
+            all_reads: OnceLock::new(),
         }
     }
 
-    /// The rotation of a new query. `fixed_replica` overrides the table's setting.
+    /// The query's `option` overrides the table's setting.
+    pub fn has_fixed_replica(&self, option: Option<bool>) -> bool {
+        option.unwrap_or(self.settings.fixed_replica)
+    }
+
+    /// The rotation of a new query.
     pub fn next_rotation(&self, fixed_replica: Option<bool>) -> usize {
         let broker = self.cluster.link.local().0 as usize;
-        match fixed_replica.unwrap_or(self.settings.fixed_replica) {
+        match self.has_fixed_replica(fixed_replica) {
             true => broker,
             false => broker.wrapping_add(self.history.queries.fetch_add(1, Ordering::Relaxed)),
         }
@@ -132,7 +151,12 @@ impl RoutedTable {
 
     /// Routes `segments`, or all of them.
     pub fn route(&self, segments: Option<&SegmentSet>, rotation: usize) -> Arc<Route> {
-        let route = self.cached_route(segments, rotation);
+        self.route_for(segments, rotation, false)
+    }
+
+    /// A small query goes to few servers, unless the table has chosen a strategy.
+    pub fn route_for(&self, segments: Option<&SegmentSet>, rotation: usize, is_small: bool) -> Arc<Route> {
+        let route = self.cached_route(segments, rotation, is_small && self.settings.strategy.is_none());
         if !route.servers.keys().any(|node| self.cluster.is_unreachable(*node)) {
             return route;
         }
@@ -140,22 +164,30 @@ impl RoutedTable {
     }
 
     /// By the reports alone, in which an unreachable server is no worse than a sick one.
-    fn cached_route(&self, segments: Option<&SegmentSet>, rotation: usize) -> Arc<Route> {
+    fn cached_route(&self, segments: Option<&SegmentSet>, rotation: usize, few: bool) -> Arc<Route> {
         let routing = self.routing.get_or_init(|| {
             let partitions = self.table.stream().partitions().map(|partition| partition_ordinal(partition.id));
             let ordinals = self.table.segments().map(|segment| segment.ordinal).chain(partitions);
             self.routing_table(ordinals, &self.cluster.newest().1)
         });
-        let rotation = rotation % routing.rotations();
+        let rotation = rotation % if few { routing.servers().clamp(1, FEW_ROTATIONS_MAX) } else { routing.rotations() };
         let cacheable = segments.is_none() && self.settings.strategy != Some(Strategy::Adaptive);
-        if cacheable && let Some(route) = lock(&self.routes).get(&rotation) {
+        if cacheable && let Some(route) = lock(&self.routes).get(&(rotation, few)) {
             return route.clone();
         }
         let segments = segments.or(self.tails.as_ref().map(|tails| &tails.units));
-        let route = Arc::new(self.select(routing, segments, rotation, &|_, _| false));
-        if cacheable && rotation < CACHED_ROUTES_MAX {
-            lock(&self.routes).insert(rotation, route.clone());
+        let route = Arc::new(match few {
+            true => routing.route_to_few(&Selection { segments, ..Selection::new(Strategy::Balanced, rotation) }),
+            false => self.select(routing, segments, rotation, &|_, _| false),
+        });
+        if !cacheable || rotation >= CACHED_ROUTES_MAX {
+            return route;
         }
+        // A cached route lives as long as this table, so no other set gets one of these addresses.
+        let route = lock(&self.routes).entry((rotation, few)).or_insert(route).clone();
+        let reads = route.servers.values().map(|units| (Arc::as_ptr(units).addr(), Arc::new(self.reads(units))));
+        let reads: Vec<_> = reads.collect();
+        lock(&self.reads).extend(reads);
         route
     }
 
@@ -203,12 +235,27 @@ impl RoutedTable {
         ranges.into_iter().map(portion).collect()
     }
 
-    /// Separates the tails from the segments, as a request names them.
-    pub fn reads(&self, units: &SegmentSet) -> (SegmentSet, Vec<PartitionRead>) {
-        let Some(tails) = &self.tails else { return (units.clone(), Vec::new()) };
-        let read = |partition| PartitionRead { partition, from_sequence: tails.from_sequence[&partition] };
-        let partitions = units.iter().filter_map(|(ordinal, _)| ordinal_partition(ordinal)).map(read);
-        (set_of(self.segments_in(units)), partitions.collect())
+    pub fn reads(&self, units: &SegmentSet) -> Reads {
+        let (segments, partitions) = match &self.tails {
+            None => (units.clone(), Vec::new()),
+            Some(tails) => {
+                let read = |partition| PartitionRead { partition, from_sequence: tails.from_sequence[&partition] };
+                let partitions = units.iter().filter_map(|(ordinal, _)| ordinal_partition(ordinal)).map(read);
+                (set_of(self.segments_in(units)), partitions.collect())
+            }
+        };
+        Reads { segments_hash: segments_hash(&segments), segments, partitions }
+    }
+
+    /// The same for a server's part of a route.
+    pub fn routed_reads(&self, units: &Arc<SegmentSet>) -> Arc<Reads> {
+        let known = lock(&self.reads).get(&Arc::as_ptr(units).addr()).cloned();
+        known.unwrap_or_else(|| Arc::new(self.reads(units)))
+    }
+
+    /// The same for the whole table.
+    pub fn all_reads(&self) -> &Reads {
+        self.all_reads.get_or_init(|| self.reads(&self.units()))
     }
 
     /// The name of a segment, or those of a tail's segments.

@@ -1,13 +1,14 @@
 //! Runs the leaf plans that brokers send.
 
 mod admission;
+mod batch;
 mod plans;
 mod response;
 mod snapshots;
 
 use crate::realtime::Consumers;
 use crate::replica::Throttles;
-use admission::Admission;
+use admission::{Admission, Permit};
 use bytes::Bytes;
 use cluster_base::rpc::{Frames, Handler, Link, Method, Request, from_json, to_json};
 use cluster_base::vitals;
@@ -16,8 +17,8 @@ use cluster_leaf::counters::{Counter, Counters};
 use cluster_leaf::deleted_rows::DeletedRows;
 use cluster_leaf::metadata::{ColumnStatistics, SegmentDetails};
 use cluster_leaf::protocol::{
-    self, AggregateMode, ConsumingStats, ExecuteRequest, Failure, MetadataRequest, MinOffsets, PartitionOffsets,
-    PartitionRead,
+    self, AggregateMode, ConsumingStats, ExecuteHeader, ExecuteRequest, Failure, MetadataRequest, MinOffsets,
+    PartitionOffsets, PartitionRead,
 };
 use cluster_leaf::{SegmentSource, StreamSource};
 use cluster_routing::observed::SegmentSet;
@@ -29,6 +30,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use shard::memory::Budget;
 use shard::{CancelToken, LeafRequest, SegmentHandle, Shards, SpillSpace, TableSnapshot};
+use shard_plan::LeafPlan;
 use snapshots::SnapshotCache;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -63,6 +65,14 @@ pub struct LeafServer {
     sent_bytes: Counter,
 }
 
+/// The rows that a request reads, and its right to run.
+struct Pinned {
+    parts: Vec<Arc<TableSnapshot>>,
+    consuming: Option<ConsumingStats>,
+    offsets: PartitionOffsets,
+    permit: Permit,
+}
+
 impl LeafServer {
     /// Registers the leaf methods on `link`.
     pub fn serve(link: &dyn Link, source: Arc<dyn SegmentSource>, shards: Shards, limits: LeafLimits) -> Arc<Self> {
@@ -88,6 +98,8 @@ impl LeafServer {
             counters,
         });
         link.serve(&protocol::EXECUTE, server.clone().handler());
+        let batches = server.clone();
+        link.serve(&protocol::EXECUTE_BATCH, Arc::new(move |request| batches.clone().respond_to_batch(request.body)));
         server
     }
 
@@ -101,7 +113,10 @@ impl LeafServer {
         loop {
             tokio::time::sleep(SWEEP_INTERVAL).await;
             self.snapshots.sweep();
-            self.consumers.get().inspect(|consumers| self.deleted.sweep(&consumers.state()));
+            if let Some(consumers) = self.consumers.get() {
+                self.deleted.sweep(&consumers.state());
+                consumers.sweep_pinned();
+            }
         }
     }
 
@@ -145,39 +160,62 @@ impl LeafServer {
     async fn execute(&self, body: Bytes) -> Result<Response, Failure> {
         let started = Instant::now();
         let (ExecuteRequest { header, plan, params }, min_offsets) = ExecuteRequest::decode_with(body)?;
-        let deadline = Instant::now() + Duration::from_micros(header.remaining_micros);
         let plan = self.plans.resolve(header.plan_hash, plan)?;
-        let mut snapshot = self.snapshots.get(header.table, header.cache_version, &header.segments)?;
+        let snapshot = self.snapshots.get(header.table, header.cache_version, &header.segments)?;
+        let pinned = self.admit(&header, snapshot, &min_offsets, started).await?;
+        self.scan(&header, plan, params, pinned, started).await
+    }
+
+    /// Adds the rows of stream partitions to the request's segments, hides deleted rows, and waits for a slot.
+    async fn admit(
+        &self,
+        header: &ExecuteHeader,
+        snapshot: Arc<TableSnapshot>,
+        min_offsets: &MinOffsets,
+        started: Instant,
+    ) -> Result<Pinned, Failure> {
+        let mut parts = vec![snapshot];
         let mut consuming = None;
         let mut offsets = Vec::new();
         let starting = || Failure::Unavailable("the server is starting".to_owned());
         if header.last_delete.is_some() {
-            self.consumers.get().ok_or_else(starting)?.await_delete(&header).await?;
+            self.consumers.get().ok_or_else(starting)?.await_delete(header).await?;
         }
         if !header.partitions.is_empty() {
-            let pinned = self.consumers.get().ok_or_else(starting)?.pin(&header, &min_offsets).await?;
-            offsets = pinned.offsets;
-            (snapshot, consuming) = (snapshot.extended(pinned.handles), Some(pinned.stats));
+            let pinned = self.consumers.get().ok_or_else(starting)?.pin(header, min_offsets).await?;
+            (offsets, consuming) = (pinned.offsets, Some(pinned.stats));
+            parts.extend(pinned.parts);
         }
         if let Some(consumers) = self.consumers.get() {
-            snapshot = self.deleted.hide_until(&consumers.state(), header.table, header.last_delete, snapshot);
+            let state = consumers.state();
+            for part in &mut parts {
+                *part = self.deleted.hide_until(&state, header.table, header.last_delete, part.clone());
+            }
         }
-        let permit = self.admission.admit(deadline).await?;
+        let permit = self.admission.admit(started + Duration::from_micros(header.remaining_micros)).await?;
+        Ok(Pinned { parts, consuming, offsets, permit })
+    }
+
+    async fn scan(
+        &self,
+        header: &ExecuteHeader,
+        plan: Arc<LeafPlan>,
+        params: Bytes,
+        Pinned { parts, consuming, offsets, permit }: Pinned,
+        started: Instant,
+    ) -> Result<Response, Failure> {
         let request = LeafRequest {
             whole: header.mode == AggregateMode::Final || plan.options.top.is_some(),
             plan,
             params: protocol::decode_params(params)?.into(),
-            snapshot,
-            deadline,
+            snapshot: parts[0].clone(),
+            deadline: started + Duration::from_micros(header.remaining_micros),
             budget: Budget::with_disk(self.limits.query_memory_bytes, &self.limits.spill),
             cancel: CancelToken::new(),
             profile: header.profile,
         };
-        let result = match header.mode {
-            AggregateMode::Final => self.shards.run(request.clone()).await,
-            AggregateMode::Partial => self.shards.run_partial(request.clone()).await,
-        };
-        let result = result.map_err(|error| self.classify(error, &request.snapshot))?;
+        let run = self.shards.run_extended(request.clone(), parts[1..].to_vec(), header.mode == AggregateMode::Partial);
+        let result = run.await.map_err(|error| self.classify(error, &parts))?;
         vitals::record_request(
             vitals::request_class(header.plan_hash, result.stats.total_docs, result.stats.num_docs_scanned),
             started,
@@ -185,12 +223,13 @@ impl LeafServer {
         Response::new(&request, header.mode, result, consuming, offsets, self.shards.registry(), permit)
     }
 
-    fn classify(&self, error: shard::Error, snapshot: &TableSnapshot) -> Failure {
+    fn classify(&self, error: shard::Error, parts: &[Arc<TableSnapshot>]) -> Failure {
         let reason = cluster_types::error_chain(&error);
         match &error {
             shard::Error::Io { file, .. } | shard::Error::Segment { file, .. } => {
                 self.source.report_corrupt(&error);
-                let damaged = snapshot.segments.iter().find(|handle| handle.path().as_os_str() == &**file);
+                let damaged =
+                    parts.iter().flat_map(|part| &part.segments).find(|handle| handle.path().as_os_str() == &**file);
                 let Some(key) = damaged.map(|handle| handle.key()) else { return Failure::Unavailable(reason) };
                 let mut segments = SegmentSet::default();
                 segments.insert(SegmentOrdinal(key.ordinal), Generation(key.generation));
@@ -227,14 +266,28 @@ impl StreamSource for LeafServer {
         cache: bool,
         min: &MinOffsets,
     ) -> Option<(Arc<TableSnapshot>, ConsumingStats, PartitionOffsets)> {
+        let (parts, stats, offsets) = self.pin_parts(table, segments, partitions, skip_upsert, cache, min)?;
+        let added = parts[1..].iter().flat_map(|part| part.segments.iter().cloned());
+        Some((parts[0].extended(added.collect()), stats, offsets))
+    }
+
+    fn pin_parts(
+        &self,
+        table: &Table,
+        segments: &SegmentSet,
+        partitions: &[PartitionRead],
+        skip_upsert: bool,
+        cache: bool,
+        min: &MinOffsets,
+    ) -> Option<(Vec<Arc<TableSnapshot>>, ConsumingStats, PartitionOffsets)> {
         let snapshot = self.snapshots.get(table.incarnation, cache.then_some(table.version), segments).ok()?;
         let mut pinned = Default::default();
         for read in partitions {
             self.consumers.get()?.try_pin(table.incarnation, *read, skip_upsert, min, &mut pinned).ok()?;
         }
         let state = self.consumers.get()?.state();
-        let snapshot = self.deleted.hide_all(&state, table.incarnation, snapshot.extended(pinned.handles));
-        Some((snapshot, pinned.stats, pinned.offsets))
+        let hide = |part| self.deleted.hide_all(&state, table.incarnation, part);
+        Some(([snapshot].into_iter().chain(pinned.parts).map(hide).collect(), pinned.stats, pinned.offsets))
     }
 
     fn observe_scan(&self, latency: Duration) {

@@ -3,7 +3,10 @@
 use super::admission::Permit;
 use arrow_array::RecordBatch;
 use bytes::Bytes;
-use cluster_leaf::protocol::{AggregateMode, ConsumingStats, Failure, PartitionOffsets, Summary, encode_response_at};
+use cluster_leaf::protocol::{
+    AggregateMode, BATCH_ENTRY_BYTES_MAX, BatchedResponse, ConsumingStats, Failure, PartitionOffsets, Summary,
+    encode_response_at,
+};
 use cluster_leaf::ranking::{Cutoff, Finalizer, batch_of, retain};
 use cluster_types::ErrorCode;
 use futures_util::{Stream, TryStreamExt, stream};
@@ -101,7 +104,23 @@ impl Response {
         stream::try_unfold((self, false), next).try_flatten()
     }
 
+    /// The whole result, if it is small.
+    pub fn into_batched(mut self) -> Result<BatchedResponse, Failure> {
+        let output = if self.inline { self.next_batches()? } else { Vec::new() };
+        if !self.batches.is_empty()
+            || column_bytes(output.iter().flat_map(RecordBatch::columns)) > BATCH_ENTRY_BYTES_MAX
+        {
+            return Ok(BatchedResponse::TooLarge);
+        }
+        Ok(BatchedResponse::Done(Box::new((output, self.summary, self.offsets))))
+    }
+
     fn step(&mut self) -> Result<Vec<Bytes>, Failure> {
+        let output = self.next_batches()?;
+        encode_response_at(&output, self.batches.is_empty().then(|| self.summary.clone()), &self.offsets)
+    }
+
+    fn next_batches(&mut self) -> Result<Vec<RecordBatch>, Failure> {
         if let Some(top) = self.top.take() {
             self.cutoff = Cutoff::find(&top, self.batches.iter().map(|batch| self.values(&self.load(batch)?)))?;
         }
@@ -125,7 +144,7 @@ impl Response {
             let columns = concat(&output.iter().map(|batch| batch.columns().to_vec()).collect::<Vec<_>>())?;
             output = vec![batch_of(columns, output.iter().map(RecordBatch::num_rows).sum())?];
         }
-        encode_response_at(&output, self.batches.is_empty().then(|| self.summary.clone()), &self.offsets)
+        Ok(output)
     }
 
     fn load(&self, batch: &Batch) -> shard_plan::Result<RecordBatch> {

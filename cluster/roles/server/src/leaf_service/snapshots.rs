@@ -1,7 +1,7 @@
 //! Table snapshots by segment set. A snapshot owns the global dictionaries, which are costly to rebuild.
 
 use cluster_leaf::SegmentSource;
-use cluster_leaf::protocol::Failure;
+use cluster_leaf::protocol::{Failure, segments_hash};
 use cluster_routing::observed::SegmentSet;
 use cluster_types::sync::lock;
 use cluster_types::{Generation, SegmentOrdinal, TableIncarnation, TableVersion};
@@ -19,6 +19,7 @@ pub(super) struct SnapshotCache {
 
 struct Entry {
     segments: SegmentSet,
+    hash: u128,
     snapshot: Arc<TableSnapshot>,
     /// The newest table version that used this set.
     version: TableVersion,
@@ -48,7 +49,8 @@ impl SnapshotCache {
                 // Sets of older versions would hold on to the memory that the new dictionaries need.
                 let overlaps = |old: &SegmentSet| old.iter().any(|(ordinal, at)| segments.contains(ordinal, at));
                 entries.retain(|entry| entry.version >= version || !overlaps(&entry.segments));
-                Entry { epoch: self.source.epoch(), snapshot: open()?, segments: segments.clone(), version }
+                let (epoch, hash) = (self.source.epoch(), segments_hash(segments));
+                Entry { epoch, snapshot: open()?, segments: segments.clone(), hash, version }
             }
         };
         if entries.len() == SETS_PER_TABLE_MAX {
@@ -57,6 +59,16 @@ impl SnapshotCache {
         let snapshot = entry.snapshot.clone();
         entries.push(entry);
         Ok(snapshot)
+    }
+
+    /// A set that an earlier request has named in full.
+    pub fn find(&self, table: TableIncarnation, version: TableVersion, hash: u128) -> Option<Arc<TableSnapshot>> {
+        let mut tables = lock(&self.tables);
+        let entries = tables.get_mut(&table)?;
+        let mut entry = entries.remove(entries.iter().rposition(|entry| entry.hash == hash)?);
+        let snapshot = self.revalidate(table, &mut entry).then(|| entry.snapshot.clone())?;
+        entries.push(Entry { version: version.max(entry.version), ..entry });
+        Some(snapshot)
     }
 
     pub fn sweep(&self) {

@@ -10,7 +10,7 @@ use super::pool::Pool;
 use super::recovery::Visibility;
 use super::release::Releases;
 use super::suspension::LastCheck;
-use super::view::View;
+use super::view::{PinCache, View};
 use crate::replica::Replicas;
 use arc_swap::ArcSwapOption;
 use cluster_base::rpc::Link;
@@ -80,6 +80,7 @@ pub(super) struct Partition {
     pub id: u32,
     /// Empty while the partition loads.
     pub view: ArcSwapOption<View>,
+    pub pinned: PinCache,
     /// Wakes the queries that wait for a newer view.
     pub published: Notify,
     pub journal: Arc<Journal>,
@@ -141,6 +142,7 @@ impl Partition {
             table_name: table.name.clone(),
             id,
             view: ArcSwapOption::empty(),
+            pinned: Default::default(),
             published: Notify::new(),
             journal,
             visibility: Mutex::default(),

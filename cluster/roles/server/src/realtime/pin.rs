@@ -124,9 +124,16 @@ impl Consumers {
         if !view.can_hide_deleted(&state, table, read) {
             return Err(Refusal::Loading);
         }
-        view.pin(read, skip_upsert, &state, table, &*self.services.replicas, pinned).ok_or(Refusal::Loading)?;
+        view.pin((read, skip_upsert), &state, table, (&*self.services.replicas, &partition.pinned), pinned)
+            .ok_or(Refusal::Loading)?;
         pinned.offsets.push((read.partition, view.offset));
         Ok(())
+    }
+
+    /// Frees the cached snapshots of the partitions that queries have stopped reading.
+    pub(crate) fn sweep_pinned(&self) {
+        let partitions: Vec<_> = lock(&self.running).iter().flatten().map(|(_, of)| of.partition.clone()).collect();
+        partitions.iter().for_each(|partition| partition.pinned.sweep());
     }
 
     /// Waits for the partition's next view. The timer covers the other causes, such as a file that is being loaded.

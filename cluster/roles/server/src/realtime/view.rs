@@ -5,10 +5,11 @@ use cluster_catalog::realtime::ReadOffset;
 use cluster_catalog::{State, Table};
 use cluster_leaf::SegmentSource;
 use cluster_leaf::protocol::{ConsumingStats, PartitionOffsets, PartitionRead};
+use cluster_types::sync::lock;
 use cluster_types::{Generation, SegmentOrdinal, TableIncarnation, TableVersion};
-use shard::{ConsumingSnapshot, SegmentHandle, Validity};
+use shard::{ConsumingSnapshot, SegmentHandle, TableSnapshot, Validity};
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, Weak};
 
 pub(super) struct View {
     pub offset: ReadOffset,
@@ -31,11 +32,32 @@ pub(super) struct View {
 /// The sources that one query reads from partitions.
 #[derive(Default)]
 pub(crate) struct Pinned {
-    pub handles: Vec<Arc<SegmentHandle>>,
+    pub parts: Vec<Arc<TableSnapshot>>,
     pub stats: ConsumingStats,
     pub offsets: PartitionOffsets,
     /// The query has waited long enough for the consumer to switch to a segment's new generation.
     pub accepts_replaced: bool,
+}
+
+/// The snapshots of a partition's last read. Later queries reuse them, and what the scans have cached in them.
+#[derive(Default)]
+pub(super) struct PinCache(Mutex<Option<CachedPin>>);
+
+struct CachedPin {
+    view: Weak<View>,
+    /// The first sequence, `skipUpsert`, the table's version and the epoch of its files.
+    key: (u64, bool, TableVersion, u64),
+    committed: Arc<TableSnapshot>,
+    in_memory: Arc<TableSnapshot>,
+    is_used: bool,
+}
+
+impl PinCache {
+    /// Lets go of the segments if no query has come since the last call.
+    pub fn sweep(&self) {
+        // Closing segments is slow, so they are dropped after the lock.
+        let _unused = lock(&self.0).take_if(|cached| !std::mem::take(&mut cached.is_used));
+    }
 }
 
 impl View {
@@ -65,17 +87,50 @@ impl View {
 
     /// Adds nothing and returns `None` if the result would have a hole. `table` must not be older than the view.
     pub fn pin(
+        self: &Arc<Self>,
+        (read, skip_upsert): (PartitionRead, bool),
+        state: &State,
+        table: &Table,
+        (files, cache): (&dyn SegmentSource, &PinCache),
+        pinned: &mut Pinned,
+    ) -> Option<()> {
+        if read.from_sequence > self.open_sequence {
+            return None;
+        }
+        let key = (read.from_sequence, skip_upsert, table.version, files.table_epoch(table.incarnation));
+        let known = lock(&cache.0).as_mut().map(|cached| {
+            cached.is_used = true;
+            let is_current = cached.key == key && cached.view.as_ptr() == Arc::as_ptr(self);
+            (cached.committed.clone(), is_current.then(|| cached.in_memory.clone()))
+        });
+        let parts = if let Some((committed, Some(in_memory))) = known {
+            [committed, in_memory]
+        } else {
+            let handles = self.committed(read, skip_upsert, state, table, files, pinned.accepts_replaced)?;
+            let committed = known.map_or_else(Arc::default, |(before, _)| before).followed_by(handles);
+            let parts = [committed, TableSnapshot::new(self.in_memory(read, skip_upsert))];
+            if !pinned.accepts_replaced {
+                let ([committed, in_memory], view) = (parts.clone(), Arc::downgrade(self));
+                let _before = lock(&cache.0).replace(CachedPin { view, key, committed, in_memory, is_used: true });
+            }
+            parts
+        };
+        pinned.parts.extend(parts);
+        pinned.stats.queried += 1 + self.sealed.iter().filter(|of| of.sequence >= read.from_sequence).count() as u64;
+        pinned.stats.min_freshness_ms = pinned.stats.min_freshness_ms.into_iter().chain(self.last_message_ms).min();
+        Some(())
+    }
+
+    /// The files of the segments that are no longer in memory, in their order.
+    fn committed(
         &self,
         read: PartitionRead,
         skip_upsert: bool,
         state: &State,
         table: &Table,
         files: &dyn SegmentSource,
-        pinned: &mut Pinned,
-    ) -> Option<()> {
-        if read.from_sequence > self.open_sequence {
-            return None;
-        }
+        accepts_replaced: bool,
+    ) -> Option<Vec<Arc<SegmentHandle>>> {
         let validity = self.validity.as_ref().filter(|_| !skip_upsert);
         let first_in_memory = self.first_in_memory();
         let committed = table.stream().committed(read.partition).rev().map(|(ordinal, at)| (ordinal, at.sequence));
@@ -83,8 +138,7 @@ impl View {
         let is_settled = self.validity.is_none() || self.settled_version == Some(table.version);
         let merged = if is_settled { Vec::new() } else { merge_inputs(&self.indexed, table, read.partition) };
         // The catalog's bitmaps do not cover files that it has dropped.
-        if !merged.is_empty()
-            && (!pinned.accepts_replaced || self.has_deleted_keys(state, table.incarnation, read.partition))
+        if !merged.is_empty() && (!accepts_replaced || self.has_deleted_keys(state, table.incarnation, read.partition))
         {
             return None;
         }
@@ -96,7 +150,7 @@ impl View {
         for (ordinal, sequence) in wanted.filter(|(_, sequence)| *sequence < first_in_memory) {
             let generation = table.segment_by_ordinal(ordinal)?.generation;
             let handle = match self.indexed.get(&sequence).filter(|_| validity.is_some() || !merged.is_empty()) {
-                Some(old) if old.key().generation != generation.0 => pinned.accepts_replaced.then(|| old.clone())?,
+                Some(old) if old.key().generation != generation.0 => accepts_replaced.then(|| old.clone())?,
                 _ => files.handle(table.incarnation, ordinal, generation)?,
             };
             handles.push(visible_rows(handle, sequence)?);
@@ -104,16 +158,16 @@ impl View {
         for sequence in merged.into_iter().rev() {
             handles.push(visible_rows(self.indexed[&sequence].clone(), sequence)?);
         }
-        pinned.handles.extend(handles.into_iter().rev());
+        handles.reverse();
+        Some(handles)
+    }
 
+    fn in_memory(&self, read: PartitionRead, skip_upsert: bool) -> Vec<Arc<SegmentHandle>> {
+        let validity = self.validity.as_ref().filter(|_| !skip_upsert);
         let sealed = self.sealed.iter().map(|sealed| (sealed.sequence, &sealed.snapshot, Some(&sealed.validity)));
-        let in_memory = sealed.chain([(self.open_sequence, &self.open, None)]);
-        for (sequence, rows, own) in in_memory.filter(|(sequence, ..)| *sequence >= read.from_sequence) {
-            pinned.handles.extend(rows.handles(validity.map(|validity| &validity[&sequence]).or(own)));
-            pinned.stats.queried += 1;
-        }
-        pinned.stats.min_freshness_ms = pinned.stats.min_freshness_ms.into_iter().chain(self.last_message_ms).min();
-        Some(())
+        let segments = sealed.chain([(self.open_sequence, &self.open, None)]);
+        let wanted = segments.filter(|(sequence, ..)| *sequence >= read.from_sequence);
+        wanted.flat_map(|(sequence, rows, own)| rows.handles(validity.map(|of| &of[&sequence]).or(own))).collect()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::colocation::{Groups, Partitions};
 use super::scans::{Scan, Share};
-use crate::distributed::table::{ClusterView, RoutedTable};
+use crate::distributed::table::{ClusterView, Reads, RoutedTable};
 use crate::leaf_runner::{QueryLeaves, portion_rows};
 use crate::time_boundary::TimeBoundary;
 use cluster_routing::observed::SegmentSet;
@@ -132,7 +132,7 @@ impl<'a> Assigner<'a> {
     }
 
     fn scan(&self, named: &Named<'_>, half: &RoutedTable, units: &SegmentSet) -> Scan {
-        let (segments, partitions) = half.reads(units);
+        let Reads { segments, partitions, .. } = half.reads(units);
         Scan {
             table: half.table.incarnation,
             is_realtime: half.tails.is_some(),

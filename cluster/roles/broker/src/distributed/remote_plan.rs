@@ -1,0 +1,64 @@
+//! What a broker keeps with a leaf plan that it sends to servers.
+
+use cluster_leaf::protocol::EncodedPlan;
+use cluster_types::sync::lock;
+use shard_plan::LeafPlan;
+use shard_plan::leaf::TopGroups;
+use std::sync::atomic::{AtomicI32, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+
+/// A run is small if each server took less CPU time and returned fewer bytes than this.
+const SMALL_NANOS: u64 = 400_000;
+const SMALL_BYTES: usize = 16 << 10;
+/// Small runs in a row after which a plan counts as small. One large run among many costs only some of them.
+const SMALL_RUNS: i32 = 8;
+const CREDIT_MAX: i32 = 64;
+const LARGE_RUN_COST: i32 = 16;
+const ENCODINGS_MAX: usize = 4;
+
+#[derive(Default)]
+pub(super) struct RemotePlan {
+    encodings: Mutex<Vec<(Option<TopGroups>, EncodedPlan)>>,
+    credit: AtomicI32,
+}
+
+impl RemotePlan {
+    pub fn of(plan: &LeafPlan) -> Arc<RemotePlan> {
+        plan.made.get().unwrap_or_else(|| {
+            let new = Arc::<RemotePlan>::default();
+            plan.made.keep(new.clone());
+            new
+        })
+    }
+
+    pub fn encoded(&self, plan: &LeafPlan, top: Option<&TopGroups>) -> EncodedPlan {
+        let mut encodings = lock(&self.encodings);
+        if let Some((_, known)) = encodings.iter().find(|(known, _)| known.as_ref() == top) {
+            return known.clone();
+        }
+        let encoded = EncodedPlan::new(plan, top);
+        encodings.truncate(ENCODINGS_MAX - 1);
+        encodings.push((top.cloned(), encoded.clone()));
+        encoded
+    }
+
+    /// A small plan goes to few servers, in batches.
+    pub fn is_small(&self) -> bool {
+        self.credit.load(Relaxed) >= SMALL_RUNS
+    }
+
+    /// Takes the most CPU time and the most bytes of a run's responses.
+    pub fn record(&self, nanos: u64, bytes: usize) {
+        let is_small = nanos < SMALL_NANOS && bytes < SMALL_BYTES;
+        let changed = |credit: i32| match is_small {
+            true => (credit < CREDIT_MAX).then_some(credit + 1),
+            false => (credit > 0).then_some((credit - LARGE_RUN_COST).max(0)),
+        };
+        let _ = self.credit.fetch_update(Relaxed, Relaxed, changed);
+    }
+
+    /// A server gave up on it in a batch, which wastes work.
+    pub fn was_too_large(&self) {
+        let _ = self.credit.fetch_update(Relaxed, Relaxed, |credit| Some((credit - CREDIT_MAX / 2).max(-CREDIT_MAX)));
+    }
+}
