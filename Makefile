@@ -361,6 +361,10 @@ BENCH_LIVE = $(BENCH)/bin/python perf/live_queries.py --gamay $(GAMAY) --cache $
 bench-live: $(OPTIMISED) $(BENCH)/ready
 	$(BENCH_LIVE) $(ARGS)
 
+.PHONY: bench-serving
+bench-serving: $(OPTIMISED) $(BENCH)/ready
+	$(BENCH)/bin/python perf/serving.py --gamay $(GAMAY) --seed $(or $(SEED),$$(date +%s)) $(ARGS)
+
 BENCH_ANALYTICS = $(BENCH)/bin/python perf/analytics.py --gamay $(GAMAY) --cache $(BENCH)/data
 .PHONY: bench-tpch bench-generated
 bench-tpch: $(OPTIMISED) $(BENCH)/ready
