@@ -289,16 +289,16 @@ impl<'a> VarPage<'a> {
     /// # Panics
     /// When a row is not in the page.
     pub fn append(&self, mut rows: &[u32], bytes: &mut Vec<u8>, lengths: &mut Vec<usize>) -> Result<()> {
-        let (mut end, mut buf) = (bytes.len(), Vec::new());
+        let (mut end, mut buf, mut marks) = (bytes.len(), Vec::new(), Vec::new());
         while let Some(row) = rows.first() {
             assert!((*row as usize) < self.len, "value {row} of {}", self.len);
             let c = self.chunk_of(*row as usize);
             let ([first, raw, offset, stored], count) = (self.entry(c), self.count(c)?);
             let these = rows.split_off(..rows.partition_point(|row| (*row as usize) < first as usize + count));
-            let these = these.unwrap_or_default().iter().map(|row| (row - first) as usize);
+            let (these, place) = (these.unwrap_or_default(), |row: &u32| (row - first) as usize);
             let Some(symbols) = &self.symbols else {
                 let chunk = self.chunk(c, &mut buf)?;
-                for value in these.map(|i| chunk.get(i)) {
+                for value in these.iter().map(|row| chunk.get(place(row))) {
                     bytes.extend_from_slice(value);
                     lengths.push(value.len());
                 }
@@ -308,10 +308,17 @@ impl<'a> VarPage<'a> {
             let chunk = buffer::slice(self.data, u64::from(offset), u64::from(stored), "chunk")?;
             // Growing once is cheaper than growing for each value.
             bytes.resize(bytes.len().max(end + raw as usize / count * these.len()), 0);
-            for i in these {
-                let start = end;
-                end = symbols.decode(chunk, count, i, bytes, start)?;
-                lengths.push(end - start);
+            for some in these.chunks(fsst::RUN_VALUES) {
+                if some.len() > 2 && some.windows(2).fold(true, |all, pair| all & (pair[0] + 1 == pair[1])) {
+                    let values = place(&some[0])..=place(&some[some.len() - 1]);
+                    end = symbols.decode_run((chunk, count), values, (&mut *bytes, end), lengths, &mut marks)?;
+                    continue;
+                }
+                for i in some.iter().map(place) {
+                    let start = end;
+                    end = symbols.decode(chunk, count, i, bytes, start)?;
+                    lengths.push(end - start);
+                }
             }
         }
         bytes.truncate(end);

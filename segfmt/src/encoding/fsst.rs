@@ -1,11 +1,14 @@
 //! FSST: byte strings as codes into a table of frequent substrings, so that one value decodes without its neighbours.
 
 use crate::error::{Error, Result};
+use std::ops::RangeInclusive;
 
 /// The length of each code's symbol, then eight bytes for each symbol.
 pub(super) const TABLE_BYTES: usize = CODES + CODES * SYMBOL_BYTES;
 /// Most bytes of a chunk's values. Their codes, at most two for a byte, then end within 16 bits.
 pub(super) const CHUNK_BYTES: usize = 16 * 1024;
+/// Values that are decoded in one run. Their output needs room for the longest symbols.
+pub(super) const RUN_VALUES: usize = 64;
 const CODES: usize = 256;
 const SYMBOL_BYTES: usize = 8;
 /// The next byte stands for itself.
@@ -34,7 +37,6 @@ impl<'a> SymbolTable<'a> {
     /// `out` grows as needed, and holds anything after that end.
     #[inline]
     pub fn decode(&self, chunk: &[u8], count: usize, i: usize, out: &mut Vec<u8>, mut at: usize) -> Result<usize> {
-        let broken = || Error::corrupt("the codes of a value are out of bounds");
         let (ends, codes) = chunk.split_at_checked(2 * count).ok_or_else(broken)?;
         let end = |i: usize| usize::from(u16::from_le_bytes(ends.as_chunks().0[i]));
         let mut codes = codes.get(i.checked_sub(1).map_or(0, end)..end(i)).ok_or_else(broken)?;
@@ -55,6 +57,71 @@ impl<'a> SymbolTable<'a> {
         }
         Ok(at)
     }
+
+    /// As [`SymbolTable::decode`] for consecutive values, whose lengths it appends. One loop over all their codes avoids a
+    /// mispredicted branch for each value. `marks` is scratch space.
+    pub fn decode_run(
+        &self,
+        (chunk, count): (&[u8], usize),
+        values: RangeInclusive<usize>,
+        (out, at): (&mut Vec<u8>, usize),
+        lengths: &mut Vec<usize>,
+        marks: &mut Vec<u32>,
+    ) -> Result<usize> {
+        let (ends, codes) = chunk.split_at_checked(2 * count).ok_or_else(broken)?;
+        let end = |i: usize| usize::from(u16::from_le_bytes(ends.as_chunks().0[i]));
+        let first = values.start().checked_sub(1).map_or(0, end);
+        let codes = codes.get(first..end(*values.end())).ok_or_else(broken)?;
+        out.resize(out.len().max(at + (codes.len() + 1) * SYMBOL_BYTES), 0);
+        marks.clear();
+        marks.resize(codes.len() + 1, 0);
+        self.decode_codes(codes, &mut out[at..], &mut marks[1..])?;
+        let mut decoded = 0;
+        for i in values {
+            let mark = *marks.get(end(i).wrapping_sub(first)).ok_or_else(broken)?;
+            lengths.push(mark.checked_sub(decoded).ok_or_else(broken)? as usize);
+            decoded = mark;
+        }
+        Ok(at + decoded as usize)
+    }
+
+    /// Sets the mark of each code to the number of bytes up to its end.
+    fn decode_codes(&self, codes: &[u8], out: &mut [u8], marks: &mut [u32]) -> Result<()> {
+        const ONES: u64 = u64::MAX / 255;
+        const WINDOW: usize = 8 * SYMBOL_BYTES;
+        let has_no_escape = |word: u64| (!word).wrapping_sub(ONES) & word & (ONES << 7) == 0;
+        let (mut next, mut at) = (0, 0);
+        while next < codes.len() {
+            if let Some(eight) = codes[next..].first_chunk().filter(|eight| has_no_escape(u64::from_le_bytes(**eight)))
+            {
+                // Fixed sizes and the remainder spare the bounds checks.
+                let (window, mut used) = (&mut out[at..at + WINDOW + SYMBOL_BYTES], 0);
+                for (code, mark) in eight.iter().zip(&mut marks[next..next + 8]) {
+                    window[used % WINDOW..][..SYMBOL_BYTES].copy_from_slice(&self.symbols[usize::from(*code)]);
+                    used += usize::from(self.lengths[usize::from(*code)]);
+                    *mark = (at + used) as u32;
+                }
+                (next, at) = (next + 8, at + used);
+                continue;
+            }
+            while let Some(code) = codes.get(next).filter(|code| **code != ESCAPE) {
+                out[at..at + SYMBOL_BYTES].copy_from_slice(&self.symbols[usize::from(*code)]);
+                at += usize::from(self.lengths[usize::from(*code)]);
+                marks[next] = at as u32;
+                next += 1;
+            }
+            if next < codes.len() {
+                out[at] = *codes.get(next + 1).ok_or_else(broken)?;
+                (next, at) = (next + 2, at + 1);
+                marks[next - 1] = at as u32;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn broken() -> Error {
+    Error::corrupt("the codes of a value are out of bounds")
 }
 
 pub(super) struct Encoder(::fsst::Compressor);

@@ -92,7 +92,8 @@ fn a_damaged_page_is_an_error_or_other_values_but_no_panic() {
         let outcome = Page::parse(column, 0, &stored).and_then(|page| {
             let Some(page) = page.var() else { return Ok(()) };
             let appended = page.append(&rows, &mut Vec::new(), &mut Vec::new());
-            page.for_each(0..700, |_, _| {}).and(appended)
+            let run = page.append(&Vec::from_iter(1..700), &mut Vec::new(), &mut Vec::new());
+            page.for_each(0..700, |_, _| {}).and(appended).and(run)
         });
         refused += usize::from(outcome.is_err());
         bytes[at] ^= flip;
@@ -107,7 +108,7 @@ proptest! {
     fn any_rows_read_back(
         count in 600..4000_usize,
         others in vec((any::<prop::sample::Index>(), vec(any::<u8>(), 0..300)), 0..40),
-        step in 1..200_usize,
+        step in prop_oneof![Just(1), 1..200_usize],
         fsst in prop::bool::weighted(0.8),
     ) {
         let mut values = sentences(count);
