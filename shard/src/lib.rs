@@ -24,7 +24,7 @@ pub use consuming::{ConsumingSegment, ConsumingSnapshot};
 pub use error::{Error, Result};
 pub use exec::explain::explain;
 pub use exec::request::{CancelToken, LeafAnswer, LeafRequest, LeafStats, OperatorProfile, TableSnapshot};
-pub use exec::{DictionaryStats, KeyIndexStats, read_rows};
+pub use exec::{DictionaryStats, HiddenColumnStats, KeyIndexStats, read_rows};
 pub use io::{Advice, Residency, SpillSpace};
 pub use memory::{GamayAllocator, process_bytes};
 pub use rt::{Executor, ShardOptions, Shards, run_on, usable_cpus, yield_to_edge};

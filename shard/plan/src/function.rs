@@ -66,6 +66,10 @@ pub trait Kernel: Send + Sync + Debug {
     fn step(&self) -> Option<i64> {
         None
     }
+    /// As [`Kernel::step`], for arguments from `min` to `max` only. A time zone has steps only within such a range.
+    fn step_between(&self, _min: i64, _max: i64) -> Option<i64> {
+        self.step()
+    }
 }
 
 /// What an aggregate makes of its argument types and constant parameters.

@@ -2,6 +2,7 @@
 
 use crate::expr::Expr;
 use crate::scalar::Scalar;
+use crate::top_per_key::TopPerKey;
 use crate::types::Type;
 use std::any::Any;
 use std::fmt;
@@ -21,31 +22,48 @@ pub struct LeafPlan {
     pub made: Made,
 }
 
-/// What the last run made of its plan, for the next one. It is no part of the plan: a copy begins without it, and plans are equal
-/// whatever it is.
+impl LeafPlan {
+    /// A hint: the answer may hold the rows that it permits to drop. `None` if it does not fit the output.
+    pub fn top_per_key(&self) -> Option<&TopPerKey> {
+        let (Some(top), Output::Rows { exprs, order, .. }) = (&self.made.top_per_key, &self.output) else { return None };
+        let is_output = |index: &u32| exprs.get(*index as usize).is_some_and(|expr| !expr.ty().multi);
+        (order.is_empty() && top.keys.iter().chain([&top.order.index]).all(is_output)).then_some(top)
+    }
+
+    pub fn with_top_per_key(mut self, top: TopPerKey) -> LeafPlan {
+        self.made.top_per_key = Some(Arc::new(top));
+        self
+    }
+}
+
+/// What makes a plan cheaper to run, and may be lost: hints of the planner, and what the last run prepared for the next.
+/// A copy keeps only the hints, and only they count when plans are compared.
 #[derive(Default)]
-pub struct Made([OnceLock<Arc<dyn Any + Send + Sync>>; 4]);
+pub struct Made {
+    prepared: [OnceLock<Arc<dyn Any + Send + Sync>>; 4],
+    top_per_key: Option<Arc<TopPerKey>>,
+}
 
 impl Made {
     pub fn get<T: Any + Send + Sync>(&self) -> Option<Arc<T>> {
-        self.0.iter().map_while(OnceLock::get).find(|made| made.is::<T>())?.clone().downcast().ok()
+        self.prepared.iter().map_while(OnceLock::get).find(|made| made.is::<T>())?.clone().downcast().ok()
     }
 
     /// The first of each type that is kept stays, for up to four types.
     pub fn keep<T: Any + Send + Sync>(&self, made: Arc<T>) {
-        let _ = self.0.iter().any(|slot| slot.get_or_init(|| made.clone()).is::<T>());
+        let _ = self.prepared.iter().any(|slot| slot.get_or_init(|| made.clone()).is::<T>());
     }
 }
 
 impl Clone for Made {
     fn clone(&self) -> Made {
-        Made::default()
+        Made { prepared: Default::default(), top_per_key: self.top_per_key.clone() }
     }
 }
 
 impl PartialEq for Made {
-    fn eq(&self, _: &Made) -> bool {
-        true
+    fn eq(&self, other: &Made) -> bool {
+        self.top_per_key == other.top_per_key
     }
 }
 

@@ -43,6 +43,7 @@ mod settings;
 pub mod sort;
 pub mod spill;
 pub mod threshold;
+pub mod top_per_key;
 pub mod types;
 pub mod wire;
 

@@ -3,7 +3,7 @@
 use crate::error::Result;
 use crate::exec::read::{concat, read_column};
 use crate::source::encode::{encode, type_of};
-use crate::source::{ColumnHandle, ColumnKind, DOC_ID, PARTITION_ID, RowSource};
+use crate::source::{ColumnHandle, ColumnKind, DOC_ID, HiddenColumns, PARTITION_ID, RowSource};
 use arrow_array::{Array, ArrayRef, Int32Array, new_null_array};
 use segfmt::{BLOCK_ROWS, Codec, ColumnSpec, EncodingHint, Physical};
 use shard_plan::cast::cast_array;
@@ -45,6 +45,7 @@ pub(super) struct Chunk {
     /// Empty in a full block, which keeps only the encoded form.
     arrays: Vec<ArrayRef>,
     encoded: Vec<OnceLock<ColumnHandle>>,
+    hidden: HiddenColumns,
     bytes: AtomicU64,
 }
 
@@ -52,7 +53,8 @@ impl Chunk {
     /// `parts` returns the rows of the column at a position, in any number of arrays.
     pub fn new(layout: &Arc<Layout>, range: Range<u32>, parts: impl Fn(usize) -> Vec<ArrayRef>) -> Result<Chunk> {
         let encoded = layout.columns.iter().map(|_| OnceLock::new()).collect();
-        let mut chunk = Chunk { layout: layout.clone(), range, arrays: Vec::new(), encoded, bytes: AtomicU64::new(0) };
+        let (arrays, hidden, bytes) = Default::default();
+        let mut chunk = Chunk { layout: layout.clone(), range, arrays, encoded, hidden, bytes };
         for (at, spec) in layout.columns.iter().enumerate() {
             if chunk.range.len() == BLOCK_ROWS as usize {
                 chunk.encoded[at] = chunk.encode(spec, &parts(at), layout.queried[at].swap(false, Relaxed))?.into();
@@ -157,8 +159,12 @@ impl RowSource for Chunk {
         } else if name.eq_ignore_ascii_case(PARTITION_ID) {
             (Type::STRING, ColumnKind::Constant(Scalar::String(self.layout.partition.to_string().into())))
         } else {
-            return None;
+            return self.hidden.column(name);
         };
         Some(ColumnHandle { ty, kind, has_nulls: false })
+    }
+
+    fn hidden_columns(&self) -> Option<&HiddenColumns> {
+        Some(&self.hidden)
     }
 }

@@ -5,7 +5,7 @@ use arrow_schema::DataType as ArrowType;
 use segfmt::value::normalize_f64;
 use segfmt::{DataType, ScalarRef};
 use shard_plan::limits;
-use shard_plan::{BoundExpr, CompareOp, Expr, Registry, Scalar, Type, scalar_at};
+use shard_plan::{AggregateCall, BoundExpr, CompareOp, Expr, Output, Registry, Scalar, Type, scalar_at};
 
 /// Dictionary entries evaluated between two looks at the clock.
 pub(crate) const EVALUATED: u32 = 256;
@@ -47,6 +47,22 @@ pub(crate) fn rewrite(expr: &Expr, change: &dyn Fn(&Expr) -> Option<Expr>) -> Ex
         Expr::Cast { expr, to, lenient } => Expr::Cast { expr: one(expr), to: *to, lenient: *lenient },
         Expr::Call { function, version, args, ty } => {
             Expr::Call { function: function.clone(), version: *version, args: many(args), ty: *ty }
+        }
+    }
+}
+
+/// [`rewrite`] for each expression of an output.
+pub(crate) fn rewrite_output(output: &Output, change: &dyn Fn(&Expr) -> Option<Expr>) -> Output {
+    let all = |exprs: &[Expr]| exprs.iter().map(|expr| rewrite(expr, change)).collect();
+    match output {
+        Output::Rows { exprs, order, limit } => Output::Rows { exprs: all(exprs), order: order.clone(), limit: *limit },
+        Output::Groups { keys, aggregates, limit } => {
+            let call = |call: &AggregateCall| AggregateCall {
+                args: all(&call.args),
+                filter: call.filter.as_ref().map(|filter| rewrite(filter, change)),
+                ..call.clone()
+            };
+            Output::Groups { keys: all(keys), aggregates: aggregates.iter().map(call).collect(), limit: *limit }
         }
     }
 }

@@ -30,5 +30,6 @@ pub use column::read::read_rows;
 pub use column::selection;
 pub use driver::explain;
 pub use query::global_dictionary::DictionaryStats;
+pub use query::hidden_columns::HiddenColumnStats;
 pub use query::key_index::KeyIndexStats;
 pub use query::request;

@@ -218,7 +218,8 @@ pub(crate) trait SegmentCache: std::any::Any + Send + Sync {
 pub(crate) struct Inner {
     pub segment_cache: OnceLock<Arc<dyn SegmentCache>>,
     pub key_indexes: OnceLock<Arc<dyn SegmentCache>>,
-    /// Memory limit of the global dictionaries, and of the key indexes.
+    pub json_paths: OnceLock<Arc<dyn SegmentCache>>,
+    /// Memory limit of each of these three caches.
     pub dictionary_bytes: u64,
     /// For threads that start later, which would inherit the affinity of a pinned one.
     pub background_cpus: Vec<usize>,
@@ -301,6 +302,7 @@ impl Shards {
             inner: Arc::new(Inner {
                 segment_cache: OnceLock::new(),
                 key_indexes: OnceLock::new(),
+                json_paths: OnceLock::new(),
                 background_cpus: usable_cpus(),
                 dictionary_bytes: options.resident_bytes.map_or(DICTIONARY_BYTES, |resident| resident / 8),
                 running,
@@ -318,7 +320,8 @@ impl Shards {
     }
 
     pub(crate) fn segment_opened(&self, segment: &SegmentHandle) {
-        for cache in [&self.inner.segment_cache, &self.inner.key_indexes].into_iter().filter_map(OnceLock::get) {
+        // Hidden columns come first, because they have global dictionaries too.
+        for cache in [&self.inner.json_paths, &self.inner.segment_cache, &self.inner.key_indexes].into_iter().filter_map(OnceLock::get) {
             cache.segment_opened(segment);
         }
     }

@@ -7,6 +7,7 @@
 pub mod batch;
 pub mod block;
 pub(crate) mod encode;
+mod hidden;
 pub mod segment;
 mod side_index;
 pub mod star_tree;
@@ -15,6 +16,8 @@ mod validity;
 
 pub use batch::BatchSource;
 pub use block::BlockColumn;
+pub(crate) use hidden::HIDDEN_PREFIX;
+pub use hidden::HiddenColumns;
 pub use segment::{SegmentHandle, SegmentKey, SegmentSource};
 pub use side_index::{SideIndex, SideIndexes};
 pub use star_tree::StarTreeSource;
@@ -62,6 +65,11 @@ pub trait RowSource: Send + Sync + Debug {
 
     /// `None` for a source that cannot have any.
     fn side_indexes(&self) -> Option<&SideIndexes> {
+        None
+    }
+
+    /// `None` for a source that cannot have any. [`RowSource::column`] finds them by name.
+    fn hidden_columns(&self) -> Option<&HiddenColumns> {
         None
     }
 

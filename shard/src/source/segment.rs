@@ -1,7 +1,7 @@
 //! An open segment file as a source of rows.
 
 use super::stored::{Store, StoredColumn};
-use super::{ColumnHandle, ColumnKind, RowSource, SideIndexes, StarTreeSource, Validity};
+use super::{ColumnHandle, ColumnKind, HiddenColumns, RowSource, SideIndexes, StarTreeSource, Validity};
 use crate::error::{Error, Result};
 use crate::io::direct::DataFile;
 use crate::io::map::{FileMap, MapAdvice};
@@ -308,13 +308,14 @@ pub struct SegmentSource {
     origin: u64,
     star_trees: Vec<Arc<StarTreeSource>>,
     side_indexes: SideIndexes,
+    hidden: HiddenColumns,
 }
 
 impl SegmentSource {
     /// A segment that starts at `origin` of the file.
     pub(super) fn new(segment: Segment, store: Store, file: Arc<str>, origin: u64) -> SegmentSource {
-        let side_indexes = SideIndexes::default();
-        SegmentSource { segment, columns: OnceLock::new(), store, file, origin, star_trees: Vec::new(), side_indexes }
+        let (columns, star_trees, side_indexes, hidden) = Default::default();
+        SegmentSource { segment, columns, store, file, origin, star_trees, side_indexes, hidden }
     }
 
     /// Column `index`, in the order of the file.
@@ -350,7 +351,11 @@ impl RowSource for SegmentSource {
     }
 
     fn column(&self, name: &str) -> Option<ColumnHandle> {
-        self.segment.column(name).map(|column| self.column_at(column.index() as usize))
+        self.segment.column(name).map(|column| self.column_at(column.index() as usize)).or_else(|| self.hidden.column(name))
+    }
+
+    fn hidden_columns(&self) -> Option<&HiddenColumns> {
+        Some(&self.hidden)
     }
 
     fn host_segment(&self) -> Option<&Segment> {

@@ -18,6 +18,7 @@ mod side_indexes;
 mod spill;
 mod streamed;
 mod table;
+mod top_per_key;
 
 #[global_allocator]
 static ALLOCATOR: shard::memory::GamayAllocator = shard::memory::GamayAllocator;

@@ -47,6 +47,12 @@ impl Collector for ShardCollector {
         )?;
         let help = "Builds and merges of key indexes that were given up";
         total(e, "key_index_failures", help, &ConstCounter::new(keys.failures))?;
+        let hidden = self.0.hidden_column_stats();
+        total(e, "hidden_column_bytes", "Memory of the hidden columns of JSON paths", &ConstGauge::new(hidden.bytes as i64))?;
+        let help = "Scans that read a hidden column instead of JSON documents";
+        total(e, "hidden_column_scans", help, &ConstCounter::new(hidden.scans))?;
+        let help = "Builds of hidden columns that were given up";
+        total(e, "hidden_column_failures", help, &ConstCounter::new(hidden.failures))?;
         series(e, ("shard_slices", "Slices of work run", None), &readings, |r| ConstCounter::new(r.slices))?;
         series(e, ("shard_busy", "Time in slices", unit), &readings, |r| ConstCounter::new(seconds(r.busy_nanos)))?;
         series(e, ("shard_slice_overruns", "Slices of more than 500 µs", None), &readings, |r| {

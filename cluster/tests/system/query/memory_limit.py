@@ -43,7 +43,7 @@ def large_values_are_refused(node):
         "SELECT arraylength(split(repeat('a,', 30000000), ','))",
         f"SELECT first_value({ONE_LONG}) OVER (ORDER BY id) FROM t WHERE id < 10000",
         f"SELECT s, id FROM (SELECT max({ONE_LONG}) AS s FROM t WHERE id < 9) a CROSS JOIN t",
-        "SELECT jsonpathstring('[' || repeat('[0],', 3000000) || '0]', '$[0]', 'default')",
+        "SELECT jsonpathstring('[' || repeat('[0],', 3000000) || '0]', '$[-1]', 'default')",
         f"SELECT max(s), count(e) FROM ({LIST_BESIDE_STRING}) CROSS JOIN UNNEST(a) AS u(e)",
         f"SELECT a, s, count(*) FROM ({LIST_BESIDE_STRING}) WHERE n > 0 GROUP BY 1, 2",
         "SELECT 'é' ILIKE repeat(label, 100000) FROM (SELECT label FROM t ORDER BY id LIMIT 1)",

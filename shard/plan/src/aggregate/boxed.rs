@@ -1,7 +1,7 @@
 //! Aggregates that keep one object for each group, such as a sketch or a list of events. They implement [`State`] and
 //! share one accumulator. A group without rows has no object, and NULL in every state column.
 
-use super::rows::{field, try_each_row};
+use super::rows::{each_row, field, try_each_row};
 use crate::error::{Error, Result};
 use crate::eval::value::check_type;
 use crate::function::{Accumulator, Aggregate, AggregateSignature, StateKind};
@@ -11,17 +11,27 @@ use crate::scalar::Scalar;
 use crate::types::Type;
 use arrow_array::{ArrayRef, BooleanArray};
 use std::any::Any;
+use std::iter::repeat;
 use std::ops::RangeInclusive;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+/// With this many rows for each group, a vector's rows are sorted by group, and a state gets them in batches.
+const ROWS_PER_GROUP: usize = 16;
+/// A state's growth is checked after each batch.
+const BATCH_ROWS: usize = 256;
+
 pub(crate) trait State: Send {
     fn add(&mut self, row: &Row) -> Result<()>;
+    /// Adds several rows of the columns of `row`.
+    fn add_rows(&mut self, row: &Row, rows: &[u32]) -> Result<()> {
+        rows.iter().try_for_each(|index| self.add(&Row { index: *index as usize, ..*row }))
+    }
     /// Adds a row of state columns.
     fn merge(&mut self, state: &Row) -> Result<()>;
     /// The value of one state column.
     fn save(&mut self, column: usize) -> Result<Scalar>;
     fn finish(&mut self) -> Result<Scalar>;
-    /// Bytes on the heap. It is called for every row, so it must be cheap.
+    /// Bytes on the heap. It may be called for every row, so it must be cheap.
     fn size(&self) -> usize;
 }
 
@@ -46,13 +56,25 @@ pub(crate) struct Plan {
     pub state: Vec<Type>,
     /// A row is skipped if this argument or state column is NULL.
     pub required: usize,
-    pub factory: Factory,
+    pub storage: Storage,
+}
+
+pub(crate) enum Storage {
+    /// One object for each group.
+    Objects(Factory),
+    /// For an aggregate that usually has many small groups.
+    Columns(Box<dyn Accumulator>),
 }
 
 impl Plan {
     /// For a state that is one BYTES column.
     pub fn new(args: Vec<Type>, result: Type, factory: Factory) -> Plan {
-        Plan { args, result, state: vec![Type::BYTES], required: 0, factory }
+        Plan { args, result, state: vec![Type::BYTES], required: 0, storage: Storage::Objects(factory) }
+    }
+
+    /// As [`Plan::new`], with an accumulator of its own.
+    pub fn columnar(args: Vec<Type>, result: Type, accumulator: impl Accumulator + 'static) -> Plan {
+        Plan { args, result, state: vec![Type::BYTES], required: 0, storage: Storage::Columns(Box::new(accumulator)) }
     }
 }
 
@@ -112,12 +134,22 @@ impl Aggregate for Boxed {
     }
 
     fn accumulator(&self, args: &[Type], params: &[Scalar], _result: Type) -> Result<Box<dyn Accumulator>> {
-        Ok(Box::new(Groups { plan: self.planned(args, params)?, states: Vec::new(), held: 0 }))
+        let Plan { args, result, state, required, storage } = self.planned(args, params)?;
+        Ok(match storage {
+            Storage::Objects(factory) => {
+                Box::new(Groups { args, result, state, required, factory, states: Vec::new(), held: 0 })
+            }
+            Storage::Columns(accumulator) => accumulator,
+        })
     }
 }
 
 struct Groups {
-    plan: Plan,
+    args: Vec<Type>,
+    result: Type,
+    state: Vec<Type>,
+    required: usize,
+    factory: Factory,
     states: Vec<Option<Box<dyn State>>>,
     held: usize,
 }
@@ -136,28 +168,37 @@ impl Groups {
         filter: Option<&BooleanArray>,
         merging: bool,
     ) -> Result<()> {
-        let types = if merging { &self.plan.state } else { &self.plan.args };
+        let types = if merging { &self.state } else { &self.args };
         let columns = columns.get(..types.len()).ok_or_else(|| Error::Plan("an aggregate lacks a column".into()))?;
         columns.iter().zip(types).try_for_each(|(column, ty)| check_type(column, *ty))?;
-        let mut visit = |index: usize, group: usize| {
+        let required = std::slice::from_ref(&columns[self.required]);
+        let count = self.states.len();
+        let mut visit = |rows: &[u32], group: usize| {
             let before = self.states[group].as_ref().map_or(0, |state| size_of_val(&**state) + state.size());
             let state = match &mut self.states[group] {
                 Some(state) => state,
-                empty => empty.insert((self.plan.factory)()?),
+                empty => empty.insert((self.factory)()?),
             };
-            let row = Row { columns, types, index };
-            if merging { state.merge(&row) } else { state.add(&row) }?;
+            let row = Row { columns, types, index: rows[0] as usize };
+            if merging { state.merge(&row) } else { state.add_rows(&row, rows) }?;
             let after = size_of_val(&**state) + state.size();
             self.held = (self.held + after).saturating_sub(before);
             // A state that has just doubled will double again.
             limits::reserve(after.saturating_sub(before) * 2)
         };
-        guarded(&mut || try_each_row(groups, filter, std::slice::from_ref(&columns[self.plan.required]), &mut visit))
+        if merging || count * ROWS_PER_GROUP > groups.len() {
+            return guarded(&mut || try_each_row(groups, filter, required, |row, group| visit(&[row as u32], group)));
+        }
+        let mut by_group = vec![Vec::new(); count];
+        each_row(groups, filter, required, |row, group| by_group[group].push(row as u32));
+        let mut batches =
+            by_group.iter().enumerate().flat_map(|(group, rows)| rows.chunks(BATCH_ROWS).zip(repeat(group)));
+        guarded(&mut || batches.try_for_each(|(rows, group)| visit(rows, group)))
     }
 
     fn saved(&mut self, groups: &[u32]) -> Result<Vec<ArrayRef>> {
         let mut columns = Vec::new();
-        for (column, ty) in self.plan.state.iter().enumerate() {
+        for (column, ty) in self.state.iter().enumerate() {
             let mut save = |at: usize| match &mut self.states[groups[at] as usize] {
                 Some(state) => limits::reserve(state.size() * 2).and_then(|()| state.save(column)),
                 None => Ok(NULL),
@@ -193,9 +234,9 @@ impl Accumulator for Groups {
         let groups = self.states.len();
         let mut finish = |group: usize| match &mut self.states[group] {
             Some(state) => limits::reserve(state.size() * 2).and_then(|()| state.finish()),
-            None => (self.plan.factory)()?.finish(),
+            None => (self.factory)()?.finish(),
         };
-        guarded(&mut || row::column(self.plan.result, groups, &mut finish))
+        guarded(&mut || row::column(self.result, groups, &mut finish))
     }
 
     fn size(&self) -> usize {

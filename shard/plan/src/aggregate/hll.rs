@@ -88,11 +88,14 @@ impl HyperLogLog {
         HyperLogLog { log2m, registers: vec![0; 1 << log2m].into() }
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn offer(&mut self, hash: u32) {
         let register = &mut self.registers[(hash >> (32 - self.log2m)) as usize];
         let rest = (hash << self.log2m) | ((1 << (self.log2m - 1)) + 1);
-        *register = (*register).max(rest.leading_zeros() as u8 + 1);
+        // Counting zeros is slow without LZCNT, and few values raise a register.
+        if u64::from(rest) << *register >> 32 == 0 {
+            *register = rest.leading_zeros() as u8 + 1;
+        }
     }
 
     pub(super) fn merge(&mut self, other: &HyperLogLog) -> Result<()> {
@@ -259,16 +262,18 @@ pub struct HyperLogLogs {
 }
 
 impl HyperLogLogs {
-    #[inline]
+    #[inline(always)]
     fn offer(&mut self, group: usize, hash: u32) -> Result<()> {
-        match &mut self.sketches[group] {
-            Some(sketch) => sketch.offer(hash),
-            none => {
-                limits::reserve(1 << self.log2m)?;
-                self.held += 1 << self.log2m;
-                none.insert(HyperLogLog::new(self.log2m)).offer(hash);
-            }
-        }
+        let Some(sketch) = &mut self.sketches[group] else { return self.offer_first(group, hash) };
+        sketch.offer(hash);
+        Ok(())
+    }
+
+    #[cold]
+    fn offer_first(&mut self, group: usize, hash: u32) -> Result<()> {
+        limits::reserve(1 << self.log2m)?;
+        self.held += 1 << self.log2m;
+        self.sketches[group].insert(HyperLogLog::new(self.log2m)).offer(hash);
         Ok(())
     }
 
@@ -295,6 +300,9 @@ impl Accumulator for HyperLogLogs {
         let args = args.get(..1).ok_or_else(|| Error::Plan("a sketch without an argument".into()))?;
         if let Some(bytes) = ByteColumn::new(&args[0]) {
             let arg = self.arg;
+            if arg == DataType::String {
+                return try_each_row(groups, filter, args, |row, group| self.offer(group, murmur_bytes(bytes.get(row))));
+            }
             return try_each_row(groups, filter, args, |row, group| {
                 let value = bytes.get(row);
                 match arg {
@@ -315,10 +323,9 @@ impl Accumulator for HyperLogLogs {
         bit_keys(&args[0], &mut keys)?;
         // Java hashes a float's 32 bits as an int, which widens with its sign.
         let narrow = matches!(args[0].data_type(), ArrowType::Float32);
-        try_each_row(groups, filter, args, |row, group| {
-            let key = keys[row];
-            self.offer(group, murmur_long(if narrow { i64::from(key as i32) } else { key as i64 }))
-        })
+        let hash = |key: &u64| murmur_long(if narrow { i64::from(*key as i32) } else { *key as i64 });
+        let hashes: Vec<u32> = keys.iter().map(hash).collect();
+        try_each_row(groups, filter, args, |row, group| self.offer(group, hashes[row]))
     }
 
     fn merge(&mut self, state: &[ArrayRef], groups: &[u32]) -> Result<()> {

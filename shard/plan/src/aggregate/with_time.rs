@@ -4,7 +4,7 @@
 //! not count. Of values at one time, the first is the least and the last the greatest, so that the answer does not depend
 //! on the order of rows.
 
-use super::rows::{column, field, text_param, try_each_row, wrong_args};
+use super::rows::{column, each_row, field, text_param, try_each_row, wrong_args};
 use super::values::compare_bits;
 use crate::error::{Error, Result};
 use crate::function::{Accumulator, Aggregate, AggregateSignature};
@@ -82,6 +82,18 @@ struct TimedValues {
 }
 
 impl TimedValues {
+    /// For a group's first row, and for ties.
+    #[cold]
+    fn offer_bits(&mut self, group: usize, time: i64, key: u64) {
+        let order = |held: &Value| match held {
+            Value::Bits(held) => compare_bits(&self.ty, key, *held),
+            Value::Bytes(_) => Ordering::Equal,
+        };
+        if self.wins(group, time, order) {
+            self.values[group] = Some((time, Value::Bits(key)));
+        }
+    }
+
     /// Whether a row beats what the group has.
     fn wins(&self, group: usize, time: i64, order: impl Fn(&Value) -> Ordering) -> bool {
         let wins = if self.last { Ordering::Greater } else { Ordering::Less };
@@ -119,17 +131,19 @@ impl Accumulator for TimedValues {
         }
         let mut keys = Vec::new();
         bit_keys(&args[0], &mut keys)?;
-        try_each_row(groups, filter, args, |row, group| {
-            let (time, key) = (times.value(row), keys[row]);
-            let order = |held: &Value| match held {
-                Value::Bits(held) => compare_bits(&self.ty, key, *held),
-                Value::Bytes(_) => Ordering::Equal,
-            };
-            if self.wins(group, time, order) {
-                self.values[group] = Some((time, Value::Bits(key)));
+        let (times, last) = (&times.values()[..], self.last);
+        each_row(groups, filter, args, |row, group| {
+            let (time, key) = (times[row], keys[row]);
+            match &mut self.values[group] {
+                Some((held, Value::Bits(value))) if time != *held => {
+                    if (time > *held) == last {
+                        (*held, *value) = (time, key);
+                    }
+                }
+                _ => self.offer_bits(group, time, key),
             }
-            Ok(())
-        })
+        });
+        Ok(())
     }
 
     fn merge(&mut self, state: &[ArrayRef], groups: &[u32]) -> Result<()> {

@@ -3,6 +3,7 @@
 
 use super::calendar::{Civil, DAY};
 use super::pattern::Pattern;
+use super::resolution::{Resolution, gcd};
 use super::unit::{TimeUnit, floor_to};
 use super::zone::Zone;
 use crate::error::{Error, Result};
@@ -108,6 +109,25 @@ impl Granularity {
         Ok(Granularity { size: n, unit: TimeUnit::parse(unit)? })
     }
 
+    /// Of [`Granularity::floor_civil`] with a zone, otherwise of [`Granularity::floor_epoch`].
+    pub(crate) fn resolution(self, zone: Option<Zone>) -> Resolution {
+        let bucket = self.size.checked_mul(self.unit.millis()).unwrap_or(0).max(1);
+        match zone {
+            None => Resolution::new(bucket, Zone::Utc),
+            Some(zone) => Resolution::new(gcd(bucket, self.larger_unit()), zone),
+        }
+    }
+
+    /// Civil buckets start again with each of these, in milliseconds.
+    fn larger_unit(self) -> i64 {
+        match self.unit {
+            TimeUnit::Milliseconds => 1_000,
+            TimeUnit::Seconds => 60_000,
+            TimeUnit::Minutes => 3_600_000,
+            _ => DAY,
+        }
+    }
+
     /// Start of the epoch bucket that an instant is in.
     pub fn floor_epoch(self, utc: i64) -> i64 {
         match self.size.checked_mul(self.unit.millis()) {
@@ -130,13 +150,7 @@ impl Granularity {
             let day = i64::from(c.day - 1) / self.size * self.size;
             Civil { day: day as u32 + 1, millis: 0, ..c }.to_millis()
         } else {
-            let above = match self.unit {
-                TimeUnit::Milliseconds => 1_000,
-                TimeUnit::Seconds => 60_000,
-                TimeUnit::Minutes => 3_600_000,
-                _ => DAY,
-            };
-            let inside = local.rem_euclid(above);
+            let inside = local.rem_euclid(self.larger_unit());
             local - inside + floor_to(inside, unit.saturating_mul(self.size))
         };
         if self.unit == TimeUnit::Days { zone.to_utc(floored, Some(offset)) } else { floored.saturating_sub(offset) }

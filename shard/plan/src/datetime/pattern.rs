@@ -171,6 +171,20 @@ impl Pattern {
         Ok(Pattern { items })
     }
 
+    /// The milliseconds of the smallest unit that is shown, at most a day.
+    pub(crate) fn smallest_unit(&self) -> i64 {
+        let unit = |item: &Item| match item {
+            // An abbreviation can change while the offset stays.
+            Item::Field(Field::Fraction | Field::ZoneName, _) => 1,
+            Item::Field(Field::Second, _) => SECOND,
+            Item::Field(Field::Minute, _) => MINUTE,
+            Item::Field(Field::Hour | Field::HourOfClock | Field::HourOfHalf | Field::ClockHourOfHalf, _) => HOUR,
+            Item::Field(Field::HalfDay, _) => HOUR,
+            _ => DAY,
+        };
+        self.items.iter().map(unit).min().unwrap_or(DAY)
+    }
+
     /// The instant as text in a zone.
     pub fn format(&self, utc: i64, zone: &Zone) -> String {
         let offset = zone.offset(utc);

@@ -191,6 +191,25 @@ fn field(text: &str) -> Option<(Field, usize)> {
 }
 
 impl Template {
+    /// The milliseconds of the smallest unit that is shown, at most a day.
+    pub(crate) fn smallest_unit(&self) -> i64 {
+        use super::calendar::{DAY, HOUR, MINUTE, SECOND};
+        let unit = |item: &Item| match item {
+            Item::Field { field: Field::Number(number, _), .. } => match number {
+                Number::Millisecond | Number::Fraction(_) => 1,
+                Number::Second | Number::SecondOfDay => SECOND,
+                Number::Minute => MINUTE,
+                Number::Hour12 | Number::Hour24 => HOUR,
+                _ => DAY,
+            },
+            // An abbreviation can change while the offset stays.
+            Item::Field { field: Field::ZoneName(_), .. } => 1,
+            Item::Field { field: Field::HalfDay(..), .. } => HOUR,
+            _ => DAY,
+        };
+        self.items.iter().map(unit).min().unwrap_or(DAY)
+    }
+
     /// # Errors
     /// Where the template has what PostgreSQL refuses or what is not written here.
     pub fn new(template: &str) -> Result<Template> {

@@ -169,7 +169,7 @@ pub struct OffsetCache {
 }
 
 /// Zones change at most once in it, so equal offsets at both ends hold between them.
-const SPAN: i64 = 6 * HOUR;
+pub(super) const SPAN: i64 = 6 * HOUR;
 
 impl OffsetCache {
     pub fn new(zone: Zone) -> OffsetCache {

@@ -124,7 +124,12 @@ impl BoundExpr {
 
     /// The value is the same for all integers of the only column from one multiple of this number to the next.
     pub fn step(&self) -> i64 {
-        self.root.step()
+        self.root.step(&|kernel| kernel.step())
+    }
+
+    /// As [`BoundExpr::step`], for the integers from `min` to `max` only.
+    pub fn step_between(&self, min: i64, max: i64) -> i64 {
+        self.root.step(&|kernel| kernel.step_between(min, max))
     }
 
     /// Same input, same output.

@@ -214,23 +214,34 @@ impl Node {
     }
 
     /// The value is the same for all integers of the only column from one multiple of this number to the next.
-    pub(super) fn step(&self) -> i64 {
+    pub(super) fn step(&self, of: &dyn Fn(&dyn Kernel) -> Option<i64>) -> i64 {
         match &self.kind {
-            Kind::Cast { expr, .. } | Kind::In { expr, .. } | Kind::Not(expr) => expr.step(),
+            Kind::Cast { expr, .. } | Kind::In { expr, .. } | Kind::Not(expr) => expr.step(of),
             Kind::Compare { left, right, .. } => match (&left.kind, &right.kind) {
-                (Kind::Const(_), _) => right.step(),
-                (_, Kind::Const(_)) => left.step(),
+                (Kind::Const(_), _) => right.step(of),
+                (_, Kind::Const(_)) => left.step(of),
                 _ => 1,
             },
             Kind::Call { kernel, args, .. } => {
                 let mut varying = args.iter().filter(|arg| !matches!(arg.kind, Kind::Const(_)));
                 match (varying.next(), varying.next()) {
-                    (Some(Node { kind: Kind::Column(_), .. }), None) => kernel.step().unwrap_or(1),
-                    (Some(arg), None) => arg.step(),
+                    (Some(arg), None) if arg.is_column_value() => of(&**kernel).unwrap_or(1),
+                    (Some(arg), None) => arg.step(of),
                     _ => 1,
                 }
             }
             _ => 1,
+        }
+    }
+
+    /// A column, or a cast that leaves its integers as they are.
+    fn is_column_value(&self) -> bool {
+        match &self.kind {
+            Kind::Cast { expr, .. } => {
+                matches!((expr.ty, self.ty), (Type::INT | Type::TIMESTAMP, Type::LONG) | (Type::LONG, Type::TIMESTAMP))
+                    && expr.is_column_value()
+            }
+            kind => matches!(kind, Kind::Column(_)),
         }
     }
 

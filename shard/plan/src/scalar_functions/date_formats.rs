@@ -1,8 +1,8 @@
 //! Between points in time and other spellings of them: counts of units since 1970, patterns, Pinot's time formats.
 
-use super::define::{Function, Site, coerce, kernel};
+use super::define::{Function, Site, coerce, kernel, of_time};
 use super::shapes::{build_texts, longs, longs2, millis_to_longs};
-use crate::datetime::{Granularity, OffsetCache, Pattern, Template, TimeFormat, TimeUnit, Zone, parse_timestamp_in};
+use crate::datetime::{Granularity, OffsetCache, Pattern, Resolution, Template, TimeFormat, TimeUnit, Zone, parse_timestamp_in};
 use crate::error::{Error, Result};
 use crate::eval::value::{Longs, Millis, Strings, as_timestamps};
 use crate::function::{Kernel, Registry, Signature};
@@ -16,15 +16,16 @@ pub(super) fn register(r: &mut Registry) {
     macro_rules! epochs {
         ($unit:expr, $to:literal, $rounded:literal, $bucket:literal, $from:literal, $from_bucket:literal) => {
             add(Function::new($to, "INSTANT", Type::LONG, |_| {
-                kernel(|args, rows| Ok(Arc::new(millis_to_longs(&args[0], rows, |ms| ms / $unit.millis())?)))
+                let resolution = Resolution::new($unit.millis(), Zone::Utc).truncating();
+                of_time(resolution, |args, rows| Ok(Arc::new(millis_to_longs(&args[0], rows, |ms| ms / $unit.millis())?)))
             })
             .monotone());
-            add(Function::new($rounded, "INSTANT, LONG", Type::LONG, |_| {
-                buckets(|ms, n| Some($unit.from_millis(ms).div_euclid(n).saturating_mul(n)))
+            add(Function::new($rounded, "INSTANT, LONG", Type::LONG, |site| {
+                buckets(site, $unit, |ms, n| Some($unit.from_millis(ms).div_euclid(n).saturating_mul(n)))
             })
             .monotone());
-            add(Function::new($bucket, "INSTANT, LONG", Type::LONG, |_| {
-                buckets(|ms, n| Some(ms / $unit.millis() / n))
+            add(Function::new($bucket, "INSTANT, LONG", Type::LONG, |site| {
+                buckets(site, $unit, |ms, n| Some(ms / $unit.millis() / n))
             })
             .monotone());
             add(Function::new($from, "EPOCH", Type::LONG, |_| longs(|v| whole(v, $unit.millis()))).monotone());
@@ -122,7 +123,8 @@ pub(super) fn register(r: &mut Registry) {
     add(Function::new("timeconvert", "EPOCH, STRING, STRING", Type::LONG, |s| {
         let from = TimeUnit::parse(s.literal(1, "a time unit")?)?;
         let to = TimeUnit::parse(s.literal(2, "a time unit")?)?;
-        kernel(move |args, rows| Ok(Arc::new(millis_to_longs(&args[0], rows, |v| from.convert(v, to))?)))
+        let resolution = Resolution::new(to.millis().max(1), Zone::Utc).counted_in(from.millis());
+        of_time(resolution, move |args, rows| Ok(Arc::new(millis_to_longs(&args[0], rows, |v| from.convert(v, to))?)))
     })
     .monotone());
     add(Function::typed("datetimeconvert", convert_type, convert));
@@ -141,8 +143,12 @@ pub(super) fn unreadable(text: &str, pattern: &str) -> Error {
 }
 
 /// A function of milliseconds and a positive bucket size.
-fn buckets(f: impl Fn(i64, i64) -> Option<i64> + Send + Sync + 'static) -> Result<Arc<dyn Kernel>> {
-    kernel(move |args, rows| {
+fn buckets(site: &Site, unit: TimeUnit, f: fn(i64, i64) -> Option<i64>) -> Result<Arc<dyn Kernel>> {
+    let step = match site.constants.get(1) {
+        Some(Some(Scalar::Long(size @ 1..))) => size.checked_mul(unit.millis()).unwrap_or(1),
+        _ => 1,
+    };
+    of_time(Resolution::new(step, Zone::Utc).truncating(), move |args, rows| {
         let (v, n) = (Millis::of(&args[0])?, Longs::of(&args[1])?);
         let one = |i| match (v.get(i), n.get(i)) {
             (Some(_), Some(n)) if n <= 0 => Err(Error::evaluation(format!("a bucket size must be positive, got {n}"))),
@@ -167,7 +173,7 @@ fn to_text(site: &Site) -> Result<Arc<dyn Kernel>> {
         return kernel(|_, rows| Ok(crate::eval::value::nulls(Type::STRING, rows)));
     }
     let (pattern, zone) = (Pattern::new(site.literal(1, "a date pattern")?)?, zone(site, 2)?);
-    kernel(move |args, rows| {
+    of_time(Resolution::new(pattern.smallest_unit(), zone), move |args, rows| {
         let v = Millis::of(&args[0])?;
         build_texts(rows, |i| Ok(v.get(i).map(|ms| pattern.format(ms, &zone).into())))
     })
@@ -187,7 +193,7 @@ fn to_char(site: &Site) -> Result<Arc<dyn Kernel>> {
         return kernel(|_, rows| Ok(crate::eval::value::nulls(Type::STRING, rows)));
     }
     let (template, zone) = (Template::new(site.literal(1, "a template")?)?, zone(site, 2)?);
-    kernel(move |args, rows| {
+    of_time(Resolution::new(template.smallest_unit(), zone), move |args, rows| {
         let v = Millis::of(&args[0])?;
         build_texts(rows, |i| Ok(v.get(i).map(|ms| template.format(ms, &zone).into())))
     })
@@ -242,7 +248,13 @@ fn convert(site: &Site) -> Result<Arc<dyn Kernel>> {
     let output = TimeFormat::parse(site.literal(2, "a time format")?)?;
     let granularity = Granularity::parse(site.literal(3, "a granularity")?)?;
     let bucket_zone = if site.args.len() > 4 { Some(zone(site, 4)?) } else { None };
-    kernel(move |args, rows| {
+    let civil_zone = bucket_zone.or(matches!(output, TimeFormat::Text { .. }).then(|| output.zone()));
+    let input_millis = match &input {
+        TimeFormat::Timestamp => 1,
+        TimeFormat::Epoch { size, unit } => size.saturating_mul(unit.millis()),
+        TimeFormat::Text { .. } => 0,
+    };
+    of_time(granularity.resolution(civil_zone).counted_in(input_millis), move |args, rows| {
         let utc: Int64Array = match &input {
             TimeFormat::Timestamp => millis_to_longs(&args[0], rows, |ms| ms)?,
             TimeFormat::Epoch { size, unit } => {
@@ -254,10 +266,9 @@ fn convert(site: &Site) -> Result<Arc<dyn Kernel>> {
                 (0..rows).map(|i| v.get(i).map(read).transpose()).collect::<Result<_>>()?
             }
         };
-        let floor = |ms: i64| match (&output, &bucket_zone) {
-            (_, Some(zone)) => granularity.floor_civil(ms, zone),
-            (TimeFormat::Text { zone, .. }, None) => granularity.floor_civil(ms, zone),
-            (_, None) => granularity.floor_epoch(ms),
+        let floor = |ms: i64| match &civil_zone {
+            Some(zone) => granularity.floor_civil(ms, zone),
+            None => granularity.floor_epoch(ms),
         };
         Ok(match &output {
             TimeFormat::Timestamp => as_timestamps(utc.unary(floor)),

@@ -1,7 +1,8 @@
 //! Parts of a point in time: year, week, hour and so on, in UTC or in the zone that the second argument names. Weeks are
 //! ISO weeks, days of the week are Monday 1 to Sunday 7.
 
-use super::define::{Function, Site, coerce, kernel, stepped};
+use super::define::{Function, Site, coerce, kernel, of_time};
+use crate::datetime::Resolution;
 use super::shapes::millis_to_ints;
 use crate::datetime::calendar::{
     DAY, HOUR, MINUTE, SECOND, civil_from_days, day_of, day_of_week, day_of_year, iso_week,
@@ -139,14 +140,13 @@ fn of(site: &Site, part: Part) -> Result<Arc<dyn Kernel>> {
 
 fn bind(part: Part, zone: Zone, at: usize) -> Result<Arc<dyn Kernel>> {
     let step = match part {
-        _ if zone != Zone::Utc => None,
-        Part::Millisecond => None,
-        Part::Second => Some(SECOND),
-        Part::Minute => Some(MINUTE),
-        Part::Hour => Some(HOUR),
-        _ => Some(DAY),
+        Part::Millisecond => 1,
+        Part::Second => SECOND,
+        Part::Minute => MINUTE,
+        Part::Hour => HOUR,
+        _ => DAY,
     };
-    stepped(step, move |args, rows| {
+    of_time(Resolution::new(step, zone), move |args, rows| {
         if zone == Zone::Utc {
             return millis_to_ints(&args[at], rows, |ms| part.of(ms, 0));
         }

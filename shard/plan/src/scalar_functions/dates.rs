@@ -1,7 +1,8 @@
 //! Truncation, arithmetic and differences of points in time. TIMESTAMP in gives TIMESTAMP out; LONG is milliseconds unless
 //! a unit is given, and stays LONG.
 
-use super::define::{Function, Site, coerce, kernel, stepped};
+use super::define::{Function, Site, coerce, kernel, of_time};
+use crate::datetime::Resolution;
 use super::shapes::millis_to_longs;
 use crate::datetime::calendar::{Civil, DAY};
 use crate::datetime::unit::floor_to;
@@ -66,9 +67,8 @@ fn trunc(site: &Site) -> Result<Arc<dyn Kernel>> {
     let output = if given(4) { TimeUnit::parse(site.literal(4, "a time unit")?)? } else { input };
     let times = times && site.args.len() < 5;
     // Weeks, months and years begin with a day.
-    let step = (zone == Zone::Utc && input == TimeUnit::Milliseconds)
-        .then(|| unit.fixed_millis().filter(|_| unit != TruncUnit::Week).unwrap_or(DAY));
-    stepped(step, move |args, rows| {
+    let step = unit.fixed_millis().filter(|_| unit != TruncUnit::Week).unwrap_or(DAY);
+    of_time(Resolution::new(step, zone).counted_in(input.millis()), move |args, rows| {
         let longs = if input == TimeUnit::Milliseconds && output == input {
             if zone == Zone::Utc {
                 match unit.fixed_millis() {

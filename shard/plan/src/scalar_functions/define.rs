@@ -6,6 +6,7 @@
 //!
 //! The text of what it takes is both the check and the error message: `substr takes (STRING, INT[, INT]), got (INT)`.
 
+use crate::datetime::{Resolution, Zone};
 use crate::error::{Error, Result};
 use crate::eval::value::into_array;
 use crate::function::{Datum, FunctionFlags, Kernel, ScalarFn, Signature};
@@ -213,7 +214,7 @@ impl ScalarFn for Function {
 
 struct Closure<F> {
     call: F,
-    step: Option<i64>,
+    resolution: Option<Resolution>,
 }
 
 impl<F> fmt::Debug for Closure<F> {
@@ -228,7 +229,11 @@ impl<F: Fn(&[Datum], usize) -> Result<ArrayRef> + Send + Sync> Kernel for Closur
     }
 
     fn step(&self) -> Option<i64> {
-        self.step
+        self.resolution?.step(None)
+    }
+
+    fn step_between(&self, min: i64, max: i64) -> Option<i64> {
+        self.resolution?.step(Some((min, max)))
     }
 }
 
@@ -255,7 +260,15 @@ pub fn stepped(
     step: Option<i64>,
     f: impl Fn(&[Datum], usize) -> Result<ArrayRef> + Send + Sync + 'static,
 ) -> Result<Arc<dyn Kernel>> {
-    Ok(Arc::new(Closure { call: f, step }))
+    Ok(Arc::new(Closure { call: f, resolution: step.map(|step| Resolution::new(step, Zone::Utc)) }))
+}
+
+/// As [`kernel`], for a function of a time that changes only so often.
+pub(super) fn of_time(
+    resolution: Resolution,
+    f: impl Fn(&[Datum], usize) -> Result<ArrayRef> + Send + Sync + 'static,
+) -> Result<Arc<dyn Kernel>> {
+    Ok(Arc::new(Closure { call: f, resolution: Some(resolution) }))
 }
 
 /// The types that the arguments are coerced to, by a text such as `STRING, INT[, INT]`.

@@ -3,6 +3,7 @@
 
 use super::define::{Function, Site, coerce, kernel, row_kernel};
 use super::json_path::Path;
+use super::json_path::scan::{Selector, needs_all_digits, plain_text};
 use super::shapes::build_texts;
 use crate::cast::{cast_array, shown};
 use crate::error::{Error, Result};
@@ -12,6 +13,7 @@ use crate::limits;
 use crate::scalar::Scalar;
 use crate::settings::Settings;
 use crate::types::Type;
+use arrow_array::builder::StringBuilder;
 use arrow_array::{Array, ArrayRef, BooleanArray, StringArray};
 use arrow_buffer::{NullBuffer, OffsetBuffer};
 use segfmt::DataType;
@@ -45,6 +47,7 @@ pub(super) fn register(r: &mut Registry) {
         many(s, Type::multi(DataType::String), true)
     }));
     add(Function::new("jsonpathexists", "JSON, STRING", Type::BOOLEAN, exists));
+    add(Function::new("jsonprune", "JSON, STRING...", Type::STRING, prune));
     add(Function::new("jsonextractkey", "JSON, STRING[, STRING]", Type::multi(DataType::String), keys));
     add(Function::typed(
         "jsonformat",
@@ -157,6 +160,7 @@ fn scalar(path: Path, ty: Type, default: Option<usize>) -> Result<Arc<dyn Kernel
     // jsonPathLong and jsonPathDouble also use their default for a value that is not a number.
     let lenient = default == Some(2) && ty.is_numeric();
     let takes_first = !path.is_definite() && !lenient && !matches!(ty, Type::STRING | Type::JSON);
+    let selector = Selector::of_value(&path);
     kernel(move |args, rows| {
         let v = Strings::of(&args[0])?;
         let default = match default {
@@ -174,21 +178,31 @@ fn scalar(path: Path, ty: Type, default: Option<usize>) -> Result<Arc<dyn Kernel
         let texts = build_texts(rows, |i| {
             // As of a document without the path.
             let Some(text) = v.get(i) else { return Ok(default.as_ref().and_then(|d| d.get(i)).map(Cow::Borrowed)) };
-            let root = match (parse(text), &default) {
-                (Ok(root), _) => root,
-                (Err(e), Some(default)) if !e.is_limit() => return Ok(default.get(i).map(Cow::Borrowed)),
-                (Err(e), _) => return Err(e),
+            let found = match selector.as_ref().and_then(|selector| selector.value(text)) {
+                Some(None | Some("null")) => None,
+                Some(Some(raw)) => match plain_text(raw, ty == Type::DOUBLE) {
+                    Some(plain) => Some(Cow::Borrowed(plain)),
+                    None if needs_all_digits(raw, ty) => Some(Cow::Borrowed(raw)),
+                    None => Some(Cow::Owned(text_for(&parse(raw)?, ty))),
+                },
+                None => {
+                    let root = match (parse(text), &default) {
+                        (Ok(root), _) => root,
+                        (Err(e), Some(default)) if !e.is_limit() => return Ok(default.get(i).map(Cow::Borrowed)),
+                        (Err(e), _) => return Err(e),
+                    };
+                    let found = path.read(&root)?;
+                    let found = match found.as_deref() {
+                        Some(Value::Array(matches)) if takes_first => matches.iter().find(|v| !v.is_null()),
+                        other => other.filter(|v| !v.is_null()),
+                    };
+                    found.map(|v| Cow::Owned(text_for(v, ty)))
+                }
             };
             let default = default.as_ref().and_then(|d| d.get(i));
-            let found = path.read(&root)?;
-            let found = match found.as_deref() {
-                Some(Value::Array(matches)) if takes_first => matches.iter().find(|v| !v.is_null()),
-                other => other.filter(|v| !v.is_null()),
-            };
             let is_number =
                 |text: &str| if ty.is_integer() { text.parse::<i64>().is_ok() } else { text.parse::<f64>().is_ok() };
-            let found =
-                found.map(|v| text_for(v, ty)).filter(|text| !lenient || is_number(text.trim())).map(Cow::Owned);
+            let found = found.filter(|text| !lenient || is_number(text.trim()));
             Ok(found.or(default.map(Cow::Borrowed)))
         })?;
         if ty == Type::STRING { Ok(texts) } else { cast_array(&texts, Type::STRING, ty, false) }
@@ -247,10 +261,33 @@ fn exists(site: &Site) -> Result<Arc<dyn Kernel>> {
         return kernel(|_, rows| Ok(nulls(Type::BOOLEAN, rows)));
     }
     let path = path_of(site)?;
+    let selector = Selector::of_value(&path);
     kernel(move |args, rows| {
         let v = Strings::of(&args[0])?;
-        let one = |i| v.get(i).map(|text| Ok(!path.find(&parse(text)?)?.is_empty())).transpose();
-        Ok(Arc::new((0..rows).map(one).collect::<Result<BooleanArray>>()?))
+        let exists = |text: &str| match selector.as_ref().and_then(|selector| selector.value(text)) {
+            Some(found) => Ok(found.is_some()),
+            None => Ok(!path.find(&parse(text)?)?.is_empty()),
+        };
+        Ok(Arc::new((0..rows).map(|i| v.get(i).map(exists).transpose()).collect::<Result<BooleanArray>>()?))
+    })
+}
+
+/// jsonPrune(json, path...): a document, usually smaller, in which these paths have the same values.
+fn prune(site: &Site) -> Result<Arc<dyn Kernel>> {
+    if site.any_null() {
+        return kernel(|_, rows| Ok(nulls(Type::STRING, rows)));
+    }
+    let paths = (1..site.args.len()).map(|at| Path::parse(site.literal(at, "a JSON path")?));
+    let Some(selector) = Selector::of_members(&paths.collect::<Result<Vec<_>>>()?) else {
+        return kernel(|args, rows| into_array(args[0].clone(), rows));
+    };
+    kernel(move |args, rows| {
+        let (v, mut pruned) = (Strings::of(&args[0])?, StringBuilder::with_capacity(rows, 0));
+        let (mut found, mut buffer) = (Vec::new(), String::new());
+        for row in 0..rows {
+            pruned.append_option(v.get(row).map(|text| selector.prune(text, &mut found, &mut buffer).unwrap_or(text)));
+        }
+        Ok(Arc::new(pruned.finish()))
     })
 }
 
@@ -260,11 +297,15 @@ pub(super) fn has_value(site: &Site) -> Result<Arc<dyn Kernel>> {
         return exists(site);
     }
     let path = path_of(site)?;
+    let selector = Selector::of_value(&path);
     row_kernel(
         site,
         Type::BOOLEAN,
         true,
         Box::new(move |row| {
+            if let Some(found) = selector.as_ref().and_then(|selector| selector.value(row.text(0))) {
+                return Ok(Scalar::Boolean(found.is_some_and(|raw| raw != "null")));
+            }
             let root = parse_or_null(row.text(0))?;
             Ok(Scalar::Boolean(!root.is_null() && path.read(&root)?.is_some_and(|value| !value.is_null())))
         }),

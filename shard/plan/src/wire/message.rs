@@ -48,6 +48,19 @@ pub(super) struct Rows {
     pub order: Vec<u8>,
     #[prost(uint64, optional, tag = "3")]
     pub limit: Option<u64>,
+    #[prost(message, optional, tag = "4")]
+    pub top_per_key: Option<TopPerKey>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct TopPerKey {
+    /// Records of [`Sort`]: the order, then the keys.
+    #[prost(bytes = "vec", tag = "1")]
+    pub columns: Vec<u8>,
+    #[prost(uint32, tag = "2")]
+    pub n: u32,
+    #[prost(bool, tag = "3")]
+    pub is_dense: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]

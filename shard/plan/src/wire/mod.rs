@@ -21,6 +21,7 @@ pub use batch::{decode_batches, encode_batches};
 use crate::error::{Error, Result};
 use crate::leaf::{AggregateCall, ColumnRef, LeafOptions, LeafPlan, Made, Output, SortKey};
 use crate::scalar::Scalar;
+use crate::top_per_key::TopPerKey;
 use message::{Budget, read, undecodable, write};
 use prost::Message;
 
@@ -43,12 +44,9 @@ pub fn encode_leaf(plan: &LeafPlan) -> Vec<u8> {
         Output::Rows { exprs, order, limit } => {
             rows = Some(message::Rows {
                 exprs: trees(exprs),
-                order: write(order.iter().map(|key| message::Sort {
-                    index: key.index,
-                    descending: key.descending,
-                    nulls_first: key.nulls_first,
-                })),
+                order: write(order.iter().map(encode_sort)),
                 limit: *limit,
+                top_per_key: plan.top_per_key().map(encode_top_per_key),
             });
         }
         Output::Groups { keys, aggregates, limit } => {
@@ -88,6 +86,29 @@ pub fn encode_leaf(plan: &LeafPlan) -> Vec<u8> {
         }),
     }
     .encode_to_vec()
+}
+
+fn encode_sort(key: &SortKey) -> message::Sort {
+    message::Sort { index: key.index, descending: key.descending, nulls_first: key.nulls_first }
+}
+
+fn decode_order(bytes: &[u8], budget: &mut Budget) -> Result<Vec<SortKey>> {
+    read(bytes, budget, |key: message::Sort, _| {
+        Ok(SortKey { index: key.index, descending: key.descending, nulls_first: key.nulls_first })
+    })
+}
+
+fn encode_top_per_key(top: &TopPerKey) -> message::TopPerKey {
+    let keys = top.keys.iter().map(|index| message::Sort { index: *index, ..Default::default() });
+    let columns = write([encode_sort(&top.order)].into_iter().chain(keys));
+    message::TopPerKey { columns, n: top.n as u32, is_dense: top.is_dense }
+}
+
+fn decode_top_per_key(top: message::TopPerKey, budget: &mut Budget) -> Result<TopPerKey> {
+    let columns = decode_order(&top.columns, budget)?;
+    let keys = columns.iter().skip(1).map(|key| key.index).collect();
+    let decoded = columns.first().and_then(|order| TopPerKey::new(keys, *order, top.n as usize, top.is_dense));
+    decoded.ok_or_else(|| Error::Plan("an encoded plan has an invalid top-N per key".into()))
 }
 
 /// The encoded form of one expression: equal for equal expressions only.
@@ -134,12 +155,12 @@ pub fn decode_leaf(bytes: &[u8]) -> Result<LeafPlan> {
     let trees = |bytes: &[u8], budget: &mut Budget| {
         read(bytes, budget, |tree: message::Tree, budget| expr::decode(&tree.nodes, budget))
     };
+    let top = plan.rows.as_mut().and_then(|rows| rows.top_per_key.take());
+    let top = top.map(|top| decode_top_per_key(top, budget)).transpose()?;
     let output = match (plan.rows, plan.groups) {
         (Some(rows), None) => Output::Rows {
             exprs: trees(&rows.exprs, budget)?,
-            order: read(&rows.order, budget, |key: message::Sort, _| {
-                Ok(SortKey { index: key.index, descending: key.descending, nulls_first: key.nulls_first })
-            })?,
+            order: decode_order(&rows.order, budget)?,
             limit: rows.limit,
         },
         (None, Some(groups)) => Output::Groups {
@@ -167,7 +188,7 @@ pub fn decode_leaf(bytes: &[u8]) -> Result<LeafPlan> {
     };
     let plan = LeafPlan { table: plan.table, columns, filter, output, options, made: Made::default() };
     plan.validate()?;
-    Ok(plan)
+    Ok(top.into_iter().fold(plan, LeafPlan::with_top_per_key))
 }
 
 /// The encoded parameters of a request.

@@ -12,8 +12,10 @@ use shard_plan::aggregate::minmax::MinMax;
 use shard_plan::aggregate::sum::{SumDouble, SumLong};
 use shard_plan::{AggregateCall, BoundExpr, Expr, Type};
 
+const THETA: &str = "distinctcountthetasketch";
+
 /// Aggregates whose state depends on the set of their values only.
-const OF_DISTINCT: [&str; 7] = [
+const OF_DISTINCT: [&str; 8] = [
     "distinctcount",
     "distinctcounthll",
     "distinctcounthllplus",
@@ -21,6 +23,7 @@ const OF_DISTINCT: [&str; 7] = [
     "distinctsum",
     "distinctavg",
     "distinctcountrawhll",
+    THETA,
 ];
 
 /// Aggregates that need to know how often each number occurs.
@@ -31,7 +34,7 @@ const OF_COUNTS: [&str; 6] =
 pub(crate) fn id_column(call: &AggregateCall) -> Option<usize> {
     let [argument] = call.args.as_slice() else { return None };
     if OF_COUNTS.contains(&call.function.as_str()) {
-        return column_of(argument).map(|(column, _)| column);
+        return column_of(argument).filter(|_| !argument.ty().multi).map(|(column, _)| column);
     }
     let wants_ids = matches!(call.function.as_str(), "min" | "max" | "anyvalue")
         || (OF_DISTINCT.contains(&call.function.as_str()) && call.params.is_empty());
@@ -51,6 +54,11 @@ pub(crate) fn takes_steps(call: &AggregateCall) -> bool {
     let function = call.function.as_str();
     matches!(function, "distinctcount" | "distinctcountbitmap" | "distinctsum" | "distinctavg")
         || OF_COUNTS.contains(&function)
+}
+
+/// Whether a sketch costs so much for each value that a small bitmap should remove the repeats first.
+pub(crate) fn takes_few_steps(call: &AggregateCall) -> bool {
+    call.function == THETA
 }
 
 /// Where the values come from in the segment at hand.

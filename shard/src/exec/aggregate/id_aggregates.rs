@@ -28,7 +28,7 @@ use shard_plan::aggregate::percentile::Percentiles;
 use shard_plan::aggregate::sum::{SumDouble, SumLong};
 use shard_plan::aggregate::totals::Compensated;
 use shard_plan::pair_set::Help;
-use shard_plan::{Accumulator, Error as PlanError, States, Type};
+use shard_plan::{Accumulator, AggregateCall, Error as PlanError, States, Type};
 use std::any::Any;
 use std::fmt;
 use std::ops::Range;
@@ -455,10 +455,11 @@ impl IdAggregate {
     }
 
     /// The numbers of values that only count, for an order by them; `None` for other aggregates.
-    pub fn count_of(&mut self, group: u32, rows: &Counts) -> Option<i64> {
+    pub fn count_of(&mut self, call: &AggregateCall, group: u32, rows: &Counts) -> Option<i64> {
         match &mut self.totals {
             Totals::Rows => Some(self.rows_of(group, rows) as i64),
-            Totals::Distinct { pairs, .. } => Some(pairs.count(group) as i64),
+            // Sums and sketches of distinct values hold the same pairs.
+            Totals::Distinct { pairs, .. } if call.function == "distinctcount" => Some(pairs.count(group) as i64),
             _ => None,
         }
     }

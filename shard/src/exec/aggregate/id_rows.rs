@@ -714,11 +714,14 @@ impl IdAggregate {
         };
         let args = &bound.args[index];
         let filter = bound.filters[index].as_ref();
-        let used = args.iter().chain(filter).flat_map(|e| e.columns()).map(|column| *column as usize);
+        let known: Vec<_> = args.iter().map(|arg| scratch.conditions.evaluate(arg, input, selection)).collect();
+        let others = args.iter().zip(&known).filter(|(_, known)| known.is_none()).map(|(arg, _)| arg);
+        let used = others.chain(filter).flat_map(|e| e.columns()).map(|column| *column as usize);
         let columns = decode::shared_columns(input, &selection.rows, used, scratch)?;
         let rows = selection.rows.len();
         let argument = |position| bound.argument(index, position, &columns, rows, &scratch.shared);
-        let args = (0..args.len()).map(argument).collect::<Result<Vec<_>>>()?;
+        let args = known.into_iter().enumerate().map(|(position, known)| known.map_or_else(|| argument(position), Ok));
+        let args = args.collect::<Result<Vec<_>>>()?;
         let filter = filter.map(|f| f.eval_filter_shared(&columns, rows, &scratch.shared)).transpose()?;
         if let ([column], None, true) = (&args[..], &filter, alone)
             && feed_double_total(input.simd, accumulator.as_mut(), column)

@@ -20,7 +20,8 @@ impl Own {
     pub fn of(column: usize, ids: &TableIds, segment: usize, input: &Input<'_>) -> Option<Own> {
         let bound = &input.columns[column];
         let sorted = !bound.nullable && bound.stored().is_some_and(|stored| stored.column().is_sorted());
-        if !sorted || !ids.is_apart(segment) {
+        // Rows that come once for each element do not come in order.
+        if !sorted || !ids.is_apart(segment) || input.elements.is_some() {
             return None;
         }
         let page = input.blocks[column].page()?.ids()?;

@@ -4,6 +4,7 @@ use crate::error::{Error, Result};
 use crate::exec::column::bound_column::BoundColumn;
 use crate::exec::column::chunks::ChunkCache;
 use crate::exec::column::computed::Bounded;
+use crate::exec::column::entry_conditions::EntryConditions;
 use crate::exec::column::frames;
 use crate::exec::column::input::Input;
 use crate::exec::column::room::Room;
@@ -162,6 +163,7 @@ pub(crate) struct Scratch {
     /// The plan's columns that aggregates have decoded for the current rows, and the subexpressions that they share.
     decoded: Vec<Option<ArrayRef>>,
     pub shared: SharedValues,
+    pub conditions: EntryConditions,
 }
 
 impl Scratch {

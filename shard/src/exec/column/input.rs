@@ -14,4 +14,6 @@ pub(crate) struct Input<'a> {
     /// Every row of the block passes, as its statistics say.
     pub all: bool,
     pub simd: Simd,
+    /// Set while rows come once for each element of a multi-value key: the key's number for each selected row.
+    pub elements: Option<&'a [u32]>,
 }

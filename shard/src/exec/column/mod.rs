@@ -24,6 +24,7 @@
 //! | `batches` | Blocking reads of a whole column |
 //! | `room` | Scratch buffers for column comparisons |
 //! | `entry_values` | Lazy evaluation of a function once per dictionary entry |
+//! | `entry_conditions` | Conditions in aggregate arguments, evaluated once per dictionary entry |
 //! | `answers` | Cache of predicate and function results per dictionary |
 //! | `ranks` | Order-preserving integer sort keys |
 //! | `read` | Blocking reads of rows by number |
@@ -41,6 +42,7 @@ mod decoded_entries;
 pub(crate) mod dictionary;
 pub(crate) mod dictionary_pages;
 pub(crate) mod directory;
+mod entry_conditions;
 pub(crate) mod entry_values;
 pub(crate) mod frames;
 pub(crate) mod gather;

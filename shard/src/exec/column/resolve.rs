@@ -5,7 +5,7 @@ use crate::exec::column::bound_column::BoundColumn;
 use crate::exec::column::decode::{self, Scratch};
 use crate::exec::column::dictionary::Dict;
 use crate::exec::column::read::fetch;
-use crate::source::{BlockColumn, ColumnHandle, ColumnKind, RowSource, virtual_column};
+use crate::source::{BlockColumn, ColumnHandle, ColumnKind, HIDDEN_PREFIX, RowSource, virtual_column};
 use arrow_array::ArrayRef;
 use shard_plan::cast::{can_cast, cast_array};
 use shard_plan::{ColumnRef, Error as PlanError, Scalar};
@@ -20,6 +20,9 @@ impl BoundColumn {
         host: &str,
     ) -> Result<BoundColumn> {
         let handle = found.or_else(|| virtual_column(&reference.name, source, host));
+        if handle.is_none() && reference.name.starts_with(HIDDEN_PREFIX) {
+            return Err(PlanError::Plan(format!("segment {} lacks column {}", source.name(), reference.name)).into());
+        }
         let ColumnHandle { ty, kind, has_nulls } = handle.unwrap_or_else(|| absent(reference));
         if ty != reference.ty && !can_cast(ty, reference.ty) {
             return Err(PlanError::Plan(format!(

@@ -19,6 +19,8 @@ const SPAN_MAX: i128 = 1 << 52;
 
 /// Widest steps that are told apart without a look at the remainder.
 const WIDE: i64 = 1 << 30;
+/// An expression is evaluated for at most this many empty steps between the values and the default.
+const GAP_MAX: u32 = 4096;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Steps {
@@ -53,8 +55,10 @@ impl Steps {
     pub fn new(data: DataType, span: Span, width: i64) -> Option<Steps> {
         let Span { ends: (min, max), default } = span;
         let Some(default) = default else { return Steps::between(data, (min, max), width) };
-        Steps::between(data, (min.min(default), max.max(default)), width).or_else(|| {
-            let near = Steps::between(data, (min, max), width).filter(|near| i128::from(near.count) < COUNT_MAX)?;
+        let near = Steps::between(data, (min, max), width).filter(|near| i128::from(near.count) < COUNT_MAX);
+        let is_close = |all: &Steps| width == 1 || near.as_ref().is_none_or(|near| all.count - near.count <= GAP_MAX);
+        Steps::between(data, (min.min(default), max.max(default)), width).filter(is_close).or_else(|| {
+            let near = near?;
             let number = if default < min { 0 } else { near.count };
             Some(Steps { count: near.count + 1, apart: Some(Apart { value: default, number }), ..near })
         })
@@ -75,6 +79,11 @@ impl Steps {
 
     pub fn len(&self) -> u32 {
         self.count
+    }
+
+    /// Whether a step holds several values.
+    pub fn are_wide(&self) -> bool {
+        self.width > 1
     }
 
     /// The step of each value. What a value gets that the table does not have means nothing.

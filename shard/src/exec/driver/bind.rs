@@ -29,7 +29,7 @@ use crate::exec::group_by::group_segment::GroupSegment;
 use crate::exec::group_by::keys::{KeyPlan, SegmentKeyPlanner, TableKeys};
 use crate::exec::query::request::LeafRequest;
 use crate::exec::star_tree::star_tree::{self, TreeChoice};
-use crate::exec::top_n::best_first::{first_key, sort_blocks};
+use crate::exec::top_n::best_first::{scan_order, sort_blocks};
 use crate::exec::top_n::late::Chosen;
 use crate::memory::Budget;
 use crate::rt::task::Slice;
@@ -427,6 +427,7 @@ impl Binder {
         match (&request.plan.output, &self.keys) {
             // Its records include the invalid rows.
             _ if self.valid_rows.is_some() => Ok(None),
+            (_, Some(keys)) if keys.iter().any(|key| key.elements().is_some()) => Ok(None),
             // Its states are of the stored types.
             _ if self.columns.iter().any(|column| column.original.is_some()) => Ok(None),
             (Output::Groups { aggregates, .. }, Some(keys)) if request.plan.options.use_star_tree && !self.combined => {
@@ -460,7 +461,7 @@ impl Binder {
         if kept.is_empty() && blocks > 0 {
             return self.pruned(request, || format!("the zone maps of all {blocks} blocks exclude the filter"));
         }
-        if let Some((column, key)) = first_key(&request.plan.output) {
+        if let Some((column, key)) = scan_order(&request.plan) {
             sort_blocks(&mut kept, &self.columns[column], &key);
         }
         Step::Bound(self.bound(filter, kept))

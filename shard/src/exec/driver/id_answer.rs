@@ -180,9 +180,9 @@ impl Answering {
         let index = index - bound.keys.len();
         let holder = self.groups.holder(index);
         let (aggregates, rows, segment) = self.groups.aggregates();
-        let aggregate = &mut aggregates[holder];
-        if groups.first().is_some_and(|g| aggregate.count_of(*g, rows).is_some()) {
-            let counts = groups.iter().map(|group| aggregate.count_of(*group, rows).map(ordered_i64));
+        let (aggregate, call) = (&mut aggregates[holder], bound.aggregates[index].call());
+        if groups.first().is_some_and(|g| aggregate.count_of(call, *g, rows).is_some()) {
+            let counts = groups.iter().map(|group| aggregate.count_of(call, *group, rows).map(ordered_i64));
             return Ok(Some(counts.map(|count| rank(count, descending, nulls_first)).collect()));
         }
         let values = ordered(&aggregate.finished(&segment, bound, index, groups, rows)?);

@@ -31,6 +31,9 @@ use std::sync::{Arc, Mutex, OnceLock};
 const CALLER_SEGMENTS: usize = 32;
 /// Up to this LIMIT without an order, the rows of other groups are dropped during the scan.
 const ANY_GROUPS_MAX: u64 = 4096;
+/// Lists of strings are large once the query has this much memory, or may hold so many ids that have to be decoded.
+const STRING_BYTES_MAX: u64 = 2 << 20;
+const STRING_IDS_MAX: u32 = 1 << 14;
 
 /// What the workers of one query share.
 pub(crate) struct Job {
@@ -48,6 +51,8 @@ pub(crate) struct Job {
     pub partial: bool,
     /// Its workers have threads of their own.
     pub offloaded: bool,
+    /// Some aggregate keeps a list of strings for each group.
+    pub has_string_lists: bool,
     pub segments: Slots,
     /// For an ordered LIMIT.
     pub best_first: Option<BestFirst>,
@@ -61,6 +66,8 @@ pub(crate) struct Job {
     /// Rows or groups towards an unordered limit.
     pub gathered: AtomicU64,
     pub scanned: AtomicU64,
+    /// Scanned rows that passed the filter.
+    pub matched: AtomicU64,
     /// A star-tree has answered a segment: it will answer others that have one.
     pub aggregated: AtomicBool,
     /// So have statistics.
@@ -119,6 +126,7 @@ impl Job {
             host: inner.host_name.clone(),
             since: inner.pool.bytes_read(),
             key_planner: Mutex::new(TableKeyPlanner::new(&prepared.output)),
+            has_string_lists: prepared.output.has_string_lists(),
             prepared,
             pass,
             partial,
@@ -131,6 +139,7 @@ impl Job {
             stop: AtomicBool::new(false),
             gathered: AtomicU64::new(0),
             scanned: AtomicU64::new(0),
+            matched: AtomicU64::new(0),
             aggregated: AtomicBool::new(false),
             answered: AtomicBool::new(false),
             failed: Mutex::new(None),
@@ -177,7 +186,7 @@ impl Job {
                 break;
             }
             if let keys::Step::Planned(keys) =
-                planner.step(&self.request, &self.registry, &self.dictionaries, &|| slice.expired())?
+                planner.step((&self.request, self.scope.left()), &self.registry, &self.dictionaries, &|| slice.expired())?
             {
                 let _ = self.key_plans.set(keys);
             } else if slice.expired() {
@@ -195,6 +204,16 @@ impl Job {
     /// Whether the groups are complete here, so that the answer may hold final values.
     pub fn finishes_groups(&self) -> bool {
         self.request.whole && !self.partial && self.request.plan.options.num_groups_limit.is_none()
+    }
+
+    /// Whether merging or sorting the aggregates' strings may take long.
+    pub fn has_many_strings(&self) -> bool {
+        let has_many_ids = || {
+            let table = self.key_plans.get().and_then(|plans| plans.table.as_ref());
+            let mut numbers = table.into_iter().flat_map(|table| table.arguments.iter().flatten());
+            self.matched.load(Ordering::Relaxed) > STRING_IDS_MAX.into() && numbers.any(|ids| ids.len() > STRING_IDS_MAX)
+        };
+        self.has_string_lists && (self.budget.own_bytes() > STRING_BYTES_MAX || !self.finishes_groups() && has_many_ids())
     }
 
     /// How many groups are enough for a LIMIT without an order.

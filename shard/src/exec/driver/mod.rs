@@ -8,6 +8,8 @@
 //! | `bind` | Resumable binding of a plan to a segment |
 //! | `scan` | The vectorized pipeline from filter to sink |
 //! | `fetch` | The same for the few rows that a key index found |
+//! | `per_key` | Top-N per key between the filter and the sink |
+//! | `movable` | Workers that leave their shard for long steps |
 //! | `piece` | A morsel: one block and its pages |
 //! | `read_ahead` | Prefetching for streamed segments |
 //! | `slots` | Progress of each segment |
@@ -31,8 +33,10 @@ mod group_output;
 mod helping;
 mod id_answer;
 mod job;
+mod movable;
 mod overflow;
 mod part_merge;
+mod per_key;
 mod piece;
 mod read_ahead;
 mod scan;

@@ -113,6 +113,6 @@ impl<'a> Input<'a> {
     pub fn of(piece: &'a Piece, simd: Simd) -> Input<'a> {
         let Piece { segment, columns, first_row, block, all, .. } = piece;
         let (blocks, first_row, block, all) = (columns, *first_row, *block, *all);
-        Input { columns: &segment.columns, blocks, first_row, block, all, simd }
+        Input { columns: &segment.columns, blocks, first_row, block, all, simd, elements: None }
     }
 }

@@ -13,6 +13,7 @@ use crate::exec::query::output::{BoundGroups, BoundOutput, places};
 use crate::kernels::{GROUP, Simd, count_ones};
 use arrow_array::ArrayRef;
 use shard_plan::BoundExpr;
+use shard_plan::eval::SharedValues;
 use shard_plan::sort::sort_indices;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -161,7 +162,12 @@ impl Worker {
         } else if ordered && !self.selection.rows.is_empty() {
             self.consume_selected()?;
         }
+        let last = self.pieces.front().is_none_or(|piece| piece.next >= piece.rows);
+        if last {
+            self.pass_candidates()?;
+        }
         job.scanned.fetch_add(rows as u64, Ordering::Relaxed);
+        job.matched.fetch_add(passed_all as u64, Ordering::Relaxed);
         self.stats.num_docs_scanned += passed_all as u64;
         if passed_all > 0 {
             let matched = &job.segments[segment.index].matched;
@@ -171,7 +177,6 @@ impl Worker {
             self.stats.num_entries_scanned_post_filter += (passed_all * self.output_columns.all.len()) as u64;
         }
         let nanos = started.elapsed().as_nanos() as u64;
-        let last = self.pieces.front().is_none_or(|piece| piece.next >= piece.rows);
         if let Sink::Top(top) = &mut self.sink
             && last
         {
@@ -299,11 +304,11 @@ impl Worker {
     /// Gives the passing rows of a vector to the sink.
     fn consume(&mut self, vector: Vector, mask: &selection::Mask) -> Result<()> {
         self.selection.set(Simd::get(), vector, mask);
-        self.consume_selected()
+        if self.rank_per_key()? { Ok(()) } else { self.consume_selected() }
     }
 
     /// Gives selected rows of the first piece to the sink.
-    fn consume_selected(&mut self) -> Result<()> {
+    pub(super) fn consume_selected(&mut self) -> Result<()> {
         self.keep_first()?;
         let job = self.job.clone();
         let Some(piece) = self.pieces.front_mut() else { return Ok(()) };
@@ -369,10 +374,13 @@ impl Worker {
 
     /// Evaluates the output for some rows of the plan's columns, and gives it to a sink of rows.
     pub(super) fn push_rows(&mut self, columns: &[ArrayRef], rows: usize, places: impl FnOnce() -> ArrayRef) -> Result<()> {
-        let job = &self.job;
+        let (job, shared) = (&self.job, SharedValues::default());
+        let evaluate = |exprs: &[BoundExpr]| {
+            exprs.iter().map(|e| e.eval_shared(columns, rows, &shared)).collect::<Result<Vec<_>, _>>()
+        };
         match (&mut self.sink, job.output()) {
             (Sink::Rows { batches }, BoundOutput::Rows { exprs, limit, .. }) => {
-                let mut values = exprs.iter().map(|e| e.eval(columns, rows)).collect::<Result<Vec<_>, _>>()?;
+                let mut values = evaluate(exprs)?;
                 let mut kept = rows;
                 if let Some(limit) = limit {
                     // What others have gathered counts too: enough is enough, whoever has it.
@@ -393,7 +401,7 @@ impl Worker {
                 batches.push((values, kept));
             }
             (Sink::Top(top), BoundOutput::Rows { exprs, .. }) => {
-                let mut values = exprs.iter().map(|e| e.eval(columns, rows)).collect::<Result<Vec<_>, _>>()?;
+                let mut values = evaluate(exprs)?;
                 values.push(places());
                 top.push(&values)?;
             }

@@ -2,6 +2,7 @@
 
 use crate::error::{Error, Result};
 use crate::exec::driver::job::{Job, Reply, Task};
+use crate::exec::driver::movable::Movable;
 use crate::exec::driver::worker::Worker;
 use crate::exec::filter::lookups::Lookups;
 use crate::exec::query::instance::instantiate;
@@ -30,7 +31,11 @@ const CALLER_ALONE: Duration = Duration::from_millis(3);
 
 impl Job {
     fn work(&self, worker: Box<Worker>) -> Box<dyn Work> {
-        if self.offloaded { Box::new(Offloaded::new(worker)) } else { worker }
+        match (self.offloaded, self.has_string_lists) {
+            (true, _) => Box::new(Offloaded::new(worker)),
+            (false, true) => Box::new(Movable::new(worker)),
+            (false, false) => worker,
+        }
     }
 }
 
@@ -195,7 +200,7 @@ impl Shards {
         let scope = {
             // A constant that takes too long only prunes nothing.
             let _limit = WorkLimit::new(SETUP_WORK_MAX);
-            Arc::new(Scope::of(&mut request, more, &self.inner.registry, self.key_indexes())?)
+            Arc::new(Scope::of(&mut request, more, self)?)
         };
         let first = if scope.is_fetch() { None } else { late::first_pass(&request) };
         let task = Task { request, scope, pass: Pass::Only, partial };
@@ -226,7 +231,7 @@ impl Shards {
         let (started, mut enlisted) = (Instant::now(), false);
         loop {
             let progress = run_here(worker, inner.caller_time);
-            if progress != Progress::Again {
+            if progress != Progress::Again || worker.needs_thread() {
                 return Ok((enlisted, progress));
             }
             let callers = inner.callers.at_work();

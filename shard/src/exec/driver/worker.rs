@@ -22,6 +22,7 @@ use crate::exec::query::errand::Leaving;
 use crate::exec::query::output::BoundOutput;
 use crate::exec::query::request::LeafStats;
 use crate::exec::star_tree::tree_scan::{TreeScan, TreeStep};
+use crate::exec::top_n::per_key::PerKey;
 use crate::io::NumaNode;
 use crate::lock;
 use crate::memory;
@@ -114,6 +115,7 @@ pub(crate) struct Worker {
     pub(super) fetch: Option<Box<Fetch>>,
     pub(super) sink: Sink,
     pub(super) expression_cutoff: ExpressionCutoff,
+    pub(super) per_key: Option<Box<PerKey>>,
     pub(super) selection: Selection,
     pub(super) scratch: Scratch,
     pub(super) stats: LeafStats,
@@ -137,6 +139,8 @@ pub(crate) struct Worker {
     pub(super) hashed_rows: u64,
     /// The answer's groups are finished.
     pub(super) finished: bool,
+    /// It does not run on a shard, so its steps may be long.
+    pub(super) has_thread: bool,
 }
 
 impl Worker {
@@ -147,7 +151,13 @@ impl Worker {
             BoundOutput::Groups(bound) => Sink::Groups { merge: Box::new(job.group_merge(bound)), ids: None },
         };
         let (slow, is_grouped) = (job.output().is_slow(), matches!(job.output(), BoundOutput::Groups(_)));
+        let per_key = match job.output() {
+            BoundOutput::Rows { exprs, .. } if !job.scope.is_fetch() => PerKey::of(&job.request.plan, exprs)?,
+            _ => None,
+        };
         Ok(Worker {
+            per_key: per_key.map(Box::new),
+            has_thread: job.offloaded,
             state: if is_grouped && !job.scope.is_fetch() { State::Keys } else { State::Next },
             fetch: job.scope.is_fetch().then(Box::default),
             pieces: VecDeque::new(),
@@ -183,6 +193,11 @@ impl Worker {
         self.bind_first = self.fetch.is_none();
     }
 
+    /// Whether it has to leave its shard before the next step.
+    pub(super) fn needs_thread(&self) -> bool {
+        !self.has_thread && self.job.has_many_strings()
+    }
+
     fn advance(&mut self, slice: &Slice<'_>) -> Result<Progress> {
         let mut now = Instant::now();
         loop {
@@ -190,6 +205,9 @@ impl Worker {
                 return Ok(self.leave_failed());
             }
             self.job.request.check(self.job.scanned.load(Ordering::Relaxed), now)?;
+            if self.needs_thread() {
+                return Ok(Progress::Again);
+            }
             if self.is_crowded() {
                 self.state = State::Overflow { empty: false };
             }
@@ -198,7 +216,7 @@ impl Worker {
                 self.job.budget.check(self.operator())?;
             }
             let evaluates = matches!(self.state, State::Keys | State::Bind(..) | State::Scan | State::Fetch);
-            let _limit = (evaluates && !self.job.offloaded).then(|| StepLimit::new(now));
+            let _limit = (evaluates && !self.has_thread).then(|| StepLimit::new(now));
             match &mut self.state {
                 State::Keys => match self.job.plan_keys(slice)? {
                     true => self.state = State::Next,

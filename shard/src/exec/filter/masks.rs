@@ -195,22 +195,25 @@ pub(crate) fn set_bits(mask: &mut Mask, from: usize, to: usize) {
 
 pub(crate) fn list_mask(page: &Page<'_>, test: &IdTest, all: bool, vector: Vector, mask: &mut Mask) -> u64 {
     let (Some(lists), Some(ids)) = (page.lists(), page.ids()) else { return missing(mask) };
-    let (first, last) = (lists.range(vector.start).start, lists.range(vector.start + vector.len - 1).end);
-    let mut values = vec![0; last - first];
-    ids.decode(first..last, &mut values);
-    for i in 0..vector.len {
-        let word = &mut mask[i / 64];
-        if *word >> (i % 64) & 1 == 0 {
-            continue;
-        }
-        let range = lists.range(vector.start + i);
-        let mut elements = values[range.start - first..range.end - first].iter();
-        let passes = if all { elements.all(|id| test.contains(*id)) } else { elements.any(|id| test.contains(*id)) };
-        if !passes {
-            *word &= !(1 << (i % 64));
-        }
+    let mut offsets = Vec::new();
+    lists.offsets(vector.start..vector.start + vector.len, &mut offsets);
+    let (first, last) = (offsets[0] as usize, offsets[vector.len] as usize);
+    // A running count of the elements that decide their row: those that pass, or with `all` those that fail.
+    let mut counts = vec![0; last - first + 1];
+    let values = &mut counts[1..];
+    ids.decode(first..last, values);
+    let mut count = 0;
+    for value in values {
+        count += u32::from(test.contains(*value) != all);
+        *value = count;
     }
-    values.len() as u64
+    let count_at = |offset: &u32| counts[*offset as usize - first];
+    for (word, rows) in mask.iter_mut().zip((0..vector.len).step_by(64)) {
+        let offsets = &offsets[rows..=vector.len.min(rows + 64)];
+        let decided = offsets.windows(2).map(|ends| count_at(&ends[0]) != count_at(&ends[1]));
+        *word &= decided.enumerate().fold(0, |passed, (row, decided)| passed | u64::from(decided != all) << row);
+    }
+    (last - first) as u64
 }
 
 pub(crate) fn int_mask(

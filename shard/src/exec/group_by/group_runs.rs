@@ -14,7 +14,7 @@ pub(super) const LONG: usize = 8;
 fn page<'a>(key: &KeyPlan, input: &'a Input<'_>) -> Option<&'a IdPage<'a>> {
     let (column, numbers) = match key {
         KeyPlan::Ids { column, numbers, .. } | KeyPlan::Mapped { column, numbers, .. } => (*column, numbers),
-        KeyPlan::Constant(_) => return None,
+        KeyPlan::Elements { .. } | KeyPlan::Constant(_) => return None,
     };
     let bound = &input.columns[column];
     let nulls = bound.nulls.is_some() && bound.stored().is_none_or(|s| s.column().null_count(input.block) > 0);

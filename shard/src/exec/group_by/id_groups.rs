@@ -5,6 +5,7 @@
 //! segment and from worker to worker; else they are merged by value when their segment ends.
 
 mod assign;
+mod elements;
 mod hand_over;
 
 use crate::error::Result;
@@ -99,6 +100,7 @@ pub(crate) struct IdGroups {
     /// Rows so far that are not in `rows` yet, where each segment counts them for itself.
     of_segment: Option<SegmentCounts>,
     nulls: Vec<u32>,
+    lists: elements::Lists,
 }
 
 impl IdGroups {
@@ -194,6 +196,7 @@ impl IdGroups {
             small: SmallSums::default(),
             of_segment: None,
             nulls: Vec::new(),
+            lists: elements::Lists::default(),
         };
         made.plan_small();
         if let [KeyPlan::Ids { numbers: Numbers::Table(table), .. }] = &*made.keys
@@ -412,6 +415,11 @@ impl IdGroups {
         scratch.forget_rows();
         if self.is_alone() {
             return self.add_alone(bound, input, selection, scratch);
+        }
+        if input.elements.is_none()
+            && let Some((column, numbers)) = self.keys.iter().find_map(KeyPlan::elements)
+        {
+            return self.add_elements((column, &numbers.clone()), bound, input, selection, scratch);
         }
         self.added_rows += selection.rows.len();
         if selection.dense && self.assign_runs(input, selection) {

@@ -4,13 +4,13 @@
 //! segment to segment. Otherwise they hold for one segment, whose groups are merged by value when it ends.
 
 use crate::error::{Error, Result};
-use crate::exec::aggregate::feed::{id_column, takes_steps};
+use crate::exec::aggregate::feed::{id_column, takes_few_steps, takes_steps};
 use crate::exec::column::bound_column::{BoundColumn, substitute};
 use crate::exec::column::input::Input;
 use crate::exec::column::loads::{column_ids, column_steps};
 use crate::exec::column::nulls::{may_be_null, null_places};
 use crate::exec::column::selection::Selection;
-use crate::exec::column::steps::Steps;
+use crate::exec::column::steps::{Span, Steps};
 use crate::exec::expr::{EVALUATED, at_column};
 use crate::exec::group_by::id_groups::possible;
 use crate::exec::query::global_dictionary::GlobalDictionaries;
@@ -22,6 +22,7 @@ use crate::kernels::Simd;
 use crate::kernels::lookup::lookup;
 use arrow_array::{ArrayRef, UInt32Array};
 use arrow_buffer::{BooleanBuffer, NullBuffer};
+use segfmt::value::from_ordered_i64;
 use segfmt::{IdPage, IntPage, PageValues, Physical};
 use shard_plan::group::GroupTable;
 use shard_plan::{BoundExpr, ColumnRef, Error as PlanError, Expr, Output, Registry, Scalar};
@@ -32,6 +33,10 @@ use std::sync::Arc;
 const ENTRIES_MAX: u32 = 1 << 20;
 /// A function of a text with more entries is evaluated for those that groups have in the end: few, where few rows pass the filter.
 const ENTRIES_AT_ONCE: u32 = 1 << 13;
+/// The same for a time that is formatted once for each step.
+const FORMATTED_AT_ONCE: u32 = 1 << 10;
+/// The most (group, value) pairs of a bitmap in front of a sketch.
+const SKETCH_PAIRS_MAX: u64 = 1 << 24;
 /// Most steps of a column of integers that has a dictionary but no numbers of its own yet.
 const STEPS_FOR_NOW: u32 = 1 << 20;
 /// So few groups are cheap to merge by value.
@@ -56,15 +61,29 @@ pub(crate) enum KeyPlan {
         map: Option<Arc<[u32]>>,
         values: ArrayRef,
     },
+    /// The elements of a multi-value dictionary column. The number after the last is NULL, which an empty list has too.
+    Elements {
+        column: usize,
+        numbers: Numbers,
+    },
     Constant(Scalar),
 }
 
 impl KeyPlan {
+    /// The column and the numbers of a multi-value key.
+    pub fn elements(&self) -> Option<(usize, &Numbers)> {
+        match self {
+            KeyPlan::Elements { column, numbers } => Some((*column, numbers)),
+            _ => None,
+        }
+    }
+
     /// Distinct numbers of the key.
     pub fn radix(&self) -> u64 {
         match self {
             KeyPlan::Ids { numbers, nullable, .. } => u64::from(numbers.len()) + u64::from(*nullable),
             KeyPlan::Mapped { values, .. } => values.len() as u64,
+            KeyPlan::Elements { numbers, .. } => u64::from(numbers.len()) + 1,
             KeyPlan::Constant(_) => 1,
         }
         .max(1)
@@ -104,6 +123,10 @@ impl KeyPlan {
     ) -> Option<&[u32]> {
         let (column, numbers) = match self {
             KeyPlan::Constant(_) => return None,
+            KeyPlan::Elements { .. } => {
+                input.elements.expect("rows come with their elements").clone_into(out);
+                return None;
+            }
             KeyPlan::Ids { column, numbers, .. } | KeyPlan::Mapped { column, numbers, .. } => (*column, numbers),
         };
         null_places(input, &[column], selection, nulls);
@@ -147,6 +170,10 @@ impl KeyPlan {
         match self {
             KeyPlan::Constant(value) => Ok(shard_plan::repeat(value, ids.len())?),
             KeyPlan::Mapped { values, .. } => Ok(shard_plan::gather::take(values, &UInt32Array::from(ids.to_vec()))?),
+            KeyPlan::Elements { column, numbers } => {
+                let (safe, nulls) = without_null(ids, numbers.len());
+                numbers.values(&columns[*column], &safe, nulls)
+            }
             KeyPlan::Ids { column, numbers, function, .. } => {
                 let (safe, nulls) = without_null(ids, numbers.len());
                 let values = numbers.values(&columns[*column], &safe, nulls)?;
@@ -171,7 +198,9 @@ impl KeyPlan {
     /// The column and its global dictionary, if the key uses one.
     fn dictionary(&self) -> Option<(usize, Arc<TableIds>)> {
         match self {
-            KeyPlan::Ids { column, numbers, .. } | KeyPlan::Mapped { column, numbers, .. } => {
+            KeyPlan::Ids { column, numbers, .. }
+            | KeyPlan::Mapped { column, numbers, .. }
+            | KeyPlan::Elements { column, numbers } => {
                 Some((*column, numbers.table()?.clone()))
             }
             KeyPlan::Constant(_) => None,
@@ -247,15 +276,19 @@ pub(crate) enum Begun {
     Later,
 }
 
-/// Begins to plan one key. `numbers` gives those of a column, of which steps of the width given are told apart, and whether it
-/// may be NULL.
+/// Begins to plan one key. `numbers` gives those of a column that tell the key's values apart, whether it may be NULL, and
+/// whether they are still being made.
 pub(crate) fn begin(
     expr: &Expr,
     request: &LeafRequest,
     registry: &Registry,
-    numbers: impl FnOnce(usize, i64) -> Result<(Option<Numbers>, bool, bool)>,
+    numbers: impl FnOnce(usize, &BoundExpr) -> Result<(Option<Numbers>, bool, bool)>,
 ) -> Result<Begun> {
-    if expr.ty().multi {
+    let lists = || match &request.plan.output {
+        Output::Groups { keys, .. } => keys.iter().filter(|key| key.ty().multi).count(),
+        Output::Rows { .. } => 0,
+    };
+    if expr.ty().multi && (!matches!(expr, Expr::Column { .. }) || lists() > 1) {
         return Ok(Begun::ByValue);
     }
     let bound = BoundExpr::bind(expr, registry, &request.params)?;
@@ -265,14 +298,28 @@ pub(crate) fn begin(
     let Some(column) = bound.single_column().map(|c| c as usize).filter(|_| bound.is_deterministic()) else {
         return Ok(Begun::ByValue);
     };
-    let (numbers, nullable, later) = numbers(column, bound.step())?;
+    // A function of a list is no function of its entries.
+    if request.plan.columns[column].ty.multi != expr.ty().multi {
+        return Ok(Begun::ByValue);
+    }
+    let (numbers, nullable, later) = numbers(column, &bound)?;
     let Some(numbers) = numbers else { return Ok(if later { Begun::Later } else { Begun::ByValue }) };
+    if expr.ty().multi {
+        // NULL stands in for the first entry when values are decoded.
+        return Ok(if numbers.len() > 0 { Begun::Key(KeyPlan::Elements { column, numbers }) } else { Begun::ByValue });
+    }
     if matches!(expr, Expr::Column { .. }) {
         return Ok(Begun::Key(KeyPlan::Ids { column, numbers, nullable, function: None }));
     }
     // A LIMIT on groups counts each key once, and without a filter there is a row for each entry.
     let filtered = request.plan.filter.is_some() && matches!(request.plan.output, Output::Groups { limit: None, .. });
-    if filtered && is_string(request, column) && numbers.len() > ENTRIES_AT_ONCE {
+    let at_once = match &numbers {
+        Numbers::Steps(steps) if steps.are_wide() && expr.ty().data.physical() == Physical::Var => FORMATTED_AT_ONCE,
+        Numbers::Steps(steps) if steps.are_wide() => ENTRIES_AT_ONCE,
+        _ if is_string(request, column) => ENTRIES_AT_ONCE,
+        _ => u32::MAX,
+    };
+    if filtered && numbers.len() > at_once {
         return Ok(Begun::Key(KeyPlan::Ids { column, numbers, nullable, function: Some(Arc::new(bound)) }));
     }
     if numbers.len() > ENTRIES_MAX || u64::from(numbers.len()) > request.snapshot.rows().max(1024) {
@@ -341,6 +388,22 @@ fn is_string(request: &LeafRequest, column: usize) -> bool {
     request.plan.columns[column].ty.data.physical() == Physical::Var
 }
 
+/// Steps of an integer column within which `key` has one value. They cover only the segments that are `left` to scan.
+fn steps_of(request: &LeafRequest, left: &[u32], column: usize, key: Option<&BoundExpr>) -> Result<Option<Numbers>> {
+    let (snapshot, column) = (&request.snapshot, &request.plan.columns[column]);
+    let Some(mut span) = snapshot.numberings.span(snapshot, column)? else { return Ok(None) };
+    let Some(key) = key else { return Ok(Steps::new(column.ty.data, span, 1).map(Numbers::Steps)) };
+    if left.len() < snapshot.segments.len() {
+        let bounds = snapshot.bounds.of(snapshot, column)?;
+        let ends = left.iter().map(|segment| bounds[*segment as usize]).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)));
+        let ends = ends.map(|(min, max)| (from_ordered_i64(min).max(span.ends.0), from_ordered_i64(max).min(span.ends.1)));
+        span = Span { ends: ends.filter(|(min, max)| min <= max).unwrap_or(span.ends), ..span };
+    }
+    // The least value stands for its step, so a default below the others need not be in the range.
+    let width = key.step_between(span.ends.0, span.ends.1.max(span.default.unwrap_or(i64::MIN)));
+    Ok(Steps::new(column.ty.data, span, width).map(Numbers::Steps))
+}
+
 impl TableKeyPlanner {
     pub fn new(output: &BoundOutput) -> TableKeyPlanner {
         TableKeyPlanner { combined: output.combined(), ..TableKeyPlanner::default() }
@@ -348,7 +411,7 @@ impl TableKeyPlanner {
 
     pub fn step(
         &mut self,
-        request: &LeafRequest,
+        (request, left): (&LeafRequest, &[u32]),
         registry: &Registry,
         global: &GlobalDictionaries,
         expired: &dyn Fn() -> bool,
@@ -363,12 +426,7 @@ impl TableKeyPlanner {
         }
         let numbered =
             |column: usize| request.snapshot.numberings.of(global, &request.snapshot, &plan.columns[column], expired);
-        let steps = |column: usize, width: i64| {
-            let column = &plan.columns[column];
-            let span = request.snapshot.numberings.span(&request.snapshot, column)?;
-            let steps = span.and_then(|span| Steps::new(column.ty.data, span, width));
-            Ok::<_, Error>(steps.map(Numbers::Steps))
-        };
+        let steps = |column: usize, key: Option<&BoundExpr>| steps_of(request, left, column, key);
         while let Some(expr) = keys.get(self.keys.len()) {
             if let Some(mut eval) = self.eval.take() {
                 let numbers = eval.numbers.clone();
@@ -391,12 +449,16 @@ impl TableKeyPlanner {
             } else {
                 // Whether segments may have numbers for the key that the table has not.
                 let mut local = false;
-                let begun = begin(expr, request, registry, |column, step| {
-                    let nulls = plan.columns[column].nulls;
+                let begun = begin(expr, request, registry, |column, key| {
+                    let (nulls, key) = (plan.columns[column].nulls, Some(key).filter(|_| !matches!(expr, Expr::Column { .. })));
                     Ok(match numbered(column) {
+                        Numbered::Here(ids) if key.is_some() && ids.len() > ENTRIES_AT_ONCE => {
+                            let fewer = steps(column, key)?.filter(|steps| steps.len() < ids.len() / 4);
+                            (fewer.or(Some(Numbers::Table(ids))), nulls, false)
+                        }
                         Numbered::Here(ids) => (Some(Numbers::Table(ids)), nulls, false),
                         without @ (Numbered::No | Numbered::NotYet) => {
-                            let steps = steps(column, step)?;
+                            let steps = steps(column, key)?;
                             // Many groups are quicker by the numbers of a dictionary, whose making this would put off for ever.
                             let most = if matches!(without, Numbered::No) { u32::MAX } else { STEPS_FOR_NOW };
                             let steps = steps.filter(|steps| steps.len() <= most);
@@ -441,7 +503,12 @@ impl TableKeyPlanner {
             let column = id_column(call);
             let numbers = match column.map(&numbered) {
                 Some(Numbered::Here(ids)) => Some(Numbers::Table(ids)),
-                Some(Numbered::No) if takes_steps(call) => column.map(|column| steps(column, 1)).transpose()?.flatten(),
+                Some(Numbered::No) if takes_steps(call) => column.map(|column| steps(column, None)).transpose()?.flatten(),
+                Some(Numbered::No) if takes_few_steps(call) => {
+                    let pairs = |steps: &Numbers| possible(&keys).and_then(|groups| groups.checked_mul(steps.len().into()));
+                    let steps = column.map(|column| steps(column, None)).transpose()?.flatten();
+                    steps.filter(|steps| pairs(steps).is_some_and(|pairs| pairs <= SKETCH_PAIRS_MAX))
+                }
                 Some(Numbered::No | Numbered::NotYet) | None => None,
                 Some(Numbered::Later) => return Ok(Step::Again),
             };
@@ -468,7 +535,7 @@ impl TableKeyPlanner {
 
     /// The keys whose numbers tell their values apart.
     fn encoded(&mut self) -> Vec<Option<KeyPlan>> {
-        let is_encoded = |key: &KeyPlan| !key.repeats() && !matches!(key, KeyPlan::Constant(_));
+        let is_encoded = |key: &KeyPlan| !key.repeats() && !matches!(key, KeyPlan::Constant(_) | KeyPlan::Elements { .. });
         std::mem::take(&mut self.keys).into_iter().map(|key| key.filter(is_encoded)).collect()
     }
 
@@ -524,7 +591,7 @@ impl SegmentKeyPlanner {
             } else {
                 let expr = substitute(expr, columns);
                 let begun = begin(&expr, request, registry, |column, _| {
-                    let numbers = columns[column].single_dict().map(|dict| Numbers::Segment(dict.len()));
+                    let numbers = columns[column].has_dict().map(|dict| Numbers::Segment(dict.len()));
                     Ok((numbers, columns[column].nullable, false))
                 })?;
                 match begun {

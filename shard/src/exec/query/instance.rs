@@ -2,10 +2,10 @@
 //!
 //! A value that a column is only compared with stays a parameter, so most lookups need no copy.
 
-use crate::exec::expr::{ordered_column, rewrite};
+use crate::exec::expr::{ordered_column, rewrite, rewrite_output};
 use crate::exec::query::prepared::{Prepared, expressions};
 use crate::{lock, memory};
-use shard_plan::{AggregateCall, Expr, LeafPlan, Output, Scalar, cast_scalar};
+use shard_plan::{Expr, LeafPlan, Scalar, cast_scalar};
 use std::sync::{Arc, Mutex};
 
 /// The last copy is kept for the next query unless a value has more elements or bytes.
@@ -94,25 +94,14 @@ impl Template {
 
 fn copy_of(plan: &LeafPlan, params: &[Scalar]) -> LeafPlan {
     let one = |expr: &Expr| rewrite(expr, &|part| with_value(part, params));
-    let all = |exprs: &[Expr]| exprs.iter().map(one).collect();
-    let output = match &plan.output {
-        Output::Rows { exprs, order, limit } => Output::Rows { exprs: all(exprs), order: order.clone(), limit: *limit },
-        Output::Groups { keys, aggregates, limit } => {
-            let call = |call: &AggregateCall| AggregateCall {
-                args: all(&call.args),
-                filter: call.filter.as_ref().map(one),
-                ..call.clone()
-            };
-            Output::Groups { keys: all(keys), aggregates: aggregates.iter().map(call).collect(), limit: *limit }
-        }
-    };
+    let output = rewrite_output(&plan.output, &|part| with_value(part, params));
     let term = |part: &Expr| match part {
         Expr::And(_) | Expr::Or(_) | Expr::Not(_) => None,
         _ => Some(if is_compared(part) { part.clone() } else { one(part) }),
     };
     let filter = plan.filter.as_ref().map(|filter| rewrite(filter, &term));
     let (table, columns, options) = (plan.table.clone(), plan.columns.clone(), plan.options.clone());
-    LeafPlan { table, columns, filter, output, options, made: Default::default() }
+    LeafPlan { table, columns, filter, output, options, made: plan.made.clone() }
 }
 
 /// What replaces a parameter, or an expression that the planner would have written differently for a literal.

@@ -16,6 +16,7 @@
 //! | `bounds` | Segment pruning by minimum and maximum |
 //! | `key_index` | The segments and rows of each value of a lookup column |
 //! | `key_lookup` | The use of a key index for a filter |
+//! | `hidden_columns` | Frequent JSON paths, stored as columns |
 //! | `layout` | What snapshots of the same segments share |
 //! | `scope` | The segments and rows that a query reads |
 //! | `quota` | Memory limits of the node's caches |
@@ -24,6 +25,7 @@ pub(crate) mod bounds;
 pub(crate) mod decimals;
 pub(crate) mod errand;
 pub(crate) mod global_dictionary;
+pub(crate) mod hidden_columns;
 pub(crate) mod inputs;
 pub(crate) mod instance;
 pub(crate) mod key_index;

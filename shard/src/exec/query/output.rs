@@ -60,6 +60,12 @@ impl BoundGroups {
         })
     }
 
+    /// Whether some aggregate keeps a list of strings for each group.
+    fn has_string_lists(&self) -> bool {
+        let mut states = self.aggregates.iter().flat_map(BoundAggregate::state_fields);
+        states.any(|field| matches!(field.data_type(), ArrowType::List(item) if is_variable_width(item.data_type())))
+    }
+
     /// Whether all arguments and aggregate states are numbers, so that a row or a group has a small fixed size.
     pub fn has_fixed_width_states(&self) -> bool {
         let mut states = self.aggregates.iter().flat_map(BoundAggregate::state_fields);
@@ -74,7 +80,9 @@ impl BoundOutput {
         let bind = |e: &Expr| BoundExpr::bind_named(e, registry, params, &names);
         Ok(match &plan.output {
             Output::Rows { exprs, order, limit } => {
-                let exprs = exprs.iter().map(bind).collect::<Result<Vec<_>, _>>()?;
+                let shared = SharedExprs::find(exprs)?;
+                let exprs = exprs.iter().map(|e| BoundExpr::bind_shared(e, registry, params, &names, &shared));
+                let exprs = exprs.collect::<Result<Vec<_>, _>>()?;
                 if let Some(key) = order.iter().find(|k| k.index as usize >= exprs.len()) {
                     return Err(
                         PlanError::Plan(format!("a sort key names value {} of {}", key.index, exprs.len())).into()
@@ -133,6 +141,10 @@ impl BoundOutput {
             BoundOutput::Groups(groups) => groups.combined.clone(),
             BoundOutput::Rows { .. } => None,
         }
+    }
+
+    pub fn has_string_lists(&self) -> bool {
+        matches!(self, BoundOutput::Groups(groups) if groups.has_string_lists())
     }
 
     /// What a column of the answer is called.

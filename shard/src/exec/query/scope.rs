@@ -2,10 +2,11 @@
 
 use crate::error::Result;
 use crate::exec::query::bounds;
-use crate::exec::query::key_index::KeyIndexes;
+use crate::exec::query::hidden_columns::PathUse;
 use crate::exec::query::key_lookup::{self, Found, Span, Wanted};
 use crate::exec::query::output::row_of;
 use crate::exec::query::request::{LeafRequest, LeafStats, TableSnapshot};
+use crate::rt::Shards;
 use crate::source::SegmentHandle;
 use arrow_array::ArrayRef;
 use arrow_array::cast::AsArray;
@@ -50,17 +51,14 @@ pub(crate) struct Scope {
     /// The plan's column whose key index was used.
     pub key: Option<usize>,
     wanted: Option<Wanted>,
+    paths: Option<PathUse>,
 }
 
 impl Scope {
     /// For the segments of the request's snapshot followed by those of `more`. A scan finds its segments in the snapshot
-    /// that this leaves in the request.
-    pub fn of(
-        request: &mut LeafRequest,
-        more: Vec<Arc<TableSnapshot>>,
-        registry: &Registry,
-        indexes: &KeyIndexes,
-    ) -> Result<Scope> {
+    /// that this leaves in the request, and may get another plan.
+    pub fn of(request: &mut LeafRequest, more: Vec<Arc<TableSnapshot>>, shards: &Shards) -> Result<Scope> {
+        let (registry, indexes) = (&*shards.inner.registry, shards.key_indexes());
         let mut parts = more;
         parts.insert(0, request.snapshot.clone());
         parts.retain(|part| !part.segments.is_empty());
@@ -82,7 +80,8 @@ impl Scope {
             Some(found) if can_fetch(&found, &request.plan, &parts) => Access::Fetch { parts, found },
             found => scan(request, &parts, found.as_ref(), registry)?,
         };
-        Ok(Scope { totals, access, key, wanted })
+        let paths = matches!(access, Access::Scan { .. }).then(|| PathUse::of(request, shards)).flatten();
+        Ok(Scope { totals, access, key, wanted, paths })
     }
 
     pub fn is_fetch(&self) -> bool {
@@ -124,8 +123,9 @@ impl Scope {
         Arc::new(places.as_primitive::<Int64Type>().unary::<_, Int64Type>(ordinal))
     }
 
-    /// Counts a finished query towards the key index that it lacked.
+    /// Counts a finished query towards the key index and the hidden columns that it lacked.
     pub fn finished(&self, stats: &LeafStats) {
+        self.paths.iter().for_each(|paths| paths.finished(stats));
         let Some(wanted) = &self.wanted else { return };
         let cost = match &self.access {
             Access::Fetch { found, .. } => found.rows.unwrap_or(0) * FETCHED_ROW_COST,

@@ -110,7 +110,7 @@ impl Numbering {
     fn survey(&self, snapshot: &TableSnapshot, column: &ColumnRef) -> Option<Survey> {
         *self.survey.get_or_init(|| {
             let sources = snapshot.segments.iter().map(|segment| segment.source());
-            Survey::of(sources, &column.name, column.ty).filter(|survey| survey.has_dictionary() && !column.ty.multi)
+            Survey::of(sources, &column.name, column.ty).filter(Survey::has_dictionary)
         })
     }
 }
@@ -155,8 +155,8 @@ impl Numberings {
     /// Whether a segment is older than the column.
     pub fn is_absent_anywhere(&self, snapshot: &TableSnapshot, name: &str) -> bool {
         let lacks = |segment: &Arc<SegmentHandle>| match segment.segment() {
-            Some(file) => file.column(name).is_none(),
-            None => segment.source().column(name).is_none(),
+            Some(file) if file.column(name).is_some() => false,
+            _ => segment.source().column(name).is_none(),
         };
         *self.column(name).absent.get_or_init(|| snapshot.segments.iter().any(lacks))
     }

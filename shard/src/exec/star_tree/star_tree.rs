@@ -180,7 +180,7 @@ fn conditions(filter: &Node, columns: &[BoundColumn], out: &mut Vec<DimensionTes
 /// The column whose ids a key is made of.
 pub(crate) fn key_column(key: &KeyPlan) -> Option<usize> {
     match key {
-        KeyPlan::Ids { column, .. } | KeyPlan::Mapped { column, .. } => Some(*column),
+        KeyPlan::Ids { column, .. } | KeyPlan::Mapped { column, .. } | KeyPlan::Elements { column, .. } => Some(*column),
         KeyPlan::Constant(_) => None,
     }
 }

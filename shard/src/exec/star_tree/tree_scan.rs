@@ -149,7 +149,7 @@ impl TreeScan {
             };
             let bound = &segment.columns[column];
             let (numbers, map) = match plan {
-                KeyPlan::Ids { numbers, .. } => (numbers.clone(), None),
+                KeyPlan::Ids { numbers, .. } | KeyPlan::Elements { numbers, .. } => (numbers.clone(), None),
                 KeyPlan::Mapped { numbers, map, .. } => (numbers.clone(), map.clone()),
                 KeyPlan::Constant(_) => continue,
             };

@@ -7,7 +7,7 @@ use crate::exec::query::bounds::{Bounds, key};
 use crate::exec::query::request::{LeafRequest, TableSnapshot};
 use arrow_array::ArrayRef;
 use shard_plan::eval::value::scalar_at;
-use shard_plan::{ColumnRef, Expr, Output, SortKey};
+use shard_plan::{ColumnRef, Expr, LeafPlan, Output, SortKey};
 
 /// The column that an ordered LIMIT over rows goes by first, and how.
 pub(crate) fn first_key(output: &Output) -> Option<(usize, SortKey)> {
@@ -15,6 +15,15 @@ pub(crate) fn first_key(output: &Output) -> Option<(usize, SortKey)> {
     let key = order.first()?;
     match &exprs[key.index as usize] {
         Expr::Column { index, ty } if !ty.multi => Some((*index as usize, *key)),
+        _ => None,
+    }
+}
+
+/// The column whose best values a scan should meet first: that of an ordered LIMIT, or of a top-N per key.
+pub(crate) fn scan_order(plan: &LeafPlan) -> Option<(usize, SortKey)> {
+    let (Some(top), Output::Rows { exprs, .. }) = (plan.top_per_key(), &plan.output) else { return first_key(&plan.output) };
+    match exprs[top.order.index as usize] {
+        Expr::Column { index, .. } => Some((index as usize, top.order)),
         _ => None,
     }
 }
@@ -32,9 +41,9 @@ pub(crate) struct BestFirst {
 }
 
 impl BestFirst {
-    /// `None` unless rows are ordered by a column, and limited.
+    /// `None` without a [`scan_order`].
     pub fn new(request: &LeafRequest) -> Result<Option<BestFirst>> {
-        let Some((column, key)) = first_key(&request.plan.output) else { return Ok(None) };
+        let Some((column, key)) = scan_order(&request.plan) else { return Ok(None) };
         let column = request.plan.columns[column].clone();
         let bounds = request.snapshot.bounds.of(&request.snapshot, &column)?;
         Ok(Some(BestFirst { key, column, bounds }))
@@ -65,10 +74,12 @@ impl BestFirst {
 
 /// Brings the blocks of a segment into the order of the best value that each may have.
 pub(crate) fn sort_blocks(blocks: &mut [(u32, bool)], column: &BoundColumn, key: &SortKey) {
-    let Some(stored) = column.stored() else { return };
-    blocks.sort_by_cached_key(|(block, _)| {
-        let zone = stored.column().zone(*block, column.row_set());
-        let nulls = key.nulls_first && column.nullable && zone.null_count > 0;
-        if nulls { 0 } else { place((zone.min, zone.max), key) }
-    });
+    blocks.sort_by_cached_key(|(block, _)| best_place(*block, column, key));
+}
+
+/// Where the best value of a block comes at the earliest.
+pub(crate) fn best_place(block: u32, column: &BoundColumn, key: &SortKey) -> Option<u64> {
+    let zone = column.stored()?.column().zone(block, column.row_set());
+    let nulls = key.nulls_first && column.nullable && zone.null_count > 0;
+    Some(if nulls { 0 } else { place((zone.min, zone.max), key) })
 }

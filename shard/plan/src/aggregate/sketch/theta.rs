@@ -13,6 +13,8 @@ use crate::row::{Row, bytes};
 use crate::scalar::Scalar;
 use crate::settings::Settings;
 use crate::types::Type;
+use arrow_array::cast::AsArray;
+use arrow_array::types::Int64Type;
 use datasketches::common::ResizeFactor;
 use datasketches::theta::{
     CompactThetaSketch, ThetaANotB, ThetaIntersection, ThetaSketch, ThetaSketchBuilder, ThetaUnion, ThetaUnionBuilder,
@@ -211,6 +213,14 @@ impl State for Sketches {
             Some(sketch) => part.merge(sketch),
             None => part.add(row),
         })
+    }
+
+    fn add_rows(&mut self, row: &Row, rows: &[u32]) -> Result<()> {
+        let ([part], Some(longs)) = (&mut self.parts[..], row.columns[0].as_primitive_opt::<Int64Type>()) else {
+            return rows.iter().try_for_each(|index| self.add(&Row { index: *index as usize, ..*row }));
+        };
+        rows.iter().for_each(|index| part.values.update(Item::Long(longs.value(*index as usize))));
+        Ok(())
     }
 
     fn merge(&mut self, state: &Row) -> Result<()> {

@@ -3,6 +3,7 @@
 
 mod filter;
 mod parse;
+pub(super) mod scan;
 
 use crate::error::Result;
 use crate::limits;

@@ -202,6 +202,7 @@ impl IdGroups {
     pub fn by_value(&self) -> Vec<(usize, usize)> {
         let keys = self.keys.iter().filter_map(|key| match key {
             KeyPlan::Ids { column, numbers: Numbers::Segment(_), .. }
+            | KeyPlan::Elements { column, numbers: Numbers::Segment(_) }
             | KeyPlan::Mapped { column, numbers: Numbers::Segment(_), .. } => Some((*column, self.len())),
             _ => None,
         });

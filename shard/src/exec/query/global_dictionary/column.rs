@@ -5,7 +5,8 @@ use super::dictionary::{Dictionary, SegmentMap, Source, address};
 use super::{Context, Request};
 use crate::error::Result;
 use crate::exec::expr::is_identical;
-use crate::source::SegmentHandle;
+use crate::source::encode::type_of;
+use crate::source::{HIDDEN_PREFIX, SegmentHandle};
 use crate::{lock, memory};
 use segfmt::ColumnSpec;
 use shard_plan::{ColumnRef, Error as PlanError, Scalar, Type};
@@ -37,12 +38,14 @@ pub(crate) struct Survey {
 }
 
 impl Survey {
-    /// `None` if a segment is streamed or has another type.
+    /// `None` if a segment is streamed, has another type, or lacks a hidden column, which it may still get.
     pub fn of<'a>(sources: impl IntoIterator<Item = &'a Source>, name: &str, ty: Type) -> Option<Survey> {
         let mut survey = Survey::default();
         for source in sources {
             let (column, rows) = (source.column(name), source.rows());
-            if source.is_streamed() || column.as_ref().is_some_and(|column| column.ty != ty) {
+            if source.is_streamed()
+                || column.as_ref().map_or_else(|| name.starts_with(HIDDEN_PREFIX), |column| column.ty != ty)
+            {
                 return None;
             }
             if let Some(entries) = column.as_ref().and_then(cardinality) {
@@ -114,7 +117,7 @@ impl GlobalColumn {
     }
 
     fn ty(&self) -> Type {
-        Type::single(self.spec.data_type)
+        type_of(&self.spec)
     }
 
     fn current(&self) -> Option<Arc<Dictionary>> {

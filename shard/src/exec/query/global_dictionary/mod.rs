@@ -94,7 +94,7 @@ impl GlobalDictionaries {
         all
     }
 
-    /// The entry for a single-value column of the table that has these segments.
+    /// The entry for a column of the table that has these segments.
     pub fn column(&self, segments: &[Arc<SegmentHandle>], column: &ColumnRef) -> Arc<GlobalColumn> {
         let mut incarnations: Vec<u64> = segments.iter().map(|segment| segment.key().table_incarnation).collect();
         incarnations.dedup();
@@ -176,7 +176,12 @@ fn spec(column: &ColumnRef) -> ColumnSpec {
         Scalar::Bytes(v) => Value::Bytes(v.to_vec()),
         Scalar::Null(_) | Scalar::List(..) => Value::default_null(data, false),
     };
-    ColumnSpec { encoding: EncodingHint::Dictionary, default_null, ..ColumnSpec::new(&column.name, data) }
+    ColumnSpec {
+        encoding: EncodingHint::Dictionary,
+        default_null,
+        multi_value: column.ty.multi,
+        ..ColumnSpec::new(&column.name, data)
+    }
 }
 
 impl Shards {
