@@ -5,6 +5,7 @@ mod slt;
 
 use crate::playground::Playground;
 use serde_json::{Value, json};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 const SERVERS: [&str; 3] = ["server-1", "server-2", "server-3"];
 
@@ -75,14 +76,17 @@ fn servers_send_groups_and_only_those_that_a_top_n_needs() {
     let cluster = Playground::up(1, 1, 3);
     // `page` has a few frequent values, one of them NULL, and 30,000 rare ones. `burst` is frequent only in the first
     // segment, and its value "b0" loses its lead through negative amounts in the others.
-    let rows = csv("id,few,page,burst,amount", 60_000, |id| {
+    let rows = csv("id,few,page,burst,amount,x,y", 60_000, |id| {
         let page = match id.trailing_zeros() {
             0 => format!("rare-{id}"),
             2 => String::new(),
             zeros => format!("top-{zeros}"),
         };
         let burst = if id < 5000 || id % 10_000 == 0 { format!("b{}", id % 5) } else { format!("a{id}") };
-        format!("{id},{},{page},{burst},{}", id % 10, if id > 0 && id % 10_000 == 0 { -600 } else { 9 - id as i64 % 5 })
+        let amount = if id > 0 && id % 10_000 == 0 { -600 } else { 9 - id as i64 % 5 };
+        // These do not compress, so the bytes of a response show how many groups it has.
+        let [x, y] = [0, 1].map(|seed| BuildHasherDefault::<DefaultHasher>::new().hash_one((seed, id)) as i64);
+        format!("{id},{},{page},{burst},{amount},{x},{y}", id % 10)
     });
     load(&cluster, "t", json!({}), &rows, 10_000);
 
@@ -101,10 +105,12 @@ fn servers_send_groups_and_only_those_that_a_top_n_needs() {
         ("id", "count(*) DESC LIMIT 3", 2, false),
     ] {
         // HAVING turns every top-N pushdown off.
-        let sql = |having| format!("SELECT {keys}, count(*), avg(id) FROM t GROUP BY {keys} {having} ORDER BY {order}");
+        let columns = format!("{keys}, count(*), avg(id), max(x), max(y)");
+        let sql = |having| format!("SELECT {columns} FROM t GROUP BY {keys} {having} ORDER BY {order}");
         let (expected, _, all_bytes) = measure(&cluster, &sql("HAVING count(*) > 0"));
         let (rows, requests, bytes) = measure(&cluster, &sql(""));
-        assert_eq!((rows, requests, bytes * 10 < all_bytes), (expected, 3 * rounds, trimmed), "{}", sql(""));
+        let context = format!("{bytes} of {all_bytes} bytes: {}", sql(""));
+        assert_eq!((rows, requests, bytes * 10 < all_bytes), (expected, 3 * rounds, trimmed), "{context}");
     }
     let (rows, _, bytes) = measure(&cluster, "SELECT count(*) FROM t GROUP BY id % 15000 LIMIT 2");
     assert_eq!((rows, bytes < 10_000), (json!([[4], [4]]), true));

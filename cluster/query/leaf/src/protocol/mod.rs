@@ -5,6 +5,7 @@
 
 mod batch;
 mod columns;
+mod compression;
 mod offsets;
 mod request;
 mod response;
@@ -16,7 +17,10 @@ pub use offsets::{BEHIND, MinOffsets, PartitionOffsets, UNCHECKED};
 pub use request::{
     AggregateMode, EncodedPlan, ExecuteHeader, ExecuteRequest, PartitionRead, decode_params, encode_params,
 };
-pub use response::{ConsumingStats, ResponseDecoder, Summary, encode_failure, encode_response, encode_response_at};
+pub use response::{
+    ConsumingStats, ResponseDecoder, Summary, encode_compressed_response, encode_failure, encode_response,
+    encode_response_at,
+};
 
 use bytes::{Buf, BufMut, Bytes};
 use cluster_base::rpc::Method;

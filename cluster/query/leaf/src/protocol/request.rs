@@ -74,18 +74,29 @@ impl ExecuteRequest {
         if self.header.partitions.is_empty() {
             return self.encode();
         }
-        let (flags, offsets) = ([u8::from(min.may_fail_over)], offsets::encode(&min.offsets));
+        self.encode_all(min, false)
+    }
+
+    /// Earlier versions ignore `accepts_compression`.
+    pub fn encode_all(&self, min: &MinOffsets, accepts_compression: bool) -> Bytes {
+        let (flags, offsets) = ([min.may_fail_over, accepts_compression].map(u8::from), offsets::encode(&min.offsets));
         join_sections(&[&to_json(&self.header), &self.plan, &self.params, &flags, &offsets])
     }
 
-    pub fn decode_with(mut frame: Bytes) -> Result<(ExecuteRequest, MinOffsets), Failure> {
+    pub fn decode_with(frame: Bytes) -> Result<(ExecuteRequest, MinOffsets), Failure> {
+        ExecuteRequest::decode_all(frame).map(|(request, min, _)| (request, min))
+    }
+
+    /// Also returns whether the caller accepts a compressed response.
+    pub fn decode_all(mut frame: Bytes) -> Result<(ExecuteRequest, MinOffsets, bool), Failure> {
         let header = next_json(&mut frame)?;
         let request = ExecuteRequest { header, plan: next_section(&mut frame)?, params: next_section(&mut frame)? };
         if frame.is_empty() {
-            return Ok((request, MinOffsets::default()));
+            return Ok((request, MinOffsets::default(), false));
         }
-        let may_fail_over = next_section(&mut frame)?.first() == Some(&1);
-        Ok((request, MinOffsets::new(offsets::decode(&next_section(&mut frame)?)?, may_fail_over)))
+        let flags = next_section(&mut frame)?;
+        let [may_fail_over, accepts_compression] = [0, 1].map(|at| flags.get(at) == Some(&1));
+        Ok((request, MinOffsets::new(offsets::decode(&next_section(&mut frame)?)?, may_fail_over), accepts_compression))
     }
 }
 

@@ -1,6 +1,6 @@
 //! The response: Arrow batches in frames of bounded size. It is complete only with its summary.
 
-use super::{Failure, PartitionOffsets, join_sections, malformed, next_json, next_section, offsets};
+use super::{Failure, PartitionOffsets, compression, join_sections, malformed, next_json, next_section, offsets};
 use arrow_array::RecordBatch;
 use bytes::Bytes;
 use cluster_base::rpc::to_json;
@@ -90,10 +90,23 @@ pub fn encode_response_at(
     summary: Option<Summary>,
     offsets: &[(u32, ReadOffset)],
 ) -> Result<Vec<Bytes>, Failure> {
-    let payload = match batches.first() {
-        Some(first) => wire::encode_batches(&first.schema(), batches)?,
-        None => Vec::new(),
-    };
+    Ok(frames(&payload(batches)?, summary, offsets))
+}
+
+/// Like [`encode_response_at`], for a request that accepts compression.
+pub fn encode_compressed_response(
+    batches: &[RecordBatch],
+    summary: Option<Summary>,
+    offsets: &[(u32, ReadOffset)],
+) -> Result<Vec<Bytes>, Failure> {
+    Ok(frames(&compression::compress(payload(batches)?), summary, offsets))
+}
+
+fn payload(batches: &[RecordBatch]) -> shard_plan::Result<Vec<u8>> {
+    batches.first().map_or(Ok(Vec::new()), |first| wire::encode_batches(&first.schema(), batches))
+}
+
+fn frames(payload: &[u8], summary: Option<Summary>, offsets: &[(u32, ReadOffset)]) -> Vec<Bytes> {
     let mut chunks = payload.chunks(CHUNK_BYTES);
     let rest = chunks.next_back().unwrap_or_default();
     let last = if summary.is_some() && !offsets.is_empty() {
@@ -101,7 +114,7 @@ pub fn encode_response_at(
     } else {
         join_sections(&[&to_json(&Header::End(summary)), rest])
     };
-    Ok(chunks.map(|chunk| join_sections(&[&to_json(&Header::Chunk), chunk])).chain([last]).collect())
+    chunks.map(|chunk| join_sections(&[&to_json(&Header::Chunk), chunk])).chain([last]).collect()
 }
 
 pub fn encode_failure(failure: Failure) -> Bytes {
@@ -127,7 +140,7 @@ impl ResponseDecoder {
             Header::Chunk => Ok((Vec::new(), None)),
             Header::End(summary) if self.pending.is_empty() => Ok((Vec::new(), summary)),
             Header::End(summary) => {
-                let payload = std::mem::take(&mut self.pending);
+                let payload = compression::decompress(std::mem::take(&mut self.pending))?;
                 Ok((wire::decode_batches(&payload, payload.len()).map_err(malformed)?, summary))
             }
         }

@@ -18,7 +18,7 @@ use crate::execution::leaves::{LeafContext, only_reads};
 use crate::execution::operators::Operator;
 use crate::execution::run_above;
 use crate::execution::shared::physical_plan;
-use crate::functions::batch_memory::{self, BATCH_ROWS, batch_rows};
+use crate::functions::batch_memory::{self, BATCH_ROWS, TOO_WIDE, batch_rows};
 use crate::functions::watch::WatchPlan;
 use crate::optimizer::parameters::with_values;
 use crate::plan::{Body, Explain, LeafQuery, Plan, Planned};
@@ -80,10 +80,10 @@ pub async fn execute(
         if !forced && let Some(result) = local::run_inline(&planned.plan, &planned, &runner, context).await {
             return Ok(result);
         }
-        run_above::parallelism(&planned.options)?;
+        let partitions = run_above::parallelism(&planned.options)?;
         let params = if planned.plan.params.is_empty() { Arc::from([]) } else { planned.params.clone() };
         let query = Query { plan: &planned.plan, params, leaves, runner: &runner, cluster, sessions, context, forced };
-        match Box::pin(query.run()).await {
+        match Box::pin(query.run(partitions)).await {
             Ok(Some(result)) => {
                 return explained(&planned, QueryResult { reduce_nanos: nanos_since(started), ..result }, started);
             }
@@ -152,7 +152,7 @@ struct DistributedPlan {
 
 impl Query<'_> {
     /// `None` leaves the query to the broker. No row reaches the client before the end, so an attempt can be repeated.
-    async fn run(&self) -> Result<Option<QueryResult>> {
+    async fn run(&self, mut partitions: Option<usize>) -> Result<Option<QueryResult>> {
         let scans: Vec<_> = self.leaves.iter().map(|query| &*query.leaf).collect();
         let (mut may_lose_a_server, mut may_broadcast) = (true, true);
         let (batch_rows, mut sizes) = (Arc::new(AtomicUsize::new(BATCH_ROWS)), None);
@@ -167,19 +167,26 @@ impl Query<'_> {
                 None => Arc::new(self.measure(&assignment).await?),
             };
             let known = sizes.insert(known).clone();
-            let plan = self.place(assignment.clone(), known, batch_rows.load(Ordering::Relaxed), may_broadcast).await?;
+            let mut plan =
+                self.place(assignment.clone(), known, batch_rows.load(Ordering::Relaxed), may_broadcast).await?;
             if !plan.joins.iter().any(|join| self.forced || join.is_large) {
                 return Ok(None);
             }
+            plan.setup.partitions = partitions;
             let rows = plan.setup.batch_rows;
             let is_broadcast = |strategy| matches!(strategy, Strategy::BroadcastLeft | Strategy::BroadcastRight);
             let broadcasts = plan.joins.iter().any(|join| is_broadcast(join.strategy));
             match self.attempt(plan, &assignment, batch_rows.clone()).await {
                 Err(_) if batch_rows.load(Ordering::Relaxed) < rows => {}
                 Err(error) if is_lost(&error) && may_lose_a_server => may_lose_a_server = false,
-                // The width of strings is a guess.
-                Err(error) if error.code == ErrorCode::ServerResourceLimitExceeded && broadcasts => {
-                    may_broadcast = false;
+                // Only one thread can tell which batch size is needed.
+                Err(error) if partitions != Some(1) && error.message.contains(TOO_WIDE) => partitions = Some(1),
+                // The width of strings is a guess, and one partition needs less than several.
+                Err(error)
+                    if error.code == ErrorCode::ServerResourceLimitExceeded
+                        && (broadcasts || partitions != Some(1)) =>
+                {
+                    (may_broadcast, partitions) = (false, Some(1));
                 }
                 outcome => return outcome.map(Some),
             }
@@ -224,6 +231,7 @@ impl Query<'_> {
                 batch_rows: batch_rows(),
                 measured: leaves.context.measured,
                 engine: protocol::engine()?,
+                partitions: None,
             };
             let mut placement = Placement {
                 stages: Stages::new(&setup),

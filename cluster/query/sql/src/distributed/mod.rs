@@ -24,6 +24,7 @@ mod cluster;
 mod codec;
 mod coordinator;
 mod operators;
+mod parallel;
 mod partitioning;
 mod placement;
 mod protocol;

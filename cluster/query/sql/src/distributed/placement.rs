@@ -324,8 +324,9 @@ impl Placement<'_> {
         {
             return self.aggregate(node, groups, input);
         }
-        if let Some(sort) = node.downcast_ref::<SortExec>().filter(|_| has_join) {
-            let sorted = self.stages.gather(with_inputs(node, vec![input.plan])?, Location::Servers)?;
+        let portable = crate::execution::window::unpacked(node);
+        if let Some(sort) = portable.downcast_ref::<SortExec>().filter(|_| has_join) {
+            let sorted = self.stages.gather(with_inputs(&portable, vec![input.plan])?, Location::Servers)?;
             let merged = SortPreservingMergeExec::new(sort.expr().clone(), sorted).with_fetch(sort.fetch());
             return Ok(Placed::on_broker(Arc::new(merged), size));
         }

@@ -37,6 +37,14 @@ pub(super) struct Setup {
     pub batch_rows: usize,
     pub measured: bool,
     pub engine: String,
+    /// The partitions of a server's tasks. `None` leaves them to the server.
+    #[serde(default = "one_partition")]
+    pub partitions: Option<usize>,
+}
+
+/// An older broker would not start again if several partitions fail.
+fn one_partition() -> Option<usize> {
+    Some(1)
 }
 
 /// Differs between nodes that might read a plan differently, or send equal keys to different servers.

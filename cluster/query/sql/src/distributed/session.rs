@@ -1,4 +1,4 @@
-//! The tasks of one query on one node. They share a thread and a memory budget, and end together.
+//! The tasks of one query on one node. They share their threads and a memory budget, and end together.
 //!
 //! This takes the place of datafusion-distributed's `Worker`, whose cache frees a cancelled task's memory at no set time.
 
@@ -6,6 +6,7 @@ use super::Node;
 use super::cluster::{Call, Network, ServerScans};
 use super::codec::Codec;
 use super::operators::StateScans;
+use super::parallel::in_parallel;
 use super::protocol::{self, CHUNK_BYTES, Report, Request, Setup};
 use crate::context::ExecuteContext;
 use crate::error::{Result, SqlError, external, from_datafusion};
@@ -13,8 +14,9 @@ use crate::execution::execute::LeafRunner;
 use crate::execution::join::chosen;
 use crate::execution::leaves::LeafContext;
 use crate::execution::pool::BudgetPool;
+use crate::execution::run_above::PARALLELISM_MAX;
 use crate::execution::{operators, run_above};
-use crate::functions::batch_memory::batch_rows;
+use crate::functions::batch_memory::{allows_threads, batch_rows};
 use crate::functions::watch::{self, WatchPlan};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -68,12 +70,14 @@ pub(super) struct Session {
     leaves: Arc<LeafContext>,
     scans: Arc<StateScans>,
     codec: Codec,
+    /// Of each task that a broker sends. As many threads serve the session.
+    pub partitions: usize,
     pub context: Arc<TaskContext>,
     /// This node's task of each stage. `None` once the session has ended.
     tasks: signal::Sender<Option<BTreeMap<usize, Node>>>,
     /// Why a plan could not be delivered. Those who read that stage would wait forever.
     failure: signal::Sender<Option<SqlError>>,
-    /// Frames on their way. They are freed here, because the query's memory meter counts what this thread allocates.
+    /// Frames on their way. They are freed here, because the query's memory meter counts what its threads allocate.
     sent: Mutex<Vec<Bytes>>,
 }
 
@@ -113,6 +117,9 @@ impl Session {
         let codec = Codec { registry: context.registry.clone() };
         let params = shard_plan::wire::decode_params(&setup.params)?.into();
         let scans = Arc::new(StateScans { runner: runner.clone(), stats: Mutex::default() });
+        let usual = run_above::partitions_max(runner.cores(), context.budget.limit());
+        let partitions =
+            if allows_threads() { setup.partitions.unwrap_or(usual).clamp(1, PARALLELISM_MAX as usize) } else { 1 };
         let leaves = Arc::new(LeafContext::new(runner, context).with_params(params));
         Ok(Running(Arc::new_cyclic(|session| {
             let config = run_above::config(&leaves)
@@ -133,6 +140,7 @@ impl Session {
                 leaves,
                 scans,
                 codec,
+                partitions,
             }
         })))
     }
@@ -154,6 +162,9 @@ impl Session {
             match call {
                 Call::Plan => {
                     let plan = self.codec.decode(&request.plan, &self.context).and_then(chosen);
+                    let spread =
+                        |plan: Node| if self.partitions > 1 { in_parallel(&plan, self.partitions) } else { Ok(plan) };
+                    let plan = plan.and_then(spread);
                     plan.and_then(|plan| self.add_task(request.stage as usize, plan)).map_err(failed)?;
                 }
                 Call::Rows => self.send_rows(&request, &reply).await.map_err(failed)?,

@@ -5,12 +5,13 @@ use super::protocol::{self, Request, Setup};
 use super::session::{Job, Role, Session, failed};
 use crate::context::ExecuteContext;
 use crate::error::{Result, SqlError};
+use crate::execution::workers;
 use crate::functions::{batch_memory, watch};
 use bytes::Bytes;
 use cluster_types::ErrorCode;
 use cluster_types::sync::lock;
 use datafusion::logical_expr::LogicalPlan;
-use futures::future::{AbortHandle, abortable};
+use futures::future::{AbortHandle, FutureExt, abortable};
 use futures::stream::{self, BoxStream, StreamExt};
 use prost::Message;
 use std::collections::HashMap;
@@ -60,8 +61,14 @@ impl Sessions {
                 let _registration = registration;
                 batch_memory::start(&LogicalPlan::default(), context.budget.limit()).map_err(failed)?;
                 batch_memory::limit_rows(setup.batch_rows);
+                let cores = scans.cores();
                 let session = Session::start(setup, Role::Server(scans), network, context)?;
-                Ok(session.0.clone().serve(jobs).await)
+                let (partitions, serving) = (session.0.partitions, session.0.clone().serve(jobs));
+                if partitions == 1 {
+                    return Ok(serving.await);
+                }
+                let ended = workers::run(partitions, cores.max(partitions), serving.map(Ok)).await?;
+                Ok(ended.unwrap_or_else(|| SqlError::execution(batch_memory::TOO_WIDE)))
             }))
         };
         match start() {

@@ -2,7 +2,7 @@
 
 use crate::error::{SqlError, external};
 use crate::execution::inline::{History, LEAF_ROWS_MAX};
-use crate::execution::leaves::LeafContext;
+use crate::execution::leaves::{LeafContext, only_reads};
 use crate::execution::scan::Scan;
 use crate::execution::shared_state::SharedState;
 use crate::optimizer::estimate::{Estimate, UNKNOWN_ROWS};
@@ -26,6 +26,7 @@ use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Par
 use futures::stream;
 use shard_plan::eval::key_set::KeySet;
 use shard_plan::memory::Reservation;
+use shard_plan::top_per_key::TopPerKey;
 use shard_plan::{Expr as Ir, LeafPlan, Output, Scalar, Type};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -189,6 +190,30 @@ impl LeafExec {
         };
         let whole = reduce.limit.is_none() && reduce.offset == 0;
         (whole && matches!(column, Ir::Column { ty, .. } if !ty.multi)).then(|| column.clone())
+    }
+
+    /// Which of the leaf's expressions is column `index`, if every row of the scan reaches this operator.
+    pub fn output_position(&self, index: usize) -> Option<u32> {
+        let reduce = &self.query().reduce;
+        let index = self.projection.as_ref().map_or(Some(index), |kept| kept.get(index).copied())?;
+        match reduce.output.get(index)? {
+            Ir::Column { index, .. } if only_reads(reduce) => Some(*index),
+            _ => None,
+        }
+    }
+
+    pub fn in_partitions(&self, partitions: usize) -> DfResult<Arc<dyn ExecutionPlan>> {
+        let partitions = if self.query().reduce.order.is_empty() { partitions } else { 1 };
+        Ok(Arc::new(LeafExec::try_new(self.table.clone(), self.projection.clone(), partitions)?))
+    }
+
+    pub fn with_top_per_key(&self, top: TopPerKey) -> LeafExec {
+        let LeafQuery { number, leaf, reduce, types } = self.query();
+        let leaf = Arc::new(LeafPlan::clone(leaf).with_top_per_key(top));
+        let query = Arc::new(LeafQuery { number: *number, leaf, reduce: reduce.clone(), types: types.clone() });
+        let table = Arc::new(LeafTable { query, variants: Arc::default(), ..LeafTable::clone(&self.table) });
+        let (filters, running) = Default::default();
+        LeafExec { table, projection: self.projection.clone(), properties: self.properties.clone(), filters, running }
     }
 
     /// In all runtime filters so far.

@@ -8,7 +8,7 @@
 //! | `inline` | Small plans on the thread that received the query |
 //! | `run_above` | Physical planning and execution |
 //! | `join` | Adaptive choice of join algorithm and build side, and runtime filters |
-//! | `window` | Ranking functions and top-N per partition |
+//! | `window` | Sorts, streaming functions and top-N for windows |
 //! | `scan` | The rows of one leaf, dealt out to partitions |
 //! | `shared` | Subplans that are computed once for several readers |
 //! | `shared_state` | State that the partitions of an operator share |
@@ -32,5 +32,5 @@ pub(crate) mod run_above;
 mod scan;
 pub(crate) mod shared;
 mod shared_state;
-mod window;
-mod workers;
+pub(crate) mod window;
+pub(crate) mod workers;

@@ -40,7 +40,7 @@ const MERGE_BYTES: usize = 10 << 20;
 
 /// The query option that sets the number of partitions.
 const PARALLELISM: &str = "stageParallelism";
-const PARALLELISM_MAX: u64 = 256;
+pub(crate) const PARALLELISM_MAX: u64 = 256;
 /// Without it, a partition is worth its thread for so many rows out of the leaves, and needs so much of the query's memory.
 const PARTITION_ROWS: f64 = 65_536.0;
 const PARTITION_BYTES: usize = 128 << 20;
@@ -61,6 +61,7 @@ const REPEATABLE: &[&str] = &[
     "JoinExec",
     "LeafExec",
     "LocalLimitExec",
+    "PackedSortExec",
     "PartitionTopNExec",
     "PlaceholderRowExec",
     "ProjectionExec",
@@ -132,8 +133,13 @@ async fn run_in_partitions(
     }
 }
 
+/// What a node's cores and a query's memory allow.
+pub(crate) fn partitions_max(cores: usize, memory: usize) -> usize {
+    cores.min(memory / PARTITION_BYTES).max(1)
+}
+
 fn usual_partitions(plan: &LogicalPlan, leaves: &LeafContext) -> DfResult<usize> {
-    let (most, mut rows) = (leaves.cores().min(leaves.budget().limit() / PARTITION_BYTES), 0.0);
+    let (most, mut rows) = (partitions_max(leaves.cores(), leaves.budget().limit()), 0.0);
     if most > 1 {
         plan.visit_nodes(|node| {
             if let LogicalPlan::TableScan(scan) = node

@@ -22,6 +22,7 @@ use std::sync::Arc;
 
 /// Rows per batch when rows are narrow.
 pub const BATCH_ROWS: usize = 8192;
+pub const TOO_WIDE: &str = "rows are too wide for the batch size";
 /// A batch may take one part in so many of the query's memory.
 const BATCHES_IN_MEMORY: usize = 16;
 const BATCH_BYTES_MIN: usize = 8 << 20;
@@ -140,7 +141,7 @@ pub fn admit_width(width: usize) -> DfResult<()> {
     }
     // A quarter, so that there are few restarts.
     SIZING.set(Sizing { rows: (sizing.bytes / width / 4).max(1), ..sizing });
-    Err(external(SqlError::execution("rows are too wide for the batch size")))
+    Err(external(SqlError::execution(TOO_WIDE)))
 }
 
 /// Adds to what the running window operator will copy. Does nothing in other operators.

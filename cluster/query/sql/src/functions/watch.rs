@@ -304,6 +304,10 @@ impl ExecutionPlan for Watched {
         self.plan.metrics()
     }
 
+    fn fetch(&self) -> Option<usize> {
+        self.plan.fetch()
+    }
+
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
         if let Some(lists) = &self.unnested {
             return Ok(batch_memory::before_unnest(self.plan.execute(partition, context)?, lists.clone()));

@@ -49,6 +49,18 @@ pub(super) struct Response {
     pub summary: Summary,
 }
 
+/// A table's call and plan. A leaf over a hybrid table has two.
+pub(super) type Half<'a> = (LeafCall<'a>, &'a LeafPlan);
+
+/// [`LeafCall::partial`] for all halves at once.
+pub(super) async fn partial_of_all(
+    halves: &[Half<'_>],
+    top: Option<&TopGroups>,
+) -> Result<Vec<Gathered<Response>>, SqlError> {
+    let calls: Vec<_> = halves.iter().map(|(call, plan)| call.partial(plan, top)).collect();
+    futures_util::future::try_join_all(calls).await
+}
+
 impl LeafCall<'_> {
     /// Fetches mergeable results; with `top`, only each server's first groups.
     pub async fn partial(&self, plan: &LeafPlan, top: Option<&TopGroups>) -> Result<Gathered<Response>, SqlError> {
@@ -190,7 +202,8 @@ impl LeafCall<'_> {
         may_fail_over: bool,
     ) -> Result<Response, Failure> {
         let seen = &self.table.history.offsets;
-        let body = request.encode_with(&MinOffsets::new(seen.of(&request.header.partitions), may_fail_over));
+        let min_offsets = MinOffsets::new(seen.of(&request.header.partitions), may_fail_over);
+        let body = request.encode_all(&min_offsets, node != self.table.cluster.link.local());
         if body.len() > FRAME_BYTES_MAX {
             let message = format!("the plan and its values exceed {FRAME_BYTES_MAX} bytes; join long lists as a table");
             return Err(Failure::query(ErrorCode::ServerResourceLimitExceeded, message));

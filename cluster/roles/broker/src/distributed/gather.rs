@@ -1,6 +1,6 @@
 //! Decides how much of the aggregation the servers can finish, and combines their responses for the reducer.
 
-use super::call::{LeafCall, Response};
+use super::call::{Half, LeafCall, Response, partial_of_all};
 use super::scatter::Gathered;
 use super::top_n;
 use crate::leaf_runner::statistics;
@@ -15,9 +15,11 @@ use std::collections::{BTreeSet, HashMap};
 /// More rows are sorted on a blocking thread, where they cannot delay small queries.
 const INLINE_SORT_ROWS: usize = 8192;
 
-/// All responses have the same mode, and either all or none are finalized.
-pub(super) async fn fetch(call: &LeafCall<'_>, plan: &LeafPlan) -> Result<Gathered<Response>, SqlError> {
-    if call.route.servers.len() == 1 || groups_are_disjoint(call, plan) {
+/// The responses of each half. All have the same mode, and either all or none are finalized.
+pub(super) async fn fetch(halves: &[Half<'_>]) -> Result<Vec<Gathered<Response>>, SqlError> {
+    if let [(call, plan)] = halves
+        && (call.route.servers.len() == 1 || groups_are_disjoint(call, plan))
+    {
         let top = plan.options.top.clone().or_else(|| top_n::key_order(plan));
         let gathered = call.round(plan, top.as_ref(), AggregateMode::Final).await?;
         // Failover or spilling on only some servers leaves a mix of values and states, which cannot be merged.
@@ -26,12 +28,12 @@ pub(super) async fn fetch(call: &LeafCall<'_>, plan: &LeafPlan) -> Result<Gather
             kind(response) == kind(&gathered.responses[0])
                 && (!response.summary.finalized || response.buffer.spilled.is_empty())
         }) {
-            return Ok(gathered);
+            return Ok(vec![gathered]);
         }
-    } else if let Some(gathered) = top_n::fetch(call, plan).await? {
+    } else if let Some(gathered) = top_n::fetch(halves).await? {
         return Ok(gathered);
     }
-    call.partial(plan, None).await
+    partial_of_all(halves, None).await
 }
 
 /// Whether a group key is the partition column and no partition spans servers.

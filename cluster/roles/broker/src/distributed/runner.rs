@@ -5,18 +5,19 @@ use super::metadata::RemoteRows;
 use super::prune::prune;
 use super::realtime::RealtimeStats;
 use super::remote_plan::RemotePlan;
+use super::scatter::Gathered;
 use super::table::{ClusterView, Reads, RoutedTable, set_of, subset};
 use super::{gather, peers};
 use crate::leaf_runner::{QueryLeaves, portion_rows};
 use crate::local_scan::LocalScan;
 use cluster_leaf::ServedTable;
 use cluster_leaf::protocol::{DESCRIBE, MinOffsets, encode_params};
+use cluster_routing::Route;
 use cluster_routing::observed::SegmentSet;
 use cluster_routing::partitions::fetch_statuses;
 use cluster_sql::{LeafAnswer, LeafFuture, LeafRunner, LeafStats, Planned, Portion, SqlError};
 use cluster_types::sync::lock;
 use cluster_types::{ErrorCode, SegmentOrdinal, TableIncarnation, TableType};
-use futures_util::future::try_join_all;
 use shard_plan::memory::MemoryBudget;
 use shard_plan::{LeafPlan, Scalar};
 use std::collections::{BTreeMap, HashMap};
@@ -57,6 +58,20 @@ struct Scan<'a> {
     leaf: &'a LeafPlan,
     /// `None` is the whole table.
     portion: Option<SegmentSet>,
+}
+
+impl Scan<'_> {
+    fn plan(&self) -> &LeafPlan {
+        self.restricted.as_deref().unwrap_or(self.leaf)
+    }
+}
+
+/// Where a scan goes.
+struct Routed {
+    route: Arc<Route>,
+    /// What pruning has left; `None` is everything.
+    segments: Option<SegmentSet>,
+    rotation: usize,
 }
 
 /// The tables behind a leaf. A hybrid table has both.
@@ -216,11 +231,17 @@ impl ClusterRunner {
 
     async fn run_remote(&self, leaf: &LeafPlan, params: &[Scalar], portion: Portion) -> Result<LeafAnswer, SqlError> {
         let scans = if portion == Portion::WHOLE { self.scans(leaf) } else { vec![self.scan_of(leaf, portion)] };
-        let fetches: Vec<_> = scans.iter().map(|scan| self.fetch(scan, params, scans.len() == 1)).collect();
+        let (mut routes, mut halves) = (Vec::with_capacity(scans.len()), Vec::with_capacity(scans.len()));
+        for scan in &scans {
+            routes.push(self.route(scan, params).await);
+        }
+        for (scan, routed) in scans.iter().zip(&routes) {
+            halves.push((self.call(scan, routed, params)?, scan.plan()));
+        }
         let (mut responses, mut routed) = (Vec::new(), LeafStats::default());
-        for (fetched, stats) in try_join_all(fetches).await? {
-            responses.extend(fetched);
-            routed.merge(&stats);
+        for ((scan, route), gathered) in scans.iter().zip(&routes).zip(gather::fetch(&halves).await?) {
+            routed.merge(&self.account(scan, route, &gathered));
+            responses.extend(gathered.responses);
         }
         let mut answer = gather::combine(leaf, responses).await?;
         let stats = &mut answer.stats;
@@ -231,15 +252,8 @@ impl ClusterRunner {
         Ok(answer)
     }
 
-    /// The responses of one scan and the statistics of its route. Servers may finish groups only if it is the `only` one.
-    async fn fetch(
-        &self,
-        scan: &Scan<'_>,
-        params: &[Scalar],
-        only: bool,
-    ) -> Result<(Vec<Response>, LeafStats), SqlError> {
-        let (table, plan, id) =
-            (scan.table, scan.restricted.as_deref().unwrap_or(scan.leaf), scan.table.table.incarnation);
+    async fn route(&self, scan: &Scan<'_>, params: &[Scalar]) -> Routed {
+        let (table, plan, id) = (scan.table, scan.plan(), scan.table.table.incarnation);
         let mut segments = prune(table, plan, params).await;
         if let Some(portion) = &scan.portion {
             segments =
@@ -247,7 +261,11 @@ impl ClusterRunner {
         }
         let rotation = *lock(&self.rotations).entry(id).or_insert_with(|| table.next_rotation(self.fixed_replica));
         let is_small = RemotePlan::of(plan).is_small() && !table.has_fixed_replica(self.fixed_replica);
-        let route = table.route_for(segments.as_ref(), rotation, is_small);
+        Routed { route: table.route_for(segments.as_ref(), rotation, is_small), segments, rotation }
+    }
+
+    fn call<'a>(&'a self, scan: &Scan<'a>, routed: &'a Routed, params: &[Scalar]) -> Result<LeafCall<'a>, SqlError> {
+        let (table, route, rotation) = (scan.table, &*routed.route, routed.rotation);
         let params = encode_params(params)?;
         if self.has_join_fallback && params.len() * route.servers.len() > LIST_BROADCAST_BYTES_MAX {
             let message = format!("sending a subquery's list would take more than {LIST_BROADCAST_BYTES_MAX} bytes");
@@ -255,8 +273,17 @@ impl ClusterRunner {
         }
         let (query, budget, cache_segments) = (&*self.local, &self.budget, scan.portion.is_none());
         let skip_upsert = self.skip_upsert;
-        let call = LeafCall { query, budget, table, route: &route, rotation, params, cache_segments, skip_upsert };
-        let gathered = if only { gather::fetch(&call, plan).await? } else { call.partial(plan, None).await? };
+        Ok(LeafCall { query, budget, table, route, rotation, params, cache_segments, skip_upsert })
+    }
+
+    /// Records what a scan has read and missed, and returns the statistics of its route.
+    fn account(
+        &self,
+        scan: &Scan<'_>,
+        Routed { route, segments, .. }: &Routed,
+        gathered: &Gathered<Response>,
+    ) -> LeafStats {
+        let (table, id) = (scan.table, scan.table.table.incarnation);
         let mut stats = route_statistics(scan, segments.as_ref(), &gathered.responses);
         if table.tails.is_some() {
             self.realtime.add(&gathered.responses);
@@ -265,7 +292,7 @@ impl ClusterRunner {
             stats.num_servers_queried = route.servers.len() as u64;
             self.flag(self.local.view.table(id).expect("a routed table is served"), &gathered.missing);
         }
-        Ok((gathered.responses, stats))
+        stats
     }
 
     /// Makes the query's result partial. The view's reason is preferred because it says why a load failed.

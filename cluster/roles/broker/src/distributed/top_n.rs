@@ -1,6 +1,6 @@
-//! Exact top-N of groups that span servers, without fetching all groups.
+//! Exact top-N of groups that span servers or the halves of a hybrid table, without fetching all groups.
 
-use super::call::{LeafCall, Response};
+use super::call::{Half, Response, partial_of_all};
 use super::scatter::Gathered;
 use super::threshold::{self, ServerList};
 use arrow_array::cast::AsArray;
@@ -20,17 +20,21 @@ const THRESHOLD_LIMIT_MAX: u64 = 1000;
 const OVERFETCH: u64 = 16;
 const LISTED_MIN: u64 = 512;
 
-type Fetched = Result<Option<Gathered<Response>>, SqlError>;
+/// The responses of each half.
+type Round = Vec<Gathered<Response>>;
+type Fetched = Result<Option<Round>, SqlError>;
 /// A group's keys in row format.
 type GroupKey = Box<[u8]>;
 
 /// The complete states of all groups that can be in the result. `None` if that takes fetching every group.
-pub(super) async fn fetch(call: &LeafCall<'_>, plan: &LeafPlan) -> Fetched {
+pub(super) async fn fetch(halves: &[Half<'_>]) -> Fetched {
+    // The halves differ only in their filters.
+    let Some(&(_, plan)) = halves.first() else { return Ok(None) };
     let (Output::Groups { keys, aggregates, .. }, None) = (&plan.output, plan.options.num_groups_limit) else {
         return Ok(None);
     };
     if let Some(top) = key_order(plan) {
-        return by_keys(call, plan, &top).await;
+        return by_keys(halves, &top).await;
     }
     let Some(top) = plan.options.top.as_ref().filter(|top| top.limit <= THRESHOLD_LIMIT_MAX) else { return Ok(None) };
     let score = top.order[0];
@@ -40,7 +44,7 @@ pub(super) async fn fetch(call: &LeafCall<'_>, plan: &LeafPlan) -> Fetched {
     if keys.is_empty() || !score.descending || !additive {
         return Ok(None);
     }
-    match by_threshold(call, plan, keys, score, top.limit).await {
+    match by_threshold(halves, keys, score, top.limit).await {
         // Ranking finalizes partial sums, which can overflow although the total does not.
         Err(error) if error.code == ErrorCode::QueryExecution => Ok(None),
         fetched => fetched,
@@ -66,17 +70,21 @@ fn ascending(keys: &[Expr]) -> impl Iterator<Item = SortKey> {
     (0..keys.len() as u32).map(|index| SortKey { index, descending: false, nulls_first: false })
 }
 
-fn has_spilled(gathered: &Gathered<Response>) -> bool {
-    gathered.responses.iter().any(|response| !response.buffer.spilled.is_empty())
+fn responses(round: &Round) -> impl Iterator<Item = &Response> {
+    round.iter().flat_map(|gathered| &gathered.responses)
 }
 
-fn batches_mut(gathered: &mut Gathered<Response>) -> impl Iterator<Item = &mut RecordBatch> {
-    gathered.responses.iter_mut().flat_map(|response| &mut response.buffer.batches)
+fn has_spilled(round: &Round) -> bool {
+    responses(round).any(|response| !response.buffer.spilled.is_empty())
+}
+
+fn batches_mut(round: &mut Round) -> impl Iterator<Item = &mut RecordBatch> {
+    round.iter_mut().flat_map(|gathered| &mut gathered.responses).flat_map(|response| &mut response.buffer.batches)
 }
 
 /// A group among the first by key is also among the first on every server that has it.
-async fn by_keys(call: &LeafCall<'_>, plan: &LeafPlan, top: &TopGroups) -> Fetched {
-    let mut gathered = call.partial(plan, Some(top)).await?;
+async fn by_keys(halves: &[Half<'_>], top: &TopGroups) -> Fetched {
+    let mut gathered = partial_of_all(halves, Some(top)).await?;
     if has_spilled(&gathered) {
         return Ok(None);
     }
@@ -86,7 +94,7 @@ async fn by_keys(call: &LeafCall<'_>, plan: &LeafPlan, top: &TopGroups) -> Fetch
         Some(cutoff) => retain(batch, &cutoff.mask(batch)?),
         None => Ok(batch.clone()),
     };
-    for response in gathered.responses.iter().filter(|response| response.buffer.rows() as u64 >= top.limit) {
+    for response in responses(&gathered).filter(|response| response.buffer.rows() as u64 >= top.limit) {
         let cutoff = Cutoff::find(top, response.buffer.batches.iter().map(|batch| within(&tightest, batch)))?;
         tightest = cutoff.or(tightest);
     }
@@ -97,11 +105,12 @@ async fn by_keys(call: &LeafCall<'_>, plan: &LeafPlan, top: &TopGroups) -> Fetch
 }
 
 /// Fetches each server's largest groups, and in a second round the missing shares of the candidates.
-async fn by_threshold(call: &LeafCall<'_>, plan: &LeafPlan, keys: &[Expr], score: SortKey, limit: u64) -> Fetched {
+async fn by_threshold(halves: &[Half<'_>], keys: &[Expr], score: SortKey, limit: u64) -> Fetched {
+    let (call, plan) = &halves[0];
     let listed = (limit * OVERFETCH).max(LISTED_MIN);
     let top = TopGroups { order: [score].into_iter().chain(ascending(keys)).collect(), limit: listed };
-    let mut first = call.partial(plan, Some(&top)).await?;
-    if first.responses.iter().all(|response| (response.buffer.rows() as u64) < listed) {
+    let mut first = partial_of_all(halves, Some(&top)).await?;
+    if responses(&first).all(|response| (response.buffer.rows() as u64) < listed) {
         return Ok(Some(first));
     }
     let fields: Vec<_> = keys.iter().map(|key| (key.ty().element().arrow(), SortOptions::default())).collect();
@@ -121,13 +130,16 @@ async fn by_threshold(call: &LeafCall<'_>, plan: &LeafPlan, keys: &[Expr], score
         return Ok(Some(first));
     }
     // A second round would see other rows than those that the candidates were chosen from.
-    if call.table.tails.is_some() {
+    if halves.len() > 1 || call.table.tails.is_some() {
         return Ok(None);
     }
     let Some(narrowed) = narrow(plan, keys, &first)? else { return Ok(None) };
-    let mut second = call.partial(&narrowed, None).await?;
+    let second = vec![call.partial(&narrowed, None).await?];
     let lists = scorer.lists(&second, u64::MAX)?;
     let reached = lists.is_some_and(|lists| threshold::is_reached(&lists, limit as usize, candidates.threshold));
+    let (Ok([mut first]), Ok([mut second])) = (<[_; 1]>::try_from(first), <[_; 1]>::try_from(second)) else {
+        return Ok(None);
+    };
     if !reached || !first.missing.is_empty() {
         return Ok(None);
     }
@@ -137,7 +149,7 @@ async fn by_threshold(call: &LeafCall<'_>, plan: &LeafPlan, keys: &[Expr], score
         summary.stats = shard::LeafStats { cpu_nanos: summary.stats.cpu_nanos, ..Default::default() };
     }
     second.responses.extend(first.responses);
-    Ok(Some(second))
+    Ok(Some(vec![second]))
 }
 
 struct Scorer {
@@ -154,13 +166,9 @@ impl Scorer {
     }
 
     /// `None` if a score is NULL or not finite, or is on disk.
-    fn lists(
-        &self,
-        gathered: &Gathered<Response>,
-        listed: u64,
-    ) -> shard_plan::Result<Option<Vec<ServerList<GroupKey>>>> {
+    fn lists(&self, gathered: &Round, listed: u64) -> shard_plan::Result<Option<Vec<ServerList<GroupKey>>>> {
         let mut lists = Vec::new();
-        for response in &gathered.responses {
+        for response in responses(gathered) {
             let mut scores = Vec::new();
             for batch in &response.buffer.batches {
                 let Some(values) = finite(self.finalizer.finalize(batch)?.column(self.score)) else { return Ok(None) };
@@ -182,12 +190,12 @@ fn finite(column: &ArrayRef) -> Option<Vec<f64>> {
 
 /// Restricts the plan to the candidates' values of each key that is a plain column. Further groups may pass, but each
 /// passes whole. `None` if there is no such key.
-fn narrow(plan: &LeafPlan, keys: &[Expr], candidates: &Gathered<Response>) -> shard_plan::Result<Option<LeafPlan>> {
+fn narrow(plan: &LeafPlan, keys: &[Expr], candidates: &Round) -> shard_plan::Result<Option<LeafPlan>> {
     let mut terms = Vec::new();
     for (index, key) in keys.iter().enumerate() {
         let Expr::Column { ty: ty @ Type { multi: false, data }, .. } = *key else { continue };
         let (mut values, mut has_null) = (Vec::new(), false);
-        for batch in candidates.responses.iter().flat_map(|response| &response.buffer.batches) {
+        for batch in responses(candidates).flat_map(|response| &response.buffer.batches) {
             for row in 0..batch.num_rows() {
                 match scalar_at(&**batch.column(index), ty, row)? {
                     Scalar::Null(_) => has_null = true,

@@ -159,11 +159,11 @@ impl LeafServer {
     /// Dropping the future cancels the scan.
     async fn execute(&self, body: Bytes) -> Result<Response, Failure> {
         let started = Instant::now();
-        let (ExecuteRequest { header, plan, params }, min_offsets) = ExecuteRequest::decode_with(body)?;
+        let (ExecuteRequest { header, plan, params }, min_offsets, compresses) = ExecuteRequest::decode_all(body)?;
         let plan = self.plans.resolve(header.plan_hash, plan)?;
         let snapshot = self.snapshots.get(header.table, header.cache_version, &header.segments)?;
         let pinned = self.admit(&header, snapshot, &min_offsets, started).await?;
-        self.scan(&header, plan, params, pinned, started).await
+        Ok(self.scan(&header, plan, params, pinned, started).await?.compressed(compresses))
     }
 
     /// Adds the rows of stream partitions to the request's segments, hides deleted rows, and waits for a slot.

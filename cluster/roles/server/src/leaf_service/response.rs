@@ -5,7 +5,7 @@ use arrow_array::RecordBatch;
 use bytes::Bytes;
 use cluster_leaf::protocol::{
     AggregateMode, BATCH_ENTRY_BYTES_MAX, BatchedResponse, ConsumingStats, Failure, PartitionOffsets, Summary,
-    encode_response_at,
+    encode_compressed_response, encode_response_at,
 };
 use cluster_leaf::ranking::{Cutoff, Finalizer, batch_of, retain};
 use cluster_types::ErrorCode;
@@ -40,6 +40,7 @@ pub(super) struct Response {
     top: Option<TopGroups>,
     cutoff: Option<Cutoff>,
     inline: bool,
+    compresses: bool,
     summary: Summary,
     offsets: PartitionOffsets,
     _permit: Permit,
@@ -78,10 +79,15 @@ impl Response {
             finalizer: needs_values.then(|| Finalizer::new(plan, registry)).transpose()?,
             top,
             cutoff: None,
+            compresses: false,
             summary: Summary { finalized, stats, peak_memory_bytes: request.budget.most(), consuming },
             offsets,
             _permit: permit,
         })
+    }
+
+    pub fn compressed(self, compresses: bool) -> Response {
+        Response { compresses, ..self }
     }
 
     pub fn into_frames(self) -> impl Stream<Item = Result<Bytes, Failure>> + Send {
@@ -117,7 +123,8 @@ impl Response {
 
     fn step(&mut self) -> Result<Vec<Bytes>, Failure> {
         let output = self.next_batches()?;
-        encode_response_at(&output, self.batches.is_empty().then(|| self.summary.clone()), &self.offsets)
+        let encode = if self.compresses { encode_compressed_response } else { encode_response_at };
+        encode(&output, self.batches.is_empty().then(|| self.summary.clone()), &self.offsets)
     }
 
     fn next_batches(&mut self) -> Result<Vec<RecordBatch>, Failure> {

@@ -105,6 +105,12 @@ impl ChosenJoin {
         &self.hash
     }
 
+    /// The join of other inputs, with its rows spread over `partitions` in any way.
+    pub fn in_partitions(&self, inputs: Vec<Arc<dyn ExecutionPlan>>, partitions: usize) -> DfResult<Arc<dyn ExecutionPlan>> {
+        let hash = self.hash.builder().with_partition_mode(PartitionMode::CollectLeft).with_new_children(inputs)?;
+        Ok(ChosenJoin::over(hash.build()?, Some(partitions)))
+    }
+
     fn start(&self, partition: Option<usize>, output: Partitioning, context: &Arc<TaskContext>) -> Started {
         let task = Task { hash: self.hash.clone(), partition, output, context: context.clone() };
         let (schema, way) = (self.schema(), self.way.clone());

@@ -8,12 +8,13 @@ use crate::execution::join::ChosenJoin;
 use crate::execution::join::input::Input;
 use crate::execution::leaf_table::{KeyFilter, LeafExec};
 use crate::execution::leaves::LeafContext;
+use crate::execution::window::{is_packed_sort, is_partitioned_by};
 use crate::optimizer::estimate::Estimate;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::datatypes::{Int32Type, Int64Type, TimestampMillisecondType};
 use datafusion::common::{JoinType, NullEquality, Result as DfResult};
 use datafusion::physical_expr::PhysicalExpr;
-use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_expr::expressions::{Column, Literal};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
@@ -22,6 +23,8 @@ use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
+use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::union::UnionExec;
 use shard_plan::eval::key_set::KeySet;
 use shard_plan::eval::value::scalar_at;
@@ -56,10 +59,10 @@ pub fn push_down(
     if join.null_equality() != NullEquality::NullEqualsNothing || !drops_unmatched(*join.join_type(), !from_left) {
         return Ok(None);
     }
-    let mut most = None;
+    let (mut most, allows_nulls) = (None, has_plain_keys(join));
     for (left, right) in join.on() {
         let (key, probe_key, probe) = if from_left { (left, right, join.right()) } else { (right, left, join.left()) };
-        let scans = index_of(probe_key).map(|column| scans_of(probe, column)).unwrap_or_default();
+        let scans = index_of(probe_key).map(|column| scans_of(probe, column, allows_nulls)).unwrap_or_default();
         let scans: Vec<_> =
             scans.into_iter().map(|(leaf, at, ty)| (leaf, at, ty, useful_keys(leaf, at, leaves))).collect();
         let Some(&(_, _, ty, keys_max)) = scans.iter().max_by_key(|scan| scan.3) else { continue };
@@ -104,25 +107,60 @@ fn index_of(expr: &Arc<dyn PhysicalExpr>) -> Option<usize> {
 }
 
 /// The scans, with a column and its type, in which rows can be dropped for the value that `column` of the plan would have.
-fn scans_of(plan: &Arc<dyn ExecutionPlan>, column: usize) -> Vec<(&LeafExec, usize, Type)> {
-    let (mut scans, mut pending, mut seen) = (Vec::new(), vec![(plan, column)], HashSet::new());
-    while let Some((plan, column)) = pending.pop().filter(|_| seen.len() < VISITS_MAX) {
+fn scans_of(plan: &Arc<dyn ExecutionPlan>, column: usize, allows_nulls: bool) -> Vec<(&LeafExec, usize, Type)> {
+    let (mut scans, mut pending, mut seen) = (Vec::new(), vec![(plan, column, allows_nulls)], HashSet::new());
+    while let Some((plan, column, allows_nulls)) = pending.pop().filter(|_| seen.len() < VISITS_MAX) {
         if !seen.insert((Arc::as_ptr(plan).cast::<()>(), column)) {
             continue;
         }
         match plan.downcast_ref::<LeafExec>() {
             Some(leaf) => scans.extend(leaf.column(column).map(|stored| (leaf, column, stored.ty()))),
-            None => pending.extend(sources(plan, column).unwrap_or_default()),
+            None => {
+                let allows_nulls = allows_nulls && only_moves_values(plan);
+                let sources = sources(plan, column, allows_nulls).into_iter().flatten();
+                pending.extend(sources.map(|(input, column)| (input, column, allows_nulls)));
+            }
         }
     }
     scans
 }
 
+fn is_value(expr: &Arc<dyn PhysicalExpr>) -> bool {
+    expr.is::<Column>() || expr.is::<Literal>()
+}
+
+fn has_plain_keys(join: &HashJoinExec) -> bool {
+    join.on().iter().all(|(left, right)| is_value(left) && is_value(right))
+}
+
+/// Whether an operator evaluates nothing that an additional row could make fail.
+fn only_moves_values(plan: &Arc<dyn ExecutionPlan>) -> bool {
+    if let Some(join) = plan.downcast_ref::<ChosenJoin>().map(ChosenJoin::joined) {
+        return join.filter().is_none() && has_plain_keys(join);
+    }
+    match plan.downcast_ref::<ProjectionExec>() {
+        Some(projection) => projection.expr().iter().all(|output| is_value(&output.expr)),
+        None => passes_all_rows(plan),
+    }
+}
+
+fn passes_all_rows(plan: &Arc<dyn ExecutionPlan>) -> bool {
+    let gathers = plan.is::<CoalescePartitionsExec>() && plan.fetch().is_none();
+    gathers || plan.is::<CooperativeExec>() || plan.is::<RepartitionExec>() || plan.is::<UnionExec>()
+}
+
 /// The input columns that an operator's column comes from or must equal.
-fn sources(plan: &Arc<dyn ExecutionPlan>, column: usize) -> Option<Vec<(&Arc<dyn ExecutionPlan>, usize)>> {
+///
+/// A filter on the optional side of an outer join turns matched rows into rows with NULL in the column. The join that
+/// made the filter drops those, and `allows_nulls` says that nothing fails on them before.
+fn sources(
+    plan: &Arc<dyn ExecutionPlan>,
+    column: usize,
+    allows_nulls: bool,
+) -> Option<Vec<(&Arc<dyn ExecutionPlan>, usize)>> {
     let unprojected = |kept: Option<&[usize]>| kept.map_or(Some(column), |kept| kept.get(column).copied());
     if let Some(join) = plan.downcast_ref::<ChosenJoin>().map(ChosenJoin::joined) {
-        return join_sources(join, unprojected(join.projection.as_deref())?);
+        return join_sources(join, unprojected(join.projection.as_deref())?, allows_nulls);
     }
     let below = if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
         index_of(&projection.expr().get(column)?.expr)?
@@ -132,21 +170,27 @@ fn sources(plan: &Arc<dyn ExecutionPlan>, column: usize) -> Option<Vec<(&Arc<dyn
         let keys = aggregate.group_expr();
         let is_plain = !keys.has_grouping_set() && aggregate.limit_options().is_none();
         index_of(&keys.expr().get(column).filter(|_| is_plain)?.0)?
-    } else if let Some(gather) = plan.downcast_ref::<CoalescePartitionsExec>() {
-        gather.fetch().is_none().then_some(column)?
+    } else if plan.is::<SortExec>() || plan.is::<SortPreservingMergeExec>() || is_packed_sort(plan) {
+        plan.fetch().is_none().then_some(column)?
     } else {
-        (plan.is::<CooperativeExec>() || plan.is::<RepartitionExec>() || plan.is::<UnionExec>()).then_some(column)?
+        (passes_all_rows(plan) || is_partitioned_by(plan, column)).then_some(column)?
     };
     Some(plan.children().into_iter().map(|child| (child, below)).collect())
 }
 
-fn join_sources(join: &HashJoinExec, column: usize) -> Option<Vec<(&Arc<dyn ExecutionPlan>, usize)>> {
+fn join_sources(
+    join: &HashJoinExec,
+    column: usize,
+    allows_nulls: bool,
+) -> Option<Vec<(&Arc<dyn ExecutionPlan>, usize)>> {
     use JoinType as J;
     let [left_width, right_width] = [join.left(), join.right()].map(|side| side.schema().fields().len());
     let (is_left, column) = match join.join_type() {
         J::Inner | J::Left | J::LeftSemi | J::LeftAnti | J::LeftMark if column < left_width => (true, column),
         J::Inner | J::Right if column >= left_width => (false, column - left_width),
         J::RightSemi | J::RightAnti | J::RightMark if column < right_width => (false, column),
+        J::Right | J::Full if allows_nulls && column < left_width => (true, column),
+        J::Left | J::Full if allows_nulls => (false, column - left_width),
         _ => return None,
     };
     let (own, other) = if is_left { (join.left(), join.right()) } else { (join.right(), join.left()) };

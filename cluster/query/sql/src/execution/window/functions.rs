@@ -1,25 +1,29 @@
-//! The window functions that read only the current row and earlier ones, evaluated for a whole batch.
+//! The window functions that read few rows around the current one, or keep a total, evaluated for a whole batch.
 
 use crate::error::external;
 use crate::execution::window::Ranking;
+use crate::execution::window::running::{Running, Total};
 use crate::functions::aggregates::BoundAggregate;
 use datafusion::arrow::array::{Array, ArrayRef, BooleanArray, RecordBatch, UInt32Array, UInt64Array};
 use datafusion::arrow::buffer::{BooleanBuffer, NullBuffer};
 use datafusion::arrow::compute::kernels::zip::zip;
 use datafusion::arrow::compute::{concat, take};
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result as DfResult;
 use datafusion::logical_expr::{EmitTo, WindowFrameBound, WindowFrameUnits};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion::physical_expr::expressions::Literal;
-use datafusion::physical_expr::window::{SlidingAggregateWindowExpr, StandardWindowExpr, WindowExpr};
+use datafusion::physical_expr::window::{
+    PlainAggregateWindowExpr, SlidingAggregateWindowExpr, StandardWindowExpr, WindowExpr,
+};
 use datafusion::physical_plan::windows::WindowUDFExpr;
 use datafusion::scalar::ScalarValue;
 use shard_plan::memory::column_bytes;
 use std::fmt;
 use std::sync::Arc;
 
-/// The furthest that a function looks back. An aggregate makes one pass over the batch for each row of its frame.
+/// The furthest that a function looks back or ahead. An aggregate makes one pass over the batch for each row of its frame.
 const PRECEDING_MAX: usize = 512;
 
 #[derive(Debug, Clone)]
@@ -30,6 +34,17 @@ pub enum Function {
         offset: usize,
         default: ScalarValue,
     },
+    Lead {
+        value: Arc<dyn PhysicalExpr>,
+        offset: usize,
+        default: ScalarValue,
+    },
+    /// From the partition's start to the current row, or to its last peer.
+    Running {
+        kind: Running,
+        value: Arc<dyn PhysicalExpr>,
+        with_peers: bool,
+    },
     /// Over `ROWS BETWEEN n PRECEDING AND CURRENT ROW`.
     Aggregate {
         call: Arc<AggregateFunctionExpr>,
@@ -38,7 +53,7 @@ pub enum Function {
     },
 }
 
-/// Where the rows of a batch are in their window partitions.
+/// Where the rows of a batch are in their window partitions. They include the rows that follow it, as far as functions look.
 pub struct Positions {
     /// From 0.
     pub in_partition: Vec<u64>,
@@ -50,6 +65,7 @@ pub struct Positions {
 #[derive(Default)]
 pub struct State {
     rank: u64,
+    total: Total,
     /// The arguments of the last rows.
     tail: Vec<ArrayRef>,
 }
@@ -57,6 +73,9 @@ pub struct State {
 impl Function {
     /// `None` for a function that is left to DataFusion.
     pub fn of(expr: &Arc<dyn WindowExpr>, may_have_filter: bool) -> Option<Function> {
+        if let Some(plain) = expr.as_any().downcast_ref::<PlainAggregateWindowExpr>() {
+            return Function::running(plain).filter(|_| !may_have_filter);
+        }
         match expr.as_any().downcast_ref::<SlidingAggregateWindowExpr>() {
             Some(_) if may_have_filter => None,
             Some(sliding) => Function::aggregate(sliding),
@@ -79,16 +98,31 @@ impl Function {
         Some(Function::Aggregate { call: Arc::new(call.clone()), args: call.expressions(), preceding })
     }
 
+    fn running(plain: &PlainAggregateWindowExpr) -> Option<Function> {
+        let (call, frame) = (plain.get_aggregate_expr(), plain.get_window_frame());
+        let is_running = frame.start_bound.is_unbounded() && frame.end_bound == WindowFrameBound::CurrentRow;
+        let kind = Running::of(call.fun().inner().downcast_ref::<BoundAggregate>()?)?;
+        let [value] = <[_; 1]>::try_from(call.expressions()).ok().filter(|_| is_running && !call.is_distinct())?;
+        Some(Function::Running { kind, value, with_peers: frame.units != WindowFrameUnits::Rows })
+    }
+
+    /// LAG or LEAD.
     fn lag(expr: &Arc<dyn WindowExpr>) -> Option<Function> {
         let function = expr.as_any().downcast_ref::<StandardWindowExpr>()?.get_standard_func_expr();
         let call = function.as_any().downcast_ref::<WindowUDFExpr>()?;
         if !matches!(call.fun().name(), "lag" | "lead") {
             return None;
         }
-        // Only the evaluator knows the direction and IGNORE NULLS, with which it would read from the partition's start.
+        // Only the evaluator knows the direction and IGNORE NULLS, with which it would read to an end of the partition.
         let row = PRECEDING_MAX + 1;
         let read = function.create_evaluator().ok()?.get_range(row, 2 * row).ok()?;
-        if read.start == 0 || read.start >= row || read.end != row + 1 {
+        // An offset of 0 reads the same rows as a LEAD of 1.
+        let is_one = |offset: &Arc<dyn PhysicalExpr>| {
+            let offset = offset.downcast_ref::<Literal>().map(|offset| offset.value().cast_to(&DataType::Int64));
+            matches!(offset, Some(Ok(ScalarValue::Int64(Some(-1 | 1)))))
+        };
+        let is_zero = read == (row..row + 1) && !call.args().get(1).is_none_or(is_one);
+        if read.start == 0 || read.end == 2 * row || is_zero {
             return None;
         }
         let ty = function.field().ok()?.data_type().clone();
@@ -97,32 +131,66 @@ impl Function {
             None => ScalarValue::try_from(&ty).ok()?,
         };
         let value = function.expressions().pop().filter(|_| !ty.is_null() && !ty.is_nested())?;
-        Some(Function::Lag { value, offset: row - read.start, default })
+        Some(match row - read.start {
+            0 => Function::Lead { value, offset: read.end - row, default },
+            offset => Function::Lag { value, offset, default },
+        })
     }
 
     pub fn args(&self) -> &[Arc<dyn PhysicalExpr>] {
         match self {
             Function::Rank(_) => &[],
-            Function::Lag { value, .. } => std::slice::from_ref(value),
+            Function::Lag { value, .. } | Function::Lead { value, .. } | Function::Running { value, .. } => {
+                std::slice::from_ref(value)
+            }
             Function::Aggregate { args, .. } => args,
         }
     }
 
     pub fn needs_peers(&self) -> bool {
-        matches!(self, Function::Rank(Ranking::Rank | Ranking::DenseRank))
+        matches!(self, Function::Rank(Ranking::Rank | Ranking::DenseRank)) || self.reads_later_peers()
     }
 
-    pub fn evaluate(&self, state: &mut State, batch: &RecordBatch, positions: &Positions) -> DfResult<ArrayRef> {
-        let in_partition = positions.in_partition.as_slice();
+    pub fn reads_later_peers(&self) -> bool {
+        matches!(self, Function::Running { with_peers: true, .. })
+    }
+
+    pub fn rows_ahead(&self) -> usize {
+        if let Function::Lead { offset, .. } = self { *offset } else { 0 }
+    }
+
+    /// The values for the first `rows` rows of `all`.
+    pub fn evaluate(
+        &self,
+        state: &mut State,
+        all: &RecordBatch,
+        rows: usize,
+        positions: &Positions,
+    ) -> DfResult<ArrayRef> {
+        let (batch, in_partition) = (&all.slice(0, rows), &positions.in_partition[..rows]);
         match self {
-            Function::Rank(ranking) => Ok(ranks(*ranking, &mut state.rank, positions)),
+            Function::Rank(ranking) => Ok(ranks(*ranking, &mut state.rank, in_partition, &positions.starts_peers)),
+            Function::Lead { value, offset, default } => {
+                let values = value.evaluate(all)?.into_array(all.num_rows())?;
+                shard_plan::limits::reserve(column_bytes([&values])).map_err(external)?;
+                let is_there =
+                    |row: usize| positions.in_partition.get(row + offset).is_some_and(|at| *at >= *offset as u64);
+                let sources = (0..rows).map(|row| (row + offset).min(values.len() - 1) as u32);
+                shifted(&values, sources, BooleanArray::new(BooleanBuffer::collect_bool(rows, is_there), None), default)
+            }
+            Function::Running { kind, value, with_peers } => {
+                let ends = with_peers.then(|| last_peers(in_partition, &positions.starts_peers));
+                kind.evaluate(
+                    &mut state.total,
+                    &value.evaluate(batch)?.into_array(rows)?,
+                    in_partition,
+                    ends.as_deref(),
+                )
+            }
             Function::Lag { offset, default, .. } => {
                 let (args, earlier) = self.args_with_tail(state, batch, *offset)?;
-                let exists = has_preceding(in_partition, *offset);
-                let sources = (0..in_partition.len()).map(|row| (earlier + row).saturating_sub(*offset) as u32);
-                let sources = UInt32Array::new(sources.collect(), Some(NullBuffer::new(exists.values().clone())));
-                let values = take(&args[0], &sources, None)?;
-                Ok(if default.is_null() { values } else { zip(&exists, &values, &default.to_scalar()?)? })
+                let sources = (0..rows).map(|row| (earlier + row).saturating_sub(*offset) as u32);
+                shifted(&args[0], sources, has_preceding(in_partition, *offset), default)
             }
             Function::Aggregate { call, preceding, .. } => {
                 let (args, earlier) = self.args_with_tail(state, batch, *preceding)?;
@@ -153,6 +221,8 @@ impl fmt::Display for Function {
         match self {
             Function::Rank(ranking) => write!(f, "{ranking:?}"),
             Function::Lag { offset, .. } => write!(f, "lag({args}, {offset})"),
+            Function::Lead { offset, .. } => write!(f, "lead({args}, {offset})"),
+            Function::Running { kind, .. } => write!(f, "running {kind:?}({args})"),
             Function::Aggregate { call, preceding, .. } => {
                 write!(f, "{}({args}) ROWS {preceding} PRECEDING", call.fun().name())
             }
@@ -160,8 +230,29 @@ impl fmt::Display for Function {
     }
 }
 
-fn ranks(ranking: Ranking, rank: &mut u64, positions: &Positions) -> ArrayRef {
-    let values = positions.in_partition.iter().zip(&positions.starts_peers).map(|(position, starts_peers)| {
+/// The values at `sources`, and `default` where no such row exists.
+fn shifted(
+    values: &ArrayRef,
+    sources: impl Iterator<Item = u32>,
+    exists: BooleanArray,
+    default: &ScalarValue,
+) -> DfResult<ArrayRef> {
+    let sources = UInt32Array::new(sources.collect(), Some(NullBuffer::new(exists.values().clone())));
+    let values = take(values, &sources, None)?;
+    Ok(if default.is_null() { values } else { zip(&exists, &values, &default.to_scalar()?)? })
+}
+
+/// For each row, the last one with the same partition and sort keys.
+fn last_peers(in_partition: &[u64], starts_peers: &BooleanBuffer) -> Vec<u32> {
+    let mut ends: Vec<u32> = (0..in_partition.len() as u32).collect();
+    for row in (1..ends.len()).rev().filter(|row| in_partition[*row] > 0 && !starts_peers.value(*row)) {
+        ends[row - 1] = ends[row];
+    }
+    ends
+}
+
+fn ranks(ranking: Ranking, rank: &mut u64, in_partition: &[u64], starts_peers: &BooleanBuffer) -> ArrayRef {
+    let values = in_partition.iter().zip(starts_peers).map(|(position, starts_peers)| {
         *rank = match ranking {
             Ranking::DenseRank if *position > 0 => *rank + u64::from(starts_peers),
             Ranking::Rank if *position > 0 && !starts_peers => *rank,

@@ -1,14 +1,19 @@
 //! Window operators that replace DataFusion's where those are slow.
 
 mod functions;
+mod packed_sort;
+mod running;
 mod streaming;
 mod top_n;
 
 pub use streaming::StreamWindows;
 pub use top_n::PushTopN;
 
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::window::{StandardWindowExpr, WindowExpr};
-use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowUDFExpr};
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec, WindowUDFExpr};
 use std::sync::Arc;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,6 +32,32 @@ impl Ranking {
             "dense_rank" => Some(Ranking::DenseRank),
             _ => None,
         }
+    }
+}
+
+/// Whether the operator works on window partitions that each have one value of a column, and passes that column on.
+pub fn is_partitioned_by(plan: &Arc<dyn ExecutionPlan>, column: usize) -> bool {
+    let has_column = |keys: &[Arc<dyn PhysicalExpr>]| {
+        keys.iter().any(|key| key.downcast_ref::<Column>().is_some_and(|key| key.index() == column))
+    };
+    let all_have_column =
+        |functions: &[Arc<dyn WindowExpr>]| functions.iter().all(|one| has_column(one.partition_by()));
+    plan.downcast_ref::<streaming::StreamingWindowExec>().is_some_and(|window| has_column(&window.partition_by))
+        || plan.downcast_ref::<top_n::TopNExec>().is_some_and(|top_n| has_column(&top_n.partition_by))
+        || plan.downcast_ref::<BoundedWindowAggExec>().is_some_and(|window| all_have_column(window.window_expr()))
+        || plan.downcast_ref::<WindowAggExec>().is_some_and(|window| all_have_column(window.window_expr()))
+}
+
+/// Whether the operator only changes the order of its rows.
+pub fn is_packed_sort(plan: &Arc<dyn ExecutionPlan>) -> bool {
+    plan.is::<packed_sort::PackedSortExec>()
+}
+
+/// DataFusion's sort in place of a packed one, which cannot be sent to a server. Any other operator as it is.
+pub fn unpacked(plan: &Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
+    match plan.downcast_ref::<packed_sort::PackedSortExec>() {
+        Some(sort) => Arc::new(sort.unpacked()),
+        None => plan.clone(),
     }
 }
 

@@ -1,11 +1,14 @@
-//! Evaluates window functions that read no later row, a sorted batch at a time.
+//! Evaluates window functions a sorted batch at a time. Rows wait for the next batch only if a function reads ahead.
 //!
 //! DataFusion keeps state for each window partition and makes one call for each row, which is several times slower.
 
+use crate::error::external;
 use crate::execution::window::functions::{Function, Positions, State};
+use crate::execution::window::packed_sort::PackedSortExec;
 use crate::traverse::TraversePlan;
 use datafusion::arrow::array::{ArrayRef, BooleanBufferBuilder, RecordBatch};
 use datafusion::arrow::buffer::BooleanBuffer;
+use datafusion::arrow::compute::concat_batches;
 use datafusion::arrow::compute::kernels::cmp::distinct;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::Result as DfResult;
@@ -15,13 +18,18 @@ use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
 use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::windows::BoundedWindowAggExec;
+use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, InputOrderMode, PlanProperties};
-use futures::{StreamExt, TryStreamExt, future};
+use futures::{StreamExt, TryStreamExt, future, stream};
+use shard_plan::memory::column_bytes;
 use std::fmt;
 use std::sync::Arc;
+
+/// What evaluating a row allocates besides its columns.
+const POSITION_BYTES: usize = 128;
 
 /// Runs after DataFusion has sorted and partitioned the inputs of windows.
 #[derive(Debug)]
@@ -45,11 +53,14 @@ impl StreamWindows {
 impl PhysicalOptimizerRule for StreamWindows {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _config: &ConfigOptions) -> DfResult<Arc<dyn ExecutionPlan>> {
         let plan = plan.transform_up(|node| {
+            if !node.is::<BoundedWindowAggExec>() && !node.is::<WindowAggExec>() {
+                return Ok(Transformed::no(node));
+            }
             let window = node.downcast_ref::<BoundedWindowAggExec>();
-            Ok(match window.and_then(|window| StreamingWindowExec::of(window, self.has_filter)) {
-                Some(streaming) => Transformed::yes(Arc::new(streaming) as Arc<dyn ExecutionPlan>),
-                None => Transformed::no(node),
-            })
+            let streaming = window.and_then(|window| StreamingWindowExec::of(window, self.has_filter));
+            let input = PackedSortExec::of(node.children()[0]).unwrap_or_else(|| node.children()[0].clone());
+            let window = streaming.map_or(node, |streaming| Arc::new(streaming));
+            replace_children_if_necessary(window, vec![input]).map(Transformed::yes)
         })?;
         Ok(plan.data)
     }
@@ -64,9 +75,9 @@ impl PhysicalOptimizerRule for StreamWindows {
 }
 
 #[derive(Debug, Clone)]
-struct StreamingWindowExec {
+pub(super) struct StreamingWindowExec {
     input: Arc<dyn ExecutionPlan>,
-    partition_by: Vec<Arc<dyn PhysicalExpr>>,
+    pub partition_by: Vec<Arc<dyn PhysicalExpr>>,
     order_by: Vec<Arc<dyn PhysicalExpr>>,
     functions: Vec<Function>,
     properties: Arc<PlanProperties>,
@@ -150,17 +161,20 @@ impl ExecutionPlan for StreamingWindowExec {
         let metrics = BaselineMetrics::new(&self.metrics, partition);
         let has_peers = self.functions.iter().any(Function::needs_peers);
         let mut evaluator = Evaluator {
-            partitions: Boundaries { keys: self.partition_by.clone(), last: None },
-            peers: Boundaries { keys: if has_peers { self.order_by.clone() } else { Vec::new() }, last: None },
+            partitions: Boundaries::new(self.partition_by.clone()),
+            peers: Boundaries::new(if has_peers { self.order_by.clone() } else { Vec::new() }),
+            pending: Vec::new(),
+            next_attempt: 0,
             functions: self.functions.iter().map(|function| (function.clone(), State::default())).collect(),
             next_position: 0,
             schema: self.schema(),
         };
         let batches = self.input.execute(partition, context)?.try_filter(|batch| future::ready(batch.num_rows() > 0));
-        let evaluated = batches.map(move |batch| {
-            let (batch, _timer) = (batch?, metrics.elapsed_compute().timer());
-            metrics.record_output(batch.num_rows());
-            evaluator.evaluate(&batch)
+        let evaluated = batches.map_ok(Some).chain(stream::iter([Ok(None)])).try_filter_map(move |batch| {
+            let _timer = metrics.elapsed_compute().timer();
+            let evaluated = evaluator.push(batch);
+            evaluated.iter().flatten().for_each(|batch| metrics.record_output(batch.num_rows()));
+            future::ready(evaluated)
         });
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), evaluated)))
     }
@@ -170,34 +184,85 @@ struct Evaluator {
     partitions: Boundaries,
     peers: Boundaries,
     functions: Vec<(Function, State)>,
+    /// Rows that wait for later ones, and how many there must be before they are looked at again.
+    pending: Vec<RecordBatch>,
+    next_attempt: usize,
     next_position: u64,
     schema: SchemaRef,
 }
 
 impl Evaluator {
-    fn evaluate(&mut self, batch: &RecordBatch) -> DfResult<RecordBatch> {
-        let starts = self.partitions.find(batch)?;
-        let in_partition = starts.iter().map(|starts_partition| {
-            let position = if starts_partition { 0 } else { self.next_position };
-            self.next_position = position + 1;
-            position
-        });
-        let positions = Positions { in_partition: in_partition.collect(), starts_peers: self.peers.find(batch)? };
-        let mut columns = batch.columns().to_vec();
-        for (function, state) in &mut self.functions {
-            columns.push(function.evaluate(state, batch, &positions)?);
+    /// Takes a batch, or `None` at the end. Returns the rows whose functions have seen all that they read.
+    fn push(&mut self, batch: Option<RecordBatch>) -> DfResult<Option<RecordBatch>> {
+        let is_end = batch.is_none();
+        self.pending.extend(batch);
+        let rows: usize = self.pending.iter().map(RecordBatch::num_rows).sum();
+        if rows == 0 || (!is_end && rows < self.next_attempt) {
+            return Ok(None);
         }
-        Ok(RecordBatch::try_new(self.schema.clone(), columns)?)
+        if self.pending.len() > 1 {
+            let bytes = column_bytes(self.pending.iter().flat_map(RecordBatch::columns));
+            shard_plan::limits::reserve(2 * bytes + rows * POSITION_BYTES).map_err(external)?;
+            self.pending = vec![concat_batches(&self.pending[0].schema(), &self.pending)?];
+        }
+        let all = self.pending[0].clone();
+        let positions = self.positions(&all)?;
+        let ready = if is_end { rows } else { self.ready(&positions) };
+        // Peers that span many batches are looked at again only when they have doubled.
+        self.next_attempt = 2 * (rows - ready);
+        if ready == 0 {
+            return Ok(None);
+        }
+        self.pending = Vec::from_iter((ready < rows).then(|| all.slice(ready, rows - ready)));
+        self.partitions.advance(ready);
+        self.peers.advance(ready);
+        self.next_position = positions.in_partition[ready - 1] + 1;
+        let mut columns = all.slice(0, ready).columns().to_vec();
+        for (function, state) in &mut self.functions {
+            columns.push(function.evaluate(state, &all, ready, &positions)?);
+        }
+        Ok(Some(RecordBatch::try_new(self.schema.clone(), columns)?))
+    }
+
+    fn positions(&mut self, batch: &RecordBatch) -> DfResult<Positions> {
+        let (starts, mut next) = (self.partitions.find(batch)?, self.next_position);
+        let in_partition = starts.iter().map(|starts_partition| {
+            next = if starts_partition { 1 } else { next + 1 };
+            next - 1
+        });
+        Ok(Positions { in_partition: in_partition.collect(), starts_peers: self.peers.find(batch)? })
+    }
+
+    /// How many of the rows need no later batch.
+    fn ready(&self, positions: &Positions) -> usize {
+        let (functions, rows) = (self.functions.iter().map(|(function, _)| function), positions.in_partition.len());
+        let ready = rows.saturating_sub(functions.clone().map(Function::rows_ahead).max().unwrap_or(0));
+        if !functions.clone().any(Function::reads_later_peers) {
+            return ready;
+        }
+        let starts_peers = |row: &usize| positions.in_partition[*row] == 0 || positions.starts_peers.value(*row);
+        (0..rows.min(ready + 1)).rfind(starts_peers).unwrap_or(0)
     }
 }
 
 struct Boundaries {
     keys: Vec<Arc<dyn PhysicalExpr>>,
-    /// The keys of the last row of the batch before.
+    /// The keys of the last row that was evaluated.
     last: Option<Vec<ArrayRef>>,
+    /// Those of the batch that was searched last.
+    found: Vec<ArrayRef>,
 }
 
 impl Boundaries {
+    fn new(keys: Vec<Arc<dyn PhysicalExpr>>) -> Boundaries {
+        Boundaries { keys, last: None, found: Vec::new() }
+    }
+
+    /// The next batch follows the first `rows` rows of this one.
+    fn advance(&mut self, rows: usize) {
+        self.last = Some(self.found.drain(..).map(|key| key.slice(rows - 1, 1)).collect());
+    }
+
     /// The rows whose keys differ from those of the row before.
     fn find(&mut self, batch: &RecordBatch) -> DfResult<BooleanBuffer> {
         let rows = batch.num_rows();
@@ -209,7 +274,7 @@ impl Boundaries {
             }
             others = &others | distinct(&key.slice(0, rows - 1), &key.slice(1, rows - 1))?.values();
         }
-        self.last = Some(keys.iter().map(|key| key.slice(rows - 1, 1)).collect());
+        self.found = keys;
         let mut all = BooleanBufferBuilder::new(rows);
         all.append(first_differs);
         all.append_buffer(&others);

@@ -1,16 +1,14 @@
 //! Top-N per partition: for `rank <= n`, drops most other rows before they are sorted.
 //!
-//! Each window partition keeps the n smallest prefixes of its first sort key. A row with a greater prefix has n rows before it.
-//! Rows that tie on the prefix all stay, so the window and the filter above still decide.
+//! A leaf right below does the same in its scan, before it decodes the rows. The window and the filter above still decide.
 
+use crate::execution::leaf_table::LeafExec;
 use crate::execution::leaves::LeafContext;
 use crate::execution::window::{Ranking, rankings};
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch};
+use datafusion::arrow::array::{ArrayRef, BooleanArray, RecordBatch};
 use datafusion::arrow::buffer::BooleanBuffer;
 use datafusion::arrow::compute::{SortOptions, filter_record_batch};
-use datafusion::arrow::datatypes::{
-    DataType, Field, Float32Type, Float64Type, Int32Type, Int64Type, Schema, TimestampMillisecondType,
-};
+use datafusion::arrow::datatypes::{DataType, Field, Schema};
 use datafusion::common::Result as DfResult;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -30,13 +28,13 @@ use datafusion::physical_plan::windows::BoundedWindowAggExec;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
 use datafusion::scalar::ScalarValue;
 use futures::{StreamExt, TryStreamExt, stream};
+use shard_plan::SortKey;
 use shard_plan::memory::{Reservation, column_bytes};
+use shard_plan::top_per_key::{self, N_MAX, Thresholds, TopPerKey};
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
 
-/// The largest n. Inserting a prefix takes time in proportion to it.
-const N_MAX: usize = 1000;
 /// One part in so many of the query's memory, for all partitions together. The operator stops filtering beyond it.
 const MEMORY_PARTS: usize = 4;
 
@@ -112,9 +110,9 @@ fn with_top_n(plan: &Arc<dyn ExecutionPlan>, column: usize, n: usize) -> DfResul
 }
 
 #[derive(Debug, Clone)]
-struct TopNExec {
+pub(super) struct TopNExec {
     input: Arc<dyn ExecutionPlan>,
-    partition_by: Vec<Arc<dyn PhysicalExpr>>,
+    pub partition_by: Vec<Arc<dyn PhysicalExpr>>,
     order: PhysicalSortExpr,
     n: usize,
     /// `dense_rank` counts equal keys once.
@@ -141,7 +139,18 @@ impl TopNExec {
         };
         let applies = partition_by.iter().chain([&order.expr]).all(has_prefix) && !input.is::<TopNExec>();
         let properties = TopNExec::properties_over(&input);
-        applies.then(|| TopNExec { input, partition_by, order, n, is_dense, properties, metrics: Default::default() })
+        let top_n = TopNExec { input, partition_by, order, n, is_dense, properties, metrics: Default::default() };
+        applies.then(|| TopNExec { input: top_n.pushed_down().unwrap_or_else(|| top_n.input.clone()), ..top_n })
+    }
+
+    /// The input, if it is a leaf that can apply this operator itself.
+    fn pushed_down(&self) -> Option<Arc<dyn ExecutionPlan>> {
+        let leaf = self.input.downcast_ref::<LeafExec>()?;
+        let position = |key: &Arc<dyn PhysicalExpr>| leaf.output_position(key.downcast_ref::<Column>()?.index());
+        let SortOptions { descending, nulls_first } = self.order.options;
+        let order = SortKey { index: position(&self.order.expr)?, descending, nulls_first };
+        let keys = self.partition_by.iter().map(position).collect::<Option<_>>()?;
+        Some(Arc::new(leaf.with_top_per_key(TopPerKey::new(keys, order, self.n, self.is_dense)?)))
     }
 }
 
@@ -195,7 +204,7 @@ impl ExecutionPlan for TopNExec {
             groups: (!self.partition_by.is_empty())
                 .then(|| new_group_values(keys, &GroupOrdering::None))
                 .transpose()?,
-            smallest: Vec::new(),
+            thresholds: Thresholds::new(self.n, self.is_dense),
             candidates: VecDeque::new(),
             candidate_bytes: 0,
             bytes_max: budget.limit() / MEMORY_PARTS / self.properties().output_partitioning().partition_count(),
@@ -238,8 +247,7 @@ impl Candidates {
 struct Selection {
     plan: TopNExec,
     groups: Option<Box<dyn GroupValues>>,
-    /// For each window partition, its n smallest prefixes in ascending order.
-    smallest: Vec<u64>,
+    thresholds: Thresholds,
     /// Held back, because later rows rule most of them out.
     candidates: VecDeque<Candidates>,
     candidate_bytes: usize,
@@ -250,36 +258,27 @@ struct Selection {
 impl Selection {
     /// Also reserves for the next batch, in which every row may start a window partition.
     fn is_full(&mut self) -> bool {
-        let prefixes = self.smallest.len() + crate::functions::batch_memory::batch_rows() * self.plan.n;
-        let groups = self.groups.as_ref().map_or(0, |groups| groups.size());
-        let bytes = 2 * prefixes * size_of::<u64>() + groups + self.candidate_bytes;
+        let (groups, keys) = self.groups.as_ref().map_or((1, 0), |groups| (groups.len(), groups.size()));
+        let thresholds = self.thresholds.bytes_for(groups + crate::functions::batch_memory::batch_rows());
+        let bytes = thresholds + keys + self.candidate_bytes;
         bytes > self.bytes_max || self.memory.resize(bytes).is_err()
     }
 
     fn add(&mut self, batch: &RecordBatch) -> DfResult<()> {
-        let (rows, n) = (batch.num_rows(), self.plan.n);
+        let rows = batch.num_rows();
         let evaluate = |key: &Arc<dyn PhysicalExpr>| key.evaluate(batch)?.into_array(rows);
         let mut groups = vec![0; rows];
         if let Some(known) = &mut self.groups {
             known.intern(&self.plan.partition_by.iter().map(evaluate).collect::<DfResult<Vec<_>>>()?, &mut groups)?;
         }
-        self.smallest.resize(self.groups.as_ref().map_or(1, |known| known.len()) * n, u64::MAX);
+        self.thresholds.resize(self.groups.as_ref().map_or(1, |known| known.len()));
         let prefixes =
             prefixes(&evaluate(&self.plan.order.expr)?, self.plan.order.options).unwrap_or_else(|| vec![0; rows]);
         let mut keys = Vec::new();
         let keep = BooleanBuffer::collect_bool(rows, |row| {
-            let (group, prefix) = (groups[row], prefixes[row]);
-            let smallest = &mut self.smallest[group * n..][..n];
-            if prefix > smallest[n - 1] {
-                return false;
-            }
-            let at = smallest.partition_point(|known| *known < prefix);
-            if !(self.plan.is_dense && smallest[at] == prefix) {
-                smallest.copy_within(at..n - 1, at + 1);
-                smallest[at] = prefix;
-            }
-            keys.push((group, prefix));
-            true
+            let is_candidate = self.thresholds.offer(groups[row], prefixes[row]);
+            keys.extend(is_candidate.then_some((groups[row], prefixes[row])));
+            is_candidate
         });
         if !keys.is_empty() {
             let candidates = Candidates { batch: filter_record_batch(batch, &BooleanArray::new(keep, None))?, keys };
@@ -295,7 +294,7 @@ impl Selection {
             self.candidate_bytes -= candidates.bytes();
             let keep = BooleanBuffer::collect_bool(candidates.keys.len(), |row| {
                 let (group, prefix) = candidates.keys[row];
-                prefix <= self.smallest[(group + 1) * self.plan.n - 1]
+                self.thresholds.admits(group, prefix)
             });
             if keep.count_set_bits() > 0 {
                 return Ok(Some(filter_record_batch(&candidates.batch, &BooleanArray::new(keep, None))?));
@@ -305,35 +304,6 @@ impl Selection {
     }
 }
 
-/// Numbers that never contradict the sort order of the values; `None` for a type without them.
 fn prefixes(values: &ArrayRef, options: SortOptions) -> Option<Vec<u64>> {
-    let integer = |value: i64| value.cast_unsigned() ^ (1 << 63);
-    let float = |value: f64| {
-        // Adding zero turns -0.0 into 0.0.
-        let bits = (value + 0.0).to_bits();
-        if bits >> 63 == 0 { bits | (1 << 63) } else { !bits }
-    };
-    let bytes = |value: &[u8]| u64::from_be_bytes(std::array::from_fn(|at| value.get(at).copied().unwrap_or(0)));
-    let mut prefixes: Vec<u64> = match values.data_type() {
-        DataType::Int32 => values.as_primitive::<Int32Type>().values().iter().map(|v| integer((*v).into())).collect(),
-        DataType::Int64 => values.as_primitive::<Int64Type>().values().iter().map(|v| integer(*v)).collect(),
-        DataType::Timestamp(..) => {
-            values.as_primitive_opt::<TimestampMillisecondType>()?.values().iter().map(|v| integer(*v)).collect()
-        }
-        DataType::Float32 => values.as_primitive::<Float32Type>().values().iter().map(|v| float((*v).into())).collect(),
-        DataType::Float64 => values.as_primitive::<Float64Type>().values().iter().map(|v| float(*v)).collect(),
-        DataType::Boolean => values.as_boolean().values().iter().map(u64::from).collect(),
-        DataType::Utf8 => values.as_string::<i32>().iter().map(|v| bytes(v.unwrap_or_default().as_bytes())).collect(),
-        DataType::Binary => values.as_binary::<i32>().iter().map(|v| bytes(v.unwrap_or_default())).collect(),
-        DataType::LargeBinary => values.as_binary::<i64>().iter().map(|v| bytes(v.unwrap_or_default())).collect(),
-        _ => return None,
-    };
-    if options.descending {
-        prefixes.iter_mut().for_each(|prefix| *prefix = !*prefix);
-    }
-    if let Some(nulls) = values.nulls() {
-        let null = if options.nulls_first { 0 } else { u64::MAX };
-        (!nulls.inner()).set_indices().for_each(|row| prefixes[row] = null);
-    }
-    Some(prefixes)
+    top_per_key::prefixes(values, options.descending, options.nulls_first)
 }

@@ -55,6 +55,7 @@ pub(super) struct ShareRunner {
     pub calls: Arc<Calls>,
     pub budget: Arc<dyn MemoryBudget>,
     pub realtime: RealtimeStats,
+    pub cores: usize,
 }
 
 impl ShareRunner {
@@ -129,6 +130,10 @@ impl LeafRunner for ShareRunner {
 
     fn table_rows(&self, leaf: &LeafPlan) -> u64 {
         self.scans(leaf).iter().map(|scan| scan.rows).sum()
+    }
+
+    fn cores(&self) -> usize {
+        self.cores
     }
 
     fn portions(&self, leaf: &LeafPlan) -> usize {

@@ -53,8 +53,14 @@ impl Broker {
         let budget = Arc::new(budget.until(deadline, cancel.clone()));
         let calls = Arc::new(Calls { cluster: cluster.clone(), deadline });
         let share = from_json(share.as_bytes())?;
-        let scans =
-            ShareRunner { share, leaves, calls: calls.clone(), budget: budget.clone(), realtime: Default::default() };
+        let scans = ShareRunner {
+            share,
+            leaves,
+            calls: calls.clone(),
+            budget: budget.clone(),
+            realtime: Default::default(),
+            cores: self.server.shards().count(),
+        };
         let context = ExecuteContext {
             registry: self.registry.clone(),
             threads: self.threads.clone(),
