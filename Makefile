@@ -365,6 +365,10 @@ bench-live: $(OPTIMISED) $(BENCH)/ready
 bench-serving: $(OPTIMISED) $(BENCH)/ready
 	$(BENCH)/bin/python perf/serving.py --gamay $(GAMAY) --seed $(or $(SEED),$$(date +%s)) $(ARGS)
 
+.PHONY: bench-applications
+bench-applications: $(OPTIMISED) $(BENCH)/ready
+	$(BENCH)/bin/python perf/applications.py --gamay $(GAMAY) --cache $(BENCH)/data --seed $(or $(SEED),$$(date +%s)) $(ARGS)
+
 BENCH_ANALYTICS = $(BENCH)/bin/python perf/analytics.py --gamay $(GAMAY) --cache $(BENCH)/data
 .PHONY: bench-tpch bench-generated
 bench-tpch: $(OPTIMISED) $(BENCH)/ready

@@ -107,7 +107,8 @@ class Hyper(Peer):
 class ChDb(Peer):
     module = "chdb"
     TYPES = {"int32": "Int32", "int64": "Int64", "double": "Float64", "string": "String", "date32[day]": "Date32",
-             "timestamp[ms]": "DateTime64(3, 'UTC')", "timestamp[us]": "DateTime64(6, 'UTC')"}
+             "timestamp[ms]": "DateTime64(3, 'UTC')", "timestamp[us]": "DateTime64(6, 'UTC')",
+             "list<element: string>": "Array(LowCardinality(String))"}
 
     def load(self):
         session = importlib.import_module("chdb.session")
@@ -130,7 +131,7 @@ class ChDb(Peer):
             file = parquet.ParquetFile(table["file"])
             columns = []
             for number, field in enumerate(file.schema_arrow):
-                kind = self.TYPES[str(field.type)]
+                kind = "JSON" if field.name in table.get("json", ()) else self.TYPES[str(field.type)]
                 statistics = [file.metadata.row_group(g).column(number).statistics for g in range(file.metadata.num_row_groups)]
                 nulls = any(s is None or not s.has_null_count or s.null_count for s in statistics)
                 distinct = self.few(file, field) if kind == "String" else False
@@ -154,7 +155,8 @@ class ChDb(Peer):
         # 64-bit integers come as text here.
         table = json.loads(result)
         whole = ["Int" in column["type"] and "Interval" not in column["type"] for column in table["meta"]]
-        return [[int(v) if w and v is not None else v for v, w in zip(row, whole)] for row in table["data"]]
+        integer = lambda v: [integer(e) for e in v] if isinstance(v, list) else None if v is None else int(v)
+        return [[integer(v) if w else v for v, w in zip(row, whole)] for row in table["data"]]
 
     def close(self):
         self.session.close()
