@@ -22,7 +22,7 @@ const MAPPED_ENTRIES_MAX: u32 = 1 << 18;
 const MAPPED_INTEGERS: usize = 1 << 19;
 const CACHED_GROUPS: usize = 1 << 13;
 const UNKNOWN: u32 = u32::MAX;
-const ASKED: u32 = u32::MAX - 1;
+const PENDING: u32 = u32::MAX - 1;
 
 /// One worker's state.
 #[derive(Debug)]
@@ -155,7 +155,7 @@ impl PerKey {
         let (map, mut new) = (&mut self.by_id.1, Vec::new());
         for id in &self.groups {
             if map[*id as usize] == UNKNOWN {
-                map[*id as usize] = ASKED;
+                map[*id as usize] = PENDING;
                 new.push(*id);
             }
         }

@@ -67,7 +67,7 @@ impl ExecuteRequest {
     }
 
     pub fn decode(frame: Bytes) -> Result<ExecuteRequest, Failure> {
-        Ok(ExecuteRequest::decode_with(frame)?.0)
+        Ok(ExecuteRequest::decode_all(frame)?.0)
     }
 
     pub fn encode_with(&self, min: &MinOffsets) -> Bytes {
@@ -81,10 +81,6 @@ impl ExecuteRequest {
     pub fn encode_all(&self, min: &MinOffsets, accepts_compression: bool) -> Bytes {
         let (flags, offsets) = ([min.may_fail_over, accepts_compression].map(u8::from), offsets::encode(&min.offsets));
         join_sections(&[&to_json(&self.header), &self.plan, &self.params, &flags, &offsets])
-    }
-
-    pub fn decode_with(frame: Bytes) -> Result<(ExecuteRequest, MinOffsets), Failure> {
-        ExecuteRequest::decode_all(frame).map(|(request, min, _)| (request, min))
     }
 
     /// Also returns whether the caller accepts a compressed response.

@@ -41,7 +41,7 @@ fn spread(plan: &Node, partitions: usize) -> DfResult<Node> {
         return leaf.in_partitions(partitions);
     }
     if let Some(join) = plan.downcast_ref::<ChosenJoin>().filter(|_| may_widen) {
-        return join.in_partitions(inputs(dealt_out)?, partitions);
+        return join.in_partitions(inputs(round_robin)?, partitions);
     }
     let is_partial =
         plan.downcast_ref::<AggregateExec>().is_some_and(|groups| *groups.mode() == AggregateMode::Partial);
@@ -52,8 +52,8 @@ fn spread(plan: &Node, partitions: usize) -> DfResult<Node> {
     replace_children_if_necessary(plan.clone(), inputs(if takes_any { spread } else { in_parallel })?)
 }
 
-/// Rows that arrive in one stream, as from the network, are dealt out to all partitions.
-fn dealt_out(plan: &Node, partitions: usize) -> DfResult<Node> {
+/// Rows that arrive in one stream, as from the network, are spread over all partitions.
+fn round_robin(plan: &Node, partitions: usize) -> DfResult<Node> {
     let spread = spread(plan, partitions)?;
     if partitions_of(&spread) > 1 {
         return Ok(spread);

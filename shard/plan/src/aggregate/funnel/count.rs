@@ -106,7 +106,7 @@ impl Accumulator for Keys {
     fn update(&mut self, args: &[ArrayRef], groups: &[u32], filter: Option<&BooleanArray>) -> Result<()> {
         let (masks, mut added) = (step_masks(args, self.steps, groups.len())?, Vec::with_capacity(groups.len()));
         check_type(&args[0], self.ty)?;
-        // The key is the row for now.
+        // `key` holds the row number until its value is looked up below.
         each_row(groups, filter, &args[..1], |row, group| {
             added.extend((masks[row] != 0).then_some(Entry { group: group as u32, key: row as u64, mask: masks[row] }));
         });

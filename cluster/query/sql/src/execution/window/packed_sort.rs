@@ -33,7 +33,7 @@ const BYTES_MAX: usize = 1 << 30;
 /// Two copies of the packed keys, and the ranks of one key.
 const BYTES_PER_ROW: usize = 48;
 const ROW_BITS: u32 = 32;
-/// The first pass deals the rows into at most so many buckets.
+/// The first pass scatters the rows into at most so many buckets.
 const BUCKET_BITS: u32 = 14;
 
 #[derive(Debug)]
@@ -189,18 +189,18 @@ fn sorted_rows(keys: &[u128], bits: u32) -> DfResult<Vec<u32>> {
     keys.iter().for_each(|key| next[bucket(key)] += 1);
     let mut start = 0;
     next.iter_mut().for_each(|count| start += std::mem::replace(count, start));
-    let mut dealt = vec![0; keys.len()];
+    let mut scattered = vec![0; keys.len()];
     for (key, row) in keys.iter().zip(0..) {
         let at = &mut next[bucket(key)];
-        dealt[*at] = key << ROW_BITS | row;
+        scattered[*at] = key << ROW_BITS | row;
         *at += 1;
     }
     let mut start = 0;
     for end in next {
         shard_plan::limits::tick((end - start) * size_of::<u128>()).map_err(external)?;
-        dealt[std::mem::replace(&mut start, end)..end].sort_unstable();
+        scattered[std::mem::replace(&mut start, end)..end].sort_unstable();
     }
-    Ok(dealt.into_iter().map(|entry| entry as u32).collect())
+    Ok(scattered.into_iter().map(|entry| entry as u32).collect())
 }
 
 #[cfg(test)]
