@@ -325,6 +325,35 @@ impl<'a> VarPage<'a> {
         Ok(())
     }
 
+    /// Removes from ascending `rows` some whose values do not start with `prefix`, and calls `removed` with each. It looks
+    /// only at the first code of each FSST value, and leaves other pages' rows alone.
+    ///
+    /// # Errors
+    /// As [`VarPage::chunk`].
+    pub fn retain_by_prefix(&self, rows: &mut Vec<u32>, prefix: &[u8], mut removed: impl FnMut(u32)) -> Result<()> {
+        // The table takes as long as decoding this many values.
+        let Some(symbols) = self.symbols.as_ref().filter(|_| !prefix.is_empty() && rows.len() >= 64) else { return Ok(()) };
+        let (may_start, mut read, mut kept) = (symbols.codes_starting(prefix), 0, 0);
+        while let Some(row) = rows.get(read) {
+            let c = self.chunk_of(*row as usize);
+            let ([first, _, offset, stored], count) = (self.entry(c), self.count(c)?);
+            let chunk = buffer::slice(self.data, u64::from(offset), u64::from(stored), "chunk")?;
+            let end = read + rows[read..].partition_point(|row| ((row - first) as usize) < count).max(1);
+            for at in read..end {
+                let row = rows[at];
+                if fsst::first_code(chunk, count, (row - first) as usize)?.is_some_and(|code| may_start[usize::from(code)]) {
+                    rows[kept] = row;
+                    kept += 1;
+                } else {
+                    removed(row);
+                }
+            }
+            read = end;
+        }
+        rows.truncate(kept);
+        Ok(())
+    }
+
     /// The first value of an ascending page for which `is_before` does not hold, or the page's length.
     ///
     /// # Errors

@@ -58,6 +58,14 @@ impl<'a> SymbolTable<'a> {
         Ok(at)
     }
 
+    /// For each code, whether a value that starts with it may start with `prefix`.
+    pub fn codes_starting(&self, prefix: &[u8]) -> [bool; 256] {
+        std::array::from_fn(|code| {
+            let symbol = &self.symbols[code][..usize::from(self.lengths[code])];
+            code == usize::from(ESCAPE) || symbol.iter().zip(prefix).all(|(own, wanted)| own == wanted)
+        })
+    }
+
     /// As [`SymbolTable::decode`] for consecutive values, whose lengths it appends. One loop over all their codes avoids a
     /// mispredicted branch for each value. `marks` is scratch space.
     pub fn decode_run(
@@ -118,6 +126,14 @@ impl<'a> SymbolTable<'a> {
         }
         Ok(())
     }
+}
+
+/// The first code of value `i` of a chunk of `count` values, unless the value is empty.
+#[inline]
+pub(super) fn first_code(chunk: &[u8], count: usize, i: usize) -> Result<Option<u8>> {
+    let (ends, codes) = chunk.split_at_checked(2 * count).ok_or_else(broken)?;
+    let end = |i: usize| ends.as_chunks().0.get(i).map(|end| usize::from(u16::from_le_bytes(*end))).ok_or_else(broken);
+    Ok(codes.get(i.checked_sub(1).map_or(Ok(0), end)?..end(i)?).ok_or_else(broken)?.first().copied())
 }
 
 fn broken() -> Error {

@@ -35,6 +35,14 @@ fn check(file: &[u8], values: &[Vec<u8>], rows: &[u32]) -> u32 {
         let wanted: Vec<&[u8]> = rows.iter().map(|row| &values[*row as usize][..]).collect();
         assert!(bytes == [b"before", &wanted.concat()[..]].concat());
         assert!(lengths.into_iter().eq(wanted.iter().map(|value| value.len())));
+        for value in values.iter().step_by(values.len().div_ceil(9)) {
+            for prefix in [1, 3, 20].map(|len| &value[..value.len().min(len)]) {
+                let (mut kept, mut removed) = ((0..values.len() as u32).collect(), Vec::new());
+                page.retain_by_prefix(&mut kept, prefix, |row| removed.push(row)).unwrap();
+                assert!(removed.iter().all(|row| !values[*row as usize].starts_with(prefix)));
+                assert!(kept.is_sorted() && kept.len() + removed.len() == values.len());
+            }
+        }
         assert_eq!(page.is_fsst(), segment.edition() == FSST_EDITION);
     }
     segment.edition()

@@ -49,6 +49,10 @@ fn slice_bytes(column: &ArrayRef) -> usize {
             let offsets = column.as_string::<i32>().value_offsets();
             (offsets[rows] - offsets[0]) as usize + (rows + 1) * size_of::<i32>() + nulls
         }
+        DataType::LargeBinary => {
+            let offsets = column.as_binary::<i64>().value_offsets();
+            (offsets[rows] - offsets[0]) as usize + (rows + 1) * size_of::<i64>() + nulls
+        }
         ty => match ty.primitive_width() {
             Some(width) => rows * width + nulls,
             None => column.to_data().get_slice_memory_size().unwrap_or_else(|_| column.get_array_memory_size()),

@@ -15,6 +15,7 @@ pub(crate) mod compensated;
 pub mod floats;
 pub mod gather;
 pub mod lookup;
+pub(crate) mod members;
 mod portable;
 pub mod prefetch;
 pub mod range;

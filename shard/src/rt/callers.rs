@@ -46,8 +46,12 @@ impl Callers {
 
     /// Whether queries came one at a time of late.
     pub fn are_single(&self) -> bool {
+        self.were_single_for(EXPECTED)
+    }
+
+    pub fn were_single_for(&self, time: Duration) -> bool {
         let beside = self.beside.load(Ordering::Relaxed);
-        beside == 0 || self.now().saturating_sub(beside) > EXPECTED.as_nanos() as u64
+        beside == 0 || self.now().saturating_sub(beside) > time.as_nanos() as u64
     }
 
     fn now(&self) -> u64 {

@@ -11,6 +11,8 @@ use std::time::{Duration, Instant};
 
 /// Between two looks at the time that was taken.
 const LOOK: Duration = Duration::from_millis(100);
+/// How long after two queries overlapped scans still yield their cores.
+const OTHERS_EXPECTED: Duration = Duration::from_secs(10);
 /// After this long nothing is known of the time between.
 const STALE: Duration = Duration::from_secs(1);
 /// Rests are counted in thousandths of the time that was worked. At most they halve the speed: a neighbour on the same host may take
@@ -76,6 +78,11 @@ impl Pace {
             }
         }
         worked * self.rest.load(Ordering::Relaxed) / 1000
+    }
+
+    /// Whether another query of this node may be waiting for a core.
+    pub fn expects_others(&self) -> bool {
+        !self.callers.were_single_for(OTHERS_EXPECTED)
     }
 
     fn taken(&self) -> u64 {

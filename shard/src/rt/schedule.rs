@@ -131,8 +131,10 @@ impl Scheduler {
     /// Lets a thread run that waits for this core. Left to itself Linux takes the core away at its next tick only, up to 4 ms
     /// later, whatever the priority of the one that waits and however short our slice: the thread of a connection waits
     /// that long for each of its turns while scans run. Costs a third of a microsecond when nobody waits.
-    fn offer_core(&mut self) {
-        if self.held > HELD_MAX {
+    ///
+    /// A query that is alone keeps its core: only other programs would get it, and leave cold caches.
+    fn offer_core(&mut self, is_query: bool) {
+        if self.held > HELD_MAX && (!is_query || self.pace.expects_others()) {
             self.held = Duration::ZERO;
             std::thread::yield_now();
         }
@@ -178,7 +180,7 @@ impl Scheduler {
             );
         }
         self.held += took;
-        self.offer_core();
+        self.offer_core(task.lane < first_lane(Class::Load));
         if task.lane > 0 {
             // What a stop took is no work.
             self.due += self.pace.rest_after(took.min(SLICE_MAX));
@@ -307,6 +309,18 @@ mod tests {
         scheduler.submit(Class::Query, Box::new(Spin(Arc::default(), 100)));
         while scheduler.run_one(&inbox, &NoReads) {
             assert!(scheduler.held <= HELD_MAX, "held for {:?}", scheduler.held);
+        }
+    }
+
+    #[test]
+    fn a_query_that_is_alone_keeps_its_core_and_a_load_does_not() {
+        let (inbox, _receiver) = inbox();
+        for (class, is_kept) in [(Class::Query, true), (Class::Load, false)] {
+            let alone = Pace::new(crate::rt::callers::Callers::new(), 1);
+            let mut scheduler = Scheduler::new(0, Arc::default(), Arc::new(alone));
+            scheduler.submit(class, Box::new(Spin(Arc::default(), 100)));
+            while scheduler.run_one(&inbox, &NoReads) {}
+            assert_eq!(scheduler.held > HELD_MAX, is_kept);
         }
     }
 

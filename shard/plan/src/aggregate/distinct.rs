@@ -6,11 +6,12 @@
 //!
 //! Pinot's approximate exact-ish forms (bitmap of hashes, off-heap, segment-partitioned) are names of this one.
 
-use super::rows::{column, each_row, required};
-use super::values::{ValueKeys, list_of};
+use super::byte_set::ByteSet;
+use super::rows::{column, each_row, required, try_each_row};
+use super::values::{ValueKeys, list_of, lists};
 use crate::error::{Error, Result};
 use crate::function::{Accumulator, Aggregate, AggregateSignature};
-use crate::group::{ByteColumn, bit_keys};
+use crate::group::{ByteColumn, bit_keys, byte_array};
 use crate::pair_set::{Alone, Help, Pair, PairSet};
 use crate::scalar::Scalar;
 use crate::types::Type;
@@ -20,6 +21,9 @@ use arrow_schema::DataType as ArrowType;
 use std::any::Any;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+
+/// With this many strings, of which most are in one group only, a [`ByteSet`] takes over.
+const MANY_STRINGS: usize = 1 << 14;
 
 /// `distinctCount(x, ...)`, `count(DISTINCT x, ...)`.
 #[derive(Debug)]
@@ -56,7 +60,8 @@ impl Aggregate for DistinctCount {
     }
 
     fn accumulator(&self, args: &[Type], _params: &[Scalar], result: Type) -> Result<Box<dyn Accumulator>> {
-        Ok(Box::new(DistinctCounts { sets: DistinctSets::new(element_type(args))?, int: result == Type::INT }))
+        let sets = DistinctSets::new(element_type(args))?;
+        Ok(Box::new(DistinctCounts { sets, strings: None, rows: 0, int: result == Type::INT }))
     }
 }
 
@@ -288,8 +293,31 @@ fn tuples(args: &[ArrayRef], groups: &[u32], filter: Option<&BooleanArray>) -> R
 /// The accumulator of [`DistinctCount`].
 #[derive(Debug)]
 pub struct DistinctCounts {
+    /// Empty once there are `strings`.
     sets: DistinctSets,
+    strings: Option<ByteSet>,
+    /// Rows that `sets` was given.
+    rows: usize,
     int: bool,
+}
+
+impl DistinctCounts {
+    fn strings(&mut self) -> Result<&mut ByteSet> {
+        if self.strings.is_none() {
+            let mut empty = DistinctSets::new(self.sets.keys.ty().clone())?;
+            empty.resize(self.sets.groups);
+            let (mut sets, mut strings) = (std::mem::replace(&mut self.sets, empty), ByteSet::new());
+            while !sets.settle_step() {}
+            let table = sets.keys.table().ok_or_else(|| Error::Plan("values are not of bytes".into()))?;
+            let mut add = |(group, key): (u32, u64)| strings.add(group, table.get(key as u32));
+            match &sets.pairs {
+                Pairs::One(set) => set.iter().try_for_each(|key| add((0, key.key())))?,
+                Pairs::Many(set) => set.iter().try_for_each(add)?,
+            }
+            self.strings = Some(strings);
+        }
+        Ok(self.strings.get_or_insert_with(ByteSet::new))
+    }
 }
 
 impl Accumulator for DistinctCounts {
@@ -298,20 +326,52 @@ impl Accumulator for DistinctCounts {
     }
 
     fn update(&mut self, args: &[ArrayRef], groups: &[u32], filter: Option<&BooleanArray>) -> Result<()> {
-        self.sets.update(args, groups, filter)
+        let Some(strings) = &mut self.strings else {
+            self.sets.update(args, groups, filter)?;
+            self.rows += groups.len();
+            let values = self.sets.keys.table().map_or(0, crate::group::ByteTable::len);
+            if values >= MANY_STRINGS && self.rows < 2 * values {
+                self.strings()?;
+            }
+            return Ok(());
+        };
+        let several;
+        let (values, groups, filter) = match args {
+            [one] => (one, groups, filter),
+            _ => {
+                several = tuples(args, groups, filter)?;
+                (&several.0, &several.1[..], None)
+            }
+        };
+        let bytes = ByteColumn::new(values).filter(|_| values.data_type() == self.sets.keys.ty());
+        let bytes = bytes.ok_or_else(|| Error::Plan(format!("values of {} in a set of strings", values.data_type())))?;
+        try_each_row(groups, filter, std::slice::from_ref(values), |row, group| strings.add(group as u32, bytes.get(row)))
     }
 
     fn merge(&mut self, state: &[ArrayRef], groups: &[u32]) -> Result<()> {
-        self.sets.merge(state, groups)
+        let (values, _, groups) = super::rows::unnest(column::<arrow_array::ListArray>(state, 0)?, &[], groups, None)?;
+        self.update(&[values], &groups, None)
     }
 
     fn take_over(&mut self, other: &mut dyn Accumulator, from: usize, to: &[u32]) -> Result<bool> {
-        let other = other.as_any_mut().downcast_mut::<DistinctCounts>();
-        other.map(|other| self.sets.take_over(&mut other.sets, from, to)).transpose().map(|taken| taken.is_some())
+        let Some(other) = other.as_any_mut().downcast_mut::<DistinctCounts>() else { return Ok(false) };
+        if self.strings.is_none() && other.strings.is_none() {
+            self.rows += std::mem::take(&mut other.rows);
+            return self.sets.take_over(&mut other.sets, from, to).map(|()| true);
+        }
+        if !other.sets.are_gone {
+            let theirs = std::mem::replace(other.strings()?, ByteSet::new());
+            other.sets.are_gone = true;
+            self.strings()?.take_over(theirs)?;
+        }
+        self.strings()?.map_groups(from, to);
+        Ok(true)
     }
 
     fn settle_step(&mut self) -> bool {
-        self.sets.settle_step()
+        // Asking for the result meets an error again.
+        self.strings.as_mut().is_none_or(|strings| strings.settle_step(self.sets.groups).unwrap_or(true))
+            && self.sets.settle_step()
     }
 
     fn help(&self) -> Option<Arc<dyn Help>> {
@@ -323,11 +383,21 @@ impl Accumulator for DistinctCounts {
     }
 
     fn state(&mut self) -> Result<Vec<ArrayRef>> {
-        Ok(vec![self.sets.state()?])
+        let Some(strings) = &mut self.strings else { return Ok(vec![self.sets.state()?]) };
+        let pairs = strings.sorted(self.sets.groups)?;
+        let lengths: Vec<usize> = pairs.iter().map(|(_, value)| value.len()).collect();
+        crate::limits::reserve(lengths.iter().sum())?;
+        let mut data = Vec::with_capacity(lengths.iter().sum());
+        pairs.iter().for_each(|(_, value)| data.extend_from_slice(value));
+        let values = byte_array(data, lengths, self.sets.keys.ty(), None)?;
+        Ok(vec![lists(values, pairs.iter().map(|(group, _)| *group), self.sets.groups, None)?])
     }
 
     fn finish(&mut self) -> Result<ArrayRef> {
-        let counts = self.sets.counts();
+        let counts = match &mut self.strings {
+            Some(strings) => strings.counts(self.sets.groups)?,
+            None => self.sets.counts(),
+        };
         if !self.int {
             return Ok(Arc::new(Int64Array::from(counts.to_vec())));
         }
@@ -339,10 +409,44 @@ impl Accumulator for DistinctCounts {
     }
 
     fn size(&self) -> usize {
-        self.sets.size()
+        self.sets.size() + self.strings.as_ref().map_or(0, ByteSet::size)
     }
 
     fn as_any_mut(&mut self) -> &mut dyn Any {
         self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use arrow_array::StringArray;
+    use arrow_array::cast::AsArray;
+    use arrow_array::types::Int64Type;
+    use std::ops::Range;
+
+    /// Each value is in the group of its parity, and every tenth is NULL.
+    fn counts(values: Range<u32>) -> Box<dyn Accumulator> {
+        let mut counts = DistinctCount.accumulator(&[Type::STRING], &[], Type::LONG).unwrap();
+        counts.resize(2);
+        for values in values.collect::<Vec<_>>().chunks(4096) {
+            let strings: StringArray = values.iter().map(|value| (value % 10 > 0).then(|| value.to_string())).collect();
+            let groups: Vec<u32> = values.iter().map(|value| value % 2).collect();
+            counts.update(&[Arc::new(strings)], &groups, None).unwrap();
+        }
+        counts
+    }
+
+    #[test]
+    fn few_and_many_strings_merge_in_either_order() {
+        for (own, other) in [(0..100, 50..30_000), (50..30_000, 0..100), (0..25_000, 5_000..30_000)] {
+            let (mut taking, mut merging) = (counts(own.clone()), counts(own));
+            merging.merge(&counts(other.clone()).state().unwrap(), &[0, 1]).unwrap();
+            let mut other = counts(other);
+            assert!(taking.take_over(&mut *other, 0, &[0]).unwrap() && taking.take_over(&mut *other, 1, &[1]).unwrap());
+            for all in [&mut taking, &mut merging] {
+                assert_eq!(all.finish().unwrap().as_primitive::<Int64Type>().values(), &[12_000, 15_000]);
+            }
+        }
     }
 }

@@ -76,6 +76,14 @@ pub(super) fn murmur_bytes(bytes: &[u8]) -> u32 {
     murmur_finish(h)
 }
 
+/// What [`HyperLogLog::offer`] raises a register to. The exponent of a float counts the zeros, which vectorizes.
+#[inline]
+fn rank(hash: u32, log2m: u32) -> u8 {
+    let half = ((hash << log2m) | ((1 << (log2m - 1)) + 1)) >> 1;
+    // Without the bit after the first one, the conversion cannot round up to the next power of two.
+    (158 - (((half & !(half >> 1)) as i32 as f32).to_bits() >> 23)) as u8
+}
+
 /// One sketch: a register a byte.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HyperLogLog {
@@ -121,7 +129,7 @@ impl HyperLogLog {
             _ => 0.7213 / (1.0 + 1.079 / m),
         } * m
             * m;
-        let sum: f64 = self.registers.iter().map(|r| (-f64::from(*r)).exp2()).sum();
+        let sum: f64 = self.registers.iter().map(|r| f64::from_bits((1023 - u64::from(*r)) << 52)).sum();
         let zeros = self.registers.iter().filter(|r| **r == 0).count() as f64;
         let estimate = alpha_mm * (1.0 / sum);
         let estimate = if estimate <= 2.5 * m { m * (m / zeros).ln() } else { estimate };
@@ -325,7 +333,17 @@ impl Accumulator for HyperLogLogs {
         let narrow = matches!(args[0].data_type(), ArrowType::Float32);
         let hash = |key: &u64| murmur_long(if narrow { i64::from(*key as i32) } else { *key as i64 });
         let hashes: Vec<u32> = keys.iter().map(hash).collect();
-        try_each_row(groups, filter, args, |row, group| self.offer(group, hashes[row]))
+        // A large sketch has many rows that raise a register, so a branch for that would often be mispredicted.
+        let log2m = self.log2m;
+        let ranks: Vec<u8> = hashes.iter().map(|hash| rank(*hash, log2m)).collect();
+        try_each_row(groups, filter, args, |row, group| {
+            let Some(sketch) = self.sketches[group].as_mut().filter(|sketch| sketch.log2m == log2m) else {
+                return self.offer(group, hashes[row]);
+            };
+            let register = &mut sketch.registers[(hashes[row] >> (32 - log2m)) as usize];
+            *register = ranks[row].max(*register);
+            Ok(())
+        })
     }
 
     fn merge(&mut self, state: &[ArrayRef], groups: &[u32]) -> Result<()> {
@@ -377,4 +395,20 @@ fn bytes_of<'s>(sketches: impl Iterator<Item = Option<&'s HyperLogLog>> + Clone)
     }
     limits::reserve(total)?;
     Ok(Arc::new(sketches.map(|s| s.map(HyperLogLog::to_bytes)).collect::<BinaryArray>()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rank_is_what_an_offer_stores() {
+        for log2m in [1, 8, 14] {
+            for hash in (0..32).flat_map(|shift| [u32::MAX >> shift, 1 << shift, (1 << shift) - 1]) {
+                let mut sketch = HyperLogLog::new(log2m);
+                sketch.offer(hash);
+                assert_eq!(sketch.registers[(hash >> (32 - log2m)) as usize], rank(hash, log2m), "{hash:x}");
+            }
+        }
+    }
 }

@@ -13,6 +13,7 @@ pub mod avg;
 pub mod boolean;
 mod boxed;
 pub mod collect;
+mod byte_set;
 pub mod count;
 pub mod covariance;
 pub mod decimals;

@@ -69,10 +69,19 @@ pub(crate) fn try_each_row(
     args: &[ArrayRef],
     mut visit: impl FnMut(usize, usize) -> Result<()>,
 ) -> Result<()> {
-    match kept(filter, args) {
-        None => groups.iter().enumerate().try_for_each(|(row, group)| visit(row, *group as usize)),
-        Some(kept) => kept.set_indices().try_for_each(|row| visit(row, groups[row] as usize)),
+    // With a single call of `visit`, it is inlined.
+    let kept = kept(filter, args);
+    let chunks = kept.as_ref().map(|kept| kept.bit_chunks());
+    let mut words = chunks.as_ref().map(|chunks| chunks.iter_padded());
+    for (first, groups) in (0..).step_by(64).zip(groups.chunks(64)) {
+        let mut word = words.as_mut().map_or(u64::MAX >> (64 - groups.len()), |words| words.next().unwrap_or(0));
+        while word != 0 {
+            let at = word.trailing_zeros() as usize;
+            word &= word - 1;
+            visit(first + at, groups[at] as usize)?;
+        }
     }
+    Ok(())
 }
 
 /// A number in the type of a result; an integer is what Java casts the number to.

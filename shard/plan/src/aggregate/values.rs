@@ -40,6 +40,11 @@ impl ValueKeys {
         &self.ty
     }
 
+    /// `None` for values of fixed width.
+    pub(crate) fn table(&self) -> Option<&ByteTable> {
+        self.table.as_ref()
+    }
+
     /// The keys of values of which each counts; `None` where there are nulls, or texts.
     pub(crate) fn of_all(&self, values: &ArrayRef) -> Result<Option<Vec<u64>>> {
         if *values.data_type() != self.ty || self.table.is_some() || values.null_count() > 0 {

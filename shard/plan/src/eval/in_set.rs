@@ -115,6 +115,11 @@ impl InSet {
         }
     }
 
+    /// The number of the first bit and the members as bits, if they are kept so. The last bit is clear.
+    pub fn bitmap(&self) -> Option<(i64, &[u8])> {
+        if let Members::Bitmap { base, bits } = &self.members { Some((*base, bits.values())) } else { None }
+    }
+
     /// Sets bit `i` of `found` to whether `values[i]` is a member.
     pub fn test_integers(&self, values: &[i64], found: &mut [u64]) {
         fn each(values: &[i64], found: &mut [u64], is_member: impl Fn(i64) -> bool) {
@@ -237,8 +242,9 @@ fn numbers_of(numbers: &[i64], ends: Option<(i64, i64)>) -> Members {
     let span = i128::from(high) - i128::from(base) + 1;
     let span_max = if numbers.len() > SORTED_MAX { LONG_LIST_BITMAP_SPAN } else { BITMAP_SPAN };
     if numbers.len() > 2 && span <= span_max.max(numbers.len() as i128 * BITMAP_BITS_PER_NUMBER) {
-        let mut bits = arrow_buffer::BooleanBufferBuilder::new(span as usize + 1);
-        bits.resize(span as usize + 1);
+        let len = (span as usize + 1).next_multiple_of(32);
+        let mut bits = arrow_buffer::BooleanBufferBuilder::new(len);
+        bits.resize(len);
         for &v in numbers {
             bits.set_bit((i128::from(v) - i128::from(base)) as usize, true);
         }

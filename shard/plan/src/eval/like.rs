@@ -82,25 +82,29 @@ impl Like {
 
     pub fn matches(&self, text: &str) -> bool {
         match &self.matcher {
-            Matcher::All => true,
-            Matcher::Exact(s) => text == s,
-            Matcher::Prefix(s) => text.starts_with(s.as_str()),
-            Matcher::Suffix(s) => text.ends_with(s.as_str()),
-            Matcher::Contains(piece) => piece.find(text.as_bytes()).is_some(),
-            Matcher::Pieces { first, middle, last } => {
-                // memcmp is slow on the dangling pointer of an empty string.
-                let rest = if first.is_empty() { Some(text) } else { text.strip_prefix(first.as_str()) };
-                let rest = if last.is_empty() { rest } else { rest.and_then(|rest| rest.strip_suffix(last.as_str())) };
-                let Some(mut rest) = rest.map(str::as_bytes) else { return false };
-                for piece in middle {
-                    match piece.find(rest) {
-                        Some(at) => rest = &rest[at + piece.needle().len()..],
-                        None => return false,
-                    }
-                }
-                true
-            }
             Matcher::Pattern(regex) => regex.is_match(text),
+            _ => self.matches_bytes(text.as_bytes()) == Some(true),
+        }
+    }
+
+    /// As [`Like::matches`] for UTF-8 that has not been validated. `None` if the pattern needs characters.
+    pub fn matches_bytes<'t>(&self, text: &'t [u8]) -> Option<bool> {
+        // Most texts differ in their first byte, which saves the call of memcmp.
+        let starts = |prefix: &[u8]| prefix.first().is_none_or(|first| text.first() == Some(first) && text.starts_with(prefix));
+        match &self.matcher {
+            Matcher::All => Some(true),
+            Matcher::Exact(s) => Some(text == s.as_bytes()),
+            Matcher::Prefix(s) => Some(starts(s.as_bytes())),
+            Matcher::Suffix(s) => Some(text.ends_with(s.as_bytes())),
+            Matcher::Contains(piece) => Some(piece.find(text).is_some()),
+            Matcher::Pieces { first, middle, last } => {
+                let rest = starts(first.as_bytes()).then(|| &text[first.len()..]);
+                // memcmp is slow on the dangling pointer of an empty string.
+                let rest = if last.is_empty() { rest } else { rest.and_then(|rest| rest.strip_suffix(last.as_bytes())) };
+                let after = |rest: &'t [u8], piece: &Finder<'_>| Some(&rest[piece.find(rest)? + piece.needle().len()..]);
+                Some(rest.and_then(|rest| middle.iter().try_fold(rest, after)).is_some())
+            }
+            Matcher::Pattern(_) => None,
         }
     }
 
@@ -123,7 +127,7 @@ impl Like {
             }
             // A match may reach into the next text, and then any later one in this text does too.
             let (start, stop) = (offsets[text] as usize, offsets[text + 1] as usize);
-            let is_match = || str::from_utf8(&data[start..stop]).is_ok_and(|whole| self.matches(whole));
+            let is_match = || self.matches_bytes(&data[start..stop]) == Some(true);
             let has_piece = at + piece.needle().len() <= stop;
             found.set_bit(text, has_piece && (matches!(self.matcher, Matcher::Contains(_)) || is_match()));
             text += 1;

@@ -244,6 +244,14 @@ pub(crate) fn feed_double_total(simd: Simd, accumulator: &mut dyn Accumulator, c
 
 /// Extremes of integers.
 pub(crate) fn feed_integers(accumulator: &mut dyn Accumulator, groups: &[u32], values: &[i64]) {
+    // Rows of one group would wait for each other's stores.
+    if let ([first, _, _, ..], [start, ..]) = (groups, values)
+        && groups.last() == Some(first)
+        && groups.iter().fold(0, |differ, group| differ | (group ^ first)) == 0
+    {
+        let ends = values.iter().take(groups.len()).fold([*start; 2], |[min, max], value| [min.min(*value), max.max(*value)]);
+        return feed_integers(accumulator, &[*first; 2], &ends);
+    }
     let any = accumulator.as_any_mut();
     if let Some(best) = any.downcast_mut::<MinMax<Int64Type>>() {
         best.add_slice(groups, values);

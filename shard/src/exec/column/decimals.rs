@@ -5,13 +5,16 @@ use crate::exec::column::computed::{Bounded, apply};
 use crate::exec::column::decode::{self, Scratch};
 use crate::exec::column::input::Input;
 use crate::exec::column::loads::{Integers, column_ids};
+use crate::exec::column::nulls::null_bits;
 use crate::exec::column::selection::Selection;
 use crate::exec::expr::computed;
 use crate::kernels::arithmetic::{self, Op};
 use crate::source::stored::ScaledEntries;
-use arrow_array::Array;
 use arrow_array::cast::AsArray;
+use arrow_array::{Array, ArrayRef};
+use arrow_buffer::{BooleanBuffer, NullBuffer};
 use segfmt::decimal::{ScaledInts, power_of_ten};
+use shard_plan::decimal_ops::columns::from_scaled;
 use shard_plan::{Expr, Registry, Scalar, Type};
 
 /// Deeper expressions are left to the general evaluator.
@@ -80,6 +83,17 @@ impl DecimalExpr {
             DecimalExpr::Int(value) => value.columns(),
             DecimalExpr::Binary(_, sides) => sides.iter().flat_map(DecimalExpr::columns).collect(),
         }
+    }
+
+    /// The values of the selected rows. `None` as for [`DecimalExpr::evaluate`].
+    pub fn array(&self, input: &Input<'_>, selection: &Selection, scratch: &mut Scratch) -> Result<Option<ArrayRef>> {
+        let (mut values, mut bits) = (scratch.operands.pop().unwrap_or_default(), Vec::new());
+        let scale = self.evaluate(input, selection, scratch, &mut values)?.and_then(|scale| u8::try_from(scale).ok());
+        let nulls = null_bits(input, &self.columns(), selection, &mut bits)
+            .then(|| NullBuffer::new(!&BooleanBuffer::new(bits.into(), 0, selection.rows.len())));
+        let array = scale.map(|scale| from_scaled(values.values.iter().copied(), scale, nulls)).transpose()?;
+        scratch.operands.push(values);
+        Ok(array)
     }
 
     /// Evaluates rows that no null bitmap marks into `out`, and returns their scale.

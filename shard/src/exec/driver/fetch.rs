@@ -272,6 +272,6 @@ impl Worker {
             _ => {}
         }
         let columns = rows.read(output, &mut self.scratch)?;
-        self.push_rows(&columns, rows.len(), || rows.places())
+        self.push_rows((&columns, &[]), rows.len(), || rows.places())
     }
 }

@@ -1,6 +1,7 @@
 //! The scan of a block: filter a vector, then give the rows that passed to groups, to the first of an order, or to the answer.
 
 use crate::error::{Error, Result};
+use crate::exec::column::decimals::DecimalExpr;
 use crate::exec::column::decode;
 use crate::exec::column::id_test::Verdict;
 use crate::exec::column::input::Input;
@@ -364,19 +365,40 @@ impl Worker {
             self.stop_at_group_limit();
             return Ok(());
         }
+        let mut known = Vec::with_capacity(job.prepared.decimals.len());
+        for expr in job.prepared.decimals.iter().filter(|_| !rows.is_empty()) {
+            let array = |expr: &DecimalExpr| expr.array(&Input::of(piece, Simd::get()), &self.selection, &mut self.scratch);
+            known.push(expr.as_ref().map(array).transpose()?.flatten());
+        }
+        let is_needed = |column: usize| match job.output() {
+            BoundOutput::Rows { exprs, .. } if !known.is_empty() => {
+                exprs.iter().zip(&known).any(|(expr, known)| known.is_none() && expr.columns().contains(&(column as u32)))
+            }
+            _ => used(column),
+        };
         let columns =
-            decode::columns(&segment.columns, &piece.columns, piece.first_row, rows, used, &mut self.scratch)?;
+            decode::columns(&segment.columns, &piece.columns, piece.first_row, rows, is_needed, &mut self.scratch)?;
         let (count, first_row, selection) = (rows.len(), piece.first_row, std::mem::take(&mut self.selection));
-        let pushed = self.push_rows(&columns, count, || places(segment.index, first_row, &selection.rows));
+        let pushed = self.push_rows((&columns, &known), count, || places(segment.index, first_row, &selection.rows));
         self.selection = selection;
         pushed
     }
 
-    /// Evaluates the output for some rows of the plan's columns, and gives it to a sink of rows.
-    pub(super) fn push_rows(&mut self, columns: &[ArrayRef], rows: usize, places: impl FnOnce() -> ArrayRef) -> Result<()> {
+    /// Evaluates the output for some rows of the plan's columns, and gives it to a sink of rows. `known` has the
+    /// values that are evaluated already.
+    pub(super) fn push_rows(
+        &mut self,
+        (columns, known): (&[ArrayRef], &[Option<ArrayRef>]),
+        rows: usize,
+        places: impl FnOnce() -> ArrayRef,
+    ) -> Result<()> {
         let (job, shared) = (&self.job, SharedValues::default());
         let evaluate = |exprs: &[BoundExpr]| {
-            exprs.iter().map(|e| e.eval_shared(columns, rows, &shared)).collect::<Result<Vec<_>, _>>()
+            let value = |(at, expr): (usize, &BoundExpr)| match known.get(at) {
+                Some(Some(array)) => Ok(array.clone()),
+                _ => expr.eval_shared(columns, rows, &shared),
+            };
+            exprs.iter().enumerate().map(value).collect::<Result<Vec<_>, _>>()
         };
         match (&mut self.sink, job.output()) {
             (Sink::Rows { batches }, BoundOutput::Rows { exprs, limit, .. }) => {

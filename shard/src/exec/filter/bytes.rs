@@ -99,7 +99,16 @@ impl BytesTerm {
         }
     }
 
-    /// A text that is not UTF-8 is an error, as it is where an array is made of it.
+    /// The bytes that every match starts with.
+    fn prefix(&self) -> &[u8] {
+        match &self.matches {
+            Matches::Like(like) => like.prefix().as_bytes(),
+            Matches::Set(values) => if let [only] = &values[..] { only } else { &[] },
+            Matches::Range { .. } => &[],
+        }
+    }
+
+    /// A text that is not UTF-8 is an error if its characters matter.
     fn passes(&self, value: &[u8]) -> Result<bool> {
         let matches =
             match &self.matches {
@@ -108,7 +117,8 @@ impl BytesTerm {
                 Matches::Range { from, to } => {
                     value >= from.as_slice() && to.as_ref().is_none_or(|to| value < to.as_slice())
                 }
-                Matches::Like(like) => like.matches(std::str::from_utf8(value).map_err(|e| {
+                Matches::Like(like) if let Some(matches) = like.matches_bytes(value) => matches,
+                Matches::Like(like) => like.matches(simdutf8::basic::from_utf8(value).map_err(|e| {
                     PlanError::Plan(format!("a text of column number {} is not UTF-8: {e}", self.column))
                 })?),
             };
@@ -160,6 +170,12 @@ impl Term for BytesTerm {
         let mut rows = Vec::new();
         kernels::select::rows(input.simd, &mask[..words], vector.start as u32, &mut rows);
         if page.is_fsst() {
+            let scanned = rows.len();
+            let mut drop_row = |row: u32| {
+                let bit = row as usize - vector.start;
+                mask[bit / 64] &= !(u64::from(!self.negated) << (bit % 64));
+            };
+            page.retain_by_prefix(&mut rows, self.prefix(), &mut drop_row).map_err(|e| bound.broken(e))?;
             let (mut bytes, mut lengths) = (Vec::new(), Vec::new());
             for rows in rows.chunks(DECODED_ROWS) {
                 bytes.clear();
@@ -172,7 +188,7 @@ impl Term for BytesTerm {
                     }
                 }
             }
-            return Ok(rows.len() as u64);
+            return Ok(scanned as u64);
         }
         let mut at = 0;
         while at < rows.len() {

@@ -13,8 +13,8 @@ use crate::exec::column::steps::{Span, Steps};
 use crate::exec::expr::at_column;
 use crate::exec::filter::filter::Node;
 use crate::exec::filter::term::Term;
-use crate::kernels::bits;
 use crate::kernels::set::IdSet;
+use crate::kernels::{bits, members};
 use crate::lock;
 use segfmt::value::from_ordered_i64;
 use segfmt::{DataType, ScalarRef};
@@ -201,10 +201,19 @@ impl Term for IntegerTerm {
         let mut passed: Mask = [0; selection::WORDS];
         match &self.test {
             Test::In { set, negated } => {
-                sides[0].resize_with(sides[0].len().max(1), Default::default);
-                let integers = &mut sides[0][0].values;
-                Integers::load(input, self.column, rows, ids, values)?.write(integers);
-                set.test_integers(integers, &mut passed);
+                let loaded = Integers::load(input, self.column, rows, ids, values)?;
+                let is_tested = match (&loaded, set.bitmap()) {
+                    (Integers::Offsets { base, offsets, width }, Some((first, bitmap))) => {
+                        let shift = i128::from(*base) - i128::from(first);
+                        members::test(input.simd, bitmap, shift, (offsets, *width), &mut passed)
+                    }
+                    _ => false,
+                };
+                if !is_tested {
+                    sides[0].resize_with(sides[0].len().max(1), Default::default);
+                    loaded.write(&mut sides[0][0].values);
+                    set.test_integers(&sides[0][0].values, &mut passed);
+                }
                 if *negated {
                     passed.iter_mut().for_each(|word| *word = !*word);
                 }

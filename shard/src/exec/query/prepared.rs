@@ -2,6 +2,7 @@
 //! stays with the plan: for a small query this would be much of the work.
 
 use crate::error::Result;
+use crate::exec::column::decimals::DecimalExpr;
 use crate::exec::column::dictionary_pages;
 use crate::exec::query::output::BoundOutput;
 use crate::exec::query::request::LeafRequest;
@@ -17,6 +18,8 @@ const KEPT_FRACTION: u64 = 8192;
 #[derive(Debug)]
 pub(crate) struct Prepared {
     pub output: BoundOutput,
+    /// For each value of an output of rows, its form on scaled integers; empty if none has one.
+    pub decimals: Vec<Option<DecimalExpr>>,
     /// The plan's columns.
     pub references: Vec<Arc<ColumnRef>>,
     pub names: Vec<String>,
@@ -54,8 +57,12 @@ impl Prepared {
             Output::Rows { exprs, order, .. } => order.first().map(|key| &exprs[key.index as usize]),
             Output::Groups { .. } => None,
         };
+        let compile = |expr: &Expr| matches!(expr, Expr::Call { .. }).then(|| DecimalExpr::compile(expr, registry, &request.params))?;
+        let decimals: Vec<_> =
+            if let Output::Rows { exprs, .. } = &plan.output { exprs.iter().map(compile).collect() } else { Vec::new() };
         Ok(Prepared {
             output,
+            decimals: if decimals.iter().any(Option::is_some) { decimals } else { Vec::new() },
             references: plan.columns.iter().cloned().map(Arc::new).collect(),
             names: plan.columns.iter().map(|column| column.name.clone()).collect(),
             first: first.map_or_else(|| columns.clone(), |key| self::columns([key]).into()),

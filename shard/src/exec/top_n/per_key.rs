@@ -4,7 +4,7 @@ use crate::error::Result;
 use crate::exec::column::decode::{self, Scratch};
 use crate::exec::column::input::Input;
 use crate::exec::column::loads::column_ids;
-use crate::exec::column::nulls::may_be_null;
+use crate::exec::column::nulls::null_places;
 use crate::exec::column::selection::Selection;
 use crate::exec::top_n::best_first::best_place;
 use arrow_array::cast::AsArray;
@@ -130,7 +130,13 @@ impl PerKey {
         let place = |key: i64| key.wrapping_sub(*first) as usize;
         self.groups.clear();
         self.groups.extend(longs.iter().map(|key| map.get(place(*key)).map_or(UNKNOWN, |known| known.wrapping_sub(1))));
-        let unknown: Vec<usize> = (0..rows).filter(|row| self.groups[*row] == UNKNOWN).collect();
+        // Only the first of a run of equal keys is hashed.
+        let (mut unknown, mut count) = (vec![0; rows], 0);
+        for row in 0..rows {
+            unknown[count] = row;
+            count += usize::from((self.groups[row] == UNKNOWN) & (row == 0 || longs[row] != longs[row - 1]));
+        }
+        unknown.truncate(count);
         let (new, mut groups) = (Int64Array::from_iter_values(unknown.iter().map(|row| longs[*row])), Vec::new());
         self.table.assign(&[Arc::new(new) as ArrayRef], unknown.len(), &mut groups)?;
         for (row, group) in unknown.into_iter().zip(groups) {
@@ -138,6 +144,11 @@ impl PerKey {
             if let Some(known) = map.get_mut(place(longs[row])) {
                 *known = group + 1;
             }
+        }
+        let mut last = UNKNOWN;
+        for group in &mut self.groups {
+            last = if *group == UNKNOWN { last } else { *group };
+            *group = last;
         }
         Ok(())
     }
@@ -147,7 +158,7 @@ impl PerKey {
         let Some(at) = self.key_column else { return Ok(false) };
         let (column, has_ids) = (&input.columns[at], input.blocks[at].page().is_some_and(|page| page.ids().is_some()));
         let dict = column.single_dict().filter(|dict| dict.len() <= MAPPED_ENTRIES_MAX);
-        let Some(dict) = dict.filter(|_| has_ids && !may_be_null(input, column)) else { return Ok(false) };
+        let Some(dict) = dict.filter(|_| has_ids) else { return Ok(false) };
         if self.by_id.0 != segment {
             self.by_id = (segment, vec![UNKNOWN; dict.len() as usize]);
         }
@@ -165,6 +176,14 @@ impl PerKey {
             new.iter().zip(groups).for_each(|(id, group)| map[*id as usize] = group);
         }
         self.groups.iter_mut().for_each(|id| *id = map[*id as usize]);
+        null_places(input, &[at], selection, &mut new);
+        if !new.is_empty() {
+            let mut null = Vec::new();
+            self.table.assign(&[shard_plan::eval::value::nulls(column.ty, 1)], 1, &mut null)?;
+            for place in new {
+                self.groups[place as usize] = null[0];
+            }
+        }
         Ok(true)
     }
 
