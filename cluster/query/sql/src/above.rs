@@ -5,6 +5,7 @@ use crate::decorrelation::decorrelate;
 use crate::error::{Result, from_datafusion};
 use crate::execution::inline::History;
 use crate::execution::leaf_table::LeafTable;
+use crate::optimizer::arithmetic;
 use crate::optimizer::cardinality::Estimator;
 use crate::optimizer::eager::Eager;
 use crate::optimizer::guards::guard_arguments;
@@ -54,7 +55,7 @@ pub fn over_leaves(
     let coerce = |plan| TypeCoercion::new().analyze(plan, &ConfigOptions::default());
     let simplify = |plan| exactly_optimized(coerce(guard_arguments(plan, registry)?)?, registry);
     let (estimator, eager) = (Estimator::new(catalog, registry, params), Eager { registry, catalog });
-    let history = Arc::default();
+    let (history, mut values) = (Arc::default(), 0);
     let mut finish = |plan| {
         let plan = join_order::ordered(plan, &estimator)?;
         // A limit on the groups that a query asks for is none on those.
@@ -62,6 +63,7 @@ pub fn over_leaves(
             None => plan.rewrite_down(|node| eager.split(node))?.data,
             Some(_) => plan,
         };
+        let plan = plan.rewrite_down(|node| arithmetic::push_down(node, &mut values))?.data;
         let plan = plan.rewrite_up(each_key_once)?.data;
         let plan = plan.rewrite_down(|node| leaf_of(node, nulls, options, &estimator, &history, leaves))?.data;
         let plan = plan.rewrite_up(crate::analyzer::elements::taken_apart)?.data;

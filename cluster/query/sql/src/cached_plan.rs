@@ -1,13 +1,14 @@
 //! Adapts a cached plan to literals that are not bound when it runs: the LIMIT and OFFSET of a single-table query, and
 //! those in the names of its columns.
 
+use crate::analyzer::conversions::Binder;
 use crate::plan::{Body, First, Plan};
 use crate::syntax::name_template::NameTemplate;
 use cluster_statement::Shape;
 use cluster_statement::lexer::Token;
 use cluster_statement::shape::Value as Written;
 use cluster_types::sync::lock;
-use datafusion::sql::sqlparser::ast::{Expr, LimitClause, Query};
+use datafusion::sql::sqlparser::ast::{Expr, LimitClause, Query, Value};
 use shard_plan::{LeafPlan, Output, ReducePlan};
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex};
@@ -49,6 +50,22 @@ impl PageLiterals {
         Some((self.offset.map_or(Some(0), value)?, Some(value(self.limit)?)))
     }
 
+    /// Makes the query return all rows up to the [`Shape::page_end`], so that its plan serves other pages too.
+    pub fn widen(self, query: &mut Query, shape: &Shape<'_>) -> Option<PageLiterals> {
+        // Only a sort makes sure that the rows outside the page are computed anyway, with any error that they cause.
+        let end = shape.page_end(self.limit, self.offset).filter(|_| query.order_by.is_some())?;
+        let (limit, offset) = match query.limit_clause.as_mut()? {
+            LimitClause::LimitOffset { limit, offset, .. } => (limit.as_mut(), offset.as_mut().map(|of| &mut of.value)),
+            LimitClause::OffsetCommaLimit { offset, limit } => (Some(limit), Some(offset)),
+        };
+        for (literal, rows) in [(limit, end), (offset, 0)] {
+            if let Some(Expr::Value(literal)) = literal {
+                literal.value = Value::Number(rows.to_string(), false);
+            }
+        }
+        Some(self)
+    }
+
     /// Whether the plan's cut is that of these literals.
     pub fn fit(self, plan: &Plan, shape: &Shape<'_>) -> bool {
         plan.joined.is_none() && page_of(plan).is_some() && page_of(plan) == self.values(shape)
@@ -64,6 +81,7 @@ fn page_of(plan: &Plan) -> Option<(u64, Option<u64>)> {
 #[derive(Debug)]
 pub(crate) struct CachedPlan {
     pub plan: Arc<Plan>,
+    pub binder: Binder,
     literals: Option<PageLiterals>,
     /// Copies for other pages, the latest first.
     pages: Mutex<VecDeque<Arc<Plan>>>,
@@ -72,8 +90,13 @@ pub(crate) struct CachedPlan {
 }
 
 impl CachedPlan {
-    pub fn new(plan: Arc<Plan>, literals: Option<PageLiterals>, names: Vec<(usize, NameTemplate)>) -> CachedPlan {
-        CachedPlan { plan, literals, pages: Mutex::default(), names }
+    pub fn new(
+        plan: Arc<Plan>,
+        binder: Binder,
+        literals: Option<PageLiterals>,
+        names: Vec<(usize, NameTemplate)>,
+    ) -> CachedPlan {
+        CachedPlan { plan, binder, literals, pages: Mutex::default(), names }
     }
 
     /// The plan for a statement. `copied` is told of each new copy.

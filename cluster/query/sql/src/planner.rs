@@ -2,6 +2,7 @@
 
 use crate::above::{Context, over_leaves};
 use crate::analyzer::analyze::{analyze, in_zone};
+use crate::analyzer::conversions::Binder;
 use crate::analyzer::provider::Provider;
 use crate::analyzer::representations::intervals_as_text;
 use crate::analyzer::session::Session;
@@ -27,7 +28,7 @@ use crate::typing::type_of;
 use cluster_statement::lexer::Token;
 use cluster_statement::params::CLOCK;
 use cluster_statement::shape::Role;
-use cluster_statement::{PlanCache, QueryOptions, Shape, Statement, params, plans, shape, split};
+use cluster_statement::{PlanCache, QueryOptions, Shape, Statement, plans, shape, split};
 use cluster_types::sync::lock;
 use cluster_types::{Dialect, ErrorCode, feature_level};
 use datafusion::common::config::ConfigOptions;
@@ -93,6 +94,10 @@ struct Fresh {
     /// Literals whose parameter is that of another one.
     ties: Vec<(u32, u32)>,
     page: Option<PageLiterals>,
+    /// The plan returns more rows than the page, and its literals are parameters.
+    is_widened: bool,
+    binder: Binder,
+    params: Arc<[Scalar]>,
     names: Vec<(usize, NameTemplate)>,
 }
 
@@ -226,9 +231,9 @@ impl Planner {
         let mut shape = shape_of(&statement.sql, &statement.tokens, &statement.options, profile);
         if let Some(cached) = self.cache.get(&mut shape)
             && current(&cached.plan, catalog)?
+            && let Ok(Some(params)) = cached.binder.bind(&shape, cluster_types::clock::now_ms)
         {
             let plan = cached.get(&shape, |copy| self.descriptions.copy(&cached.plan, copy));
-            let params = params::bind(&plan.params, &shape, cluster_types::clock::now_ms)?;
             let Statement { sql, options, .. } = statement;
             return Ok(Begun::Planned(Planned { plan, params, options, explain: None, sql, cached: true, kept: true }));
         }
@@ -260,7 +265,7 @@ impl Planner {
             Some(zone) => self.postgres_differences(&mut statement, zone, catalog, now_ms),
             None => Vec::new(),
         };
-        let Fresh { plan, description, explain, volatile, ties, page, names } = fresh.map_err(|mut error| {
+        let Fresh { plan, description, explain, volatile, ties, page, is_widened, binder, params, names } = fresh.map_err(|mut error| {
             if !differences.is_empty() && matches!(error.code, ErrorCode::QueryValidation | ErrorCode::SqlParsing) {
                 error.message.push_str("; for PostgreSQL's SQL, SET dialect = 'postgres'");
             }
@@ -268,7 +273,6 @@ impl Planner {
         })?;
         let (plan, sql) = (Arc::new(plan), statement.sql);
         self.descriptions.insert(&plan, Description { postgres_differences: differences, ..description });
-        let params = params::bind(&plan.params, &shape, || now_ms)?;
         let kept = !volatile && explain.is_none();
         if kept {
             let mut roles = plans::roles(&shape, &plan.params);
@@ -277,11 +281,14 @@ impl Planner {
                     roles[literal as usize] = Role::SameAs(same);
                 }
             }
-            let page = page.filter(|page| page.fit(&plan, &shape));
+            if let Some(page) = page.filter(|_| is_widened) {
+                roles[page.limit as usize] = Role::Limit(page.offset);
+            }
+            let page = page.filter(|page| !is_widened && page.fit(&plan, &shape));
             for literal in page.iter().flat_map(|page| page.offset.into_iter().chain([page.limit])) {
                 roles[literal as usize] = Role::Parameter;
             }
-            let cached = Arc::new(CachedPlan::new(plan.clone(), page, names));
+            let cached = Arc::new(CachedPlan::new(plan.clone(), binder, page, names));
             self.cache.insert_with_roles(&mut shape, roles, &cached, planning_bytes() + text.len());
         }
         Ok(Planned { plan, params, options, explain, sql, cached: false, kept })
@@ -349,6 +356,7 @@ impl Planner {
                 feature_level::INTERVALS
             )));
         }
+        session.conversions = marking.is_some().then(Arc::default);
         let standard_nulls = |table: &TableInfo| session.standard_nulls(table);
         let (explain, mut query) = parse_with(statement, self.options.max_depth, grammar)?;
         // A command or an EXPLAIN has other literals than its query: none is a parameter.
@@ -362,14 +370,20 @@ impl Planner {
         rewriter.zone = zone;
         rewriter.clock_is_param = !is_command && explain.is_none();
         rewriter.now_is_time = options.boolean(NOW_IS_TIMESTAMP) == Some(true);
-        let marking = marking.filter(|_| rewriter.clock_is_param);
+        let mut marking = marking.filter(|_| rewriter.clock_is_param);
         rewriter.clock_is_param_everywhere = marking.is_some() && session.dialect != Dialect::Postgres;
         let page = PageLiterals::of(&query, &statement.sql, &statement.tokens, &places);
+        // A statement that always has the same page keeps its exact plan.
+        let has_varied = |page: &PageLiterals| {
+            marking.is_some() && self.cache.roles(shape).is_some_and(|roles| roles[page.limit as usize] != Role::Parameter)
+        };
+        let widened = page.filter(has_varied).and_then(|page| page.widen(&mut query, shape));
+        marking.iter_mut().for_each(|is_marked| **is_marked = widened.is_some());
         let names = rewriter.run(&mut query)?;
         let mut ties = Vec::new();
-        if let Some(is_marked) = marking {
+        if let Some(is_marked) = &mut marking {
             let marked = rewriter.mark_parameters(&mut query, shape);
-            *is_marked = !marked.is_empty() || !rewriter.clocks.is_empty();
+            **is_marked |= !marked.is_empty() || !rewriter.clocks.is_empty();
             ties = marked.into_iter().filter(|(literal, same)| literal != same).collect();
         }
         let visible: Vec<&str> = names.iter().map(|name| &*name.visible).collect();
@@ -420,7 +434,14 @@ impl Planner {
             params.for_each(|param| param.away = away);
         }
         let description = Description { types: if explain.is_none() { types } else { Vec::new() }, ..Default::default() };
-        Ok(Fresh { plan, description, explain, volatile: volatile || !lasting, ties, page, names: templates })
+        plan.params.extend(widened.iter().flat_map(|page| crate::execution::page::slots(page.limit, page.offset)));
+        let binder = Binder::new(&plan.params, session, zone);
+        let Some(params) = binder.bind(shape, || now_ms)? else {
+            marking.into_iter().for_each(|is_marked| *is_marked = true);
+            return Err(SqlError::planning("a literal does not fit its parameter"));
+        };
+        let (volatile, is_widened) = (volatile || !lasting, widened.is_some());
+        Ok(Fresh { plan, description, explain, volatile, ties, page, is_widened, binder, params, names: templates })
     }
 
     fn finish(

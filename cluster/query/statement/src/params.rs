@@ -17,7 +17,7 @@ pub const SUBQUERY: u32 = u32::MAX;
 pub struct ParamSlot {
     /// The literal's number in the shape, one of [`CLOCK`], or [`SUBQUERY`].
     pub literal: u32,
-    /// Milliseconds from the clock to the moment that is meant.
+    /// Milliseconds from the clock to the moment that is meant. For a literal of the text, the planner's own use.
     pub away: i64,
     /// Written with a minus before it.
     pub negated: bool,

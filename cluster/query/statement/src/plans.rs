@@ -79,6 +79,11 @@ impl<P> PlanCache<P> {
         }
     }
 
+    /// The roles in the latest plan of this shape.
+    pub fn roles(&self, shape: &Shape<'_>) -> Option<Arc<[Role]>> {
+        self.known.load().shapes.get(shape.key()).cloned()
+    }
+
     /// `params` are the plan's.
     pub fn insert(&self, shape: &mut Shape<'_>, params: &[ParamSlot], plan: &Arc<P>) {
         self.insert_sized(shape, params, plan, 0);

@@ -41,6 +41,8 @@ pub enum Value<'s> {
 enum Class {
     Int,
     Long,
+    /// With a minus it is an INT.
+    LeastInt,
     Double,
     Text,
     /// See [`has_sub_millisecond`].
@@ -58,6 +60,8 @@ pub enum Role {
     Parameter,
     /// It must be written like the literal with this number, whose parameter stands for both.
     SameAs(u32),
+    /// A LIMIT, with the number of its OFFSET. [`Shape::page_end`] is part of the plan.
+    Limit(Option<u32>),
 }
 
 /// Stands in a key where a literal is a parameter; no UTF-8 text and no [`Class`] has it.
@@ -66,6 +70,10 @@ const PARAMETER: u8 = 0xff;
 const WRITTEN: u8 = 0xfe;
 /// Precedes the number of the literal that another one must equal.
 const SAME_AS: u8 = 0xfd;
+/// Precedes the end of a page.
+const PAGE_END: u8 = 0xfc;
+/// Pages that end before the first of these rows share a plan, and one that ends after the last has its own.
+const PAGE_ENDS: std::ops::RangeInclusive<u64> = 64..=1 << 16;
 
 impl<'s> Shape<'s> {
     /// `key` holds everything besides the text that a plan depends on, table versions excepted.
@@ -149,12 +157,27 @@ impl<'s> Shape<'s> {
             .map(|literal| &self.values[literal.start..literal.end])
     }
 
+    /// The sum of a LIMIT and its OFFSET, rounded up to a power of two. `None` for no rows, or too many.
+    pub fn page_end(&self, limit: u32, offset: Option<u32>) -> Option<u64> {
+        let rows = |literal: u32| match self.one(literal as usize)? {
+            Value::Int(rows) => u64::try_from(rows).ok(),
+            _ => None,
+        };
+        let end = rows(limit).filter(|rows| *rows > 0)? + offset.map_or(Some(0), rows)?;
+        Some(end.max(*PAGE_ENDS.start()).next_power_of_two()).filter(|end| PAGE_ENDS.contains(end))
+    }
+
     /// Calls `look` with the key and the values of the literals that are no parameters.
     pub(crate) fn with_fixed<T>(&mut self, roles: &[Role], look: impl FnOnce(&[u8]) -> T) -> T {
         let shape = self.key.len();
-        for (literal, role) in self.literals.iter().zip(roles) {
+        for ((at, literal), role) in (0..).zip(&self.literals).zip(roles) {
             match *role {
                 Role::Fixed => {}
+                Role::Limit(offset) => {
+                    let end = self.page_end(at, offset).unwrap_or(0);
+                    self.key.extend([PAGE_END].into_iter().chain(end.to_le_bytes()));
+                    continue;
+                }
                 Role::Parameter => {
                     self.key.push(PARAMETER);
                     continue;
@@ -251,6 +274,7 @@ impl Value<'_> {
     fn class(&self) -> Class {
         match self {
             Value::Int(_) => Class::Int,
+            Value::Long(0x8000_0000) => Class::LeastInt,
             Value::Long(_) => Class::Long,
             Value::Double(_) => Class::Double,
             Value::Text(text) if has_sub_millisecond(text) => Class::PreciseTime,

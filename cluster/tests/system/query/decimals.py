@@ -26,6 +26,10 @@ QUERIES = [
     " CAST(price AS DOUBLE), CAST(n AS DECIMAL(9,2)) - price FROM t ORDER BY id LIMIT 200",
     "SELECT b.k, sum(a.price * (1 - b.discount)), min(a.price + b.wide), avg(a.price - b.price)"
     " FROM t a JOIN t b ON a.n = b.id WHERE a.price < b.price GROUP BY b.k ORDER BY 1",
+    # Each side's arithmetic moves below the join.
+    "SELECT b.k, count(a.price * a.discount), sum(a.price * (1 - a.discount) - b.wide * b.discount)"
+    " FROM t a JOIN t b ON a.n = b.id WHERE a.price < b.price GROUP BY b.k ORDER BY 1",
+    "SELECT a.id, a.price * (2 + a.discount), b.price - b.discount FROM t a JOIN t b ON a.n = b.id ORDER BY 1 LIMIT 99",
     "SELECT count(*) FROM t a JOIN t b ON a.price = b.price",
     "SELECT id, sum(price) OVER (PARTITION BY k ORDER BY id) FROM t ORDER BY id LIMIT 200",
 ]

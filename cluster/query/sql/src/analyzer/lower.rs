@@ -3,6 +3,8 @@
 //! In: what SQL said ([`NamedCall`]s, untyped literals). Out: [`BoundCall`]s, comparisons of equal types, CASE and AND/OR,
 //! which DataFusion's executor and the leaf extraction both understand.
 
+use crate::analyzer::conversions::Step;
+use crate::analyzer::marks::{PARAM_KEY, mark, mark_of, metadata_of, parameter};
 use crate::analyzer::session::Session;
 use crate::checkpoint::checkpoint;
 use crate::error::{Result, SqlError, external, shown};
@@ -10,12 +12,12 @@ use crate::functions::calls::{Arithmetic, BoundCall, Named, NamedCall, argument_
 use crate::functions::coerce::{Asks, Mark, Side, Typed, comparison, follower, unify};
 use crate::functions::internal::Internal;
 use crate::plan::Profile;
+use crate::syntax::rewrite::reading::Reading;
 use crate::traverse::Traverse;
 use crate::typing::{literal_of, scalar_of, type_of};
 use cluster_statement::params::CLOCK;
 use cluster_types::Dialect;
 use cluster_types::sync::lock;
-use datafusion::common::metadata::FieldMetadata;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result as DfResult};
 use datafusion::logical_expr::expr::{Case, InList, InSubquery, Like, ScalarFunction};
@@ -23,14 +25,10 @@ use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, GroupingSet, Log
 use datafusion::scalar::ScalarValue;
 use shard_plan::eval::BoundExpr;
 use shard_plan::{CompareOp, Expr as Ir, Scalar, Type, cast_scalar};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 mod aggregates;
 mod comparisons;
-
-/// Metadata key of a literal that is a parameter: `+3`, `-3`.
-pub const PARAM_KEY: &str = "gamay.param";
 
 /// Lowers the expressions of one plan node.
 pub struct Lowering<'a> {
@@ -98,6 +96,10 @@ impl Lowering<'_> {
             || matches!(&expr, Expr::ScalarFunction(call) if call.func.name() == "coalesce");
         let expr = expr.map_children(|operand| self.lower_operands_first(operand, guards).map(Transformed::yes))?.data;
         if is_guarded && let Some(cast) = self.failing_cast(&expr).map_err(external)? {
+            expr.apply(|part| {
+                lock(&self.session.fixed_literals).extend(mark(part));
+                Ok(TreeNodeRecursion::Continue)
+            })?;
             return Ok(cast);
         }
         let mut marks = Vec::new();
@@ -132,6 +134,14 @@ impl Lowering<'_> {
     /// Keeps a literal in the plan, and its copies too. Counting them is not enough where an operand is repeated.
     fn fix(&self, param: &mut Option<Mark>) {
         lock(&self.session.fixed_literals).extend(param.take().map(|mark| mark.literal));
+    }
+
+    /// Makes the parameter the result of `step`, or else keeps its literal in the plan.
+    fn convert(&self, param: &mut Option<Mark>, step: Step) {
+        match param.and_then(|mark| self.session.converted(mark, step)) {
+            Some(converted) => *param = Some(converted),
+            None => self.fix(param),
+        }
     }
 
     /// A cast of a literal that fails, as a call that fails only when it runs.
@@ -189,10 +199,11 @@ impl Lowering<'_> {
         let is_time = value.param.is_some() && value.ty == Some(Type::TIMESTAMP) && ty != Type::TIMESTAMP;
         match (value.literal.as_ref().filter(|_| !is_time), value.ty) {
             (Some(literal), _) => {
-                // A parameter's value is bound later, where no zone is known.
-                let zoned = !self.session.is_utc() && ty == Type::TIMESTAMP && literal.ty() == Type::STRING;
-                self.fix(&mut value.param.filter(|_| zoned));
-                Ok(parameter(self.session.literal(literal, ty)?, value.param.filter(|_| !zoned)))
+                let mut param = value.param;
+                if !self.session.is_utc() && ty == Type::TIMESTAMP && literal.ty() == Type::STRING {
+                    self.convert(&mut param, Step::Cast(ty));
+                }
+                Ok(parameter(self.session.literal(literal, ty)?, param))
             }
             (None, None) => literal_of(&Scalar::Null(ty)).map(|v| Expr::Literal(v, None)),
             (None, Some(own)) if own == ty => Ok(value.expr),
@@ -283,11 +294,13 @@ impl Lowering<'_> {
             return Ok((self.cast(left, ty)?, self.cast(right, ty)?));
         }
         let chosen = comparison(&left, &right, asks)?;
+        let is_left = follower(&left, &right).is_some_and(|(side, _)| side == Side::Left);
+        let (side, with) = if is_left { (&mut left, right.ty) } else { (&mut right, left.ty) };
+        if let Some(with) = with.filter(|with| chosen.depends_on_value(*with, side)) {
+            self.convert(&mut side.param, Step::Compare { with, asks, ty: chosen.ty });
+        }
         if let Some(value) = chosen.literal {
-            let is_left = follower(&left, &right).is_some_and(|(side, _)| side == Side::Left);
-            let side = if is_left { &mut left } else { &mut right };
             (side.literal, side.ty) = (Some(value.clone()), Some(value.ty()));
-            self.fix(&mut side.param);
         }
         Ok((self.comparable(left, chosen.ty)?, self.comparable(right, chosen.ty)?))
     }
@@ -332,7 +345,7 @@ impl Lowering<'_> {
         let stand_in = Typed { expr: right.expr.clone(), ty: Some(element), literal: None, param: None };
         let mut right = right.clone();
         let chosen = comparison(&stand_in, &right, asks(op))?;
-        if chosen.literal.is_some() || right.ty == Some(Type::STRING) && chosen.ty != Type::STRING {
+        if chosen.depends_on_value(element, &right) || right.ty == Some(Type::STRING) && chosen.ty != Type::STRING {
             self.fix(&mut right.param);
         }
         if let Some(value) = chosen.literal {
@@ -379,21 +392,25 @@ impl Lowering<'_> {
         let mut common = of;
         // Whether the types alone, not the values, decided how the list is compared.
         let mut by_type = true;
+        // Whether all elements stay, and are compared as one type.
+        let (mut is_uniform, mut first_type) = (true, None);
         let mut elements = Vec::with_capacity(list.len());
         for mut element in list {
             if self.is_between_milliseconds(&stand_in, &element) {
-                by_type = false;
+                (by_type, is_uniform) = (false, false);
                 continue;
             }
             let chosen = comparison(&stand_in, &element, Asks::WhetherEqual)?;
+            is_uniform &= *first_type.get_or_insert(chosen.ty) == chosen.ty;
+            by_type &= !of.is_some_and(|of| chosen.depends_on_value(of, &element));
             if let Some(replaced) = chosen.literal {
-                by_type = false;
                 // An integer is never equal to a fraction.
                 let fraction = matches!(replaced, Scalar::Double(v) if v.fract() != 0.0);
                 if of == Some(Type::LONG) && fraction {
+                    is_uniform = false;
                     continue;
                 }
-                (element.ty, element.literal, element.param) = (Some(replaced.ty()), Some(replaced), None);
+                (element.ty, element.literal) = (Some(replaced.ty()), Some(replaced));
             }
             common = unify(common, Some(chosen.ty)).ok_or_else(|| {
                 SqlError::validation(format!(
@@ -415,10 +432,17 @@ impl Lowering<'_> {
             return Ok(Expr::Case(case));
         }
         if !by_type && let Some(first) = elements.first_mut() {
-            self.fix(&mut first.param);
+            match of.zip(first_type).filter(|_| is_uniform) {
+                Some((with, ty)) => self.convert(&mut first.param, Step::Compare { with, asks: Asks::WhetherEqual, ty }),
+                None => self.fix(&mut first.param),
+            }
         }
         if multi {
-            return self.quantified(negated, value, |_, _, element| {
+            return self.quantified(negated, value, |this, template, element| {
+                // The call does not read it: it names the parameter that may replace the list.
+                if let Some(first) = elements.first().filter(|first| first.param.is_some() && template.args.len() == 1) {
+                    template.args.push(this.cast(first.clone(), common)?);
+                }
                 let left = Ir::Element { ty: element };
                 let left = if element == common { left } else { self.session.cast(left, common, false) };
                 let scalars = elements
@@ -552,12 +576,17 @@ impl Lowering<'_> {
             Named::Cast { lenient } => {
                 let to = cast_target(args.get(1).and_then(|a| a.literal.as_ref()))?;
                 let value = args.swap_remove(0);
-                if value.ty == Some(to) {
+                // A converted parameter may have a wider type next time.
+                if value.ty == Some(to) && value.param.is_none_or(|mark| mark.conversion == 0) {
                     return Ok(value.expr);
                 }
                 if let (Some(literal), false) = (&value.literal, *lenient) {
                     let metadata = comparisons::cast_metadata(literal, to);
-                    if to == Type::TIMESTAMP && value.param.is_some() && metadata.is_none() {
+                    let param = value.param.filter(|_| metadata.is_none() && to != Type::JSON && !to.multi);
+                    if let Some(mark) = param.and_then(|mark| self.session.converted(mark, Step::Cast(to))) {
+                        return Ok(parameter(self.session.literal(literal, to)?, Some(mark)));
+                    }
+                    if to == Type::TIMESTAMP && param.is_some() {
                         return self.cast(value, to);
                     }
                     return Ok(Expr::Literal(literal_of(&self.session.literal(literal, to)?)?, metadata))
@@ -579,8 +608,8 @@ impl Lowering<'_> {
             }
             Named::Decimal => match args.first().and_then(|a| a.literal.as_ref()) {
                 Some(text @ Scalar::String(_)) => {
-                    let exact = cast_scalar(text, Type::BIG_DECIMAL)?;
-                    Ok(Expr::Literal(literal_of(&exact)?, None))
+                    let param = args[0].param.and_then(|mark| self.session.converted(mark, Step::Cast(Type::BIG_DECIMAL)));
+                    Ok(parameter(cast_scalar(text, Type::BIG_DECIMAL)?, param))
                 }
                 _ => Err(wrong()),
             },
@@ -589,11 +618,12 @@ impl Lowering<'_> {
                 let (Some(Scalar::Int(ordinal)), Some(Scalar::String(sign))) = (&ordinal.literal, &sign.literal) else {
                     return Err(wrong());
                 };
+                // The number of a reading may follow the sign.
+                let reading = sign.get(1..).and_then(|number| Reading::numbered(number.parse().ok()?));
+                let mark = Mark { literal: ordinal.cast_unsigned(), negated: sign.starts_with('-'), conversion: 0 };
+                let mark = reading.map_or(Some(mark), |reading| self.session.converted(mark, Step::Read(reading)));
                 match (&value.expr, &value.literal) {
-                    (Expr::Literal(literal, _), Some(_)) => {
-                        let metadata = BTreeMap::from([(PARAM_KEY.to_owned(), format!("{sign}{ordinal}"))]);
-                        Ok(Expr::Literal(literal.clone(), Some(FieldMetadata::from(metadata))))
-                    }
+                    (Expr::Literal(literal, _), Some(_)) => Ok(Expr::Literal(literal.clone(), mark.map(metadata_of))),
                     _ => Ok(value.expr.clone()),
                 }
             }
@@ -781,30 +811,6 @@ pub fn each_set(set: Expr, each: &dyn Fn(Vec<Expr>) -> DfResult<Vec<Expr>>) -> D
 fn literal_text(text: Arc<str>) -> Typed {
     let expr = Expr::Literal(ScalarValue::Utf8(Some(text.to_string())), None);
     Typed { expr, ty: Some(Type::STRING), literal: Some(Scalar::String(text)), param: None }
-}
-
-fn parameter(value: Scalar, mark: Option<Mark>) -> Expr {
-    let metadata = mark.map(|m| {
-        let sign = if m.negated { '-' } else { '+' };
-        FieldMetadata::from(BTreeMap::from([(PARAM_KEY.to_owned(), format!("{sign}{}", m.literal))]))
-    });
-    match literal_of(&value) {
-        Ok(literal) => Expr::Literal(literal, metadata),
-        // Only a NULL of a type without an Arrow form fails, and every type has one.
-        Err(_) => Expr::Literal(ScalarValue::Null, None),
-    }
-}
-
-/// The number of a literal that may be a parameter.
-pub fn mark(expr: &Expr) -> Option<u32> {
-    let Expr::Literal(_, Some(metadata)) = expr else { return None };
-    Some(mark_of(metadata.inner().get(PARAM_KEY)?)?.literal)
-}
-
-/// Reads `+3` or `-3`.
-pub fn mark_of(text: &str) -> Option<Mark> {
-    let (sign, ordinal) = text.split_at_checked(1)?;
-    Some(Mark { literal: ordinal.parse().ok()?, negated: sign == "-" })
 }
 
 fn asks(op: CompareOp) -> Asks {

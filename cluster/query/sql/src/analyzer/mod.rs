@@ -18,11 +18,13 @@
 
 pub(crate) mod analyze;
 mod asof;
+pub(crate) mod conversions;
 pub(crate) mod dependencies;
 pub(crate) mod elements;
 mod frames;
 pub(crate) mod index_options;
 pub(crate) mod lower;
+pub(crate) mod marks;
 pub(crate) mod names;
 pub(crate) mod outer_references;
 pub(crate) mod provider;

@@ -30,6 +30,8 @@ pub struct Session {
     pub(crate) date_columns: HashMap<String, Vec<String>>,
     /// The marked literals whose values the analyzer has written into the plan somewhere.
     pub(crate) fixed_literals: Arc<Mutex<BTreeSet<u32>>>,
+    /// `None` keeps converted literals in the plan.
+    pub(crate) conversions: Option<Arc<Mutex<super::conversions::Conversions>>>,
     /// `enableNullHandling`, when the query says it.
     null_handling: Option<bool>,
     /// Where neither query nor table says it.
@@ -53,6 +55,7 @@ impl Session {
             date_columns: HashMap::new(),
             feature_level: u32::MAX,
             fixed_literals: Arc::default(),
+            conversions: None,
             repeated_ctes: HashSet::new(),
             registry: registry.clone(),
             profile: if dialect == Dialect::Postgres { Profile::Mse } else { profile },

@@ -16,8 +16,8 @@ use crate::execution::execute::{self as local, LeafRunner, QueryResult, answer_s
 use crate::execution::explain::explain_analyze;
 use crate::execution::leaves::{LeafContext, only_reads};
 use crate::execution::operators::Operator;
-use crate::execution::run_above;
 use crate::execution::shared::physical_plan;
+use crate::execution::{page, run_above};
 use crate::functions::batch_memory::{self, BATCH_ROWS, TOO_WIDE, batch_rows};
 use crate::functions::watch::WatchPlan;
 use crate::optimizer::parameters::with_values;
@@ -52,6 +52,16 @@ const RUN_IN_BROKER: &str = "runInBroker";
 pub async fn execute(
     planned: &Planned,
     runner: Arc<dyn LeafRunner>,
+    cluster: (&dyn Cluster, &Arc<Sessions>),
+    live_servers: usize,
+    context: &ExecuteContext,
+) -> Result<QueryResult> {
+    Ok(page::cut(planned, execute_uncut(planned, runner, cluster, live_servers, context).await?))
+}
+
+async fn execute_uncut(
+    planned: &Planned,
+    runner: Arc<dyn LeafRunner>,
     (cluster, sessions): (&dyn Cluster, &Arc<Sessions>),
     live_servers: usize,
     context: &ExecuteContext,
@@ -59,7 +69,7 @@ pub async fn execute(
     let option = planned.options.boolean(RUN_IN_BROKER);
     let (forced, started) = (option == Some(false), Instant::now());
     if planned.explain == Some(Explain::Plan) || !(forced || (option.is_none() && live_servers > 1)) {
-        return local::execute(planned, runner, context).await;
+        return local::execute_uncut(planned, runner, context).await;
     }
     let mut planned = Cow::Borrowed(planned);
     // A subquery runs first and becomes a list of values. If that gets too long, it is a large join.
@@ -92,7 +102,7 @@ pub async fn execute(
             Err(error) => return Err(error),
         }
     }
-    local::execute(&planned, runner, context).await
+    local::execute_uncut(&planned, runner, context).await
 }
 
 fn explained(planned: &Planned, result: QueryResult, started: Instant) -> Result<QueryResult> {

@@ -108,6 +108,14 @@ impl QueryResult {
 
 /// Runs a planned query, or explains it.
 pub async fn execute(planned: &Planned, runner: Arc<dyn LeafRunner>, context: &ExecuteContext) -> Result<QueryResult> {
+    Ok(super::page::cut(planned, execute_uncut(planned, runner, context).await?))
+}
+
+pub(crate) async fn execute_uncut(
+    planned: &Planned,
+    runner: Arc<dyn LeafRunner>,
+    context: &ExecuteContext,
+) -> Result<QueryResult> {
     match planned.explain {
         None => run(planned, runner, context).await,
         Some(Explain::Plan) => explain(planned),

@@ -27,6 +27,7 @@ pub(crate) mod leaf_table;
 pub(crate) mod leaves;
 pub mod operators;
 mod orders;
+pub(crate) mod page;
 pub(crate) mod pool;
 pub(crate) mod run_above;
 mod scan;

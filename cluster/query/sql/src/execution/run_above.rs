@@ -76,6 +76,9 @@ const REPEATABLE: &[&str] = &[
     "WithSharedExec",
 ];
 
+/// Marks the session that plans the operators of an inline run.
+struct Inline;
+
 type Answer = (Vec<RecordBatch>, Option<Operator>);
 
 /// The partitions that a query asks for.
@@ -217,7 +220,13 @@ async fn plan_operators(
     config: SessionConfig,
     runtime: Arc<RuntimeEnv>,
 ) -> DfResult<Arc<dyn ExecutionPlan>> {
-    let state = session(plan, config, runtime);
+    let is_inline = config.get_extension::<Inline>().is_some();
+    let mut state = session(plan, config, runtime);
+    if is_inline {
+        // So few rows need no yielding, and each operator takes time to reset and start.
+        let rules = state.physical_optimizers().iter().filter(|rule| rule.name() != "EnsureCooperative").cloned().collect();
+        state = SessionStateBuilder::new_from_existing(state).with_physical_optimizer_rules(rules).build();
+    }
     let mut planning = Box::pin(physical_plan(plan, &state));
     std::future::poll_fn(|context| interruptible(None, 0, || planning.as_mut().poll(context)).map_err(external)?).await
 }
@@ -229,7 +238,7 @@ pub(super) async fn repeatable_operators(
     leaves: &Arc<LeafContext>,
 ) -> DfResult<Option<Arc<dyn ExecutionPlan>>> {
     let runtime = runtime_with(leaves, &leaves.context.disk).map_err(external)?;
-    Ok(Some(plan_operators(plan, settings.clone().with_extension(leaves.clone()), runtime).await?)
+    Ok(Some(plan_operators(plan, settings.clone().with_extension(leaves.clone()).with_extension(Arc::new(Inline)), runtime).await?)
         .filter(is_repeatable))
 }
 

@@ -26,14 +26,23 @@ pub struct Typed {
 pub struct Mark {
     pub literal: u32,
     pub negated: bool,
+    /// What has been done to the value; 0 for nothing.
+    pub conversion: u32,
 }
 
 /// How two operands of a comparison are brought together.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Comparison {
     pub ty: Type,
-    /// What the literal of [`follower`] becomes when its value takes part in the choice; then it is no parameter.
+    /// What the literal of [`follower`] becomes when its value takes part in the choice; then its parameter is converted.
     pub literal: Option<Scalar>,
+}
+
+impl Comparison {
+    /// Whether another value of the literal beside a `with` might be compared in another way.
+    pub fn depends_on_value(&self, with: Type, literal: &Typed) -> bool {
+        self.literal.is_some() || with == Type::FLOAT && matches!(literal.literal, Some(Scalar::Double(_)))
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -146,7 +155,7 @@ fn incomparable(l: Type, r: Type) -> SqlError {
 }
 
 /// Any expression of type `ty` beside a literal.
-fn with_literal(ty: Type, value: &Scalar, asks: Asks) -> Result<Comparison> {
+pub fn with_literal(ty: Type, value: &Scalar, asks: Asks) -> Result<Comparison> {
     let plain = |ty| Ok(Comparison { ty, literal: None });
     let replaced = |value: Scalar| Ok(Comparison { ty: value.ty(), literal: Some(value) });
     let of = value.ty();

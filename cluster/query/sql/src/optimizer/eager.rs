@@ -385,7 +385,7 @@ fn place<T: PartialEq>(list: &mut Vec<T>, value: T) -> usize {
 }
 
 /// An expression over a projection as one over the projection's input.
-fn below(expr: &Expr, projection: Option<&Projection>) -> DfResult<Expr> {
+pub(super) fn below(expr: &Expr, projection: Option<&Projection>) -> DfResult<Expr> {
     let Some(projection) = projection else { return Ok(expr.clone().unalias()) };
     let moved = expr.clone().unalias().transform_up(|e| match &e {
         Expr::Column(column) => {

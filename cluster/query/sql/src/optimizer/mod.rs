@@ -7,11 +7,13 @@
 //! | `lists` | Protection of IN lists from simplifications that ignore NULL |
 //! | `guards` | Lazy evaluation of what CASE, FILTER and COALESCE guard |
 //! | `eager` | Eager aggregation below joins and grouping sets |
+//! | `arithmetic` | Decimal arithmetic below joins |
 //! | `parameters` | Literals of scan filters as parameters of a cached plan |
 //! | `estimate`, `selectivity`, `cardinality` | Row counts from column statistics |
 //! | `join_order` | The order of inner joins |
 //! | `shared_plans`, `shared_nodes` | Subplans that are computed once for several readers |
 
+pub(crate) mod arithmetic;
 pub(crate) mod cardinality;
 pub(crate) mod eager;
 pub(crate) mod estimate;

@@ -3,7 +3,7 @@
 //! DataFusion's optimizer reasons about literals: it drops `x > 5` beside `x > 6`. So each becomes a call
 //! before the optimizer runs. A leaf takes the call as a parameter, and an operator reads it from its query.
 
-use crate::analyzer::lower::mark;
+use crate::analyzer::marks::mark;
 use crate::analyzer::names::rewrite_keeping_names;
 use crate::functions::calls::BoundCall;
 use crate::optimizer::eager::exact::largest;
@@ -47,6 +47,13 @@ pub fn parameterized(
     let call =
         |name: String, template: Ir, args| Transformed::yes(BoundCall::udf(&name, template, true, registry).call(args));
     let list = |expr: Expr| {
+        if let Expr::ScalarFunction(of) = &expr
+            && let Some(bound) = of.func.inner().downcast_ref::<BoundCall>()
+            && let Some(template) = params.borrow_mut().element_list(&bound.template, &of.args)
+        {
+            let name = format!("{}_in_parameter_{}", of.name(), of.args.get(1).and_then(mark).unwrap_or_default());
+            return Ok(call(name, template, vec![of.args[0].clone()]));
+        }
         let Expr::InList(list) = expr else { return Ok(Transformed::no(expr)) };
         let ty = list.list.first().and_then(Expr::as_literal).and_then(scalar_of).map(|first| first.ty());
         Ok(match ty.and_then(|ty| Some((ty, params.borrow_mut().list(&list.list, ty)?))) {

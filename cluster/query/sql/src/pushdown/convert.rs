@@ -1,6 +1,7 @@
 //! A DataFusion expression, after the analyzer, as one of ours for a leaf or a reduce.
 
-use crate::analyzer::lower::{PARAM_KEY, compare_op, mark_of};
+use crate::analyzer::lower::compare_op;
+use crate::analyzer::marks::{PARAM_KEY, mark_of};
 use crate::checkpoint::checkpoint;
 use crate::functions::calls::BoundCall;
 use crate::pushdown::extract::{Extractor, Leaf};
@@ -52,10 +53,22 @@ impl Params {
         Some(index)
     }
 
+    /// The template of an IN on a multi-value column with its list as a parameter. It reads only the first argument.
+    pub fn element_list(&mut self, template: &Ir, args: &[Expr]) -> Option<Ir> {
+        let (Ir::Quantified { all, list: column, predicate }, [_, first]) = (template, args) else { return None };
+        let Ir::In { expr, list, negated } = &**predicate else { return None };
+        let Ir::Literal(values @ Scalar::List(data, _)) = &**list else { return None };
+        let index = self.slot(first, Type::single(*data), true)?;
+        self.literals.insert(index, values.clone());
+        let list = Box::new(Ir::Param { index, ty: Type::multi(*data) });
+        let predicate = Box::new(Ir::In { expr: expr.clone(), list, negated: *negated });
+        Some(Ir::Quantified { all: *all, list: column.clone(), predicate })
+    }
+
     fn slot(&mut self, literal: &Expr, ty: Type, list: bool) -> Option<u32> {
         let Expr::Literal(_, Some(metadata)) = literal else { return None };
         let mark = mark_of(metadata.inner().get(PARAM_KEY)?).filter(|mark| !self.fixed.contains(&mark.literal))?;
-        let slot = ParamSlot { literal: mark.literal, away: 0, negated: mark.negated, ty, list };
+        let slot = ParamSlot { literal: mark.literal, away: mark.conversion.into(), negated: mark.negated, ty, list };
         let index = self.slots.iter().position(|known| *known == slot).unwrap_or_else(|| {
             self.slots.push(slot);
             self.slots.len() - 1
@@ -97,6 +110,9 @@ impl Converter<'_> {
             }
             Expr::ScalarFunction(call) => {
                 let bound = call.func.inner().downcast_ref::<BoundCall>()?;
+                if let Some(template) = self.params.as_mut().and_then(|params| params.element_list(&bound.template, &call.args)) {
+                    return substitute(&template, &[self.convert(&call.args[0])?]);
+                }
                 let args = call.args.iter().map(|a| self.convert(a)).collect::<Option<Vec<_>>>()?;
                 substitute(&bound.template, &args)
             }

@@ -1,10 +1,10 @@
 //! The name of an unnamed output column shows its literals. A cached plan must show those of each statement.
 
-use super::names::output_name;
+use super::names::{output_name, shortened};
 use super::visit::visit_expressions_mut;
 use crate::checkpoint::copy;
-use cluster_statement::Shape;
-use datafusion::sql::sqlparser::ast::{Expr, Value};
+use cluster_statement::{Shape, lexer};
+use datafusion::sql::sqlparser::ast::{Expr, TypedString, Value};
 use std::collections::HashMap;
 use std::ops::ControlFlow;
 
@@ -20,10 +20,18 @@ impl NameTemplate {
     pub fn of(expr: &Expr, places: &HashMap<(u64, u64), u32>) -> NameTemplate {
         let mut expr = copy(expr);
         let _ = visit_expressions_mut(&mut expr, |part| {
-            if let Expr::Value(value) = part
+            if let Expr::Value(value) | Expr::TypedString(TypedString { value, .. }) = part
                 && let Some(literal) = places.get(&(value.span.start.line, value.span.start.column))
             {
                 value.value = Value::Placeholder(format!("{MARKER}N{literal}{MARKER}"));
+            }
+            // A list is one literal, which stands where its first value does.
+            if let Expr::InList { list, .. } = part
+                && let [first, _, ..] = &list[..]
+                && let Expr::Value(value) = if let Expr::UnaryOp { expr, .. } = first { &**expr } else { first }
+                && matches!(&value.value, Value::Placeholder(marker) if marker.starts_with(MARKER))
+            {
+                *list = vec![Expr::Value(value.clone())];
             }
             ControlFlow::Continue(())
         });
@@ -34,7 +42,7 @@ impl NameTemplate {
         self.0.contains(MARKER)
     }
 
-    /// `None` if a literal is a list, or the template was cut short.
+    /// `None` if the template was cut short.
     pub fn render(&self, shape: &Shape<'_>) -> Option<String> {
         let mut name = String::new();
         for (at, piece) in self.0.split(MARKER).enumerate() {
@@ -42,14 +50,20 @@ impl NameTemplate {
                 name.push_str(piece);
                 continue;
             }
-            let literal = piece.get(1..)?.parse().ok()?;
-            let written = shape.one(literal).map(|_| shape.written(literal))?;
-            match piece.starts_with('n') && !written.starts_with('\'') {
-                true => name.push_str(&written.to_lowercase()),
-                false => name.push_str(written),
+            let literal = piece.get(1..)?.parse().ok().filter(|literal| *literal < shape.literals())?;
+            let mut push = |written: &str| match written {
+                "," => name.push_str(", "),
+                "(" | ")" => {}
+                _ if piece.starts_with('n') && !written.starts_with('\'') => name.push_str(&written.to_lowercase()),
+                _ => name.push_str(written),
+            };
+            let written = shape.written(literal);
+            match shape.one(literal) {
+                Some(_) => push(written),
+                None => lexer::tokens(written).ok()?.iter().for_each(|token| push(token.text(written))),
             }
         }
-        Some(name)
+        Some(shortened(name))
     }
 }
 

@@ -10,7 +10,10 @@ const MAX_NAME: usize = 4096;
 
 /// The name of `expr`, as the user wrote it (before any rewrite).
 pub fn output_name(expr: &Expr) -> String {
-    let mut name = text(expr);
+    shortened(text(expr))
+}
+
+pub(crate) fn shortened(mut name: String) -> String {
     if name.len() > MAX_NAME {
         let mut end = MAX_NAME;
         while !name.is_char_boundary(end) {

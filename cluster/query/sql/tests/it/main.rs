@@ -2,6 +2,7 @@
 
 mod cases;
 mod common;
+mod converted_literals;
 mod eager;
 mod explain;
 mod front_end;

@@ -6,7 +6,7 @@
 
 use crate::error::{external, from_datafusion};
 use crate::execution::join::input::{Batches, Input};
-use crate::execution::join::{runtime_filter, size, sort_merge};
+use crate::execution::join::{runtime_filter, size, small, sort_merge};
 use crate::execution::leaves::LeafContext;
 use crate::functions::watch;
 use cluster_types::ErrorCode;
@@ -82,6 +82,15 @@ impl Task {
             second.read(first.rows() / 2, first.bytes().min((room / 2).saturating_sub(first.bytes()))).await?;
         }
         let mut inputs = if is_left_first { [first, second] } else { [second, first] };
+        if leaves.is_inline && self.output.partition_count() == 1 && small::supports(&self.hash) {
+            for input in inputs.iter_mut().filter(|input| !input.has_ended()) {
+                input.read(small::ROWS_MAX + 1, small::BYTES_MAX).await?;
+            }
+            if let Some(batch) = small::join(&self.hash, &inputs)? {
+                let batches = stream::iter((batch.num_rows() > 0).then_some(Ok(batch)));
+                return Ok((vec![batches.boxed()], format!("joined at once{filtered}")));
+            }
+        }
         read_until_one_ends(&mut inputs, room).await?;
 
         let hash = watch::hash_join(&self.hash)?;

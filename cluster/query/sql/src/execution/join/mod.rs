@@ -6,12 +6,14 @@
 //! | `input` | Inputs that are buffered until then |
 //! | `size` | Estimates of the inputs |
 //! | `runtime_filter` | Keys of one side as filters in the scans of the other |
+//! | `small` | The join of a few rows |
 //! | `sort_merge` | The join of inputs that do not fit in memory |
 
 mod algorithm;
 pub(super) mod input;
 mod runtime_filter;
 mod size;
+mod small;
 mod sort_merge;
 
 use crate::execution::shared_state::SharedState;
@@ -96,9 +98,9 @@ impl ChosenJoin {
         ChosenJoin::with(hash, partitions, properties)
     }
 
-    fn with(hash: HashJoinExec, partitions: Option<usize>, properties: Arc<PlanProperties>) -> Arc<dyn ExecutionPlan> {
+    fn with(hash: impl Into<Arc<HashJoinExec>>, partitions: Option<usize>, properties: Arc<PlanProperties>) -> Arc<dyn ExecutionPlan> {
         let (metrics, way) = (ExecutionPlanMetricsSet::new(), Arc::new(Mutex::new("not run".to_owned())));
-        Arc::new(ChosenJoin { hash: Arc::new(hash), partitions, properties, metrics, way, started: SharedState::default() })
+        Arc::new(ChosenJoin { hash: hash.into(), partitions, properties, metrics, way, started: SharedState::default() })
     }
 
     pub fn joined(&self) -> &HashJoinExec {
@@ -169,8 +171,8 @@ impl ExecutionPlan for ChosenJoin {
 
     fn reset_state(self: Arc<Self>) -> DfResult<Arc<dyn ExecutionPlan>> {
         // With other properties, all operators above would work out theirs again before each run.
-        let hash = self.hash.builder().reset_state().build()?;
-        Ok(ChosenJoin::with(hash, self.partitions, self.properties.clone()))
+        // `hash` has no state, because only copies of it run.
+        Ok(ChosenJoin::with(self.hash.clone(), self.partitions, self.properties.clone()))
     }
 
     fn try_swapping_with_projection(&self, projection: &ProjectionExec) -> DfResult<Option<Arc<dyn ExecutionPlan>>> {

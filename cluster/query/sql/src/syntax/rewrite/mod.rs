@@ -22,6 +22,7 @@ mod pinot_calls;
 mod postgres;
 mod quantified;
 mod query;
+pub(crate) mod reading;
 pub(super) mod rows;
 mod set_all;
 mod sets;
@@ -129,6 +130,8 @@ pub struct Rewriter<'a> {
     pub clock_is_param_everywhere: bool,
     /// Uses of the clock that are marked as one: how many milliseconds from it.
     pub clocks: Vec<i64>,
+    /// The numbers of the string literals that were replaced by a number, and how they were read.
+    pub(crate) readings: Vec<(u32, reading::Reading)>,
     /// The output columns that are named after their expressions.
     pub(crate) unnamed: Vec<(String, super::name_template::NameTemplate)>,
     /// The WHERE of a SELECT is being rewritten.
@@ -176,6 +179,7 @@ impl<'a> Rewriter<'a> {
             clock_is_param: false,
             clock_is_param_everywhere: false,
             clocks: Vec::new(),
+            readings: Vec::new(),
             unnamed: Vec::new(),
             in_filter: false,
             depth: 0,

@@ -1,9 +1,11 @@
 //! PostgreSQL's casts.
 
-use super::{Operand, Rewriter, arrays, times, unsupported};
+use super::{Operand, Rewriter, arrays, unsupported};
 use crate::error::{Result, SqlError};
 use crate::syntax::rewrite::expr::{number, signed, take, text, type_name, unmark};
 use crate::syntax::rewrite::inference::{call_arguments, call_arguments_mut, call_name, constant_text, untyped};
+use crate::syntax::rewrite::parameters::in_place_of;
+use crate::syntax::rewrite::reading::{Reading, is_short};
 use crate::syntax::rewrite::templates::cast_to;
 use crate::syntax::rewrite::{CAST, DECIMAL, intervals};
 use crate::syntax::scope::Aliases;
@@ -19,10 +21,11 @@ use shard_plan::{Scalar, Type};
 /// A numeric literal as a DOUBLE literal, if that keeps its digits.
 pub(super) fn short_decimal(expr: &Expr) -> Option<Expr> {
     let expr = untyped(expr);
-    let written = constant_text(call_arguments(expr).first().filter(|_| call_name(expr) == DECIMAL)?)?;
+    let literal = *call_arguments(expr).first().filter(|_| call_name(expr) == DECIMAL)?;
+    let written = constant_text(literal)?;
     let digits = written.trim_start_matches('-');
-    double_literal(digits).filter(|_| digits.len() <= 16 && !digits.contains(['e', 'E']))?;
-    let value = Expr::value(Value::Number(digits.to_owned(), false));
+    double_literal(digits).filter(|_| is_short(digits))?;
+    let value = in_place_of(literal, Expr::value(Value::Number(digits.to_owned(), false)));
     Some(if digits == written { value } else { Expr::UnaryOp { op: UnaryOperator::Minus, expr: Box::new(value) } })
 }
 
@@ -227,10 +230,10 @@ impl Rewriter<'_> {
             (Some(Base::Literal | Base::String), Some(Base::Interval), _) => intervals::of_text(expr)?,
             (_, Some(Base::Double), _) if let Some(double) = short_decimal(&expr) => cast_to(double, "DOUBLE"),
             (_, Some(Base::Int | Base::Long), Some(literal)) if let Ok(value) = literal.parse::<i64>() => {
-                cast_to(signed(value), &representation)
+                cast_to(self.read_from(&expr, signed(value), Some(Reading::Integer)), &representation)
             }
             (_, Some(base), Some(literal)) if let Some(time) = self.time_literal(literal, base)? => {
-                times::constant(time)
+                cast_to(self.read_from(&expr, signed(time), Reading::of_time(base)), "TIMESTAMP")
             }
             (Some(a), Some(b), _) => {
                 let template = template(a, b).ok_or_else(|| no_cast(from, to))?;

@@ -20,6 +20,7 @@ mod times;
 
 use super::expr::{call, case, is_comparison, negate, number, similar_as_regexp, take, text};
 use super::inference::{call_arguments_mut, call_name, constant_text, is_typed};
+use super::parameters::in_place_of;
 use super::{DECIMAL, Rewriter};
 use crate::error::{Result, SqlError};
 use crate::functions::calls::{DISTINCT, NOT_DISTINCT};
@@ -126,7 +127,7 @@ impl Rewriter<'_> {
         let result = match expr {
             _ if let Some(digits) = numeric_literal(expr) => Some(Operand {
                 ty: Base::Decimal(Scale::Fixed(written_scale(&digits))).into(),
-                expr: call(DECIMAL, vec![text(&digits)], Span::empty()),
+                expr: call(DECIMAL, vec![in_place_of(expr, text(&digits))], Span::empty()),
             }),
             Expr::Value(value) if matches!(value.value, Value::HexStringLiteral(_)) => {
                 return Err(unsupported("a bit string"));

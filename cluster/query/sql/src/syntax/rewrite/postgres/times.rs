@@ -3,13 +3,13 @@
 use super::overloads::choose;
 use super::{Operand, Rewriter, replace_null, unless_null, unsupported};
 use crate::error::{Result, SqlError};
-use crate::syntax::rewrite::expr::{signed, text};
+use crate::syntax::rewrite::expr::text;
 use crate::syntax::rewrite::inference::{call_arguments, call_name, constant_text, untyped};
+use crate::syntax::rewrite::reading::Reading;
 use crate::syntax::rewrite::templates::cast_to;
 use crate::syntax::sql_type::{Base, Scale, SqlType};
 use datafusion::sql::sqlparser::ast::Expr;
 use datafusion::sql::sqlparser::tokenizer::Span;
-use shard_plan::datetime::calendar::{DAY, day_of};
 use shard_plan::datetime::interval::unit_name;
 use shard_plan::datetime::postgres::{TimeLiteral, apply_template};
 use shard_plan::datetime::{Zone, format_timestamp};
@@ -37,10 +37,6 @@ const FIELDS: &[(&str, &str, bool)] = &[
 ];
 const TIME_FIELDS: [&str; 5] = ["hour", "minute", "second", "millisecond", "microsecond"];
 
-pub(super) fn constant(millis: i64) -> Expr {
-    cast_to(signed(millis), "TIMESTAMP")
-}
-
 /// A literal with digits below the millisecond, in the form that the analyzer compares exactly.
 pub(super) fn precise_bound(expr: &Expr) -> Result<Option<Expr>> {
     let expr = untyped(expr);
@@ -62,22 +58,15 @@ fn literal<'e>(operand: &'e Operand, what: &str) -> Result<&'e str> {
 impl Rewriter<'_> {
     /// The milliseconds of a literal. `None` for another type, or if there are digits below the millisecond.
     pub(super) fn time_literal(&mut self, written: &str, ty: Base) -> Result<Option<i64>> {
-        if !matches!(ty, Base::Date | Base::Timestamp | Base::TimestampTz) {
-            return Ok(None);
-        }
-        let literal = TimeLiteral::parse(written).map_err(|error| SqlError::validation(error.to_string()))?;
-        let millis = match ty {
-            Base::Date => day_of(literal.local) * DAY,
-            Base::Timestamp => literal.local,
-            _ => literal.instant(&self.zone)?,
-        };
+        let Some(reading) = Reading::of_time(ty) else { return Ok(None) };
+        let (millis, is_exact) = reading.millis(written, &self.zone)?;
         // The other dialects read digits alone as milliseconds.
         if written.trim().parse::<i64>().is_ok()
             || shard_plan::datetime::parse_timestamp(written).is_some_and(|other| other != millis)
         {
             self.note_difference(&format!("this {} literal", SqlType::from(ty)));
         }
-        Ok(Some(millis).filter(|_| ty == Base::Date || !literal.has_sub_millisecond))
+        Ok(is_exact.then_some(millis))
     }
 
     /// `None` for another name.
