@@ -34,6 +34,11 @@ impl QueryBudget {
         QueryBudget { query: Budget::with_disk(limit, disk), interrupt: None, meter: Mutex::default() }
     }
 
+    /// Without a disk.
+    pub(crate) fn over(query: Arc<Budget>) -> QueryBudget {
+        QueryBudget { query, interrupt: None, meter: Mutex::default() }
+    }
+
     /// Metered threads stop at the deadline or on the flag.
     pub(crate) fn until(self, deadline: Instant, cancelled: Arc<AtomicBool>) -> QueryBudget {
         QueryBudget { interrupt: Some((deadline, cancelled)), ..self }

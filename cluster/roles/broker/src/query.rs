@@ -34,6 +34,10 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
 /// How long after its deadline a query may take to say that it is over.
 const ANSWER_GRACE: Duration = Duration::from_millis(500);
 
+/// How often and how long a query waits for new segments to load.
+const LOADING_POLL: Duration = Duration::from_millis(10);
+const LOADING_WAIT_MAX: Duration = Duration::from_secs(10);
+
 /// Unavailable segments that one response names.
 const NAMED_SEGMENTS_MAX: usize = 1000;
 
@@ -153,9 +157,16 @@ impl Broker {
         client_id: &mut Option<String>,
         description: Option<&mut Option<Arc<Description>>>,
     ) -> Result<Answer, SqlError> {
-        let view = self.server.view();
+        let mut view = self.server.view();
         let (sql, trace) = (query.sql.clone(), query.trace);
-        let planned = self.plan_as(Some(id), query, door, database, &view, started).await?;
+        let again = view.cluster().is_some_and(|view| view.has_loading).then(|| (query.clone(), database.clone()));
+        let mut planned = self.plan_as(Some(id), query, door, database, &view, started).await?;
+        if let Some((query, database)) = again
+            && let Some(loaded) = Box::pin(self.await_loading(id, &planned, &view, started)).await?
+        {
+            view = loaded;
+            planned = Box::pin(self.plan_as(Some(id), query, door, database, &view, started)).await?;
+        }
         if let Some(description) = description {
             *description = Some(self.planner.description(&planned.plan));
         }
@@ -179,6 +190,31 @@ impl Broker {
                 Box::pin(self.run_plan(id, (&sql, trace), client_id, &planned, &view, started)).await
             }
             result => result,
+        }
+    }
+
+    /// Gives segments that have just become visible up to half of the query's time to load. `None` if it reads none.
+    async fn await_loading(
+        &self,
+        id: u64,
+        planned: &Planned,
+        view: &View,
+        started: Instant,
+    ) -> Result<Option<Arc<View>>, SqlError> {
+        let is_loading = |view: &View| planned.plan.tables.iter().any(|table| view.is_loading(&table.name));
+        if planned.explain == Some(Explain::Plan) || !is_loading(view) {
+            return Ok(None);
+        }
+        let (patience, cancel) = (LOADING_WAIT_MAX.min(self.timeout(planned)? / 2), Arc::new(QueryCancel::default()));
+        let _listed = self.running().register(id, planned.sql.clone(), planned.options.get("clientQueryId"), cancel.clone());
+        loop {
+            if tokio::time::timeout(LOADING_POLL, cancel.told.notified()).await.is_ok() {
+                return Err(SqlError::new(ErrorCode::QueryCancellation, "the query was cancelled"));
+            }
+            let view = self.server.view();
+            if !is_loading(&view) || started.elapsed() > patience {
+                return Ok(Some(view));
+            }
         }
     }
 

@@ -152,6 +152,12 @@ impl View {
         self.named.get(name).into_iter().flat_map(|named| &named.halves).filter_map(|id| self.tables.get(id))
     }
 
+    /// See [`ClusterView::is_loading`].
+    pub(crate) fn is_loading(&self, name: &str) -> bool {
+        let cluster = self.cluster().filter(|cluster| cluster.has_loading);
+        cluster.is_some_and(|cluster| self.halves(name).any(|half| cluster.is_loading(half.table().incarnation)))
+    }
+
     /// False for real-time, hybrid and system tables.
     pub(crate) fn is_offline(&self, name: &str) -> bool {
         self.named.get(name).is_some_and(|named| named.offline)

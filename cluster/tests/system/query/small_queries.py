@@ -1,6 +1,7 @@
 """Small queries on many segments, on streams and on a cluster, checked against DuckDB."""
 
 import contextlib
+import itertools
 import json
 import re
 import subprocess
@@ -24,6 +25,19 @@ def test_the_serving_benchmark_measures_and_checks_its_cases(args):
     report = json.loads(done.stdout)
     assert (done.returncode, report["wrong"]) == (0, {})
     assert list(report["ratios"]) == ["segments_4", "consuming", "hybrid"] and min(report["ratios"].values()) > 0
+
+
+def small_joins(draw):
+    """Each kind of join, with null keys, repeated keys and rows without a partner."""
+    left, right = (
+        f"(SELECT nullif(shop % 7, {null}) AS k, kind, cents FROM {{t}} WHERE usr = {draw.user()}) {name}"
+        for name, null in (("a", 2), ("b", 3))
+    )
+    on = "a.k = b.k AND a.kind = b.kind"
+    kinds = ("INNER", "LEFT", "RIGHT", "FULL")
+    joins = [f"SELECT a.cents, b.cents, b.k FROM {left} {kind} JOIN {right} ON {on}" for kind in kinds]
+    exists = f"EXISTS (SELECT 1 FROM {right} WHERE {on})"
+    return joins + [f"SELECT cents FROM {left} WHERE {no} {exists}" for no in ("", "NOT")]
 
 
 def test_a_cluster_batches_lookups_through_key_indexes_and_forgets_deleted_rows(args):
@@ -58,6 +72,7 @@ def test_a_cluster_batches_lookups_through_key_indexes_and_forgets_deleted_rows(
         # A plan is made, then found in the cache, and then run inline.
         for _ in range(3):
             check([serving_queries.form(shape)(draw) for shape in serving_queries.SHAPES])
+            check(small_joins(draw))
 
         user = pc.mode(data.events["usr"])[0]["mode"].as_py()
         lookups = [f"SELECT count(*), sum(cents) FROM {{t}} WHERE usr = {user}"] * 16
@@ -67,3 +82,27 @@ def test_a_cluster_batches_lookups_through_key_indexes_and_forgets_deleted_rows(
         oracle.known.clear()
         check(lookups)
         assert is_fast() and totals("server", "key_index_failures") == [0, 0, 0]
+
+        # Each time is in one segment, so the broker learns which servers to leave out.
+        times = itertools.cycle(data.events["ts"].to_pylist()[::97])
+
+        def lookup():
+            return f"SELECT count(*), sum(cents), min(sku) FROM {{t}} WHERE ts = {next(times)}"
+
+        def pruned(where):
+            bodies = send([f"SELECT count(*) FROM {table} WHERE {where}"] * 8)
+            return max(json.loads(body)["numSegmentsPrunedByBroker"] for body in bodies)
+
+        def prunes():
+            before = totals("broker", "leaf_calls_pruned")
+            check([lookup() for _ in range(100)])
+            return totals("broker", "leaf_calls_pruned")[0] >= before[0] + 50 and pruned("ts = 7") == 40
+
+        wait_for("pruning by key", prunes)
+        either = " OR ".join(f"ts IN ({next(times)}, 7)" for _ in range(9))
+        conditions = ("ts = 7", either, f"ts = 7 OR usr = {user + 1}")
+        check([f"SELECT usr, ts FROM {{t}} WHERE {where}" for where in conditions])
+        clients.rows(send([f"DELETE FROM {table} WHERE ts = {next(times)}"])[0])
+        assert pruned("ts = 7") == 0
+        # This column differs between the replicas of a segment.
+        assert not any(pruned("$hostName = 'elsewhere'") for _ in range(40))

@@ -135,6 +135,19 @@ def retention_waits_for_the_copy(site):
         assert (table.events("_REALTIME"), table.drain()) == (120, 0)
 
 
+def undeletes_fail_no_query(site):
+    """Unlike a push, an undelete makes segments visible before a server has loaded them."""
+    table = Hybrid(site)
+    table.stream(hours(0, 24))
+    table.run(MOVE, {"bufferTimePeriod": "0d"})
+    with table.keeps(24), contextlib.ExitStack() as readers:
+        for _ in range(3):
+            readers.enter_context(site.unchanged(f"SELECT count(*) FROM {table}_REALTIME WHERE n = 2"))
+        for _ in range(8):
+            assert table.expire() == 1
+            site.call("POST", f"/deleted/segments/{table}_REALTIME/undelete?all=true").ok()
+
+
 def rounded_rollups_and_late_rows(site):
     for column, period in ((MILLIS, "1h"), (TIMESTAMP, "1d"), (MICROS, "7h"), (DAYS, "2d"), (DATES, "1d")):
         table, settings = Hybrid(site, column), ROLLUP | {"roundBucketTimePeriod": period}
@@ -347,7 +360,7 @@ def backup_and_restore(site):
 def test_hybrid_tables_keep_their_rows_through_tasks_and_retention(args):
     with deployed(args.gamay) as site:
         run_checks(site, retention_waits_for_the_copy, rounded_rollups_and_late_rows, many_copied_segments)
-        run_checks(site, merges_keep_clear_of_the_boundary, backup_and_restore)
+        run_checks(site, merges_keep_clear_of_the_boundary, backup_and_restore, undeletes_fail_no_query)
 
 
 def test_hybrid_tables_count_pushed_rows_once(args):

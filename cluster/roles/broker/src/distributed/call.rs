@@ -98,9 +98,7 @@ impl LeafCall<'_> {
         let (table, rotation, deadline) = (self.table, self.rotation, self.query.deadline);
         let scatter = Scatter { table, rotation, deadline, usual_latency, call: &call };
         let mut gathered = scatter.run(self.route).await?;
-        let nanos = gathered.responses.iter().map(|response| response.summary.stats.cpu_nanos).max();
-        let bytes = gathered.responses.iter().map(|response| response.buffer.bytes()).max();
-        remote.record(nanos.unwrap_or(0), bytes.unwrap_or(0));
+        remote.record(gathered.responses.iter().map(|response| (&response.summary.stats, response.buffer.bytes())));
         if !was_behind.load(Ordering::Relaxed) {
             return Ok(gathered);
         }

@@ -12,6 +12,8 @@ mod dead_letters;
 mod gather;
 mod inspect;
 mod joins;
+mod key_filters;
+mod key_pruning;
 mod metadata;
 mod peers;
 mod prune;

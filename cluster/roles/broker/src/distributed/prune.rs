@@ -1,4 +1,4 @@
-//! Segment pruning by time range and partition.
+//! Segment pruning by time range and partition, and the keys that a filter looks up.
 
 use super::table::{RoutedTable, set_of, subset};
 use cluster_catalog::Segment;
@@ -6,7 +6,7 @@ use cluster_catalog::realtime::ordinal_partition;
 use cluster_routing::observed::SegmentSet;
 use segfmt::Value;
 use segfmt::partitioner::Partitioner;
-use shard_plan::{CompareOp, Expr, LeafPlan, Scalar};
+use shard_plan::{ColumnRef, CompareOp, Expr, LeafPlan, Scalar, Type};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -56,6 +56,22 @@ pub(super) async fn prune(table: &RoutedTable, plan: &LeafPlan, params: &[Scalar
     let Some(tails) = &table.tails else { return Some(left) };
     // The broker knows nothing of a tail's rows.
     Some(subset(&tails.units, |ordinal, at| ordinal_partition(ordinal).is_some() || left.contains(ordinal, at)))
+}
+
+/// The columns that must equal one of a few keys, with what `key` makes of those.
+pub(super) fn lookups<'a>(
+    plan: &'a LeafPlan,
+    params: &'a [Scalar],
+    key: fn(&Scalar) -> Option<u32>,
+) -> impl Iterator<Item = (&'a ColumnRef, Vec<u32>)> {
+    // A virtual column such as `$hostName` may differ between the replicas of a segment.
+    let is_key = |column: &ColumnRef| {
+        !column.name.starts_with('$')
+            && matches!(column.ty, Type::INT | Type::LONG | Type::TIMESTAMP | Type::STRING | Type::BYTES)
+    };
+    (0..).zip(&plan.columns).filter(move |(_, column)| is_key(column)).filter_map(move |(index, column)| {
+        Some((column, Condition::of(plan.filter.as_ref()?, index, params)?.keys(key)?))
+    })
 }
 
 /// What a filter implies about one column.
@@ -111,6 +127,18 @@ impl<'a> Condition<'a> {
         }
     }
 
+    /// The values that matching rows can have; `None` is any.
+    fn keys(&self, key: fn(&Scalar) -> Option<u32>) -> Option<Vec<u32>> {
+        match self {
+            Condition::All(parts) => parts.iter().filter_map(|part| part.keys(key)).min_by_key(Vec::len),
+            Condition::Any(parts) => {
+                Some(parts.iter().map(|part| part.keys(key)).collect::<Option<Vec<_>>>()?.concat())
+            }
+            Condition::Compare(CompareOp::Eq, value) => Some(vec![key(value)?]),
+            Condition::Compare(..) => None,
+        }
+    }
+
     /// The partitions that matching rows can be in; `None` is all of them.
     fn partitions(&self, by: &Partitioner) -> Option<BTreeSet<u32>> {
         let of = |part: &Condition<'_>| part.partitions(by);
@@ -147,7 +175,7 @@ mod tests {
     use proptest::collection::vec;
     use proptest::prelude::*;
     use proptest::test_runner::RngSeed;
-    use shard_plan::{BoundExpr, Registry, Type, repeat};
+    use shard_plan::{BoundExpr, Registry, repeat};
 
     fn filters() -> impl Strategy<Value = Expr> {
         let operand = || {
@@ -177,6 +205,8 @@ mod tests {
                 let row = [value, other].map(|value| repeat(&Scalar::Long(value), 1).unwrap());
                 if bound.eval_filter(&row, 1).unwrap().true_count() == 1 {
                     prop_assert!(condition.overlaps(value - below, value + above));
+                    let keys = condition.keys(|key| if let Scalar::Long(key) = key { Some(*key as u32) } else { None });
+                    prop_assert!(keys.is_none_or(|keys| keys.contains(&(value as u32))));
                     let partitions = condition.partitions(&Partitioner::new("Modulo", 3, &Default::default()).unwrap());
                     prop_assert!(partitions.is_none_or(|ids| ids.contains(&(value as u32 % 3))));
                 }

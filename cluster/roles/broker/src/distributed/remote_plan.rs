@@ -2,6 +2,7 @@
 
 use cluster_leaf::protocol::EncodedPlan;
 use cluster_types::sync::lock;
+use shard::LeafStats;
 use shard_plan::LeafPlan;
 use shard_plan::leaf::TopGroups;
 use std::sync::atomic::{AtomicI32, Ordering::Relaxed};
@@ -10,6 +11,9 @@ use std::sync::{Arc, Mutex};
 /// A run is small if each server took less CPU time and returned fewer bytes than this.
 const SMALL_NANOS: u64 = 400_000;
 const SMALL_BYTES: usize = 16 << 10;
+/// A server's time includes the time for which it was preempted, so a run that read few values may take this long.
+const FEW_VALUES: u64 = 20_000;
+const PREEMPTED_NANOS: u64 = 4_000_000;
 /// Small runs in a row after which a plan counts as small. One large run among many costs only some of them.
 const SMALL_RUNS: i32 = 8;
 const CREDIT_MAX: i32 = 64;
@@ -47,9 +51,12 @@ impl RemotePlan {
         self.credit.load(Relaxed) >= SMALL_RUNS
     }
 
-    /// Takes the most CPU time and the most bytes of a run's responses.
-    pub fn record(&self, nanos: u64, bytes: usize) {
-        let is_small = nanos < SMALL_NANOS && bytes < SMALL_BYTES;
+    /// Takes the statistics and the bytes of each response of a run.
+    pub fn record<'a>(&self, mut responses: impl Iterator<Item = (&'a LeafStats, usize)>) {
+        let is_small = responses.all(|(stats, bytes)| {
+            let values = stats.num_entries_scanned_in_filter + stats.num_entries_scanned_post_filter;
+            bytes < SMALL_BYTES && stats.cpu_nanos < if values < FEW_VALUES { PREEMPTED_NANOS } else { SMALL_NANOS }
+        });
         let changed = |credit: i32| match is_small {
             true => (credit < CREDIT_MAX).then_some(credit + 1),
             false => (credit > 0).then_some((credit - LARGE_RUN_COST).max(0)),

@@ -1,6 +1,7 @@
 //! Runs each leaf of a query as a local scan if this process can pin its rows, and on the servers otherwise.
 
 use super::call::{LeafCall, Response};
+use super::key_pruning::KeyPruning;
 use super::metadata::RemoteRows;
 use super::prune::prune;
 use super::realtime::RealtimeStats;
@@ -71,6 +72,8 @@ struct Routed {
     route: Arc<Route>,
     /// What pruning has left; `None` is everything.
     segments: Option<SegmentSet>,
+    /// What the route lacks of that.
+    keys: KeyPruning,
     rotation: usize,
 }
 
@@ -261,7 +264,9 @@ impl ClusterRunner {
         }
         let rotation = *lock(&self.rotations).entry(id).or_insert_with(|| table.next_rotation(self.fixed_replica));
         let is_small = RemotePlan::of(plan).is_small() && !table.has_fixed_replica(self.fixed_replica);
-        Routed { route: table.route_for(segments.as_ref(), rotation, is_small), segments, rotation }
+        let mut route = table.route_for(segments.as_ref(), rotation, is_small);
+        let keys = KeyPruning::apply(table, &mut route, plan, params);
+        Routed { route, segments, keys, rotation }
     }
 
     fn call<'a>(&'a self, scan: &Scan<'a>, routed: &'a Routed, params: &[Scalar]) -> Result<LeafCall<'a>, SqlError> {
@@ -280,14 +285,20 @@ impl ClusterRunner {
     fn account(
         &self,
         scan: &Scan<'_>,
-        Routed { route, segments, .. }: &Routed,
+        Routed { route, segments, keys, .. }: &Routed,
         gathered: &Gathered<Response>,
     ) -> LeafStats {
         let (table, id) = (scan.table, scan.table.table.incarnation);
         let mut stats = route_statistics(scan, segments.as_ref(), &gathered.responses);
+        let skipped: u64 = keys.skipped.iter().map(|set| set.len()).sum();
+        stats.num_segments_pruned_by_broker += skipped;
         if table.tails.is_some() {
             self.realtime.add(&gathered.responses);
+            stats.total_docs += keys.skipped.iter().map(|set| table.routed_reads(set).rows).sum::<u64>();
+        } else {
+            stats.num_segments_queried -= skipped;
         }
+        keys.learn(&self.view.tables[&id], &self.local, &gathered.responses);
         if !gathered.missing.is_empty() {
             stats.num_servers_queried = route.servers.len() as u64;
             self.flag(self.local.view.table(id).expect("a routed table is served"), &gathered.missing);

@@ -17,11 +17,15 @@ use cluster_types::{Generation, NodeId, TableIncarnation};
 use shard::Shards;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 /// The longest time that an idle broker's view keeps an unloaded segment open.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long after a segment became visible queries wait for its first replica.
+const LOADING_MS: i64 = 10_000;
+const NOT_LOADED: &str = "no live server has loaded it";
 
 /// The [`LeafService`] of a cluster node.
 pub struct ClusterLeaves {
@@ -115,8 +119,10 @@ impl ClusterLeaves {
             // A recovered catalog may have gone back, and would never reach the offsets of earlier queries.
             let old = old.filter(|_| before.view.state().recovery_epoch() == state.recovery_epoch());
             let placement = |state: &State| state.topology().assignment(id).map(|assignment| assignment.version());
-            let unchanged = old.filter(|(served, _)| {
+            let stamp = (state.last_delete(id), table.config_version);
+            let unchanged = old.filter(|(served, routed)| {
                 same_nodes
+                    && routed.stamp == stamp
                     && self.cluster.source.as_ref().is_none_or(|source| source.table_epoch(id) <= before.epoch)
                     && served.table().version == table.version
                     && placement(before.view.state()) == placement(&state)
@@ -128,7 +134,10 @@ impl ClusterLeaves {
                     let (served, offline) = self.serve(table, old.map(|(served, _)| &**served), &state, &observed);
                     let history = old.map(|(_, routed)| routed.history.clone()).unwrap_or_default();
                     let is_local = is_local(&served, self.cluster.link.local(), &state, &observed);
-                    let routed = RoutedTable::new(self.cluster.clone(), table.clone(), offline, is_local, history);
+                    let mut routed = RoutedTable::new(self.cluster.clone(), table.clone(), offline, is_local, history);
+                    (routed.loading_until, routed.stamp) = (loading_until(&served, &state, &observed), stamp);
+                    let exists = |ordinal, at| table.segment_by_ordinal(ordinal).is_some_and(|of| of.generation == at);
+                    routed.history.key_filters.keep(stamp, exists);
                     (served, Arc::new(routed))
                 }
             };
@@ -136,8 +145,9 @@ impl ClusterLeaves {
             routed_tables.insert(id, routed);
         }
         self.deleted.sweep(&state);
-        let cluster =
-            ClusterView { cluster: self.cluster.clone(), tables: routed_tables, boundaries: Mutex::default() };
+        let has_loading = routed_tables.values().any(|routed| routed.loading_until.is_some());
+        let (cluster, boundaries) = (self.cluster.clone(), Mutex::default());
+        let cluster = ClusterView { cluster, tables: routed_tables, has_loading, boundaries };
         let view = Arc::new(View::new(state, served_tables, &before.view).with_cluster(cluster));
         self.current.store(Arc::new(Built { view: view.clone(), observed, epoch }));
         view
@@ -163,7 +173,7 @@ impl ClusterLeaves {
             {
                 open.push((segment.clone(), self.deleted.hide(state, handle)));
             } else if !servers.any(|node| *node != local && observed.has(*node, id, ordinal, generation)) {
-                let reason = failures.get(&(ordinal, generation)).unwrap_or(&"no live server has loaded it");
+                let reason = failures.get(&(ordinal, generation)).unwrap_or(&NOT_LOADED);
                 // Consumers serve a segment that was just committed from memory.
                 let in_memory = table.stream().offsets(ordinal).is_some_and(|offsets| {
                     let holders = state.topology().replicas(id, ordinal).iter();
@@ -202,6 +212,18 @@ fn is_local(served: &ServedTable, local: NodeId, state: &State, observed: &Obser
     let not_open = segments.filter(|(ordinal, generation)| served.handle(*ordinal, *generation).is_none());
     let partitions = table.stream().partitions().map(|partition| (partition_ordinal(partition.id), Generation(0)));
     !not_open.chain(partitions).any(is_elsewhere)
+}
+
+/// Of the unavailable segments, those count that are new, have not failed to load, and await a server or a live one's load.
+fn loading_until(served: &ServedTable, state: &State, observed: &Observed) -> Option<Instant> {
+    let table = served.table();
+    let segments = served.unavailable().iter().filter(|of| of.reason == NOT_LOADED);
+    let expected = segments.filter_map(|of| table.segment(&of.segment)).filter(|segment| {
+        let replicas = state.topology().replicas(table.incarnation, segment.ordinal);
+        replicas.is_empty() || replicas.iter().any(|node| observed.servers.contains_key(node))
+    });
+    let age_ms = cluster_types::clock::now_ms() - expected.map(|segment| segment.pushed_ms).max()?;
+    Some(Instant::now() + Duration::from_millis(u64::try_from(LOADING_MS - age_ms.max(0)).ok()?))
 }
 
 fn liveness(observed: &Observed) -> impl Iterator<Item = (NodeId, bool)> {

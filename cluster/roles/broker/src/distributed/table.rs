@@ -1,6 +1,7 @@
 //! One table version with its routing settings and cached routes.
 
 use super::cluster::Cluster;
+use super::key_filters::{KeyFilters, Stamp};
 use super::seen_offsets::SeenOffsets;
 use crate::local_scan::split_by_rows;
 use crate::time_boundary::TimeBoundary;
@@ -16,6 +17,7 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Instant;
 
 const CACHED_ROUTES_MAX: usize = 64;
 /// Small queries take turns between at most this many routes, because each takes time to build.
@@ -53,6 +55,8 @@ impl RoutingSettings {
 pub(crate) struct ClusterView {
     pub cluster: Arc<Cluster>,
     pub(super) tables: HashMap<TableIncarnation, Arc<RoutedTable>>,
+    /// False if no table [`ClusterView::is_loading`].
+    pub has_loading: bool,
     /// By the offline half of each hybrid table. Computed by the first query.
     pub(super) boundaries: Mutex<HashMap<TableIncarnation, Option<TimeBoundary>>>,
 }
@@ -61,6 +65,11 @@ impl ClusterView {
     /// See [`RoutedTable::is_local`].
     pub fn is_local(&self, table: TableIncarnation) -> bool {
         self.tables.get(&table).is_some_and(|routed| routed.is_local)
+    }
+
+    /// Whether servers are still loading segments that have just become visible, as those of an undelete do.
+    pub fn is_loading(&self, table: TableIncarnation) -> bool {
+        self.tables.get(&table).and_then(|routed| routed.loading_until).is_some_and(|until| Instant::now() < until)
     }
 
     pub(super) fn boundary(&self, state: &State, offline: &Table, realtime: &Table) -> Option<TimeBoundary> {
@@ -78,6 +87,7 @@ pub(super) struct TableHistory {
     queries: AtomicUsize,
     pub statistics: Mutex<HashMap<String, Arc<SegmentStatistics>>>,
     pub offsets: SeenOffsets,
+    pub key_filters: KeyFilters,
 }
 
 pub(super) struct RoutedTable {
@@ -90,6 +100,9 @@ pub(super) struct RoutedTable {
     pub offline: SegmentSet,
     /// No other node has rows that this process lacks, so a scan has no replicas to choose between.
     pub is_local: bool,
+    /// Until when queries wait for those of `offline` that were just added.
+    pub loading_until: Option<Instant>,
+    pub stamp: Stamp,
     /// `None` for an offline table.
     pub tails: Option<Tails>,
     /// Built by the first query that leaves the process.
@@ -105,6 +118,8 @@ pub(super) struct RoutedTable {
 pub(super) struct Reads {
     pub segments: SegmentSet,
     pub segments_hash: u128,
+    /// Of the segments.
+    pub rows: u64,
     pub partitions: Vec<PartitionRead>,
 }
 
@@ -123,6 +138,8 @@ impl RoutedTable {
             tails: (table.table_type() == TableType::Realtime).then(|| Tails::of(&state, &table, &observed)),
             settings: config.map(RoutingSettings::of).unwrap_or_default(),
             tenant: tenant.unwrap_or(cluster_catalog::topology::DEFAULT_TENANT).into(),
+            loading_until: None,
+            stamp: (state.last_delete(table.incarnation), table.config_version),
             cluster,
             table,
             history,
@@ -244,7 +261,8 @@ impl RoutedTable {
                 (set_of(self.segments_in(units)), partitions.collect())
             }
         };
-        Reads { segments_hash: segments_hash(&segments), segments, partitions }
+        let rows = self.segments_in(&segments).map(|segment| segment.rows).sum();
+        Reads { segments_hash: segments_hash(&segments), rows, segments, partitions }
     }
 
     /// The same for a server's part of a route.

@@ -11,13 +11,15 @@ use std::time::{Duration, Instant};
 
 /// Requests that have not started by then are declined, so that the others are not held up.
 const TIME_MAX: Duration = Duration::from_millis(10);
+/// The wait for a scan that went on to a shard. Most of those were only preempted, and are nearly done.
+const SHARD_WAIT: Duration = Duration::from_millis(2);
 
 impl LeafServer {
     pub(super) fn respond_to_batch(self: Arc<Self>, body: Bytes) -> Frames {
         let respond = async move {
             let (started, mut frame) = (Instant::now(), Vec::with_capacity(2048));
             for request in BatchedRequest::decode_all(body)? {
-                let response = if started.elapsed() < TIME_MAX { self.answer_at_once(request) } else { None };
+                let response = if started.elapsed() < TIME_MAX { self.answer_at_once(request).await } else { None };
                 response.unwrap_or(BatchedResponse::Declined).encode(&mut frame)?;
             }
             self.sent_bytes.inc_by(frame.len() as u64);
@@ -27,7 +29,7 @@ impl LeafServer {
             .boxed()
     }
 
-    fn answer_at_once(&self, request: BatchedRequest) -> Option<BatchedResponse> {
+    async fn answer_at_once(&self, request: BatchedRequest) -> Option<BatchedResponse> {
         let (started, BatchedRequest { header, segments_hash, params, min_offsets, .. }) = (Instant::now(), request);
         let plan = self.plans.resolve(header.plan_hash, Bytes::new()).ok()?;
         let snapshot = self.snapshots.find(header.table, header.cache_version?, segments_hash)?;
@@ -36,7 +38,7 @@ impl LeafServer {
         let pinned = pin.now_or_never()?.ok()?;
         // Dropping the scan cancels it.
         let scan = tokio::task::unconstrained(self.scan(&header, plan, params, pinned, started));
-        let Some(response) = scan.now_or_never() else { return Some(BatchedResponse::TooLarge) };
+        let Ok(response) = tokio::time::timeout(SHARD_WAIT, scan).await else { return Some(BatchedResponse::TooLarge) };
         let response = response.ok()?.into_batched().ok()?;
         self.requests.inc();
         self.observe_scan(started.elapsed());
