@@ -29,6 +29,7 @@ from bench.application_queries import QUERIES, Draw
 from bench.deployment import Deployment
 
 DIALECTS = {"gamay": dialects.Gamay(), "duckdb": dialects.DuckDb(), "chdb": dialects.ClickHouse()}
+BYTES_TARGET = 1.2
 # For the geometric mean of the ratios, and for each of them.
 MEAN_TARGET, EACH_TARGET = 1 / 3, 1.0
 # Gamay builds dictionaries and columns for what is queried often. These runs are checked, and the first is reported.
@@ -152,6 +153,15 @@ def measure(name: str, args: argparse.Namespace, node: Deployment, runners: dict
     return Result(name, medians, {engine: times[0] for engine, times in samples.items()}, wrong)
 
 
+def bytes_ratios(args: argparse.Namespace, node: Deployment) -> dict[str, float]:
+    """The size of the segments over that of zstd Parquet, for each table and for all together."""
+    with node.client() as client:
+        own = dict(client.ask("SELECT name, bytes FROM system.tables")[1])
+    parquet = {table.name: table.zstd_parquet_bytes(table.file(args.cache, args.scale)) for table in TABLES}
+    ratios = {name: own[name] / size for name, size in parquet.items()}
+    return ratios | {"all": sum(own[name] for name in parquet) / sum(parquet.values())}
+
+
 def main() -> int:
     args, results = arguments(), []
     with contextlib.ExitStack() as stack:
@@ -161,18 +171,23 @@ def main() -> int:
         for name in args.names:
             say(name)
             results.append(measure(name, args, node, runners))
+        sizes = bytes_ratios(args, node)
     mean = statistics.geometric_mean(result.ratio for result in results)
     missed = [result.name for result in results if result.ratio > EACH_TARGET]
     missed += ["geometric mean"] if mean > MEAN_TARGET else []
+    missed += ["bytes"] if sizes["all"] > BYTES_TARGET else []
     if args.json:
         queries = [{**asdict(result), "ratio": result.ratio} for result in results]
-        print(json.dumps({"seed": args.seed, "queries": queries, "geometric_mean": mean, "missed": missed}, indent=1))
+        figures = {"queries": queries, "geometric_mean": mean, "bytes_over_parquet": sizes}
+        print(json.dumps({"seed": args.seed, **figures, "missed": missed}, indent=1))
     else:
         print(f"seed {args.seed}, CPU ms\n{'':24} Gamay first    Gamay   DuckDB     chdb   ratio")
         for result in results:
             times = "".join(f" {result.cpu_ms.get(engine, math.nan):8.1f}" for engine in DIALECTS)
             print(f"{result.name:24} {result.first_cpu_ms['gamay']:11.1f}{times} {result.ratio:7.2f}")
         print(f"geometric mean {mean:.2f}, target {MEAN_TARGET:.2f}")
+        print("bytes over zstd Parquet:", *(f"{name} {ratio:.2f}," for name, ratio in sizes.items()), end=" ")
+        print(f"target {BYTES_TARGET}")
         print(*(f"MISSED {name}" for name in missed), sep="\n")
         print(*(f"INCORRECT {result.name} on {result.wrong[0]}" for result in results if result.wrong), sep="\n")
     return 1 if any(result.wrong for result in results) or args.gate and missed else 0

@@ -145,6 +145,13 @@ class Table:
             file.with_suffix(".part").rename(file)
         return file
 
+    def zstd_parquet_bytes(self, file: Path) -> int:
+        """Of the same rows in the same order, with a row group for each segment."""
+        rows, sink = pq.read_table(file).drop_columns("slice"), pa.MockOutputStream()
+        group_rows = self.rows_per_segment(len(rows))
+        pq.write_table(rows, sink, compression="zstd", compression_level=3, row_group_size=group_rows)
+        return int(sink.size())
+
     def count(self, scale: float) -> int:
         return max(int(self.rows * scale), 10)
 
