@@ -60,6 +60,7 @@ const GROUPS: &[Group] = &[
             (Gauge, "queries_running", &[], "Queries that run now"),
             (Counter, "docs_scanned", &[], "Rows that passed the filters of queries"),
             (Counter, "leaf_batches", &[], "Calls to servers that carried one or more small leaf requests"),
+            (Counter, "leaf_calls_pruned", &[], "Leaf requests saved because the server lacks the key"),
             (Counter, "leaf_failovers", &[], "Leaf requests rerouted from a failed or silent server"),
             (Counter, "leaf_hedges", &[], "Leaf requests duplicated because a server was slow"),
             (Counter, "pushes", &["outcome"], "Pushes of segments by outcome"),
