@@ -17,6 +17,7 @@ mod small;
 mod sort_merge;
 
 use crate::execution::shared_state::SharedState;
+use crate::functions::watch;
 use cluster_types::sync::lock;
 use algorithm::Task;
 use datafusion::common::Result as DfResult;
@@ -35,8 +36,8 @@ use datafusion::physical_plan::{
     ReplaceChildrenOptions,
 };
 use futures::future::{BoxFuture, Shared};
-use futures::{FutureExt, TryStreamExt, stream};
-use input::{StreamExec, unordered};
+use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, stream};
+use input::{Batches, StreamExec, unordered};
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
@@ -113,15 +114,19 @@ impl ChosenJoin {
         Ok(ChosenJoin::over(hash.build()?, Some(partitions)))
     }
 
-    fn start(&self, partition: Option<usize>, output: Partitioning, context: &Arc<TaskContext>) -> Started {
+    fn start(
+        &self,
+        partition: Option<usize>,
+        output: Partitioning,
+        context: &Arc<TaskContext>,
+    ) -> impl Future<Output = DfResult<Vec<Batches>>> + use<> {
         let task = Task { hash: self.hash.clone(), partition, output, context: context.clone() };
-        let (schema, way) = (self.schema(), self.way.clone());
-        let started = async move {
-            let (streams, chosen) = task.start().await.map_err(Arc::new)?;
+        let way = self.way.clone();
+        async move {
+            let (streams, chosen) = task.start().await?;
             *lock(&way) = chosen;
-            Ok(StreamExec::over(schema, streams))
-        };
-        started.boxed().shared()
+            Ok(streams)
+        }
     }
 }
 
@@ -186,13 +191,21 @@ impl ExecutionPlan for ChosenJoin {
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
         let metrics = BaselineMetrics::new(&self.metrics, partition);
         let output = self.properties.output_partitioning();
-        let (started, at) = if self.partitions.is_none() && self.hash.mode == PartitionMode::Partitioned {
-            (self.start(Some(partition), Partitioning::UnknownPartitioning(1), &context), 0)
+        let is_partitioned = self.partitions.is_none() && self.hash.mode == PartitionMode::Partitioned;
+        let joined = if is_partitioned || output.partition_count() == 1 {
+            // No other partition waits for this choice.
+            let output = if is_partitioned { Partitioning::UnknownPartitioning(1) } else { output.clone() };
+            let (started, schema) = (self.start(is_partitioned.then_some(partition), output, &context), self.schema());
+            let only = move |streams: Vec<Batches>| RecordBatchStreamAdapter::new(schema, stream::iter(streams).flatten());
+            started.map_ok(|streams| watch::stream(Box::pin(only(streams)))).boxed()
         } else {
-            let start = || self.start(None, output.clone(), &context);
-            (self.started.get(partition, output.partition_count(), start), partition)
+            let start = || {
+                let (started, schema) = (self.start(None, output.clone(), &context), self.schema());
+                started.map_ok(|streams| StreamExec::over(schema, streams)).map_err(Arc::new).boxed().shared()
+            };
+            let started = self.started.get(partition, output.partition_count(), start);
+            started.map(move |plan| plan.map_err(DataFusionError::Shared)?.execute(partition, context)).boxed()
         };
-        let joined = started.map(move |plan| plan.map_err(DataFusionError::Shared)?.execute(at, context));
         let rows = stream::once(joined).try_flatten().inspect_ok(move |batch| metrics.record_output(batch.num_rows()));
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)))
     }
