@@ -2,13 +2,14 @@
 //!
 //! A leaf right below does the same in its scan, before it decodes the rows. The window and the filter above still decide.
 
+use crate::error::external;
 use crate::execution::leaf_table::LeafExec;
 use crate::execution::leaves::LeafContext;
 use crate::execution::window::{Ranking, rankings};
 use datafusion::arrow::array::{ArrayRef, BooleanArray, RecordBatch};
 use datafusion::arrow::buffer::BooleanBuffer;
 use datafusion::arrow::compute::{SortOptions, filter_record_batch};
-use datafusion::arrow::datatypes::{DataType, Field, Schema};
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result as DfResult;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -18,8 +19,6 @@ use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column, Literal};
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr, PhysicalSortExpr, split_conjunction};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
-use datafusion::physical_plan::aggregates::group_values::{GroupValues, new_group_values};
-use datafusion::physical_plan::aggregates::order::GroupOrdering;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet};
 use datafusion::physical_plan::projection::ProjectionExec;
@@ -29,6 +28,7 @@ use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Pla
 use datafusion::scalar::ScalarValue;
 use futures::{StreamExt, TryStreamExt, stream};
 use shard_plan::SortKey;
+use shard_plan::group::GroupTable;
 use shard_plan::memory::{Reservation, column_bytes};
 use shard_plan::top_per_key::{self, N_MAX, Thresholds, TopPerKey};
 use std::collections::VecDeque;
@@ -198,12 +198,9 @@ impl ExecutionPlan for TopNExec {
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
         let budget = LeafContext::of(&context)?.budget().clone();
         let schema = self.schema();
-        let fields = self.partition_by.iter().map(|key| Ok(Field::new("key", key.data_type(&schema)?, true)));
-        let keys = Arc::new(Schema::new(fields.collect::<DfResult<Vec<_>>>()?));
+        let types = self.partition_by.iter().map(|key| key.data_type(&schema)).collect::<DfResult<Vec<_>>>()?;
         let selection = Selection {
-            groups: (!self.partition_by.is_empty())
-                .then(|| new_group_values(keys, &GroupOrdering::None))
-                .transpose()?,
+            groups: GroupTable::new(&types).map_err(external)?,
             thresholds: Thresholds::new(self.n, self.is_dense),
             candidates: VecDeque::new(),
             candidate_bytes: 0,
@@ -246,7 +243,7 @@ impl Candidates {
 
 struct Selection {
     plan: TopNExec,
-    groups: Option<Box<dyn GroupValues>>,
+    groups: GroupTable,
     thresholds: Thresholds,
     /// Held back, because later rows rule most of them out.
     candidates: VecDeque<Candidates>,
@@ -258,26 +255,25 @@ struct Selection {
 impl Selection {
     /// Also reserves for the next batch, in which every row may start a window partition.
     fn is_full(&mut self) -> bool {
-        let (groups, keys) = self.groups.as_ref().map_or((1, 0), |groups| (groups.len(), groups.size()));
-        let thresholds = self.thresholds.bytes_for(groups + crate::functions::batch_memory::batch_rows());
-        let bytes = thresholds + keys + self.candidate_bytes;
+        let thresholds = self.thresholds.bytes_for(self.groups.len() + crate::functions::batch_memory::batch_rows());
+        let bytes = thresholds + self.groups.size() + self.candidate_bytes;
         bytes > self.bytes_max || self.memory.resize(bytes).is_err()
     }
 
     fn add(&mut self, batch: &RecordBatch) -> DfResult<()> {
         let rows = batch.num_rows();
         let evaluate = |key: &Arc<dyn PhysicalExpr>| key.evaluate(batch)?.into_array(rows);
-        let mut groups = vec![0; rows];
-        if let Some(known) = &mut self.groups {
-            known.intern(&self.plan.partition_by.iter().map(evaluate).collect::<DfResult<Vec<_>>>()?, &mut groups)?;
-        }
-        self.thresholds.resize(self.groups.as_ref().map_or(1, |known| known.len()));
+        let partition_keys = self.plan.partition_by.iter().map(evaluate).collect::<DfResult<Vec<_>>>()?;
+        let mut groups = Vec::new();
+        self.groups.assign(&partition_keys, rows, &mut groups).map_err(external)?;
+        self.thresholds.resize(self.groups.len());
         let prefixes =
             prefixes(&evaluate(&self.plan.order.expr)?, self.plan.order.options).unwrap_or_else(|| vec![0; rows]);
         let mut keys = Vec::new();
         let keep = BooleanBuffer::collect_bool(rows, |row| {
-            let is_candidate = self.thresholds.offer(groups[row], prefixes[row]);
-            keys.extend(is_candidate.then_some((groups[row], prefixes[row])));
+            let (group, prefix) = (groups[row] as usize, prefixes[row]);
+            let is_candidate = self.thresholds.offer(group, prefix);
+            keys.extend(is_candidate.then_some((group, prefix)));
             is_candidate
         });
         if !keys.is_empty() {
