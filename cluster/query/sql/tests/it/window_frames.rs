@@ -64,6 +64,25 @@ proptest! {
 }
 
 #[test]
+fn moving_sums_of_decimals_are_exact_at_any_scale_and_size() {
+    // Hundreds, mixed scales, and values whose prefix sums or digits exceed 64 bits.
+    for (factor, units) in [("100", "0.01"), ("0.125", "8"), ("1e16", "1e-16"), ("1e30", "1e-30")] {
+        for (partition_rows, preceding) in [(5, 2), (8195, 40), (ROWS, 0)] {
+            let decimal = |text| format!("CAST('{text}' AS BIG_DECIMAL)");
+            let sum = format!("sum(coalesce(v, 7) * {})", decimal(factor));
+            let call =
+                format!("{sum} OVER (PARTITION BY g ORDER BY id ROWS {preceding} PRECEDING) * {}", decimal(units));
+            let (found, is_streamed) = run(&world(partition_rows, Type::BIG_DECIMAL), &[call], 1);
+            let expected = (0..ROWS).map(|row| {
+                let frame = row - preceding.min(row % partition_rows)..=row;
+                vec![Scalar::Long(frame.map(|row| value_at(row).unwrap_or(7)).sum())]
+            });
+            assert!(is_streamed && found.into_iter().eq(expected), "{factor}, {partition_rows}, {preceding}");
+        }
+    }
+}
+
+#[test]
 fn filters_ignored_nulls_and_later_rows_are_respected() {
     let world = world(ROWS, Type::INT);
     let check = |call: &str, expected: fn(usize) -> Option<i64>| {

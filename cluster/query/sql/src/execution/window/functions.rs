@@ -1,8 +1,8 @@
 //! The window functions that read few rows around the current one, or keep a total, evaluated for a whole batch.
 
 use crate::error::external;
-use crate::execution::window::Ranking;
 use crate::execution::window::running::{Running, Total};
+use crate::execution::window::{Ranking, decimal_sums};
 use crate::functions::aggregates::BoundAggregate;
 use datafusion::arrow::array::{Array, ArrayRef, BooleanArray, RecordBatch, UInt32Array, UInt64Array};
 use datafusion::arrow::buffer::{BooleanBuffer, NullBuffer};
@@ -194,7 +194,8 @@ impl Function {
             }
             Function::Aggregate { call, preceding, .. } => {
                 let (args, earlier) = self.args_with_tail(state, batch, *preceding)?;
-                aggregate_frames(call, &args, earlier, *preceding, in_partition)
+                decimal_sums::evaluate(call, &args, *preceding, in_partition)
+                    .unwrap_or_else(|| aggregate_frames(call, &args, earlier, *preceding, in_partition))
             }
         }
     }

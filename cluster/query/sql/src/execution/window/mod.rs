@@ -1,5 +1,6 @@
 //! Window operators that replace DataFusion's where those are slow.
 
+mod decimal_sums;
 mod functions;
 mod packed_sort;
 mod running;
