@@ -3,6 +3,7 @@
 import contextlib
 import datetime
 import decimal
+import random
 
 import psycopg
 import pytest
@@ -85,6 +86,9 @@ STATEMENTS = [
     "AND timestamp '2025-01-01' FROM edges ORDER BY id",
     "SELECT * FROM (SELECT interval '1 day' k) a JOIN (SELECT interval '24 hours' k) b USING (k)",
     "SELECT date '2024-02-01' + interval '1 month - 1 day', date_trunc(NULL, now()), 'a' ~ NULL",
+    "SELECT id, numeric1 IN (real1, '1.5'::real), numeric1 NOT IN (real1, 0.1::real, 7), real1 IN (numeric1, 0.1), "
+    "real1 IN (0.1, 1.5), real1 NOT IN (numeric1, integer1, NULL), 0.1 IN (real1, 2, 3) FROM edges ORDER BY id",
+    "SELECT json1 #>> '{}', json1 #>> '{}'::text[], json1 #>> ARRAY[]::text[] FROM edges WHERE json1 IS NULL",
     "SELECT 1e23::float8::text, 1700999936::real::text, 1e22::float8::text",
     "SELECT 100000001490116.125::float8::text, 0.00025::float8::text, 1200::real::text, 0::float8::text",
     "SELECT id FROM edges WHERE id = ANY (((SELECT id + 1 FROM edges WHERE id < 3))) ORDER BY 1",
@@ -159,6 +163,7 @@ def test_statements_agree_with_postgres_or_warn(args):
             assert "not supported" in gamay.run(sql).error and "a cast to" in default.run(sql).warnings[0], sql
         for time, warns in (("2024-01-31 10:00:00", False), ("2024-01-31 10:00:00+02", True), ("20240131", True)):
             assert bool(default.run(f"SELECT id FROM edges WHERE timestamp1 > '{time}'").warnings) == warns, time
+        assert "a JSON path takes" in gamay.run("SELECT json1 #> '{}'::integer[] FROM edges").error
         assert "before ANY" in gamay.run("SELECT integer_1 = ANY('{}') FROM edges").error
         assert "cannot be matched" in gamay.run("SELECT id = ANY('{}'::text[]) FROM edges").error
         assert "dialect = 'postgres'" in default.run("SELECT json1->>'a' FROM edges").error
@@ -185,6 +190,21 @@ def test_statements_agree_with_postgres_or_warn(args):
         sql = "SELECT id FROM edges WHERE timestamp1 >= %s AND date1 + %s > %s ORDER BY id"
         found, expected = (s.connection.execute(sql, [bound, 1, "2024-01-01"]).fetchall() for s in (gamay, postgres))
         assert found == expected
+
+
+def test_lists_with_reals_agree_with_postgres(args):
+    values = ["real1", "numeric1", "integer1", "0.1", "0.1::real", "0.1::float8", "16777217", "'0.1'", "NULL"]
+    draw, compared = random.Random(1), 0
+    with both_servers(shared_node(args.gamay)) as (postgres, gamay):
+        for _ in range(150):
+            value, *items = draw.sample([draw.choice(("real1", "0.1::real")), *draw.choices(values, k=2)], 3)
+            items += draw.choices(values, k=draw.randint(0, 2))
+            sql = f"SELECT id, {value} {draw.choice(('IN', 'NOT IN'))} ({', '.join(items)}) FROM edges ORDER BY id"
+            found, expected = gamay.run(sql), postgres.run(sql)
+            if not expected.error:
+                assert not (found.error or difference(found, expected)), (sql, found, expected)
+                compared += 1
+    assert compared > 100
 
 
 def test_each_scope_chooses_the_dialect(args):

@@ -5,6 +5,8 @@ use crate::error::{Result, SqlError};
 use crate::syntax::rewrite::expr::{negate, take, unmark};
 use crate::syntax::rewrite::quantified::binary;
 use crate::syntax::sql_type::{Base, Scale, SqlType};
+use crate::syntax::visit::has_outside_subqueries;
+use cluster_statement::chain::balanced;
 use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr};
 
 /// A type converts implicitly to those after it in its list.
@@ -28,6 +30,10 @@ pub(super) fn common_type(types: impl Iterator<Item = SqlType>, place: &str) -> 
         (_, true) => Ok(ty),
         _ => Err(SqlError::validation(format!("the types {common} and {ty} cannot be matched in {place}; add a cast"))),
     })
+}
+
+fn reads_column(expr: &Expr) -> bool {
+    has_outside_subqueries(expr, &|part| matches!(part, Expr::Identifier(_) | Expr::CompoundIdentifier(_)))
 }
 
 impl Rewriter<'_> {
@@ -86,16 +92,31 @@ impl Rewriter<'_> {
         Ok(binary(value, op, other))
     }
 
-    /// A list is converted to one type before it is searched, unlike the two sides of `=`.
-    pub(super) fn in_list_as_postgres(&mut self, value: &mut Expr, list: &mut [Expr]) -> Result<SqlType> {
-        let mut values: Vec<&mut Expr> = std::iter::once(value).chain(list).collect();
-        let is_real = |value: &&mut Expr| self.type_of(value) == Some(Base::Float.into());
-        if values.len() > 2 && values.iter().any(is_real) {
-            self.note_difference("a comparison with a real");
-            values.iter_mut().for_each(|value| unmark(value));
-            return self.unify_as_postgres(values, "IN").map(|_| Base::Boolean.into());
+    /// Two or more constants are first converted to their common type with the value. Then each element is compared as by
+    /// `=`, which widens a `real` beside another type of number to a double.
+    pub(super) fn in_list_as_postgres(&mut self, expr: &mut Expr) -> Result<SqlType> {
+        let Expr::InList { expr: value, list, negated } = expr else { return Err(super::no_type()) };
+        let is_real = |value: &Expr| self.type_of(value) == Some(Base::Float.into());
+        if list.len() < 2 || !list.iter().chain([&**value]).any(is_real) {
+            return self.compare_as_postgres(std::iter::once(&mut **value).chain(list).collect(), true);
         }
-        self.compare_as_postgres(values, true)
+        self.note_difference("a comparison with a real");
+        list.iter_mut().chain([&mut **value]).for_each(unmark);
+        let (mut others, mut constants): (Vec<_>, Vec<_>) = std::mem::take(list).into_iter().partition(reads_column);
+        let mut terms = Vec::new();
+        if constants.len() < 2 {
+            others.append(&mut constants);
+        } else {
+            let (mut for_its_type, mut value) = (self.repeat(value)?, self.repeat(value)?);
+            self.unify_as_postgres(std::iter::once(&mut for_its_type).chain(&mut constants).collect(), "IN")?;
+            self.compare_as_postgres(std::iter::once(&mut value).chain(&mut constants).collect(), true)?;
+            terms.push(Expr::InList { expr: Box::new(value), list: constants, negated: false });
+        }
+        for other in others {
+            terms.push(self.comparison(value, BinaryOperator::Eq, other)?);
+        }
+        *expr = negate(*negated, Expr::Nested(Box::new(balanced(BinaryOperator::Or, terms))));
+        Ok(Base::Boolean.into())
     }
 
     /// Converts no more than the result needs, so that a comparison with a column can use its indexes and parameters.

@@ -207,6 +207,10 @@ impl Rewriter<'_> {
         if let ("#>" | "#>>", [document, path]) = (name.as_str(), args.as_mut_slice()) {
             let mut steps =
                 arrays::elements(path)?.ok_or_else(|| unsupported("a JSON path that is not written out"))?;
+            if steps.is_empty() {
+                let path = self.rewritten(path, aliases)?;
+                self.coerce(path, SqlType::array_of(Base::String), "a JSON path")?;
+            }
             let operands = self.operands([document].into_iter().chain(&mut steps), aliases)?;
             return self.json_path(operands, name == "#>>").map(Some);
         }
@@ -222,7 +226,7 @@ impl Rewriter<'_> {
                 self.compare_as_postgres(vec![left, right], true)?
             }
             Expr::Between { .. } => self.between_as_postgres(expr)?,
-            Expr::InList { expr: value, list, .. } => self.in_list_as_postgres(value, list)?,
+            Expr::InList { .. } => self.in_list_as_postgres(expr)?,
             Expr::Like { expr: value, pattern, escape_char, .. }
             | Expr::ILike { expr: value, pattern, escape_char, .. } => {
                 for side in [&mut **value, &mut **pattern] {
