@@ -88,6 +88,10 @@ STATEMENTS = [
     "SELECT date '2024-02-01' + interval '1 month - 1 day', date_trunc(NULL, now()), 'a' ~ NULL",
     "SELECT id, numeric1 IN (real1, '1.5'::real), numeric1 NOT IN (real1, 0.1::real, 7), real1 IN (numeric1, 0.1), "
     "real1 IN (0.1, 1.5), real1 NOT IN (numeric1, integer1, NULL), 0.1 IN (real1, 2, 3) FROM edges ORDER BY id",
+    "SELECT id FROM edges o WHERE EXISTS (SELECT 1 FROM edges i WHERE i.id = o.id AND i.real1 IN (o.numeric1, 7)) "
+    "ORDER BY id",
+    "SELECT id, real1 IN ((SELECT max(i.numeric1) FROM edges i WHERE i.id = o.id), 7) FROM edges o ORDER BY id",
+    "SELECT id, real1 IN ((SELECT max(numeric1) FROM edges WHERE id = 3), 7) FROM edges ORDER BY id",
     "SELECT json1 #>> '{}', json1 #>> '{}'::text[], json1 #>> ARRAY[]::text[] FROM edges WHERE json1 IS NULL",
     "SELECT 1e23::float8::text, 1700999936::real::text, 1e22::float8::text",
     "SELECT 100000001490116.125::float8::text, 0.00025::float8::text, 1200::real::text, 0::float8::text",

@@ -3,7 +3,7 @@
 //! sqlparser compiles its traversal of several hundred node types once for each closure type. These functions erase that
 //! type, so the crate holds one copy of each traversal.
 
-use datafusion::sql::sqlparser::ast::{self, Expr, Visit, VisitMut};
+use datafusion::sql::sqlparser::ast::{self, Expr, TableFactor, Visit, VisitMut};
 use std::ops::ControlFlow;
 
 /// Calls `visitor` on every expression under `node`, parents first, until it breaks.
@@ -48,4 +48,29 @@ pub(crate) fn has_outside_subqueries(node: &impl Visit, matches: &dyn Fn(&Expr) 
     }
 
     node.visit(&mut Search { depth: 0, matches }).is_break()
+}
+
+/// The names that qualify the columns of all tables and derived tables under `node`.
+pub(crate) fn relation_names(node: &impl Visit) -> Vec<String> {
+    struct Names(Vec<String>);
+
+    impl ast::Visitor for Names {
+        type Break = ();
+
+        fn pre_visit_table_factor(&mut self, relation: &TableFactor) -> ControlFlow<()> {
+            let name = match relation {
+                TableFactor::Table { alias: Some(alias), .. } | TableFactor::Derived { alias: Some(alias), .. } => {
+                    Some(&alias.name)
+                }
+                TableFactor::Table { name, .. } => name.0.last().and_then(ast::ObjectNamePart::as_ident),
+                _ => None,
+            };
+            self.0.extend(name.map(|name| name.value.clone()));
+            ControlFlow::Continue(())
+        }
+    }
+
+    let mut names = Names(Vec::new());
+    let _ = node.visit(&mut names);
+    names.0
 }

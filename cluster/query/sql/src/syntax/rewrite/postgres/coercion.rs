@@ -5,9 +5,10 @@ use crate::error::{Result, SqlError};
 use crate::syntax::rewrite::expr::{negate, take, unmark};
 use crate::syntax::rewrite::quantified::binary;
 use crate::syntax::sql_type::{Base, Scale, SqlType};
-use crate::syntax::visit::has_outside_subqueries;
+use crate::syntax::visit::{has_outside_subqueries, relation_names, visit_expressions};
 use cluster_statement::chain::balanced;
 use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr};
+use std::ops::ControlFlow;
 
 /// A type converts implicitly to those after it in its list.
 const WIDENING: [&[Base]; 2] = [
@@ -30,10 +31,6 @@ pub(super) fn common_type(types: impl Iterator<Item = SqlType>, place: &str) -> 
         (_, true) => Ok(ty),
         _ => Err(SqlError::validation(format!("the types {common} and {ty} cannot be matched in {place}; add a cast"))),
     })
-}
-
-fn reads_column(expr: &Expr) -> bool {
-    has_outside_subqueries(expr, &|part| matches!(part, Expr::Identifier(_) | Expr::CompoundIdentifier(_)))
 }
 
 impl Rewriter<'_> {
@@ -92,6 +89,21 @@ impl Rewriter<'_> {
         Ok(binary(value, op, other))
     }
 
+    /// Whether it reads a column of the current query, also from within a subquery. An outer query's column is a constant.
+    fn depends_on_row(&self, expr: &Expr) -> bool {
+        let shadowed = relation_names(expr);
+        let search = visit_expressions(expr, |part| match part {
+            Expr::CompoundIdentifier(parts) if self.is_local_column(part) && !shadowed.contains(&parts[0].value) => {
+                ControlFlow::Break(())
+            }
+            _ => ControlFlow::Continue(()),
+        });
+        let is_local = |part: &Expr| {
+            matches!(part, Expr::Identifier(_) | Expr::CompoundIdentifier(_)) && self.is_local_column(part)
+        };
+        search.is_break() || has_outside_subqueries(expr, &is_local)
+    }
+
     /// Two or more constants are first converted to their common type with the value. Then each element is compared as by
     /// `=`, which widens a `real` beside another type of number to a double.
     pub(super) fn in_list_as_postgres(&mut self, expr: &mut Expr) -> Result<SqlType> {
@@ -102,7 +114,8 @@ impl Rewriter<'_> {
         }
         self.note_difference("a comparison with a real");
         list.iter_mut().chain([&mut **value]).for_each(unmark);
-        let (mut others, mut constants): (Vec<_>, Vec<_>) = std::mem::take(list).into_iter().partition(reads_column);
+        let (mut others, mut constants): (Vec<_>, Vec<_>) =
+            std::mem::take(list).into_iter().partition(|element| self.depends_on_row(element));
         let mut terms = Vec::new();
         if constants.len() < 2 {
             others.append(&mut constants);
