@@ -5,7 +5,7 @@ use crate::functions::aggregates::BoundAggregate;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, LargeBinaryArray};
 use datafusion::common::Result as DfResult;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
-use segfmt::decimal::{Scaled, power_of_ten};
+use segfmt::decimal::ScaledInts;
 use shard_plan::Type;
 use shard_plan::decimal_ops::columns::from_scaled;
 
@@ -26,13 +26,14 @@ pub fn evaluate(
 }
 
 fn moving_sums(values: &LargeBinaryArray, preceding: usize, positions: &[u64]) -> Option<(Vec<i64>, u8)> {
-    let numbers = values.iter().map(|value| Scaled::read(value?)).collect::<Option<Vec<_>>>()?;
-    let scale = numbers.iter().map(|number| number.scale).max()?.max(0);
+    if values.null_count() > 0 {
+        return None;
+    }
+    let ScaledInts { values: numbers, scale } = ScaledInts::read((0..values.len()).map(|row| values.value(row)))?;
     let (mut totals, mut total) = (Vec::with_capacity(numbers.len() + 1), 0_i64);
     totals.push(total);
     for number in numbers {
-        let factor = i64::try_from(power_of_ten(scale - number.scale)?).ok()?;
-        total = total.checked_add(i64::try_from(number.unscaled).ok()?.checked_mul(factor)?)?;
+        total = total.checked_add(number)?;
         totals.push(total);
     }
     let ends = values.len() - positions.len() + 1..;
@@ -40,5 +41,5 @@ fn moving_sums(values: &LargeBinaryArray, preceding: usize, positions: &[u64]) -
         let rows = preceding.min(*position as usize) + 1;
         totals[end].checked_sub(totals[end - rows])
     });
-    Some((sums.collect::<Option<_>>()?, u8::try_from(scale).ok()?))
+    Some((sums.collect::<Option<_>>()?, scale))
 }
