@@ -114,10 +114,11 @@ def statements_that_multiply_are_refused(node):
     node.wait_until(lambda: not node.running_threads("above"), 20)
 
 
-def postgres_outcome(node, sql, parameters=()):
+def postgres_outcome(node, sql, parameters=(), timeout="10s"):
     """The SQLSTATE, or None."""
     port = re.search(r"postgresql://127.0.0.1:(\d+)", node.output())[1]
     with psycopg.connect(f"postgresql://me@127.0.0.1:{port}/gamay", autocommit=True) as connection:
+        connection.execute(f"SET statement_timeout = '{timeout}'")
         try:
             psycopg.RawCursor(connection).execute(sql, parameters)
         except psycopg.Error as error:
@@ -139,7 +140,8 @@ def postgres_statements_stay_within_the_limit(node):
         ("SELECT " + "$1, " * 5000 + "$1", ("x" * 1_000_000,), {"42000"}),
     ]
     for sql, parameters, states in cases:
-        state = postgres_outcome(node, sql, parameters)
+        # The memory limit must end these, however slowly the machine fills it.
+        state = postgres_outcome(node, sql, parameters, timeout="120s")
         node.check(sql)
         assert state in states, (sql[:200], state)
     with ThreadPoolExecutor(16) as pool:
