@@ -88,10 +88,6 @@ STATEMENTS = [
     "SELECT date '2024-02-01' + interval '1 month - 1 day', date_trunc(NULL, now()), 'a' ~ NULL",
     "SELECT id, numeric1 IN (real1, '1.5'::real), numeric1 NOT IN (real1, 0.1::real, 7), real1 IN (numeric1, 0.1), "
     "real1 IN (0.1, 1.5), real1 NOT IN (numeric1, integer1, NULL), 0.1 IN (real1, 2, 3) FROM edges ORDER BY id",
-    "SELECT id FROM edges o WHERE EXISTS (SELECT 1 FROM edges i WHERE i.id = o.id AND i.real1 IN (o.numeric1, 7)) "
-    "ORDER BY id",
-    "SELECT id, real1 IN ((SELECT max(i.numeric1) FROM edges i WHERE i.id = o.id), 7) FROM edges o ORDER BY id",
-    "SELECT id, real1 IN ((SELECT max(numeric1) FROM edges WHERE id = 3), 7) FROM edges ORDER BY id",
     "SELECT json1 #>> '{}', json1 #>> '{}'::text[], json1 #>> ARRAY[]::text[] FROM edges WHERE json1 IS NULL",
     "SELECT 1e23::float8::text, 1700999936::real::text, 1e22::float8::text",
     "SELECT 100000001490116.125::float8::text, 0.00025::float8::text, 1200::real::text, 0::float8::text",
@@ -209,6 +205,29 @@ def test_lists_with_reals_agree_with_postgres(args):
                 assert not (found.error or difference(found, expected)), (sql, found, expected)
                 compared += 1
     assert compared > 100
+
+
+def test_only_columns_of_the_current_query_split_a_list_of_reals(args):
+    """The real 0.1 equals the numeric 0.1 only if that counts as a constant."""
+    one = "(SELECT id, 0.1::real AS r, 0.1 AS n FROM edges WHERE id = 1)"
+    elements = {
+        "o.n": False,
+        "(SELECT o.n)": False,
+        f"(SELECT max(i.n) FROM {one} i WHERE i.id = o.id)": False,
+        f"(SELECT max(i.n) FROM {one} i WHERE i.id = o.id AND i.id IN (SELECT o.id FROM {one} o))": False,
+        f"(SELECT max(i.n) FROM {one} o, (SELECT o.n) i)": False,
+        f"(SELECT max(o.n) FROM {one} o)": True,
+        f"(SELECT o.n FROM {one} o ORDER BY o.id LIMIT 1)": True,
+        f"(SELECT max(i.n) FROM {one} o, LATERAL (SELECT o.n) i)": True,
+        f"(SELECT max(o.n) FROM ({one} i JOIN {one} o ON i.id = o.id))": True,
+        "(SELECT 0.1 * max(o.n) FROM generate_series(1, 1) o(n))": True,
+    }
+    statements = {f"SELECT o.r IN ({element}, 7) FROM {one} o": equal for element, equal in elements.items()}
+    statements[f"SELECT EXISTS (SELECT 1 FROM {one} i WHERE i.r IN (o.n, 7)) FROM {one} o"] = True
+    with both_servers(shared_node(args.gamay)) as servers:
+        results = {sql: [server.connection.execute(sql).fetchone()[0] for server in servers] for sql in statements}
+    wrong = {sql: found for sql, found in results.items() if found != [statements[sql]] * 2}
+    assert not wrong, wrong
 
 
 def test_each_scope_chooses_the_dialect(args):

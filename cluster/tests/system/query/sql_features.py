@@ -236,6 +236,12 @@ def test_dimension_tables(args):
         db.check(
             (games, [["one"], [None]]),
             (f"SET dialect = pinot; {games}", [["one"], ["null"]]),
+            # As beside a joined column, the real is compared as a double.
+            (
+                "SET dialect = postgres; SELECT 0.1::real IN (0.1 * lookUp('teams', 'id', 'id', home), 7) FROM games "
+                "WHERE home = '1'",
+                [[False]],
+            ),
             (f"SELECT {name(2)}, {name(f'length({name(1)}) - 1')}", [["two", "two"]]),
             ("SELECT lookUp('games', 'home', 'home', '1')", "not a dimension table"),
             ("SELECT lookUp('teams', 'id', 'name', 'one')", "primary key of teams: id"),

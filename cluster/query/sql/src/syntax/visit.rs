@@ -50,27 +50,72 @@ pub(crate) fn has_outside_subqueries(node: &impl Visit, matches: &dyn Fn(&Expr) 
     node.visit(&mut Search { depth: 0, matches }).is_break()
 }
 
-/// The names that qualify the columns of all tables and derived tables under `node`.
-pub(crate) fn relation_names(node: &impl Visit) -> Vec<String> {
-    struct Names(Vec<String>);
+/// Whether `matches` accepts the qualifier of any column that no relation of a subquery under `node` provides.
+pub(crate) fn has_free_column(node: &impl Visit, matches: &dyn Fn(&str) -> bool) -> bool {
+    struct Search<'a> {
+        /// The relations of each enclosing query, innermost last.
+        scopes: Vec<Vec<String>>,
+        /// Those of `scopes` that the enclosing derived tables cannot see.
+        hidden: Vec<Vec<String>>,
+        matches: &'a dyn Fn(&str) -> bool,
+    }
 
-    impl ast::Visitor for Names {
+    impl ast::Visitor for Search<'_> {
         type Break = ();
 
-        fn pre_visit_table_factor(&mut self, relation: &TableFactor) -> ControlFlow<()> {
-            let name = match relation {
-                TableFactor::Table { alias: Some(alias), .. } | TableFactor::Derived { alias: Some(alias), .. } => {
-                    Some(&alias.name)
-                }
-                TableFactor::Table { name, .. } => name.0.last().and_then(ast::ObjectNamePart::as_ident),
-                _ => None,
-            };
-            self.0.extend(name.map(|name| name.value.clone()));
+        fn pre_visit_query(&mut self, _: &ast::Query) -> ControlFlow<()> {
+            self.scopes.push(Vec::new());
             ControlFlow::Continue(())
+        }
+
+        fn post_visit_query(&mut self, _: &ast::Query) -> ControlFlow<()> {
+            self.scopes.pop();
+            ControlFlow::Continue(())
+        }
+
+        // The names outlast the SELECT, because the query's ORDER BY follows it.
+        fn pre_visit_select(&mut self, select: &ast::Select) -> ControlFlow<()> {
+            if let Some(scope) = self.scopes.last_mut() {
+                *scope = select.from.iter().flat_map(relation_names).collect();
+            }
+            ControlFlow::Continue(())
+        }
+
+        fn pre_visit_table_factor(&mut self, relation: &TableFactor) -> ControlFlow<()> {
+            if matches!(relation, TableFactor::Derived { lateral: false, .. }) {
+                self.hidden.extend(self.scopes.pop());
+            }
+            ControlFlow::Continue(())
+        }
+
+        fn post_visit_table_factor(&mut self, relation: &TableFactor) -> ControlFlow<()> {
+            if matches!(relation, TableFactor::Derived { lateral: false, .. }) {
+                self.scopes.extend(self.hidden.pop());
+            }
+            ControlFlow::Continue(())
+        }
+
+        fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
+            let Expr::CompoundIdentifier(parts) = expr else { return ControlFlow::Continue(()) };
+            let is_free = self.scopes.iter().flatten().all(|name| *name != parts[0].value);
+            if is_free && (self.matches)(&parts[0].value) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         }
     }
 
-    let mut names = Names(Vec::new());
-    let _ = node.visit(&mut names);
-    names.0
+    node.visit(&mut Search { scopes: Vec::new(), hidden: Vec::new(), matches }).is_break()
+}
+
+/// The names that qualify the columns of a rewritten FROM item.
+fn relation_names(from: &ast::TableWithJoins) -> Vec<String> {
+    let names = |relation: &TableFactor| match relation {
+        TableFactor::Table { alias: Some(alias), .. }
+        | TableFactor::Derived { alias: Some(alias), .. }
+        | TableFactor::UNNEST { alias: Some(alias), .. } => vec![alias.name.value.clone()],
+        TableFactor::Table { name, .. } => {
+            name.0.iter().filter_map(|part| Some(part.as_ident()?.value.clone())).collect()
+        }
+        TableFactor::NestedJoin { table_with_joins, .. } => relation_names(table_with_joins),
+        _ => Vec::new(),
+    };
+    [&from.relation].into_iter().chain(from.joins.iter().map(|join| &join.relation)).flat_map(names).collect()
 }

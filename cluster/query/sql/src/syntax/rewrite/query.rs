@@ -405,7 +405,7 @@ impl Rewriter<'_> {
         Ok(outputs)
     }
 
-    pub(super) fn is_local_column(&self, column: &Expr) -> bool {
+    fn is_local_column(&self, column: &Expr) -> bool {
         let Expr::CompoundIdentifier(parts) = column else { return true };
         self.scopes.last().is_some_and(|scope| scope.relations.iter().any(|relation| relation.name == parts[0].value))
     }

@@ -4,11 +4,11 @@ use super::{Operand, Rewriter, casts, times};
 use crate::error::{Result, SqlError};
 use crate::syntax::rewrite::expr::{negate, take, unmark};
 use crate::syntax::rewrite::quantified::binary;
+use crate::syntax::scope::Scope;
 use crate::syntax::sql_type::{Base, Scale, SqlType};
-use crate::syntax::visit::{has_outside_subqueries, relation_names, visit_expressions};
+use crate::syntax::visit::{has_free_column, has_outside_subqueries};
 use cluster_statement::chain::balanced;
 use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr};
-use std::ops::ControlFlow;
 
 /// A type converts implicitly to those after it in its list.
 const WIDENING: [&[Base]; 2] = [
@@ -91,17 +91,12 @@ impl Rewriter<'_> {
 
     /// Whether it reads a column of the current query, also from within a subquery. An outer query's column is a constant.
     fn depends_on_row(&self, expr: &Expr) -> bool {
-        let shadowed = relation_names(expr);
-        let search = visit_expressions(expr, |part| match part {
-            Expr::CompoundIdentifier(parts) if self.is_local_column(part) && !shadowed.contains(&parts[0].value) => {
-                ControlFlow::Break(())
-            }
-            _ => ControlFlow::Continue(()),
-        });
-        let is_local = |part: &Expr| {
-            matches!(part, Expr::Identifier(_) | Expr::CompoundIdentifier(_)) && self.is_local_column(part)
+        // The join of a lookUp is in no scope, and belongs to the current query.
+        let is_local = |name: &str| {
+            let provides = |scope: &Scope| scope.relations.iter().any(|relation| relation.name == name);
+            self.scopes.iter().rev().position(provides).is_none_or(|level| level == 0)
         };
-        search.is_break() || has_outside_subqueries(expr, &is_local)
+        has_free_column(expr, &is_local) || has_outside_subqueries(expr, &|part| matches!(part, Expr::Identifier(_)))
     }
 
     /// Two or more constants are first converted to their common type with the value. Then each element is compared as by
