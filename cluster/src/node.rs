@@ -148,8 +148,9 @@ impl Node {
         let broker_socket = open(NodeRole::Broker, "broker", DoorPort::At(options.broker_port))?;
         let postgres_socket = open(NodeRole::Broker, "postgres", options.postgres_port)?;
         let flight_socket = open(NodeRole::Broker, "flight", options.flight_port)?;
-        let (quic_listener, quic_address) =
-            quic::bind(&member, extra.quic_port, &data_dir, &names, runtimes.edge()).map_err(cluster_error)?.unzip();
+        let certificates = security::ClientCertificates::load(&extra.cluster, member.address.ip).map_err(cluster_error)?;
+        let quic = quic::bind(&member, extra.quic_port, &data_dir, &names, &certificates, runtimes.edge());
+        let (quic_listener, quic_address) = quic.map_err(cluster_error)?.unzip();
         let worker = if member.roles().contains(NodeRole::Minion) { NodeRole::Minion } else { NodeRole::Server };
         let open_server = |port| open(worker, "server", DoorPort::At(port));
         let server_socket = match extra.cluster.server_port {
@@ -172,8 +173,9 @@ impl Node {
         described.sku.get_or_insert_with(|| hardware.sku.clone());
         member.register(&described, controller_address.port(), broker_address.port()).map_err(cluster_error)?;
         let (catalog, credentials) = (member.catalog.clone(), member.credentials.as_ref());
-        let security = security::start(&extra.cluster, member.exposed_ip(), catalog, credentials, data_dir.root())
-            .map_err(cluster_error)?;
+        let security =
+            security::start(&extra.cluster, member.exposed_ip(), catalog, credentials, &certificates, data_dir.root())
+                .map_err(cluster_error)?;
         let name = |preferred| member.instance_name(preferred, controller_address.port(), broker_address.port());
 
         let mut metrics = Metrics::new();
@@ -237,6 +239,10 @@ impl Node {
         let catalog_problem = move || Some(format!("catalog: {}", catalog.upgrade()?.problem()?));
         let broker = Arc::new(broker.with_health_check(move || catalog_problem().or_else(tasks::problem)));
         broker.serve_peers();
+        if let Some(path) = &extra.query_log {
+            let file = cluster_broker::QueryLogFile::open(path).map_err(io_error("open the file of --query-log"))?;
+            broker.log_queries_to(file);
+        }
         let minion = control.start_minion(&member, &data, broker.clone());
         let app = AppState(Arc::new(App {
             controller: control.controller.clone(),
@@ -258,8 +264,8 @@ impl Node {
             server_socket.map(|socket| ("server", socket, data.server_routes(app.clone()))),
         ];
         for (role, socket, routes) in served.into_iter().flatten() {
-            let (routes, tls) =
-                security::protect(security.as_ref(), role, routes.layer(minion.clone()), &app, &member.link);
+            let (routes, limits) = (routes.layer(minion.clone()), http_limits(memory_bytes));
+            let (routes, tls) = security::protect(security.as_ref(), role, routes, &app, &member.link, limits);
             let serving =
                 serve::serve_with(socket, hosts.guard(routes), http_limits(memory_bytes), tls, stopping.clone());
             listeners.push((role, runtimes.edge().spawn(listen(role, &stopping, serving))));
@@ -283,10 +289,15 @@ impl Node {
         let (swept, sweeping, measuring) = (broker.clone(), stopping.clone(), stopping.clone());
         let sweep = move || sweep_cursors(swept.clone(), sweeping.clone());
         let measure = move || measure_wakeups(metrics.clone(), measuring.clone());
-        let background = vec![
+        let mut background = vec![
             runtimes.bulk().spawn(task("cursor-sweeper", &stopping).restart_on_failure(sweep)),
             runtimes.edge().spawn(task("wakeup-meter", &stopping).restart_on_failure(measure)),
         ];
+        if let Some(security) = security.clone() {
+            let (certificates, broker, stop) = (Arc::new(certificates), broker.clone(), stopping.clone());
+            let watch = move || security::watch(security.clone(), certificates.clone(), broker.clone(), stop.clone());
+            background.push(runtimes.edge().spawn(task("security", &stopping).restart_on_failure(watch)));
+        }
         tracing::info!(
             controller = %shown(controller_address),
             broker = %shown(broker_address),

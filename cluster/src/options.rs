@@ -113,5 +113,6 @@ pub struct ExtraOptions {
     pub(crate) quic_port: Option<u16>,
     pub(crate) dialect: cluster_types::Dialect,
     pub(crate) join_nice: Option<u8>,
+    pub(crate) query_log: Option<PathBuf>,
     pub(crate) cluster: crate::roles::ClusterOptions,
 }

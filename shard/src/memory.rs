@@ -6,12 +6,14 @@
 //! over, and the query sees it at its next vector. What grows in one large step asks first ([`Budget::reserve`]).
 
 mod checks;
+mod group;
 mod growing;
 mod pool;
 mod retained;
 pub(crate) mod step;
 mod usage;
 
+pub use group::MemoryGroup;
 pub use pool::{MemoryPool, OutOfMemory, Purpose, Reservation};
 pub(crate) use usage::SEGMENT_BYTES;
 
@@ -174,6 +176,8 @@ pub struct Budget {
     /// Where groups go that do not fit; of the whole only.
     spill: Option<QueryFile>,
     interrupt: OnceLock<checks::Interrupt>,
+    /// Of the whole only.
+    group: OnceLock<Arc<MemoryGroup>>,
 }
 
 impl Budget {
@@ -201,7 +205,19 @@ impl Budget {
             handed_over: AtomicBool::new(false),
             spill,
             interrupt: OnceLock::new(),
+            group: OnceLock::new(),
         })
+    }
+
+    /// Makes a new query's memory count in `group` too.
+    pub fn join(&self, group: &Arc<MemoryGroup>) {
+        assert!(self.whole.is_none() && self.used() == 0, "only a new query joins a group");
+        self.group.get_or_init(|| group.clone());
+    }
+
+    fn check_group(&self, bytes: u64) -> shard_plan::Result<()> {
+        let query = self.whole.as_deref().unwrap_or(self);
+        query.group.get().map_or(Ok(()), |group| group.check(self.used(), bytes))
     }
 
     /// The query's space on disk.
@@ -214,15 +230,20 @@ impl Budget {
     pub fn is_tight(&self, parts: u64) -> bool {
         let used = self.used();
         // On a full node a query spills earlier.
-        let is_crowded =
-            || used > self.limit / parts / 4 && !MemoryPool::global().admits_query(used, used * (parts - 1));
+        let has_room = |more| MemoryPool::global().admits_query(used, more) && self.check_group(more).is_ok();
+        let is_crowded = || used > self.limit / parts / 4 && !has_room(used * (parts - 1));
         self.spill().is_some() && (used > self.limit / parts || is_crowded())
     }
 
     fn add(&self, bytes: i64) {
         let used = self.used.fetch_add(bytes, Ordering::Relaxed) + bytes;
         match &self.whole {
-            None => drop(self.most.fetch_max(used, Ordering::Relaxed)),
+            None => {
+                self.most.fetch_max(used, Ordering::Relaxed);
+                if let Some(group) = self.group.get() {
+                    group.add(bytes);
+                }
+            }
             // A step that races with the hand-over is lost to the whole: at most `BATCH` bytes a thread.
             Some(whole) if !self.handed_over.load(Ordering::Relaxed) => whole.add(bytes),
             Some(_) => {}
@@ -276,6 +297,7 @@ impl Budget {
         if used.saturating_add(bytes) > self.limit {
             return Err(Error::Memory { limit: self.limit, used, operator });
         }
+        self.check_group(bytes)?;
         Ok(checks::check_node(used.saturating_add(bytes), bytes)?)
     }
 }
@@ -283,6 +305,9 @@ impl Budget {
 impl Drop for Budget {
     fn drop(&mut self) {
         self.hand_over();
+        if let Some(group) = self.group.get() {
+            group.add(-*self.used.get_mut());
+        }
     }
 }
 
@@ -312,6 +337,21 @@ impl Drop for Charge {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_queries_of_a_group_share_its_limit_until_they_end() {
+        const MIB: u64 = 1 << 20;
+        let group = MemoryGroup::unlimited();
+        group.set_limit(10 * MIB);
+        let [one, other] = [(); 2].map(|()| Budget::new(10 * MIB));
+        one.join(&group);
+        other.join(&group);
+        one.hold(6 * MIB, "sort").unwrap();
+        Budget::part(&other).reserve(4 * MIB, "join").unwrap();
+        assert!(Budget::part(&other).reserve(4 * MIB + 1, "join").is_err());
+        drop(one);
+        other.hold(10 * MIB, "join").unwrap();
+    }
 
     #[test]
     fn leaves_and_what_stands_above_them_share_one_limit() {

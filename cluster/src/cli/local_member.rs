@@ -23,8 +23,10 @@ pub(super) fn clients(data_dir: &Path) -> Result<Option<Vec<(&'static str, Clien
     let listen: IpAddr = flags.get("listen").and_then(Value::as_str).unwrap_or("127.0.0.1").parse()?;
     let advertised = flags.get("advertise").and_then(Value::as_str).map(|name| addresses::advertised(listen, name));
     let ip = advertised.transpose()?.unwrap_or(listen);
-    let secure =
-        !listen.is_loopback() || !ip.is_loopback() || flags.get("secure").and_then(Value::as_bool) == Some(true);
+    let secure = !listen.is_loopback()
+        || !ip.is_loopback()
+        || flags.get("secure").and_then(Value::as_bool) == Some(true)
+        || flags.contains_key("tls-cert");
     let scheme = if secure { "https" } else { "http" };
     connection::trust_ca_of(data_dir);
     let (controller, broker) = (roles.contains(NodeRole::Controller), roles.contains(NodeRole::Broker));

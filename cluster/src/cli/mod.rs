@@ -10,6 +10,7 @@ mod certificates;
 pub mod client;
 mod cluster;
 mod connection;
+mod connections;
 mod doctor;
 pub mod health;
 mod import_pinot;

@@ -82,6 +82,9 @@ pub struct NodeArgs {
     /// Maximum number of concurrent queries; further queries wait
     #[arg(long, default_value_t = 64, value_name = "N")]
     queries_max: usize,
+    /// Append a JSON line for each query, without its literals; at 256 MiB the file is renamed to FILE.1
+    #[arg(long, value_name = "FILE")]
+    query_log: Option<PathBuf>,
     /// Microseconds for which a network thread runs a query before handing it to the shards; 0 always hands it over
     #[arg(long, value_name = "MICROS", value_parser = clap::value_parser!(u64).range(..=10_000))]
     caller_micros: Option<u64>,
@@ -107,6 +110,7 @@ impl NodeArgs {
             quic_port: self.quic_port,
             dialect: self.dialect,
             join_nice: Some(self.join_nice),
+            query_log: self.query_log.clone(),
             cluster,
         };
         Node::start_with(self.options(data_dir), extra).context("the node does not start")

@@ -42,6 +42,11 @@ pub(super) fn save(data_dir: &Path, mut flags: Table, ports: &[(&str, u16)]) -> 
     {
         *path = std::path::absolute(&*path)?.display().to_string();
     }
+    for name in ["tls-cert", "tls-key", "query-log"] {
+        if let Some(Value::String(path)) = flags.get_mut(name) {
+            *path = std::path::absolute(&*path)?.display().to_string();
+        }
+    }
     let header = "# Defaults for the next `gamay start` in this directory. Delete a line to reset that flag.";
     crate::roles::replace_file(&data_dir.join(SAVED), &format!("{header}\n{flags}"))
 }

@@ -5,6 +5,7 @@ use super::client::{Client, controller_address, encode};
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 
 #[derive(Debug, Subcommand)]
@@ -15,6 +16,11 @@ pub(super) enum Command {
     /// Manage the tokens with which programs log in
     #[command(subcommand)]
     Token(TokenCommand),
+    /// Manage connections: addresses with their secrets, which tables use by name
+    #[command(subcommand)]
+    Connection(super::connections::Command),
+    /// Change your own password; prompts for the old and the new one, or reads two lines from standard input
+    Password(Change),
     /// List recent changes and who made them, newest first
     Audit {
         /// Number of entries
@@ -77,7 +83,7 @@ pub(super) struct Target {
 pub(super) struct Change {
     /// Show the change without making it
     #[arg(long)]
-    dry_run: bool,
+    pub dry_run: bool,
     #[command(flatten)]
     target: Target,
 }
@@ -107,6 +113,21 @@ pub(super) struct Grants {
     /// Comma-separated permissions on these tables
     #[arg(long, value_delimiter = ',', ignore_case = true, value_parser = ["read", "create", "update", "delete"])]
     permissions: Option<Vec<String>>,
+    /// Show only the rows that meet a SQL condition; may be repeated, and replaces all filters. Without a value, none
+    #[arg(long, value_name = "TABLE:CONDITION", num_args = 0..=1)]
+    row_filter: Option<Vec<String>>,
+    /// Queries that run at once on each broker; 0 removes the limit
+    #[arg(long, value_name = "N")]
+    max_concurrent_queries: Option<u64>,
+    /// Memory of all the user's queries on each broker; 0 removes the limit
+    #[arg(long, value_name = "MIB")]
+    max_memory_mib: Option<u64>,
+    /// The longest timeout of a query; 0 removes the limit
+    #[arg(long, value_name = "MS")]
+    max_timeout_ms: Option<u64>,
+    /// Queries per second on each broker; 0 removes the limit
+    #[arg(long, value_name = "N")]
+    max_queries_per_second: Option<u64>,
     #[command(flatten)]
     account: Account,
 }
@@ -115,8 +136,13 @@ pub(super) fn run(command: Command) -> Result<()> {
     match command {
         Command::User(command) => user(command),
         Command::Token(command) => token(command),
+        Command::Connection(command) => super::connections::run(command),
+        Command::Password(change) => change.make("change your password".to_owned(), |client| {
+            let old = read_password("Old password: ")?;
+            client.put("/auth/password", &json!({"oldPassword": old, "newPassword": new_password()?}))?.success()
+        }),
         Command::Audit { limit, target } => {
-            let columns = ["timeMs", "user", "client", "status", "request", "subject"];
+            let columns = ["timeMs", "user", "client", "status", "request", "subject", "settings"];
             target.print(&target.list(&format!("/audit?limit={limit}"), "entries")?, &columns)
         }
     }
@@ -178,7 +204,7 @@ fn token(command: TokenCommand) -> Result<()> {
 }
 
 impl Target {
-    fn list(&self, path: &str, key: &str) -> Result<Vec<Value>> {
+    pub fn list(&self, path: &str, key: &str) -> Result<Vec<Value>> {
         let response = Client::controller(&self.controller)?.get(path)?.success()?;
         match &response[key] {
             Value::Object(entries) => Ok(entries.values().cloned().collect()),
@@ -186,7 +212,7 @@ impl Target {
         }
     }
 
-    fn print(&self, entries: &[Value], columns: &[&str]) -> Result<()> {
+    pub fn print(&self, entries: &[Value], columns: &[&str]) -> Result<()> {
         if self.json {
             println!("{}", serde_json::to_string_pretty(entries)?);
             return Ok(());
@@ -203,7 +229,7 @@ impl Target {
 fn cell(column: &str, value: &Value) -> Value {
     match value {
         Value::Null => "".into(),
-        Value::Array(items) if items.is_empty() && column != "excludeTables" => "*".into(),
+        Value::Array(items) if items.is_empty() && !["excludeTables", "usedBy"].contains(&column) => "*".into(),
         Value::Array(items) => items.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(",").into(),
         _ if column.ends_with("Ms") => {
             let time = value.as_i64().and_then(chrono::DateTime::from_timestamp_millis);
@@ -215,11 +241,18 @@ fn cell(column: &str, value: &Value) -> Value {
 
 impl Change {
     fn make(&self, action: String, send: impl FnOnce(&Client) -> Result<Value>) -> Result<()> {
-        let response = if self.dry_run {
-            json!({"dryRun": true, "status": format!("would {action}")})
-        } else {
-            send(&Client::controller(&self.target.controller)?)?
-        };
+        if !self.dry_run {
+            return self.report(send);
+        }
+        self.print(&json!({"dryRun": true, "status": format!("would {action}")}))
+    }
+
+    /// Sends the request in any case, for a route that has its own dry run.
+    pub fn report(&self, send: impl FnOnce(&Client) -> Result<Value>) -> Result<()> {
+        self.print(&send(&Client::controller(&self.target.controller)?)?)
+    }
+
+    fn print(&self, response: &Value) -> Result<()> {
         match response["token"].as_str().or(response["status"].as_str()) {
             Some(line) if !self.target.json => println!("{line}"),
             _ => println!("{response:#}"),
@@ -262,21 +295,45 @@ impl Grants {
             ensure!(user["role"] != "ADMIN", "an administrator cannot be restricted; use --role user");
             user[key] = json!(list);
         }
+        if let Some(filters) = &self.row_filter {
+            ensure!(user["role"] != "ADMIN", "an administrator cannot be restricted; use --role user");
+            let mut by_table: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+            for filter in filters {
+                let (table, condition) = filter.split_once(':').context("write --row-filter as TABLE:CONDITION")?;
+                by_table.entry(table.trim()).or_default().push(condition.trim());
+            }
+            user["rlsFilters"] = json!(by_table);
+        }
+        let limits = [
+            ("maxConcurrentQueries", self.max_concurrent_queries),
+            ("maxMemoryMib", self.max_memory_mib),
+            ("maxTimeoutMs", self.max_timeout_ms),
+            ("maxQueriesPerSecond", self.max_queries_per_second),
+        ];
+        for (key, limit) in limits.into_iter().filter(|(_, limit)| limit.is_some()) {
+            user["limits"][key] = json!(limit.filter(|limit| *limit > 0));
+        }
         Ok(user)
     }
 }
 
 /// A password is no argument, because other users of the host can read those.
 fn with_password(mut user: Value) -> Result<Value> {
-    let password = if io::stdin().is_terminal() {
-        let terminal = console::Term::stderr();
-        let prompt = |label| terminal.write_str(label).and_then(|()| terminal.read_secure_line());
-        let password = prompt("Password: ")?;
-        ensure!(password == prompt("Repeat it: ")?, "the passwords differ");
-        password
-    } else {
-        io::stdin().lines().next().context("standard input is empty; send the password there")??
-    };
-    user["password"] = password.into();
+    user["password"] = new_password()?.into();
     Ok(user)
+}
+
+fn new_password() -> Result<String> {
+    let password = read_password("Password: ")?;
+    ensure!(!io::stdin().is_terminal() || password == read_password("Repeat it: ")?, "the passwords differ");
+    Ok(password)
+}
+
+fn read_password(prompt: &str) -> Result<String> {
+    if !io::stdin().is_terminal() {
+        return Ok(io::stdin().lines().next().context("standard input is empty; send the password there")??);
+    }
+    let terminal = console::Term::stderr();
+    terminal.write_str(prompt)?;
+    Ok(terminal.read_secure_line()?)
 }

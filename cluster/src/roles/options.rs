@@ -45,6 +45,12 @@ pub(crate) struct ClusterOptions {
     /// Require TLS and login on a loopback address too; this cannot be undone
     #[arg(long)]
     pub secure: bool,
+    /// PEM certificate chain for the client ports, read again when it changes; turns on TLS and login like --secure
+    #[arg(long, value_name = "FILE", requires = "tls_key")]
+    pub tls_cert: Option<std::path::PathBuf>,
+    /// The unencrypted PEM key of --tls-cert
+    #[arg(long, value_name = "FILE", requires = "tls_cert")]
+    pub tls_key: Option<std::path::PathBuf>,
     /// On a controller: replace the user `admin` and write its new credentials to the data directory
     #[arg(long)]
     pub reset_admin: bool,

@@ -1,9 +1,9 @@
 //! Opens the port of the QUIC query protocol.
 
 use super::Member;
+use super::security::ClientCertificates;
 use anyhow::{Context, Result};
 use cluster_base::data_dir::DataDir;
-use cluster_base::net::tls::Tls;
 use cluster_doors::quic::Listener;
 use cluster_types::NodeRole;
 use std::net::SocketAddr;
@@ -15,10 +15,11 @@ pub(crate) fn bind(
     port: Option<u16>,
     dir: &DataDir,
     hosts: &[String],
+    certificates: &ClientCertificates,
     runtime: &Handle,
 ) -> Result<Option<(Listener, SocketAddr)>> {
     let Some(port) = port.filter(|_| member.roles().contains(NodeRole::Broker)) else { return Ok(None) };
-    let tls = Tls::new(member.ensure_credentials(dir, hosts)?.server_config());
+    let tls = certificates.tls(&member.ensure_credentials(dir, hosts)?.clone());
     let address = SocketAddr::new(member.listen, port);
     let _entered = runtime.enter();
     let listener = Listener::bind(address, &tls)

@@ -5,19 +5,26 @@ use anyhow::{Context, Result, ensure};
 use axum::Router;
 use cluster_api::AppState;
 use cluster_auth::{Accounts, Authenticator, Component, InitialAdmin};
+use cluster_base::net::serve::{Limits, stopped};
 use cluster_base::net::tls::Tls;
 use cluster_base::rpc::Link;
 use cluster_base::secret_file;
+use cluster_base::tasks::report_join;
+use cluster_broker::Broker;
 use cluster_catalog::CatalogClient;
 use cluster_doors::Security;
-use cluster_transport::Credentials;
+use cluster_transport::{Credentials, OwnCertificate};
 use cluster_types::NodeRole;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
 
 pub(crate) const ADMIN_TOKEN_FILE: &str = "admin.token";
 const ADMIN_PASSWORD_FILE: &str = "admin.password";
+const REVOCATION_INTERVAL: Duration = Duration::from_millis(250);
+const TICKS_PER_RELOAD: u64 = 8;
 
 pub(crate) fn ca_file(data_dir: &Path) -> PathBuf {
     data_dir.join(super::identity::TLS_DIR).join(cluster_transport::CA_FILE)
@@ -25,7 +32,56 @@ pub(crate) fn ca_file(data_dir: &Path) -> PathBuf {
 
 /// A cluster that has users stays closed, even on a node that was started without the flag.
 pub(super) fn is_required(options: &ClusterOptions, listen: IpAddr, catalog: &dyn CatalogClient) -> bool {
-    options.secure || !listen.is_loopback() || !Accounts::local(catalog).is_empty()
+    options.secure || options.tls_cert.is_some() || !listen.is_loopback() || !Accounts::local(catalog).is_empty()
+}
+
+/// Chooses the certificate of the client ports.
+pub(crate) struct ClientCertificates {
+    own: Option<Arc<OwnCertificate>>,
+    address: IpAddr,
+}
+
+impl ClientCertificates {
+    pub(crate) fn load(options: &ClusterOptions, address: IpAddr) -> Result<ClientCertificates> {
+        let files = options.tls_cert.as_ref().zip(options.tls_key.as_ref());
+        let own = files.map(|(chain, key)| OwnCertificate::load(chain, key)).transpose();
+        Ok(ClientCertificates { own: own.context("read --tls-cert and --tls-key")?, address })
+    }
+
+    pub(crate) fn tls(&self, node: &Credentials) -> Tls {
+        Tls::new(self.own.as_ref().map_or_else(|| node.server_config(), |own| own.server_config(node, self.address)))
+    }
+}
+
+/// Cancels the queries of revoked users, and follows the files of the operator's certificate.
+pub(crate) async fn watch(
+    security: Security,
+    certificates: Arc<ClientCertificates>,
+    broker: Arc<Broker>,
+    mut stop: watch::Receiver<bool>,
+) {
+    let mut problem = None;
+    for tick in 0_u64.. {
+        if tokio::time::timeout(REVOCATION_INTERVAL, stopped(&mut stop)).await.is_ok() {
+            return;
+        }
+        broker.cancel_revoked(&security.authenticator.catalog().snapshot());
+        let Some(own) = certificates.own.clone().filter(|_| tick.is_multiple_of(TICKS_PER_RELOAD)) else { continue };
+        let reloaded = report_join("security", tokio::task::spawn_blocking(move || own.reload()).await);
+        match reloaded.map(|result| result.map_err(|error| error.to_string())) {
+            Some(Err(error)) if problem.as_ref() != Some(&error) => {
+                tracing::warn!(error, "the client ports keep their certificate, because the new one cannot be used");
+                problem = Some(error);
+            }
+            Some(Ok(is_new)) => {
+                problem = None;
+                if is_new {
+                    tracing::info!("loaded a new certificate for the client ports");
+                }
+            }
+            _ => {}
+        }
+    }
 }
 
 /// `None` if the node serves without TLS and login. Call it once the node is registered and has the catalog.
@@ -34,6 +90,7 @@ pub(crate) fn start(
     listen: IpAddr,
     catalog: Arc<dyn CatalogClient>,
     credentials: Option<&Credentials>,
+    certificates: &ClientCertificates,
     data_dir: &Path,
 ) -> Result<Option<Security>> {
     if !is_required(options, listen, &*catalog) {
@@ -48,10 +105,7 @@ pub(crate) fn start(
         );
         create_admin(&*catalog, options.reset_admin, data_dir).context("create the administrator")?;
     }
-    Ok(Some(Security {
-        tls: Tls::new(credentials.server_config()),
-        authenticator: Arc::new(Authenticator::new(catalog)),
-    }))
+    Ok(Some(Security { tls: certificates.tls(credentials), authenticator: Arc::new(Authenticator::new(catalog)) }))
 }
 
 fn create_admin(catalog: &dyn CatalogClient, replace: bool, data_dir: &Path) -> Result<()> {
@@ -80,8 +134,9 @@ pub(crate) fn protect(
     routes: Router,
     app: &AppState,
     link: &Arc<dyn Link>,
+    limits: Limits,
 ) -> (Router, Option<Tls>) {
     let Some(Security { tls, authenticator }) = security.cloned() else { return (routes, None) };
     let component = Component::try_from(role.to_owned()).expect("each role is a component");
-    (cluster_api::auth::protect(routes, app.clone(), authenticator, link.clone(), component), Some(tls))
+    (cluster_api::auth::protect_within(routes, app.clone(), authenticator, link.clone(), component, limits), Some(tls))
 }

@@ -59,6 +59,7 @@ impl Budget {
                 self.limit
             )));
         }
+        self.check_group(bytes)?;
         usage::promise(bytes);
         check_node(total, 0).inspect_err(|_| usage::withdraw_promise())
     }

@@ -122,6 +122,13 @@ impl MemoryPool {
         self.used().saturating_add(additional) <= ceiling
     }
 
+    /// Whether a query may grow beside `others` bytes of its own group, which must leave a third of that free.
+    pub(super) fn admits_beside(&self, total: u64, additional: u64, others: u64) -> bool {
+        let ceiling = self.high_water().saturating_sub(others.saturating_add(total) / 3);
+        let is_small = total <= TINY_QUERY_BYTES || others.saturating_add(total) <= self.limit() / 128;
+        is_small || self.used().saturating_add(additional) <= ceiling
+    }
+
     /// Whether only small queries are admitted.
     pub fn is_full(&self) -> bool {
         self.used() > self.high_water()

@@ -47,6 +47,11 @@ fn io_error<'a>(action: &'static str, path: &'a Path) -> impl FnOnce(io::Error) 
     move |source| Error::Io { action, path: path.to_owned(), source }
 }
 
+/// Whether `path` is the data directory of any node.
+pub fn is_data_dir(path: &Path) -> bool {
+    ["version", "lock", "catalog"].iter().all(|name| path.join(name).exists())
+}
+
 /// A data directory that this process owns until the value is dropped.
 #[derive(Debug)]
 pub struct DataDir {

@@ -41,6 +41,8 @@ pub const REPLICATED_LOG: u32 = 5;
 pub const STREAM_SETTINGS: u32 = 5;
 /// Upsert rules that every replica must apply alike, and loaded or merged segments in upsert tables.
 pub const UPSERT_HISTORY: u32 = 5;
+/// Limits and row filters in user records, and the quotas of databases and applications.
+pub const USER_LIMITS: u32 = 5;
 
 /// The highest level that this version supports.
 pub const LATEST: u32 = 5;

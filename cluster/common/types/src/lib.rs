@@ -35,6 +35,7 @@ pub mod schema;
 pub mod schema_json;
 pub mod segment_value;
 mod side_indexes;
+pub mod source_keys;
 pub mod star_tree;
 pub mod stream_config;
 pub mod suggest;

@@ -360,6 +360,7 @@ impl Keys {
     }
 
     fn untrimmed(&self, key: &str) -> Option<&String> {
+        crate::source_keys::assert_classified(key);
         if let Some(variable) = self.variables.get(key) {
             self.read_variables.borrow_mut().0.insert(key.to_owned(), variable.clone());
         }

@@ -1,10 +1,12 @@
 //! Creates, changes and removes users and tokens.
 
 use crate::error::Error;
+use crate::principal::Principal;
 use crate::records::{Account, Stored, Token, now_ms};
 use crate::user::{Component, User};
 use crate::{password, secret};
 use cluster_catalog::{CatalogClient, State};
+use cluster_types::feature_level;
 use serde::Serialize;
 use std::sync::Arc;
 
@@ -79,7 +81,7 @@ impl<'a> Accounts<'a> {
     }
 
     pub fn create(self, user: User, password: &str) -> Result<(), Error> {
-        let user = user.normalized()?;
+        let user = self.checked(user)?;
         let name = user.account();
         if self.account(&name).is_ok() {
             return Err(Error::Conflict(format!("user `{name}` already exists")));
@@ -90,12 +92,19 @@ impl<'a> Accounts<'a> {
     }
 
     pub fn update(self, user: User, password: Option<&str>) -> Result<(), Error> {
-        let user = user.normalized()?;
+        let user = self.checked(user)?;
         let name = user.account();
         let (old, version) = self.account(&name)?;
         self.keep_an_admin(&name, Some(&user))?;
         let password_hash = password.map_or(Ok(old.password_hash), password::hash)?;
         Account { id: old.id, user, password_hash }.put(self.catalog, &name, Some(version))
+    }
+
+    /// Fails if the account has changed since `owner` logged in.
+    pub fn set_password(self, owner: &Principal, password: &str) -> Result<(), Error> {
+        let name = owner.account();
+        let account = Account { password_hash: password::hash(password)?, ..self.account(&name)?.0 };
+        account.put(self.catalog, &name, Some(owner.version()))
     }
 
     pub fn delete(self, account: &str) -> Result<(), Error> {
@@ -164,6 +173,15 @@ impl<'a> Accounts<'a> {
         };
         token.put(self.catalog, Token::id(&token.digest), Some(0))?;
         Ok(token)
+    }
+
+    /// An older node could not read a record with limits or row filters, and would refuse its user.
+    fn checked(&self, user: User) -> Result<User, Error> {
+        if !user.limits().is_empty() || user.has_row_filters() {
+            let level = self.state.require_level(feature_level::USER_LIMITS, "a user with limits or row filters");
+            level.map_err(cluster_catalog::Error::from)?;
+        }
+        user.normalized()
     }
 
     fn account(&self, name: &str) -> Result<(Account, u64), Error> {

@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 
 /// Credentials that another node has just created get this long to arrive.
 const REPLICATION_GRACE: Duration = Duration::from_millis(200);
+const REVOCATION_POLL: Duration = Duration::from_secs(5);
 
 /// One per node, shared by all protocols. `port` is the role of the port that the client used.
 pub struct Authenticator {
@@ -38,14 +39,25 @@ impl Authenticator {
         match value.trim().split_once(' ') {
             Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => self.token(port, token.trim()).await,
             Some((scheme, encoded)) if scheme.eq_ignore_ascii_case("basic") => {
-                // Some clients leave out the padding.
-                let decoded = BASE64_STANDARD_NO_PAD.decode(encoded.trim().trim_end_matches('=')).ok();
-                let pair = decoded.and_then(|bytes| String::from_utf8(bytes).ok()).ok_or(Error::BadCredentials)?;
-                let (username, password) = pair.split_once(':').ok_or(Error::BadCredentials)?;
-                self.password(port, username, password).await
+                let (username, password) = basic_credentials(encoded).ok_or(Error::BadCredentials)?;
+                self.password(port, &username, &password).await
             }
             _ => Err(Error::NoCredentials),
         }
+    }
+
+    /// For the log of a failed login. A name that no user has is left out, because it may be a misplaced password.
+    pub fn known_name(&self, username: &str) -> Option<String> {
+        let state = self.catalog.snapshot();
+        let components = [Component::All, Component::Controller, Component::Broker, Component::Server];
+        let exists = components.iter().any(|of| state.record(Account::NAMESPACE, &of.account(username)).is_some());
+        exists.then(|| username.to_owned())
+    }
+
+    /// [`Authenticator::known_name`] for the value of an `Authorization` header.
+    pub fn known_name_in(&self, header: Option<&[u8]>) -> Option<String> {
+        let (_, encoded) = str::from_utf8(header?).ok()?.trim().split_once(' ')?;
+        self.known_name(&basic_credentials(encoded)?.0)
     }
 
     /// One of the user's tokens is accepted as the password, for protocols that have no tokens.
@@ -95,6 +107,16 @@ impl Authenticator {
         principal.is_current(&self.catalog.snapshot())
     }
 
+    /// Completes once the user is deleted or the token has ended, so that an idle connection frees what it holds.
+    pub async fn revoked(&self, principal: &Principal) {
+        loop {
+            tokio::time::sleep(REVOCATION_POLL).await;
+            if principal.refreshed(&self.catalog.snapshot()).is_none() {
+                return;
+            }
+        }
+    }
+
     /// Returns a secret that [`Authenticator::token`] accepts on this node.
     pub fn open_session(&self, principal: Principal) -> String {
         self.sessions().open(principal, Instant::now())
@@ -109,9 +131,16 @@ impl Authenticator {
     }
 }
 
+fn basic_credentials(encoded: &str) -> Option<(String, String)> {
+    // Some clients leave out the padding.
+    let decoded = BASE64_STANDARD_NO_PAD.decode(encoded.trim().trim_end_matches('=')).ok()?;
+    let (username, password) = str::from_utf8(&decoded).ok()?.split_once(':')?;
+    Some((username.to_owned(), password.to_owned()))
+}
+
 fn stored_token(state: &State, token: &str) -> Option<Principal> {
     let digest = secret::digest(token);
     let id = Token::id(&digest);
-    let (token, _) = Token::get(state, id).filter(|(token, _)| token.digest == digest)?;
-    Some(Principal::new(token.owner(state)?, Some(id.to_owned())))
+    let (token, version) = Token::get(state, id).filter(|(token, _)| token.digest == digest)?;
+    Some(Principal::new(token.owner(state)?, Some(id.to_owned())).with_token_version(version))
 }

@@ -7,7 +7,9 @@
 mod accounts;
 pub mod audit;
 mod authenticator;
+mod connection;
 mod error;
+mod fair_share;
 mod password;
 mod principal;
 mod records;
@@ -20,6 +22,9 @@ mod user;
 
 pub use accounts::{Accounts, InitialAdmin, TokenInfo};
 pub use authenticator::Authenticator;
+pub use connection::Connection;
 pub use error::Error;
-pub use principal::Principal;
-pub use user::{Component, Permission, Role, User};
+pub use fair_share::{FairShare, Share};
+pub use principal::{Principal, account_exists};
+pub use secret::digest;
+pub use user::{Component, Limits, Permission, Role, User};

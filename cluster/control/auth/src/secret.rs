@@ -10,7 +10,7 @@ pub(crate) fn random() -> String {
 }
 
 /// A fast hash, which is enough for a secret from [`random`].
-pub(crate) fn digest(secret: &str) -> String {
+pub fn digest(secret: &str) -> String {
     hex(ring::digest::digest(&ring::digest::SHA256, secret.as_bytes()).as_ref())
 }
 

@@ -136,3 +136,11 @@ fn masked_secrets_survive_a_round_trip() {
     assert!(redact::restore("", &mut shown, &stored).unwrap());
     assert_eq!(shown, stored);
 }
+
+#[test]
+fn a_busy_user_displaces_only_their_own_audit_entries_and_failures_first() {
+    let entry = |user, status| json!({"user": user, "status": status}).to_string();
+    let entries = [entry("quiet", 404), entry("busy", 200), entry("busy", 200), entry("busy", 404)];
+    let ids = ["1", "2", "3", "4"].into_iter().zip(entries.iter().map(String::as_str));
+    assert_eq!(crate::audit::to_evict(ids, 2), ["4", "2"]);
+}

@@ -3,10 +3,13 @@
 use crate::error::Error;
 use cluster_types::TableName;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fmt;
+use std::num::NonZeroU64;
 
 const NAME_BYTES_MAX: usize = 128;
 const TABLES_MAX: usize = 1000;
+const ROW_FILTERS_MAX: usize = 100;
 
 /// An enum that is written in upper case and read in any case, as in Pinot.
 macro_rules! keyword {
@@ -70,6 +73,37 @@ pub struct User {
     /// Empty means all.
     #[serde(default)]
     permissions: Vec<Permission>,
+    #[serde(default, skip_serializing_if = "Limits::is_empty")]
+    limits: Limits,
+    /// SQL conditions by table name, `database.*` or `*`. A row must meet all that apply to its table.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    rls_filters: BTreeMap<String, Vec<String>>,
+}
+
+/// What one user's queries may take of each broker.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Limits {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_concurrent_queries: Option<NonZeroU64>,
+    /// Of all running queries together.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_memory_mib: Option<NonZeroU64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_timeout_ms: Option<NonZeroU64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_queries_per_second: Option<NonZeroU64>,
+}
+
+impl Limits {
+    pub fn memory_bytes(self) -> u64 {
+        self.max_memory_mib.map_or(u64::MAX, |mib| mib.get().saturating_mul(1 << 20))
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Limits::default()
+    }
 }
 
 impl User {
@@ -81,7 +115,35 @@ impl User {
             tables: Vec::new(),
             exclude_tables: Vec::new(),
             permissions: Vec::new(),
+            limits: Limits::default(),
+            rls_filters: BTreeMap::new(),
         }
+    }
+
+    /// Like an exclusion, a filter applies to its table in any case.
+    pub fn row_filters(&self, table: &str) -> Vec<&str> {
+        let applies = |pattern: &str| matches(&pattern.to_lowercase(), &table.to_lowercase());
+        let lists = self.rls_filters.iter().filter(|(pattern, _)| applies(pattern));
+        lists.flat_map(|(_, conditions)| conditions).map(String::as_str).collect()
+    }
+
+    pub fn has_row_filters(&self) -> bool {
+        !self.rls_filters.is_empty()
+    }
+
+    /// Empty without filters.
+    pub(crate) fn row_filters_digest(&self) -> String {
+        let text = self.has_row_filters().then(|| serde_json::json!(self.rls_filters).to_string());
+        text.map(|text| crate::secret::digest(&text)).unwrap_or_default()
+    }
+
+    /// Whether the user may see what describes all rows of a table, such as its files and statistics.
+    pub fn may_read_all_rows(&self, table: &str) -> bool {
+        self.may(Permission::Read, table) && self.row_filters(table).is_empty()
+    }
+
+    pub fn limits(&self) -> Limits {
+        self.limits
     }
 
     pub fn account(&self) -> String {
@@ -98,12 +160,14 @@ impl User {
     pub fn may(&self, permission: Permission, table: &str) -> bool {
         let included = self.tables.is_empty() || self.tables.iter().any(|pattern| matches(pattern, table));
         let excluded = |pattern: &String| matches(&pattern.to_lowercase(), &table.to_lowercase());
-        self.has(permission) && included && !self.exclude_tables.iter().any(excluded)
+        // Any change could touch hidden rows, or make them pass the filter.
+        let is_read_only = permission != Permission::Read && !self.row_filters(table).is_empty();
+        self.has(permission) && included && !is_read_only && !self.exclude_tables.iter().any(excluded)
     }
 
     pub fn may_on_all(&self, permission: Permission) -> bool {
         let included = self.tables.is_empty() || self.tables.iter().any(|pattern| pattern == "*");
-        self.has(permission) && included && self.exclude_tables.is_empty()
+        self.has(permission) && included && self.exclude_tables.is_empty() && !self.has_row_filters()
     }
 
     /// On any table.
@@ -120,18 +184,34 @@ impl User {
         if self.tables.len() + self.exclude_tables.len() > TABLES_MAX {
             return Err(Error::Invalid(format!("a user names at most {TABLES_MAX} tables; use `database.*`")));
         }
-        let parse = |name: &str| TableName::parse(name).map_err(|error| Error::Invalid(error.to_string()));
-        for pattern in self.tables.iter_mut().chain(&mut self.exclude_tables).filter(|pattern| *pattern != "*") {
-            *pattern = match pattern.strip_suffix(".*") {
-                Some(database) => format!("{}.*", parse(&format!("{database}.table"))?.database()),
-                None => parse(pattern)?.raw(),
-            };
+        self.tables.iter_mut().chain(&mut self.exclude_tables).try_for_each(normalize_pattern)?;
+        for (mut pattern, conditions) in std::mem::take(&mut self.rls_filters) {
+            normalize_pattern(&mut pattern)?;
+            if conditions.is_empty() || conditions.iter().any(|condition| condition.trim().is_empty()) {
+                return Err(Error::Invalid(format!(
+                    "the row filter of `{pattern}` is empty; give a condition or remove it"
+                )));
+            }
+            self.rls_filters.entry(pattern).or_default().extend(conditions);
+        }
+        if self.rls_filters.values().map(Vec::len).sum::<usize>() > ROW_FILTERS_MAX {
+            return Err(Error::Invalid(format!("a user has at most {ROW_FILTERS_MAX} row filters; use `database.*`")));
         }
         Ok(self)
     }
 }
 
-fn matches(pattern: &str, table: &str) -> bool {
+pub(crate) fn normalize_pattern(pattern: &mut String) -> Result<(), Error> {
+    let parse = |name: &str| TableName::parse(name).map_err(|error| Error::Invalid(error.to_string()));
+    *pattern = match pattern.strip_suffix(".*") {
+        Some(database) => format!("{}.*", parse(&format!("{database}.table"))?.database()),
+        None if pattern == "*" => return Ok(()),
+        None => parse(pattern)?.raw(),
+    };
+    Ok(())
+}
+
+pub(crate) fn matches(pattern: &str, table: &str) -> bool {
     match pattern.strip_suffix(".*") {
         Some(database) => database == table.split_once('.').map_or("default", |(database, _)| database),
         None => pattern == "*" || pattern == table,

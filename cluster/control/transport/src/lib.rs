@@ -10,6 +10,7 @@ mod inbound;
 mod join;
 mod link;
 mod outbound;
+mod own_certificate;
 pub mod renewal;
 mod signer;
 #[cfg(test)]
@@ -25,6 +26,7 @@ pub use error::Error;
 pub use inbound::removal_message;
 pub use join::{Admission, JoinRequest, join};
 pub use link::QuicLink;
+pub use own_certificate::OwnCertificate;
 pub use signer::Signer;
 pub use token::{JoinSecret, JoinToken};
 pub use trust::TrustPolicy;

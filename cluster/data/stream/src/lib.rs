@@ -28,6 +28,7 @@ use tokio::sync::watch;
 pub use aggregation::aggregations_as_transforms;
 pub use decode::{Decoded, Decoder, Rejected};
 pub use embedded::{APPEND_BYTES_MAX, Appended, LogError, LogHost};
+pub use kafka::settings::jaas_key_files;
 pub use messages::{Message, Messages};
 pub use source::{PartitionReader, Result, Stream, StreamError, Topic};
 

@@ -4,6 +4,8 @@ use super::extract::Path;
 use super::{ApiError, AppState, receive};
 use axum::Json;
 use axum::extract::{Request, State};
+use cluster_broker::named_quotas::QuotaKind;
+use cluster_controller::allowed_sources::{ALLOWED_SOURCES, AllowedSources};
 use cluster_types::Dialect;
 use serde_json::{Map, Value, json};
 
@@ -35,6 +37,12 @@ pub async fn set(State(app): State<AppState>, request: Request) -> Result<Json<V
         }
         if Dialect::port_config_user(&key).is_some() {
             Dialect::of_query(&text).map_err(|error| ApiError::bad_request(error.to_string()))?;
+        }
+        if [QuotaKind::Database, QuotaKind::Application].iter().any(|kind| key == kind.default_config()) {
+            crate::cluster::quotas::check_rate(&key, &text)?;
+        }
+        if key == ALLOWED_SOURCES {
+            AllowedSources::of(&app.controller.state()).check_list(&text, app.controller.work())?;
         }
         cluster_controller::settings::Settings::check(&key, &text)?;
         cluster_server::replica::Settings::check(&key, &text).map_err(ApiError::bad_request)?;

@@ -44,7 +44,11 @@ async fn run(app: &AppState, head: &Parts, delete: &Delete, profile: Profile) ->
     let mut request = DeleteRequest::new(delete, profile, database(&head.headers).map(str::to_owned))
         .with_default_dialect(app.controller.dialect());
     let broker = auth::broker(app);
-    let filter = request.plan(&broker).await?;
+    let filter = request.plan(&broker).await.inspect_err(|error| {
+        if error.code == ErrorCode::AccessDenied {
+            auth::log_refused_delete(head, &delete.table);
+        }
+    })?;
     let (table, written) = (filter.tables[0].raw_name(), delete.table.replace(['"', '`'], ""));
     // A query of `t_OFFLINE` reads `t_REALTIME` if that is all there is.
     let half = TableName::parse(&written).ok().and_then(|name| name.table_type());

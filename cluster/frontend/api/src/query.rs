@@ -124,9 +124,10 @@ async fn answer(
 ) -> Response {
     let answer = match (query, page_rows(parameters)) {
         (Ok(query), Ok(page_rows)) => {
-            let answer = crate::auth::answer(&app, query, profile, database(&headers), correlation(&headers)).await;
+            let broker = crate::auth::broker(&app);
+            let answer = broker.answer(query, profile, database(&headers), correlation(&headers)).await;
             match page_rows {
-                Some(page_rows) => crate::auth::claim_cursor(app.broker.cursors().keep(answer, page_rows)),
+                Some(page_rows) => crate::auth::claim_cursor(broker.cursors().keep_for(broker.user(), answer, page_rows)),
                 None => answer,
             }
         }

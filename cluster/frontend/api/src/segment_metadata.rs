@@ -71,7 +71,8 @@ fn described(
     wanted: &[String],
 ) -> Result<Map<String, Value>, cluster_controller::Error> {
     let mut answer = summary(table, segment);
-    if state.deleted_parts(table.incarnation, segment.ordinal, segment.generation) > 0 {
+    let has_deleted_rows = state.deleted_parts(table.incarnation, segment.ordinal, segment.generation) > 0;
+    if has_deleted_rows {
         answer.insert("hasDeletedRows".to_owned(), Value::Bool(true));
     }
     if wanted.is_empty() {
@@ -82,7 +83,12 @@ fn described(
     let failed = |source| cluster_controller::Error::Segment { name: segment.name.to_string(), source };
     let (mut columns, mut indexes) = (Vec::new(), Map::new());
     for column in footer.columns().iter().filter(|column| asked(column.name())) {
-        columns.push(column_metadata(column).map_err(failed)?);
+        let mut metadata = column_metadata(column).map_err(failed)?;
+        if has_deleted_rows {
+            // A bound may be a deleted value.
+            (metadata["minValue"], metadata["maxValue"]) = (Value::Null, Value::Null);
+        }
+        columns.push(metadata);
         indexes.insert(column.name().to_owned(), index_metadata(column));
     }
     let star_trees = footer.star_trees().iter().map(|tree| json!({"sizeInBytes": tree.len})).collect();

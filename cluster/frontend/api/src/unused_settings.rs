@@ -4,8 +4,10 @@ use crate::extract::Tables;
 use crate::{ApiError, AppState};
 use axum::Json;
 use axum::extract::State;
+use cluster_broker::named_quotas::QuotaKind;
 use cluster_broker::{RoutingSettings, quota};
 use cluster_controller::Error;
+use cluster_controller::allowed_sources::AllowedSources;
 use cluster_controller::ingest::allows_local_files;
 use cluster_controller::unused_settings::{TableReaders, UnusedSetting, find, of_schema};
 use cluster_sql::TableInfo;
@@ -15,6 +17,7 @@ use serde_json::{Value, json};
 fn table_readers() -> TableReaders {
     TableReaders::default()
         .with(cluster_minion::config::in_effect)
+        .with(|config, _| crate::auth::connections_in_effect(config))
         .with(|config, schema| TableInfo::from_schema("", schema, Some(config), 0))
         .with(|config, _| cluster_broker::time_boundary::TimeBoundary::margin_ms(config))
         .with(|config, _| (RoutingSettings::of(config), quota::queries_per_second(config)))
@@ -23,11 +26,13 @@ fn table_readers() -> TableReaders {
 fn read_cluster_configs(configs: &[(&str, &str)]) -> String {
     let configs = || configs.iter().copied();
     let sources = (allows_local_files(configs()), cluster_controller::push_source::allowed_prefixes(configs()));
+    let sources = (sources, AllowedSources::of_configs(configs()));
     let controller =
         (cluster_controller::settings::Settings::of(configs()), cluster_minion::config::Settings::of(configs()));
     let of_port: Vec<_> = configs().filter(|(key, _)| Dialect::port_config_user(key).is_some()).collect();
     let dialect = (Dialect::of_cluster(configs()), of_port);
-    format!("{:?}", (controller, dialect, sources, cluster_server::replica::Settings::of(configs())))
+    let quotas = [QuotaKind::Database, QuotaKind::Application].map(|kind| kind.default_rate(configs()));
+    format!("{:?}", (controller, dialect, sources, quotas, cluster_server::replica::Settings::of(configs())))
 }
 
 /// The unused keys of a table config and of its schema.

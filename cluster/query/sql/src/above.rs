@@ -15,6 +15,7 @@ use crate::optimizer::prepare::prepare;
 use crate::optimizer::shared_plans::SharedPlans;
 use crate::plan::LeafQuery;
 use crate::pushdown::extract::Extractor;
+use crate::pushdown::row_filter::{RowPredicate, restrict};
 use crate::traverse::TraversePlan;
 use cluster_types::ErrorCode;
 use datafusion::arrow::datatypes::{DataType, Schema};
@@ -37,12 +38,13 @@ pub struct Context<'a> {
     pub options: &'a LeafOptions,
     /// The WITH queries that are used more than once.
     pub repeated_ctes: &'a HashSet<String>,
+    pub row_filters: &'a [RowPredicate],
 }
 
 /// Optimizes the plan and puts leaves into it. `params` are the first values of its parameters.
 pub fn over_leaves(
     plan: LogicalPlan,
-    &Context { registry, catalog, nulls, options, repeated_ctes }: &Context<'_>,
+    context @ &Context { registry, catalog, options, repeated_ctes, .. }: &Context<'_>,
     params: &[Scalar],
     leaves: &mut Vec<Arc<LeafQuery>>,
 ) -> Result<LogicalPlan> {
@@ -65,7 +67,7 @@ pub fn over_leaves(
         };
         let plan = plan.rewrite_down(|node| arithmetic::push_down(node, &mut values))?.data;
         let plan = plan.rewrite_up(each_key_once)?.data;
-        let plan = plan.rewrite_down(|node| leaf_of(node, nulls, options, &estimator, &history, leaves))?.data;
+        let plan = plan.rewrite_down(|node| leaf_of(node, context, &estimator, &history, leaves))?.data;
         let plan = plan.rewrite_up(crate::analyzer::elements::taken_apart)?.data;
         plan.rewrite_up(whole_order).map(|t| t.data)
     };
@@ -117,8 +119,7 @@ fn each_key_once(node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
 
 fn leaf_of(
     node: LogicalPlan,
-    nulls: &dyn Fn(&TableInfo, &str) -> bool,
-    options: &LeafOptions,
+    &Context { nulls, options, row_filters, .. }: &Context<'_>,
     estimator: &Estimator<'_>,
     history: &Arc<History>,
     leaves: &mut Vec<Arc<LeafQuery>>,
@@ -127,9 +128,10 @@ fn leaf_of(
     let types = leaf.types();
     let mut names = node.schema().fields().iter().map(|f| f.name().clone()).collect();
     // `types` stays empty then, and the operator drops the constant.
-    let Some((leaf, reduce)) = leaf.with_a_column(&mut names).finish(names, nulls, options.clone()) else {
+    let Some((mut leaf, reduce)) = leaf.with_a_column(&mut names).finish(names, nulls, options.clone()) else {
         return Ok(Transformed::no(node));
     };
+    restrict(&mut leaf, row_filters, true).map_err(crate::error::external)?;
     let number = leaves.len();
     let query = Arc::new(LeafQuery { number, leaf: Arc::new(leaf), reduce: Arc::new(reduce), types });
     leaves.push(query.clone());

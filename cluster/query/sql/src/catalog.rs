@@ -30,6 +30,14 @@ pub trait TableCatalog: Send + Sync {
     fn database(&self) -> Option<&str> {
         None
     }
+    /// SQL conditions that every row must meet that a query reads from the table with this [`TableInfo::name`].
+    fn row_filters(&self, _table: &str) -> Vec<&str> {
+        Vec::new()
+    }
+    /// Equal only for catalogs with the same row filters, and empty without any. It keys cached plans.
+    fn row_filters_key(&self) -> &str {
+        ""
+    }
     /// The side indexes in the config of the table that [`TableInfo::name`] names.
     fn side_indexes(&self, _table: &str) -> Vec<segfmt::side_index::SideIndexSpec> {
         Vec::new()

@@ -19,6 +19,8 @@ use crate::optimizer::shared_plans::is_shared;
 use crate::plan::{Body, Explain, First, LeafQuery, Plan, Profile, ResultColumn, SqlRequest};
 use crate::pushdown::convert::Params;
 use crate::pushdown::extract::{Extractor, Leaf};
+use crate::pushdown::row_filter::restrict;
+use crate::row_filters;
 use crate::syntax::commands;
 use crate::syntax::dialect::{Grammar, parse_with};
 use crate::syntax::places;
@@ -228,7 +230,7 @@ impl Planner {
     }
 
     fn find(&self, statement: Statement, profile: Profile, catalog: &dyn TableCatalog) -> Result<Begun> {
-        let mut shape = shape_of(&statement.sql, &statement.tokens, &statement.options, profile);
+        let mut shape = shape_of(&statement.sql, &statement.tokens, &statement.options, profile, catalog);
         if let Some(cached) = self.cache.get(&mut shape)
             && current(&cached.plan, catalog)?
             && let Ok(Some(params)) = cached.binder.bind(&shape, cluster_types::clock::now_ms)
@@ -253,7 +255,7 @@ impl Planner {
         let now_ms = cluster_types::clock::now_ms();
         let options = std::mem::take(&mut statement.options);
         let text = statement.sql.clone();
-        let mut shape = shape_of(&text, &statement.tokens, &options, profile);
+        let mut shape = shape_of(&text, &statement.tokens, &options, profile, catalog);
         let mut is_marked = false;
         let mut fresh = self.fresh(&mut statement, profile, &options, catalog, now_ms, (&shape, Some(&mut is_marked)));
         // A parameter may stand where only a literal can, and an error must show the statement as it was written.
@@ -444,6 +446,15 @@ impl Planner {
         Ok(Fresh { plan, description, explain, volatile, ties, page, is_widened, binder, params, names: templates })
     }
 
+    /// See [`row_filters::Planning`].
+    fn plan_filter(&self, sql: &str, catalog: &dyn TableCatalog) -> Result<Option<(Plan, Arc<[Scalar]>)>> {
+        let (options, now_ms) = (QueryOptions::default(), cluster_types::clock::now_ms());
+        let mut statement = split(sql.into(), QueryOptions::default())?;
+        let shape = shape_of(sql, &statement.tokens, &options, Profile::Mse, catalog);
+        let fresh = self.fresh(&mut statement, Profile::Mse, &options, catalog, now_ms, (&shape, None))?;
+        Ok((!fresh.volatile).then_some((fresh.plan, fresh.params)))
+    }
+
     fn finish(
         &self,
         logical: LogicalPlan,
@@ -466,6 +477,7 @@ impl Planner {
             columns.push(ResultColumn { name: name.visible.clone(), ty: type_of(field)?.unwrap_or(Type::STRING) });
         }
         let leaf_options = leaf_options(options)?;
+        let row_filters = &row_filters::plan(&tables, catalog, &self.registry, &|sql, catalog| self.plan_filter(sql, catalog))?;
         let nulls = |table: &TableInfo, column: &str| {
             let not_null = table.column_based_nulls && table.column(column).is_some_and(|c| c.not_null);
             session.standard_nulls(table) && !not_null
@@ -489,7 +501,7 @@ impl Planner {
         }
         let above = |logical: LogicalPlan, columns: Vec<ResultColumn>, tables: Vec<Arc<TableInfo>>, values: &[Scalar]| {
             let mut leaves: Vec<Arc<LeafQuery>> = Vec::new();
-            let context = Context { registry: &self.registry, catalog, nulls: &nulls, options: &leaf_options, repeated_ctes };
+            let context = Context { registry: &self.registry, catalog, nulls: &nulls, options: &leaf_options, repeated_ctes, row_filters };
             let plan = over_leaves(logical, &context, values, &mut leaves)?;
             let body = Body::Above { plan: Box::new(plan), leaves, operators: OnceLock::new() };
             Ok::<_, SqlError>(Plan {
@@ -520,6 +532,7 @@ impl Planner {
                 let (mut leaf, mut reduce) =
                     finished.ok_or_else(|| SqlError::planning("LIMIT and OFFSET are too large together"))?;
                 crate::pushdown::dependent_keys::remove_dependent_keys(&mut leaf, &mut reduce, &self.registry);
+                restrict(&mut leaf, row_filters, false)?;
                 Ok::<_, SqlError>((Arc::new(leaf), Arc::new(reduce)))
             };
             let first = params.first.into_iter().map(|(param, leaf)| {
@@ -578,8 +591,14 @@ fn current(plan: &Plan, catalog: &dyn TableCatalog) -> Result<bool> {
     Ok(true)
 }
 
-fn shape_of<'s>(sql: &'s str, tokens: &[Token], options: &QueryOptions, profile: Profile) -> Shape<'s> {
-    let mut shape = Shape::of(sql, tokens, context(options, profile));
+fn shape_of<'s>(
+    sql: &'s str,
+    tokens: &[Token],
+    options: &QueryOptions,
+    profile: Profile,
+    catalog: &dyn TableCatalog,
+) -> Shape<'s> {
+    let mut shape = Shape::of(sql, tokens, context(options, profile, catalog.row_filters_key()));
     if options.get(COMPARE_WITH_POSTGRES).is_some() {
         shape.refine(time_literal_form);
     }
@@ -587,8 +606,10 @@ fn shape_of<'s>(sql: &'s str, tokens: &[Token], options: &QueryOptions, profile:
 }
 
 /// What a plan depends on besides its text and its tables.
-fn context(options: &QueryOptions, profile: Profile) -> Vec<u8> {
+fn context(options: &QueryOptions, profile: Profile, row_filters: &str) -> Vec<u8> {
     let mut key = vec![profile as u8];
+    key.extend_from_slice(row_filters.as_bytes());
+    key.push(0xff);
     // What `Session`, the rewriter and `leaf_options` read.
     let names = [
         "enableNullHandling",

@@ -4,6 +4,7 @@
 //! this process and ends with it, or an hour after the query.
 
 use super::answer::{Answer, AnswerRows};
+use cluster_auth::{FairShare, Principal, Share};
 use cluster_types::response::CursorResponse;
 use cluster_types::sync::lock;
 use cluster_types::{BrokerResponse, ErrorCode};
@@ -17,6 +18,9 @@ pub const PAGE_ROWS: u64 = 10_000;
 
 /// How long results are kept, as Pinot's `pinot.broker.cursor.response.store.expiration`.
 const KEPT_FOR: Duration = Duration::from_secs(3600);
+
+/// What a result takes besides its rows.
+const RESPONSE_BYTES: usize = 2048;
 
 /// Why there is no page.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -36,6 +40,8 @@ struct Kept {
     cursor: CursorResponse,
     bytes: usize,
     until: Instant,
+    owner: Option<Principal>,
+    _share: Share,
 }
 
 /// All kept results. Any thread.
@@ -43,17 +49,23 @@ struct Kept {
 pub struct Cursors {
     address: SocketAddr,
     bytes_max: usize,
+    shares: Arc<FairShare>,
     /// By request id.
     kept: Mutex<BTreeMap<String, Arc<Kept>>>,
 }
 
 impl Cursors {
     pub fn new(address: SocketAddr, bytes_max: usize) -> Cursors {
-        Cursors { address, bytes_max, kept: Mutex::default() }
+        Cursors { address, bytes_max, shares: FairShare::new(bytes_max as u64), kept: Mutex::default() }
     }
 
     /// Keeps the rows of an answer and makes its first page of it. An answer without rows stays what it is.
     pub fn keep(&self, answer: Answer, page_rows: u64) -> Answer {
+        self.keep_for(None, answer, page_rows)
+    }
+
+    /// [`Cursors::keep`] within the user's share.
+    pub fn keep_for(&self, user: Option<&Principal>, answer: Answer, page_rows: u64) -> Answer {
         let Answer { rows: Some(rows), response, error: None } = answer else { return answer };
         let started = Instant::now();
         let bytes = rows.batches.iter().map(|batch| batch.get_array_memory_size()).sum();
@@ -68,20 +80,22 @@ impl Cursors {
             ..CursorResponse::default()
         };
         let id = response.request_id.clone();
-        let kept = Arc::new(Kept { rows, response, cursor, bytes, until: started + KEPT_FOR });
         let mut all = self.swept();
         let held: usize = all.values().map(|kept| kept.bytes).sum();
-        if held.saturating_add(bytes) > self.bytes_max {
+        let share = self.shares.try_take(user, (bytes + RESPONSE_BYTES) as u64);
+        let Some(share) = share.filter(|_| held.saturating_add(bytes) <= self.bytes_max) else {
+            let limit = if user.is_some() { ", and one user gets only a share" } else { "" };
             let message = format!(
-                "the rows take {bytes} bytes and cursors hold {held} of {} already; fetch without a cursor, or delete results \
-                 (DELETE /responseStore/{{id}})",
+                "the rows take {bytes} bytes and cursors hold {held} of {} already{limit}; fetch without a cursor, or delete \
+                 results (DELETE /responseStore/{{id}})",
                 self.bytes_max
             );
             let mut refused = Answer::error(ErrorCode::ServerResourceLimitExceeded, message);
             refused.response.request_id = id;
-            refused.response.broker_id.clone_from(&kept.response.broker_id);
+            refused.response.broker_id.clone_from(&response.broker_id);
             return refused;
-        }
+        };
+        let kept = Arc::new(Kept { rows, response, cursor, bytes, until: started + KEPT_FOR, owner: user.cloned(), _share: share });
         all.insert(id, kept.clone());
         drop(all);
         kept.page(0, page_rows)
@@ -114,6 +128,13 @@ impl Cursors {
 
     pub fn delete(&self, id: &str) -> Result<(), Error> {
         self.swept().remove(id).map(drop).ok_or_else(|| Error::Unknown(id.to_owned()))
+    }
+
+    /// Frees the results that their users can no longer fetch or delete, because their accounts have changed.
+    pub(crate) fn drop_orphans(&self, state: &cluster_catalog::State) {
+        // The state may be older than the login of a cursor's user.
+        let is_orphan = |user: &Principal| user.version() <= state.applied_index() && !user.is_unchanged(state);
+        lock(&self.kept).retain(|_, kept| !kept.owner.as_ref().is_some_and(is_orphan));
     }
 
     /// Lets go of what has been kept for its time.

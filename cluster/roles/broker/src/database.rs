@@ -83,6 +83,14 @@ impl TableCatalog for DatabaseCatalog {
         self.view.table_names().into_iter().filter(|name| contains(&self.database, name)).collect()
     }
 
+    fn row_filters(&self, table: &str) -> Vec<&str> {
+        self.view.row_filters(table)
+    }
+
+    fn row_filters_key(&self) -> &str {
+        self.view.row_filters_key()
+    }
+
     fn side_indexes(&self, table: &str) -> Vec<segfmt::side_index::SideIndexSpec> {
         self.view.side_indexes(table)
     }

@@ -19,7 +19,9 @@ pub mod encode;
 pub mod leaf_runner;
 mod leaf_service;
 mod local_scan;
+pub mod named_quotas;
 pub mod query;
+mod query_log;
 pub mod quota;
 mod replan;
 pub mod request;
@@ -31,11 +33,13 @@ pub mod system;
 pub mod time_boundary;
 pub mod transforms;
 pub mod turns;
+mod users;
 pub mod view;
 
 pub use access::TableFilter;
 pub use distributed::{ClusterLeaves, QueryId, RoutingSettings, RowFilter, ServerRoutingStats, TableRoute};
 pub use leaf_service::LeafService;
+pub use query_log::QueryLogFile;
 
 use crate::system::{Node, NodeFacts};
 use crate::view::View;
@@ -97,6 +101,10 @@ pub struct Broker {
     health_check: Option<Arc<dyn Fn() -> Option<String> + Send + Sync>>,
     health: Option<Arc<cluster_health::Health>>,
     quotas: Arc<quota::Quotas>,
+    named_quotas: Arc<named_quotas::NamedQuotas>,
+    users: Arc<users::Users>,
+    /// `None` without login, and for the node's own queries.
+    caller: Option<users::Caller>,
     metrics: Arc<Metrics>,
     /// Run what takes long, a query each.
     threads: tokio::runtime::Handle,
@@ -126,6 +134,9 @@ impl Broker {
         let node = Arc::new(Node { facts, running });
         let (turns, cpus) = (Turns::new(), shard::usable_cpus().into());
         Broker {
+            users: users::Users::new(&options, PLANNING_MAX),
+            caller: None,
+            named_quotas: Arc::new(named_quotas::NamedQuotas::new()),
             options,
             planner,
             dialect: Default::default(),
@@ -153,6 +164,11 @@ impl Broker {
     /// Makes queries wait for a catalog that is behind, and flags their results if it stays so.
     pub fn with_health(self, health: Arc<cluster_health::Health>) -> Broker {
         Broker { health: Some(health), ..self }
+    }
+
+    /// Also writes the query log to a file. The first call decides.
+    pub fn log_queries_to(&self, file: QueryLogFile) {
+        self.running().log.file.get_or_init(|| file);
     }
 
     pub fn node_problem(&self) -> Option<String> {

@@ -9,14 +9,16 @@ use super::running::Cancel;
 use super::slots::Slot;
 use super::statistics;
 use crate::database;
+use crate::query_log::Record;
 use crate::view::View;
-use crate::{distributed, replan};
+use crate::{access, distributed, replan};
+use cluster_auth::Share;
 use cluster_base::metrics::QueryOutcome;
 use cluster_sql::Description;
 use cluster_sql::explain::explain;
 use cluster_sql::operators;
 use cluster_sql::{
-    Begun, ExecuteContext, Explain, Planned, PlannerOptions, Profile, QueryResult, ResultColumn, SqlError, SqlRequest,
+    Begun, ExecuteContext, Explain, Plan, Planned, PlannerOptions, Profile, QueryResult, ResultColumn, SqlError, SqlRequest,
     TableCatalog, Unplanned,
 };
 use cluster_types::{BrokerResponse, Dialect, ErrorCode, QueryException};
@@ -60,6 +62,13 @@ struct QueryCancel {
     budget: std::sync::OnceLock<std::sync::Weak<shard::memory::Budget>>,
 }
 
+/// What is learnt of a query before it ends, also if it then fails.
+#[derive(Default)]
+struct Progress {
+    client_id: Option<String>,
+    plan: Option<Arc<Plan>>,
+}
+
 impl Cancel for QueryCancel {
     fn cancel(&self) {
         self.shards.cancel();
@@ -101,12 +110,13 @@ impl Broker {
     ) -> Answer {
         let started = Instant::now();
         let id = self.running().next_id();
-        let mut client_id = query.options.get("clientQueryId").map(str::to_owned);
+        let sql = query.sql.clone();
+        let mut progress = Progress { client_id: query.options.get("clientQueryId").map(str::to_owned), plan: None };
         let stale = match &self.health {
             Some(health) if !health.is_current() => Box::pin(health.catch_up()).await.err(),
             _ => None,
         };
-        let mut answer = match self.run((id, started), query, door, database, &mut client_id, description).await {
+        let mut answer = match self.run((id, started), query, door, database, &mut progress, description).await {
             Ok(answer) => answer,
             Err(error) => Answer::failed(error),
         };
@@ -116,7 +126,7 @@ impl Broker {
         let response = &mut answer.response;
         response.request_id = id.to_string();
         response.broker_id.clone_from(&self.options.id);
-        response.client_request_id = client_id;
+        response.client_request_id = progress.client_id;
         response.time_used_ms = millis(started.elapsed());
         if answer.error.is_none() {
             cluster_base::vitals::record_request(
@@ -129,7 +139,24 @@ impl Broker {
         if let Some(error) = &answer.error {
             tracing::debug!(query = id, correlation, code = error.code.code(), "query failed");
         }
+        self.running().log.add(self.record_of(id, started, &answer), &sql, progress.plan.as_deref());
         answer
+    }
+
+    fn record_of(&self, id: u64, started: Instant, Answer { response, error, .. }: &Answer) -> Record {
+        Record {
+            id,
+            time_ms: cluster_types::clock::now_ms(),
+            user: self.user().map(|user| user.username.as_str().into()),
+            account_id: self.user().map(|user| user.account_id().clone()),
+            query_hash: 0,
+            fingerprint: None,
+            duration_us: started.elapsed().as_micros() as u64,
+            scan_cpu_us: (response.offline_thread_cpu_time_ns + response.realtime_thread_cpu_time_ns) / 1000,
+            rows_scanned: response.num_docs_scanned,
+            rows_returned: response.num_rows_result_set,
+            error_code: error.as_ref().map(|error| error.code.code() as u64),
+        }
     }
 
     /// Answers a query that the node itself asks, outside quotas and query metrics. Nulls read as default values, and a
@@ -154,9 +181,10 @@ impl Broker {
         query: QueryRequest,
         door: Profile,
         database: Option<String>,
-        client_id: &mut Option<String>,
+        progress: &mut Progress,
         description: Option<&mut Option<Arc<Description>>>,
     ) -> Result<Answer, SqlError> {
+        self.admit_rate()?;
         let mut view = self.server.view();
         let (sql, trace) = (query.sql.clone(), query.trace);
         let again = view.cluster().is_some_and(|view| view.has_loading).then(|| (query.clone(), database.clone()));
@@ -170,15 +198,21 @@ impl Broker {
         if let Some(description) = description {
             *description = Some(self.planner.description(&planned.plan));
         }
-        if client_id.is_none() {
-            *client_id = planned.options.get("clientQueryId").map(str::to_owned);
+        progress.plan = Some(planned.plan.clone());
+        if progress.client_id.is_none() {
+            progress.client_id = planned.options.get("clientQueryId").map(str::to_owned);
+        }
+        if planned.explain.is_some() && access::is_filtered(&view, &planned.plan) {
+            let message = "permission denied: EXPLAIN shows statistics of rows that a row filter hides";
+            return Err(SqlError::new(ErrorCode::AccessDenied, message));
         }
         if planned.explain == Some(Explain::Plan) {
             let plan = cluster_sql::explain::explain_with_indexes(&planned, &*view, self.planner.registry())?;
             return Ok(complete(&planned, plan, Vec::new(), false));
         }
         self.quotas.admit(&view, &planned.plan)?;
-        let client_id = client_id.as_deref();
+        self.named_quotas.admit(view.state(), &planned, self.user().map_or("", |user| &user.username))?;
+        let client_id = progress.client_id.as_deref();
         match self.run_plan(id, (&sql, trace), client_id, &planned, &view, started).await {
             Err(error) if replan::may_help(&planned, &error) => {
                 let request = SqlRequest { sql: sql.clone(), options: planned.options, profile: door };
@@ -206,7 +240,7 @@ impl Broker {
             return Ok(None);
         }
         let (patience, cancel) = (LOADING_WAIT_MAX.min(self.timeout(planned)? / 2), Arc::new(QueryCancel::default()));
-        let _listed = self.running().register(id, planned.sql.clone(), planned.options.get("clientQueryId"), cancel.clone());
+        let _listed = self.register((id, planned.sql.clone()), planned.options.get("clientQueryId"), None, cancel.clone());
         loop {
             if tokio::time::timeout(LOADING_POLL, cancel.told.notified()).await.is_ok() {
                 return Err(SqlError::new(ErrorCode::QueryCancellation, "the query was cancelled"));
@@ -229,8 +263,8 @@ impl Broker {
     ) -> Result<Answer, SqlError> {
         let deadline = started + self.timeout(planned)?;
         let cancel = Arc::new(QueryCancel::default());
-        let guard = self.running().register(id, sql.clone(), client_id, cancel.clone());
-        let _slot = self.admit(deadline).await?;
+        let guard = self.register((id, sql.clone()), client_id, Some(&planned.plan), cancel.clone());
+        let _slot = self.admit(deadline, &cancel).await?;
 
         let analyze = planned.explain == Some(Explain::Analyze);
         let budget = self.budget(deadline, &cancel);
@@ -278,6 +312,9 @@ impl Broker {
         result.stats.thread_mem_allocated_bytes = result.stats.thread_mem_allocated_bytes.max(budget.most());
         let mut answer = complete(planned, result, leaves.take_unavailable(), trace);
         realtime.inspect(|stats| stats.fill(&mut answer.response));
+        if access::is_filtered(view, &planned.plan) {
+            access::hide_statistics(&mut answer.response);
+        }
         Ok(answer)
     }
 
@@ -335,11 +372,14 @@ impl Broker {
     ) -> Result<Planned, SqlError> {
         let catalog = database::catalog(view, unplanned.options());
         let timeout = unplanned.options().timeout_ms()?.map_or(self.options.timeout, Duration::from_millis);
+        let timeout = self.capped(timeout);
         let deadline = started + timeout.min(TIMEOUT_MAX);
         let cancel = Arc::new(QueryCancel::default());
         // Dropping it stops the planning thread.
-        let _listed = self.running().register(id, sql, unplanned.options().get("clientQueryId"), cancel.clone());
+        let _listed = self.register((id, sql), unplanned.options().get("clientQueryId"), None, cancel.clone());
         let planning = async {
+            // Before the turn, or other users' statements of this shape would wait in this user's queue.
+            let share = self.users.planners.take_one(self.user(), self.concurrency_max()).await;
             let work = unplanned.likeness;
             let turn = self.turns.take(work).await;
             let mut unplanned = match turn {
@@ -358,7 +398,7 @@ impl Broker {
             let cpus = self.cpus.clone();
             // Refused, it plans on the CPUs of the thread that asks.
             let settle = move || drop(shard::run_on(&cpus));
-            let planned = self.planner.plan_aside(unplanned, catalog, (permit, turn), settle).await;
+            let planned = self.planner.plan_aside(unplanned, catalog, (permit, turn, share), settle).await;
             self.trim_plan_cache();
             if !planned.as_ref().is_ok_and(|planned| planned.kept) {
                 self.turns.left_nothing(work);
@@ -380,10 +420,16 @@ impl Broker {
     }
 
     fn budget(&self, deadline: Instant, cancel: &QueryCancel) -> Arc<QueryBudget> {
-        Arc::new(
-            QueryBudget::new(self.options.query_memory_bytes, &self.options.spill)
-                .until(deadline, cancel.above.clone()),
-        )
+        let limit = self.options.query_memory_bytes.min(self.limits().memory_bytes());
+        let budget = QueryBudget::new(limit, &self.options.spill).until(deadline, cancel.above.clone());
+        if let Some(group) = self.memory_group() {
+            budget.shared().join(group);
+        }
+        Arc::new(budget)
+    }
+
+    fn concurrency_max(&self) -> u64 {
+        self.limits().max_concurrent_queries.map_or(u64::MAX, u64::from)
     }
 
     /// Plans also grow after they are cached, by the patterns that they compile. So a full node drops them all.
@@ -397,13 +443,26 @@ impl Broker {
         let asked = planned.options.timeout_ms()?;
         let of_tables = planned.plan.tables.iter().filter_map(|table| table.timeout_ms).min();
         let timeout = asked.or(of_tables).map_or(self.options.timeout, Duration::from_millis);
-        Ok(timeout.min(TIMEOUT_MAX))
+        Ok(self.capped(timeout).min(TIMEOUT_MAX))
+    }
+
+    /// [`Broker::wait_for_room`], unless the query is cancelled first.
+    async fn admit(&self, deadline: Instant, cancel: &QueryCancel) -> Result<(Slot, Share), SqlError> {
+        tokio::select! {
+            biased;
+            admitted = self.wait_for_room(deadline) => admitted,
+            () = cancel.told.notified() => Err(SqlError::new(ErrorCode::QueryCancellation, "the query was cancelled")),
+        }
     }
 
     /// Waits for a slot and for memory; what does not come before the deadline is Pinot's error 211.
-    async fn admit(&self, deadline: Instant) -> Result<Slot, SqlError> {
+    async fn wait_for_room(&self, deadline: Instant) -> Result<(Slot, Share), SqlError> {
         let full = |what: String| {
             SqlError::new(ErrorCode::ServerOutOfCapacity, format!("{what}; ask again later or raise timeoutMs"))
+        };
+        let share = self.users.slots.take_one(self.user(), self.concurrency_max());
+        let Ok(share) = tokio::time::timeout_at(deadline.into(), share).await else {
+            return Err(full("the user's share of the query slots is taken".to_owned()));
         };
         let Some(slot) = self.running().slot(deadline).await else {
             return Err(full(format!("{} queries run already, which is the most", self.running().limit())));
@@ -416,7 +475,7 @@ impl Broker {
             }
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        Ok(slot)
+        Ok((slot, share))
     }
 
     /// Whether a text can be planned; a table that is missing counts as a fault of the text.
@@ -465,10 +524,11 @@ impl Broker {
         work: impl FnOnce(&(dyn Fn() -> Result<(), SqlError> + Sync), &dyn MemoryBudget) -> T + Send + 'static,
     ) -> Result<T, SqlError> {
         let started = Instant::now();
-        let deadline = started + timeout.unwrap_or(self.options.timeout).min(TIMEOUT_MAX);
+        let deadline = started + self.capped(timeout.unwrap_or(self.options.timeout)).min(TIMEOUT_MAX);
         let cancel = Arc::new(QueryCancel::default());
-        let guard = self.running().register(self.running().next_id(), sql, None, cancel.clone());
-        let _slot = self.admit(deadline).await?;
+        self.admit_rate()?;
+        let guard = self.register((self.running().next_id(), sql), None, None, cancel.clone());
+        let _slot = self.admit(deadline, &cancel).await?;
         let budget = self.budget(deadline, &cancel);
         let stop = move || {
             if cancel.above.load(Ordering::Relaxed) {

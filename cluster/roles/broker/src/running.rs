@@ -1,6 +1,9 @@
 //! The queries that run now: listed, counted against the limit, and cancelled by id.
 
 use super::slots::{Slot, Slots};
+use crate::query_log::QueryLog;
+use cluster_auth::Principal;
+use cluster_sql::Plan;
 use cluster_types::sync::lock;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,11 +30,16 @@ pub struct RunningQueries {
     base: u64,
     queries: [Mutex<HashMap<u64, Entry>>; LISTS],
     slots: Arc<Slots>,
+    pub(crate) log: QueryLog,
 }
+
+/// A query's user, and its plan once it has one.
+pub(crate) type Owner = (Principal, Option<Arc<Plan>>);
 
 struct Entry {
     sql: Arc<str>,
     client_id: Option<String>,
+    owner: Option<Owner>,
     started: Instant,
     cancel: Arc<dyn Cancel>,
 }
@@ -53,6 +61,7 @@ impl RunningQueries {
             base,
             queries: Default::default(),
             slots: Slots::new(limit),
+            log: QueryLog::default(),
         })
     }
 
@@ -78,8 +87,19 @@ impl RunningQueries {
         client_id: Option<&str>,
         cancel: Arc<dyn Cancel>,
     ) -> Guard {
-        let entry =
-            Entry { sql, client_id: client_id.map(str::to_owned), started: Instant::now(), cancel: cancel.clone() };
+        self.register_for(id, sql, client_id, None, cancel)
+    }
+
+    pub(crate) fn register_for(
+        self: &Arc<Self>,
+        id: u64,
+        sql: Arc<str>,
+        client_id: Option<&str>,
+        owner: Option<Owner>,
+        cancel: Arc<dyn Cancel>,
+    ) -> Guard {
+        let client_id = client_id.map(str::to_owned);
+        let entry = Entry { sql, client_id, owner, started: Instant::now(), cancel: cancel.clone() };
         self.list_of(id).insert(id, entry);
         Guard { queries: self.clone(), id, cancel, done: false }
     }
@@ -96,6 +116,25 @@ impl RunningQueries {
         });
         listed.sort_by_key(|query| query.id);
         listed
+    }
+
+    /// `None` without login, and once the query has ended.
+    pub(crate) fn user_of(&self, id: u64) -> Option<Principal> {
+        Some(self.list_of(id).get(&id)?.owner.as_ref()?.0.clone())
+    }
+
+    /// Cancels the queries that `select` picks by their user, plan and client's id. False if there are none.
+    pub(crate) fn cancel_owned(&self, mut select: impl FnMut(&Principal, Option<&Plan>, Option<&str>) -> bool) -> bool {
+        let mut found = Vec::new();
+        self.each(|_, entry| {
+            if entry.owner.as_ref().is_some_and(|(user, plan)| select(user, plan.as_deref(), entry.client_id.as_deref())) {
+                found.push(entry.cancel.clone());
+            }
+        });
+        for cancel in &found {
+            cancel.cancel();
+        }
+        !found.is_empty()
     }
 
     /// `None` once the query has ended.

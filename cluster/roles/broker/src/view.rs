@@ -3,6 +3,7 @@
 use crate::column_summary::summarize;
 use crate::distributed::{ClusterView, RemoteRows};
 use crate::{TableFilter, system};
+use cluster_auth::Principal;
 use cluster_catalog::{State, Table};
 use cluster_leaf::metadata::ColumnStatistics;
 use cluster_sql::{ColumnFacts, ColumnSummary, SqlError, TableCatalog, TableInfo};
@@ -31,12 +32,16 @@ pub struct View {
     remote_rows: Option<Arc<RemoteRows>>,
     /// A table is readable if all of them accept it.
     filters: Vec<TableFilter>,
+    /// The account whose queries system tables show, if it is restricted.
+    account_id: Option<Arc<str>>,
+    /// Set if the user has row filters.
+    filtered_for: Option<Principal>,
 }
 
 impl View {
     pub fn empty(state: Arc<State>) -> View {
         let (tables, infos, named) = Default::default();
-        View { state, tables, infos, named, cluster: None, remote_rows: None, filters: Vec::new() }
+        View { state, tables, infos, named, cluster: None, remote_rows: None, filters: Vec::new(), account_id: None, filtered_for: None }
     }
 
     pub fn new(state: Arc<State>, tables: HashMap<TableIncarnation, Arc<ServedTable>>, before: &View) -> View {
@@ -80,10 +85,33 @@ impl View {
         self.remote_rows.as_deref()
     }
 
-    pub(crate) fn restricted(&self, filter: TableFilter) -> View {
+    pub(crate) fn restricted(&self, filter: TableFilter, account_id: Option<&str>) -> View {
         let mut view = self.clone();
         view.filters.push(filter);
+        view.account_id = account_id.map(Arc::from);
         view
+    }
+
+    pub(crate) fn with_row_filters(self, user: Option<&Principal>) -> View {
+        View { filtered_for: user.filter(|user| user.has_row_filters()).cloned().or(self.filtered_for), ..self }
+    }
+
+    pub(crate) fn has_row_filters(&self) -> bool {
+        self.filtered_for.is_some()
+    }
+
+    fn is_filtered(&self, table: &Table) -> bool {
+        self.filtered_for.as_ref().is_some_and(|user| !user.row_filters(&table.raw_name()).is_empty())
+    }
+
+    /// The readable tables that [`View::tables`] leaves out.
+    pub(crate) fn filtered_tables(&self) -> impl Iterator<Item = &Arc<Table>> {
+        let tables = self.tables.values().map(|served| served.table());
+        tables.filter(|table| self.is_filtered(table) && self.may_read(&table.raw_name()))
+    }
+
+    pub(crate) fn account_id(&self) -> Option<&str> {
+        self.account_id.as_deref()
     }
 
     pub(crate) fn is_restricted(&self) -> bool {
@@ -117,8 +145,10 @@ impl View {
             && self.tables.values().all(|table| table.unavailable().is_empty())
     }
 
+    /// The tables of which all rows may be read.
     pub fn tables(&self) -> impl Iterator<Item = &Arc<ServedTable>> {
-        self.tables.values().filter(|served| !self.is_restricted() || self.may_read(&served.table().raw_name()))
+        let is_open = |table: &Table| self.may_read(&table.raw_name()) && !self.is_filtered(table);
+        self.tables.values().filter(move |served| !self.is_restricted() || is_open(served.table()))
     }
 
     /// The tables as plans see them.
@@ -229,6 +259,15 @@ impl TableCatalog for View {
 
     fn feature_level(&self) -> u32 {
         self.state.feature_level()
+    }
+
+    fn row_filters(&self, table: &str) -> Vec<&str> {
+        let user = self.filtered_for.as_ref();
+        user.zip(self.named.get(table)).map(|(user, named)| user.row_filters(&named.raw_name)).unwrap_or_default()
+    }
+
+    fn row_filters_key(&self) -> &str {
+        self.filtered_for.as_ref().map_or("", Principal::row_filters_key)
     }
 
     /// Where both halves of a hybrid table have an index, the options of the offline half apply.

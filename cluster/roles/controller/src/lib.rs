@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod allowed_sources;
 pub mod assign;
 pub mod certificates;
 pub mod coordinator;

@@ -1,6 +1,8 @@
 //! Fetches the segment of a URI or metadata push.
 
+use crate::allowed_sources::AllowedSources;
 use crate::{Controller, Error, Result};
+use cluster_catalog::State;
 use cluster_ingest::locate;
 use std::path::Path;
 
@@ -14,14 +16,26 @@ pub fn allowed_prefixes<'a>(mut configs: impl Iterator<Item = (&'a str, &'a str)
     prefixes.filter(|prefix| !prefix.is_empty()).map(|prefix| format!("{prefix}/")).collect()
 }
 
+/// Whether an administrator has listed the place that `uri` names.
+pub fn is_listed(state: &State, uri: &str) -> bool {
+    let (uri, sources) = (normalized(uri), AllowedSources::of(state));
+    let is_url = ["http://", "https://"].iter().any(|scheme| uri.starts_with(scheme));
+    allowed_prefixes(state.configs()).iter().any(|prefix| is_below(&uri, prefix))
+        || if is_url { sources.allows_addresses(&uri) } else { sources.allows_path(&uri) }
+}
+
+/// Java writes `file:/x`.
+fn normalized(uri: &str) -> String {
+    let local = uri.strip_prefix("file:").map(|path| format!("file://{}", path.strip_prefix("//").unwrap_or(path)));
+    local.unwrap_or_else(|| uri.to_owned())
+}
+
 impl Controller {
     /// Copies at most `limit` bytes to `to`. Blocks.
     pub fn fetch_segment(&self, uri: &str, to: &Path, limit: u64) -> Result<()> {
-        // Java writes `file:/x`.
-        let local = uri.strip_prefix("file:").map(|path| format!("file://{}", path.strip_prefix("//").unwrap_or(path)));
-        let (uri, state) = (local.as_deref().unwrap_or(uri), self.state());
-        let is_allowed = allowed_prefixes(state.configs()).iter().any(|prefix| is_below(uri, prefix))
-            || (local.is_some() && crate::ingest::allows_local_files(state.configs()));
+        let (uri, state) = (&normalized(uri), self.state());
+        let is_allowed =
+            is_listed(&state, uri) || (uri.starts_with("file:") && crate::ingest::allows_local_files(state.configs()));
         if !is_allowed {
             return Err(Error::Forbidden(format!(
                 "`{}` is not below a prefix in the cluster config `{ALLOWED_PREFIXES}`; add one, or send the file itself",

@@ -16,6 +16,18 @@ const DROP_WINDOW_MS: u64 = 7 * 24 * 3600 * 1000;
 /// How long the files of a replaced segment are kept: longer than the longest query may read them.
 pub const REPLACE_WINDOW_MS: u64 = 15 * 60 * 1000;
 
+/// The schemas of the system tables.
+const RESERVED_DATABASES: [&str; 3] = ["system", "information_schema", "pg_catalog"];
+
+/// A new table there would replace a system table for every user.
+fn check_not_reserved(name: &TableName) -> Result<()> {
+    let database = name.database();
+    if RESERVED_DATABASES.iter().any(|reserved| database.eq_ignore_ascii_case(reserved)) {
+        return Err(Error::Invalid(format!("the database `{database}` is reserved for system tables; choose another")));
+    }
+    Ok(())
+}
+
 /// A config that has been checked against its schema.
 #[derive(Debug)]
 pub struct CheckedTable {
@@ -69,6 +81,9 @@ impl Controller {
     /// Checks a table config against `schema`, or against the schema in the catalog that it names.
     pub fn check_table(&self, config: TableConfig, schema: Option<&Schema>) -> Result<CheckedTable> {
         let name = config.name()?;
+        if self.state().table_by_name(&name.to_string()).is_none() {
+            check_not_reserved(&name)?;
+        }
         let config = self.with_dialect(config)?;
         let schema_name = match schema {
             Some(schema) => schema.name().to_owned(),

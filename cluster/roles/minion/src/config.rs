@@ -93,7 +93,21 @@ impl TaskConfig {
         TaskConfig(entries.map(|(key, value)| (key.clone(), text(value))).collect())
     }
 
+    /// Whether the task removes or merges values that queries can see.
+    pub fn discards_rows(&self, kind: TaskKind) -> bool {
+        let discards = |(key, value): (&String, &String)| match key.rsplit('.').next() {
+            Some("mergeType" | "collectorType") => !value.trim().eq_ignore_ascii_case("concat"),
+            name => matches!(name, Some("eraseDimensionValues" | "roundBucketTimePeriod")),
+        };
+        match kind {
+            TaskKind::Purge => true,
+            TaskKind::MergeRollup | TaskKind::RealtimeToOfflineSegments => self.0.iter().any(discards),
+            TaskKind::SegmentGenerationAndPush | TaskKind::UpsertCompaction | TaskKind::UpsertCompactMerge => false,
+        }
+    }
+
     pub(crate) fn get(&self, key: &str) -> Option<&str> {
+        cluster_types::source_keys::assert_classified(key);
         self.0.get(key).map(|value| value.trim()).filter(|value| !value.is_empty())
     }
 

@@ -145,6 +145,13 @@ const OTHER_CONFIGS: &[Setting] = &[
         "[Per table](../guides/tasks.md#common-settings)",
         "Turns all task schedules on or off",
     ],
+    [
+        "gamay.security.allowedSources",
+        "None",
+        "The [folders, S3 prefixes and hosts](../operate/security.md#what-a-config-may-do) that users' configs and pushes may name",
+    ],
+    ["databaseMaxQueriesPerSecond", "None", "The default [quota](../operate/security.md#quotas) of a database"],
+    ["applicationMaxQueriesPerSecond", "None", "The default [quota](../operate/security.md#quotas) of an application"],
     ["minion.allowNodeCredentials", "`false`", "Lets tasks read S3 with the node's own credentials"],
 ];
 
@@ -158,6 +165,7 @@ const QUERY_OPTIONS: &[Setting] = &[
     ],
     ["dialect", "The cluster's", "`gamay`, [`pinot`](dialect.md) or [`postgres`](postgres.md)"],
     ["database", "`default`", "The [database](../guides/databases.md) of unqualified table names"],
+    ["applicationName", "", "The application whose [quota](../operate/security.md#quotas) the query counts against"],
     ["timeZone", "`UTC`", "The time zone for parsing and formatting TIMESTAMP values"],
     [
         "nowIsTimestamp",

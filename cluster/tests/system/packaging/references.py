@@ -52,7 +52,7 @@ def test_environment_variables_are_listed():
 
 
 def test_cluster_configs_are_listed():
-    key = r'"((?:gamay|pinot|controller|minion)\.[\w.]+)"'
+    key = r'"((?:gamay|pinot|controller|minion)\.[\w.]+|\w+MaxQueriesPerSecond)"'
     assert_same(in_sources(key, ("cluster/roles", "cluster/common")), listed_settings("Cluster configs"))
 
 

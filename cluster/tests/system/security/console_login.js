@@ -24,6 +24,13 @@ async function check(page) {
   assert.equal(await page.getByText("payroll").count(), 0);
   await picture("logged-in");
 
+  await page.goto(`${CONTROLLER}/#/activity`);
+  await page.getByRole("cell", { name: "SELECT page FROM visits WHERE n = ?" }).waitFor();
+  assert.equal(await page.getByText("payroll").count(), 0);
+  await picture("activity");
+  await page.evaluate(axe.source);
+  assert.deepEqual((await page.evaluate("axe.run()")).violations.map((violation) => violation.id), []);
+
   // The form returns by itself when the session ends.
   await page.context().clearCookies();
   await logIn(PASSWORD);

@@ -43,8 +43,10 @@ READ_ONLY = {
     "/responseStore/{requestId}",
     "/clientQuery/{clientQueryId}",
     "/auth/session",
+    "/auth/password",
 }
 ADMIN_READS = {
+    "/connections",
     "/users",
     "/users/{username}",
     "/tokens",
@@ -126,7 +128,8 @@ def test_every_route(args):
                     reply = call(other_database, "payroll", {"Database": "empty"})
                     assert not PRIVATE.search(reply.text.replace("empty.payroll", "")), (path, reply)
                     assert reply.status == call(other_database, "absent", {"Database": "empty"}).status, (path, reply)
-        assert node.call(node.admin, "GET", "/audit").ok() == changes
+        entries = node.call(node.admin, "GET", "/audit").ok()["entries"]
+        assert [entry for entry in entries if entry["request"] != "PUT /auth/password"] == changes["entries"]
         assert node.call(READER, "GET", "/tables").ok() == {"tables": ["visits"]}
         assert [node.call(who, "HEAD", "/tables").status for who in (None, READER)] == [401, 200]
         assert [node.call(who, "GET", "/nothing").status for who in (None, READER)] == [401, 404]

@@ -8,7 +8,7 @@ import struct
 import subprocess
 from pathlib import Path
 
-from system.security.secure_node import PASSWORD, sample_node
+from system.security.secure_node import PASSWORD, basic, sample_node
 
 
 @contextlib.contextmanager
@@ -131,6 +131,8 @@ def test_console_login(args):
         node.call(None, "DELETE", "/auth/session", headers={"Cookie": cookie}).ok()
         assert node.call(*query, headers={"Cookie": cookie}).status == 401
 
+        node.sql(basic("reader"), "SELECT page FROM visits WHERE n = 2")
+        node.sql(node.admin, "SELECT salary FROM payroll")
         env = {
             **os.environ,
             "NODE_PATH": os.path.join(args.node_modules, "node_modules"),

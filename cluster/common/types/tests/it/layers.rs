@@ -35,7 +35,7 @@ const SQL: Layers = &[
     &["optimizer"],
     &["execution", "decorrelation"],
     &["distributed"],
-    &["above", "cached_plan"],
+    &["above", "cached_plan", "row_filters"],
     &["planner"],
 ];
 

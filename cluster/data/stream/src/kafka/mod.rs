@@ -9,7 +9,7 @@ mod oauth;
 mod pool;
 mod prefetch;
 mod reader;
-mod settings;
+pub(crate) mod settings;
 #[cfg(test)]
 mod tests;
 

@@ -1,5 +1,6 @@
 //! Translates the properties of Kafka's Java client to librdkafka's.
 
+use cluster_types::source_keys::{KeyClass, classify};
 use cluster_types::stream_config::{KafkaConfig, Properties};
 use rdkafka::ClientConfig;
 
@@ -71,6 +72,12 @@ pub(super) fn client_config(kafka: &KafkaConfig) -> Result<ClientConfig> {
 
 pub(super) fn uses_sasl(kafka: &KafkaConfig) -> bool {
     kafka.client.get("security.protocol").is_some_and(|name| name.to_ascii_uppercase().starts_with("SASL"))
+}
+
+/// The files that the options of a `sasl.jaas.config` name.
+pub fn jaas_key_files(text: &str) -> Vec<String> {
+    let options = jaas_options(text).0.into_iter();
+    options.filter(|(key, _)| classify(key) == Some(KeyClass::KeyFile)).map(|(_, path)| path).collect()
 }
 
 /// Reads the options of `Module required name="value" other=value;`.

@@ -1,5 +1,6 @@
 //! Records requests in the audit log, and serves `/audit`.
 
+use super::authorize::Scope;
 use super::caller::{self, Port};
 use crate::ApiError;
 use crate::extract::Query;
@@ -36,10 +37,15 @@ fn entry(user: &Principal, head: &Parts, names: &[String]) -> Entry {
 }
 
 /// The change must not run if this fails.
-pub(super) async fn begin(port: &Port, user: &Principal, head: &Parts, names: &[String]) -> Result<Entry, ApiError> {
-    let entry = entry(user, head, names);
+pub(super) async fn begin(port: &Port, user: &Principal, head: &Parts, scope: Scope) -> Result<Entry, ApiError> {
+    let entry = entry(user, head, &scope.names).changing(scope.changed);
     save(port, entry.clone()).await?;
     Ok(entry)
+}
+
+/// Records that an administrator reads secrets. Without a quorum it is only logged, so that a backup still works.
+pub(super) async fn secrets_read(port: &Port, user: &Principal, head: &Parts, status: StatusCode) {
+    finish(port, entry(user, head, &[]), status, Some(Subject("secrets shown".to_owned()))).await;
 }
 
 pub(super) async fn finish(port: &Port, mut entry: Entry, status: StatusCode, subject: Option<Subject>) {

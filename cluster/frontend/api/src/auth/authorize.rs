@@ -2,7 +2,7 @@
 
 use super::caller::Port;
 use super::policy::{Access, Route};
-use super::{documents, pushes};
+use super::{documents, jobs, pushes};
 use crate::ApiError;
 use crate::parameters::in_database;
 use axum::body::Body;
@@ -15,23 +15,37 @@ use cluster_auth::audit::Entry;
 use cluster_catalog::{PushMode, State};
 use cluster_types::TableName;
 
-/// Returns the names of the tables or settings that the request is about.
+/// What a request is about, for the audit log.
+#[derive(Default)]
+pub(super) struct Scope {
+    /// Of tables or cluster configs.
+    pub names: Vec<String>,
+    /// The keys of a table config that change.
+    pub changed: Vec<String>,
+}
+
 pub(super) async fn check(
     port: &Port,
     user: &Principal,
     route: Route<'_>,
     head: &mut Parts,
     body: &mut Body,
-) -> Result<Vec<String>, ApiError> {
+) -> Result<Scope, ApiError> {
     let mut names = Vec::new();
     match route.access() {
-        Access::Public | Access::AnyUser | Access::Sql | Access::Listing(_) => {}
+        Access::Public | Access::AnyUser | Access::Sql | Access::Listing(_) | Access::Jobs => {}
+        Access::Job => {
+            let id = path_parameter(head, &["jobId", "taskName"]).await?.unwrap_or_default();
+            if !jobs::may_follow(user, &port.app.controller.state(), &id) {
+                return Err(denied(user, "READ on the tables of the job, if it exists"));
+            }
+        }
         Access::ReadAll => require_on_all(user, Read)?,
         Access::Admin if !user.is_admin() => return Err(denied(user, "to be an administrator")),
         Access::Admin => {
             if let Some(document) = documents::read(&port.app, route, head, body).await? {
                 names.clone_from(&document.names);
-                *body = document.with_secrets(&port.app.controller.state())?;
+                *body = document.admit(user, &port.app.controller.state(), true)?.body;
             }
         }
         Access::Cursor => {
@@ -68,7 +82,7 @@ pub(super) async fn check(
             }
         }
     }
-    Ok(names)
+    Ok(Scope { names, changed: Vec::new() })
 }
 
 async fn check_table(
@@ -78,12 +92,12 @@ async fn check_table(
     route: Route<'_>,
     head: &mut Parts,
     body: &mut Body,
-) -> Result<Vec<String>, ApiError> {
+) -> Result<Scope, ApiError> {
     if !user.has(permission) {
         return Err(denied(user, &format!("the permission {permission}")));
     }
     let mut names = Vec::new();
-    if let Some(name) = path_parameter(head, &["tableName", "schemaName"]).await? {
+    if let Some(name) = path_parameter(head, &["tableName", "tableNameWithType", "schemaName"]).await? {
         names.push(in_database(&name, &head.headers)?);
     }
     let document = documents::read(&port.app, route, head, body).await?;
@@ -99,17 +113,26 @@ async fn check_table(
     }
     let state = port.app.controller.state();
     names.iter().try_for_each(|name| require(user, permission, &state, name))?;
-    if let Some(document) = document {
-        // Replacing a schema changes every table that uses it, and POST replaces too.
-        if let Some(schema) = document.replaced_schema(&state).filter(|_| permission != Read)
-            && !state.tables().filter(|table| table.schema == schema).all(|table| user.may(Update, &table.raw_name()))
-        {
-            return Err(denied(user, &format!("UPDATE on every table that uses schema `{schema}`")));
-        }
-        // A validation error could repeat a restored secret.
-        *body = if permission == Read { document.text.into() } else { document.with_secrets(&state)? };
+    if let Some(name) = names.iter().find(|name| !route.ignores_rows() && has_row_filter(user, name)) {
+        return Err(denied(user, &format!("READ on table `{name}` without a row filter")));
     }
-    Ok(names)
+    let Some(document) = document else { return Ok(Scope { names, changed: Vec::new() }) };
+    // Replacing a schema changes every table that uses it, and POST replaces too.
+    if let Some((schema, discards_values)) = document.replaced_schema(&state).filter(|_| permission != Read) {
+        for needed in [Update].into_iter().chain(discards_values.then_some(Delete)) {
+            if !state.tables().filter(|table| table.schema == schema).all(|table| user.may(needed, &table.raw_name())) {
+                return Err(denied(user, &format!("{needed} on every table that uses schema `{schema}`")));
+            }
+        }
+    }
+    let user = user.clone();
+    let admitted = port.app.control(move |_| document.admit(&user, &state, permission != Read)).await?;
+    *body = admitted.body;
+    Ok(Scope { names, changed: admitted.changed })
+}
+
+fn has_row_filter(user: &Principal, name: &str) -> bool {
+    TableName::parse(name).is_ok_and(|name| !user.row_filters(&name.raw()).is_empty())
 }
 
 pub(super) async fn path_parameter(head: &mut Parts, keys: &[&str]) -> Result<Option<String>, ApiError> {
@@ -130,8 +153,21 @@ pub(super) fn require(user: &Principal, permission: Permission, state: &State, n
 pub(crate) fn authorize_delete(head: &Parts, table: &str) -> Result<Option<Entry>, ApiError> {
     let Ok(caller) = super::caller::current() else { return Ok(None) };
     let user = caller.principal.ok_or(cluster_auth::Error::NoCredentials)?;
-    require(&user, Delete, &caller.port.app.controller.state(), table)?;
-    Ok(Some(Entry::new(&user, super::audit::client(&head.extensions), &format!("DELETE FROM {table}"), table)))
+    require(&user, Delete, &caller.port.app.controller.state(), table)
+        .inspect_err(|_| log_refused_delete(head, table))?;
+    Ok(Some(delete_entry(&user, head, table)))
+}
+
+pub(crate) fn log_refused_delete(head: &Parts, table: &str) {
+    if let Some(user) = super::caller::principal() {
+        let mut entry = delete_entry(&user, head, table);
+        entry.finish(StatusCode::FORBIDDEN.as_u16(), None);
+        entry.log();
+    }
+}
+
+fn delete_entry(user: &Principal, head: &Parts, table: &str) -> Entry {
+    Entry::new(user, super::audit::client(&head.extensions), &format!("DELETE FROM {table}"), table)
 }
 
 fn require_load(user: &Principal, state: &State, name: &str, replaces_all: bool) -> Result<(), ApiError> {

@@ -2,14 +2,13 @@
 
 use crate::{ApiError, AppState};
 use axum::http::{HeaderMap, StatusCode, header};
-use cluster_auth::{Authenticator, Component, Error, Principal};
+use cluster_auth::{Authenticator, Component, Error, FairShare, Principal};
 use cluster_base::rpc::Link;
 use cluster_broker::Broker;
 use cluster_broker::answer::Answer;
 use cluster_types::sync::lock;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard};
-use tokio::sync::oneshot;
+use std::sync::{Arc, Mutex};
 
 tokio::task_local! {
     /// Unset if login is off. Not an extractor, because the signatures of the query handlers are public.
@@ -31,24 +30,11 @@ pub(super) struct Port {
     pub component: Component,
     /// By request id: the [`Principal::version`] of the owner.
     pub cursor_owners: Mutex<HashMap<String, u64>>,
-    /// At most one for each connection.
-    pub running: Mutex<Vec<Running>>,
-}
-
-/// A query that its user may cancel.
-pub(super) struct Running {
-    pub account: String,
-    pub client_id: String,
-    pub cancel: oneshot::Sender<()>,
+    /// Requests in progress. Idle connections are closed to make room, and these are not.
+    pub requests: Arc<FairShare>,
 }
 
 impl Port {
-    pub(super) fn running(&self) -> MutexGuard<'_, Vec<Running>> {
-        let mut running = lock(&self.running);
-        running.retain(|query| !query.cancel.is_closed());
-        running
-    }
-
     /// Browsers share cookies between the ports of a host.
     pub(super) fn cookie_name(&self) -> String {
         format!("__Host-gamay-{}", self.app.controller_address.port())
@@ -70,13 +56,18 @@ pub(super) fn current() -> Result<Caller, ApiError> {
     CALLER.try_with(Caller::clone).map_err(|_| ApiError::not_found(off))
 }
 
-/// The broker, limited to the tables that the caller may read.
+/// `None` if login is off.
+pub(super) fn principal() -> Option<Principal> {
+    CALLER.try_with(|caller| caller.principal.clone()).ok().flatten()
+}
+
+/// The broker, with the permissions and limits of the caller.
 pub(crate) fn broker(app: &AppState) -> Arc<Broker> {
-    let readable = CALLER.try_with(|caller| match &caller.principal {
-        Some(principal) => principal.readable_tables(),
-        None => Some(Arc::new(|_: &str| false) as _),
+    let of_caller = CALLER.try_with(|caller| match &caller.principal {
+        Some(principal) => app.broker.for_user(principal),
+        None => app.broker.restricted(Arc::new(|_: &str| false)),
     });
-    readable.ok().flatten().map_or_else(|| app.broker.clone(), |readable| app.broker.restricted(readable))
+    of_caller.unwrap_or_else(|_| app.broker.clone())
 }
 
 /// Makes the caller the owner of the cursor that `first_page` belongs to.

@@ -1,25 +1,33 @@
-//! Reads a schema or config ahead of its handler, to learn what it names and to restore masked secrets.
+//! Reads a schema or config ahead of its handler, to learn what it names and needs, and to restore masked secrets.
 
 use super::policy::{Document, Route};
+use super::{connections, rights};
 use crate::{ApiError, AppState, database, receive};
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, header};
-use cluster_auth::redact;
+use cluster_auth::{Principal, redact};
 use cluster_catalog::State;
 use cluster_types::{Schema, TableConfig};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 pub(super) struct Received {
     /// Of tables and schemas, or the keys of a cluster config.
     pub names: Vec<String>,
     kind: Document,
-    pub text: String,
+    text: String,
     value: Value,
     schema: Option<Schema>,
-    /// The offline or only table, then the real-time half.
-    tables: [Option<String>; 2],
+    /// The JSON pointer of each table config, and the table's name with its type.
+    tables: Vec<(&'static str, String)>,
+}
+
+/// A document that its user may send.
+pub(super) struct Admitted {
+    pub body: Body,
+    /// The keys in which its table configs differ from the stored ones.
+    pub changed: Vec<String>,
 }
 
 fn bad(error: impl ToString) -> ApiError {
@@ -44,53 +52,94 @@ pub(super) async fn read(
     head.headers.remove(header::CONTENT_LENGTH);
 
     let value: Value = serde_json::from_str(&text).map_err(|error| bad(format!("the body is not JSON: {error}")))?;
-    let part = |key: &str| Some(&value[key]).filter(|part| !part.is_null()).map(Value::to_string);
+    let part = |pointer: &str| match pointer {
+        "" => Some(text.clone()),
+        _ => value.pointer(pointer).filter(|part| !part.is_null()).map(Value::to_string),
+    };
     let mut names = Vec::new();
-    let (schema, configs) = match kind {
-        Document::Schema => (Some(text.clone()), [None, None]),
-        Document::Table => (None, [Some(text.clone()), None]),
-        Document::SchemaAndTable => (part("schema"), [part("offline"), part("realtime")]),
+    let (schema, pointers): (_, &[&'static str]) = match kind {
+        Document::Schema => (part(""), &[]),
+        Document::Table => (None, &[""]),
+        Document::SchemaAndTable => (part("/schema"), &["/offline", "/realtime"]),
         Document::ClusterConfig => {
             names.extend(value.as_object().into_iter().flat_map(|settings| settings.keys().cloned()));
-            (None, [None, None])
+            (None, &[])
         }
     };
     let schema = schema.map(|schema| Schema::from_json(&schema)).transpose().map_err(bad)?;
     names.extend(schema.iter().map(|schema| schema.name().to_owned()));
-    let mut tables = [None, None];
-    for (table, config) in tables.iter_mut().zip(configs) {
-        let Some(config) = config else { continue };
+    let mut tables = Vec::new();
+    for pointer in pointers {
+        let Some(config) = part(pointer) else { continue };
         let config = TableConfig::from_json(&config).map_err(bad)?;
         let name = config.name().map_err(bad)?;
         names.extend([name.raw(), config.schema_name().map_err(bad)?]);
-        *table = Some(name.to_string());
+        tables.push((*pointer, name.to_string()));
     }
     Ok(Some(Received { names, kind, text, value, schema, tables }))
 }
 
 impl Received {
-    /// The name of the stored schema that this document would change.
-    pub(super) fn replaced_schema(&self, state: &State) -> Option<&str> {
+    /// The name of the stored schema that this document would change, and whether columns would lose values.
+    pub(super) fn replaced_schema(&self, state: &State) -> Option<(&str, bool)> {
         let schema = self.schema.as_ref()?;
-        (state.schema(schema.name())?.document() != schema.to_json()).then(|| schema.name())
+        let stored = state.schema(schema.name()).filter(|stored| stored.document() != schema.to_json())?;
+        Some((schema.name(), stored.schema().map_or(true, |old| rights::discards_values(old, schema))))
     }
 
-    /// The body for the handler.
-    pub(super) fn with_secrets(mut self, state: &State) -> Result<Body, ApiError> {
-        let [table, realtime]: [Value; 2] = self.tables.map(|name| {
-            let table = name.and_then(|name| state.table_by_name(&name));
-            table.and_then(|table| serde_json::from_str(table.document()).ok()).unwrap_or_default()
-        });
-        let (config, stored) = match self.kind {
-            Document::Schema => (None, Value::Null),
-            Document::Table => (Some(&mut self.value), table),
-            Document::SchemaAndTable => (self.value.get_mut("offline"), table),
-            Document::ClusterConfig => (Some(&mut self.value), state.configs().collect()),
-        };
-        let mut restored = config.map_or(Ok(false), |config| redact::restore("", config, &stored))?;
-        if let Some(config) = self.value.get_mut("realtime").filter(|_| self.kind == Document::SchemaAndTable) {
-            restored |= redact::restore("", config, &realtime)?;
+    /// Checks what the table configs need. Without `with_secrets` the handler gets masks, because an error could repeat
+    /// a secret. Looks at files, so it may block.
+    pub(super) fn admit(mut self, user: &Principal, state: &State, with_secrets: bool) -> Result<Admitted, ApiError> {
+        let (mut is_edited, mut changed) = (false, Vec::new());
+        if self.kind == Document::ClusterConfig {
+            is_edited = redact::restore("", &mut self.value, &state.configs().collect())?;
         }
-        Ok(if restored { self.value.to_string() } else { self.text }.into())
+        for (pointer, name) in &self.tables {
+            let Some(sent) = self.value.pointer_mut(pointer) else { continue };
+            let stored = state.table_by_name(name).and_then(|table| serde_json::from_str(table.document()).ok());
+            let stored: Value = stored.unwrap_or_default();
+            let is_expanded = connections::expand(sent, &stored, state, user.is_admin())?;
+            let mut complete = sent.clone();
+            match redact::restore("", &mut complete, &stored) {
+                Ok(true) => rights::check_masks(user, sent, &complete, &stored)?,
+                Ok(false) => {}
+                Err(error) if with_secrets => return Err(error.into()),
+                Err(_) => complete.clone_from(sent),
+            }
+            let config = TableConfig::from_json(&complete.to_string()).map_err(bad)?;
+            rights::check_config(user, state, &config)?;
+            if !stored.is_null() {
+                differences("", &stored, &json!(config), &mut changed);
+            }
+            is_edited |= is_expanded || complete != *sent;
+            if with_secrets {
+                *sent = complete;
+            } else if is_expanded {
+                redact::mask("", sent);
+            }
+        }
+        // The text of a user's document could hold a key twice, and mean something else to the handler.
+        let is_checked = !self.tables.is_empty() && !user.is_admin();
+        Ok(Admitted { body: if is_edited || is_checked { self.value.to_string() } else { self.text }.into(), changed })
+    }
+}
+
+/// The JSON parser limits the depth of this recursion.
+fn differences(path: &str, old: &Value, new: &Value, found: &mut Vec<String>) {
+    let join = |key: &str| if path.is_empty() { key.to_owned() } else { format!("{path}.{key}") };
+    match (old, new) {
+        _ if old == new => {}
+        (Value::Object(_) | Value::Null, Value::Object(_) | Value::Null) => {
+            let keys = [old, new].into_iter().filter_map(Value::as_object).flat_map(|fields| fields.keys());
+            for key in keys.collect::<std::collections::BTreeSet<_>>() {
+                differences(&join(key), &old[key], &new[key], found);
+            }
+        }
+        (Value::Array(old), Value::Array(new)) if old.len() == new.len() => {
+            for (at, (old, new)) in old.iter().zip(new).enumerate() {
+                differences(&join(&at.to_string()), old, new, found);
+            }
+        }
+        _ => found.push(path.to_owned()),
     }
 }

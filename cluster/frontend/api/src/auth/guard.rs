@@ -3,7 +3,7 @@
 use super::caller::{CALLER, Caller, Port};
 use super::policy::{Access, Route};
 use super::responses::Filter;
-use super::{audit, authorize, own_queries, pushes};
+use super::{audit, authorize, pushes};
 use crate::{ApiError, AppState, receive};
 use axum::Router;
 use axum::body::Body;
@@ -12,7 +12,8 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
-use cluster_auth::{Authenticator, Component, Error, Principal};
+use cluster_auth::{Authenticator, Component, Error, FairShare, Principal};
+use cluster_base::net::serve::Limits;
 use cluster_base::rpc::Link;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,8 +29,20 @@ pub fn protect(
     link: Arc<dyn Link>,
     component: Component,
 ) -> Router {
-    let port =
-        Port { app, authenticator, link, component, cursor_owners: Default::default(), running: Default::default() };
+    protect_within(router, app, authenticator, link, component, Limits::default())
+}
+
+/// [`protect`] for a port with these limits, which its users share.
+pub fn protect_within(
+    router: Router,
+    app: AppState,
+    authenticator: Arc<Authenticator>,
+    link: Arc<dyn Link>,
+    component: Component,
+    limits: Limits,
+) -> Router {
+    let requests = FairShare::new(limits.connections as u64);
+    let port = Port { app, authenticator, link, component, cursor_owners: Default::default(), requests };
     if component == Component::Controller {
         pushes::serve(&port);
     }
@@ -47,20 +60,27 @@ async fn guard(State(port): State<Arc<Port>>, request: Request, next: Next) -> R
         Err(_) if route.access() == Access::Public => None,
         Err(error) => {
             if matches!(error, Error::BadCredentials) {
-                tracing::warn!(client = ?audit::client(&head.extensions), "HTTP login failed");
+                let header = head.headers.get(header::AUTHORIZATION).map(HeaderValue::as_bytes);
+                let user = port.authenticator.known_name_in(header);
+                tracing::warn!(client = ?audit::client(&head.extensions), user, "HTTP login failed");
             }
             return Ok(refuse(error.into(), head, body).await);
         }
     };
-    let mut entry = None;
+    let (mut entry, mut _share) = (None, None);
     // Without a path the fallback answers 404.
     if let Some(principal) = principal.as_ref().filter(|_| path.is_some()) {
         if !principal.is_admin() && route.cancels_by_client_id(head.uri.query()) {
             let id = authorize::path_parameter(&mut head, &["clientQueryId", "id"]).await?.unwrap_or_default();
-            return Ok(own_queries::cancel(&port, principal, &id).into_response());
+            return cancel_own_query(&port, principal, &id).map(IntoResponse::into_response);
+        }
+        _share = port.requests.try_take(Some(principal), 1);
+        if _share.is_none() {
+            let message = format!("user `{}` has too many requests in progress; retry later", principal.username);
+            return Ok(refuse(ApiError::new(StatusCode::TOO_MANY_REQUESTS, message), head, body).await);
         }
         let admitted = match authorize::check(&port, principal, route, &mut head, &mut body).await {
-            Ok(names) if route.is_change() => audit::begin(&port, principal, &head, &names).await.map(Some),
+            Ok(scope) if route.is_change() => audit::begin(&port, principal, &head, scope).await.map(Some),
             checked => checked.map(|_| None),
         };
         entry = match admitted {
@@ -75,13 +95,24 @@ async fn guard(State(port): State<Arc<Port>>, request: Request, next: Next) -> R
     }
     let caller = Caller { port, principal };
     let filter = Filter::prepare(&caller, route, &mut head);
+    let secrets_request = filter.shows_secrets().then(|| head.clone());
     let response = CALLER.scope(caller.clone(), next.run(Request::from_parts(head, body))).await;
     if let Some(entry) = entry {
         audit::finish(&caller.port, entry, response.status(), response.extensions().get().cloned()).await;
     }
+    if let Some((head, user)) = secrets_request.zip(caller.principal.as_ref()) {
+        audit::secrets_read(&caller.port, user, &head, response.status()).await;
+    }
     let mut response = filter.apply(response).await?;
     response.headers_mut().entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
     Ok(response)
+}
+
+fn cancel_own_query(port: &Port, user: &Principal, client_id: &str) -> Result<String, ApiError> {
+    if !port.app.broker.for_user(user).cancel_own_query(client_id) {
+        return Err(ApiError::not_found(format!("no query of yours with client id {client_id} runs on this node")));
+    }
+    Ok(format!("Cancelled client query: {client_id}"))
 }
 
 async fn authenticate(port: &Port, headers: &HeaderMap) -> Result<Principal, Error> {

@@ -69,7 +69,9 @@ pub(super) async fn log_in(request: Request) -> Result<impl IntoResponse, ApiErr
         return Err(ApiError::bad_request("send a JSON object with the strings `username` and `password`"));
     };
     let user = port.authenticator.password(port.component, &login.username, &login.password).await;
-    let user = user.inspect_err(|_| tracing::warn!(?client, "console login failed"))?;
+    let user = user.inspect_err(|_| {
+        tracing::warn!(?client, user = port.authenticator.known_name(&login.username), "console login failed");
+    })?;
     let body = Json(json!({"user": *user}));
     let cookie = format!("{}={}; {COOKIE_ATTRIBUTES}", port.cookie_name(), port.authenticator.open_session(user));
     Ok(([(header::SET_COOKIE, cookie)], body))

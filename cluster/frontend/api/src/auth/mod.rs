@@ -6,20 +6,23 @@
 mod audit;
 mod authorize;
 mod caller;
+mod connections;
 mod documents;
 mod guard;
+mod jobs;
 mod login;
-mod own_queries;
 mod policy;
 mod pushes;
 mod responses;
+mod rights;
 mod users;
 
-pub(crate) use authorize::authorize_delete;
+pub(crate) use authorize::{authorize_delete, log_refused_delete};
 pub(crate) use caller::{broker, claim_cursor};
-pub use guard::protect;
-pub(crate) use own_queries::answer;
+pub(crate) use connections::in_effect as connections_in_effect;
+pub use guard::{protect, protect_within};
 pub(crate) use policy::Change;
+pub(crate) use rights::check_push_source;
 
 use crate::AppState;
 use utoipa_axum::router::OpenApiRouter;
@@ -33,6 +36,9 @@ pub(crate) fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(login::log_in, login::log_out))
         .routes(routes!(users::list, users::create))
         .routes(routes!(users::get, users::update, users::delete))
+        .routes(routes!(users::change_own_password))
+        .routes(routes!(connections::list))
+        .routes(routes!(connections::put, connections::delete))
         .routes(routes!(users::list_tokens, users::create_token))
         .routes(routes!(users::revoke_token))
         .routes(routes!(audit::list))

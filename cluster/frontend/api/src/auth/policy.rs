@@ -12,6 +12,10 @@ pub(super) enum Access {
     Listing(&'static str),
     /// The user who ran the query.
     Cursor,
+    /// READ on the tables of the job that the path names.
+    Job,
+    /// Any user; the list keeps only the jobs of readable tables.
+    Jobs,
     /// READ on all tables, because the response may name any.
     ReadAll,
     /// This permission on the table or schema that the path and the body name.
@@ -48,6 +52,7 @@ impl Route<'_> {
             ("POST", "/tableConfigs/tune") => Access::Table(Read),
             ("GET", path) => read_access(path),
             ("POST" | "DELETE", "/auth/session") => Access::Public,
+            ("PUT", "/auth/password") => Access::AnyUser,
             ("DELETE", "/responseStore/{requestId}") => Access::Cursor,
 
             ("POST", "/schemas/validate" | "/tables/validate" | "/tableConfigs/validate") => Access::Table(Read),
@@ -85,6 +90,14 @@ impl Route<'_> {
     pub(super) fn cancels_by_client_id(self, query: Option<&str>) -> bool {
         self.method == "DELETE"
             && matches!((self.path, query), ("/clientQuery/{clientQueryId}", _) | ("/query/{id}", Some("client=true")))
+    }
+
+    /// Whether a route about a table tells nothing of its rows, so that a user with a row filter may call it.
+    pub(super) fn ignores_rows(self) -> bool {
+        let about_table = self.path.strip_prefix("/tables/{tableName}");
+        document_at(self.path).is_some()
+            || self.path.ends_with("/brokers/tables/{tableName}")
+            || matches!(about_table, Some("/schema" | "/state" | "/instances" | "/livebrokers" | "/unusedSettings"))
     }
 
     pub(super) fn document(self) -> Option<Document> {
@@ -163,14 +176,19 @@ fn read_access(path: &str) -> Access {
         "/schemas" | "/tableConfigs" | "/tables/livebrokers" => Access::Listing(""),
         "/brokers/tables" | "/v2/brokers/tables" => Access::Listing(""),
         "/tables" | "/tenants/{tenantName}/tables" | "/brokers" | "/v2/brokers" => Access::Listing("/tables"),
-        "/rebalanceStatus/{jobId}" | "/tenants/rebalanceStatus/{jobId}" => Access::ReadAll,
-        "/tenants/{tenantName}/rebalanceJobs" => Access::ReadAll,
-        "/tables/forceCommitStatus/{jobId}" => Access::ReadAll,
-        "/jobs" | "/jobs/{jobId}" | "/migrations/{jobId}" => Access::ReadAll,
+        "/tenants/rebalanceStatus/{jobId}" | "/tenants/{tenantName}/rebalanceJobs" => Access::ReadAll,
+        "/migrations/{jobId}" => Access::ReadAll,
+        "/jobs" => Access::Jobs,
+        "/jobs/{jobId}" | "/rebalanceStatus/{jobId}" | "/tables/forceCommitStatus/{jobId}" => Access::Job,
+        "/segments/segmentReloadStatus/{jobId}" | "/tasks/task/{taskName}/state" => Access::Job,
+        "/tasks/task/{taskName}/debug" | "/tasks/subtask/{taskName}/state" => Access::Job,
+        "/tasks/subtask/{taskName}/progress" => Access::Job,
+        "/tasks/{taskType}/{tableNameWithType}/state" => Access::Table(Read),
         "/maintenance/claims" | "/maintenance/claims/{claimId}" => Access::ReadAll,
         "/cluster/versions" | "/cluster/certificates" => Access::ReadAll,
+        "/databases/{databaseName}/quotas" | "/applicationQuotas" | "/applicationQuotas/{appName}" => Access::ReadAll,
         "/schemas/info" => Access::Listing("/schemasInfo"),
-        "/metrics" | "/databases" | "/leader/tables" | "/segments/segmentReloadStatus/{jobId}" => Access::ReadAll,
+        "/metrics" | "/databases" | "/leader/tables" => Access::ReadAll,
         "/cluster/status" | "/cluster/configs" | "/cluster/unusedSettings" | "/deleted/tables" => Access::ReadAll,
         "/safety/zoneLoss" | "/placement/explain" | "/periodictask/names" | "/debug/serverRoutingStats" => {
             Access::ReadAll

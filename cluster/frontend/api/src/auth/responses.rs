@@ -31,7 +31,7 @@ impl<'a> Filter<'a> {
         let reads_all = caller.principal.as_ref().is_some_and(|user| user.may_on_all(Read));
         let wants_secrets = head.headers.get(SHOW_SECRETS).is_some_and(|value| value == "true");
         let edits = (route.shows_configs() && !(wants_secrets && is_admin))
-            || (matches!(route.access(), Access::Listing(_)) && !reads_all)
+            || (matches!(route.access(), Access::Listing(_) | Access::Jobs) && !reads_all)
             || (route.path == "/responseStore" && !is_admin);
         if edits {
             // Editing needs the plain body. The router still drops it for HEAD.
@@ -41,6 +41,10 @@ impl<'a> Filter<'a> {
             }
         }
         Filter { caller, route, wants_secrets, reads_all, edits }
+    }
+
+    pub(super) fn shows_secrets(&self) -> bool {
+        self.route.shows_configs() && !self.edits
     }
 
     pub(super) async fn apply(&self, response: Response) -> Result<Response, ApiError> {
@@ -71,6 +75,10 @@ impl<'a> Filter<'a> {
         let readable = |name: &str| TableName::parse(name).is_ok_and(|name| user.may(Read, &name.raw()));
         match self.route.access() {
             Access::Listing(pointer) => retain(value.pointer_mut(pointer), "schemaName", readable)?,
+            Access::Jobs => {
+                let state = self.caller.port.app.controller.state();
+                retain(value.get_mut("jobs"), "jobId", |id| super::jobs::may_follow(user, &state, id))?;
+            }
             Access::Cursor => retain(Some(value), "requestId", |id| self.caller.port.is_cursor_owner(id, user))?,
             _ if !redact::mask("", value) => return Ok(false),
             _ if self.wants_secrets && self.route.method == "GET" => {

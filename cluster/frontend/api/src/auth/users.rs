@@ -5,6 +5,7 @@ use super::caller;
 use crate::extract::{Path, Query};
 use crate::{ApiError, receive};
 use axum::extract::Request;
+use axum::http::StatusCode;
 use axum::{Extension, Json};
 use cluster_auth::{Accounts, Component, Error, Role, User};
 use serde::Deserialize;
@@ -106,6 +107,32 @@ pub(super) async fn update(
     let response = saved(&user, format!("User config update for {account}"));
     accounts(move |all| all.update(user, password.as_deref())).await?;
     response
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct OwnPassword {
+    old_password: String,
+    new_password: String,
+}
+
+/// Change the caller's own password
+#[utoipa::path(put, path = "/auth/password", tag = "Auth", request_body = OwnPassword, responses(
+    (status = 200, description = "changed"), (status = 403, description = "the old password is wrong"),
+    (status = 404, description = "login is off")))]
+pub(super) async fn change_own_password(request: Request) -> Changed {
+    let caller = caller::current()?;
+    let user = caller.principal.ok_or(Error::NoCredentials)?;
+    let OwnPassword { old_password, new_password } = receive::json(request, BODY_BYTES_MAX).await?;
+    // A token does not count, or a leaked one could be turned into a password.
+    let verified = match caller.port.authenticator.password(user.component, &user.username, &old_password).await {
+        Ok(verified) if verified.token_id().is_none() => verified,
+        Err(error @ Error::Busy) => return Err(error.into()),
+        _ => return Err(ApiError::new(StatusCode::FORBIDDEN, "oldPassword is wrong")),
+    };
+    let status = format!("changed the password of {}", user.username);
+    accounts(move |all| all.set_password(&verified, &new_password)).await?;
+    Ok((Extension(Subject(user.account())), Json(json!({"status": status}))))
 }
 
 /// Delete a user and revoke its tokens

@@ -13,6 +13,7 @@ mod migrations;
 mod nodes;
 mod periodic_tasks;
 mod placement;
+pub(crate) mod quotas;
 mod rebalance;
 mod recovery;
 pub(crate) mod replica_states;
@@ -54,6 +55,9 @@ pub(crate) fn routes() -> OpenApiRouter<AppState> {
         .merge(rebalance::routes())
         .merge(debug::routes())
         .merge(instance_admin::routes())
+        .routes(routes!(quotas::of_database, quotas::set_database))
+        .routes(routes!(quotas::of_applications))
+        .routes(routes!(quotas::of_application, quotas::set_application))
         .routes(routes!(placement::zone_loss))
         .routes(routes!(placement::explain))
         .routes(routes!(periodic_tasks::names))

@@ -42,6 +42,7 @@ pub(crate) async fn receive_segment(app: &AppState, request: Request, path: &Pat
 }
 
 async fn fetch(app: &AppState, uri: String, path: PathBuf) -> Result<(), ApiError> {
+    crate::auth::check_push_source(&app.controller.state(), &uri)?;
     let disk = rustix::fs::statvfs(app.controller.work()).map_err(|error| ApiError::internal(error.to_string()))?;
     let free = disk.f_bavail.saturating_mul(disk.f_frsize).saturating_sub(app.limits.disk_reserve);
     let limit = app.limits.file.min(free);

@@ -6,6 +6,7 @@ import { useLoaded } from "../ui/load";
 import { Failure } from "../ui/notice";
 import { rates, useSamples, type Sample } from "../ui/samples";
 import { Sparkline } from "../ui/sparkline";
+import { ExpensiveQueries } from "./expensive";
 import "./page.css";
 
 const OUTCOMES = ["ok", "error", "cancelled", "timeout", "rejected"];
@@ -49,6 +50,7 @@ export function ActivityPage() {
           ))}
         </ul>
       )}
+      <ExpensiveQueries />
     </div>
   );
 }
@@ -62,7 +64,7 @@ function Meter({ title, values, say }: { title: string; values: number[]; say: (
   const now = values.at(-1);
   return (
     <section class="card meter">
-      <h3>{title}</h3>
+      <h2>{title}</h2>
       <strong>{now === undefined ? "…" : say(now)}</strong>
       <Sparkline values={values} label={`${title} over the last minute`} />
     </section>

@@ -210,6 +210,36 @@ export async function runningQueries(): Promise<RunningQuery[]> {
   return rows.map((row) => ({ id: String(row["id"]), sql: String(row["sql"]), ms: number(row["running_ms"]) }));
 }
 
+export interface ExpensiveQuery {
+  hash: string;
+  fingerprint: string | undefined;
+  user: string | undefined;
+  runs: number;
+  errors: number;
+  totalMs: number;
+  slowestMs: number;
+  cpuMs: number;
+  rowsScanned: number;
+}
+
+/** Without the queries of system tables, most of which are the console's own. */
+export async function expensiveQueries(): Promise<ExpensiveQuery[]> {
+  const rows = await select(`SELECT query_hash, user_name, max(fingerprint) AS shape, count(*) AS runs, count(error_code) AS failures,
+    sum(duration_us) AS total_us, max(duration_us) AS slowest_us, sum(scan_cpu_us) AS cpu_us, sum(rows_scanned) AS scanned
+    FROM system.query_log WHERE coalesce(fingerprint, '') NOT LIKE '%FROM system.%' GROUP BY 1, 2 ORDER BY total_us DESC LIMIT 20`);
+  return rows.map((row) => ({
+    hash: String(row["query_hash"]),
+    fingerprint: text(row["shape"]),
+    user: text(row["user_name"]),
+    runs: number(row["runs"]),
+    errors: number(row["failures"]),
+    totalMs: number(row["total_us"]) / 1000,
+    slowestMs: number(row["slowest_us"]) / 1000,
+    cpuMs: number(row["cpu_us"]) / 1000,
+    rowsScanned: number(row["scanned"]),
+  }));
+}
+
 export async function cancelQuery(id: string): Promise<void> {
   const brokers = await call("GET", "/queries");
   const broker = Object.entries(isObject(brokers) ? brokers : {}).find(([, queries]) => isObject(queries) && id in queries);

@@ -1,7 +1,7 @@
 //! Authenticates every gRPC call before the Flight service sees it.
 
 use super::service::FlightSql;
-use crate::security::{Security, broker_for};
+use crate::security::Security;
 use arrow_flight::flight_service_server::FlightServiceServer;
 use cluster_auth::{Component, Error};
 use cluster_broker::Broker;
@@ -32,12 +32,13 @@ pub(super) async fn call(
             Err(error) => {
                 if matches!(error, Error::BadCredentials) {
                     let client = request.extensions().get().and_then(TcpConnectInfo::remote_addr);
-                    tracing::warn!(?client, "Flight SQL login failed");
+                    let user = authenticator.known_name_in(credentials.as_ref().map(HeaderValue::as_bytes));
+                    tracing::warn!(?client, user, "Flight SQL login failed");
                 }
                 return Ok(Status::unauthenticated(error.to_string()).into_http());
             }
         };
-        broker = broker_for(&broker, &user);
+        broker = broker.for_user(&user);
         if request.uri().path() == HANDSHAKE {
             let bearer = format!("Bearer {}", authenticator.open_session(user));
             session = Some(HeaderValue::try_from(bearer).expect("a session secret is ASCII"));

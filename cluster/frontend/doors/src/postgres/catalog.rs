@@ -30,6 +30,7 @@ pub fn database(broker: &Broker, settings: &Settings, name: &str, user: &str) ->
             Column { name: column.name, ty, not_null: column.not_null }
         };
         let served = view.table_named(&table.info.name).map(|served| served.table());
+        let counted = served.filter(|_| cluster_sql::TableCatalog::row_filters(&*view, &table.info.name).is_empty());
         Table {
             oid: match served {
                 // Tables are numbered as they are made, and no number is used twice.
@@ -39,7 +40,7 @@ pub fn database(broker: &Broker, settings: &Settings, name: &str, user: &str) ->
             schema: table.schema,
             name: table.name,
             is_view: served.is_none(),
-            rows: served.map_or(0, |served| i64::try_from(served.rows()).unwrap_or(i64::MAX)),
+            rows: counted.map_or(0, |served| i64::try_from(served.rows()).unwrap_or(i64::MAX)),
             columns: table.columns.into_iter().map(column).collect(),
         }
     };

@@ -34,7 +34,7 @@ pub(super) async fn log_in(
         }
         Err(error @ Error::Busy) => Err(PgError::fatal("53300", error.to_string()).into()),
         Err(_) => {
-            tracing::warn!(%client, "PostgreSQL login failed");
+            tracing::warn!(%client, user = security.authenticator.known_name(user), "PostgreSQL login failed");
             Err(PgError::fatal("28P01", format!("password authentication failed for user \"{user}\"")).into())
         }
     }

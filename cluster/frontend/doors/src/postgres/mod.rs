@@ -25,6 +25,7 @@ mod startup;
 mod wire;
 
 use crate::Security;
+use cluster_auth::{FairShare, Principal, Share};
 use cluster_base::net::serve::stopped;
 use cluster_broker::Broker;
 use cluster_types::sync::lock;
@@ -64,6 +65,9 @@ pub struct Postgres {
     spilled: AtomicUsize,
     spill_directory: OnceLock<PathBuf>,
     slots: Arc<Semaphore>,
+    connection_shares: Arc<FairShare>,
+    waiting_shares: Arc<FairShare>,
+    spilled_shares: Arc<FairShare>,
 }
 
 /// How another connection stops this one's query.
@@ -92,6 +96,9 @@ impl Postgres {
             spilled: AtomicUsize::new(0),
             spill_directory: OnceLock::new(),
             slots: Arc::new(Semaphore::new(CONNECTIONS)),
+            connection_shares: FairShare::new(CONNECTIONS as u64),
+            waiting_shares: FairShare::new(waiting_max as u64),
+            spilled_shares: FairShare::new(waiting_max.saturating_mul(SPILL_FACTOR) as u64),
         })
     }
 
@@ -160,19 +167,20 @@ impl Postgres {
     }
 
     /// Keeps the rows of an open cursor in memory if they fit, otherwise on disk.
-    async fn hold(self: &Arc<Self>, rows: &mut Rows) -> Result<Waiting, PgError> {
+    async fn hold(self: &Arc<Self>, user: Option<&Principal>, rows: &mut Rows) -> Result<Waiting, PgError> {
         // Half of the memory is left for the current pages of spilled cursors.
         let roomy = self.waiting.load(Ordering::Relaxed) + rows.bytes() <= self.waiting_max / 2;
         let batches = if roomy || rows.bytes() <= spill::PAGE_BYTES { Vec::new() } else { rows.batches() };
         let Some(directory) = self.spill_directory.get().filter(|_| !batches.is_empty()).cloned() else {
-            return self.wait(rows.bytes()).ok_or_else(no_room);
+            return self.wait(user, rows.bytes()).ok_or_else(no_room);
         };
-        let mut waiting = self.wait(spill::PAGE_BYTES).ok_or_else(no_room)?;
+        let mut waiting = self.wait(user, spill::PAGE_BYTES).ok_or_else(no_room)?;
         waiting.spilled = batches.iter().map(spill::value_bytes).sum();
         let others = self.spilled.fetch_add(waiting.spilled, Ordering::Relaxed);
         if others + waiting.spilled > self.waiting_max.saturating_mul(SPILL_FACTOR) {
             return Err(no_room());
         }
+        waiting.shares.push(self.spilled_shares.try_take(user, waiting.spilled as u64).ok_or_else(no_room)?);
         let file = tokio::task::spawn_blocking(move || spill::SpillFile::write(&directory, &batches)).await;
         let file = file.map_err(|error| PgError::new("XX000", error.to_string()))?.map_err(|error| {
             PgError::new("58030", format!("cannot spill a cursor: {error}"))
@@ -183,9 +191,10 @@ impl Postgres {
     }
 
     /// Counts rows that wait for their client; `None` where others' take all the room.
-    fn wait(self: &Arc<Self>, bytes: usize) -> Option<Waiting> {
+    fn wait(self: &Arc<Self>, user: Option<&Principal>, bytes: usize) -> Option<Waiting> {
+        let shares = vec![self.waiting_shares.try_take(user, bytes as u64)?];
         let before = self.waiting.fetch_add(bytes, Ordering::Relaxed);
-        let waiting = Waiting { door: self.clone(), bytes, spilled: 0 };
+        let waiting = Waiting { door: self.clone(), bytes, spilled: 0, shares };
         (before.saturating_add(bytes) <= self.waiting_max).then_some(waiting)
     }
 }
@@ -207,6 +216,7 @@ struct Waiting {
     door: Arc<Postgres>,
     bytes: usize,
     spilled: usize,
+    shares: Vec<Share>,
 }
 
 impl Drop for Waiting {

@@ -10,6 +10,7 @@ use super::session::Session;
 use super::wire::Fault;
 use crate::statement::Prepared;
 use crate::types::declared_ty;
+use cluster_auth::Share;
 use cluster_pgcatalog::Ty;
 use cluster_sql::Profile;
 use pgwire::messages::PgWireBackendMessage as Out;
@@ -25,6 +26,10 @@ use std::sync::Arc;
 const NAMED_MAX: usize = 1_000;
 const NAMED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
+/// What any statement or portal takes. A catalog query is kept as a syntax tree, which is larger than its text.
+const KEPT_BYTES: usize = 512;
+const PARSED_GROWTH: usize = 32;
+
 /// Parameters of one statement whose types the planner is asked for.
 const PROBES_MAX: usize = 64;
 
@@ -35,6 +40,7 @@ pub(super) struct Statement {
     pub(super) bytes: usize,
     /// The columns that the client was told before there were values.
     pub(super) told: Option<Arc<[Column]>>,
+    _share: Share,
 }
 
 /// A statement with its values, and rows once it runs.
@@ -44,6 +50,7 @@ pub(super) struct Portal {
     pub(super) formats: Formats,
     pub(super) told: Option<Arc<[Column]>>,
     pub(super) bytes: usize,
+    pub(super) _share: Share,
     pub(super) rows: Option<(Rows, Option<Waiting>)>,
     /// Made by DECLARE: Sync leaves it open.
     pub(super) cursor: bool,
@@ -104,7 +111,10 @@ impl Session {
                 .hint("close some")
                 .into());
         }
-        self.statements.insert(name, Statement { command, types, bytes: parse.query.len(), told: None });
+        // The unnamed statement is replaced.
+        self.statements.remove(&name);
+        let share = self.hold(&command, name.len())?;
+        self.statements.insert(name, Statement { command, types, bytes: parse.query.len(), told: None, _share: share });
         Ok(self.wire.put(Out::ParseComplete(ParseComplete::new()))?)
     }
 
@@ -139,12 +149,20 @@ impl Session {
             formats: Formats::new(bind.result_column_format_codes),
             told: statement.told.clone(),
             bytes,
+            _share: self.hold(&statement.command, bytes + bind.portal_name.as_ref().map_or(0, String::len))?,
             rows: None,
             cursor: false,
             lifetime: Lifetime::Transaction,
         };
         self.open(bind.portal_name.unwrap_or_default(), portal)?;
         Ok(self.wire.put(Out::BindComplete(BindComplete::new()))?)
+    }
+
+    /// Counts a statement that is kept, with `bytes` of names and values, in the user's share of the node's memory.
+    pub(super) fn hold(&self, command: &Command, bytes: usize) -> Result<Share, PgError> {
+        let growth = if command.reads_catalog() { PARSED_GROWTH } else { 1 };
+        let kept = KEPT_BYTES + bytes + prepared(command).map_or(0, |prepared| prepared.sql.len() * growth);
+        self.broker.hold_statement(kept).map_err(|error| PgError::of_query(&error, None))
     }
 
     pub(super) fn open(&mut self, name: String, portal: Portal) -> Result<(), PgError> {
@@ -224,7 +242,7 @@ impl Session {
         let mut next = rows.take(most);
         let (count, left) = (next.len(), rows.len());
         if left > 0 && waiting.is_none() {
-            *waiting = Some(self.door.hold(rows).await?);
+            *waiting = Some(self.door.hold(self.broker.user(), rows).await?);
         }
         let formats = portal.formats.clone();
         self.send(&mut next, &formats).await?;

@@ -131,13 +131,14 @@ impl Session {
             }
             Command::Declare { name, query, hold } => {
                 let mut rows = self.of_query(query, values).await?;
-                let waiting = Some(self.door.hold(&mut rows).await?);
+                let waiting = Some(self.door.hold(self.broker.user(), &mut rows).await?);
                 let portal = Portal {
                     command: Command::clone(query),
                     values: Parameters::NONE,
                     formats: Formats::default(),
                     told: None,
                     bytes: 0,
+                    _share: self.hold(query, 0)?,
                     rows: Some((rows, waiting)),
                     cursor: true,
                     lifetime: match (hold, self.status) {

@@ -10,8 +10,7 @@ use super::settings::Settings;
 use super::startup::begin;
 use super::wire::{Fault, Wire};
 use super::{CONNECTIONS, Entry, Postgres};
-use crate::security::broker_for;
-use cluster_auth::Principal;
+use cluster_auth::Share;
 use cluster_base::net::serve::stopped;
 use cluster_broker::Broker;
 use pgwire::messages::response::{CommandComplete, EmptyQueryResponse, ReadyForQuery, TransactionStatus};
@@ -38,7 +37,7 @@ pub(super) struct Session {
     pub(super) door: Arc<Postgres>,
     /// Limited to the tables that the user may read.
     pub(super) broker: Arc<Broker>,
-    principal: Option<Principal>,
+    _connection: Share,
     pub(super) wire: Wire,
     pub(super) entry: Entry,
     pub(super) user: String,
@@ -80,7 +79,7 @@ pub async fn run(
     let mut session = Session {
         settings: Settings::new(&user),
         broker: door.broker.clone(),
-        principal: None,
+        _connection: Share::default(),
         door,
         wire,
         entry,
@@ -93,10 +92,18 @@ pub async fn run(
     };
     let ended = async {
         session.greet(&startup, client).await?;
+        let login = session.door.security.clone().zip(session.broker.user().cloned());
+        let mut revoked = std::pin::pin!(async {
+            match &login {
+                Some((security, user)) => security.authenticator.revoked(user).await,
+                None => std::future::pending().await,
+            }
+        });
         loop {
             let message = tokio::select! {
                 biased;
                 message = session.wire.receive() => message?,
+                () = &mut revoked => return Err(user_changed()),
                 () = stopped(&mut stop) => return Err(PgError::fatal("57P01", "the node is stopping").into()),
             };
             match message {
@@ -110,6 +117,10 @@ pub async fn run(
         Ok(()) => Ok(()),
         Err(fault) => end(session.wire, fault).await,
     }
+}
+
+fn user_changed() -> Fault {
+    PgError::fatal("28000", "the user was changed or the token has ended; connect again").into()
 }
 
 fn too_many_connections() -> Fault {
@@ -137,8 +148,11 @@ impl Session {
         if let Some(security) = &self.door.security {
             let login = tokio::time::timeout(STARTUP, log_in(&mut self.wire, security, &self.user, client));
             let principal = login.await.map_err(io::Error::from)??;
-            self.broker = broker_for(&self.broker, &principal);
-            self.principal = Some(principal);
+            self._connection = self.door.connection_shares.try_take(Some(&principal), 1).ok_or_else(|| {
+                let message = format!("too many connections for user \"{}\"", self.user);
+                PgError::fatal("53300", message).hint("close idle connections or use a pool")
+            })?;
+            self.broker = self.broker.for_user(&principal);
         }
         self.wire.put(Out::Authentication(Authentication::Ok))?;
         self.choose_dialect(startup.parameters.get("database").map(String::as_str))?;
@@ -175,10 +189,10 @@ impl Session {
     /// Handles one message. What goes wrong with a query is told, and the connection goes on.
     async fn take(&mut self, message: In) -> Result<(), Fault> {
         // Ending the connection also drops cursors that were opened under the old permissions.
-        if let (Some(security), Some(principal)) = (&self.door.security, &self.principal)
+        if let (Some(security), Some(principal)) = (&self.door.security, self.broker.user())
             && !security.authenticator.is_current(principal)
         {
-            return Err(PgError::fatal("28000", "the user was changed or the token has ended; connect again").into());
+            return Err(user_changed());
         }
         match message {
             In::Query(query) => {

@@ -3,7 +3,7 @@
 use super::request::{self, Budget};
 use super::response::{self, Response, query_error};
 use super::session::{Login, Session};
-use cluster_auth::{Authenticator, Component};
+use cluster_auth::{Authenticator, Component, FairShare};
 use cluster_base::net::serve::stopped;
 use cluster_broker::Broker;
 use cluster_client::protocol::message::{Hello, Welcome};
@@ -32,11 +32,12 @@ pub(super) async fn serve(
     incoming: Incoming,
     broker: Arc<Broker>,
     authenticator: Option<Arc<Authenticator>>,
+    shares: Arc<FairShare>,
     mut stop: watch::Receiver<bool>,
 ) {
     let deadline = Instant::now() + LOGIN_TIMEOUT;
     let Ok(Ok(connection)) = timeout_at(deadline, incoming).await else { return };
-    let session = match timeout_at(deadline, greet(&connection, authenticator)).await {
+    let session = match timeout_at(deadline, greet(&connection, authenticator, &shares)).await {
         Ok(Ok(login)) => Arc::new(Session::new(broker, login)),
         Ok(Err(_)) => return connection.close(REFUSED, b"HELLO was refused"),
         Err(_) => return connection.close(REFUSED, b"login timed out"),
@@ -44,10 +45,12 @@ pub(super) async fn serve(
     // Dropping the set cancels the queries.
     let mut requests = JoinSet::new();
     let mut stopping = false;
+    let mut revoked = std::pin::pin!(session.revoked());
     while !(stopping && requests.is_empty()) {
         let accepted = tokio::select! {
             accepted = connection.accept_bi() => accepted,
             Some(_) = requests.join_next() => continue,
+            () = &mut revoked => return connection.close(REFUSED, b"the user was deleted or the token has ended"),
             () = stopped(&mut stop), if !stopping => {
                 stopping = true;
                 continue;
@@ -72,9 +75,13 @@ pub(super) async fn serve(
     connection.close(STOPPING, STOPPING_REASON.as_bytes());
 }
 
-async fn greet(connection: &Connection, authenticator: Option<Arc<Authenticator>>) -> Result<Option<Login>, Refusal> {
+async fn greet(
+    connection: &Connection,
+    authenticator: Option<Arc<Authenticator>>,
+    shares: &Arc<FairShare>,
+) -> Result<Option<Login>, Refusal> {
     let (mut send, receive) = connection.accept_bi().await.map_err(request::malformed)?;
-    let login = log_in(connection, receive, authenticator).await;
+    let login = log_in(connection, receive, authenticator, shares).await;
     match &login {
         Ok(login) => {
             connection.set_max_concurrent_bi_streams(REQUESTS_MAX.into());
@@ -94,6 +101,7 @@ async fn log_in(
     connection: &Connection,
     stream: RecvStream,
     authenticator: Option<Arc<Authenticator>>,
+    shares: &Arc<FairShare>,
 ) -> Result<Option<Login>, Refusal> {
     let request = request::read(stream, HELLO_BYTES_MAX, &Budget::new()).await?;
     if request.kind != frame::HELLO {
@@ -108,14 +116,18 @@ async fn log_in(
     let Some(authenticator) = authenticator else { return Ok(None) };
     let verified = authenticator.header(Component::Broker, hello.authorization.as_deref().map(str::as_bytes)).await;
     match verified {
-        Ok(user) => Ok(Some(Login { authenticator, user })),
+        Ok(user) => match shares.try_take(Some(&user), 1) {
+            Some(share) => Ok(Some(Login { authenticator, user, _connection: share })),
+            None => Err(Refusal::new(ErrorKind::LimitExceeded, "the user has too many connections; close some")),
+        },
         Err(error @ cluster_auth::Error::Busy) => Err(Refusal::new(ErrorKind::LimitExceeded, error)),
         Err(cluster_auth::Error::NoCredentials) => {
             let message = "login required: send Basic or Bearer credentials in `authorization`, or set GAMAY_TOKEN";
             Err(Refusal::new(ErrorKind::Unauthenticated, message))
         }
         Err(error) => {
-            tracing::warn!(client = %connection.remote_address(), "QUIC login failed");
+            let user = authenticator.known_name_in(hello.authorization.as_deref().map(str::as_bytes));
+            tracing::warn!(client = %connection.remote_address(), user, "QUIC login failed");
             Err(Refusal::new(ErrorKind::Unauthenticated, error))
         }
     }

@@ -6,7 +6,7 @@ mod request;
 mod response;
 mod session;
 
-use cluster_auth::Authenticator;
+use cluster_auth::{Authenticator, FairShare};
 use cluster_base::net::serve::stopped;
 use cluster_base::net::tls::Tls;
 use cluster_broker::Broker;
@@ -54,6 +54,7 @@ impl Listener {
         mut stop: watch::Receiver<bool>,
     ) -> io::Result<()> {
         let mut connections = JoinSet::new();
+        let shares = FairShare::new(CONNECTIONS_MAX as u64);
         loop {
             let incoming = tokio::select! {
                 incoming = self.0.accept() => incoming.ok_or_else(|| io::Error::other("the UDP socket failed"))?,
@@ -66,7 +67,8 @@ impl Listener {
                 // Always allowed for an address that is not validated.
                 let _ = incoming.retry();
             } else {
-                connections.spawn(connection::serve(incoming, broker.clone(), authenticator.clone(), stop.clone()));
+                let (broker, shares) = (broker.clone(), shares.clone());
+                connections.spawn(connection::serve(incoming, broker, authenticator.clone(), shares, stop.clone()));
             }
         }
         let drain = async {

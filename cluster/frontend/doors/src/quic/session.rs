@@ -3,10 +3,9 @@
 use super::parameters;
 use super::request::{self, Budget};
 use super::response::{Response, query_error};
-use crate::security::broker_for;
 use crate::statement::{Bound, Prepared};
 use crate::types::type_of;
-use cluster_auth::{Authenticator, Principal};
+use cluster_auth::{Authenticator, Principal, Share};
 use cluster_broker::request::{QueryOptions, QueryRequest, SQL_BYTES_MAX};
 use cluster_broker::{Broker, database};
 use cluster_client::protocol::frame;
@@ -31,12 +30,14 @@ const PLACEHOLDERS_MAX: usize = 1024;
 pub(super) struct Login {
     pub authenticator: Arc<Authenticator>,
     pub user: Principal,
+    pub _connection: Share,
 }
 
 struct Statement {
     prepared: Prepared,
     options: QueryOptions,
     _reservation: OwnedSemaphorePermit,
+    _share: Share,
 }
 
 pub(super) struct Session {
@@ -49,13 +50,21 @@ pub(super) struct Session {
 
 impl Session {
     pub fn new(broker: Arc<Broker>, login: Option<Login>) -> Session {
-        let broker = login.as_ref().map(|login| broker_for(&broker, &login.user)).unwrap_or(broker);
+        let broker = login.as_ref().map(|login| broker.for_user(&login.user)).unwrap_or(broker);
         Session {
             broker,
             login,
             budget: Budget::new(),
             statements: Mutex::default(),
             next_statement: AtomicU64::new(1),
+        }
+    }
+
+    /// Completes once the user is deleted or the token has ended.
+    pub async fn revoked(&self) {
+        match &self.login {
+            Some(login) => login.authenticator.revoked(&login.user).await,
+            None => std::future::pending().await,
         }
     }
 
@@ -97,6 +106,8 @@ impl Session {
 
     async fn prepare(&self, prepare: Prepare, reservation: OwnedSemaphorePermit) -> Result<Response, Refusal> {
         let options = merge(QueryOptions::default(), &prepare.options)?;
+        let option_bytes: usize = prepare.options.iter().map(|(name, value)| name.len() + value.len()).sum();
+        let share = self.broker.hold_statement(prepare.sql.len() + option_bytes).map_err(query_error)?;
         let prepared = self.analyze(&prepare.sql, &options)?;
         let sample = prepared.bind_samples(&prepared.known_types()).map_err(query_error)?;
         let query = QueryRequest { sql: sample.sql.as_str().into(), options: options.clone(), trace: false };
@@ -112,7 +123,8 @@ impl Session {
             let message = format!("a connection has at most {STATEMENTS_MAX} prepared statements; close some");
             return Err(Refusal::new(ErrorKind::LimitExceeded, message));
         }
-        statements.insert(description.statement, Arc::new(Statement { prepared, options, _reservation: reservation }));
+        let statement = Statement { prepared, options, _reservation: reservation, _share: share };
+        statements.insert(description.statement, Arc::new(statement));
         Ok(Response::Frame(frame::json(frame::PREPARED, &description)))
     }
 

@@ -3,6 +3,7 @@
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, UnaryOperator, Value,
 };
+use datafusion::sql::sqlparser::keywords::ALL_KEYWORDS;
 use shard_plan::function::canonical_name;
 
 /// Clients show the name and Trino matches it in lower case; nobody reads more of it than this.
@@ -11,6 +12,11 @@ const MAX_NAME: usize = 4096;
 /// The name of `expr`, as the user wrote it (before any rewrite).
 pub fn output_name(expr: &Expr) -> String {
     shortened(text(expr))
+}
+
+/// Whether the parser knows this word, in any case.
+pub fn is_keyword(word: &str) -> bool {
+    ALL_KEYWORDS.binary_search(&word.to_ascii_uppercase().as_str()).is_ok()
 }
 
 pub(crate) fn shortened(mut name: String) -> String {

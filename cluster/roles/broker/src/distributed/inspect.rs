@@ -38,6 +38,10 @@ impl Broker {
     ) -> Result<BTreeMap<String, TableRoute>, SqlError> {
         let view = self.view();
         let planned = self.plan(query, Profile::Mse, database, &view, Instant::now()).await?;
+        if crate::access::is_filtered(&view, &planned.plan) {
+            let message = "permission denied: a route tells where the rows are that a row filter hides";
+            return Err(SqlError::new(cluster_types::ErrorCode::AccessDenied, message));
+        }
         let (leaves, mut routes) = (planned.plan.leaves(), BTreeMap::new());
         for info in &planned.plan.tables {
             let scans: Vec<_> = leaves.iter().filter(|leaf| leaf.table == info.name).collect();

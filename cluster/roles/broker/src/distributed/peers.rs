@@ -3,6 +3,7 @@
 use super::cluster::Cluster;
 use crate::Broker;
 use crate::system::{self, Known};
+use crate::view::View;
 use arrow_array::RecordBatch;
 use bytes::Bytes;
 use cluster_base::rpc::{Method, Request, RpcError, from_json, to_json};
@@ -19,6 +20,7 @@ use std::time::Duration;
 static LIST: Method = Method { name: "query.list", plane: Plane::Query, callers: QUERY_ROLES };
 static CANCEL: Method = Method { name: "query.cancel", plane: Plane::Query, callers: QUERY_ROLES };
 static ROWS: Method = Method { name: "system.rows", plane: Plane::Query, callers: QUERY_ROLES };
+static USER_ROWS: Method = Method { name: "system.userRows", plane: Plane::Query, callers: QUERY_ROLES };
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -42,13 +44,18 @@ impl Broker {
             let (name, id): (Option<String>, QueryId) = from_json(body)?;
             Ok(to_json(&broker.cancel_own(name.as_deref(), &id)))
         });
-        self.serve(&ROWS, |broker, body| {
-            let name: String = from_json(body)?;
-            let table = system::find(&name).ok_or_else(|| RpcError::Refused(format!("no system table `{name}`")))?;
-            let known = Known { view: &broker.view(), shards: broker.server.shards(), node: &broker.node };
-            let encoded = table.batch(&known).and_then(|batch| wire::encode_batches(&batch.schema(), &[batch]));
-            encoded.map(Bytes::from).map_err(|error| RpcError::Failed(error.to_string()))
+        self.serve(&ROWS, |broker, body| broker.encoded_rows(&from_json::<String>(body)?, &broker.view()));
+        self.serve(&USER_ROWS, |broker, body| {
+            let (name, user): (String, String) = from_json(body)?;
+            broker.encoded_rows(&name, &broker.view().restricted(Arc::new(|_| false), Some(&user)))
         });
+    }
+
+    fn encoded_rows(&self, name: &str, view: &View) -> Result<Bytes, RpcError> {
+        let table = system::find(name).ok_or_else(|| RpcError::Refused(format!("no system table `{name}`")))?;
+        let known = Known { view, shards: self.server.shards(), node: &self.node };
+        let encoded = table.batch(&known).and_then(|batch| wire::encode_batches(&batch.schema(), &[batch]));
+        encoded.map(Bytes::from).map_err(|error| RpcError::Failed(error.to_string()))
     }
 
     fn serve(self: &Arc<Self>, method: &'static Method, respond: fn(&Broker, &[u8]) -> Result<Bytes, RpcError>) {
@@ -99,9 +106,17 @@ impl Broker {
 
 /// The other nodes' own rows of a system table.
 pub(super) async fn rows(cluster: &Cluster, table: &str) -> Vec<RecordBatch> {
-    let roles = if table == "system.queries" { QUERY_ROLES } else { Roles::ANY };
-    let decode = |frame: &[u8]| wire::decode_batches(frame, frame.len()).map_err(|e| RpcError::Failed(e.to_string()));
-    broadcast(cluster, roles, &ROWS, to_json(&table), decode).await.concat()
+    let roles = if table == "system.nodes" { Roles::ANY } else { QUERY_ROLES };
+    broadcast(cluster, roles, &ROWS, to_json(&table), decode_rows).await.concat()
+}
+
+/// The other nodes' rows about one user's queries.
+pub(super) async fn rows_of_user(cluster: &Cluster, table: &str, user: &str) -> Vec<RecordBatch> {
+    broadcast(cluster, QUERY_ROLES, &USER_ROWS, to_json(&(table, user)), decode_rows).await.concat()
+}
+
+fn decode_rows(frame: &[u8]) -> Result<Vec<RecordBatch>, RpcError> {
+    wire::decode_batches(frame, frame.len()).map_err(|error| RpcError::Failed(error.to_string()))
 }
 
 /// Calls every other node that is up and has one of `roles`. Monitoring must work during an outage, so nodes that do not

@@ -333,8 +333,14 @@ impl ClusterRunner {
                 remote.dead_letters = found;
                 lock(&local.unavailable).extend(unread);
             }
-            "system.queries" if local.view.is_restricted() => {}
-            "system.nodes" | "system.queries" => remote.batches = peers::rows(&self.view.cluster, &leaf.table).await,
+            "system.queries" | "system.query_log" if local.view.is_restricted() => {
+                if let Some(user) = local.view.account_id() {
+                    remote.batches = peers::rows_of_user(&self.view.cluster, &leaf.table, user).await;
+                }
+            }
+            "system.nodes" | "system.queries" | "system.query_log" => {
+                remote.batches = peers::rows(&self.view.cluster, &leaf.table).await;
+            }
             _ => {}
         }
         let with_remote_rows = QueryLeaves {

@@ -72,6 +72,11 @@ pub const TABLES: &[Definition] = &[
 ];
 
 fn tables(known: &Known<'_>, rows: &mut Rows) {
+    for table in known.view.filtered_tables() {
+        let (name, mut cells) = (table.raw_name(), [Cell::Null; 15]);
+        (cells[0], cells[1], cells[9]) = (name.as_str().into(), table.table_type().name().into(), table.enabled.into());
+        rows.push(cells);
+    }
     for served in known.view.tables() {
         let table = served.table();
         let time_column = table.config().ok().and_then(|config| config.segments_config.time_column_name.as_deref());
@@ -125,6 +130,9 @@ fn columns(known: &Known<'_>, rows: &mut Rows) {
     for served in known.view.tables() {
         let name = served.table().raw_name();
         for segment in served.table().segments() {
+            // A bound may be a deleted value.
+            let has_bounds =
+                known.view.state().deleted_parts(served.table().incarnation, segment.ordinal, segment.generation) == 0;
             for column in details(known, served, segment, true).iter().flat_map(|details| &details.columns) {
                 rows.push([
                     name.as_str().into(),
@@ -136,8 +144,8 @@ fn columns(known: &Known<'_>, rows: &mut Rows) {
                     column.index_bytes.into(),
                     column.distinct_values.into(),
                     column.null_rows.into(),
-                    column.min.as_deref().into(),
-                    column.max.as_deref().into(),
+                    column.min.as_deref().filter(|_| has_bounds).into(),
+                    column.max.as_deref().filter(|_| has_bounds).into(),
                     column.sorted.into(),
                     column.dictionary.into(),
                     column.indexes.as_str().into(),

@@ -7,6 +7,7 @@
 mod catalog;
 mod dead_letters;
 mod node;
+mod query_log;
 mod rows;
 mod standard;
 mod streams;
@@ -39,7 +40,8 @@ pub struct SystemTable {
 type Definition = (&'static str, &'static [(&'static str, Type)], fn(&Known<'_>, &mut Rows));
 
 static TABLES: LazyLock<Vec<SystemTable>> = LazyLock::new(|| {
-    let all = [catalog::TABLES, node::TABLES, dead_letters::TABLES, standard::TABLES, streams::TABLES].concat();
+    let all = [catalog::TABLES, node::TABLES, dead_letters::TABLES, standard::TABLES, streams::TABLES, query_log::TABLES]
+        .concat();
     let table =
         |(name, columns, fill): Definition| SystemTable { info: Arc::new(TableInfo::system(name, columns)), fill };
     all.into_iter().map(table).collect()

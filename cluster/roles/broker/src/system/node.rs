@@ -71,7 +71,13 @@ pub const TABLES: &[Definition] = &[
     ),
     (
         "system.queries",
-        &[("id", Type::STRING), ("client_id", Type::STRING), ("running_ms", Type::LONG), ("sql", Type::STRING)],
+        &[
+            ("id", Type::STRING),
+            ("client_id", Type::STRING),
+            ("running_ms", Type::LONG),
+            ("sql", Type::STRING),
+            ("user_name", Type::STRING),
+        ],
         queries,
     ),
     (
@@ -126,15 +132,19 @@ fn shards(known: &Known<'_>, rows: &mut Rows) {
 }
 
 fn queries(known: &Known<'_>, rows: &mut Rows) {
-    if known.view.is_restricted() {
-        return;
-    }
     for query in known.node.running.list() {
+        let user = known.node.running.user_of(query.id);
+        let name = user.as_ref().map(|user| user.username.as_str());
+        let is_own = user.as_ref().is_some_and(|user| known.view.account_id() == Some(user.account_id()));
+        if known.view.is_restricted() && !is_own {
+            continue;
+        }
         rows.push([
             query.id.to_string().as_str().into(),
             query.client_id.as_deref().into(),
             query.running_ms.into(),
             query.sql.as_str().into(),
+            name.into(),
         ]);
     }
 }

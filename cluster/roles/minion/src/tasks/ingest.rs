@@ -8,6 +8,7 @@ use crate::metadata::Metadata;
 use crate::subtask::Work;
 use anyhow::{Context, Error, Result, ensure};
 use cluster_catalog::State;
+use cluster_controller::allowed_sources::{ALLOWED_SOURCES, AllowedSources};
 use cluster_controller::ingest::{ALLOW_LOCAL_FILES, allows_local_files};
 use cluster_controller::push::SegmentFile;
 use cluster_ingest::job_spec::FilePattern;
@@ -57,10 +58,15 @@ impl Folder {
 
     /// Whoever may edit a table config would otherwise read with the rights of the node.
     fn check_allowed(&self, state: &State, uri: &str) -> Result<()> {
+        let sources = AllowedSources::of(state);
+        let is_listed = sources.lists(&self.uri);
+        // Whoever writes to a listed folder can put links there.
+        ensure!(!is_listed || sources.allows_path(uri), "{uri} leads out of {ALLOWED_SOURCES}; remove the link");
         if !uri.starts_with("s3") {
             ensure!(
-                allows_local_files(state.configs()),
-                "to read local files, set the cluster config {ALLOW_LOCAL_FILES}=true"
+                is_listed || allows_local_files(state.configs()),
+                "to read local files, list their folder in the cluster config {ALLOWED_SOURCES}, or set \
+                 {ALLOW_LOCAL_FILES}=true"
             );
         } else if self.s3.access_key.is_none() || self.s3.secret_key.is_none() {
             ensure!(

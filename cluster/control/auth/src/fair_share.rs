@@ -1,0 +1,155 @@
+//! Divides a limit among users without fixed quotas.
+//!
+//! A user may hold three quarters of what the others leave (the dynamic threshold of shared-buffer switches). One who is
+//! alone gets most of the limit, and a newcomer always finds some free. The last sixteenth is for administrators.
+
+use crate::Principal;
+use cluster_types::sync::lock;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, Weak};
+use tokio::sync::{Mutex as Queue, Notify};
+
+#[derive(Debug)]
+pub struct FairShare {
+    limit: u64,
+    held: Mutex<Held>,
+    freed: Notify,
+}
+
+#[derive(Debug, Default)]
+struct Held {
+    total: u64,
+    by_user: HashMap<Arc<str>, Usage>,
+}
+
+#[derive(Debug, Default)]
+struct Usage {
+    amount: u64,
+    /// Only the first of a user's waiters is woken when something is freed.
+    queue: Weak<Queue<()>>,
+}
+
+/// An amount that is held until this is dropped. Without login it is empty.
+#[derive(Debug, Default)]
+pub struct Share(Option<(Arc<FairShare>, Arc<str>, u64)>);
+
+impl FairShare {
+    pub fn new(limit: u64) -> Arc<FairShare> {
+        Arc::new(FairShare { limit, held: Mutex::default(), freed: Notify::new() })
+    }
+
+    /// `None` if the user holds too much. Without login nothing is counted, so the limit itself must be enforced
+    /// elsewhere.
+    pub fn try_take(self: &Arc<Self>, user: Option<&Principal>, amount: u64) -> Option<Share> {
+        let Some(user) = user else { return Some(Share::default()) };
+        self.take_from(&mut lock(&self.held), user, amount, u64::MAX)
+    }
+
+    /// Waits for one unit, behind the user's earlier requests. The user holds at most `user_max`.
+    pub async fn take_one(self: &Arc<Self>, user: Option<&Principal>, user_max: u64) -> Share {
+        let Some(user) = user else { return Share::default() };
+        let queue = {
+            let mut held = lock(&self.held);
+            let queue = held.by_user.get(user.key()).and_then(|usage| usage.queue.upgrade());
+            if queue.is_none()
+                && let Some(share) = self.take_from(&mut held, user, 1, user_max)
+            {
+                return share;
+            }
+            let queue = queue.unwrap_or_default();
+            held.by_user.entry(user.key().clone()).or_default().queue = Arc::downgrade(&queue);
+            queue
+        };
+        let _first = queue.lock().await;
+        loop {
+            // Created before the attempt, so that it sees what is freed meanwhile.
+            let freed = self.freed.notified();
+            if let Some(share) = self.take_from(&mut lock(&self.held), user, 1, user_max) {
+                return share;
+            }
+            freed.await;
+        }
+    }
+
+    fn take_from(self: &Arc<Self>, held: &mut Held, user: &Principal, amount: u64, user_max: u64) -> Option<Share> {
+        let own = held.by_user.get(user.key()).map_or(0, |usage| usage.amount);
+        let reserve = self.limit.div_ceil(16).min(self.limit / 2);
+        let (limit, least) = if user.is_admin() { (self.limit, reserve.max(1)) } else { (self.limit - reserve, 1) };
+        let available = limit.saturating_sub(held.total - own);
+        let most = (available / 4 * 3).max(available.min(least));
+        if own.saturating_add(amount) > most.min(user_max) {
+            return None;
+        }
+        held.total += amount;
+        held.by_user.entry(user.key().clone()).or_default().amount += amount;
+        Some(Share(Some((self.clone(), user.key().clone(), amount))))
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        let Some((of, user, amount)) = &self.0 else { return };
+        let mut held = lock(&of.held);
+        held.total -= amount;
+        if let Some(usage) = held.by_user.get_mut(user) {
+            usage.amount -= amount;
+            if usage.amount == 0 && usage.queue.strong_count() == 0 {
+                held.by_user.remove(user);
+            }
+        }
+        drop(held);
+        of.freed.notify_waiters();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::records::Account;
+    use serde_json::json;
+    use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+
+    fn user(name: &str, role: &str) -> Principal {
+        let user = serde_json::from_value(json!({"username": name, "role": role})).unwrap();
+        Principal::new((Account { id: String::new(), user, password_hash: String::new() }, 1), None)
+    }
+
+    #[test]
+    fn each_user_leaves_some_for_the_next_and_all_leave_the_reserve() {
+        let slots = FairShare::new(64);
+        let fill = |name| std::iter::from_fn(|| slots.try_take(Some(&user(name, "USER")), 1)).collect::<Vec<_>>();
+        let held = ["a", "b", "c", "d", "e", "f", "g"].map(fill);
+        assert_eq!(held.each_ref().map(Vec::len), [45, 9, 3, 1, 1, 1, 0]);
+        assert!(slots.try_take(Some(&user("root", "ADMIN")), 4).is_some());
+        drop(held);
+        assert_eq!(fill("g").len(), 45);
+        let admin: Vec<_> = std::iter::from_fn(|| slots.try_take(Some(&user("root", "ADMIN")), 1)).collect();
+        assert_eq!((admin.len(), fill("a").len()), (48, 9));
+        drop(admin);
+        assert!(lock(&slots.held).by_user.is_empty());
+    }
+
+    #[test]
+    fn a_limit_of_one_can_be_used() {
+        assert!(FairShare::new(1).try_take(Some(&user("a", "USER")), 1).is_some());
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+    async fn every_waiter_gets_a_turn_within_the_users_own_limit() {
+        let (slots, running) = (FairShare::new(4), Arc::new([0, 0, 0].map(AtomicU64::new)));
+        let mut tasks = tokio::task::JoinSet::new();
+        for number in 0..60 {
+            let (slots, running, user) = (slots.clone(), running.clone(), user(&format!("u{}", number % 3), "ADMIN"));
+            tasks.spawn(async move {
+                for _ in 0..50 {
+                    let _share = slots.take_one(Some(&user), 2).await;
+                    assert!(running[number % 3].fetch_add(1, SeqCst) < 2);
+                    tokio::task::yield_now().await;
+                    running[number % 3].fetch_sub(1, SeqCst);
+                }
+            });
+        }
+        tasks.join_all().await;
+        assert_eq!(lock(&slots.held).total, 0);
+    }
+}

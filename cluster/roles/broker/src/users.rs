@@ -1,0 +1,139 @@
+//! Keeps each user's queries within the user's own limits, and within a fair share of the node's.
+
+use crate::running::Guard;
+use crate::{Broker, BrokerOptions};
+use cluster_auth::{FairShare, Limits, Permission, Principal, Share};
+use cluster_catalog::State;
+use cluster_routing::RateLimiter;
+use cluster_sql::{Plan, SqlError};
+use cluster_types::sync::lock;
+use cluster_types::{ErrorCode, TableName};
+use shard::memory::MemoryGroup;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+/// The part of the node's memory for the text and values of prepared statements.
+const STATEMENTS_FRACTION: u64 = 32;
+
+/// What a broker knows of all users.
+pub(crate) struct Users {
+    started: Instant,
+    usage: Mutex<HashMap<Arc<str>, Arc<Usage>>>,
+    pub slots: Arc<FairShare>,
+    pub planners: Arc<FairShare>,
+    statement_bytes: Arc<FairShare>,
+}
+
+struct Usage {
+    memory: Arc<MemoryGroup>,
+    rate: Mutex<RateLimiter>,
+}
+
+/// The user of a handle on a broker.
+#[derive(Clone)]
+pub(crate) struct Caller {
+    pub principal: Principal,
+    usage: Arc<Usage>,
+}
+
+impl Users {
+    pub fn new(options: &BrokerOptions, planners: usize) -> Arc<Users> {
+        Arc::new(Users {
+            started: Instant::now(),
+            usage: Mutex::default(),
+            slots: FairShare::new(options.queries_max as u64),
+            planners: FairShare::new(planners as u64),
+            statement_bytes: FairShare::new(options.memory_bytes / STATEMENTS_FRACTION),
+        })
+    }
+
+    pub fn caller(&self, principal: &Principal) -> Caller {
+        let new = || Arc::new(Usage { memory: MemoryGroup::unlimited(), rate: Mutex::default() });
+        let usage = lock(&self.usage).entry(principal.key().clone()).or_insert_with(new).clone();
+        usage.memory.set_limit(principal.limits().memory_bytes());
+        Caller { principal: principal.clone(), usage }
+    }
+}
+
+impl Broker {
+    /// `None` without login.
+    pub fn user(&self) -> Option<&Principal> {
+        self.caller.as_ref().map(|caller| &caller.principal)
+    }
+
+    pub(crate) fn limits(&self) -> Limits {
+        self.user().map(|user| user.limits()).unwrap_or_default()
+    }
+
+    pub(crate) fn memory_group(&self) -> Option<&Arc<MemoryGroup>> {
+        self.caller.as_ref().map(|caller| &caller.usage.memory)
+    }
+
+    /// Shortens a timeout to the user's longest.
+    pub(crate) fn capped(&self, timeout: Duration) -> Duration {
+        self.limits().max_timeout_ms.map_or(timeout, |most| timeout.min(Duration::from_millis(most.get())))
+    }
+
+    /// Counts a query against the user's rate.
+    pub(crate) fn admit_rate(&self) -> Result<(), SqlError> {
+        let Some((caller, rate)) = self.caller.as_ref().zip(self.limits().max_queries_per_second) else {
+            return Ok(());
+        };
+        if lock(&caller.usage.rate).try_acquire(rate.get() as f64, self.users.started.elapsed()) {
+            return Ok(());
+        }
+        let name = &caller.principal.username;
+        let message = format!("user `{name}` exceeded {rate} queries per second on this broker; retry later");
+        Err(SqlError::new(ErrorCode::TooManyRequests, message))
+    }
+
+    /// Accounts for a prepared statement or its values until the result is dropped.
+    pub fn hold_statement(&self, bytes: usize) -> Result<Share, SqlError> {
+        self.users.statement_bytes.try_take(self.user(), bytes as u64).ok_or_else(|| {
+            let message = "the user's prepared statements hold their share of the node's memory; close some";
+            SqlError::new(ErrorCode::ServerResourceLimitExceeded, message)
+        })
+    }
+
+    /// Lists a query of this handle's user as running.
+    pub(crate) fn register(
+        &self,
+        (id, sql): (u64, Arc<str>),
+        client_id: Option<&str>,
+        plan: Option<&Arc<Plan>>,
+        cancel: Arc<dyn crate::running::Cancel>,
+    ) -> Guard {
+        let owner = self.user().map(|user| (user.clone(), plan.cloned()));
+        self.running().register_for(id, sql, client_id, owner, cancel)
+    }
+
+    /// Cancels the queries whose user or token is gone, or whose user may no longer read the same rows.
+    pub fn cancel_revoked(&self, state: &State) {
+        let mut current = HashMap::new();
+        self.running().cancel_owned(|user, plan, _| {
+            // The state may be older than the user's login.
+            if user.log_index() > state.applied_index() {
+                return false;
+            }
+            let key = (user.version(), user.token_id().map(str::to_owned));
+            let Some(now) = current.entry(key).or_insert_with(|| user.refreshed(state)) else { return true };
+            let is_withdrawn = |name: &str| {
+                let name = TableName::parse(name).map(|name| name.raw());
+                name.is_ok_and(|name| {
+                    !now.may(Permission::Read, &name) || now.row_filters(&name) != user.row_filters(&name)
+                })
+            };
+            let mut tables = plan.iter().flat_map(|plan| &plan.tables).map(|table| table.name.as_str());
+            tables.any(|name| crate::system::find(name).is_none() && is_withdrawn(name))
+        });
+        self.cursors.drop_orphans(state);
+        lock(&self.users.usage).retain(|account, _| cluster_auth::account_exists(state, account));
+    }
+
+    /// Cancels this user's queries with the id that their client gave. False if none runs.
+    pub fn cancel_own_query(&self, client_id: &str) -> bool {
+        let is_own = |user: &Principal| self.user().is_some_and(|own| own.account_id() == user.account_id());
+        self.running().cancel_owned(|user, _, id| is_own(user) && id == Some(client_id))
+    }
+}

@@ -1,0 +1,219 @@
+"""While one user fills a shared limit, the others keep working."""
+
+import contextlib
+import json
+import tempfile
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from urllib.parse import quote
+
+import psycopg
+from harness import wait_for
+
+from system.security.secure_node import PASSWORD
+from system.security.tenants import ALICE, BOB, configure, error_code, rows, tenant_node
+
+ENDLESS = "SET timeoutMs = 600000; SELECT count(*) FROM a.t x, a.t y, a.t z WHERE (x.n + y.n + z.n) % 7 = 1"
+CANCELLED, BUSY, TOO_LARGE, TOO_MANY, TIMEOUTS = 503, 211, 245, 429, (250, 400)
+
+
+def postgres(node, user):
+    address = {"host": "127.0.0.1", "port": node.ports["postgres"], "sslmode": "verify-full", "sslrootcert": node.ca}
+    return psycopg.connect(dbname="gamay", user=user, password=PASSWORD, autocommit=True, **address)
+
+
+def bob_is_served(node):
+    lookup = "SET timeoutMs = 60000; SELECT label FROM b.t WHERE n = 7"
+    assert rows(node, BOB, lookup) == [["label7"]]
+    assert error_code(node.sql(BOB, "SELECT * FROM b.t LIMIT 1000", "/query?getCursor=true")) == 0
+    with postgres(node, "bob") as connection:
+        assert connection.execute("SELECT label FROM b.t WHERE n = %s", [7], prepare=True).fetchall() == [("label7",)]
+    load = "/ingestFromFile?tableNameWithType=b.t_OFFLINE&batchConfigMapStr=" + quote('{"inputFormat": "csv"}')
+    node.call(BOB, "POST", load, "n,label\n-1,new\n").ok()
+
+
+def running(node, who):
+    return rows(node, who, "SET timeoutMs = 60000; SELECT user_name FROM system.queries WHERE sql LIKE '%7 = 1'")
+
+
+def test_query_slots_are_shared_and_revoking_frees_them(args):
+    with tenant_node(args, "--queries-max=8") as node, ThreadPoolExecutor(16) as pool:
+
+        def flood(who):
+            queries = [pool.submit(node.sql, who, ENDLESS) for _ in range(16)]
+            wait_for("the queries", lambda: running(node, node.admin) == [["alice"]] * 16)
+            return queries
+
+        def assert_cancelled(queries):
+            assert {error_code(query.result()) for query in queries} == {CANCELLED}
+
+        queries = flood("Bearer " + node.gamay("token", "create", "alice"))
+        bob_is_served(node)
+        assert running(node, BOB) == []
+        node.gamay("user", "update", "alice", "--tables", "a.*,more")
+        bob_is_served(node)
+        assert not any(query.done() for query in queries)
+        tokens = json.loads(node.gamay("token", "list", "--json"))
+        node.gamay("token", "revoke", next(token["id"] for token in tokens if token["username"] == "alice"))
+        assert_cancelled(queries)
+
+        queries = flood(ALICE)
+        node.gamay("user", "update", "alice", "--exclude-tables", "a.t")
+        assert_cancelled(queries)
+
+        node.gamay("user", "update", "alice", "--exclude-tables")
+        queries = flood(ALICE)
+        node.gamay("user", "delete", "alice")
+        assert_cancelled(queries)
+
+
+def fill(attempt, most):
+    """Repeats `attempt` until it is refused, which must happen after some have succeeded."""
+    for count in range(most):
+        if not attempt(count):
+            return count
+    raise AssertionError(f"{most} were accepted")
+
+
+def succeeds(call, state):
+    try:
+        call()
+    except psycopg.Error as error:
+        assert error.sqlstate == state or "too many connections for user" in str(error), error
+        return False
+    return True
+
+
+def test_memory_and_connections_are_shared(args):
+    with tenant_node(args, "--memory-mib=512") as node, contextlib.ExitStack() as connections:
+
+        def open_cursor(size):
+            code = error_code(
+                node.sql(ALICE, f"SELECT repeat(label, 20) FROM a.t LIMIT {size}", "/query?getCursor=true&numRows=1")
+            )
+            assert code in (0, TOO_LARGE), code
+            return code == 0
+
+        assert fill(lambda _: open_cursor(20_000), 50) > 2
+        fill(lambda _: open_cursor(500), 200)
+        bob_is_served(node)
+        node.gamay("user", "update", "alice", "--tables", "a.*")
+        wait_for("the orphaned cursors to be freed", lambda: open_cursor(20_000))
+
+        def connect():
+            return connections.enter_context(postgres(node, "alice"))
+
+        def prepare(connection, name, size):
+            result = connection.pgconn.prepare(
+                name.encode(), f"SELECT n FROM a.t WHERE label = '{'x' * size}'".encode()
+            )
+            assert result.error_field(ord("C")) in (None, b"53200"), result.error_message
+            return result.error_field(ord("C")) is None
+
+        first, second = connect(), connect()
+        assert fill(lambda count: prepare(first, f"large{count}", 1_000_000), 16) > 2
+        fill(lambda count: prepare(second, f"small{count}", 10_000), 200)
+        bob_is_served(node)
+        connections.close()
+
+        holder = connect()
+        declare = "DECLARE c{} CURSOR WITH HOLD FOR SELECT repeat(label, 200) FROM a.t"
+        wait_for("the statements to be freed", lambda: succeeds(lambda: holder.execute(declare.format("")), "53200"))
+        fill(lambda count: succeeds(lambda: holder.execute(declare.format(count)), "53200"), 100)
+        with postgres(node, "bob") as other:
+            other.execute("DECLARE c CURSOR WITH HOLD FOR SELECT * FROM b.t")
+
+        assert fill(lambda _: succeeds(connect, "53300"), 256) > 150
+        bob_is_served(node)
+
+
+def test_limits_of_a_user(args):
+    with tenant_node(args) as node, ThreadPoolExecutor() as pool:
+
+        def limit(*flags):
+            node.gamay("user", "update", "alice", *flags)
+
+        limit("--max-timeout-ms=300")
+        assert error_code(node.sql(ALICE, ENDLESS)) in TIMEOUTS
+
+        limit("--max-timeout-ms=0", "--max-memory-mib=1")
+        large = "SELECT repeat(label, 50) FROM {}.t"
+        assert [error_code(node.sql(who, large.format(of))) for who, of in ((ALICE, "a"), (BOB, "b"))] == [TOO_LARGE, 0]
+
+        limit("--max-memory-mib=0", "--max-concurrent-queries=1")
+        short = "SET timeoutMs = 2000; SELECT count(*) FROM a.t"
+        assert error_code(node.sql(ALICE, short)) == 0
+        endless = pool.submit(node.sql, ALICE, f"SET clientQueryId = 'q'; {ENDLESS}")
+        wait_for("the slot to be taken", lambda: error_code(node.sql(ALICE, short)) == BUSY)
+        assert node.call(ALICE, "DELETE", "/query/q?client=true", port="broker").status == 200
+        assert error_code(endless.result()) == CANCELLED
+
+        limit("--max-queries-per-second=1")
+        wait_for("the rate limit", lambda: error_code(node.sql(ALICE, short)) == TOO_MANY, pause=0)
+        assert node.call(node.admin, "GET", "/users/alice").ok()["alice_ALL"]["limits"] == {
+            "maxConcurrentQueries": 1,
+            "maxQueriesPerSecond": 1,
+        }
+
+
+def test_quotas_of_databases_and_applications(args):
+    with tenant_node(args) as node:
+
+        def codes(who, sql):
+            return [error_code(node.sql(who, sql)) for _ in range(2)]
+
+        def set_quota(path, rate):
+            return node.call(node.admin, "POST", f"{path}?maxQueriesPerSecond={rate}")
+
+        assert [set_quota("/databases/a/quotas", rate).status for rate in ("x", 0, 0.001)] == [400, 400, 200]
+        assert node.call(ALICE, "POST", "/databases/a/quotas?maxQueriesPerSecond=-1").status == 403
+        assert (codes(ALICE, "SELECT count(*) FROM a.t"), codes(BOB, "SELECT count(*) FROM b.t")) == (
+            [0, TOO_MANY],
+            [0, 0],
+        )
+        assert node.call(node.admin, "GET", "/databases/a/quotas").ok()["maxQueriesPerSecond"] == "0.001"
+        node.call(node.admin, "POST", "/databases/a/quotas").ok()
+        assert codes(ALICE, "SELECT count(*) FROM a.t") == [0, 0]
+
+        assert configure(node, "applicationMaxQueriesPerSecond", "0.001").ok()["unusedSettings"] == []
+        set_quota("/applicationQuotas/free", -1).ok()
+        assert node.call(node.admin, "GET", "/applicationQuotas").ok() == {"free": -1}
+        assert node.call(node.admin, "GET", "/applicationQuotas/other").ok() == 0.001
+        for who in (ALICE, BOB):
+            assert codes(who, "SET applicationName = 'other'; SELECT 1") == [0, TOO_MANY]
+            assert codes(who, "SET applicationName = 'free'; SELECT 1") == [0, 0]
+
+
+def test_the_query_log_has_users_and_no_values(args):
+    with tempfile.TemporaryDirectory() as folder:
+        file = Path(folder) / "queries.jsonl"
+        with tenant_node(args, f"--query-log={file}") as node, node.joiner("broker") as other:
+            for values in ("'secret1'", "'secret2', 'secret3'"):
+                rows(node, ALICE, f'SELECT count(*) AS "secret4" FROM a.t /* secret5 */ WHERE label IN ({values})')
+            for wrong in ('SELECT n FROM a.t WHERE label = "secret6"', "SELECT CAST(label AS INT) FROM a.t"):
+                assert error_code(node.sql(ALICE, wrong)) != 0
+            with postgres(node, "bob") as connection:
+                connection.execute("SELECT n FROM b.t WHERE n = 1234")
+
+            summary = """SELECT user_name, fingerprint, count(*), count(error_code), sum(rows_returned)
+                FROM system.query_log WHERE user_name <> 'admin' AND coalesce(fingerprint, '') NOT LIKE '%query_log%'
+                GROUP BY 1, 2 ORDER BY 1, 2"""
+            of_alice = [
+                ["alice", "SELECT CAST(label AS INT) FROM a.t", 1, 1, 0],
+                ["alice", "SELECT count(*) AS _ FROM a.t WHERE label IN (?)", 2, 0, 2],
+                ["alice", None, 1, 1, 0],
+            ]
+            of_bob = [["bob", "SELECT n FROM b.t WHERE n = ?", 1, 0, 1]]
+            for broker in (node, other):
+                for who, expected in ((ALICE, of_alice), (BOB, of_bob), (node.admin, of_alice + of_bob)):
+                    found = rows(broker, who, summary)
+                    assert found == expected, found
+
+            node.gamay("user", "delete", "alice")
+            assert rows(node, node.user("alice", tables=["c.*"]), summary) == []
+
+            wait_for("the file", lambda: '"user":"bob"' in file.read_text())
+            assert "secret" not in file.read_text() and "label0" not in file.read_text()
+            assert {"timeMs", "durationUs", "scanCpuUs", "rowsScanned"} < set(
+                json.loads(file.read_text().split("\n")[0])
+            )
