@@ -113,12 +113,15 @@ OPTIONS = {
     "executor": choice("auto", "glommio", "threads"),
     "memory-mib": number(64, MIB_MAX),
     "queries-max": number(1, 1_000_000),
+    "query-log": text("an absolute path", PATH),
     "query-memory-mib": number(1, MIB_MAX),
     "query-timeout-ms": number(1, WEEK * 1000),
     "residency": choice("resident", "mapped", "streamed"),
     "shards": number(1, 1024),
     "spill-mib": number(0, MIB_MAX),
     "tags": list_of(LABEL, 0, 64),
+    "tls-cert": text("an absolute path", PATH),
+    "tls-key": text("an absolute path", PATH),
     "weight": number(1, 100_000),
 }
 SKU = {"disks": list_of(text("an absolute path", PATH), 0, 64), "profile": LINE, "options": record(OPTIONS)}

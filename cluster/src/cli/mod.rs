@@ -13,6 +13,7 @@ mod connection;
 mod connections;
 mod doctor;
 pub mod health;
+mod identity_provider;
 mod import_pinot;
 pub mod ingest;
 mod jobs;

@@ -19,6 +19,9 @@ pub(super) enum Command {
     /// Manage connections: addresses with their secrets, which tables use by name
     #[command(subcommand)]
     Connection(super::connections::Command),
+    /// Manage login through an OpenID Connect provider
+    #[command(subcommand)]
+    Oidc(super::identity_provider::Command),
     /// Change your own password; prompts for the old and the new one, or reads two lines from standard input
     Password(Change),
     /// List recent changes and who made them, newest first
@@ -119,7 +122,7 @@ pub(super) struct Grants {
     /// Queries that run at once on each broker; 0 removes the limit
     #[arg(long, value_name = "N")]
     max_concurrent_queries: Option<u64>,
-    /// Memory of all the user's queries on each broker; 0 removes the limit
+    /// Memory of all the user's queries on each node; 0 removes the limit
     #[arg(long, value_name = "MIB")]
     max_memory_mib: Option<u64>,
     /// The longest timeout of a query; 0 removes the limit
@@ -137,6 +140,7 @@ pub(super) fn run(command: Command) -> Result<()> {
         Command::User(command) => user(command),
         Command::Token(command) => token(command),
         Command::Connection(command) => super::connections::run(command),
+        Command::Oidc(command) => super::identity_provider::run(command),
         Command::Password(change) => change.make("change your password".to_owned(), |client| {
             let old = read_password("Old password: ")?;
             client.put("/auth/password", &json!({"oldPassword": old, "newPassword": new_password()?}))?.success()
@@ -204,8 +208,12 @@ fn token(command: TokenCommand) -> Result<()> {
 }
 
 impl Target {
+    pub fn get(&self, path: &str) -> Result<Value> {
+        Client::controller(&self.controller)?.get(path)?.success()
+    }
+
     pub fn list(&self, path: &str, key: &str) -> Result<Vec<Value>> {
-        let response = Client::controller(&self.controller)?.get(path)?.success()?;
+        let response = self.get(path)?;
         match &response[key] {
             Value::Object(entries) => Ok(entries.values().cloned().collect()),
             entries => entries.as_array().cloned().with_context(|| format!("the response has no `{key}`")),

@@ -32,6 +32,12 @@ pub trait MemoryBudget: Send + Sync + Debug {
 pub trait ThreadMeter {
     /// What the thread has allocated and not freed.
     fn bytes(&self) -> usize;
+
+    /// Blocks while it is another thread's turn to use the CPU, or until `is_cancelled`.
+    fn yield_cpu(&self, _is_cancelled: &dyn Fn() -> bool) {}
+
+    /// The thread is about to sleep, so another may have its turn.
+    fn release_cpu(&self) {}
 }
 
 /// Bytes of the values that columns show. Columns decoded from one message share its buffer, so that counting whole buffers

@@ -6,6 +6,7 @@ use crate::records::{Stored, now_ms};
 use crate::secret;
 use cluster_catalog::{CatalogClient, State};
 use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
@@ -100,11 +101,12 @@ impl Entry {
 pub(crate) fn to_evict<'a>(entries: impl Iterator<Item = (&'a str, &'a str)>, count: usize) -> Vec<&'a str> {
     #[derive(Default, Deserialize)]
     struct Brief<'a> {
-        user: &'a str,
+        #[serde(borrow)]
+        user: Cow<'a, str>,
         status: Option<u16>,
     }
 
-    let mut by_user: BTreeMap<&str, Vec<(bool, &str)>> = BTreeMap::new();
+    let mut by_user: BTreeMap<Cow<str>, Vec<(bool, &str)>> = BTreeMap::new();
     for (id, json) in entries {
         let Brief { user, status } = serde_json::from_str(json).unwrap_or_default();
         by_user.entry(user).or_default().push((status.is_none_or(|status| status < 400), id));

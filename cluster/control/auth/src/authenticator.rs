@@ -1,6 +1,7 @@
 //! Verifies passwords, tokens and sessions.
 
 use crate::error::Error;
+use crate::oidc;
 use crate::password::Verifier;
 use crate::principal::Principal;
 use crate::records::{Account, Stored, Token};
@@ -22,11 +23,16 @@ pub struct Authenticator {
     catalog: Arc<dyn CatalogClient>,
     passwords: Verifier,
     sessions: Mutex<Sessions>,
+    oidc: Arc<oidc::Client>,
 }
 
 impl Authenticator {
     pub fn new(catalog: Arc<dyn CatalogClient>) -> Authenticator {
-        Authenticator { catalog, passwords: Verifier::new(), sessions: Mutex::default() }
+        Authenticator { catalog, passwords: Verifier::new(), sessions: Mutex::default(), oidc: oidc::Client::new() }
+    }
+
+    pub fn oidc(&self) -> &Arc<oidc::Client> {
+        &self.oidc
     }
 
     pub fn catalog(&self) -> &Arc<dyn CatalogClient> {
@@ -66,6 +72,12 @@ impl Authenticator {
             if let Some(principal) = stored_token(&state, password).filter(|owner| owner.username == username) {
                 return Ok(Some(principal));
             }
+            let is_named = |owner: &Principal| {
+                owner.username == username || owner.username.strip_prefix(oidc::NAME_PREFIX) == Some(username)
+            };
+            if let Some(principal) = self.federated(&state, password).await.filter(is_named) {
+                return Ok(Some(principal));
+            }
             let account = [port, Component::All].into_iter().find_map(|c| Account::get(&state, &c.account(username)));
             let hash = account.as_ref().map(|(account, _)| account.password_hash.as_str());
             let correct = self.passwords.verify(password, hash).await?;
@@ -74,16 +86,24 @@ impl Authenticator {
         self.verify(port, attempt).await
     }
 
-    /// Verifies a token or the secret of a session.
+    /// Verifies a token, a token of the identity provider or the secret of a session.
     pub async fn token(&self, port: Component, token: &str) -> Result<Principal, Error> {
         let attempt = |state: Arc<State>| async move {
             if token.starts_with(sessions::PREFIX) {
                 let owner = self.sessions().resume(token, Instant::now());
                 return Ok(owner.filter(|owner| owner.is_current(&state)));
             }
-            Ok(stored_token(&state, token))
+            Ok(self.federated(&state, token).await.or_else(|| stored_token(&state, token)))
         };
         self.verify(port, attempt).await
+    }
+
+    async fn federated(&self, state: &State, token: &str) -> Option<Principal> {
+        if !oidc::is_jwt(token) {
+            return None;
+        }
+        let verified = Box::pin(self.oidc.bearer(state, token)).await;
+        verified.inspect_err(|error| tracing::warn!(%error, "OpenID Connect login failed")).ok()
     }
 
     async fn verify<F>(&self, port: Component, attempt: impl Fn(Arc<State>) -> F) -> Result<Principal, Error>

@@ -1,9 +1,9 @@
 //! Divides a limit among users without fixed quotas.
 //!
 //! A user may hold three quarters of what the others leave (the dynamic threshold of shared-buffer switches). One who is
-//! alone gets most of the limit, and a newcomer always finds some free. The last sixteenth is for administrators.
+//! alone gets most of the limit, and the next still finds some free. The last sixteenth is for administrators.
 
-use crate::Principal;
+use crate::Requester;
 use cluster_types::sync::lock;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
@@ -40,49 +40,60 @@ impl FairShare {
 
     /// `None` if the user holds too much. Without login nothing is counted, so the limit itself must be enforced
     /// elsewhere.
-    pub fn try_take(self: &Arc<Self>, user: Option<&Principal>, amount: u64) -> Option<Share> {
-        let Some(user) = user else { return Some(Share::default()) };
-        self.take_from(&mut lock(&self.held), user, amount, u64::MAX)
+    pub fn try_take(self: &Arc<Self>, user: Option<&impl AsRef<Requester>>, amount: u64) -> Option<Share> {
+        user.map_or(Some(Share::default()), |user| self.try_take_beside(user.as_ref(), amount, (0, 0)))
+    }
+
+    /// [`FairShare::try_take`] where the user and the others also hold `stored` amounts, which have no [`Share`].
+    pub fn try_take_beside(self: &Arc<Self>, user: &Requester, amount: u64, stored: (u64, u64)) -> Option<Share> {
+        self.take_from(&mut lock(&self.held), user, amount, stored, u64::MAX)
     }
 
     /// Waits for one unit, behind the user's earlier requests. The user holds at most `user_max`.
-    pub async fn take_one(self: &Arc<Self>, user: Option<&Principal>, user_max: u64) -> Share {
-        let Some(user) = user else { return Share::default() };
+    pub async fn take_one(self: &Arc<Self>, user: Option<&impl AsRef<Requester>>, user_max: u64) -> Share {
+        let Some(user) = user.map(AsRef::as_ref) else { return Share::default() };
         let queue = {
             let mut held = lock(&self.held);
-            let queue = held.by_user.get(user.key()).and_then(|usage| usage.queue.upgrade());
+            let queue = held.by_user.get(&user.account).and_then(|usage| usage.queue.upgrade());
             if queue.is_none()
-                && let Some(share) = self.take_from(&mut held, user, 1, user_max)
+                && let Some(share) = self.take_from(&mut held, user, 1, (0, 0), user_max)
             {
                 return share;
             }
             let queue = queue.unwrap_or_default();
-            held.by_user.entry(user.key().clone()).or_default().queue = Arc::downgrade(&queue);
+            held.by_user.entry(user.account.clone()).or_default().queue = Arc::downgrade(&queue);
             queue
         };
         let _first = queue.lock().await;
         loop {
             // Created before the attempt, so that it sees what is freed meanwhile.
             let freed = self.freed.notified();
-            if let Some(share) = self.take_from(&mut lock(&self.held), user, 1, user_max) {
+            if let Some(share) = self.take_from(&mut lock(&self.held), user, 1, (0, 0), user_max) {
                 return share;
             }
             freed.await;
         }
     }
 
-    fn take_from(self: &Arc<Self>, held: &mut Held, user: &Principal, amount: u64, user_max: u64) -> Option<Share> {
-        let own = held.by_user.get(user.key()).map_or(0, |usage| usage.amount);
+    fn take_from(
+        self: &Arc<Self>,
+        held: &mut Held,
+        user: &Requester,
+        amount: u64,
+        stored: (u64, u64),
+        user_max: u64,
+    ) -> Option<Share> {
+        let own = held.by_user.get(&user.account).map_or(0, |usage| usage.amount);
         let reserve = self.limit.div_ceil(16).min(self.limit / 2);
-        let (limit, least) = if user.is_admin() { (self.limit, reserve.max(1)) } else { (self.limit - reserve, 1) };
-        let available = limit.saturating_sub(held.total - own);
-        let most = (available / 4 * 3).max(available.min(least));
-        if own.saturating_add(amount) > most.min(user_max) {
+        let (limit, least) = if user.is_admin { (self.limit, reserve.max(1)) } else { (self.limit - reserve, 1) };
+        let available = limit.saturating_sub(held.total - own + stored.1);
+        let most = (available - available.div_ceil(4)).max(available.min(least));
+        if (own + stored.0).saturating_add(amount) > most.min(user_max) {
             return None;
         }
         held.total += amount;
-        held.by_user.entry(user.key().clone()).or_default().amount += amount;
-        Some(Share(Some((self.clone(), user.key().clone(), amount))))
+        held.by_user.entry(user.account.clone()).or_default().amount += amount;
+        Some(Share(Some((self.clone(), user.account.clone(), amount))))
     }
 }
 
@@ -105,21 +116,18 @@ impl Drop for Share {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::Account;
-    use serde_json::json;
     use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
-    fn user(name: &str, role: &str) -> Principal {
-        let user = serde_json::from_value(json!({"username": name, "role": role})).unwrap();
-        Principal::new((Account { id: String::new(), user, password_hash: String::new() }, 1), None)
+    fn user(name: &str, role: &str) -> Requester {
+        Requester { account: name.into(), is_admin: role == "ADMIN", memory_bytes: u64::MAX }
     }
 
     #[test]
     fn each_user_leaves_some_for_the_next_and_all_leave_the_reserve() {
         let slots = FairShare::new(64);
         let fill = |name| std::iter::from_fn(|| slots.try_take(Some(&user(name, "USER")), 1)).collect::<Vec<_>>();
-        let held = ["a", "b", "c", "d", "e", "f", "g"].map(fill);
-        assert_eq!(held.each_ref().map(Vec::len), [45, 9, 3, 1, 1, 1, 0]);
+        let held = ["a", "b", "c", "d", "g"].map(fill);
+        assert_eq!(held.each_ref().map(Vec::len), [45, 11, 3, 1, 0]);
         assert!(slots.try_take(Some(&user("root", "ADMIN")), 4).is_some());
         drop(held);
         assert_eq!(fill("g").len(), 45);

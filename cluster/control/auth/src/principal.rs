@@ -1,6 +1,8 @@
 //! A caller whose credentials were verified.
 
+use crate::oidc::{self, Identity};
 use crate::records::{Account, Stored, Token};
+use crate::requester::Requester;
 use crate::user::{Permission, User};
 use cluster_catalog::State;
 use std::ops::Deref;
@@ -12,43 +14,56 @@ type TableFilter = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 #[derive(Debug, Clone)]
 pub struct Principal {
     user: Arc<User>,
-    /// The account's name, and its random id.
-    key: Arc<str>,
+    requester: Requester,
     id: Arc<str>,
     row_filters_key: Arc<str>,
     version: u64,
     /// Of the newest record that the login used.
     log_index: u64,
-    token_id: Option<Arc<str>>,
+    credential: Credential,
 }
 
-/// `key` is a [`Principal::key`].
-pub fn account_exists(state: &State, key: &str) -> bool {
-    state.record(Account::NAMESPACE, key).is_some()
+#[derive(Debug, Clone)]
+enum Credential {
+    Password,
+    Token(Arc<str>),
+    Oidc(Arc<Identity>),
 }
 
 impl Principal {
     pub(crate) fn new((account, version): (Account, u64), token_id: Option<String>) -> Principal {
-        let (key, token_id) = (account.user.account().into(), token_id.map(Arc::from));
-        let row_filters_key = account.user.row_filters_digest().into();
+        let credential = token_id.map_or(Credential::Password, |id| Credential::Token(id.into()));
+        Principal::of(account.user.account(), account.id, account.user, (version, version), credential)
+    }
+
+    /// A user who has no account. `log_index` is that of the provider's record.
+    pub(crate) fn federated(user: User, identity: Arc<Identity>, log_index: u64) -> Principal {
+        let digest = crate::secret::digest(&serde_json::json!([log_index, identity.id, user]).to_string());
+        // No log index has the top bit.
+        let version = u64::from_str_radix(&digest[..16], 16).expect("a digest is hexadecimal") | 1 << 63;
+        Principal::of(identity.id.clone(), identity.id.clone(), user, (version, log_index), Credential::Oidc(identity))
+    }
+
+    fn of(key: String, id: String, user: User, (version, log_index): (u64, u64), credential: Credential) -> Principal {
+        let (is_admin, memory_bytes) = (user.is_admin(), user.limits().memory_bytes());
         Principal {
-            user: Arc::new(account.user),
-            key,
-            id: account.id.into(),
-            row_filters_key,
+            requester: Requester { account: key.into(), is_admin, memory_bytes },
+            id: id.into(),
+            row_filters_key: user.row_filters_digest().into(),
+            user: Arc::new(user),
             version,
-            log_index: version,
-            token_id,
+            log_index,
+            credential,
         }
     }
 
-    /// The account's name, by which its use of resources is counted.
+    /// The name by which the user's resources are counted.
     pub fn key(&self) -> &Arc<str> {
-        &self.key
+        &self.requester.account
     }
 
     pub(crate) fn with_token_version(self, version: u64) -> Principal {
-        Principal { log_index: self.version.max(version), ..self }
+        Principal { log_index: self.log_index.max(version), ..self }
     }
 
     /// A state before this one does not know the credentials yet.
@@ -61,9 +76,12 @@ impl Principal {
         &self.id
     }
 
-    /// False once the account has been changed or deleted.
+    /// False once the account, or the identity provider of a user without one, has been changed or deleted.
     pub fn is_unchanged(&self, state: &State) -> bool {
-        state.record(Account::NAMESPACE, &self.key).is_some_and(|record| record.version == self.version)
+        match self.credential {
+            Credential::Oidc(_) => oidc::version(state) == Some(self.log_index),
+            _ => state.record(Account::NAMESPACE, self.key()).is_some_and(|record| record.version == self.version),
+        }
     }
 
     /// Equal for users with the same row filters, and empty without any.
@@ -73,31 +91,59 @@ impl Principal {
 
     /// The same caller with the present permissions. `None` if the user was deleted or the token has ended.
     pub fn refreshed(&self, state: &State) -> Option<Principal> {
-        let account = match self.token_id() {
-            Some(id) => Token::get(state, id)?.0.owner(state)?,
-            None => Account::get(state, &self.key)?,
+        if self.is_current(state) {
+            return Some(self.clone());
+        }
+        let account = match &self.credential {
+            Credential::Password => Account::get(state, self.key())?,
+            Credential::Token(id) => Token::get(state, id)?.0.owner(state)?,
+            Credential::Oidc(identity) => return identity.principal_in(state),
         };
         (account.0.id == *self.id).then(|| Principal::new(account, self.token_id().map(str::to_owned)))
     }
 
-    /// Identifies this account until its next change: the log index of its last one.
+    /// Identifies this user until the next change of the permissions.
     pub fn version(&self) -> u64 {
         self.version
     }
 
     pub fn token_id(&self) -> Option<&str> {
-        self.token_id.as_deref()
+        match &self.credential {
+            Credential::Token(id) => Some(id),
+            _ => None,
+        }
+    }
+
+    /// Whether an identity provider vouches for the user, who then has no account.
+    pub fn is_federated(&self) -> bool {
+        matches!(self.credential, Credential::Oidc(_))
+    }
+
+    /// Whether the user has an account and gave its password.
+    pub fn has_given_password(&self) -> bool {
+        matches!(self.credential, Credential::Password)
     }
 
     /// The tables that SQL may read; `None` for an administrator.
     pub fn readable_tables(&self) -> Option<TableFilter> {
         let user = self.user.clone();
-        (!self.is_admin()).then(|| Arc::new(move |table: &str| user.may(Permission::Read, table)) as TableFilter)
+        (!self.requester.is_admin)
+            .then(|| Arc::new(move |table: &str| user.may(Permission::Read, table)) as TableFilter)
     }
 
     pub(crate) fn is_current(&self, state: &State) -> bool {
         self.is_unchanged(state)
-            && self.token_id().is_none_or(|id| Token::get(state, id).is_some_and(|(t, _)| t.owner(state).is_some()))
+            && match &self.credential {
+                Credential::Password => true,
+                Credential::Token(id) => Token::get(state, id).is_some_and(|(token, _)| token.is_live()),
+                Credential::Oidc(identity) => identity.is_live(),
+            }
+    }
+}
+
+impl AsRef<Requester> for Principal {
+    fn as_ref(&self) -> &Requester {
+        &self.requester
     }
 }
 

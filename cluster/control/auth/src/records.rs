@@ -79,10 +79,13 @@ impl Token {
         &digest[..16]
     }
 
+    pub(crate) fn is_live(&self) -> bool {
+        self.expires_ms.is_none_or(|expiry| now_ms() < expiry)
+    }
+
     /// The account and its version, unless the token has expired or outlived it.
     pub(crate) fn owner(&self, state: &State) -> Option<(Account, u64)> {
-        let live = self.expires_ms.is_none_or(|expiry| now_ms() < expiry);
-        Account::get(state, &self.account).filter(|(account, _)| live && account.id == self.account_id)
+        Account::get(state, &self.account).filter(|(account, _)| self.is_live() && account.id == self.account_id)
     }
 }
 

@@ -127,6 +127,15 @@ impl User {
         lists.flat_map(|(_, conditions)| conditions).map(String::as_str).collect()
     }
 
+    /// The conditions of all row filters.
+    pub fn conditions(&self) -> impl Iterator<Item = &String> {
+        self.rls_filters.values().flatten()
+    }
+
+    pub(crate) fn conditions_mut(&mut self) -> impl Iterator<Item = &mut String> {
+        self.rls_filters.values_mut().flatten()
+    }
+
     pub fn has_row_filters(&self) -> bool {
         !self.rls_filters.is_empty()
     }

@@ -58,8 +58,11 @@ async fn run(app: &AppState, head: &Parts, delete: &Delete, profile: Profile) ->
     request.audit =
         auth::authorize_delete(head, &table).map_err(|error| SqlError::new(ErrorCode::AccessDenied, error.message))?;
     request.tables = Some(filter.tables.iter().map(|table| table.incarnation).collect());
-    let deleted =
-        if delete.dry_run { request.dry_run(&broker, &filter).await? } else { minion.delete(&request).await? };
+    let deleted = if delete.dry_run {
+        request.dry_run(&broker, &filter).await?
+    } else {
+        minion.delete_for(&broker, request).await?
+    };
     let cells = [
         ("rows", Scalar::Long(deleted.rows as i64)),
         ("recoverableSegments", Scalar::Long(deleted.recoverable_segments as i64)),

@@ -97,7 +97,7 @@ pub fn controller(app: AppState) -> Router {
         .routes(routes!(segments::download, segments::drop_one))
         .routes(routes!(segment_metadata::all).layer(await_brokers))
         .routes(routes!(segment_metadata::crc))
-        .routes(routes!(segment_metadata::zk_metadata))
+        .routes(routes!(segment_metadata::catalog_metadata))
         .routes(routes!(segment_metadata::one))
         .routes(routes!(retention::run))
         .merge(crate::realtime::routes())

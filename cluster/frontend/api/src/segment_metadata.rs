@@ -71,10 +71,7 @@ fn described(
     wanted: &[String],
 ) -> Result<Map<String, Value>, cluster_controller::Error> {
     let mut answer = summary(table, segment);
-    let has_deleted_rows = state.deleted_parts(table.incarnation, segment.ordinal, segment.generation) > 0;
-    if has_deleted_rows {
-        answer.insert("hasDeletedRows".to_owned(), Value::Bool(true));
-    }
+    let has_deleted_rows = mark_deleted_rows(state, table, segment, &mut answer);
     if wanted.is_empty() {
         return Ok(answer);
     }
@@ -96,6 +93,17 @@ fn described(
     answer.insert("indexes".to_owned(), Value::Object(indexes));
     answer.insert("star-tree-index".to_owned(), Value::Array(star_trees));
     Ok(answer)
+}
+
+/// Returns whether the segment has any. Its time range is removed, because a bound may be a deleted value.
+fn mark_deleted_rows(state: &cluster_catalog::State, table: &Table, segment: &Segment, fields: &mut Map<String, Value>) -> bool {
+    let has_deleted_rows = state.deleted_parts(table.incarnation, segment.ordinal, segment.generation) > 0;
+    if has_deleted_rows {
+        let bounds = ["startTimeMillis", "endTimeMillis", "segment.start.time", "segment.end.time"];
+        fields.extend(bounds.map(|key| (key.to_owned(), Value::Null)));
+        fields.insert("hasDeletedRows".to_owned(), Value::Bool(true));
+    }
+    has_deleted_rows
 }
 
 fn summary(table: &Table, segment: &Segment) -> Map<String, Value> {
@@ -171,8 +179,20 @@ pub async fn crc(tables: Tables) -> Json<Value> {
 }
 
 /// What the catalog knows of all segments, by name
-#[utoipa::path(get, path = "/segments/{tableName}/zkmetadata", tag = "Segment", params(("tableName" = String, Path), TypeParameter),
+#[utoipa::path(get, path = "/segments/{tableName}/zkmetadata", tag = "Segment", operation_id = "zk_metadata",
+    params(("tableName" = String, Path), TypeParameter),
     responses((status = 200, description = "`{segment: {...}}`"), (status = 404, description = "no such table")))]
+pub(crate) async fn catalog_metadata(State(app): State<AppState>, tables: Tables) -> Json<Value> {
+    let (state, mut all) = (app.controller.state(), zk_metadata(Tables(tables.0.clone())).await);
+    for (table, segment) in tables.segments() {
+        if let Some(fields) = all[&*segment.name].as_object_mut() {
+            mark_deleted_rows(&state, table, segment, fields);
+        }
+    }
+    all
+}
+
+/// The catalog's fields of each segment, whether or not it has deleted rows.
 pub async fn zk_metadata(tables: Tables) -> Json<Value> {
     let rows = tables.segments().map(|(table, segment)| (segment.name.to_string(), summary(table, segment).into()));
     Json(Value::Object(rows.chain(open_metadata(&tables.0)).collect()))

@@ -11,6 +11,7 @@ pub mod protocol;
 pub mod ranking;
 mod served;
 mod source;
+pub mod user_memory;
 
 pub use legacy::{ServedTables, Suspects};
 pub use served::{ServedTable, Unavailable};

@@ -1,5 +1,7 @@
 //! A query's memory above the leaves, counted where it is reserved, in the budget that its shards count in (E-17).
 
+use crate::time_slices::{Scheduler, ThreadSlices};
+use cluster_auth::Requester;
 use cluster_types::sync::lock;
 use shard::SpillSpace;
 use shard::memory::{Budget, Charge, charge};
@@ -15,33 +17,49 @@ pub struct QueryBudget {
     interrupt: Option<(Instant, Arc<AtomicBool>)>,
     /// Threads that run at once share a meter, because one frees what another allocated.
     meter: Mutex<Weak<Budget>>,
+    /// With the user's account.
+    scheduler: Option<(Arc<Scheduler>, Arc<str>)>,
 }
 
 struct Meter {
     budget: Arc<Budget>,
     _charge: Charge,
+    slices: Option<ThreadSlices>,
 }
 
 impl ThreadMeter for Meter {
     fn bytes(&self) -> usize {
         self.budget.own_bytes() as usize
     }
+
+    fn yield_cpu(&self, is_cancelled: &dyn Fn() -> bool) {
+        self.slices.iter().for_each(|slices| slices.renew(is_cancelled));
+    }
+
+    fn release_cpu(&self) {
+        self.slices.iter().for_each(ThreadSlices::release);
+    }
 }
 
 impl QueryBudget {
     /// Groups that do not fit go to `disk`.
     pub fn new(limit: u64, disk: &Arc<SpillSpace>) -> QueryBudget {
-        QueryBudget { query: Budget::with_disk(limit, disk), interrupt: None, meter: Mutex::default() }
+        QueryBudget::over(Budget::with_disk(limit, disk))
     }
 
     /// Without a disk.
     pub(crate) fn over(query: Arc<Budget>) -> QueryBudget {
-        QueryBudget { query, interrupt: None, meter: Mutex::default() }
+        QueryBudget { query, interrupt: None, meter: Mutex::default(), scheduler: None }
     }
 
     /// Metered threads stop at the deadline or on the flag.
     pub(crate) fn until(self, deadline: Instant, cancelled: Arc<AtomicBool>) -> QueryBudget {
         QueryBudget { interrupt: Some((deadline, cancelled)), ..self }
+    }
+
+    /// Metered threads take turns with the user's others.
+    pub(crate) fn scheduled(self, scheduler: &Arc<Scheduler>, user: Option<&Requester>) -> QueryBudget {
+        QueryBudget { scheduler: user.map(|user| (scheduler.clone(), user.account.clone())), ..self }
     }
 
     /// For the query's leaves.
@@ -75,7 +93,8 @@ impl MemoryBudget for QueryBudget {
         let mut shared = lock(&self.meter);
         let budget = shared.upgrade().unwrap_or_else(|| Budget::meter(&self.query).interrupted_by(deadline, cancelled));
         *shared = Arc::downgrade(&budget);
-        Some(Box::new(Meter { _charge: charge(Some(budget.clone())), budget }))
+        let slices = self.scheduler.clone().map(|(scheduler, account)| ThreadSlices::new(scheduler, account));
+        Some(Box::new(Meter { _charge: charge(Some(budget.clone())), budget, slices }))
     }
 
     fn release(&self, bytes: usize) {

@@ -133,7 +133,7 @@ impl Cursors {
     /// Frees the results that their users can no longer fetch or delete, because their accounts have changed.
     pub(crate) fn drop_orphans(&self, state: &cluster_catalog::State) {
         // The state may be older than the login of a cursor's user.
-        let is_orphan = |user: &Principal| user.version() <= state.applied_index() && !user.is_unchanged(state);
+        let is_orphan = |user: &Principal| user.log_index() <= state.applied_index() && !user.is_unchanged(state);
         lock(&self.kept).retain(|_, kept| !kept.owner.as_ref().is_some_and(is_orphan));
     }
 

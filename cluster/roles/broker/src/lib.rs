@@ -31,6 +31,7 @@ pub mod slots;
 pub mod statistics;
 pub mod system;
 pub mod time_boundary;
+mod time_slices;
 pub mod transforms;
 pub mod turns;
 mod users;
@@ -132,9 +133,9 @@ impl Broker {
         let cursors = Arc::new(Cursors::new(options.address, options.cursor_bytes_max));
         let quotas = Arc::new(quota::Quotas::new());
         let node = Arc::new(Node { facts, running });
-        let (turns, cpus) = (Turns::new(), shard::usable_cpus().into());
+        let (turns, cpus) = (Turns::new(), Arc::<[usize]>::from(shard::usable_cpus()));
         Broker {
-            users: users::Users::new(&options, PLANNING_MAX),
+            users: users::Users::new(&options, PLANNING_MAX, cpus.len()),
             caller: None,
             named_quotas: Arc::new(named_quotas::NamedQuotas::new()),
             options,

@@ -69,6 +69,24 @@ struct Progress {
     plan: Option<Arc<Plan>>,
 }
 
+/// Logs a query when it is dropped, so also one whose client has gone.
+struct LogEntry<'a> {
+    broker: &'a Broker,
+    record: Record,
+    sql: Arc<str>,
+    started: Instant,
+    progress: Progress,
+}
+
+impl Drop for LogEntry<'_> {
+    fn drop(&mut self) {
+        let mut record = std::mem::take(&mut self.record);
+        record.time_ms = cluster_types::clock::now_ms();
+        record.duration_us = self.started.elapsed().as_micros() as u64;
+        self.broker.running().log.add(record, &self.sql, self.progress.plan.as_deref());
+    }
+}
+
 impl Cancel for QueryCancel {
     fn cancel(&self) {
         self.shards.cancel();
@@ -110,13 +128,13 @@ impl Broker {
     ) -> Answer {
         let started = Instant::now();
         let id = self.running().next_id();
-        let sql = query.sql.clone();
-        let mut progress = Progress { client_id: query.options.get("clientQueryId").map(str::to_owned), plan: None };
+        let progress = Progress { client_id: query.options.get("clientQueryId").map(str::to_owned), plan: None };
+        let mut entry = LogEntry { broker: self, record: self.cancelled_record(id), sql: query.sql.clone(), started, progress };
         let stale = match &self.health {
             Some(health) if !health.is_current() => Box::pin(health.catch_up()).await.err(),
             _ => None,
         };
-        let mut answer = match self.run((id, started), query, door, database, &mut progress, description).await {
+        let mut answer = match self.run((id, started), query, door, database, &mut entry.progress, description).await {
             Ok(answer) => answer,
             Err(error) => Answer::failed(error),
         };
@@ -126,7 +144,7 @@ impl Broker {
         let response = &mut answer.response;
         response.request_id = id.to_string();
         response.broker_id.clone_from(&self.options.id);
-        response.client_request_id = progress.client_id;
+        response.client_request_id = entry.progress.client_id.take();
         response.time_used_ms = millis(started.elapsed());
         if answer.error.is_none() {
             cluster_base::vitals::record_request(
@@ -139,23 +157,17 @@ impl Broker {
         if let Some(error) = &answer.error {
             tracing::debug!(query = id, correlation, code = error.code.code(), "query failed");
         }
-        self.running().log.add(self.record_of(id, started, &answer), &sql, progress.plan.as_deref());
+        entry.record.finish(&answer);
         answer
     }
 
-    fn record_of(&self, id: u64, started: Instant, Answer { response, error, .. }: &Answer) -> Record {
+    fn cancelled_record(&self, id: u64) -> Record {
         Record {
             id,
-            time_ms: cluster_types::clock::now_ms(),
             user: self.user().map(|user| user.username.as_str().into()),
             account_id: self.user().map(|user| user.account_id().clone()),
-            query_hash: 0,
-            fingerprint: None,
-            duration_us: started.elapsed().as_micros() as u64,
-            scan_cpu_us: (response.offline_thread_cpu_time_ns + response.realtime_thread_cpu_time_ns) / 1000,
-            rows_scanned: response.num_docs_scanned,
-            rows_returned: response.num_rows_result_set,
-            error_code: error.as_ref().map(|error| error.code.code() as u64),
+            error_code: Some(ErrorCode::QueryCancellation.code() as u64),
+            ..Record::default()
         }
     }
 
@@ -289,9 +301,9 @@ impl Broker {
             disk: self.options.sort_spill.clone(),
             measured: analyze || trace,
         };
-        let (runner, realtime) = distributed::runner(leaves.clone(), context.budget.clone(), planned);
+        let (runner, realtime) = distributed::runner(leaves.clone(), context.budget.clone(), planned, self.requester());
         // What executes looks at the deadline itself; a part that does not answer at all must not hold its client.
-        let running = distributed::execute(planned, runner, &leaves, realtime.as_deref(), &context);
+        let running = distributed::execute(planned, runner, &leaves, realtime.as_deref(), self.requester(), &context);
         let running = tokio::time::timeout_at((deadline + ANSWER_GRACE).into(), running);
         // An operator above the leaves may look at the flag late; dropping the execution ends it at its next step.
         let waited = tokio::select! {
@@ -425,7 +437,7 @@ impl Broker {
         if let Some(group) = self.memory_group() {
             budget.shared().join(group);
         }
-        Arc::new(budget)
+        Arc::new(budget.scheduled(&self.users.scheduler, self.requester()))
     }
 
     fn concurrency_max(&self) -> u64 {

@@ -1,9 +1,11 @@
 //! Keeps each user's queries within the user's own limits, and within a fair share of the node's.
 
 use crate::running::Guard;
+use crate::time_slices::Scheduler;
 use crate::{Broker, BrokerOptions};
-use cluster_auth::{FairShare, Limits, Permission, Principal, Share};
+use cluster_auth::{FairShare, Limits, Permission, Principal, Requester, Share};
 use cluster_catalog::State;
+use cluster_leaf::user_memory;
 use cluster_routing::RateLimiter;
 use cluster_sql::{Plan, SqlError};
 use cluster_types::sync::lock;
@@ -15,13 +17,19 @@ use std::time::{Duration, Instant};
 
 /// The part of the node's memory for the text and values of prepared statements.
 const STATEMENTS_FRACTION: u64 = 32;
+/// After this long without a query, a rate limiter is as good as a new one.
+const IDLE_USER: Duration = Duration::from_secs(10);
 
 /// What a broker knows of all users.
 pub(crate) struct Users {
     started: Instant,
-    usage: Mutex<HashMap<Arc<str>, Arc<Usage>>>,
+    /// With the time of the last handle.
+    usage: Mutex<HashMap<Arc<str>, (Arc<Usage>, Instant)>>,
     pub slots: Arc<FairShare>,
     pub planners: Arc<FairShare>,
+    pub scheduler: Arc<Scheduler>,
+    /// Of the distributed joins that this node runs as a server.
+    pub join_sessions: Arc<FairShare>,
     statement_bytes: Arc<FairShare>,
 }
 
@@ -38,21 +46,26 @@ pub(crate) struct Caller {
 }
 
 impl Users {
-    pub fn new(options: &BrokerOptions, planners: usize) -> Arc<Users> {
+    pub fn new(options: &BrokerOptions, planners: usize, cores: usize) -> Arc<Users> {
         Arc::new(Users {
             started: Instant::now(),
             usage: Mutex::default(),
             slots: FairShare::new(options.queries_max as u64),
             planners: FairShare::new(planners as u64),
+            scheduler: Scheduler::new(cores),
+            join_sessions: FairShare::new(crate::distributed::join_sessions_max(options) as u64),
             statement_bytes: FairShare::new(options.memory_bytes / STATEMENTS_FRACTION),
         })
     }
 
     pub fn caller(&self, principal: &Principal) -> Caller {
-        let new = || Arc::new(Usage { memory: MemoryGroup::unlimited(), rate: Mutex::default() });
-        let usage = lock(&self.usage).entry(principal.key().clone()).or_insert_with(new).clone();
+        let now = Instant::now();
+        let new = || Usage { memory: user_memory::group_of(principal.as_ref()), rate: Mutex::default() };
+        let mut all = lock(&self.usage);
+        let (usage, used) = all.entry(principal.key().clone()).or_insert_with(|| (Arc::new(new()), now));
+        *used = now;
         usage.memory.set_limit(principal.limits().memory_bytes());
-        Caller { principal: principal.clone(), usage }
+        Caller { principal: principal.clone(), usage: usage.clone() }
     }
 }
 
@@ -60,6 +73,11 @@ impl Broker {
     /// `None` without login.
     pub fn user(&self) -> Option<&Principal> {
         self.caller.as_ref().map(|caller| &caller.principal)
+    }
+
+    /// The user, as the servers learn it.
+    pub(crate) fn requester(&self) -> Option<&Requester> {
+        self.user().map(AsRef::as_ref)
     }
 
     pub(crate) fn limits(&self) -> Limits {
@@ -110,14 +128,12 @@ impl Broker {
 
     /// Cancels the queries whose user or token is gone, or whose user may no longer read the same rows.
     pub fn cancel_revoked(&self, state: &State) {
-        let mut current = HashMap::new();
         self.running().cancel_owned(|user, plan, _| {
             // The state may be older than the user's login.
             if user.log_index() > state.applied_index() {
                 return false;
             }
-            let key = (user.version(), user.token_id().map(str::to_owned));
-            let Some(now) = current.entry(key).or_insert_with(|| user.refreshed(state)) else { return true };
+            let Some(now) = user.refreshed(state) else { return true };
             let is_withdrawn = |name: &str| {
                 let name = TableName::parse(name).map(|name| name.raw());
                 name.is_ok_and(|name| {
@@ -128,7 +144,7 @@ impl Broker {
             tables.any(|name| crate::system::find(name).is_none() && is_withdrawn(name))
         });
         self.cursors.drop_orphans(state);
-        lock(&self.users.usage).retain(|account, _| cluster_auth::account_exists(state, account));
+        lock(&self.users.usage).retain(|_, (usage, used)| Arc::strong_count(usage) > 1 || used.elapsed() < IDLE_USER);
     }
 
     /// Cancels this user's queries with the id that their client gave. False if none runs.

@@ -20,8 +20,11 @@ pub fn allowed_prefixes<'a>(mut configs: impl Iterator<Item = (&'a str, &'a str)
 pub fn is_listed(state: &State, uri: &str) -> bool {
     let (uri, sources) = (normalized(uri), AllowedSources::of(state));
     let is_url = ["http://", "https://"].iter().any(|scheme| uri.starts_with(scheme));
-    allowed_prefixes(state.configs()).iter().any(|prefix| is_below(&uri, prefix))
-        || if is_url { sources.allows_addresses(&uri) } else { sources.allows_path(&uri) }
+    has_allowed_prefix(state, &uri) || if is_url { sources.allows_addresses(&uri) } else { sources.allows_path(&uri) }
+}
+
+fn has_allowed_prefix(state: &State, uri: &str) -> bool {
+    allowed_prefixes(state.configs()).iter().any(|prefix| is_below(uri, prefix))
 }
 
 /// Java writes `file:/x`.
@@ -42,7 +45,10 @@ impl Controller {
                 locate::redacted(uri)
             )));
         }
-        locate::copy_file(uri, to, limit).map_err(|error| Error::Invalid(cluster_types::error_chain(&error)))
+        // A redirect from an allowed host could lead to any other.
+        let follows_redirects = has_allowed_prefix(&state, uri);
+        locate::copy_file_with(uri, to, limit, follows_redirects)
+            .map_err(|error| Error::Invalid(cluster_types::error_chain(&error)))
     }
 }
 

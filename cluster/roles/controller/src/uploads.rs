@@ -15,7 +15,7 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// Uploads that may be open at once.
-const OPEN_MAX: usize = 256;
+pub const OPEN_MAX: usize = 256;
 
 /// How long after a call an upload keeps its place when all places are taken.
 const LEASE: Duration = Duration::from_secs(60);
@@ -46,6 +46,11 @@ impl Upload {
         self.last_call.elapsed()
     }
 
+    /// Whether a new upload may take its place.
+    pub fn has_lapsed(&self) -> bool {
+        self.idle_time() >= self.lease
+    }
+
     /// Names and files of the segments that were sent, in the order of the names.
     pub fn segments(&self) -> impl Iterator<Item = (&str, &Path)> {
         self.files.iter().map(|(name, path)| (name.as_str(), path.as_path()))
@@ -68,7 +73,7 @@ impl Uploads {
         self.expire();
         let mut open = self.lock();
         if open.len() >= OPEN_MAX {
-            let lapsed = open.iter().filter(|(_, upload)| upload.last_call.elapsed() >= upload.lease);
+            let lapsed = open.iter().filter(|(_, upload)| upload.has_lapsed());
             let oldest = lapsed.min_by_key(|(_, upload)| (upload.lease, upload.last_call)).map(|(id, _)| id.clone());
             let Some((id, upload)) = oldest.and_then(|id| open.remove_entry(&id)) else {
                 return Err(Error::Busy(format!(

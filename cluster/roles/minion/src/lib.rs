@@ -60,6 +60,7 @@ pub struct Minion {
     services: Services,
     running: Mutex<Vec<Arc<attempt::Claim>>>,
     deletes: tokio::sync::Semaphore,
+    delete_shares: Arc<cluster_auth::FairShare>,
     /// The table configs that had schedules when this process started.
     initial_schedules: Vec<(TableIncarnation, u64)>,
 }
@@ -77,7 +78,9 @@ impl Minion {
     pub fn new(services: Services) -> Arc<Minion> {
         let initial_schedules = schedule::scheduled_configs(&services.coordinator.state());
         let deletes = tokio::sync::Semaphore::new(delete::STATEMENTS_MAX);
-        let minion = Arc::new(Minion { services, running: Mutex::default(), deletes, initial_schedules });
+        let delete_shares = cluster_auth::FairShare::new(delete::STATEMENTS_MAX as u64);
+        let minion =
+            Arc::new(Minion { services, running: Mutex::default(), deletes, delete_shares, initial_schedules });
         minion.serve_deletes();
         minion
     }

@@ -44,6 +44,9 @@ impl Backfill {
         };
         let all = controller.get(&format!("/segments/{}/zkmetadata", encode(table)))?.success()?;
         if let Some((name, _)) = all.as_object().into_iter().flatten().find(|(_, of)| of["startTimeMillis"].is_null()) {
+            if all[name]["hasDeletedRows"] == true {
+                bail!("a DELETE has not erased its rows in segment {name} yet; wait for its job");
+            }
             bail!("segment {name} has no time range, so a backfill cannot tell whether to replace it");
         }
         let inside = select(true)?;

@@ -1,7 +1,10 @@
 """A table config, task or push gets no rights that its author lacks."""
 
+import http.server
 import json
+import signal
 import socket
+import threading
 
 from harness import wait_for
 
@@ -171,6 +174,30 @@ def test_loads_and_pushes_read_only_listed_folders(args):
         wait_for("the task", lambda: node.call(ALICE, "GET", f"/jobs/{job}").ok()["status"] == "FAILED")
         assert rows(node, ALICE, "SELECT label FROM a.t WHERE n < 0") == [["inbox"]]
 
+        node.call(node.admin, "DELETE", f"/cluster/configs/{SOURCES}").ok()
+        (inbox / "linked.csv").unlink()
+        (inbox / "token.csv").symlink_to(node.data / "admin.token")
+        (job,) = node.call(node.admin, "POST", "/tasks/execute", task).ok().values()
+        wait_for("the task", lambda: node.call(ALICE, "GET", f"/jobs/{job}").ok()["status"] == "FAILED")
+        assert "leads into a data directory" in node.call(ALICE, "GET", f"/jobs/{job}").text
+
+
+def test_a_push_follows_no_redirect_from_a_listed_host(args):
+    with tenant_node(args) as node, socket.create_server(("127.0.0.1", 0)) as other:
+
+        class Redirect(http.server.BaseHTTPRequestHandler):
+            def do_GET(self):
+                self.send_response(302)
+                self.send_header("Location", f"http://127.0.0.1:{other.getsockname()[1]}/")
+                self.end_headers()
+
+        with http.server.HTTPServer(("127.0.0.1", 0), Redirect) as listed:
+            threading.Thread(target=listed.handle_request, daemon=True).start()
+            configure(node, SOURCES, f"127.0.0.1:{listed.server_port}").ok()
+            push = {"UPLOAD_TYPE": "URI", "DOWNLOAD_URI": f"http://127.0.0.1:{listed.server_port}/segment"}
+            assert_refused(node.call(ALICE, "POST", "/v2/segments?tableName=a.t", "", headers=push), 400, "302")
+        assert_never_reached(other)
+
 
 def test_a_connection_lends_its_secret_without_showing_or_moving_it(args):
     with tenant_node(args) as node, socket.create_server(("127.0.0.1", 0)) as kafka:
@@ -219,15 +246,14 @@ def test_system_schemas_are_reserved(args):
 
 
 def test_a_delete_hides_its_bounds_and_its_user_follows_the_job(args):
-    with tenant_node(args) as node:
-        # The job cannot run without a worker, so the value stays in the file.
-        for kind in node.call(node.admin, "GET", "/tasks/tasktypes").ok():
-            node.call(node.admin, "PUT", f"/tasks/{kind}/stop")
+    with tenant_node(args) as node, node.joiner("minion") as worker:
+        # The job cannot run without its worker, so the value stays in the file.
+        worker.process.send_signal(signal.SIGSTOP)
         job = rows(node, ALICE, "DELETE FROM a.t WHERE label = 'label99'")[0][3]
-        node.call(node.admin, "POST", f"/jobs/{job}/pause")
         metadata = node.call(ALICE, "GET", "/segments/a.t/metadata?columns=*").text
+        assert "hasDeletedRows" in metadata, metadata
         assert "label99" not in metadata + str(rows(node, ALICE, "SELECT max_value FROM system.columns"))
-        node.call(node.admin, "POST", f"/jobs/{job}/resume")
+        worker.process.send_signal(signal.SIGCONT)
 
         assert [[found["jobId"] for found in node.call(who, "GET", "/jobs").ok()["jobs"]] for who in (ALICE, BOB)] == [
             [job],
@@ -236,6 +262,22 @@ def test_a_delete_hides_its_bounds_and_its_user_follows_the_job(args):
         assert [node.call(BOB, "GET", f"/jobs/{name}").status for name in (job, "absent")] == [403, 403]
         node.gamay("jobs", "wait", job, GAMAY_TOKEN=ALICE)
         node.gamay("reload", "a.t", "--force", GAMAY_TOKEN=ALICE)
+
+
+def test_a_delete_hides_the_time_range(args):
+    with tenant_node(args) as node, node.joiner("minion") as worker:
+        (node.folder / "times.csv").write_text("ts\n1700000000000\n1700000123456\n")
+        node.gamay("ingest", "times.csv", "--table", "a.times", "--time-column", "ts")
+        worker.process.send_signal(signal.SIGSTOP)
+
+        def shows_the_time():
+            routes = [node.call(ALICE, "GET", f"/segments/a.times/{end}").text for end in ("metadata", "zkmetadata")]
+            tables = [rows(node, ALICE, f"SELECT * FROM system.{name}") for name in ("tables", "segments")]
+            return [any(form in str(one) for form in ("1700000123456", "22:15:23.456")) for one in routes + tables]
+
+        assert shows_the_time() == [True] * 4
+        rows(node, ALICE, "DELETE FROM a.times WHERE ts > 1700000000000")
+        assert shows_the_time() == [False] * 4
 
 
 def test_logs_name_refusals_failed_logins_and_shown_secrets(args):

@@ -27,6 +27,8 @@ async function check(page) {
   await page.goto(`${CONTROLLER}/#/activity`);
   await page.getByRole("cell", { name: "SELECT page FROM visits WHERE n = ?" }).waitFor();
   assert.equal(await page.getByText("payroll").count(), 0);
+  await page.getByRole("heading", { name: "Mean time" }).waitFor({ state: "detached" });
+  assert.equal(await page.getByRole("alert").count(), 0);
   await picture("activity");
   await page.evaluate(axe.source);
   assert.deepEqual((await page.evaluate("axe.run()")).violations.map((violation) => violation.id), []);

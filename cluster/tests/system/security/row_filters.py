@@ -4,6 +4,8 @@ import contextlib
 import csv
 import random
 
+from harness import wait_for
+
 from system.security.secure_node import SecureNode
 from system.security.shared_limits import postgres
 from system.security.tenants import error_code, rows
@@ -35,11 +37,11 @@ def make_rows(rng, count):
         }
 
 
-def create(node, table, data):
+def create(node, table, data, is_dimension=True):
     types = {"id": "INT", "amount": "INT", "ref": "INT"}
     fields = [{"name": name, "dataType": types.get(name, "STRING")} for name in COLUMNS]
     star_tree = {"dimensionsSplitOrder": ["kind", "tenant"], "functionColumnPairs": ["COUNT__*", "SUM__id"]}
-    config = {"tableName": table, "tableType": "OFFLINE", "isDimTable": True}
+    config = {"tableName": table, "tableType": "OFFLINE", "isDimTable": is_dimension}
     config["tableIndexConfig"] = {"starTreeIndexConfigs": [star_tree], "invertedIndexColumns": ["kind"]}
     schema = {"schemaName": table, "dimensionFieldSpecs": fields, "primaryKeyColumns": ["id"]}
     node.call(node.admin, "POST", "/tableConfigs", {"schema": schema, "offline": config}).ok()
@@ -125,6 +127,26 @@ def test_generated_queries_equal_those_on_the_visible_rows(args):
                 assert found["rlsFiltersApplied"] and found["totalDocs"] == found["numEntriesScannedInFilter"] == 0
 
 
+def test_filters_hold_on_the_servers_of_a_cluster(args):
+    rng, data = random.Random(11), list(make_rows(random.Random(2), 3000))
+    condition, passes = FILTERS["computed"]
+    with SecureNode(args.gamay, "--secure") as node, node.joiner("server"), node.joiner("broker") as broker:
+        wait_for("the nodes", lambda: rows(node, node.admin, "SELECT count(*) FROM system.nodes") == [[3]])
+        create(node, "t", data, is_dimension=False)
+        create(node, "visible", [row for row in data if passes(row)], is_dimension=False)
+        user = node.user("filtered", rlsFilters={"t": [condition]})
+        total = rows(node, node.admin, "SELECT count(*) FROM visible")
+        wait_for(
+            "the broker", lambda: broker.sql(user, "SELECT count(*) FROM t").get("resultTable", {}).get("rows") == total
+        )
+        for template in (query(rng) for _ in range(60)):
+            if "lookUp" not in template:
+                expected = rows(node, node.admin, template.format(t="visible"))
+                assert sorted(map(str, rows(broker, user, template.format(t="t")))) == sorted(map(str, expected)), (
+                    template
+                )
+
+
 def test_nothing_else_shows_hidden_rows(args):
     with filtered_node(args) as (node, users):
         user = users["equal"]
@@ -157,7 +179,9 @@ def test_nothing_else_shows_hidden_rows(args):
             "get /v2/brokers/tables/t",
         }, allowed
 
-        for wrong in ("absent = 1", "id < now()", "id IN (SELECT id FROM t)", "rand() < 2", "id = 1) GROUP BY (kind"):
+        for wrong in ("id = ", "id = 1) GROUP BY (kind", "id = 1) OR (TRUE"):
+            assert "row filter" in node.gamay("user", "update", "equal", "--row-filter", f"t: {wrong}", fails=True)
+        for wrong in ("absent = 1", "id < now()", "id IN (SELECT id FROM t)", "rand() < 2"):
             node.gamay("user", "update", "equal", "--row-filter", f"t: {wrong}")
             assert error_code(node.sql(user, "SELECT count(*) FROM t")) == 180, wrong
         for given, expected in (("t: 1 = 0", 0), ("*: TRUE", 3000), (None, 3000)):

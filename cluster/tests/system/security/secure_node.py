@@ -96,9 +96,9 @@ class SecureNode(Node):
 
 
 @contextlib.contextmanager
-def sample_node(args):
+def sample_node(args, quic=False):
     """`reader` may read the table `visits`, but not `payroll` or `hr.visits`."""
-    with SecureNode(args.gamay, "--secure") as node:
+    with SecureNode(args.gamay, "--secure", *([f"--quic-port={free_ports(1)[0]}"] if quic else [])) as node:
         (node.folder / "visits.csv").write_text("n,page\n1,home\n2,shop\n")
         (node.folder / "private.csv").write_text("n,salary\n1,classified\n")
         for file, table in (("visits.csv", "visits"), ("private.csv", "payroll"), ("private.csv", "hr.visits")):

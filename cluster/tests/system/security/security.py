@@ -25,6 +25,8 @@ PUBLIC = {
     "/auth/info",
     "/auth/verify",
     "/auth/session",
+    "/auth/oidc/login",
+    "/auth/oidc/callback",
 }
 # Not GET, yet open to a read-only user.
 READ_ONLY = {
@@ -47,6 +49,7 @@ READ_ONLY = {
 }
 ADMIN_READS = {
     "/connections",
+    "/identityProvider",
     "/users",
     "/users/{username}",
     "/tokens",
@@ -103,6 +106,8 @@ def test_every_route(args):
             assert (anonymous.status == 401) == (path not in PUBLIC), (method, path, anonymous)
             assert "visits" not in anonymous.text, path
             forbidden = path in ADMIN_READS if method == "GET" else path not in READ_ONLY
+            # It refuses everyone who has not begun a login.
+            forbidden |= path == "/auth/oidc/callback"
             everything, limited = call(reads_all), call(READER)
             assert (everything.status == 403) == forbidden and everything.status < 500, (method, path, everything)
             assert limited.status in (403, everything.status) and not PRIVATE.search(limited.text), (

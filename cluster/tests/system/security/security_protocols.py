@@ -118,9 +118,20 @@ def test_flight(args):
             client.list_actions(session)
 
 
-def test_console_login(args):
+def run_browser(args, node, script):
     browser = shutil.which("chromium") or shutil.which("google-chrome")
     assert browser and args.node_modules, "this test needs chromium and --node-modules"
+    env = {
+        **os.environ,
+        "NODE_PATH": os.path.join(args.node_modules, "node_modules"),
+        "CONTROLLER": node.url(),
+        "BROWSER": browser,
+        "PASSWORD": PASSWORD,
+    }
+    subprocess.run(["node", Path(__file__).with_name(script)], env=env, timeout=300, check=True)
+
+
+def test_console_login(args):
     with sample_node(args) as node:
         login = node.call(None, "POST", "/auth/session", {"username": "reader", "password": PASSWORD})
         cookie, *attributes = login.headers["Set-Cookie"].split("; ")
@@ -133,11 +144,4 @@ def test_console_login(args):
 
         node.sql(basic("reader"), "SELECT page FROM visits WHERE n = 2")
         node.sql(node.admin, "SELECT salary FROM payroll")
-        env = {
-            **os.environ,
-            "NODE_PATH": os.path.join(args.node_modules, "node_modules"),
-            "CONTROLLER": node.url(),
-            "BROWSER": browser,
-            "PASSWORD": PASSWORD,
-        }
-        subprocess.run(["node", Path(__file__).with_name("console_login.js")], env=env, timeout=300, check=True)
+        run_browser(args, node, "console_login.js")

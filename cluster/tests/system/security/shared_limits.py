@@ -3,15 +3,29 @@
 import contextlib
 import json
 import tempfile
-from concurrent.futures import ThreadPoolExecutor
+import time
+from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 from urllib.parse import quote
 
 import psycopg
-from harness import wait_for
+import pyarrow
+from harness import free_ports, request, wait_for
+from pyarrow import flight
 
 from system.security.secure_node import PASSWORD
-from system.security.tenants import ALICE, BOB, configure, error_code, rows, tenant_node
+from system.security.security_protocols import refused
+from system.security.tenants import (
+    ALICE,
+    BOB,
+    ROWS,
+    configure,
+    error_code,
+    on_every_protocol,
+    protocols,
+    rows,
+    tenant_node,
+)
 
 ENDLESS = "SET timeoutMs = 600000; SELECT count(*) FROM a.t x, a.t y, a.t z WHERE (x.n + y.n + z.n) % 7 = 1"
 CANCELLED, BUSY, TOO_LARGE, TOO_MANY, TIMEOUTS = 503, 211, 245, 429, (250, 400)
@@ -127,6 +141,92 @@ def test_memory_and_connections_are_shared(args):
         bob_is_served(node)
 
 
+def test_servers_are_shared_among_the_users_of_all_brokers(args):
+    with (
+        tenant_node(args, "--queries-max=8") as node,
+        node.joiner("broker") as first,
+        node.joiner("broker") as second,
+        node.joiner("server"),
+        ThreadPoolExecutor(16) as pool,
+    ):
+        wait_for("the nodes", lambda: rows(node, node.admin, "SELECT count(*) FROM system.nodes") == [[4]])
+        for table in ("a.parts", "b.parts"):
+            node.gamay("ingest", "t.csv", "--table", table, "--rows-per-segment", "2500")
+        join = "SET runInBroker = false; SET timeoutMs = 600000; {} SELECT count(*) FROM {} x JOIN {} y ON {}"
+        short = join.format("", "b.parts", "b.parts", "x.n = y.n + 1")
+        explain = join.format("EXPLAIN ANALYZE", "b.parts", "b.parts", "x.n = y.n + 1")
+        for broker in (first, second):
+            wait_for(
+                "a distributed join", lambda on=broker: "Distributed: servers=2" in json.dumps(on.sql(BOB, explain))
+            )
+
+        condition = "x.label = y.label JOIN a.parts z ON y.label = z.label JOIN a.parts w ON z.label = w.label"
+        endless = join.format("", "a.parts", "a.parts", f"{condition} WHERE (x.n + y.n + z.n + w.n) % 7 = 1")
+        queries = [pool.submit(broker.sql, ALICE, endless) for broker in (first, second) * 4]
+        first_ended = next(as_completed(queries)).result()
+        assert error_code(first_ended) == BUSY and "user's share" in str(first_ended), first_ended
+        for broker in (first, second):
+            assert rows(broker, BOB, short) == [[ROWS - 1]]
+        bob_is_served(node)
+        node.gamay("user", "delete", "alice")
+        assert {error_code(query.result()) for query in queries} == {BUSY, CANCELLED}
+
+
+def test_flight_connections_are_shared(args):
+    with tenant_node(args) as node, contextlib.ExitStack() as clients:
+
+        def connect(user):
+            url = f"grpc+tls://127.0.0.1:{node.ports['flight']}"
+            options = [("grpc.use_local_subchannel_pool", 1)]
+            client = flight.FlightClient(url, tls_root_certs=Path(node.ca).read_text(), generic_options=options)
+            try:
+                clients.enter_context(client).authenticate_basic_token(user, PASSWORD)
+            except (flight.FlightError, pyarrow.ArrowException) as error:
+                assert "too many connections for user" in str(error), error
+                return False
+            return True
+
+        assert fill(lambda _: connect("alice"), 256) == 180
+        # The refused connections, which the client keeps open, would take the rest.
+        for _ in range(80):
+            assert not connect("alice")
+            time.sleep(0.02)
+        assert connect("bob")
+
+
+def test_deletes_are_shared_and_revoking_cancels_them(args):
+    distance = "levenshteinDistance(repeat(label, 300), repeat(CAST(n AS VARCHAR), 300))"
+    slow = f"SET timeoutMs = 600000; DELETE FROM a.t WHERE {distance} = 1"
+    with ThreadPoolExecutor(16) as pool, tenant_node(args) as node:
+        deletes = [pool.submit(node.sql, ALICE, slow) for _ in range(16)]
+        for ended, _ in zip(as_completed(deletes), range(5), strict=False):
+            assert "user's share" in str(ended.result()), ended.result()
+        listed = "SELECT user_name, count(*) FROM system.queries WHERE sql = 'DELETE FROM a.t' GROUP BY 1"
+        assert rows(node, node.admin, listed) == [["alice", 11]]
+        assert rows(node, BOB, "SET timeoutMs = 100000; DELETE FROM b.t WHERE n = 1")[0][0] == 1
+        node.gamay("user", "delete", "alice")
+        assert [error_code(delete.result()) for delete in deletes].count(CANCELLED) == 11
+
+        def statuses():
+            entries = node.call(node.admin, "GET", "/audit").ok()["entries"]
+            return [entry["status"] for entry in entries if entry["request"] == "DELETE FROM a.t"]
+
+        wait_for("the controller to stop", lambda: statuses() == [500] * 11)
+
+
+def test_every_protocol_carries_its_user(args):
+    with tenant_node(args, f"--quic-port={free_ports(1)[0]}") as node:
+        node.gamay("user", "update", "alice", "--row-filter", "a.t: n < 5000", "--max-timeout-ms=60000")
+        assert on_every_protocol(node, "alice", PASSWORD, "SELECT max(n) FROM a.t") == [[[4999]]] * 4
+        logged = "SELECT user_name, count(*) FROM system.query_log WHERE fingerprint LIKE 'SELECT max(n)%' GROUP BY 1"
+        assert rows(node, node.admin, logged) == [["alice", 4]]
+
+        node.gamay("user", "update", "alice", "--max-memory-mib=1")
+        for run in protocols(node, "alice", PASSWORD):
+            with refused(Exception, "memory"):
+                run("SELECT repeat(label, 200) FROM a.t")
+
+
 def test_limits_of_a_user(args):
     with tenant_node(args) as node, ThreadPoolExecutor() as pool:
 
@@ -147,6 +247,13 @@ def test_limits_of_a_user(args):
         wait_for("the slot to be taken", lambda: error_code(node.sql(ALICE, short)) == BUSY)
         assert node.call(ALICE, "DELETE", "/query/q?client=true", port="broker").status == 200
         assert error_code(endless.result()) == CANCELLED
+
+        def cancelled():
+            return rows(node, node.admin, f"SELECT count(*) FROM system.query_log WHERE error_code = {CANCELLED}")
+
+        with refused(TimeoutError, ""):
+            request("POST", node.url("broker") + "/query", {"sql": ENDLESS}, {"Authorization": ALICE}, 3, node.tls)
+        wait_for("the abandoned query in the log", lambda: cancelled() == [[2]])
 
         limit("--max-queries-per-second=1")
         wait_for("the rate limit", lambda: error_code(node.sql(ALICE, short)) == TOO_MANY, pause=0)

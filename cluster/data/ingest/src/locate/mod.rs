@@ -213,6 +213,11 @@ pub fn read_text(text: &str, s3: &S3Access, cancel: &Cancel) -> Result<String> {
 
 /// Copies the one file that a URI names, unless it has more than `limit` bytes.
 pub fn copy_file(uri: &str, to: &Path, limit: u64) -> Result<()> {
+    copy_file_with(uri, to, limit, true)
+}
+
+/// [`copy_file`]. Without `follows_redirects`, only the host of `uri` is contacted.
+pub fn copy_file_with(uri: &str, to: &Path, limit: u64, follows_redirects: bool) -> Result<()> {
     let (s3, cancel) = (S3Access::default(), Cancel::new());
     let too_large =
         || Error::file(&redacted(uri), format!("it is larger than the {limit} bytes that there is room for"));
@@ -221,7 +226,9 @@ pub fn copy_file(uri: &str, to: &Path, limit: u64) -> Result<()> {
     let found = expand(uri, &s3, &cancel)?;
     match (found.places.as_slice(), found.listed) {
         ([place @ (Place::Web(_) | Place::Object { .. })], false) => {
-            remote::Client::new(&s3)?.copy(place, to, &check, &cancel)
+            let mut client = remote::Client::new(&s3)?;
+            client.follows_redirects = follows_redirects;
+            client.copy(place, to, &check, &cancel)
         }
         ([Place::Local(path)], false) if path.is_file() => {
             check(path.metadata().map_err(Error::io("cannot read", path))?.len(), None)?;

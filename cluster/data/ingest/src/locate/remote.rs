@@ -29,6 +29,7 @@ pub(super) struct Client {
     web: Option<reqwest::Client>,
     s3: S3Access,
     buckets: HashMap<String, Arc<AmazonS3>>,
+    pub follows_redirects: bool,
 }
 
 impl Client {
@@ -38,7 +39,7 @@ impl Client {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|e| Error::file("the network", format!("cannot be used: {e}")))?;
-        Ok(Self { runtime, web: None, s3: s3.clone(), buckets: HashMap::new() })
+        Ok(Self { runtime, web: None, s3: s3.clone(), buckets: HashMap::new(), follows_redirects: true })
     }
 
     /// Copies all bytes of a place to a file.
@@ -65,6 +66,7 @@ impl Client {
     fn web(&mut self) -> Result<reqwest::Client> {
         if self.web.is_none() {
             let client = reqwest::Client::builder().connect_timeout(CONNECT_MAX).read_timeout(SILENCE_MAX);
+            let client = if self.follows_redirects { client } else { client.redirect(reqwest::redirect::Policy::none()) };
             let client = client.user_agent(concat!("gamay/", env!("CARGO_PKG_VERSION"))).build();
             self.web = Some(client.map_err(|e| Error::file("the network", reason(&e)))?);
         }

@@ -4,14 +4,15 @@ use super::caller::Port;
 use super::policy::{Access, Route};
 use super::{documents, jobs, pushes};
 use crate::ApiError;
+use crate::one_node::Controller;
 use crate::parameters::in_database;
 use axum::body::Body;
 use axum::extract::{FromRequestParts, Query, RawPathParams};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use cluster_auth::Permission::{self, Create, Delete, Read, Update};
-use cluster_auth::Principal;
 use cluster_auth::audit::Entry;
+use cluster_auth::{Principal, Share};
 use cluster_catalog::{PushMode, State};
 use cluster_types::TableName;
 
@@ -22,6 +23,8 @@ pub(super) struct Scope {
     pub names: Vec<String>,
     /// The keys of a table config that change.
     pub changed: Vec<String>,
+    /// What it may add to the catalog. Hold it until the request ends.
+    pub space: Vec<Share>,
 }
 
 pub(super) async fn check(
@@ -31,7 +34,7 @@ pub(super) async fn check(
     head: &mut Parts,
     body: &mut Body,
 ) -> Result<Scope, ApiError> {
-    let mut names = Vec::new();
+    let (mut names, mut space) = (Vec::new(), Vec::new());
     match route.access() {
         Access::Public | Access::AnyUser | Access::Sql | Access::Listing(_) | Access::Jobs => {}
         Access::Job => {
@@ -69,10 +72,19 @@ pub(super) async fn check(
             if names.is_empty() && !user.may_on_all(Create) {
                 return Err(denied(user, &format!("CREATE on all tables, or the parameter {parameter}")));
             }
+            if route.is_change() && !user.is_admin() {
+                let (user, limits, opens_push) = (user.clone(), port.space.clone(), route.path == "/pushes");
+                let admit = move |controller: &Controller| {
+                    let state = controller.state();
+                    let push = opens_push.then(|| limits.admit_push(&user, &state, controller.uploads()));
+                    push.into_iter().chain([limits.admit_load(&user, &state, 1)]).collect::<Result<_, _>>()
+                };
+                space = port.app.control(admit).await?;
+            }
         }
         Access::Push => {
             let id = path_parameter(head, &["pushId"]).await?.unwrap_or_default();
-            match pushes::target(port, id).await {
+            match pushes::target(port, id.clone()).await {
                 Some((table, mode)) => {
                     require_load(user, &port.app.controller.state(), &table, mode == PushMode::ReplaceAll)?;
                     names.push(table);
@@ -80,9 +92,17 @@ pub(super) async fn check(
                 None if user.is_admin() => {}
                 None => return Err(denied(user, "an open push; this one is unknown or has ended")),
             }
+            if route.is_change() && !user.is_admin() {
+                let (user, limits) = (user.clone(), port.space.clone());
+                let admit = move |controller: &Controller| {
+                    let segments = controller.uploads().get(&id).map_or(0, |push| push.segments().count());
+                    limits.admit_load(&user, &controller.state(), segments)
+                };
+                space.push(port.app.control(admit).await?);
+            }
         }
     }
-    Ok(Scope { names, changed: Vec::new() })
+    Ok(Scope { names, changed: Vec::new(), space })
 }
 
 async fn check_table(
@@ -116,7 +136,11 @@ async fn check_table(
     if let Some(name) = names.iter().find(|name| !route.ignores_rows() && has_row_filter(user, name)) {
         return Err(denied(user, &format!("READ on table `{name}` without a row filter")));
     }
-    let Some(document) = document else { return Ok(Scope { names, changed: Vec::new() }) };
+    let asks_reload = |(key, value): (String, String)| key == "reload" && !value.eq_ignore_ascii_case("false");
+    let reloads =
+        route.path.ends_with("/reload") || crate::parameters::pairs(head.uri.query()).into_iter().any(asks_reload);
+    let mut space = Vec::from_iter(reloads.then(|| port.space.admit_job(user, &state, true)).transpose()?);
+    let Some(document) = document else { return Ok(Scope { names, changed: Vec::new(), space }) };
     // Replacing a schema changes every table that uses it, and POST replaces too.
     if let Some((schema, discards_values)) = document.replaced_schema(&state).filter(|_| permission != Read) {
         for needed in [Update].into_iter().chain(discards_values.then_some(Delete)) {
@@ -125,10 +149,15 @@ async fn check_table(
             }
         }
     }
-    let user = user.clone();
-    let admitted = port.app.control(move |_| document.admit(&user, &state, permission != Read)).await?;
+    let (user, limits, is_saved) = (user.clone(), port.space.clone(), permission != Read);
+    let admit = move |_: &Controller| {
+        let share = limits.admit_bytes(&user, &state, if is_saved { document.growth(&state) } else { 0 })?;
+        document.admit(&user, &state, is_saved).map(|admitted| (admitted, share))
+    };
+    let (admitted, share) = port.app.control(admit).await?;
     *body = admitted.body;
-    Ok(Scope { names, changed: admitted.changed })
+    space.push(share);
+    Ok(Scope { names, changed: admitted.changed, space })
 }
 
 fn has_row_filter(user: &Principal, name: &str) -> bool {
@@ -153,8 +182,10 @@ pub(super) fn require(user: &Principal, permission: Permission, state: &State, n
 pub(crate) fn authorize_delete(head: &Parts, table: &str) -> Result<Option<Entry>, ApiError> {
     let Ok(caller) = super::caller::current() else { return Ok(None) };
     let user = caller.principal.ok_or(cluster_auth::Error::NoCredentials)?;
-    require(&user, Delete, &caller.port.app.controller.state(), table)
-        .inspect_err(|_| log_refused_delete(head, table))?;
+    let state = caller.port.app.controller.state();
+    require(&user, Delete, &state, table).inspect_err(|_| log_refused_delete(head, table))?;
+    // Not held: a port has too few requests in progress to use up what this leaves for others.
+    caller.port.space.admit_job(&user, &state, false)?;
     Ok(Some(delete_entry(&user, head, table)))
 }
 

@@ -1,5 +1,6 @@
 //! Who sent the request that the current task handles.
 
+use super::catalog_space::CatalogSpace;
 use crate::{ApiError, AppState};
 use axum::http::{HeaderMap, StatusCode, header};
 use cluster_auth::{Authenticator, Component, Error, FairShare, Principal};
@@ -32,6 +33,7 @@ pub(super) struct Port {
     pub cursor_owners: Mutex<HashMap<String, u64>>,
     /// Requests in progress. Idle connections are closed to make room, and these are not.
     pub requests: Arc<FairShare>,
+    pub space: Arc<CatalogSpace>,
 }
 
 impl Port {
@@ -41,14 +43,18 @@ impl Port {
     }
 
     pub(super) fn session<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
-        let cookies = headers.get_all(header::COOKIE).iter().filter_map(|value| str::from_utf8(value.as_bytes()).ok());
-        let mut pairs = cookies.flat_map(|cookies| cookies.split(';')).filter_map(|pair| pair.trim().split_once('='));
-        pairs.find(|(name, _)| *name == self.cookie_name()).map(|(_, session)| session)
+        cookie(headers, &self.cookie_name())
     }
 
     pub(super) fn is_cursor_owner(&self, id: &str, principal: &Principal) -> bool {
         lock(&self.cursor_owners).get(id) == Some(&principal.version())
     }
+}
+
+pub(super) fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    let cookies = headers.get_all(header::COOKIE).iter().filter_map(|value| str::from_utf8(value.as_bytes()).ok());
+    let mut pairs = cookies.flat_map(|cookies| cookies.split(';')).filter_map(|pair| pair.trim().split_once('='));
+    pairs.find(|(key, _)| *key == name).map(|(_, value)| value)
 }
 
 pub(super) fn current() -> Result<Caller, ApiError> {

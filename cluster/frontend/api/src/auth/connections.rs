@@ -100,7 +100,7 @@ fn shown(state: &State, name: &str, connection: &Connection) -> Value {
 }
 
 /// Runs `call` with every committed change in the state.
-async fn with_latest<T: Send + 'static>(
+pub(super) async fn with_latest<T: Send + 'static>(
     call: impl FnOnce(&Controller, &dyn cluster_catalog::CatalogClient) -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
     let port = caller::current()?.port;
@@ -131,7 +131,7 @@ pub(super) async fn list() -> Result<Json<Value>, ApiError> {
 pub(super) struct Options {
     /// Run the checks and change nothing
     #[serde(default)]
-    dry_run: bool,
+    pub dry_run: bool,
 }
 
 /// Create or replace a connection, and update the tables that use it

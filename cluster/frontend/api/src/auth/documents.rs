@@ -1,5 +1,6 @@
 //! Reads a schema or config ahead of its handler, to learn what it names and needs, and to restore masked secrets.
 
+use super::catalog_space::document_bytes;
 use super::policy::{Document, Route};
 use super::{connections, rights};
 use crate::{ApiError, AppState, database, receive};
@@ -85,6 +86,16 @@ impl Received {
         let schema = self.schema.as_ref()?;
         let stored = state.schema(schema.name()).filter(|stored| stored.document() != schema.to_json())?;
         Some((schema.name(), stored.schema().map_or(true, |old| rights::discards_values(old, schema))))
+    }
+
+    /// About how much the catalog grows if the document is saved.
+    pub(super) fn growth(&self, state: &State) -> u64 {
+        let schema = self.schema.iter().filter_map(|schema| Some(state.schema(schema.name())?.document()));
+        let tables = self.tables.iter().filter_map(|(_, name)| Some(state.table_by_name(name)?.document()));
+        let stored: u64 = schema.chain(tables).map(document_bytes).sum();
+        let schema = self.schema.iter().map(Schema::to_json);
+        let tables = self.tables.iter().filter_map(|(pointer, _)| Some(self.value.pointer(pointer)?.to_string()));
+        schema.chain(tables).map(|text| document_bytes(&text)).sum::<u64>().saturating_sub(stored)
     }
 
     /// Checks what the table configs need. Without `with_secrets` the handler gets masks, because an error could repeat

@@ -1,6 +1,7 @@
 //! The middleware: authenticate, authorize, record, run the handler, filter the response.
 
 use super::caller::{CALLER, Caller, Port};
+use super::catalog_space::CatalogSpace;
 use super::policy::{Access, Route};
 use super::responses::Filter;
 use super::{audit, authorize, pushes};
@@ -42,7 +43,8 @@ pub fn protect_within(
     limits: Limits,
 ) -> Router {
     let requests = FairShare::new(limits.connections as u64);
-    let port = Port { app, authenticator, link, component, cursor_owners: Default::default(), requests };
+    let space = CatalogSpace::new(shard::memory::MemoryPool::global().limit());
+    let port = Port { app, authenticator, link, component, cursor_owners: Default::default(), requests, space };
     if component == Component::Controller {
         pushes::serve(&port);
     }
@@ -67,7 +69,7 @@ async fn guard(State(port): State<Arc<Port>>, request: Request, next: Next) -> R
             return Ok(refuse(error.into(), head, body).await);
         }
     };
-    let (mut entry, mut _share) = (None, None);
+    let (mut entry, mut _share, mut _space) = (None, None, Vec::new());
     // Without a path the fallback answers 404.
     if let Some(principal) = principal.as_ref().filter(|_| path.is_some()) {
         if !principal.is_admin() && route.cancels_by_client_id(head.uri.query()) {
@@ -80,7 +82,10 @@ async fn guard(State(port): State<Arc<Port>>, request: Request, next: Next) -> R
             return Ok(refuse(ApiError::new(StatusCode::TOO_MANY_REQUESTS, message), head, body).await);
         }
         let admitted = match authorize::check(&port, principal, route, &mut head, &mut body).await {
-            Ok(scope) if route.is_change() => audit::begin(&port, principal, &head, scope).await.map(Some),
+            Ok(mut scope) if route.is_change() => {
+                _space = std::mem::take(&mut scope.space);
+                audit::begin(&port, principal, &head, scope).await.map(Some)
+            }
             checked => checked.map(|_| None),
         };
         entry = match admitted {

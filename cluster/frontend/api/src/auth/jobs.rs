@@ -28,7 +28,7 @@ pub(super) fn may_follow(user: &Principal, state: &State, id: &str) -> bool {
 }
 
 /// `None` for a job of the whole cluster.
-fn tables_of(state: &State, job: &Job) -> Option<Vec<String>> {
+pub(super) fn tables_of(state: &State, job: &Job) -> Option<Vec<String>> {
     let target: Target = job.params().ok()?;
     match target.table_name {
         Some(name) => Some(vec![TableName::parse(&name).ok()?.raw()]),

@@ -1,6 +1,6 @@
 //! `/auth`: whether login is on, and the console's session.
 
-use super::caller::{self, Caller};
+use super::caller::{self, Caller, Port};
 use super::{audit, authorize};
 use crate::extract::Query;
 use crate::parameters::in_database;
@@ -9,7 +9,8 @@ use axum::Json;
 use axum::extract::Request;
 use axum::http::{HeaderMap, header};
 use axum::response::IntoResponse;
-use cluster_auth::Permission;
+use cluster_auth::oidc::Provider;
+use cluster_auth::{Permission, Principal};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -21,10 +22,13 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Show whether login is on, and who the caller is
 #[utoipa::path(get, path = "/auth/info", tag = "Auth", responses(
-    (status = 200, description = "`workflow` is NONE or BASIC; `user` is null without valid credentials")))]
+    (status = 200, description = "`workflow` is NONE or BASIC; `user` is null without valid credentials; `oidc` says whether an identity provider is set")))]
 pub(super) async fn info() -> Json<Value> {
     Json(match caller::current() {
-        Ok(caller) => json!({"workflow": "BASIC", "user": caller.principal.as_deref()}),
+        Ok(caller) => {
+            let has_provider = Provider::exists(&caller.port.authenticator.catalog().snapshot());
+            json!({"workflow": "BASIC", "user": caller.principal.as_deref(), "oidc": has_provider})
+        }
         Err(_) => json!({"workflow": "NONE"}),
     })
 }
@@ -73,8 +77,12 @@ pub(super) async fn log_in(request: Request) -> Result<impl IntoResponse, ApiErr
         tracing::warn!(?client, user = port.authenticator.known_name(&login.username), "console login failed");
     })?;
     let body = Json(json!({"user": *user}));
-    let cookie = format!("{}={}; {COOKIE_ATTRIBUTES}", port.cookie_name(), port.authenticator.open_session(user));
-    Ok(([(header::SET_COOKIE, cookie)], body))
+    Ok(([(header::SET_COOKIE, open_session(&port, user))], body))
+}
+
+/// Returns the cookie to set.
+pub(super) fn open_session(port: &Port, user: Principal) -> String {
+    format!("{}={}; {COOKIE_ATTRIBUTES}", port.cookie_name(), port.authenticator.open_session(user))
 }
 
 /// Log out

@@ -6,11 +6,13 @@
 mod audit;
 mod authorize;
 mod caller;
+mod catalog_space;
 mod connections;
 mod documents;
 mod guard;
 mod jobs;
 mod login;
+mod oidc;
 mod policy;
 mod pushes;
 mod responses;
@@ -34,6 +36,9 @@ pub(crate) fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(login::info))
         .routes(routes!(login::verify))
         .routes(routes!(login::log_in, login::log_out))
+        .routes(routes!(oidc::log_in))
+        .routes(routes!(oidc::callback))
+        .routes(routes!(oidc::get, oidc::put, oidc::delete))
         .routes(routes!(users::list, users::create))
         .routes(routes!(users::get, users::update, users::delete))
         .routes(routes!(users::change_own_password))

@@ -162,6 +162,7 @@ impl Change {
 fn read_access(path: &str) -> Access {
     match path {
         "/" | "/console/{fileName}" | "/auth/info" | "/auth/verify" => Access::Public,
+        "/auth/oidc/login" | "/auth/oidc/callback" => Access::Public,
         "/health" | "/health/liveness" | "/health/readiness" | "/pinot-controller/admin" => Access::Public,
         "/version" | "/uptime" | "/start-time" | "/openapi.json" | "/help" | "/cluster/info" => Access::AnyUser,
         // Clients find brokers with these.

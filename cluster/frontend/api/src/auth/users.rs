@@ -12,6 +12,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use utoipa::{IntoParams, ToSchema};
 
+const ROW_FILTER_DEPTH_MAX: usize = 16;
 const BODY_BYTES_MAX: usize = 128 << 10;
 
 type Changed = Result<(Extension<Subject>, Json<Value>), ApiError>;
@@ -34,7 +35,21 @@ async fn read_user(request: Request) -> Result<(User, Option<String>), ApiError>
         None => None,
     };
     let user = serde_json::from_value(fields.into());
-    Ok((user.map_err(|error| ApiError::bad_request(format!("invalid user: {error}")))?, password))
+    let user: User = user.map_err(|error| ApiError::bad_request(format!("invalid user: {error}")))?;
+    let conditions: Vec<_> = user.conditions().cloned().collect();
+    caller::current()?.port.app.control(move |_| conditions.iter().try_for_each(|text| check_row_filter(text))).await?;
+    Ok((user, password))
+}
+
+/// Checks the syntax. The columns are checked with each query, because the table may not exist yet.
+pub(super) fn check_row_filter(condition: &str) -> Result<(), ApiError> {
+    // Only one whole expression is valid both with and without brackets.
+    for sql in [format!("SELECT 1 WHERE (\n{condition}\n)"), format!("SELECT 1 WHERE\n{condition}")] {
+        cluster_statement::split(sql.into(), Default::default())
+            .and_then(|mut statement| cluster_sql::dialect::parse(&mut statement, ROW_FILTER_DEPTH_MAX))
+            .map_err(|error| ApiError::bad_request(format!("row filter `{condition}`: {}", error.message)))?;
+    }
+    Ok(())
 }
 
 fn saved(user: &User, mut status: String) -> Changed {
@@ -123,10 +138,13 @@ pub(super) struct OwnPassword {
 pub(super) async fn change_own_password(request: Request) -> Changed {
     let caller = caller::current()?;
     let user = caller.principal.ok_or(Error::NoCredentials)?;
+    if user.is_federated() {
+        return Err(ApiError::bad_request("change your password at your identity provider"));
+    }
     let OwnPassword { old_password, new_password } = receive::json(request, BODY_BYTES_MAX).await?;
     // A token does not count, or a leaked one could be turned into a password.
     let verified = match caller.port.authenticator.password(user.component, &user.username, &old_password).await {
-        Ok(verified) if verified.token_id().is_none() => verified,
+        Ok(verified) if verified.has_given_password() => verified,
         Err(error @ Error::Busy) => return Err(error.into()),
         _ => return Err(ApiError::new(StatusCode::FORBIDDEN, "oldPassword is wrong")),
     };

@@ -13,9 +13,9 @@ const OUTCOMES = ["ok", "error", "cancelled", "timeout", "rejected"];
 
 /** What the node does now. */
 export function ActivityPage() {
-  const { samples, error } = useSamples();
+  const { samples, error, forbidden } = useSamples();
   // Asking which queries run is a query itself, so it is left out while none does.
-  const any = (samples.at(-1)?.values.get("gamay_queries_running") ?? 0) > 0;
+  const any = forbidden || (samples.at(-1)?.values.get("gamay_queries_running") ?? 0) > 0;
   const running = useLoaded(async () => (any ? runningQueries() : []), "running", 1000);
   const [failure, setFailure] = useState<string>();
   const cancel = async (query: RunningQuery) => {
@@ -31,11 +31,11 @@ export function ActivityPage() {
     <div class="page" tabIndex={0}>
       <header class="page-head"><h1>Activity</h1></header>
       {(error ?? running.error) && <Failure>{error ?? running.error}</Failure>}
-      <div class="meters">
+      {!forbidden && <div class="meters">
         <Meter title="Queries a second" values={asked} say={(n) => (n >= 10 || n === 0 ? count(Math.round(n)) : n.toFixed(1))} />
         <Meter title="Mean time" values={mean} say={(n) => (n === 0 ? "–" : duration(n))} />
         <Meter title="Rows scanned a second" values={scanned} say={(n) => new Intl.NumberFormat("en", { notation: "compact" }).format(Math.round(n))} />
-      </div>
+      </div>}
       <h2 class="section">Running now</h2>
       {failure && <Failure>{failure}</Failure>}
       {running.value?.length === 0 && <p class="card nothing">No query runs at the moment.</p>}
@@ -45,7 +45,7 @@ export function ActivityPage() {
             <li key={query.id}>
               <code>{query.sql}</code>
               <time>{duration(query.ms)}</time>
-              <button class="button" onClick={() => void cancel(query)}>Cancel</button>
+              {!forbidden && <button class="button" onClick={() => void cancel(query)}>Cancel</button>}
             </li>
           ))}
         </ul>

@@ -1,4 +1,5 @@
 import { useEffect, useState } from "preact/hooks";
+import { Refused } from "../data/http";
 import { metrics } from "../data/node";
 import { useLoaded } from "./load";
 
@@ -10,16 +11,26 @@ export interface Sample {
 /** They outlive the page that took them. */
 let kept: Sample[] = [];
 
+/** Null for a user who may not read the metrics. */
+async function sample(): Promise<Sample | null> {
+  try {
+    return { at: performance.now(), values: await metrics() };
+  } catch (problem) {
+    if (problem instanceof Refused && problem.status === 403) return null;
+    throw problem;
+  }
+}
+
 /** The node's figures, each second, for the last minute. */
-export function useSamples(): { samples: Sample[]; error: string | undefined } {
+export function useSamples(): { samples: Sample[]; error: string | undefined; forbidden: boolean } {
   const [, shown] = useState(0);
-  const { value, error } = useLoaded(async (): Promise<Sample> => ({ at: performance.now(), values: await metrics() }), "metrics", 1000);
+  const { value, error } = useLoaded(sample, "metrics", 1000);
   useEffect(() => {
     if (!value) return;
     kept = [...kept.slice(-60), value];
     shown(value.at);
   }, [value]);
-  return { samples: kept, error };
+  return { samples: kept, error, forbidden: value === null };
 }
 
 /** How much a counter grew in each second. */

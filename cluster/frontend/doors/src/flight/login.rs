@@ -1,5 +1,6 @@
 //! Authenticates every gRPC call before the Flight service sees it.
 
+use super::limited::Peer;
 use super::service::FlightSql;
 use crate::security::Security;
 use arrow_flight::flight_service_server::FlightServiceServer;
@@ -11,7 +12,6 @@ use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::header::AUTHORIZATION;
 use tonic::codegen::http::{HeaderValue, Request, Response};
-use tonic::transport::server::TcpConnectInfo;
 use tower::ServiceExt;
 
 const HANDSHAKE: &str = "/arrow.flight.protocol.FlightService/Handshake";
@@ -24,6 +24,7 @@ pub(super) async fn call(
 ) -> Result<Response<Body>, Infallible> {
     let mut session = None;
     if let Some(Security { authenticator, .. }) = security {
+        let peer = request.extensions().get::<Arc<Peer>>().cloned();
         let credentials = request.headers().get(AUTHORIZATION).cloned();
         let user = match authenticator.header(Component::Broker, credentials.as_ref().map(HeaderValue::as_bytes)).await
         {
@@ -31,13 +32,17 @@ pub(super) async fn call(
             Err(error @ Error::Busy) => return Ok(Status::resource_exhausted(error.to_string()).into_http()),
             Err(error) => {
                 if matches!(error, Error::BadCredentials) {
-                    let client = request.extensions().get().and_then(TcpConnectInfo::remote_addr);
+                    let client = peer.map(|peer| peer.address);
                     let user = authenticator.known_name_in(credentials.as_ref().map(HeaderValue::as_bytes));
                     tracing::warn!(?client, user, "Flight SQL login failed");
                 }
                 return Ok(Status::unauthenticated(error.to_string()).into_http());
             }
         };
+        if peer.is_some_and(|peer| !peer.admit(&user)) {
+            let message = format!("too many connections for user `{}`; close some", user.username);
+            return Ok(Status::resource_exhausted(message).into_http());
+        }
         broker = broker.for_user(&user);
         if request.uri().path() == HANDSHAKE {
             let bearer = format!("Bearer {}", authenticator.open_session(user));

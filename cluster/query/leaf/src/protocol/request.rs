@@ -3,6 +3,7 @@
 use super::{Failure, MinOffsets, join_sections, malformed, next_json, next_section, offsets};
 use arrow_array::RecordBatch;
 use bytes::Bytes;
+use cluster_auth::Requester;
 use cluster_base::rpc::to_json;
 use cluster_routing::observed::SegmentSet;
 use cluster_types::{TableIncarnation, TableVersion};
@@ -79,20 +80,38 @@ impl ExecuteRequest {
 
     /// Earlier versions ignore `accepts_compression`.
     pub fn encode_all(&self, min: &MinOffsets, accepts_compression: bool) -> Bytes {
+        self.encode_for(None, min, accepts_compression)
+    }
+
+    /// Earlier versions ignore `user`.
+    pub fn encode_for(&self, user: Option<&Requester>, min: &MinOffsets, accepts_compression: bool) -> Bytes {
         let (flags, offsets) = ([min.may_fail_over, accepts_compression].map(u8::from), offsets::encode(&min.offsets));
-        join_sections(&[&to_json(&self.header), &self.plan, &self.params, &flags, &offsets])
+        let (header, user) = (to_json(&self.header), user.map(to_json));
+        let sections: [&[u8]; 6] =
+            [&header, &self.plan, &self.params, &flags, &offsets, user.as_deref().unwrap_or_default()];
+        join_sections(&sections[..5 + usize::from(user.is_some())])
     }
 
     /// Also returns whether the caller accepts a compressed response.
-    pub fn decode_all(mut frame: Bytes) -> Result<(ExecuteRequest, MinOffsets, bool), Failure> {
+    pub fn decode_all(frame: Bytes) -> Result<(ExecuteRequest, MinOffsets, bool), Failure> {
+        let (request, min, accepts_compression, _) = ExecuteRequest::decode_with_user(frame)?;
+        Ok((request, min, accepts_compression))
+    }
+
+    /// The user is absent without login, and for a node's own queries.
+    pub fn decode_with_user(
+        mut frame: Bytes,
+    ) -> Result<(ExecuteRequest, MinOffsets, bool, Option<Requester>), Failure> {
         let header = next_json(&mut frame)?;
         let request = ExecuteRequest { header, plan: next_section(&mut frame)?, params: next_section(&mut frame)? };
         if frame.is_empty() {
-            return Ok((request, MinOffsets::default(), false));
+            return Ok((request, MinOffsets::default(), false, None));
         }
         let flags = next_section(&mut frame)?;
         let [may_fail_over, accepts_compression] = [0, 1].map(|at| flags.get(at) == Some(&1));
-        Ok((request, MinOffsets::new(offsets::decode(&next_section(&mut frame)?)?, may_fail_over), accepts_compression))
+        let min = MinOffsets::new(offsets::decode(&next_section(&mut frame)?)?, may_fail_over);
+        let user = (!frame.is_empty()).then(|| next_json(&mut frame)).transpose()?;
+        Ok((request, min, accepts_compression, user))
     }
 }
 

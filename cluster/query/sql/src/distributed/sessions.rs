@@ -76,8 +76,13 @@ impl Sessions {
                 let ended = async { protocol::failure_frame(running.await.unwrap_or_else(|error| error), None) };
                 stream::iter([protocol::data_frame(Bytes::new())]).chain(stream::once(ended)).boxed()
             }
-            Err(error) => stream::iter([protocol::failure_frame(error, None)]).boxed(),
+            Err(error) => Sessions::refuse(error),
         }
+    }
+
+    /// The frames of a session that is not opened.
+    pub fn refuse(error: SqlError) -> BoxStream<'static, Bytes> {
+        stream::iter([protocol::failure_frame(error, None)]).boxed()
     }
 
     /// Does not block. Dropping the frames cancels the call.

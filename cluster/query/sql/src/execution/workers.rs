@@ -49,6 +49,7 @@ pub async fn run<T: Send + 'static>(
         .thread_name("stage")
         .thread_stack_size(STACK_BYTES)
         .enable_time()
+        .on_thread_park(watch::release_cpu)
         .on_thread_start(move || {
             query.enter();
             batch_memory::adopt(sizing);

@@ -152,11 +152,26 @@ fn check_rows(rows: usize) -> Result<()> {
         Some(Query { rows_left: Some(left), .. }) if left.fetch_sub(cost, Ordering::Relaxed) < cost => {
             Err(SqlError::execution("the query needs a thread of its own"))
         }
-        Some(query) if query.asked.is_aborted() => Err(abandoned()),
-        Some(Query { dismissed: Some(flag), .. }) if flag.load(Ordering::Relaxed) => Err(abandoned()),
-        Some(query) => query.context.check().and_then(|()| Ok(limits::tick(CHECK_WORK)?)),
+        Some(query) => {
+            METER.with_borrow(|meter| meter.iter().for_each(|meter| meter.yield_cpu(&|| query.check().is_err())));
+            query.check().and_then(|()| Ok(limits::tick(CHECK_WORK)?))
+        }
         None => Ok(()),
     })
+}
+
+impl Query {
+    fn check(&self) -> Result<()> {
+        if self.asked.is_aborted() || self.dismissed.as_ref().is_some_and(|flag| flag.load(Ordering::Relaxed)) {
+            return Err(abandoned());
+        }
+        self.context.check()
+    }
+}
+
+/// For a query's thread that has nothing to do.
+pub fn release_cpu() {
+    METER.with_borrow(|meter| meter.iter().for_each(|meter| meter.release_cpu()));
 }
 
 fn abandoned() -> SqlError {
@@ -169,9 +184,9 @@ pub fn run<T>(
     asked: AbortHandle,
     work: Abortable<impl Future<Output = Result<T>>>,
 ) -> Result<T> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().on_thread_park(release_cpu).build();
     let runtime = runtime.map_err(|e| SqlError::new(ErrorCode::Internal, format!("start a query's runtime: {e}")))?;
-    let _meter = context.budget.meter_thread();
+    METER.set(context.budget.meter_thread());
     QUERY.set(Some(Query { context, asked, dismissed: None, params: None, rows_left: None }));
     let _turn = Turn;
     runtime.block_on(work).unwrap_or_else(|_| Err(abandoned()))
@@ -182,7 +197,7 @@ struct Turn;
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        QUERY.set(None);
+        Helper::leave();
     }
 }
 

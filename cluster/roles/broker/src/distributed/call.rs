@@ -6,6 +6,7 @@ use super::scatter::{Gathered, Scatter, transport_failure, truncated};
 use super::table::RoutedTable;
 use crate::leaf_runner::QueryLeaves;
 use bytes::Bytes;
+use cluster_auth::Requester;
 use cluster_base::rpc::FRAME_BYTES_MAX;
 use cluster_catalog::realtime::ordinal_partition;
 use cluster_leaf::protocol::{
@@ -32,6 +33,7 @@ const SPILL_FRACTION: u64 = 3;
 /// What all rounds of one leaf share.
 pub(super) struct LeafCall<'a> {
     pub query: &'a QueryLeaves,
+    pub user: Option<&'a Requester>,
     pub budget: &'a Arc<dyn MemoryBudget>,
     pub table: &'a RoutedTable,
     pub route: &'a Route,
@@ -201,7 +203,7 @@ impl LeafCall<'_> {
     ) -> Result<Response, Failure> {
         let seen = &self.table.history.offsets;
         let min_offsets = MinOffsets::new(seen.of(&request.header.partitions), may_fail_over);
-        let body = request.encode_all(&min_offsets, node != self.table.cluster.link.local());
+        let body = request.encode_for(self.user, &min_offsets, node != self.table.cluster.link.local());
         if body.len() > FRAME_BYTES_MAX {
             let message = format!("the plan and its values exceed {FRAME_BYTES_MAX} bytes; join long lists as a table");
             return Err(Failure::query(ErrorCode::ServerResourceLimitExceeded, message));

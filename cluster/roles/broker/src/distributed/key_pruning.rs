@@ -149,8 +149,17 @@ async fn distinct_values(
     let budget: Arc<dyn MemoryBudget> = Arc::new(QueryBudget::over(query.budget.clone()));
     let rotation = table.next_rotation(None);
     let (route, params) = (&*table.route(Some(segments), rotation), encode_params(&[])?);
-    let call =
-        LeafCall { query, budget: &budget, table, route, rotation, params, cache_segments: false, skip_upsert: true };
+    let call = LeafCall {
+        query,
+        user: None,
+        budget: &budget,
+        table,
+        route,
+        rotation,
+        params,
+        cache_segments: false,
+        skip_upsert: true,
+    };
     let gathered = call.partial(&plan, None).await?;
     ensure!(gathered.missing.is_empty(), "some of its segments are unavailable");
     Ok(gathered.responses)

@@ -31,7 +31,7 @@ mod threshold;
 mod top_n;
 
 pub use inspect::{ServerRoutingStats, TableRoute};
-pub(crate) use joins::execute;
+pub(crate) use joins::{execute, sessions_max as join_sessions_max};
 pub(crate) use metadata::RemoteRows;
 pub use peers::QueryId;
 pub(crate) use runner::runner;

@@ -11,6 +11,7 @@ use super::table::{ClusterView, Reads, RoutedTable, set_of, subset};
 use super::{gather, peers};
 use crate::leaf_runner::{QueryLeaves, portion_rows};
 use crate::local_scan::LocalScan;
+use cluster_auth::Requester;
 use cluster_leaf::ServedTable;
 use cluster_leaf::protocol::{DESCRIBE, MinOffsets, encode_params};
 use cluster_routing::Route;
@@ -35,6 +36,7 @@ pub(crate) fn runner(
     local: Arc<QueryLeaves>,
     budget: Arc<dyn MemoryBudget>,
     planned: &Planned,
+    user: Option<&Requester>,
 ) -> (Arc<dyn LeafRunner>, Option<Arc<RealtimeStats>>) {
     let Some(view) = local.view.cluster().cloned() else { return (local, None) };
     let realtime = Arc::<RealtimeStats>::default();
@@ -42,6 +44,7 @@ pub(crate) fn runner(
         local,
         view,
         budget,
+        user: user.cloned(),
         fixed_replica: planned.options.boolean("useFixedReplica"),
         skip_upsert: planned.options.boolean("skipUpsert").unwrap_or(false),
         has_join_fallback: planned.plan.joined.is_some(),
@@ -88,6 +91,7 @@ struct ClusterRunner {
     local: Arc<QueryLeaves>,
     view: Arc<ClusterView>,
     budget: Arc<dyn MemoryBudget>,
+    user: Option<Requester>,
     fixed_replica: Option<bool>,
     skip_upsert: bool,
     realtime: Arc<RealtimeStats>,
@@ -277,8 +281,8 @@ impl ClusterRunner {
             return Err(SqlError::new(ErrorCode::ServerResourceLimitExceeded, message));
         }
         let (query, budget, cache_segments) = (&*self.local, &self.budget, scan.portion.is_none());
-        let skip_upsert = self.skip_upsert;
-        Ok(LeafCall { query, budget, table, route, rotation, params, cache_segments, skip_upsert })
+        let (user, skip_upsert) = (self.user.as_ref(), self.skip_upsert);
+        Ok(LeafCall { query, user, budget, table, route, rotation, params, cache_segments, skip_upsert })
     }
 
     /// Records what a scan has read and missed, and returns the statistics of its route.

@@ -6,8 +6,10 @@ use crate::Broker;
 use crate::budget::QueryBudget;
 use crate::leaf_runner::QueryLeaves;
 use crate::request::QueryRequest;
+use crate::running::Cancel;
 use crate::view::View;
 use arrow_array::RecordBatch;
+use cluster_auth::Requester;
 use cluster_catalog::{Segment, Table};
 use cluster_leaf::protocol::encode_params;
 use cluster_sql::{Body, Profile, SqlError};
@@ -16,6 +18,7 @@ use shard_plan::memory::MemoryBudget;
 use shard_plan::{LeafPlan, Output, Scalar};
 use std::sync::Arc;
 use std::time::Instant;
+use tokio::sync::Notify;
 
 /// The `WHERE` clause of a query on one table.
 pub struct RowFilter {
@@ -26,7 +29,38 @@ pub struct RowFilter {
     pub params: Arc<[Scalar]>,
 }
 
+#[derive(Default)]
+struct Cancelled(Notify);
+
+impl Cancel for Cancelled {
+    fn cancel(&self) {
+        self.0.notify_one();
+    }
+}
+
 impl Broker {
+    /// Lists `delete` as a running query of the table of `count`, and drops it if that is cancelled.
+    pub async fn run_delete<T>(
+        &self,
+        count: QueryRequest,
+        profile: Profile,
+        database: Option<String>,
+        delete: impl Future<Output = Result<T, SqlError>>,
+    ) -> Result<T, SqlError> {
+        self.admit_rate()?;
+        let plan = self.plan(count, profile, database, &self.view(), Instant::now()).await?.plan;
+        let sql = format!("DELETE FROM {}", plan.tables.first().map_or("", |table| &table.name));
+        let cancelled = Arc::<Cancelled>::default();
+        let _listed = self.register((self.running().next_id(), sql.into()), None, Some(&plan), cancelled.clone());
+        tokio::select! {
+            deleted = delete => deleted,
+            () = cancelled.0.notified() => {
+                let message = "the statement was cancelled; the rows may have been deleted";
+                Err(SqlError::new(ErrorCode::QueryCancellation, message))
+            }
+        }
+    }
+
     /// Plans `SELECT count(*) FROM t WHERE ...`.
     pub async fn plan_filter(
         &self,
@@ -54,6 +88,19 @@ impl Broker {
     pub async fn scan_segment(
         &self,
         view: &Arc<View>,
+        file: (TableIncarnation, &Arc<Segment>),
+        plan: &LeafPlan,
+        params: &[Scalar],
+        deadline: Instant,
+    ) -> Result<Vec<RecordBatch>, SqlError> {
+        self.scan_segment_for(None, view, file, plan, params, deadline).await
+    }
+
+    /// [`Broker::scan_segment`] within a user's share of the server.
+    pub async fn scan_segment_for(
+        &self,
+        user: Option<&Requester>,
+        view: &Arc<View>,
         (table, segment): (TableIncarnation, &Arc<Segment>),
         plan: &LeafPlan,
         params: &[Scalar],
@@ -79,6 +126,7 @@ impl Broker {
         let (budget, rotation): (Arc<dyn MemoryBudget>, _) = (Arc::new(budget), table.next_rotation(None));
         let route = table.route(Some(&set_of([segment])), rotation);
         let call = LeafCall {
+            user,
             query: &query,
             budget: &budget,
             table,

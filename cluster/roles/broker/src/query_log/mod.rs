@@ -7,6 +7,7 @@ mod fingerprint;
 
 pub use file::QueryLogFile;
 
+use crate::answer::Answer;
 use cluster_sql::Plan;
 use cluster_types::sync::lock;
 use serde::Serialize;
@@ -18,19 +19,21 @@ const LISTS: usize = 8;
 const RECORDS_PER_LIST: usize = 2048;
 const TEXTS_PER_LIST: usize = 256;
 
-#[derive(Debug, Clone, Serialize)]
+#[derive(Debug, Clone, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Record {
     #[serde(serialize_with = "as_text")]
     pub id: u64,
     /// When it ended.
     pub time_ms: i64,
+    #[serde(serialize_with = "as_optional_text")]
     pub user: Option<Arc<str>>,
     #[serde(skip)]
     pub account_id: Option<Arc<str>>,
     #[serde(serialize_with = "as_hex")]
     pub query_hash: u64,
     /// `None` for a statement that has no plan, because its names could be anything.
+    #[serde(serialize_with = "as_optional_text")]
     pub fingerprint: Option<Arc<str>>,
     pub duration_us: u64,
     pub scan_cpu_us: u64,
@@ -39,8 +42,20 @@ pub(crate) struct Record {
     pub error_code: Option<u64>,
 }
 
+impl Record {
+    pub fn finish(&mut self, Answer { response, error, .. }: &Answer) {
+        self.scan_cpu_us = (response.offline_thread_cpu_time_ns + response.realtime_thread_cpu_time_ns) / 1000;
+        (self.rows_scanned, self.rows_returned) = (response.num_docs_scanned, response.num_rows_result_set);
+        self.error_code = error.as_ref().map(|error| error.code.code() as u64);
+    }
+}
+
 fn as_text<S: serde::Serializer>(id: &u64, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_str(id)
+}
+
+fn as_optional_text<S: serde::Serializer>(text: &Option<Arc<str>>, serializer: S) -> Result<S::Ok, S::Error> {
+    text.as_deref().serialize(serializer)
 }
 
 fn as_hex<S: serde::Serializer>(hash: &u64, serializer: S) -> Result<S::Ok, S::Error> {
@@ -125,20 +140,8 @@ mod tests {
         let log = QueryLog::default();
         let total = (4 * LISTS * RECORDS_PER_LIST) as u64;
         for id in 0..total {
-            let record = Record {
-                id,
-                time_ms: 0,
-                user: None,
-                account_id: Some(if id < 100 { "quiet" } else { "busy" }.into()),
-                query_hash: 0,
-                fingerprint: None,
-                duration_us: 0,
-                scan_cpu_us: 0,
-                rows_scanned: 0,
-                rows_returned: 0,
-                error_code: None,
-            };
-            log.add(record, "SELECT 1", None);
+            let account_id = Some(if id < 100 { "quiet" } else { "busy" }.into());
+            log.add(Record { id, account_id, ..Record::default() }, "SELECT 1", None);
         }
         assert_eq!(log.records(Some("quiet")).len(), 100);
         assert!(log.records(None).len() <= LISTS * RECORDS_PER_LIST);

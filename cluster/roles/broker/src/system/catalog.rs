@@ -82,6 +82,8 @@ fn tables(known: &Known<'_>, rows: &mut Rows) {
         let time_column = table.config().ok().and_then(|config| config.segments_config.time_column_name.as_deref());
         let hybrid =
             (table.table_type() == TableType::Offline).then(|| Hybrid::of(known.view.state(), table)).flatten();
+        // A bound may be a deleted value.
+        let has_bounds = !known.view.state().has_deleted_rows(table.incarnation);
         rows.push([
             table.raw_name().as_str().into(),
             table.table_type().name().into(),
@@ -89,8 +91,8 @@ fn tables(known: &Known<'_>, rows: &mut Rows) {
             table.segment_count().into(),
             table.bytes().into(),
             time_column.into(),
-            time(table.segments().filter_map(|segment| segment.min_time_ms).min()),
-            time(table.segments().filter_map(|segment| segment.max_time_ms).max()),
+            time(table.segments().filter_map(|segment| segment.min_time_ms).min().filter(|_| has_bounds)),
+            time(table.segments().filter_map(|segment| segment.max_time_ms).max().filter(|_| has_bounds)),
             Cell::Time(table.created_ms),
             table.enabled.into(),
             served.unavailable().len().into(),
@@ -108,13 +110,14 @@ fn segments(known: &Known<'_>, rows: &mut Rows) {
         for segment in table.segments() {
             let details = details(known, served, segment, false);
             let error = served.unavailable().iter().find(|unavailable| unavailable.segment == *segment.name);
+            let has_bounds = known.view.state().deleted_parts(table.incarnation, segment.ordinal, segment.generation) == 0;
             rows.push([
                 name.as_str().into(),
                 (&*segment.name).into(),
                 segment.rows.into(),
                 segment.bytes.into(),
-                time(segment.min_time_ms),
-                time(segment.max_time_ms),
+                time(segment.min_time_ms.filter(|_| has_bounds)),
+                time(segment.max_time_ms.filter(|_| has_bounds)),
                 details.as_ref().map(|details| details.sorted_by.as_str()).into(),
                 details.as_ref().map(|details| details.star_trees).into(),
                 details.as_ref().map(|details| details.residency.as_str()).into(),

@@ -17,9 +17,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-const KIND: &str = "reload";
+pub const KIND: &str = "reload";
 const REPORT_STEP: &str = "report";
-const UNFINISHED_MAX: usize = 1_000;
+pub const UNFINISHED_MAX: usize = 1_000;
 const START_ATTEMPTS: usize = 50;
 const POLL: Duration = Duration::from_millis(20);
 

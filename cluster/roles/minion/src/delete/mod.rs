@@ -11,6 +11,7 @@ use crate::{Minion, is_conflict};
 use anyhow::{Context, Result, ensure};
 use arrow_array::cast::AsArray;
 use arrow_array::types::Int64Type;
+use cluster_auth::Requester;
 use cluster_auth::audit::Entry;
 use cluster_base::blocking::block_on;
 use cluster_base::crash_point;
@@ -29,6 +30,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::sync::watch;
 
 static RUN: Method =
     Method { name: "delete.run", plane: Plane::Bulk, callers: Roles::BROKER.with(NodeRole::Controller) };
@@ -50,6 +52,14 @@ pub struct DeleteRequest {
     /// The tables that the caller's permission was checked for.
     pub tables: Option<Vec<TableIncarnation>>,
     pub audit: Option<Entry>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    user: Option<Requester>,
+    /// The user's longest timeout.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    timeout_ms_max: Option<u64>,
+    /// On the controller. Its sender is dropped when the broker stops waiting.
+    #[serde(skip)]
+    caller: Option<watch::Receiver<()>>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -70,6 +80,9 @@ impl DeleteRequest {
             database,
             tables: None,
             audit: None,
+            user: None,
+            timeout_ms_max: None,
+            caller: None,
         }
     }
 
@@ -87,7 +100,16 @@ impl DeleteRequest {
     }
 
     fn timeout(&self) -> Result<Duration, SqlError> {
-        Ok(Duration::from_millis(self.query().0.options.timeout_ms()?.unwrap_or(TIMEOUT_MS).min(TIMEOUT_MS_MAX)))
+        let most = self.timeout_ms_max.unwrap_or(u64::MAX).min(TIMEOUT_MS_MAX);
+        Ok(Duration::from_millis(self.query().0.options.timeout_ms()?.unwrap_or(TIMEOUT_MS).min(most)))
+    }
+
+    /// Ends when a user's statement is cancelled.
+    async fn cancelled(&self) {
+        match self.caller.clone().filter(|_| self.user.is_some()) {
+            Some(mut caller) => _ = caller.changed().await,
+            None => std::future::pending().await,
+        }
     }
 
     pub async fn plan(&self, broker: &Broker) -> Result<RowFilter, SqlError> {
@@ -119,6 +141,15 @@ impl DeleteRequest {
 }
 
 impl Minion {
+    /// [`Minion::delete`] within the limits of the user of `broker`, where it is listed and can be cancelled.
+    pub async fn delete_for(&self, broker: &Broker, mut request: DeleteRequest) -> Result<Deleted, SqlError> {
+        let Some(user) = broker.user() else { return self.delete(&request).await };
+        request.user = Some(user.as_ref().clone());
+        request.timeout_ms_max = user.limits().max_timeout_ms.map(|most| most.get());
+        let (count, profile) = request.query();
+        broker.run_delete(count, profile, request.database.clone(), self.delete(&request)).await
+    }
+
     /// Returns once no query sees the rows.
     pub async fn delete(&self, request: &DeleteRequest) -> Result<Deleted, SqlError> {
         self.state()
@@ -136,8 +167,11 @@ impl Minion {
     }
 
     pub(crate) fn serve_deletes(self: &Arc<Self>) {
-        self.serve(&erase::ERASE, erase::erase_here);
-        self.serve(&RUN, |this, mut request: DeleteRequest| {
+        self.serve(&erase::ERASE, |this, request, _| erase::erase_here(this, request));
+        self.serve(&RUN, |this, mut request: DeleteRequest, caller| {
+            request.caller = Some(caller);
+            let share = this.delete_shares.try_take(request.user.as_ref(), 1);
+            ensure!(share.is_some(), "the user's share of the DELETE statements is running; try again later");
             let permit = this.deletes.try_acquire().ok();
             ensure!(permit.is_some(), "{STATEMENTS_MAX} other DELETE statements are running; try again later");
             let (catalog, audit) = (&**this.coordinator.catalog(), request.audit.take());
@@ -154,16 +188,20 @@ impl Minion {
         });
     }
 
-    fn serve<Q, R>(self: &Arc<Self>, method: &'static Method, handler: fn(&Minion, Q) -> Result<R>)
+    fn serve<Q, R>(self: &Arc<Self>, method: &'static Method, handler: fn(&Minion, Q, watch::Receiver<()>) -> Result<R>)
     where
         Q: DeserializeOwned + Send + 'static,
         R: Serialize + Send + 'static,
     {
         let this = Arc::downgrade(self);
         self.link.serve_json(method, move |_, request| {
+            let (waiting, caller) = watch::channel(());
             let running =
-                this.upgrade().map(|this| this.runtime.clone().spawn_blocking(move || handler(&this, request)));
-            let result = async { running.context("the node is stopping")?.await? };
+                this.upgrade().map(|this| this.runtime.clone().spawn_blocking(move || handler(&this, request, caller)));
+            let result = async move {
+                let _waiting = waiting;
+                running.context("the node is stopping")?.await?
+            };
             async { result.await.map_err(|error: anyhow::Error| RpcError::Failed(error_chain(&*error))) }
         });
     }
@@ -184,7 +222,7 @@ impl Minion {
             .iter()
             .try_for_each(|table| streams::commit(self, table, deadline))
             .context("nothing was deleted")?;
-        let mut search = Search::new(self, &filter, deadline);
+        let mut search = Search::new(self, request, &filter, deadline);
         let mut backoff = RETRY.backoff();
         loop {
             let view = self.broker.view();

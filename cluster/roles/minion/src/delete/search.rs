@@ -1,6 +1,6 @@
 //! Finds the numbers of the rows to delete, by scanning the table's files on its servers.
 
-use super::{poll, streams};
+use super::{DeleteRequest, poll, streams};
 use crate::Minion;
 use crate::process::encode_rows;
 use anyhow::{Context, Result, ensure};
@@ -57,6 +57,7 @@ impl Found {
 
 pub(super) struct Search<'a> {
     minion: &'a Minion,
+    request: &'a DeleteRequest,
     filter: &'a RowFilter,
     deadline: Instant,
     /// The files without a match, by key. A search that starts again skips them.
@@ -64,8 +65,8 @@ pub(super) struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    pub fn new(minion: &'a Minion, filter: &'a RowFilter, deadline: Instant) -> Search<'a> {
-        Search { minion, filter, deadline, clean: HashSet::new() }
+    pub fn new(minion: &'a Minion, request: &'a DeleteRequest, filter: &'a RowFilter, deadline: Instant) -> Search<'a> {
+        Search { minion, request, filter, deadline, clean: HashSet::new() }
     }
 
     pub fn run(&mut self, view: &Arc<View>) -> Result<Found> {
@@ -212,11 +213,18 @@ impl<'a> Search<'a> {
         mut visit: impl FnMut(&'s Arc<Segment>, &[RecordBatch]) -> Result<()>,
     ) -> Result<()> {
         let scans = stream::iter(segments).map(|segment| async move {
-            let file = (table.incarnation, segment);
-            (segment, self.minion.broker.scan_segment(view, file, plan, &self.filter.params, self.deadline).await)
+            let (file, user, params) = ((table.incarnation, segment), self.request.user.as_ref(), &self.filter.params);
+            (segment, self.minion.broker.scan_segment_for(user, view, file, plan, params, self.deadline).await)
         });
         let mut scans = scans.buffered(CONCURRENT_SCANS);
-        while let Some((segment, batches)) = block_on(scans.next()) {
+        let mut next = async || {
+            tokio::select! {
+                biased;
+                () = self.request.cancelled() => Err(anyhow::anyhow!("the statement was cancelled")),
+                scanned = scans.next() => Ok(scanned),
+            }
+        };
+        while let Some((segment, batches)) = block_on(next())? {
             let batches = batches?;
             if batches.iter().any(|batch| batch.num_rows() > 0) {
                 visit(segment, &batches)?;

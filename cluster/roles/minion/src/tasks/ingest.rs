@@ -62,6 +62,10 @@ impl Folder {
         let is_listed = sources.lists(&self.uri);
         // Whoever writes to a listed folder can put links there.
         ensure!(!is_listed || sources.allows_path(uri), "{uri} leads out of {ALLOWED_SOURCES}; remove the link");
+        ensure!(
+            !sources.is_internal_path(uri) || sources.is_internal_path(&self.uri),
+            "{uri} leads into a data directory or the deep store; remove the link"
+        );
         if !uri.starts_with("s3") {
             ensure!(
                 is_listed || allows_local_files(state.configs()),

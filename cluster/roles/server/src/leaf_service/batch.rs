@@ -34,7 +34,8 @@ impl LeafServer {
         let plan = self.plans.resolve(header.plan_hash, Bytes::new()).ok()?;
         let snapshot = self.snapshots.find(header.table, header.cache_version?, segments_hash)?;
         // A request that has to wait for rows, for a slot or for memory is not too large.
-        let pin = tokio::task::unconstrained(self.admit(&header, snapshot, &min_offsets, started));
+        // A batch holds one slot for a few milliseconds, so it counts for no user.
+        let pin = tokio::task::unconstrained(self.admit(&header, None, snapshot, &min_offsets, started));
         let pinned = pin.now_or_never()?.ok()?;
         // Dropping the scan cancels it.
         let scan = tokio::task::unconstrained(self.scan(&header, plan, params, pinned, started));

@@ -10,6 +10,7 @@ use crate::realtime::Consumers;
 use crate::replica::Throttles;
 use admission::{Admission, Permit};
 use bytes::Bytes;
+use cluster_auth::Requester;
 use cluster_base::rpc::{Frames, Handler, Link, Method, Request, from_json, to_json};
 use cluster_base::vitals;
 use cluster_catalog::Table;
@@ -20,7 +21,7 @@ use cluster_leaf::protocol::{
     self, AggregateMode, ConsumingStats, ExecuteHeader, ExecuteRequest, Failure, MetadataRequest, MinOffsets,
     PartitionOffsets, PartitionRead,
 };
-use cluster_leaf::{SegmentSource, StreamSource};
+use cluster_leaf::{SegmentSource, StreamSource, user_memory};
 use cluster_routing::observed::SegmentSet;
 use cluster_types::{ErrorCode, Generation, SegmentOrdinal};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -71,6 +72,7 @@ struct Pinned {
     consuming: Option<ConsumingStats>,
     offsets: PartitionOffsets,
     permit: Permit,
+    budget: Arc<Budget>,
 }
 
 impl LeafServer {
@@ -159,10 +161,11 @@ impl LeafServer {
     /// Dropping the future cancels the scan.
     async fn execute(&self, body: Bytes) -> Result<Response, Failure> {
         let started = Instant::now();
-        let (ExecuteRequest { header, plan, params }, min_offsets, compresses) = ExecuteRequest::decode_all(body)?;
+        let (ExecuteRequest { header, plan, params }, min_offsets, compresses, user) =
+            ExecuteRequest::decode_with_user(body)?;
         let plan = self.plans.resolve(header.plan_hash, plan)?;
         let snapshot = self.snapshots.get(header.table, header.cache_version, &header.segments)?;
-        let pinned = self.admit(&header, snapshot, &min_offsets, started).await?;
+        let pinned = self.admit(&header, user.as_ref(), snapshot, &min_offsets, started).await?;
         Ok(self.scan(&header, plan, params, pinned, started).await?.compressed(compresses))
     }
 
@@ -170,6 +173,7 @@ impl LeafServer {
     async fn admit(
         &self,
         header: &ExecuteHeader,
+        user: Option<&Requester>,
         snapshot: Arc<TableSnapshot>,
         min_offsets: &MinOffsets,
         started: Instant,
@@ -192,8 +196,13 @@ impl LeafServer {
                 *part = self.deleted.hide_until(&state, header.table, header.last_delete, part.clone());
             }
         }
-        let permit = self.admission.admit(started + Duration::from_micros(header.remaining_micros)).await?;
-        Ok(Pinned { parts, consuming, offsets, permit })
+        let permit = self.admission.admit(user, started + Duration::from_micros(header.remaining_micros)).await?;
+        let limit = self.limits.query_memory_bytes.min(user.map_or(u64::MAX, |user| user.memory_bytes));
+        let budget = Budget::with_disk(limit, &self.limits.spill);
+        if let Some(user) = user {
+            budget.join(&user_memory::group_of(user));
+        }
+        Ok(Pinned { parts, consuming, offsets, permit, budget })
     }
 
     async fn scan(
@@ -201,7 +210,7 @@ impl LeafServer {
         header: &ExecuteHeader,
         plan: Arc<LeafPlan>,
         params: Bytes,
-        Pinned { parts, consuming, offsets, permit }: Pinned,
+        Pinned { parts, consuming, offsets, permit, budget }: Pinned,
         started: Instant,
     ) -> Result<Response, Failure> {
         let request = LeafRequest {
@@ -210,7 +219,7 @@ impl LeafServer {
             params: protocol::decode_params(params)?.into(),
             snapshot: parts[0].clone(),
             deadline: started + Duration::from_micros(header.remaining_micros),
-            budget: Budget::with_disk(self.limits.query_memory_bytes, &self.limits.spill),
+            budget,
             cancel: CancelToken::new(),
             profile: header.profile,
         };

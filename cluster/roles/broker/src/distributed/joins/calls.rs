@@ -2,6 +2,7 @@
 
 use crate::distributed::cluster::Cluster;
 use bytes::Bytes;
+use cluster_auth::Requester;
 use cluster_base::rpc::{Method, RpcError};
 use cluster_leaf::protocol::QUERY_ROLES;
 use cluster_sql::SqlError;
@@ -28,6 +29,8 @@ pub(super) struct OpenRequest {
     /// An encoded [`super::scans::Share`].
     pub share: String,
     pub remaining_micros: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<Requester>,
 }
 
 pub(super) fn method(call: Call) -> &'static Method {

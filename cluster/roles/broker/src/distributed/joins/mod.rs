@@ -17,3 +17,4 @@ mod scans;
 mod service;
 
 pub(crate) use query::execute;
+pub(crate) use service::sessions_max;

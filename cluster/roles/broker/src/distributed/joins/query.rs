@@ -6,6 +6,7 @@ use crate::distributed::cluster::SILENCE_GRACE;
 use crate::distributed::realtime::RealtimeStats;
 use crate::distributed::table::ClusterView;
 use crate::leaf_runner::QueryLeaves;
+use cluster_auth::Requester;
 use cluster_base::rpc::to_json;
 use cluster_sql::distributed::{self, Assignment, Cluster, Frames, Network, Server};
 use cluster_sql::{Body, ExecuteContext, LeafRunner, Planned, QueryOptions, QueryResult, SqlError};
@@ -24,6 +25,7 @@ pub(crate) async fn execute(
     runner: Arc<dyn LeafRunner>,
     query: &QueryLeaves,
     realtime: Option<&RealtimeStats>,
+    user: Option<&Requester>,
     context: &ExecuteContext,
 ) -> Result<QueryResult, SqlError> {
     let may_join = matches!(planned.plan.body, Body::Above { .. }) || planned.plan.joined.is_some();
@@ -31,7 +33,7 @@ pub(crate) async fn execute(
         return cluster_sql::execute(planned, runner, context).await;
     };
     let calls = Arc::new(Calls { cluster: view.cluster.clone(), deadline: query.deadline });
-    let cluster = QueryCluster { query, view, options: &planned.options, realtime, calls, lost: Arc::default() };
+    let cluster = QueryCluster { query, view, options: &planned.options, realtime, user, calls, lost: Arc::default() };
     let is_finalized = query.view.state().feature_level()
         >= cluster.required_level(planned.plan.tables.iter().map(|table| &*table.name));
     let servers = if is_finalized { view.cluster.observed.borrow().servers.len() } else { 0 };
@@ -43,6 +45,7 @@ struct QueryCluster<'a> {
     view: &'a ClusterView,
     options: &'a QueryOptions,
     realtime: Option<&'a RealtimeStats>,
+    user: Option<&'a Requester>,
     calls: Arc<Calls>,
     /// Servers that have failed this query.
     lost: Arc<Mutex<BTreeSet<NodeId>>>,
@@ -93,7 +96,8 @@ impl Cluster for QueryCluster<'_> {
 
     fn open(&self, server: &Server, setup: Vec<u8>) -> Frames {
         let remaining_micros = self.calls.remaining().as_micros() as u64;
-        let request = to_json(&OpenRequest { setup, share: server.scans.clone(), remaining_micros });
+        let request =
+            to_json(&OpenRequest { setup, share: server.scans.clone(), remaining_micros, user: self.user.cloned() });
         let (node, cluster, failed) = (server.node, self.view.cluster.clone(), self.lost.clone());
         // A process that was killed closes no connection.
         let silence = stream::once(async move {

@@ -8,6 +8,7 @@ use crate::distributed::call::Response;
 use crate::distributed::gather;
 use crate::distributed::realtime::RealtimeStats;
 use crate::time_boundary::TimeBoundary;
+use cluster_auth::Requester;
 use cluster_base::rpc::{Handler, Request};
 use cluster_leaf::protocol::{
     AggregateMode, EncodedPlan, ExecuteHeader, ExecuteRequest, Failure, MinOffsets, PartitionOffsets, PartitionRead,
@@ -51,6 +52,7 @@ pub(super) struct Scan {
 
 pub(super) struct ShareRunner {
     pub share: Share,
+    pub user: Option<Requester>,
     pub leaves: Handler,
     pub calls: Arc<Calls>,
     pub budget: Arc<dyn MemoryBudget>,
@@ -82,7 +84,8 @@ impl ShareRunner {
             profile: self.share.profile,
         };
         let min = MinOffsets::new(scan.min_offsets.clone(), false);
-        let body = ExecuteRequest { header, plan: plan.bytes, params: encode_params(params)? }.encode_with(&min);
+        let request = ExecuteRequest { header, plan: plan.bytes, params: encode_params(params)? };
+        let body = request.encode_for(self.user.as_ref(), &min, false);
         let request = Request { caller: node, roles: Roles::SERVER, deadline: Some(self.calls.deadline), body };
         let mut frames = (self.leaves)(request);
         let (mut decoder, mut buffer) = (ResponseDecoder::default(), ResponseBuffer::new(self.budget.clone()));

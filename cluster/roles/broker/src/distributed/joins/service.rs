@@ -2,12 +2,14 @@
 
 use super::calls::{self, Calls, OPEN, OpenRequest};
 use super::scans::ShareRunner;
-use crate::Broker;
 use crate::budget::QueryBudget;
 use crate::distributed::cluster::Cluster;
+use crate::{Broker, BrokerOptions};
 use cluster_base::rpc::{Frames, Request, RpcError, from_json};
-use cluster_sql::ExecuteContext;
-use cluster_sql::distributed::Call;
+use cluster_leaf::user_memory;
+use cluster_sql::distributed::{Call, Sessions};
+use cluster_sql::{ExecuteContext, SqlError};
+use cluster_types::ErrorCode;
 use futures_util::{StreamExt, stream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,6 +17,11 @@ use std::time::{Duration, Instant};
 
 /// Sessions at once. Each has a thread, and its stalled streams take up the window of its connections.
 const SESSIONS_MAX: usize = 16;
+
+/// The other threads stay free for this node's own queries.
+pub(crate) fn sessions_max(options: &BrokerOptions) -> usize {
+    (options.queries_max / 2).clamp(1, SESSIONS_MAX)
+}
 
 struct CancelOnDrop(Arc<AtomicBool>);
 
@@ -44,17 +51,26 @@ impl Broker {
     }
 
     fn open_session(&self, cluster: Arc<Cluster>, body: &[u8]) -> Result<Frames, RpcError> {
-        let OpenRequest { setup, share, remaining_micros } = from_json(body)?;
+        let OpenRequest { setup, share, remaining_micros, user } = from_json(body)?;
+        let Some(session_share) = self.users.join_sessions.try_take(user.as_ref(), 1) else {
+            let message = "a server already runs the user's share of its distributed joins; retry later";
+            return Ok(Sessions::refuse(SqlError::new(ErrorCode::ServerOutOfCapacity, message)).map(Ok).boxed());
+        };
         let leaves = cluster.local_leaves.get().cloned();
         let leaves = leaves.ok_or_else(|| RpcError::Refused("the node is not a running server".to_owned()))?;
         let (deadline, cancel) =
             (Instant::now() + Duration::from_micros(remaining_micros), Arc::<AtomicBool>::default());
-        let budget = QueryBudget::new(self.options.query_memory_bytes, &self.options.spill);
-        let budget = Arc::new(budget.until(deadline, cancel.clone()));
+        let limit = self.options.query_memory_bytes.min(user.as_ref().map_or(u64::MAX, |user| user.memory_bytes));
+        let budget = QueryBudget::new(limit, &self.options.spill);
+        if let Some(user) = &user {
+            budget.shared().join(&user_memory::group_of(user));
+        }
+        let budget = Arc::new(budget.until(deadline, cancel.clone()).scheduled(&self.users.scheduler, user.as_ref()));
         let calls = Arc::new(Calls { cluster: cluster.clone(), deadline });
         let share = from_json(share.as_bytes())?;
         let scans = ShareRunner {
             share,
+            user,
             leaves,
             calls: calls.clone(),
             budget: budget.clone(),
@@ -71,10 +87,8 @@ impl Broker {
             measured: false,
         };
         cluster.joins.inc();
-        // The other threads stay free for this node's own queries.
-        let sessions_max = (self.options.queries_max / 2).clamp(1, SESSIONS_MAX);
-        let frames = cluster.join_sessions.open(&setup, Arc::new(scans), calls, context, sessions_max);
-        let guard = CancelOnDrop(cancel);
+        let frames = cluster.join_sessions.open(&setup, Arc::new(scans), calls, context, sessions_max(&self.options));
+        let guard = (CancelOnDrop(cancel), session_share);
         let forward = move |frame| {
             let _held = &guard;
             Ok(frame)
