@@ -365,6 +365,10 @@ bench-live: $(OPTIMISED) $(BENCH)/ready
 bench-serving: $(OPTIMISED) $(BENCH)/ready
 	$(BENCH)/bin/python perf/serving.py --gamay $(GAMAY) --seed $(or $(SEED),$$(date +%s)) $(ARGS)
 
+.PHONY: bench-tenants
+bench-tenants: $(OPTIMISED) $(BENCH)/ready
+	$(BENCH)/bin/python perf/tenants.py --gamay $(GAMAY) $(ARGS)
+
 .PHONY: bench-applications
 bench-applications: $(OPTIMISED) $(BENCH)/ready
 	$(BENCH)/bin/python perf/applications.py --gamay $(GAMAY) --cache $(BENCH)/data --seed $(or $(SEED),$$(date +%s)) $(ARGS)

@@ -4,6 +4,7 @@ import json
 import re
 import selectors
 import socket
+import ssl
 import urllib.parse
 from collections.abc import Sequence
 from typing import Any
@@ -16,12 +17,16 @@ CONTENT_LENGTH = re.compile(rb"\r\ncontent-length: *(\d+)\r\n", re.I)
 class Clients:
     """Each connection has one request in flight. Responses must be small enough to come with their length."""
 
-    def __init__(self, broker: str, count: int) -> None:
+    def __init__(self, broker: str, count: int, login: tuple[ssl.SSLContext, str] | None = None) -> None:
+        """`login` has the value of the Authorization header."""
         self.address = urllib.parse.urlsplit(broker)
         self.selector = selectors.DefaultSelector()
         self.sockets = [
             socket.create_connection((self.address.hostname, self.address.port or 80)) for _ in range(count)
         ]
+        self.authorization = f"Authorization: {login[1]}\r\n" if login else ""
+        if login:
+            self.sockets = [login[0].wrap_socket(one, server_hostname=self.address.hostname) for one in self.sockets]
         for connection in self.sockets:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             self.selector.register(connection, selectors.EVENT_READ, connection)
@@ -29,7 +34,7 @@ class Clients:
     def encode(self, sql: str) -> bytes:
         body = json.dumps({"sql": sql, "queryOptions": engines.OPTIONS}).encode()
         head = f"POST /query/sql HTTP/1.1\r\nHost: {self.address.netloc}\r\nContent-Type: application/json\r\n"
-        return f"{head}Content-Length: {len(body)}\r\n\r\n".encode() + body
+        return f"{head}{self.authorization}Content-Length: {len(body)}\r\n\r\n".encode() + body
 
     def exchange(self, requests: Sequence[bytes]) -> list[bytes]:
         """The bodies of the responses, in the order of the requests."""
