@@ -1,6 +1,7 @@
 """While one user fills a shared limit, the others keep working."""
 
 import contextlib
+import itertools
 import json
 import tempfile
 import time
@@ -199,7 +200,7 @@ def test_deletes_are_shared_and_revoking_cancels_them(args):
     slow = f"SET timeoutMs = 600000; DELETE FROM a.t WHERE {distance} = 1"
     with ThreadPoolExecutor(16) as pool, tenant_node(args) as node:
         deletes = [pool.submit(node.sql, ALICE, slow) for _ in range(16)]
-        for ended, _ in zip(as_completed(deletes), range(5), strict=False):
+        for ended in itertools.islice(as_completed(deletes), 5):
             assert "user's share" in str(ended.result()), ended.result()
         listed = "SELECT user_name, count(*) FROM system.queries WHERE sql = 'DELETE FROM a.t' GROUP BY 1"
         assert rows(node, node.admin, listed) == [["alice", 11]]
