@@ -43,7 +43,7 @@ use std::time::{Duration, Instant};
 use task::{Class, Work};
 
 pub use affinity::{run_on, usable_cpus, yield_to_edge};
-pub use priority::lower_priority_after;
+pub use priority::{PreemptionPoint, lower_priority_after};
 pub use tuning::Tuning;
 
 /// Which executor runs the shards.

@@ -1,7 +1,8 @@
 //! Lowers the priority of a thread whose query turns out slow, so that small queries do not queue behind it for a CPU.
 
 use crate::rt::affinity::{cpu_time, yield_to_edge};
-use std::time::Duration;
+use std::cell::Cell;
+use std::time::{Duration, Instant};
 
 /// The same as the upper stages, so that slow queries of every kind share what the shards leave.
 const SLOW_NICE: i32 = 15;
@@ -13,6 +14,30 @@ pub fn lower_priority_after(allowed: Duration) {
     if cpu_time() >= allowed {
         // The node warned at its start if it may not change priorities.
         let _ = yield_to_edge(SLOW_NICE);
+    }
+}
+
+/// Lets the kernel end the time slice of a thread that computes for long.
+///
+/// Otherwise it notices the end of a slice only at a timer tick, so a thread that is ready may wait 4 ms behind one of
+/// the lowest priority. Reading the thread's CPU clock makes the scheduler look, and unlike `sched_yield` forfeits nothing.
+#[derive(Debug, Default)]
+pub struct PreemptionPoint {
+    next: Cell<Option<Instant>>,
+}
+
+impl PreemptionPoint {
+    const INTERVAL: Duration = Duration::from_micros(100);
+
+    /// Cheap enough to call for every batch.
+    pub fn pass(&self) {
+        let now = Instant::now();
+        match self.next.get() {
+            Some(next) if now < next => return,
+            Some(_) => _ = cpu_time(),
+            None => {}
+        }
+        self.next.set(Some(now + PreemptionPoint::INTERVAL));
     }
 }
 

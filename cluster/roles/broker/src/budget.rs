@@ -5,6 +5,7 @@ use cluster_auth::Requester;
 use cluster_types::sync::lock;
 use shard::SpillSpace;
 use shard::memory::{Budget, Charge, charge};
+use shard::rt::PreemptionPoint;
 use shard_plan::memory::{MemoryBudget, ThreadMeter};
 use shard_plan::spill::SpillFile;
 use std::sync::{Arc, Mutex, Weak};
@@ -25,6 +26,7 @@ struct Meter {
     budget: Arc<Budget>,
     _charge: Charge,
     slices: Option<ThreadSlices>,
+    preemption: PreemptionPoint,
 }
 
 impl ThreadMeter for Meter {
@@ -33,6 +35,7 @@ impl ThreadMeter for Meter {
     }
 
     fn yield_cpu(&self, is_cancelled: &dyn Fn() -> bool) {
+        self.preemption.pass();
         self.slices.iter().for_each(|slices| slices.renew(is_cancelled));
     }
 
@@ -94,7 +97,7 @@ impl MemoryBudget for QueryBudget {
         let budget = shared.upgrade().unwrap_or_else(|| Budget::meter(&self.query).interrupted_by(deadline, cancelled));
         *shared = Arc::downgrade(&budget);
         let slices = self.scheduler.clone().map(|(scheduler, account)| ThreadSlices::new(scheduler, account));
-        Some(Box::new(Meter { _charge: charge(Some(budget.clone())), budget, slices }))
+        Some(Box::new(Meter { _charge: charge(Some(budget.clone())), budget, slices, preemption: PreemptionPoint::default() }))
     }
 
     fn release(&self, bytes: usize) {
