@@ -1,6 +1,7 @@
 //! Verifies passwords, tokens and sessions.
 
 use crate::error::Error;
+use crate::login_cache::{Entry, LoginCache};
 use crate::oidc;
 use crate::password::Verifier;
 use crate::principal::Principal;
@@ -22,13 +23,24 @@ const REVOCATION_POLL: Duration = Duration::from_secs(5);
 pub struct Authenticator {
     catalog: Arc<dyn CatalogClient>,
     passwords: Verifier,
+    /// By account name.
+    accounts: LoginCache,
+    /// By digest.
+    tokens: LoginCache,
     sessions: Mutex<Sessions>,
     oidc: Arc<oidc::Client>,
 }
 
 impl Authenticator {
     pub fn new(catalog: Arc<dyn CatalogClient>) -> Authenticator {
-        Authenticator { catalog, passwords: Verifier::new(), sessions: Mutex::default(), oidc: oidc::Client::new() }
+        Authenticator {
+            catalog,
+            passwords: Verifier::new(),
+            accounts: LoginCache::default(),
+            tokens: LoginCache::default(),
+            sessions: Mutex::default(),
+            oidc: oidc::Client::new(),
+        }
     }
 
     pub fn oidc(&self) -> &Arc<oidc::Client> {
@@ -69,7 +81,7 @@ impl Authenticator {
     /// One of the user's tokens is accepted as the password, for protocols that have no tokens.
     pub async fn password(&self, port: Component, username: &str, password: &str) -> Result<Principal, Error> {
         let attempt = |state: Arc<State>| async move {
-            if let Some(principal) = stored_token(&state, password).filter(|owner| owner.username == username) {
+            if let Some(principal) = self.stored_token(&state, password).filter(|owner| owner.username == username) {
                 return Ok(Some(principal));
             }
             let is_named = |owner: &Principal| {
@@ -78,10 +90,10 @@ impl Authenticator {
             if let Some(principal) = self.federated(&state, password).await.filter(is_named) {
                 return Ok(Some(principal));
             }
-            let account = [port, Component::All].into_iter().find_map(|c| Account::get(&state, &c.account(username)));
-            let hash = account.as_ref().map(|(account, _)| account.password_hash.as_str());
+            let account = [port, Component::All].into_iter().find_map(|of| self.account(&state, &of.account(username)));
+            let hash = account.as_ref().and_then(|account| account.password_hash.as_deref());
             let correct = self.passwords.verify(password, hash).await?;
-            Ok(account.filter(|_| correct).map(|account| Principal::new(account, None)))
+            Ok(account.filter(|_| correct).map(|account| account.principal))
         };
         self.verify(port, attempt).await
     }
@@ -93,9 +105,26 @@ impl Authenticator {
                 let owner = self.sessions().resume(token, Instant::now());
                 return Ok(owner.filter(|owner| owner.is_current(&state)));
             }
-            Ok(self.federated(&state, token).await.or_else(|| stored_token(&state, token)))
+            Ok(self.federated(&state, token).await.or_else(|| self.stored_token(&state, token)))
         };
         self.verify(port, attempt).await
+    }
+
+    fn account(&self, state: &State, name: &str) -> Option<Entry> {
+        self.accounts.get(state, name, || {
+            let account = Account::get(state, name)?;
+            let password_hash = Some(account.0.password_hash.as_str().into());
+            Some(Entry { principal: Principal::with_password(account), password_hash })
+        })
+    }
+
+    fn stored_token(&self, state: &State, token: &str) -> Option<Principal> {
+        let digest = secret::digest(token);
+        let load = || {
+            let token = Token::get(state, Token::id(&digest)).filter(|(token, _)| token.digest == digest)?;
+            Some(Entry { principal: Principal::with_token(state, token)?, password_hash: None })
+        };
+        Some(self.tokens.get(state, &digest, load)?.principal)
     }
 
     async fn federated(&self, state: &State, token: &str) -> Option<Principal> {
@@ -113,7 +142,7 @@ impl Authenticator {
         let state = self.catalog.snapshot();
         let mut found = attempt(state.clone()).await?;
         if found.is_none() {
-            tokio::time::sleep(REPLICATION_GRACE).await;
+            Box::pin(tokio::time::sleep(REPLICATION_GRACE)).await;
             let newer = self.catalog.snapshot();
             if !Arc::ptr_eq(&state, &newer) {
                 found = attempt(newer).await?;
@@ -156,11 +185,4 @@ fn basic_credentials(encoded: &str) -> Option<(String, String)> {
     let decoded = BASE64_STANDARD_NO_PAD.decode(encoded.trim().trim_end_matches('=')).ok()?;
     let (username, password) = str::from_utf8(&decoded).ok()?.split_once(':')?;
     Some((username.to_owned(), password.to_owned()))
-}
-
-fn stored_token(state: &State, token: &str) -> Option<Principal> {
-    let digest = secret::digest(token);
-    let id = Token::id(&digest);
-    let (token, version) = Token::get(state, id).filter(|(token, _)| token.digest == digest)?;
-    Some(Principal::new(token.owner(state)?, Some(id.to_owned())).with_token_version(version))
 }

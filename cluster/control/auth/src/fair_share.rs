@@ -5,7 +5,7 @@
 
 use crate::Requester;
 use cluster_types::sync::lock;
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 use tokio::sync::{Mutex as Queue, Notify};
 
@@ -19,7 +19,7 @@ pub struct FairShare {
 #[derive(Debug, Default)]
 struct Held {
     total: u64,
-    by_user: HashMap<Arc<str>, Usage>,
+    by_user: BTreeMap<Arc<str>, Usage>,
 }
 
 #[derive(Debug, Default)]

@@ -10,6 +10,7 @@ mod authenticator;
 mod connection;
 mod error;
 mod fair_share;
+mod login_cache;
 pub mod oidc;
 mod password;
 mod principal;

@@ -1,7 +1,7 @@
 //! A caller whose credentials were verified.
 
 use crate::oidc::{self, Identity};
-use crate::records::{Account, Stored, Token};
+use crate::records::{Account, Stored, Token, now_ms};
 use crate::requester::Requester;
 use crate::user::{Permission, User};
 use cluster_catalog::State;
@@ -12,8 +12,11 @@ use std::sync::Arc;
 type TableFilter = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
 #[derive(Debug, Clone)]
-pub struct Principal {
-    user: Arc<User>,
+pub struct Principal(Arc<Login>);
+
+#[derive(Debug)]
+struct Login {
+    user: User,
     requester: Requester,
     id: Arc<str>,
     row_filters_key: Arc<str>,
@@ -23,17 +26,25 @@ pub struct Principal {
     credential: Credential,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 enum Credential {
     Password,
-    Token(Arc<str>),
+    Token { id: String, version: u64, expires_ms: Option<u64> },
     Oidc(Arc<Identity>),
 }
 
 impl Principal {
-    pub(crate) fn new((account, version): (Account, u64), token_id: Option<String>) -> Principal {
-        let credential = token_id.map_or(Credential::Password, |id| Credential::Token(id.into()));
-        Principal::of(account.user.account(), account.id, account.user, (version, version), credential)
+    pub(crate) fn with_password((account, version): (Account, u64)) -> Principal {
+        Principal::of(account.user.account(), account.id, account.user, (version, version), Credential::Password)
+    }
+
+    /// `None` if the token has expired or outlived its account.
+    pub(crate) fn with_token(state: &State, (token, version): (Token, u64)) -> Option<Principal> {
+        let (account, account_version) = token.owner(state)?;
+        let credential =
+            Credential::Token { id: Token::id(&token.digest).to_owned(), version, expires_ms: token.expires_ms };
+        let versions = (account_version, account_version.max(version));
+        Some(Principal::of(account.user.account(), account.id, account.user, versions, credential))
     }
 
     /// A user who has no account. `log_index` is that of the provider's record.
@@ -46,47 +57,48 @@ impl Principal {
 
     fn of(key: String, id: String, user: User, (version, log_index): (u64, u64), credential: Credential) -> Principal {
         let (is_admin, memory_bytes) = (user.is_admin(), user.limits().memory_bytes());
-        Principal {
+        Principal(Arc::new(Login {
             requester: Requester { account: key.into(), is_admin, memory_bytes },
             id: id.into(),
             row_filters_key: user.row_filters_digest().into(),
-            user: Arc::new(user),
+            user,
             version,
             log_index,
             credential,
-        }
+        }))
     }
 
     /// The name by which the user's resources are counted.
     pub fn key(&self) -> &Arc<str> {
-        &self.requester.account
+        &self.0.requester.account
     }
 
-    pub(crate) fn with_token_version(self, version: u64) -> Principal {
-        Principal { log_index: self.log_index.max(version), ..self }
+    /// The same for clones, and different for all other principals that exist at the same time.
+    pub fn instance_id(&self) -> usize {
+        Arc::as_ptr(&self.0).addr()
     }
 
     /// A state before this one does not know the credentials yet.
     pub fn log_index(&self) -> u64 {
-        self.log_index
+        self.0.log_index
     }
 
     /// Unlike the name, it is not reused by a later account.
     pub fn account_id(&self) -> &Arc<str> {
-        &self.id
+        &self.0.id
     }
 
     /// False once the account, or the identity provider of a user without one, has been changed or deleted.
     pub fn is_unchanged(&self, state: &State) -> bool {
-        match self.credential {
-            Credential::Oidc(_) => oidc::version(state) == Some(self.log_index),
-            _ => state.record(Account::NAMESPACE, self.key()).is_some_and(|record| record.version == self.version),
+        match self.0.credential {
+            Credential::Oidc(_) => oidc::version(state) == Some(self.0.log_index),
+            _ => state.record(Account::NAMESPACE, self.key()).is_some_and(|record| record.version == self.0.version),
         }
     }
 
     /// Equal for users with the same row filters, and empty without any.
     pub fn row_filters_key(&self) -> &str {
-        &self.row_filters_key
+        &self.0.row_filters_key
     }
 
     /// The same caller with the present permissions. `None` if the user was deleted or the token has ended.
@@ -94,48 +106,51 @@ impl Principal {
         if self.is_current(state) {
             return Some(self.clone());
         }
-        let account = match &self.credential {
-            Credential::Password => Account::get(state, self.key())?,
-            Credential::Token(id) => Token::get(state, id)?.0.owner(state)?,
+        let present = match &self.0.credential {
+            Credential::Password => Principal::with_password(Account::get(state, self.key())?),
+            Credential::Token { id, .. } => Principal::with_token(state, Token::get(state, id)?)?,
             Credential::Oidc(identity) => return identity.principal_in(state),
         };
-        (account.0.id == *self.id).then(|| Principal::new(account, self.token_id().map(str::to_owned)))
+        (present.account_id() == self.account_id()).then_some(present)
     }
 
     /// Identifies this user until the next change of the permissions.
     pub fn version(&self) -> u64 {
-        self.version
+        self.0.version
     }
 
     pub fn token_id(&self) -> Option<&str> {
-        match &self.credential {
-            Credential::Token(id) => Some(id),
+        match &self.0.credential {
+            Credential::Token { id, .. } => Some(id),
             _ => None,
         }
     }
 
     /// Whether an identity provider vouches for the user, who then has no account.
     pub fn is_federated(&self) -> bool {
-        matches!(self.credential, Credential::Oidc(_))
+        matches!(self.0.credential, Credential::Oidc(_))
     }
 
     /// Whether the user has an account and gave its password.
     pub fn has_given_password(&self) -> bool {
-        matches!(self.credential, Credential::Password)
+        matches!(self.0.credential, Credential::Password)
     }
 
     /// The tables that SQL may read; `None` for an administrator.
     pub fn readable_tables(&self) -> Option<TableFilter> {
-        let user = self.user.clone();
-        (!self.requester.is_admin)
+        let user = self.clone();
+        (!self.0.requester.is_admin)
             .then(|| Arc::new(move |table: &str| user.may(Permission::Read, table)) as TableFilter)
     }
 
     pub(crate) fn is_current(&self, state: &State) -> bool {
         self.is_unchanged(state)
-            && match &self.credential {
+            && match &self.0.credential {
                 Credential::Password => true,
-                Credential::Token(id) => Token::get(state, id).is_some_and(|(token, _)| token.is_live()),
+                Credential::Token { id, version, expires_ms } => {
+                    state.record(Token::NAMESPACE, id).is_some_and(|record| record.version == *version)
+                        && expires_ms.is_none_or(|expiry| now_ms() < expiry)
+                }
                 Credential::Oidc(identity) => identity.is_live(),
             }
     }
@@ -143,7 +158,7 @@ impl Principal {
 
 impl AsRef<Requester> for Principal {
     fn as_ref(&self) -> &Requester {
-        &self.requester
+        &self.0.requester
     }
 }
 
@@ -151,6 +166,6 @@ impl Deref for Principal {
     type Target = User;
 
     fn deref(&self) -> &User {
-        &self.user
+        &self.0.user
     }
 }

@@ -108,7 +108,7 @@ async fn a_full_login_queue_does_not_delay_known_credentials() {
 #[test]
 fn sessions_expire_and_a_busy_client_evicts_only_its_own() {
     let account = || Account { id: String::new(), user: User::administrator("a"), password_hash: String::new() };
-    let [quiet, busy] = [1, 2].map(|version| Principal::new((account(), version), None));
+    let [quiet, busy] = [1, 2].map(|version| Principal::with_password((account(), version)));
     let (mut sessions, start, hour) = (Sessions::default(), Instant::now(), Duration::from_secs(3600));
     let (kept, evicted) = (sessions.open(quiet, start), sessions.open(busy.clone(), start));
     for _ in 0..10_000 {

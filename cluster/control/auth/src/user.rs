@@ -122,8 +122,7 @@ impl User {
 
     /// Like an exclusion, a filter applies to its table in any case.
     pub fn row_filters(&self, table: &str) -> Vec<&str> {
-        let applies = |pattern: &str| matches(&pattern.to_lowercase(), &table.to_lowercase());
-        let lists = self.rls_filters.iter().filter(|(pattern, _)| applies(pattern));
+        let lists = self.rls_filters.iter().filter(|(pattern, _)| matches_in_any_case(pattern, table));
         lists.flat_map(|(_, conditions)| conditions).map(String::as_str).collect()
     }
 
@@ -168,7 +167,7 @@ impl User {
     /// `table` is a name without type, as the catalog spells it.
     pub fn may(&self, permission: Permission, table: &str) -> bool {
         let included = self.tables.is_empty() || self.tables.iter().any(|pattern| matches(pattern, table));
-        let excluded = |pattern: &String| matches(&pattern.to_lowercase(), &table.to_lowercase());
+        let excluded = |pattern: &String| matches_in_any_case(pattern, table);
         // Any change could touch hidden rows, or make them pass the filter.
         let is_read_only = permission != Permission::Read && !self.row_filters(table).is_empty();
         self.has(permission) && included && !is_read_only && !self.exclude_tables.iter().any(excluded)
@@ -218,6 +217,10 @@ pub(crate) fn normalize_pattern(pattern: &mut String) -> Result<(), Error> {
         None => parse(pattern)?.raw(),
     };
     Ok(())
+}
+
+fn matches_in_any_case(pattern: &str, table: &str) -> bool {
+    matches(pattern, table) || matches(&pattern.to_lowercase(), &table.to_lowercase())
 }
 
 pub(crate) fn matches(pattern: &str, table: &str) -> bool {

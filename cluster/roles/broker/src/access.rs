@@ -19,8 +19,7 @@ struct Restricted {
 
 impl LeafService for Restricted {
     fn view(&self) -> Arc<View> {
-        let view =
-            self.inner.view().restricted(self.filter.clone(), self.user.as_ref().map(|user| &**user.account_id()));
+        let view = self.inner.view().restricted(self.filter.clone(), self.user.as_ref().map(Principal::account_id));
         Arc::new(view.with_row_filters(self.user.as_ref()))
     }
 

@@ -20,11 +20,13 @@ const STATEMENTS_FRACTION: u64 = 32;
 /// After this long without a query, a rate limiter is as good as a new one.
 const IDLE_USER: Duration = Duration::from_secs(10);
 
+/// With the time of the last handle.
+type UsageByAccount = HashMap<Arc<str>, (Arc<Usage>, Instant)>;
+
 /// What a broker knows of all users.
 pub(crate) struct Users {
     started: Instant,
-    /// With the time of the last handle.
-    usage: Mutex<HashMap<Arc<str>, (Arc<Usage>, Instant)>>,
+    usage: Mutex<UsageByAccount>,
     pub slots: Arc<FairShare>,
     pub planners: Arc<FairShare>,
     pub scheduler: Arc<Scheduler>,

@@ -85,10 +85,10 @@ impl View {
         self.remote_rows.as_deref()
     }
 
-    pub(crate) fn restricted(&self, filter: TableFilter, account_id: Option<&str>) -> View {
+    pub(crate) fn restricted(&self, filter: TableFilter, account_id: Option<&Arc<str>>) -> View {
         let mut view = self.clone();
         view.filters.push(filter);
-        view.account_id = account_id.map(Arc::from);
+        view.account_id = account_id.cloned();
         view
     }
 

@@ -8,8 +8,10 @@ use cluster_base::rpc::Link;
 use cluster_broker::Broker;
 use cluster_broker::answer::Answer;
 use cluster_types::sync::lock;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
+
+const BROKERS_MAX: usize = 1024;
 
 tokio::task_local! {
     /// Unset if login is off. Not an extractor, because the signatures of the query handlers are public.
@@ -31,6 +33,8 @@ pub(super) struct Port {
     pub component: Component,
     /// By request id: the [`Principal::version`] of the owner.
     pub cursor_owners: Mutex<HashMap<String, u64>>,
+    /// The broker's handles for recent logins, by [`Principal::instance_id`]. Each keeps its principal alive.
+    pub brokers: Mutex<BTreeMap<usize, Arc<Broker>>>,
     /// Requests in progress. Idle connections are closed to make room, and these are not.
     pub requests: Arc<FairShare>,
     pub space: Arc<CatalogSpace>,
@@ -44,6 +48,14 @@ impl Port {
 
     pub(super) fn session<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
         cookie(headers, &self.cookie_name())
+    }
+
+    pub(super) fn broker_for(&self, user: &Principal) -> Arc<Broker> {
+        let mut brokers = lock(&self.brokers);
+        if brokers.len() >= BROKERS_MAX {
+            brokers.clear();
+        }
+        brokers.entry(user.instance_id()).or_insert_with(|| self.app.broker.for_user(user)).clone()
     }
 
     pub(super) fn is_cursor_owner(&self, id: &str, principal: &Principal) -> bool {
@@ -70,7 +82,7 @@ pub(super) fn principal() -> Option<Principal> {
 /// The broker, with the permissions and limits of the caller.
 pub(crate) fn broker(app: &AppState) -> Arc<Broker> {
     let of_caller = CALLER.try_with(|caller| match &caller.principal {
-        Some(principal) => app.broker.for_user(principal),
+        Some(principal) => caller.port.broker_for(principal),
         None => app.broker.restricted(Arc::new(|_: &str| false)),
     });
     of_caller.unwrap_or_else(|_| app.broker.clone())

@@ -13,7 +13,8 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
-use cluster_auth::{Authenticator, Component, Error, FairShare, Principal};
+use cluster_auth::audit::Entry;
+use cluster_auth::{Authenticator, Component, Error, FairShare, Principal, Share};
 use cluster_base::net::serve::Limits;
 use cluster_base::rpc::Link;
 use std::sync::Arc;
@@ -44,13 +45,23 @@ pub fn protect_within(
 ) -> Router {
     let requests = FairShare::new(limits.connections as u64);
     let space = CatalogSpace::new(shard::memory::MemoryPool::global().limit());
-    let port = Port { app, authenticator, link, component, cursor_owners: Default::default(), requests, space };
+    let port = Port {
+        app,
+        authenticator,
+        link,
+        component,
+        cursor_owners: Default::default(),
+        brokers: Default::default(),
+        requests,
+        space,
+    };
     if component == Component::Controller {
         pushes::serve(&port);
     }
     router.layer(from_fn_with_state(Arc::new(port), guard))
 }
 
+/// Every query moves this future, so the steps that a query skips are boxed.
 async fn guard(State(port): State<Arc<Port>>, request: Request, next: Next) -> Result<Response, ApiError> {
     let (mut head, mut body) = request.into_parts();
     let method = if head.method == Method::HEAD { Method::GET } else { head.method.clone() };
@@ -66,58 +77,75 @@ async fn guard(State(port): State<Arc<Port>>, request: Request, next: Next) -> R
                 let user = port.authenticator.known_name_in(header);
                 tracing::warn!(client = ?audit::client(&head.extensions), user, "HTTP login failed");
             }
-            return Ok(refuse(error.into(), head, body).await);
+            return Ok(Box::pin(refuse(error.into(), head, body)).await);
         }
     };
-    let (mut entry, mut _share, mut _space) = (None, None, Vec::new());
+    let (mut change, mut _share) = (None, None);
     // Without a path the fallback answers 404.
     if let Some(principal) = principal.as_ref().filter(|_| path.is_some()) {
         if !principal.is_admin() && route.cancels_by_client_id(head.uri.query()) {
-            let id = authorize::path_parameter(&mut head, &["clientQueryId", "id"]).await?.unwrap_or_default();
-            return cancel_own_query(&port, principal, &id).map(IntoResponse::into_response);
+            return Box::pin(cancel_own_query(&port, principal, &mut head)).await;
         }
         _share = port.requests.try_take(Some(principal), 1);
         if _share.is_none() {
             let message = format!("user `{}` has too many requests in progress; retry later", principal.username);
-            return Ok(refuse(ApiError::new(StatusCode::TOO_MANY_REQUESTS, message), head, body).await);
+            return Ok(Box::pin(refuse(ApiError::new(StatusCode::TOO_MANY_REQUESTS, message), head, body)).await);
         }
-        let admitted = match authorize::check(&port, principal, route, &mut head, &mut body).await {
-            Ok(mut scope) if route.is_change() => {
-                _space = std::mem::take(&mut scope.space);
-                audit::begin(&port, principal, &head, scope).await.map(Some)
-            }
-            checked => checked.map(|_| None),
-        };
-        entry = match admitted {
-            Ok(entry) => entry,
-            Err(error) => {
-                if route.is_change() {
-                    audit::log_refusal(principal, &head, error.status);
-                }
-                return Ok(refuse(error, head, body).await);
-            }
-        };
+        if route.access() != Access::Sql {
+            change = match Box::pin(admit(&port, principal, route, &mut head, &mut body)).await {
+                Ok(change) => change,
+                Err(error) => return Ok(Box::pin(refuse(error, head, body)).await),
+            };
+        }
     }
     let caller = Caller { port, principal };
     let filter = Filter::prepare(&caller, route, &mut head);
-    let secrets_request = filter.shows_secrets().then(|| head.clone());
+    let secrets_request = filter.shows_secrets().then(|| Box::new(head.clone()));
     let response = CALLER.scope(caller.clone(), next.run(Request::from_parts(head, body))).await;
-    if let Some(entry) = entry {
-        audit::finish(&caller.port, entry, response.status(), response.extensions().get().cloned()).await;
+    if let Some(change) = change {
+        Box::pin(audit::finish(&caller.port, change.entry, response.status(), response.extensions().get().cloned()))
+            .await;
     }
     if let Some((head, user)) = secrets_request.zip(caller.principal.as_ref()) {
-        audit::secrets_read(&caller.port, user, &head, response.status()).await;
+        Box::pin(audit::secrets_read(&caller.port, user, &head, response.status())).await;
     }
     let mut response = filter.apply(response).await?;
     response.headers_mut().entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
     Ok(response)
 }
 
-fn cancel_own_query(port: &Port, user: &Principal, client_id: &str) -> Result<String, ApiError> {
-    if !port.app.broker.for_user(user).cancel_own_query(client_id) {
+/// A request that the audit log has recorded.
+struct Change {
+    entry: Entry,
+    _space: Vec<Share>,
+}
+
+/// Authorizes a request, and records it if it is a change.
+async fn admit(
+    port: &Port,
+    user: &Principal,
+    route: Route<'_>,
+    head: &mut Parts,
+    body: &mut Body,
+) -> Result<Option<Box<Change>>, ApiError> {
+    let checked = authorize::check(port, user, route, head, body).await;
+    if !route.is_change() {
+        return checked.map(|_| None);
+    }
+    let recorded = async {
+        let mut scope = checked?;
+        let _space = std::mem::take(&mut scope.space);
+        Ok(Some(Box::new(Change { entry: audit::begin(port, user, head, scope).await?, _space })))
+    };
+    recorded.await.inspect_err(|error: &ApiError| audit::log_refusal(user, head, error.status))
+}
+
+async fn cancel_own_query(port: &Port, user: &Principal, head: &mut Parts) -> Result<Response, ApiError> {
+    let client_id = authorize::path_parameter(head, &["clientQueryId", "id"]).await?.unwrap_or_default();
+    if !port.broker_for(user).cancel_own_query(&client_id) {
         return Err(ApiError::not_found(format!("no query of yours with client id {client_id} runs on this node")));
     }
-    Ok(format!("Cancelled client query: {client_id}"))
+    Ok(format!("Cancelled client query: {client_id}").into_response())
 }
 
 async fn authenticate(port: &Port, headers: &HeaderMap) -> Result<Principal, Error> {

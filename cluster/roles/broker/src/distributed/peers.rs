@@ -47,7 +47,7 @@ impl Broker {
         self.serve(&ROWS, |broker, body| broker.encoded_rows(&from_json::<String>(body)?, &broker.view()));
         self.serve(&USER_ROWS, |broker, body| {
             let (name, user): (String, String) = from_json(body)?;
-            broker.encoded_rows(&name, &broker.view().restricted(Arc::new(|_| false), Some(&user)))
+            broker.encoded_rows(&name, &broker.view().restricted(Arc::new(|_| false), Some(&user.into())))
         });
     }
 
