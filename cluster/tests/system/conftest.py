@@ -74,6 +74,12 @@ def pytest_configure(config):
         os.setsid()
 
 
+def pytest_runtest_logreport(report):
+    # A run that is killed at a time limit prints no summary.
+    if report.failed and "PYTEST_XDIST_WORKER" not in os.environ:
+        print(f"\nFAILED {report.nodeid}\n{report.longreprtext}", flush=True)
+
+
 @pytest.fixture
 def args(pytestconfig):
     options = {name.replace("-", "_"): pytestconfig.getoption(f"--{name}") for name in OPTIONS}
