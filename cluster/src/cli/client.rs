@@ -189,7 +189,8 @@ impl Client {
 
     fn answered(&self, sent: Result<Response, ureq::Error>) -> Result<Response> {
         if sent.as_ref().is_err_and(|error| error.to_string().contains("certificate")) {
-            let advice = "set GAMAY_CA_FILE to a copy of tls/ca.pem from a node's data directory";
+            let advice = "set GAMAY_CA_FILE to a copy of tls/ca.pem from a node's data directory, or to the CA that \
+                          signed its --tls-cert, which must not be a CA certificate itself";
             return sent.with_context(|| format!("cannot verify the {} at {}; {advice}", self.role, self.base));
         }
         sent.with_context(|| {

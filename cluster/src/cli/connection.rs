@@ -22,6 +22,10 @@ pub(super) fn use_token(token: &str) {
     AUTHORIZATION.get_or_init(|| with_scheme(token));
 }
 
+pub(super) fn use_password(user: &str, password: &str) {
+    use_token(&BASE64_STANDARD.encode(format!("{user}:{password}")));
+}
+
 pub(super) fn trust_ca_of(data_dir: &Path) {
     CA_FILE.get_or_init(|| security::ca_file(data_dir));
 }
@@ -51,7 +55,7 @@ impl PinotLogin {
         if let Some(token) = &self.token {
             use_token(token);
         } else if let Some(user) = &self.user {
-            use_token(&BASE64_STANDARD.encode(format!("{user}:{}", self.password.as_deref().unwrap_or_default())));
+            use_password(user, self.password.as_deref().unwrap_or_default());
         }
     }
 }
@@ -64,11 +68,11 @@ pub(super) fn authorization() -> Option<String> {
     AUTHORIZATION.get().cloned().or_else(|| Some(with_scheme(&variable("GAMAY_TOKEN")?)))
 }
 
-/// A Pinot token is `user:password` in Base64, with or without `Basic`.
+/// A Pinot token is `user:password` in Base64, with or without `Basic`. Only a JWT has dots.
 fn with_scheme(token: &str) -> String {
     match token.trim() {
         token if token.contains(' ') => token.to_owned(),
-        token if token.starts_with("gamay_") => format!("Bearer {token}"),
+        token if token.starts_with("gamay_") || token.contains('.') => format!("Bearer {token}"),
         token => format!("Basic {token}"),
     }
 }

@@ -2,7 +2,7 @@
 
 use super::answer::table::{self, Rows};
 use super::client::{Client, controller_address, encode};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -23,7 +23,13 @@ pub(super) enum Command {
     #[command(subcommand)]
     Oidc(super::identity_provider::Command),
     /// Change your own password; prompts for the old and the new one, or reads two lines from standard input
-    Password(Change),
+    Password {
+        /// Log in as this user with the old password, instead of with GAMAY_TOKEN
+        #[arg(long)]
+        user: Option<String>,
+        #[command(flatten)]
+        change: Change,
+    },
     /// List recent changes and who made them, newest first
     Audit {
         /// Number of entries
@@ -141,10 +147,13 @@ pub(super) fn run(command: Command) -> Result<()> {
         Command::Token(command) => token(command),
         Command::Connection(command) => super::connections::run(command),
         Command::Oidc(command) => super::identity_provider::run(command),
-        Command::Password(change) => change.make("change your password".to_owned(), |client| {
-            let old = read_password("Old password: ")?;
-            client.put("/auth/password", &json!({"oldPassword": old, "newPassword": new_password()?}))?.success()
-        }),
+        Command::Password { user, change } => {
+            let old = if change.dry_run { String::new() } else { read_password("Old password: ")? };
+            user.iter().for_each(|user| super::connection::use_password(user, &old));
+            change.make("change your password".to_owned(), |client| {
+                client.put("/auth/password", &json!({"oldPassword": old, "newPassword": new_password()?}))?.success()
+            })
+        }
         Command::Audit { limit, target } => {
             let columns = ["timeMs", "user", "client", "status", "request", "subject", "settings"];
             target.print(&target.list(&format!("/audit?limit={limit}"), "entries")?, &columns)
@@ -155,8 +164,12 @@ pub(super) fn run(command: Command) -> Result<()> {
 fn user(command: UserCommand) -> Result<()> {
     match command {
         UserCommand::List(target) => {
-            let columns = ["username", "component", "role", "permissions", "tables", "excludeTables"];
-            target.print(&target.list("/users", "users")?, &columns)
+            let users = target.list("/users", "users")?;
+            let mut columns = vec!["username", "component", "role", "permissions", "tables", "excludeTables"];
+            columns.extend(
+                ["rlsFilters", "limits"].into_iter().filter(|key| users.iter().any(|user| user.get(key).is_some())),
+            );
+            target.print(&users, &columns)
         }
         UserCommand::Create(grants) => {
             let Account { user, component, change } = &grants.account;
@@ -237,6 +250,7 @@ impl Target {
 fn cell(column: &str, value: &Value) -> Value {
     match value {
         Value::Null => "".into(),
+        Value::Object(_) => value.to_string().into(),
         Value::Array(items) if items.is_empty() && !["excludeTables", "usedBy"].contains(&column) => "*".into(),
         Value::Array(items) => items.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(",").into(),
         _ if column.ends_with("Ms") => {
@@ -308,6 +322,7 @@ impl Grants {
             let mut by_table: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
             for filter in filters {
                 let (table, condition) = filter.split_once(':').context("write --row-filter as TABLE:CONDITION")?;
+                cluster_api::auth::check_row_filter(condition.trim()).map_err(|error| anyhow!(error.message))?;
                 by_table.entry(table.trim()).or_default().push(condition.trim());
             }
             user["rlsFilters"] = json!(by_table);

@@ -124,6 +124,12 @@ impl<'a> Accounts<'a> {
         account.put(self.catalog, &name, Some(version))
     }
 
+    /// The patterns of the user's row filters that match no table that the user may read, as a misspelt one does.
+    pub fn unmatched_row_filters(&self, user: &User) -> Result<Vec<String>, Error> {
+        let tables: Vec<_> = self.state.tables().map(|table| table.raw_name()).collect();
+        Ok(user.clone().normalized()?.unmatched_row_filters(&tables))
+    }
+
     pub fn has_admin(&self) -> bool {
         has_admin(&self.users().collect::<Vec<_>>())
     }

@@ -110,7 +110,7 @@ impl Authenticator {
         self.verify(port, attempt).await
     }
 
-    fn account(&self, state: &State, name: &str) -> Option<Entry> {
+    fn account(&self, state: &Arc<State>, name: &str) -> Option<Entry> {
         self.accounts.get(state, name, || {
             let account = Account::get(state, name)?;
             let password_hash = Some(account.0.password_hash.as_str().into());
@@ -118,7 +118,7 @@ impl Authenticator {
         })
     }
 
-    fn stored_token(&self, state: &State, token: &str) -> Option<Principal> {
+    fn stored_token(&self, state: &Arc<State>, token: &str) -> Option<Principal> {
         let digest = secret::digest(token);
         let load = || {
             let token = Token::get(state, Token::id(&digest)).filter(|(token, _)| token.digest == digest)?;

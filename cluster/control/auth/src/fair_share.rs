@@ -49,6 +49,13 @@ impl FairShare {
         self.take_from(&mut lock(&self.held), user, amount, stored, u64::MAX)
     }
 
+    /// Succeeds whatever the others hold, if the user then holds at most `most`.
+    pub fn try_take_within(self: &Arc<Self>, user: &Requester, amount: u64, most: u64) -> Option<Share> {
+        let mut held = lock(&self.held);
+        let own = held.by_user.get(&user.account).map_or(0, |usage| usage.amount);
+        (own.saturating_add(amount) <= most).then(|| self.grant(&mut held, user, amount))
+    }
+
     /// Waits for one unit, behind the user's earlier requests. The user holds at most `user_max`.
     pub async fn take_one(self: &Arc<Self>, user: Option<&impl AsRef<Requester>>, user_max: u64) -> Share {
         let Some(user) = user.map(AsRef::as_ref) else { return Share::default() };
@@ -88,12 +95,13 @@ impl FairShare {
         let (limit, least) = if user.is_admin { (self.limit, reserve.max(1)) } else { (self.limit - reserve, 1) };
         let available = limit.saturating_sub(held.total - own + stored.1);
         let most = (available - available.div_ceil(4)).max(available.min(least));
-        if (own + stored.0).saturating_add(amount) > most.min(user_max) {
-            return None;
-        }
+        ((own + stored.0).saturating_add(amount) <= most.min(user_max)).then(|| self.grant(held, user, amount))
+    }
+
+    fn grant(self: &Arc<Self>, held: &mut Held, user: &Requester, amount: u64) -> Share {
         held.total += amount;
         held.by_user.entry(user.account.clone()).or_default().amount += amount;
-        Some(Share(Some((self.clone(), user.account.clone(), amount))))
+        Share(Some((self.clone(), user.account.clone(), amount)))
     }
 }
 

@@ -146,13 +146,20 @@ impl Principal {
     pub(crate) fn is_current(&self, state: &State) -> bool {
         self.is_unchanged(state)
             && match &self.0.credential {
-                Credential::Password => true,
-                Credential::Token { id, version, expires_ms } => {
+                Credential::Token { id, version, .. } => {
                     state.record(Token::NAMESPACE, id).is_some_and(|record| record.version == *version)
-                        && expires_ms.is_none_or(|expiry| now_ms() < expiry)
                 }
-                Credential::Oidc(identity) => identity.is_live(),
+                Credential::Password | Credential::Oidc(_) => true,
             }
+            && !self.has_expired()
+    }
+
+    pub(crate) fn has_expired(&self) -> bool {
+        match &self.0.credential {
+            Credential::Password => false,
+            Credential::Token { expires_ms, .. } => expires_ms.is_some_and(|expiry| now_ms() >= expiry),
+            Credential::Oidc(identity) => !identity.is_live(),
+        }
     }
 }
 

@@ -19,7 +19,7 @@ fn user(mut fields: Value) -> User {
     serde_json::from_value::<User>(fields).unwrap().normalized().unwrap()
 }
 
-fn setup() -> (Authenticator, InitialAdmin, tempfile::TempDir) {
+pub(crate) fn setup() -> (Authenticator, InitialAdmin, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();
     let disk = Arc::new(FileDisk::open(dir.path()).unwrap());
     let link = LocalNetwork::default().attach(NodeId(1), Roles::CONTROLLER);

@@ -126,6 +126,12 @@ impl User {
         lists.flat_map(|(_, conditions)| conditions).map(String::as_str).collect()
     }
 
+    pub(crate) fn unmatched_row_filters(&self, tables: &[String]) -> Vec<String> {
+        let readable = || tables.iter().filter(|table| self.may(Permission::Read, table));
+        let is_unmatched = |pattern: &&String| !readable().any(|table| matches_in_any_case(pattern, table));
+        self.rls_filters.keys().filter(is_unmatched).cloned().collect()
+    }
+
     /// The conditions of all row filters.
     pub fn conditions(&self) -> impl Iterator<Item = &String> {
         self.rls_filters.values().flatten()

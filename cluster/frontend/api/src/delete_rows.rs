@@ -2,6 +2,7 @@
 
 use crate::parameters::{database, pairs};
 use crate::{AppState, auth};
+use axum::http::StatusCode;
 use axum::http::request::Parts;
 use cluster_broker::answer::{Answer, AnswerRows};
 use cluster_minion::{DeleteRequest, Minion};
@@ -55,8 +56,10 @@ async fn run(app: &AppState, head: &Parts, delete: &Delete, profile: Profile) ->
     if half.is_some_and(|half| filter.tables.iter().any(|table| table.table_type() != half)) {
         return Err(SqlError::new(ErrorCode::TableDoesNotExist, format!("table `{written}` does not exist")));
     }
-    request.audit =
-        auth::authorize_delete(head, &table).map_err(|error| SqlError::new(ErrorCode::AccessDenied, error.message))?;
+    request.audit = auth::authorize_delete(head, &table, delete.dry_run).map_err(|error| match error.status {
+        StatusCode::TOO_MANY_REQUESTS => SqlError::new(ErrorCode::TooManyRequests, error.message),
+        _ => SqlError::new(ErrorCode::AccessDenied, error.message),
+    })?;
     request.tables = Some(filter.tables.iter().map(|table| table.incarnation).collect());
     let deleted = if delete.dry_run {
         request.dry_run(&broker, &filter).await?

@@ -136,7 +136,7 @@ impl Broker {
         };
         let mut answer = match self.run((id, started), query, door, database, &mut entry.progress, description).await {
             Ok(answer) => answer,
-            Err(error) => Answer::failed(error),
+            Err(error) => Answer::failed(self.name_user_limit(error, started.elapsed())),
         };
         if let Some(problem) = stale {
             flag_stale(&mut answer, &problem.message);

@@ -21,6 +21,11 @@ pub trait Cancel: Send + Sync {
     fn memory_bytes(&self) -> u64 {
         0
     }
+
+    /// Whether it needs the permission to delete from its table.
+    fn is_delete(&self) -> bool {
+        false
+    }
 }
 
 /// All running queries of a broker.
@@ -123,11 +128,13 @@ impl RunningQueries {
         Some(self.list_of(id).get(&id)?.owner.as_ref()?.0.clone())
     }
 
-    /// Cancels the queries that `select` picks by their user, plan and client's id. False if there are none.
-    pub(crate) fn cancel_owned(&self, mut select: impl FnMut(&Principal, Option<&Plan>, Option<&str>) -> bool) -> bool {
+    /// Cancels the queries that `select` picks by their user, plan, client's id and [`Cancel::is_delete`]. False if there are none.
+    pub(crate) fn cancel_owned(&self, mut select: impl FnMut(&Principal, Option<&Plan>, Option<&str>, bool) -> bool) -> bool {
         let mut found = Vec::new();
         self.each(|_, entry| {
-            if entry.owner.as_ref().is_some_and(|(user, plan)| select(user, plan.as_deref(), entry.client_id.as_deref())) {
+            if let Some((user, plan)) = &entry.owner
+                && select(user, plan.as_deref(), entry.client_id.as_deref(), entry.cancel.is_delete())
+            {
                 found.push(entry.cancel.clone());
             }
         });

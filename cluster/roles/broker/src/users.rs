@@ -95,6 +95,22 @@ impl Broker {
         self.limits().max_timeout_ms.map_or(timeout, |most| timeout.min(Duration::from_millis(most.get())))
     }
 
+    /// Names the user's own limit if it may be the cause, because the error advises raising the query's or the node's.
+    pub(crate) fn name_user_limit(&self, mut error: SqlError, elapsed: Duration) -> SqlError {
+        let Limits { max_memory_mib, max_timeout_ms, .. } = self.limits();
+        let limit = match error.code {
+            ErrorCode::ServerResourceLimitExceeded => max_memory_mib.map(|most| ("maxMemoryMib", most)),
+            ErrorCode::ExecutionTimeout | ErrorCode::BrokerTimeout | ErrorCode::ServerOutOfCapacity => max_timeout_ms
+                .filter(|most| elapsed.as_millis() >= most.get().into())
+                .map(|most| ("maxTimeoutMs", most)),
+            _ => None,
+        };
+        if let Some((name, most)) = limit {
+            error.message.push_str(&format!("; an administrator has set this user's {name} to {most}"));
+        }
+        error
+    }
+
     /// Counts a query against the user's rate.
     pub(crate) fn admit_rate(&self) -> Result<(), SqlError> {
         let Some((caller, rate)) = self.caller.as_ref().zip(self.limits().max_queries_per_second) else {
@@ -128,9 +144,9 @@ impl Broker {
         self.running().register_for(id, sql, client_id, owner, cancel)
     }
 
-    /// Cancels the queries whose user or token is gone, or whose user may no longer read the same rows.
+    /// Cancels the queries whose user or token is gone, or whose user may no longer read or delete the same rows.
     pub fn cancel_revoked(&self, state: &State) {
-        self.running().cancel_owned(|user, plan, _| {
+        self.running().cancel_owned(|user, plan, _, is_delete| {
             // The state may be older than the user's login.
             if user.log_index() > state.applied_index() {
                 return false;
@@ -139,7 +155,9 @@ impl Broker {
             let is_withdrawn = |name: &str| {
                 let name = TableName::parse(name).map(|name| name.raw());
                 name.is_ok_and(|name| {
-                    !now.may(Permission::Read, &name) || now.row_filters(&name) != user.row_filters(&name)
+                    !now.may(Permission::Read, &name)
+                        || (is_delete && !now.may(Permission::Delete, &name))
+                        || now.row_filters(&name) != user.row_filters(&name)
                 })
             };
             let mut tables = plan.iter().flat_map(|plan| &plan.tables).map(|table| table.name.as_str());
@@ -152,6 +170,6 @@ impl Broker {
     /// Cancels this user's queries with the id that their client gave. False if none runs.
     pub fn cancel_own_query(&self, client_id: &str) -> bool {
         let is_own = |user: &Principal| self.user().is_some_and(|own| own.account_id() == user.account_id());
-        self.running().cancel_owned(|user, _, id| is_own(user) && id == Some(client_id))
+        self.running().cancel_owned(|user, _, id, _| is_own(user) && id == Some(client_id))
     }
 }

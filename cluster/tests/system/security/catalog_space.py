@@ -59,6 +59,22 @@ def test_catalog_space_is_shared(args):
         bob_is_served(node)
 
 
+def test_requests_in_progress_count_against_the_catalog_share(args):
+    field = {"name": "label", "dataType": "STRING", "description": "x" * 200_000}
+    with tenant_node(args, "--memory-mib=256") as node, ThreadPoolExecutor(24) as pool:
+
+        def create(who, name):
+            return accepted(
+                node.call(who, "POST", "/schemas", {"schemaName": name, "dimensionFieldSpecs": [field]}), 507
+            )
+
+        fill(lambda count: create(ALICE, f"a.large{count}"), 100)
+        fill(lambda count: create(BOB, f"b.large{count}"), 100)
+        # A third user is left with the guaranteed 2 MiB, and each schema counts twice its text.
+        carol = node.user("carol", tables=["c.*"])
+        assert 1 <= sum(pool.map(lambda count: create(carol, f"c.large{count}"), range(24))) <= 5
+
+
 def test_open_pushes_are_shared(args):
     with tenant_node(args) as node:
 
@@ -82,7 +98,9 @@ def test_queued_reloads_are_shared(args):
         schema = node.call(ALICE, "GET", "/schemas/a.parts").ok()
         # A reload waits for every server of its table.
         server.process.send_signal(signal.SIGSTOP)
-        statuses = repeat(node, 800, "POST", "/segments/a.parts/reload")
+        # Each request waits for it too. One in progress counts twice, so there are fewer near the limit.
+        statuses = repeat(node, 640, "POST", "/segments/a.parts/reload", clients=64)
+        statuses += repeat(node, 160, "POST", "/segments/a.parts/reload")
         assert statuses[200] >= 702 and statuses[200] + statuses[429] == 800 and statuses[429], statuses
         assert node.call(ALICE, "PUT", "/schemas/a.parts?reload=true", schema).status == 429
         node.call(BOB, "POST", "/segments/b.t/reload").ok()

@@ -304,3 +304,5 @@ def test_users_change_their_own_password(args):
         node.gamay("password", stdin=f"{PASSWORD}\nanother password\n", GAMAY_TOKEN=token)
         logins = (ALICE, basic("alice", "another password"), BOB)
         assert [node.call(who, "GET", "/tables").status for who in logins] == [401, 200, 200]
+        node.gamay("password", "--user", "alice", stdin=f"another password\n{PASSWORD}\n", GAMAY_TOKEN="")
+        assert [node.call(who, "GET", "/tables").status for who in logins] == [200, 401, 200]

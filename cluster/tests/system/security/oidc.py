@@ -81,6 +81,7 @@ def test_claims_become_permissions_and_row_filters(args):
         assert "hush" not in node.gamay("oidc", "show") + node.gamay("audit", "--json")
 
         assert on_every_protocol(node, "ada", ada.split()[1], VISITS) == [[["shop"]]] * 4
+        assert "shop" in node.gamay("sql", VISITS, GAMAY_TOKEN=ada.split()[1])
         assert rows(node, provider.customer("ben", "home"), VISITS) == [["home"]]
         assert rows(node, provider.customer("cy", ["home", "shop"]), VISITS) == [["home"], ["shop"]]
         for sql in ("x') OR ('1' = '1", "x\\') OR TRUE OR page IN ('", "x'); --", "${pages}", "x'\n'shop"):

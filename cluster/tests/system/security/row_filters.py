@@ -8,7 +8,7 @@ from harness import wait_for
 
 from system.security.secure_node import SecureNode
 from system.security.shared_limits import postgres
-from system.security.tenants import error_code, rows
+from system.security.tenants import error_code, rows, tenant_node
 
 COLUMNS = ("id", "tenant", "kind", "amount", "code", "ref")
 # Each condition, and the same in Python.
@@ -187,3 +187,16 @@ def test_nothing_else_shows_hidden_rows(args):
         for given, expected in (("t: 1 = 0", 0), ("*: TRUE", 3000), (None, 3000)):
             node.gamay("user", "update", "equal", "--row-filter", *filter(None, [given]))
             assert rows(node, user, "SELECT count(*) FROM t") == [[expected]], given
+
+
+def test_mistakes_in_row_filters_are_shown(args):
+    with tenant_node(args) as node:
+
+        def set_filter(text, *flags, fails=False):
+            return node.gamay("user", "update", "alice", "--row-filter", text, *flags, fails=fails)
+
+        assert "row filter `n = = 1`" in set_filter("a.t: n = = 1", "--dry-run", fails=True)
+        for table in ("a.misspelt", "b.t"):
+            assert f"`{table}` matches no table" in set_filter(f"{table}: n = 1")
+        assert "warning" not in set_filter("a.T_OFFLINE: n = 1")
+        assert "n = 1" in node.gamay("user", "list")

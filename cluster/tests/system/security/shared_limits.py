@@ -193,6 +193,9 @@ def test_flight_connections_are_shared(args):
             assert not connect("alice")
             time.sleep(0.02)
         assert connect("bob")
+        node.gamay("user", "delete", "alice")
+        node.user("alice")
+        wait_for("the connections of the deleted user to be closed", lambda: connect("alice"), pause=0.5)
 
 
 def test_deletes_are_shared_and_revoking_cancels_them(args):
@@ -205,7 +208,7 @@ def test_deletes_are_shared_and_revoking_cancels_them(args):
         listed = "SELECT user_name, count(*) FROM system.queries WHERE sql = 'DELETE FROM a.t' GROUP BY 1"
         assert rows(node, node.admin, listed) == [["alice", 11]]
         assert rows(node, BOB, "SET timeoutMs = 100000; DELETE FROM b.t WHERE n = 1")[0][0] == 1
-        node.gamay("user", "delete", "alice")
+        node.gamay("user", "update", "alice", "--permissions", "read")
         assert [error_code(delete.result()) for delete in deletes].count(CANCELLED) == 11
 
         def statuses():
@@ -235,11 +238,13 @@ def test_limits_of_a_user(args):
             node.gamay("user", "update", "alice", *flags)
 
         limit("--max-timeout-ms=300")
-        assert error_code(node.sql(ALICE, ENDLESS)) in TIMEOUTS
+        late = node.sql(ALICE, ENDLESS)
+        assert error_code(late) in TIMEOUTS and "maxTimeoutMs to 300" in str(late), late
 
         limit("--max-timeout-ms=0", "--max-memory-mib=1")
         large = "SELECT repeat(label, 50) FROM {}.t"
         assert [error_code(node.sql(who, large.format(of))) for who, of in ((ALICE, "a"), (BOB, "b"))] == [TOO_LARGE, 0]
+        assert "maxMemoryMib to 1" in str(node.sql(ALICE, large.format("a")))
 
         limit("--max-memory-mib=0", "--max-concurrent-queries=1")
         short = "SET timeoutMs = 2000; SELECT count(*) FROM a.t"

@@ -15,12 +15,15 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedMutexGuard, Semaphore};
 
-/// A key that the provider withdraws is trusted for about this long.
+/// Older keys are downloaded again in the background.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
+/// Older keys are not used before a download has been tried, because the provider may have withdrawn one.
+const KEYS_AGE_MAX: Duration = Duration::from_secs(600);
 /// Tokens with unknown keys cause at most one download in this time.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// Anyone can send a code, and each takes a thread.
 const REDEMPTIONS_MAX: usize = 4;
+const REDEMPTION_WAIT: Duration = Duration::from_secs(10);
 const CALLBACK_PATH: &str = "/auth/oidc/callback";
 
 #[derive(Debug, thiserror::Error)]
@@ -45,6 +48,7 @@ impl From<Rejection> for Failure {
 
 pub struct Client {
     keys: Mutex<Option<Arc<Keys>>>,
+    usable_until: Mutex<Instant>,
     /// Held during a download.
     last_attempt: Arc<tokio::sync::Mutex<Attempt>>,
     redemptions: Arc<Semaphore>,
@@ -66,7 +70,12 @@ impl Attempt {
 impl Client {
     pub(crate) fn new() -> Arc<Client> {
         let redemptions = Arc::new(Semaphore::new(REDEMPTIONS_MAX));
-        Arc::new(Client { keys: Mutex::default(), last_attempt: Arc::default(), redemptions })
+        Arc::new(Client {
+            keys: Mutex::default(),
+            usable_until: Mutex::new(Instant::now()),
+            last_attempt: Arc::default(),
+            redemptions,
+        })
     }
 
     /// Checks that a provider is reachable and has a usable key. Blocks.
@@ -115,8 +124,11 @@ impl Client {
         }
         let keys = self.keys(state).await?;
         let (redirect_uri, verifier) = (redirect_uri(&keys.provider, host), derive(secret, "verifier"));
-        let permit = self.redemptions.clone().try_acquire_owned();
-        let permit = permit.map_err(|_| Failure::Unavailable("too many logins are in progress".to_owned()))?;
+        let permit = tokio::time::timeout(REDEMPTION_WAIT, self.redemptions.clone().acquire_owned()).await;
+        let permit = permit
+            .ok()
+            .and_then(Result::ok)
+            .ok_or_else(|| Failure::Unavailable("too many logins are in progress".to_owned()))?;
         let token = blocking(move || {
             let _permit = permit;
             let grant = [("grant_type", "authorization_code"), ("code", &code)];
@@ -149,7 +161,8 @@ impl Client {
 
     /// Old keys keep working while new ones are downloaded, and while the provider is down.
     async fn keys(self: &Arc<Self>, state: &State) -> Result<Arc<Keys>, Failure> {
-        let Some(keys) = self.known_keys(state)? else { return self.newer_keys(state).await };
+        let is_usable = Instant::now() < *lock(&self.usable_until);
+        let Some(keys) = self.known_keys(state)?.filter(|_| is_usable) else { return self.newer_keys(state).await };
         if let Ok(attempt) = self.last_attempt.clone().try_lock_owned()
             && !attempt.is_within(REFRESH_INTERVAL, &keys.provider)
         {
@@ -192,6 +205,7 @@ impl Client {
                 error
             }
         };
+        *lock(&self.usable_until) = Instant::now() + KEYS_AGE_MAX;
         *last = Attempt { ended: Some(Instant::now()), issuer, error: error.clone() };
         error
     }
@@ -210,5 +224,29 @@ fn redirect_uri(provider: &Provider, host: &str) -> String {
     match &provider.console_url {
         Some(url) => format!("{}{CALLBACK_PATH}", url.trim_end_matches('/')),
         None => format!("https://{host}{CALLBACK_PATH}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[tokio::test]
+    async fn old_keys_are_used_only_after_a_download_has_failed() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let issuer = format!("http://{}", listener.local_addr().unwrap());
+        std::thread::spawn(move || listener.incoming().for_each(drop));
+        let (auth, _, _dir) = crate::tests::setup();
+        let provider: Provider =
+            serde_json::from_value(json!({"issuer": issuer, "clientId": "gamay", "rules": []})).unwrap();
+        provider.save(&**auth.catalog()).unwrap();
+        let (client, state) = (auth.oidc(), auth.catalog().snapshot());
+        let metadata = serde_json::from_value(json!({"issuer": issuer, "jwks_uri": issuer})).unwrap();
+        let old = Arc::new(Keys::new(provider, config::version(&state).unwrap(), Arc::new((metadata, Vec::new()))));
+        *lock(&client.keys) = Some(old.clone());
+
+        assert!(Arc::ptr_eq(&client.keys(&state).await.unwrap(), &old));
+        assert!(!client.last_attempt.try_lock().unwrap().error.is_empty());
     }
 }

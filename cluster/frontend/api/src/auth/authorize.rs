@@ -40,7 +40,7 @@ pub(super) async fn check(
         Access::Job => {
             let id = path_parameter(head, &["jobId", "taskName"]).await?.unwrap_or_default();
             if !jobs::may_follow(user, &port.app.controller.state(), &id) {
-                return Err(denied(user, "READ on the tables of the job, if it exists"));
+                return Err(denied(user, "READ on the tables of the job without a row filter, if it exists"));
             }
         }
         Access::ReadAll => require_on_all(user, Read)?,
@@ -150,8 +150,10 @@ async fn check_table(
         }
     }
     let (user, limits, is_saved) = (user.clone(), port.space.clone(), permission != Read);
-    let admit = move |_: &Controller| {
-        let share = limits.admit_bytes(&user, &state, if is_saved { document.growth(&state) } else { 0 })?;
+    let admit = move |controller: &Controller| {
+        // Other requests may have been committed, and have dropped their shares, while this one waited for a thread.
+        let latest = controller.state();
+        let share = limits.admit_bytes(&user, &latest, if is_saved { document.growth(&latest) } else { 0 })?;
         document.admit(&user, &state, is_saved).map(|admitted| (admitted, share))
     };
     let (admitted, share) = port.app.control(admit).await?;
@@ -179,13 +181,15 @@ pub(super) fn require(user: &Principal, permission: Permission, state: &State, n
 }
 
 /// Checks a `DELETE` statement. Its audit entry leaves out the condition, which holds the values to erase.
-pub(crate) fn authorize_delete(head: &Parts, table: &str) -> Result<Option<Entry>, ApiError> {
+pub(crate) fn authorize_delete(head: &Parts, table: &str, is_dry_run: bool) -> Result<Option<Entry>, ApiError> {
     let Ok(caller) = super::caller::current() else { return Ok(None) };
     let user = caller.principal.ok_or(cluster_auth::Error::NoCredentials)?;
     let state = caller.port.app.controller.state();
     require(&user, Delete, &state, table).inspect_err(|_| log_refused_delete(head, table))?;
-    // Not held: a port has too few requests in progress to use up what this leaves for others.
-    caller.port.space.admit_job(&user, &state, false)?;
+    if !is_dry_run {
+        // Not held: a port has too few requests in progress to use up what this leaves for others.
+        caller.port.space.admit_job(&user, &state, false)?;
+    }
     Ok(Some(delete_entry(&user, head, table)))
 }
 

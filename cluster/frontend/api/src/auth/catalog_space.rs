@@ -66,7 +66,7 @@ impl CatalogSpace {
         };
         let guaranteed = || {
             let own: u64 = stored().filter(|(name, _)| may_change(user, name)).map(|(_, bytes)| bytes).sum();
-            (own + bytes <= self.guaranteed_bytes).then(Share::default)
+            self.bytes.try_take_within(user.as_ref(), bytes, self.guaranteed_bytes.saturating_sub(own))
         };
         take(&self.bytes, user, bytes, stored, |name| may_change(user, name)).or_else(guaranteed).ok_or_else(|| {
             let message = format!(

@@ -14,7 +14,7 @@ use axum::{Extension, Json};
 use cluster_auth::{Connection, redact};
 use cluster_catalog::{State, Table};
 use cluster_types::TableConfig;
-use cluster_types::source_keys::CONNECTION;
+use cluster_types::source_keys::{CONNECTION, KeyClass, classify};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -76,7 +76,8 @@ pub(super) fn expand(config: &mut Value, stored: &Value, state: &State, is_admin
 pub(crate) fn in_effect(config: &TableConfig) -> Vec<String> {
     let document = json!(config);
     let maps = source_maps(&document);
-    let filled = maps.iter().filter(|map| map.settings().any(|(key, _)| SourceMap::is_binding_key(key)));
+    let is_source = |key: &str| SourceMap::is_binding_key(key) || classify(key) == Some(KeyClass::Path);
+    let filled = maps.iter().filter(|map| map.settings().any(|(key, _)| is_source(key)));
     filled.filter_map(SourceMap::connection).map(str::to_owned).collect()
 }
 

@@ -68,9 +68,11 @@ async fn guard(State(port): State<Arc<Port>>, request: Request, next: Next) -> R
     let path = head.extensions.get::<MatchedPath>().cloned();
     let route = Route { method: method.as_str(), path: path.as_ref().map_or("", MatchedPath::as_str) };
 
+    let access = route.access();
+
     let principal = match authenticate(&port, &head.headers).await {
         Ok(principal) => Some(principal),
-        Err(_) if route.access() == Access::Public => None,
+        Err(_) if access == Access::Public => None,
         Err(error) => {
             if matches!(error, Error::BadCredentials) {
                 let header = head.headers.get(header::AUTHORIZATION).map(HeaderValue::as_bytes);
@@ -83,7 +85,7 @@ async fn guard(State(port): State<Arc<Port>>, request: Request, next: Next) -> R
     let (mut change, mut _share) = (None, None);
     // Without a path the fallback answers 404.
     if let Some(principal) = principal.as_ref().filter(|_| path.is_some()) {
-        if !principal.is_admin() && route.cancels_by_client_id(head.uri.query()) {
+        if method == Method::DELETE && !principal.is_admin() && route.cancels_by_client_id(head.uri.query()) {
             return Box::pin(cancel_own_query(&port, principal, &mut head)).await;
         }
         _share = port.requests.try_take(Some(principal), 1);
@@ -91,7 +93,7 @@ async fn guard(State(port): State<Arc<Port>>, request: Request, next: Next) -> R
             let message = format!("user `{}` has too many requests in progress; retry later", principal.username);
             return Ok(Box::pin(refuse(ApiError::new(StatusCode::TOO_MANY_REQUESTS, message), head, body)).await);
         }
-        if route.access() != Access::Sql {
+        if access != Access::Sql {
             change = match Box::pin(admit(&port, principal, route, &mut head, &mut body)).await {
                 Ok(change) => change,
                 Err(error) => return Ok(Box::pin(refuse(error, head, body)).await),

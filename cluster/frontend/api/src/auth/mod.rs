@@ -25,6 +25,7 @@ pub(crate) use connections::in_effect as connections_in_effect;
 pub use guard::{protect, protect_within};
 pub(crate) use policy::Change;
 pub(crate) use rights::check_push_source;
+pub use users::check_row_filter;
 
 use crate::AppState;
 use utoipa_axum::router::OpenApiRouter;

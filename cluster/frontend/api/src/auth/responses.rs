@@ -29,8 +29,9 @@ impl<'a> Filter<'a> {
     pub(super) fn prepare(caller: &'a Caller, route: Route<'a>, head: &mut Parts) -> Filter<'a> {
         let is_admin = caller.principal.as_ref().is_some_and(|user| user.is_admin());
         let reads_all = caller.principal.as_ref().is_some_and(|user| user.may_on_all(Read));
-        let wants_secrets = head.headers.get(SHOW_SECRETS).is_some_and(|value| value == "true");
-        let edits = (route.shows_configs() && !(wants_secrets && is_admin))
+        let shows_configs = route.shows_configs();
+        let wants_secrets = shows_configs && head.headers.get(SHOW_SECRETS).is_some_and(|value| value == "true");
+        let edits = (shows_configs && !(wants_secrets && is_admin))
             || (matches!(route.access(), Access::Listing(_) | Access::Jobs) && !reads_all)
             || (route.path == "/responseStore" && !is_admin);
         if edits {
@@ -44,7 +45,7 @@ impl<'a> Filter<'a> {
     }
 
     pub(super) fn shows_secrets(&self) -> bool {
-        self.route.shows_configs() && !self.edits
+        self.wants_secrets && !self.edits
     }
 
     pub(super) async fn apply(&self, response: Response) -> Result<Response, ApiError> {

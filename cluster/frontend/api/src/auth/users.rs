@@ -42,7 +42,7 @@ async fn read_user(request: Request) -> Result<(User, Option<String>), ApiError>
 }
 
 /// Checks the syntax. The columns are checked with each query, because the table may not exist yet.
-pub(super) fn check_row_filter(condition: &str) -> Result<(), ApiError> {
+pub fn check_row_filter(condition: &str) -> Result<(), ApiError> {
     // Only one whole expression is valid both with and without brackets.
     for sql in [format!("SELECT 1 WHERE (\n{condition}\n)"), format!("SELECT 1 WHERE\n{condition}")] {
         cluster_statement::split(sql.into(), Default::default())
@@ -52,7 +52,10 @@ pub(super) fn check_row_filter(condition: &str) -> Result<(), ApiError> {
     Ok(())
 }
 
-fn saved(user: &User, mut status: String) -> Changed {
+fn saved(all: &Accounts<'_>, user: &User, mut status: String) -> Result<(Extension<Subject>, Json<Value>), Error> {
+    for pattern in all.unmatched_row_filters(user)? {
+        status.push_str(&format!(" (warning: the row filter of `{pattern}` matches no table that the user may read)"));
+    }
     if user.role == Role::Admin && !user.is_admin() {
         status.push_str(" (not an administrator, because its tables or permissions are restricted)");
     }
@@ -90,9 +93,11 @@ pub(super) async fn get(Path(name): Path<String>, Query(which): Query<Which>) ->
     responses((status = 200, description = "created"), (status = 404, description = "login is off"), (status = 409, description = "the user exists")))]
 pub(super) async fn create(request: Request) -> Changed {
     let (user, password) = read_user(request).await?;
-    let response = saved(&user, format!("User {} has been successfully added!", user.account()));
-    accounts(move |all| all.create(user, &password.unwrap_or_default())).await?;
-    response
+    accounts(move |all| {
+        let response = saved(&all, &user, format!("User {} has been successfully added!", user.account()))?;
+        all.create(user, &password.unwrap_or_default()).map(|()| response)
+    })
+    .await
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -119,9 +124,11 @@ pub(super) async fn update(
         return Err(ApiError::bad_request(format!("the body is user `{}`, not `{account}`", user.account())));
     }
     let password = change.password_changed.unwrap_or(password.is_some()).then(|| password.unwrap_or_default());
-    let response = saved(&user, format!("User config update for {account}"));
-    accounts(move |all| all.update(user, password.as_deref())).await?;
-    response
+    accounts(move |all| {
+        let response = saved(&all, &user, format!("User config update for {account}"))?;
+        all.update(user, password.as_deref()).map(|()| response)
+    })
+    .await
 }
 
 #[derive(Deserialize, ToSchema)]

@@ -1,12 +1,13 @@
 //! Connections of a gRPC server, no more than a number at once.
 
-use cluster_auth::{FairShare, Principal, Share};
+use cluster_auth::{Authenticator, FairShare, Principal, Share};
 use cluster_base::net::tls::{Socket, Tls};
+use cluster_types::sync::lock;
 use futures_util::{Stream, StreamExt};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -20,6 +21,7 @@ const CONNECTIONS: usize = 256;
 
 /// A connection that has no user is closed after this long. gRPC clients connect again by themselves.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
+const REVOCATION_POLL: Duration = Duration::from_secs(5);
 /// Lets a refusal reach its client.
 const REFUSAL_GRACE: Duration = Duration::from_millis(200);
 
@@ -29,19 +31,28 @@ pub struct Peer {
     shares: Arc<FairShare>,
     /// Set at the first login; `None` if the user has too many connections.
     share: OnceLock<Option<Share>>,
+    latest_login: Mutex<Option<(Arc<Authenticator>, Principal)>>,
 }
 
 impl Peer {
     /// Counts the connection for its first user. If that is refused, the connection is closed soon.
-    pub fn admit(&self, user: &Principal) -> bool {
+    pub fn admit(&self, authenticator: &Arc<Authenticator>, user: &Principal) -> bool {
+        *lock(&self.latest_login) = Some((authenticator.clone(), user.clone()));
         self.share.get_or_init(|| self.shares.try_take(Some(user), 1)).is_some()
+    }
+
+    fn is_logged_in(&self) -> bool {
+        let is_valid = |(authenticator, user): &(Arc<Authenticator>, Principal)| {
+            user.refreshed(&authenticator.catalog().snapshot()).is_some()
+        };
+        matches!(self.share.get(), Some(Some(_))) && lock(&self.latest_login).as_ref().is_some_and(is_valid)
     }
 }
 
 pub struct Limited {
     stream: Socket,
     peer: Arc<Peer>,
-    /// With login, until a user is admitted.
+    /// With login: the connection is closed then, unless it has a valid user.
     expiry: Option<Pin<Box<Sleep>>>,
     _permit: OwnedSemaphorePermit,
 }
@@ -74,7 +85,7 @@ fn plain(listener: TcpListener) -> impl Stream<Item = Limited> {
                     if let Err(error) = stream.set_nodelay(true) {
                         tracing::debug!(%error, "set TCP_NODELAY");
                     }
-                    let peer = Arc::new(Peer { address, shares: shares.clone(), share: OnceLock::new() });
+                    let peer = Arc::new(Peer { address, shares: shares.clone(), share: OnceLock::new(), latest_login: Mutex::default() });
                     return Some((
                         Limited { peer, stream: Box::new(stream), expiry: None, _permit: permit },
                         (listener, permits, shares),
@@ -97,14 +108,17 @@ impl Connected for Limited {
 
 impl AsyncRead for Limited {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let is_admitted = self.peer.share.get().map(Option::is_some);
-        if let Some(expiry) = self.expiry.as_mut().filter(|_| is_admitted != Some(true)) {
-            if is_admitted == Some(false) {
-                let deadline = expiry.deadline().min(Instant::now() + REFUSAL_GRACE);
-                expiry.as_mut().reset(deadline);
+        let Limited { peer, expiry, .. } = &mut *self;
+        if let Some(expiry) = expiry {
+            let wait = peer.share.get().map(|share| if share.is_some() { REVOCATION_POLL } else { REFUSAL_GRACE });
+            if let Some(sooner) = wait.map(|wait| Instant::now() + wait).filter(|at| *at < expiry.deadline()) {
+                expiry.as_mut().reset(sooner);
             }
-            if expiry.as_mut().poll(context).is_ready() {
-                return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+            while expiry.as_mut().poll(context).is_ready() {
+                if !peer.is_logged_in() {
+                    return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+                }
+                expiry.as_mut().reset(Instant::now() + REVOCATION_POLL);
             }
         }
         Pin::new(&mut self.stream).poll_read(context, into)

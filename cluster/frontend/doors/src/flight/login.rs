@@ -39,7 +39,7 @@ pub(super) async fn call(
                 return Ok(Status::unauthenticated(error.to_string()).into_http());
             }
         };
-        if peer.is_some_and(|peer| !peer.admit(&user)) {
+        if peer.is_some_and(|peer| !peer.admit(&authenticator, &user)) {
             let message = format!("too many connections for user `{}`; close some", user.username);
             return Ok(Status::resource_exhausted(message).into_http());
         }

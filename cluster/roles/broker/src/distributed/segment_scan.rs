@@ -36,6 +36,10 @@ impl Cancel for Cancelled {
     fn cancel(&self) {
         self.0.notify_one();
     }
+
+    fn is_delete(&self) -> bool {
+        true
+    }
 }
 
 impl Broker {

@@ -1,7 +1,8 @@
 //! Removes hidden rows from disk.
 
+use super::deadline::Deadline;
 use super::job::Params;
-use super::{poll, streams};
+use super::streams;
 use crate::Minion;
 use crate::attempt::Attempt;
 use crate::subtask::Work;
@@ -33,7 +34,7 @@ pub(crate) fn rewrite(attempt: &Attempt<'_>, ordinal: SegmentOrdinal) -> Result<
     let Some(segment) = segment else { return attempt.complete("the segment was already replaced") };
     if attempt.config.has_primary_key_index() {
         // Replacing a segment would make a server start indexing its keys all over.
-        streams::cutoffs(attempt.minion, &attempt.table, Instant::now() + PATIENCE)?;
+        streams::cutoffs(attempt.minion, &attempt.table, &patience())?;
     }
     let mut all = RoaringBitmap::new();
     all.insert_range(0..segment.rows as u32);
@@ -44,8 +45,7 @@ pub(crate) fn rewrite(attempt: &Attempt<'_>, ordinal: SegmentOrdinal) -> Result<
 pub(crate) fn finish(attempt: &Attempt<'_>) -> Result<()> {
     let (minion, table, job) = (attempt.minion, attempt.table.incarnation, &attempt.claim.job);
     let hidden_at: u64 = job.step(HIDDEN_AT)?.context("the rows are not hidden")?;
-    let erase_on_nodes =
-        || poll(Instant::now() + PATIENCE, || erase_everywhere(minion, table, (hidden_at, job.created_ms)));
+    let erase_on_nodes = || patience().poll(|| erase_everywhere(minion, table, (hidden_at, job.created_ms)));
     if erase_on_nodes()?.is_some_and(|oldest| job.params().is_ok_and(|params: Params| oldest < params.log_end)) {
         // The file also has later rows, and goes once they are committed.
         if pending_segments(&attempt.table).next().is_none() && attempt.table.stream().pause().is_none() {
@@ -53,7 +53,7 @@ pub(crate) fn finish(attempt: &Attempt<'_>) -> Result<()> {
         }
         bail!("the stream log still has the rows; it is trimmed after the next commit");
     }
-    poll(Instant::now() + PATIENCE, || settle_rewrites(attempt))?;
+    patience().poll(|| settle_rewrites(attempt))?;
 
     let state = minion.state();
     let latest_ms = state.log_time_ms() + ERASE_WINDOW_MS as i64;
@@ -118,4 +118,8 @@ pub(super) fn erase_here(
         }
     }
     Ok(minion.server.as_ref().map(|server| server.erase(&state, table)).transpose()?.flatten())
+}
+
+fn patience() -> Deadline {
+    Deadline { at: Instant::now() + PATIENCE, caller: None }
 }

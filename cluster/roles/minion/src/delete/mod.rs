@@ -1,6 +1,7 @@
 //! `DELETE FROM t WHERE ...`. A controller commits the table's streams, searches its files and hides the rows that it
 //! finds. A job then erases them. The condition exists only in memory, for as long as the statement runs.
 
+mod deadline;
 pub(crate) mod erase;
 pub(crate) mod job;
 mod search;
@@ -23,8 +24,8 @@ use cluster_sql::{Profile, QueryOptions, SqlError};
 use cluster_statement::delete::Delete;
 use cluster_types::clock::now_ms;
 use cluster_types::feature_level;
-use cluster_types::retry::RetryPolicy;
 use cluster_types::{ErrorCode, NodeRole, Plane, Roles, TableIncarnation, error_chain};
+use deadline::{Deadline, RETRY};
 use search::Search;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -41,7 +42,6 @@ const TIMEOUT_MS: u64 = 60_000;
 const TIMEOUT_MS_MAX: u64 = 24 * 3600 * 1000;
 /// Lets the controller's own error arrive first, which says whether rows were deleted.
 const CALL_SLACK: Duration = Duration::from_secs(30);
-const RETRY: RetryPolicy = RetryPolicy::constant_millis(50);
 
 #[derive(Serialize, Deserialize)]
 pub struct DeleteRequest {
@@ -208,7 +208,8 @@ impl Minion {
 
     /// On a controller. Blocks.
     pub(crate) fn delete_here(&self, request: &DeleteRequest, task: Option<&Claim>) -> Result<Deleted> {
-        let deadline = Instant::now() + request.timeout()?;
+        let caller = request.caller.clone().filter(|_| request.user.is_some());
+        let deadline = &Deadline { at: Instant::now() + request.timeout()?, caller };
         self.latest_state()?;
         self.controller.check_majority()?;
         let filter = block_on(request.plan(&self.broker))?;
@@ -227,12 +228,13 @@ impl Minion {
         loop {
             let view = self.broker.view();
             let found = search.run(&view).context("nothing was deleted");
+            deadline.check_cancelled()?;
             let is_unsearched = found.is_err();
             let hidden = found.and_then(|found| Ok((found.rows, job::start(self, &filter.tables, found, task)?)));
             let (before, after) = (view.state(), self.state());
             let version = |state: &State, table| state.table(table).map(|table| table.version);
             let has_changed = tables.iter().any(|table| version(before, *table) != version(&after, *table));
-            let may_retry = Instant::now() < deadline && task.is_none_or(|claim| claim.is_held(&after));
+            let may_retry = Instant::now() < deadline.at && task.is_none_or(|claim| claim.is_held(&after));
             match hidden {
                 Ok((rows, job)) => {
                     crash_point::reached("delete.hidden");
@@ -254,15 +256,4 @@ impl Minion {
 fn recoverable(state: &State, filter: &RowFilter) -> u64 {
     let own = state.tombstones().filter(|of| filter.tables.iter().any(|table| table.incarnation == of.table));
     own.filter(|tombstone| tombstone.is_recoverable(now_ms())).count() as u64
-}
-
-/// Returns the last error at the deadline.
-fn poll<T>(deadline: Instant, mut step: impl FnMut() -> Result<T>) -> Result<T> {
-    let mut backoff = RETRY.backoff();
-    loop {
-        match step() {
-            Err(_) if Instant::now() < deadline => std::thread::sleep(backoff.next_delay()),
-            result => return result,
-        }
-    }
 }

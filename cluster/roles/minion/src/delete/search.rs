@@ -1,6 +1,7 @@
 //! Finds the numbers of the rows to delete, by scanning the table's files on its servers.
 
-use super::{DeleteRequest, poll, streams};
+use super::deadline::Deadline;
+use super::{DeleteRequest, streams};
 use crate::Minion;
 use crate::process::encode_rows;
 use anyhow::{Context, Result, ensure};
@@ -22,7 +23,6 @@ use roaring::RoaringBitmap;
 use shard_plan::{ColumnRef, Expr, LeafPlan, Output, Scalar, Type, scalar_at};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
-use std::time::Instant;
 use xxhash_rust::xxh3::xxh3_128;
 
 const CONCURRENT_SCANS: usize = 4;
@@ -59,13 +59,18 @@ pub(super) struct Search<'a> {
     minion: &'a Minion,
     request: &'a DeleteRequest,
     filter: &'a RowFilter,
-    deadline: Instant,
+    deadline: &'a Deadline,
     /// The files without a match, by key. A search that starts again skips them.
     clean: HashSet<Arc<str>>,
 }
 
 impl<'a> Search<'a> {
-    pub fn new(minion: &'a Minion, request: &'a DeleteRequest, filter: &'a RowFilter, deadline: Instant) -> Search<'a> {
+    pub fn new(
+        minion: &'a Minion,
+        request: &'a DeleteRequest,
+        filter: &'a RowFilter,
+        deadline: &'a Deadline,
+    ) -> Search<'a> {
         Search { minion, request, filter, deadline, clean: HashSet::new() }
     }
 
@@ -197,9 +202,9 @@ impl<'a> Search<'a> {
                 .and_then(|now| now.segment(&segment.name))
                 .is_some_and(|now| now.key == segment.key)
         };
-        let current = poll(self.deadline, || {
-            Ok(is_visible().then(|| self.minion.controller.current_rows(table, segment)).transpose()?)
-        })?;
+        let current = self
+            .deadline
+            .poll(|| Ok(is_visible().then(|| self.minion.controller.current_rows(table, segment)).transpose()?))?;
         current.with_context(|| format!("`{}` was replaced", segment.name))
     }
 
@@ -214,7 +219,7 @@ impl<'a> Search<'a> {
     ) -> Result<()> {
         let scans = stream::iter(segments).map(|segment| async move {
             let (file, user, params) = ((table.incarnation, segment), self.request.user.as_ref(), &self.filter.params);
-            (segment, self.minion.broker.scan_segment_for(user, view, file, plan, params, self.deadline).await)
+            (segment, self.minion.broker.scan_segment_for(user, view, file, plan, params, self.deadline.at).await)
         });
         let mut scans = scans.buffered(CONCURRENT_SCANS);
         let mut next = async || {

@@ -1,6 +1,6 @@
 //! Moves a table's consumed rows into files, where every replica numbers them alike.
 
-use super::poll;
+use super::deadline::Deadline;
 use crate::Minion;
 use anyhow::{Context, Result, bail, ensure};
 use cluster_base::blocking::block_on;
@@ -11,13 +11,13 @@ use cluster_leaf::deleted_rows::READS_FILES;
 use cluster_routing::partitions::{Freshness, fetch_statuses};
 use cluster_types::stream_config::{StartOffset, StreamConfig};
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 const STATUS_HINT: &str = "see `gamay stream status`";
 
 /// Commits every row that a query could have seen, and every row that the embedded stream has acknowledged.
-pub(super) fn commit(minion: &Minion, table: &Table, deadline: Instant) -> Result<()> {
+pub(super) fn commit(minion: &Minion, table: &Table, deadline: &Deadline) -> Result<()> {
     if table.stream().partitions().len() == 0 {
         return Ok(());
     }
@@ -29,13 +29,13 @@ pub(super) fn commit(minion: &Minion, table: &Table, deadline: Instant) -> Resul
     // A Kafka table need not have a partition 0.
     let has_acknowledged = |ends: &BTreeMap<u32, u64>| ends.get(&0).is_none_or(|end| *end >= acknowledged);
     let is_paused = table.stream().pause().is_some();
-    let ends = poll(deadline, || {
+    let ends = deadline.poll(|| {
         let ends = consumed(minion, table)?;
         ensure!(is_paused || has_acknowledged(&ends), "appended rows are not consumed yet; {STATUS_HINT}");
         Ok(ends)
     })?;
     ensure!(has_acknowledged(&ends), "the table is paused and has rows in its log; run `gamay stream resume` first");
-    poll(deadline, || {
+    deadline.poll(|| {
         let state = minion.state();
         let table = state.table(table.incarnation).context("the table was dropped")?;
         let is_behind = |id: &u32, offset: u64| ends.get(id).is_some_and(|end| offset < *end);
@@ -76,14 +76,14 @@ fn consumed(minion: &Minion, table: &Table) -> Result<BTreeMap<u32, u64>> {
 }
 
 /// Where the table's files end. Waits until the live consumers read those files; the others refuse queries until they do.
-pub(super) fn cutoffs(minion: &Minion, table: &Table, deadline: Instant) -> Result<Vec<Cutoff>> {
+pub(super) fn cutoffs(minion: &Minion, table: &Table, deadline: &Deadline) -> Result<Vec<Cutoff>> {
     let open = table.stream().partitions().map(|partition| (partition.id, partition.first_open()));
     let cutoffs: Vec<_> =
         open.map(|(partition, of)| Cutoff { partition, sequence: of.sequence, start: of.start.clone() }).collect();
     let (state, request) = (minion.state(), (table.incarnation, &cutoffs));
     let servers: BTreeSet<_> = cutoffs.iter().flat_map(|of| state.consumers(table.incarnation, of.partition)).collect();
     for server in servers {
-        poll(deadline, || {
+        deadline.poll(|| {
             let call = async { minion.link.call_json::<_, bool>(*server, &READS_FILES, &request, CALL_TIMEOUT).await };
             let is_ready = !minion.coordinator.observed().servers.contains_key(server) || block_on(call)?;
             ensure!(is_ready, "a server is still loading segments or keys; {STATUS_HINT}");
