@@ -41,7 +41,7 @@ fn groups_of_sorted_rows() {
     node.ingest(&node.file("t.csv", csv), "t", &["--sort", "visitor", "--rows-per-segment", "100000"]);
 
     let first = |mut all: Vec<(u64, Value)>| {
-        all.sort_by_key(|(count, row)| (std::cmp::Reverse(*count), row.to_string()));
+        all.sort_by_cached_key(|(count, row)| (std::cmp::Reverse(*count), row.to_string()));
         all.into_iter().take(20).map(|(_, row)| row).collect::<Value>()
     };
     let word = |word: &u64| format!("word-{word:04}");

@@ -356,6 +356,14 @@ impl IdAggregate {
         true
     }
 
+    /// See [`Pairs::step_end`].
+    pub fn step_end(&self, from: usize) -> Option<usize> {
+        match &self.totals {
+            Totals::Distinct { pairs, .. } => pairs.step_end(from),
+            _ => None,
+        }
+    }
+
     /// Adds the totals of another worker's groups `from ..`, which are the groups `to` here.
     pub fn absorb(&mut self, other: &mut IdAggregate, from: usize, to: &[u32]) -> Result<()> {
         if !other.missing.is_empty() {

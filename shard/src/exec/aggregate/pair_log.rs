@@ -10,6 +10,9 @@ const SHARED: usize = 256;
 /// A list is first sorted when it has so many pairs.
 const SORTED: usize = 1 << 14;
 
+/// Pairs that another worker takes over in one step, rounded up to whole lists.
+const STEP_PAIRS: usize = 1 << 12;
+
 /// Pairs that are known to be there: some groups have most rows, and these say the same again and again.
 const KNOWN: usize = 1 << 12;
 
@@ -139,6 +142,17 @@ impl PairLog {
         self.lists[list_of(group as usize)].count(group)
     }
 
+    /// The group before which a merge step that starts at `from` should end. It may be beyond the last one.
+    pub fn step_end(&self, from: usize) -> usize {
+        let (mut list, mut pairs) = (list_of(from), 0);
+        while pairs < STEP_PAIRS && list < self.lists.len() {
+            pairs += self.lists[list].pairs.len();
+            list += 1;
+        }
+        let first_group = if list < SHARED { list } else { (list + 1 - SHARED) * SHARED };
+        first_group.max(from + 1)
+    }
+
     /// Takes the pairs of groups `from ..` out, of which there are `groups`.
     pub fn take(&mut self, from: usize, groups: usize) -> impl Iterator<Item = (u32, u32)> {
         let wanted = from as u64..(from + groups) as u64;
@@ -155,5 +169,26 @@ impl PairLog {
     /// Pairs, some of which may be there twice.
     pub fn len(&self) -> usize {
         self.lists.iter().map(|list| list.pairs.len()).sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn merge_steps_are_bounded_by_pairs_and_cover_all_groups() {
+        let (groups, mut log) = (3_000, PairLog::new());
+        log.resize(groups);
+        log.add((0..groups as u32).flat_map(|group| (0..40).map(move |id| (group, id))));
+        let mut from = 0;
+        while from < groups {
+            let end = log.step_end(from).min(groups);
+            let taken = log.take(from, end - from).count();
+            assert_eq!(taken, (end - from) * 40);
+            assert!(taken < STEP_PAIRS + SHARED * 40, "{taken} pairs in groups {from}..{end}");
+            from = end;
+        }
+        assert_eq!(log.len(), 0);
     }
 }

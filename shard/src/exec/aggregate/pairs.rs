@@ -347,6 +347,14 @@ impl Pairs {
         (ids, places)
     }
 
+    /// Where a merge step from group `from` should end, if its cost follows the pairs and not the groups.
+    pub fn step_end(&self, from: usize) -> Option<usize> {
+        match &self.held {
+            Held::Log { log, .. } => Some(log.step_end(from)),
+            Held::Bits(_) | Held::Table { .. } => None,
+        }
+    }
+
     /// Adds the pairs of another's groups `from ..`, which are the groups `to` here.
     pub fn absorb(&mut self, other: &mut Pairs, from: usize, to: &[u32]) {
         self.own.absorb(&mut other.own, from, to, self.groups);

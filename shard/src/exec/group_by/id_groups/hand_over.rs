@@ -50,7 +50,8 @@ impl IdGroups {
     /// Takes some groups of another worker over, whose numbers are the same; true when it has given all.
     pub fn absorb_step(&mut self, other: &mut IdGroups, next: &mut usize) -> Result<bool> {
         let from = *next;
-        *next = (from + from.clamp(ABSORBED.start, ABSORBED.end)).min(other.rows.len());
+        let end = (from + from.clamp(ABSORBED.start, ABSORBED.end)).min(other.rows.len());
+        *next = other.aggregates.iter().filter_map(|aggregate| aggregate.step_end(from)).fold(end, usize::min);
         let mut to = Vec::new();
         if !self.codes.take_over(&other.codes, from..*next, &mut to) {
             self.find_groups(other, from as u32..*next as u32, &mut to);
