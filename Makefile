@@ -186,7 +186,10 @@ $(TARGET)/seaweedfs/bin/weed:
 	@command -v micromamba >/dev/null || { echo "gamay: install micromamba, or SeaweedFS and set WEED=/path/to/weed" >&2; exit 1; }
 	micromamba create --quiet --yes --prefix $(abspath $(TARGET))/seaweedfs --channel conda-forge seaweedfs
 
-.PHONY: test-sql test-bi-tools
+.PHONY: test-slt test-sql test-bi-tools
+test-slt: unit-build
+	GAMAY_SLT_ALL=1 cargo test --locked --no-fail-fast -p cluster -p perf --test it --test cluster -- slt:: sqllogictest
+
 # Three generators, for DURATION seconds each.
 test-sql: $(OPTIMISED) $(VENV)/ready
 	@sh .ci/packages test

@@ -37,16 +37,16 @@ pub fn measure(cluster: &Playground, sql: &str) -> (Value, u64, u64) {
 
 #[test]
 fn sqllogictest_on_three_servers() {
-    sqllogictest(3);
+    sqllogictest(3, None);
 }
 
 /// A single server finalizes the groups itself.
 #[test]
 fn sqllogictest_on_one_remote_server() {
-    sqllogictest(1);
+    sqllogictest(1, Some(2));
 }
 
-fn sqllogictest(servers: u8) {
+fn sqllogictest(servers: u8, share: Option<usize>) {
     let cluster = Playground::up(1, 1, servers);
     for folder in ["perf/data/nycflights13", "cluster/tests/slt/data"] {
         for file in slt::parquet_files(&slt::repository().join(folder)) {
@@ -68,7 +68,7 @@ fn sqllogictest(servers: u8) {
         }
     }
     let url = format!("{}/query/sql", cluster.url("broker-1"));
-    slt::check_files(&|sql, options| cluster.ok("POST", &url, &json!({"sql": sql, "queryOptions": options})));
+    slt::check_files(share, &|sql, options| cluster.ok("POST", &url, &json!({"sql": sql, "queryOptions": options})));
 }
 
 #[test]

@@ -33,30 +33,30 @@ fn load(node: Node, rows_per_segment: &str, configs: &[Value]) -> Node {
     node
 }
 
-fn check_files(node: &Node) {
-    files::check_files(&|sql, options| node.ask_with(sql, options));
+fn check_files(share: Option<usize>, node: &Node) {
+    files::check_files(share, &|sql, options| node.ask_with(sql, options));
 }
 
 #[test]
 fn one_shard_on_threads_or_the_callers_thread() {
-    check_files(&loaded_node(&["--shards", "1", "--executor", "threads", "--residency", "resident"], "100000"));
+    check_files(Some(0), &loaded_node(&["--shards", "1", "--executor", "threads", "--residency", "resident"], "100000"));
 }
 
 #[test]
 fn four_shards_on_threads_with_small_segments() {
     let node = loaded_node(&["--shards", "4", "--executor", "threads", "--caller-micros", "0"], "9000");
     // Most of the tables are too small to get several partitions otherwise.
-    files::check_files(&|sql, options| node.ask_with(sql, &format!("{options};stageParallelism=3")));
+    files::check_files(Some(1), &|sql, options| node.ask_with(sql, &format!("{options};stageParallelism=3")));
 }
 
 #[test]
 fn two_shards_of_the_machines_executor_over_mapped_files() {
-    check_files(&loaded_node(&["--shards", "2", "--residency", "mapped"], "100000"));
+    check_files(None, &loaded_node(&["--shards", "2", "--residency", "mapped"], "100000"));
 }
 
 #[test]
 fn through_the_loopback_codec_from_streamed_blocks() {
-    check_files(&loaded_node(&["--shards", "2", "--loopback-codec", "--residency", "streamed"], "50000"));
+    check_files(Some(2), &loaded_node(&["--shards", "2", "--loopback-codec", "--residency", "streamed"], "50000"));
 }
 
 /// Many of the questions find a star-tree that serves them, also about columns with nulls, and get the same answers.
@@ -116,5 +116,5 @@ fn two_shards_over_tables_with_star_trees() {
             assert!(with["numDocsScanned"].as_i64() < without["numDocsScanned"].as_i64(), "{sql}, {nulls}: {with}");
         }
     }
-    check_files(&node);
+    check_files(Some(0), &node);
 }

@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 /// Takes SQL and query options, and returns the broker's response.
 type Query<'a> = &'a (dyn Fn(&str, &str) -> Value + Sync);
 
+const SHARES: usize = 3;
+
 pub fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
@@ -64,8 +66,11 @@ fn text(value: &Value, kind: &str) -> String {
     }
 }
 
-/// Runs every record of every file; a failure does not stop the rest.
-pub fn check_files(query: Query<'_>) {
+/// Runs the records of every file; a failure does not stop the rest.
+///
+/// With a `share`, it runs only the records whose position has that remainder of [`SHARES`], unless GAMAY_SLT_ALL is set.
+pub fn check_files(share: Option<usize>, query: Query<'_>) {
+    let share = share.filter(|_| std::env::var_os("GAMAY_SLT_ALL").is_none());
     let folder = repository().join("cluster/tests/slt");
     let mut files: Vec<PathBuf> = std::fs::read_dir(&folder)
         .expect("cluster/tests/slt")
@@ -73,7 +78,7 @@ pub fn check_files(query: Query<'_>) {
         .filter(|path| path.extension().is_some_and(|e| e == "slt"))
         .collect();
     files.sort();
-    let (mut run, mut failures) = (0, Vec::new());
+    let (mut found, mut run, mut failures) = (0, 0, Vec::new());
     for file in files {
         // The long timeout is for slow queries, whose low priority starves them beside other tests.
         let is_single_stage = file.ends_with("pinot_sse.slt");
@@ -82,11 +87,17 @@ pub fn check_files(query: Query<'_>) {
         // White space in values matters.
         runner.with_normalizer(String::clone);
         for record in sqllogictest::parse_file(&file).expect("a valid slt file") {
-            run += usize::from(matches!(record, Record::Query { .. } | Record::Statement { .. }));
+            if matches!(record, Record::Query { .. } | Record::Statement { .. }) {
+                found += 1;
+                if share.is_some_and(|share| found % SHARES != share) {
+                    continue;
+                }
+                run += 1;
+            }
             // The second time its plan is known.
             failures.extend((0..2).find_map(|_| runner.run(record.clone()).err()).map(|error| error.to_string()));
         }
     }
-    assert!(run > 700, "only {run} records ran");
+    assert!(run > if share.is_some() { 1000 / SHARES } else { 1000 }, "only {run} records ran");
     assert!(failures.is_empty(), "{} of {run} records failed:\n{}", failures.len(), failures.join("\n"));
 }

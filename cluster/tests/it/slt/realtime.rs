@@ -13,7 +13,7 @@ fn committed_and_consuming_segments() {
     for folder in ["perf/data/nycflights13", "cluster/tests/slt/data"] {
         parquet_files(&repository().join(folder)).iter().for_each(|file| stream(&node, file));
     }
-    super::check_files(&node);
+    super::check_files(Some(1), &node);
 }
 
 /// Loads the file as an offline table to get its schema and its rows as JSON.

@@ -120,6 +120,8 @@ def parameter_types(server, _):
 
 def spilled_cursor(_, connection):
     sql = "SELECT * FROM flights ORDER BY time_hour, carrier, flight, origin"
+    # A debug build sorts the table in several seconds, and at a low priority beside other tests.
+    connection.execute("SET statement_timeout = '120s'")
     connection.execute(f"DECLARE c CURSOR WITH HOLD FOR {sql}; MOVE 330000 c")
     rows = connection.execute("FETCH 7 c").fetchall() + connection.execute("FETCH ALL c").fetchall()
     assert len(rows) == 6776 and rows == connection.execute(f"{sql} LIMIT 9999 OFFSET 330000").fetchall()
