@@ -8,6 +8,8 @@ use cluster_catalog::{Segment, State, Table};
 use cluster_types::{Generation, NodeId, NodeRole};
 use serde::Serialize;
 
+use crate::rebalance::Misplaced;
+use crate::replicas::REPLICATION_MAX;
 use crate::{IsLoaded, Policy};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -25,6 +27,13 @@ pub struct TableHealth {
     pub unavailable_segments: usize,
     /// Assigned to fewer zones than the replication and the tenant's servers allow.
     pub poorly_spread_segments: usize,
+    /// Replicas of segments and stream partitions that are not online.
+    pub missing_replicas: usize,
+    /// This and the next two depend on the time and on jobs, so [`table_health`] leaves them to its caller.
+    pub misplaced_replicas: usize,
+    pub misplaced_by: Misplaced,
+    /// The job that keeps missing replicas from being assigned.
+    pub waits_for_job: Option<String>,
     pub warnings: Vec<String>,
 }
 
@@ -63,13 +72,13 @@ pub fn assigned<'a>(
 }
 
 pub fn table_health(topology: &Topology, table: &Table, is_loaded: IsLoaded<'_>) -> TableHealth {
-    let policy = Policy::of_table(table);
+    let policy = Policy::in_cluster(table, topology, &BTreeSet::new());
     let members = policy.members(topology, NodeRole::Server);
     let hosts = members.iter().map(|node| &node.host_id).collect::<BTreeSet<_>>().len();
     let zones_wanted = count_zones(members.into_iter()).min(policy.replication);
     let mut health = TableHealth {
         table: table.name.clone(),
-        strategy: policy.strategy.name(),
+        strategy: if policy.all_servers { "allServers" } else { policy.strategy.name() },
         replication: policy.replication,
         segments: table.segment_count(),
         warnings: policy.warnings(topology),
@@ -79,10 +88,19 @@ pub fn table_health(topology: &Topology, table: &Table, is_loaded: IsLoaded<'_>)
         let wanted = policy.replication;
         health.warnings.push(format!("replication {wanted} needs as many server hosts, and the tenant has {hosts}"));
     }
+    if policy.all_servers && hosts > REPLICATION_MAX {
+        health.warnings.push(format!("only {REPLICATION_MAX} of the tenant's {hosts} server hosts get a replica"));
+    }
+    for ordinal in table.stream().partitions().map(|partition| partition_ordinal(partition.id)) {
+        let consumers = topology.replicas(table.incarnation, ordinal).iter();
+        let count = consumers.filter(|id| is_loaded(**id, table.incarnation, ordinal, Generation(0))).count();
+        health.missing_replicas += policy.replication.saturating_sub(count);
+    }
     for segment in table.segments() {
         let count = online(topology, table, segment, is_loaded).len();
         health.min_online_replicas = Some(health.min_online_replicas.map_or(count, |min| min.min(count)));
         health.under_replicated_segments += usize::from(count < policy.replication);
+        health.missing_replicas += policy.replication.saturating_sub(count);
         health.unavailable_segments += usize::from(count == 0);
         health.poorly_spread_segments += usize::from(count_zones(assigned(topology, table, segment)) < zones_wanted);
     }

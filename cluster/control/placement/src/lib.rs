@@ -8,6 +8,7 @@
 pub mod explain;
 pub mod health;
 mod invariants;
+mod mirrors;
 mod picker;
 mod plan;
 mod policy;

@@ -38,6 +38,8 @@ struct Zone {
 pub(crate) struct Picker {
     servers: BTreeMap<NodeId, Server>,
     zones: Vec<Zone>,
+    /// In round-robin mode, the latest turn.
+    turn: Option<u64>,
 }
 
 impl Picker {
@@ -59,7 +61,7 @@ impl Picker {
                 zones[server.zone].weight += server.weight;
             }
         }
-        Picker { servers, zones }
+        Picker { servers, zones, turn: None }
     }
 
     pub(crate) fn is_removed(&self, id: NodeId) -> bool {
@@ -128,7 +130,30 @@ impl Picker {
     /// Picks a server to join `replicas` and counts the load. With `allow_down`, a server that is down is chosen if
     /// that is the only way to spread over the zones.
     pub(crate) fn pick(&mut self, replicas: &[NodeId], allow_down: bool) -> Option<NodeId> {
-        self.best(replicas, allow_down).inspect(|id| self.add_load(*id, 1))
+        self.best(replicas, allow_down).inspect(|id| self.count_pick(*id))
+    }
+
+    /// Counts a server that another table has picked, if it can join `replicas`.
+    pub(crate) fn adopt(&mut self, id: NodeId, replicas: &[NodeId]) -> bool {
+        let is_apart = |server: &Server| self.known(replicas).all(|other| other.host != server.host);
+        let fits =
+            self.servers.get(&id).is_some_and(|server| !server.lost && is_apart(server)) && self.all_eligible(&[id]);
+        self.add_load(id, u64::from(fits));
+        fits
+    }
+
+    /// From now on, picks the server that has waited longest. `used` are the earlier picks, oldest first.
+    pub(crate) fn take_turns(&mut self, used: impl DoubleEndedIterator<Item = NodeId>) {
+        self.turn = Some(self.servers.values().map(|server| server.load).max().unwrap_or(0));
+        let mut seen = BTreeSet::new();
+        let latest_first: Vec<_> = used.rev().filter(|id| seen.insert(*id)).collect();
+        latest_first.into_iter().rev().for_each(|id| self.count_pick(id));
+    }
+
+    fn count_pick(&mut self, id: NodeId) {
+        self.turn = self.turn.map(|turn| turn + 1);
+        let to_the_back = self.turn.zip(self.servers.get(&id)).map(|(turn, server)| turn * server.weight - server.load);
+        self.add_load(id, to_the_back.unwrap_or(1));
     }
 
     fn best(&self, replicas: &[NodeId], allow_down: bool) -> Option<NodeId> {

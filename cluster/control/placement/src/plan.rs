@@ -9,6 +9,7 @@ use cluster_catalog::{SegmentPartition, State, Table};
 use cluster_types::{Generation, NodeId, NodeRole, SegmentOrdinal, TableType};
 
 use crate::invariants::check_change;
+use crate::mirrors::{successor, tenant_sets};
 use crate::picker::Picker;
 use crate::replicas::Replicator;
 use crate::slots::{self, SlotQueue, Slots};
@@ -58,8 +59,10 @@ pub fn plan_table(state: &State, table: &Table, repair: Option<Repair<'_>>) -> P
             Some(Target::Slot(slot)) => by_slot.entry(*slot).or_default().extend(segment),
         }
     }
-    let policy = Policy::of_table(table);
-    let mut planner = Planner::new(state, table, &policy, &current, repair.map_or(&BTreeSet::new(), |r| r.lost));
+    let none = BTreeSet::new();
+    let lost = repair.map_or(&none, |repair| repair.lost);
+    let policy = Policy::in_cluster(table, state.topology(), lost);
+    let mut planner = Planner::new(state, table, &policy, &current, lost);
     planner.count_load(&policy, &listed);
     if let Some(repair) = repair {
         planner.repair_slots(&by_slot, repair.is_loaded);
@@ -71,7 +74,12 @@ pub fn plan_table(state: &State, table: &Table, repair: Option<Repair<'_>>) -> P
     match &policy.strategy {
         // Its slots belong to the stream partitions.
         _ if table.table_type() == TableType::Realtime => planner.place_balanced(&unassigned),
-        Strategy::Balanced { .. } => planner.place_balanced(&unassigned),
+        Strategy::Balanced { .. } => {
+            if policy.round_robin && !unassigned.is_empty() {
+                planner.replicator.picker.take_turns(listed.iter().flat_map(|(_, servers)| servers.iter().copied()));
+            }
+            planner.place_balanced(&unassigned);
+        }
         Strategy::ReplicaGroups(shape) => planner.place_in_slots(shape, &by_slot, &unassigned),
     }
     let unplaced = unplaced_partitions + unassigned.len() - (planner.segments.len() - repaired);
@@ -135,7 +143,9 @@ fn shared_slots(state: &State, policy: &Policy) -> Option<Slots> {
 }
 
 struct Planner<'a> {
+    state: &'a State,
     table: &'a Table,
+    policy: &'a Policy,
     replicator: Replicator,
     /// All slots, changed or not.
     slots: Slots,
@@ -146,13 +156,13 @@ struct Planner<'a> {
 
 impl<'a> Planner<'a> {
     fn new(
-        state: &State,
+        state: &'a State,
         table: &'a Table,
-        policy: &Policy,
+        policy: &'a Policy,
         current: &TableAssignment,
         lost: &BTreeSet<NodeId>,
     ) -> Self {
-        let mirrored = matches!(&policy.strategy, Strategy::ReplicaGroups(shape) if shape.mirrored);
+        let mirrored = policy.is_mirrored();
         // Equal slots and an equal seed make mirrored tables choose the same replacements.
         let seed = if mirrored { 0 } else { table.incarnation.0 };
         let picker = Picker::new(state.topology(), &policy.members(state.topology(), NodeRole::Server), lost, seed);
@@ -162,8 +172,8 @@ impl<'a> Planner<'a> {
             slots.values_mut().for_each(|servers| servers.retain(|id| !picker.is_removed(*id)));
             slots.retain(|_, servers| !servers.is_empty());
         }
-        let replicator = Replicator::new(picker, policy.replication);
-        Planner { table, replicator, slots, segments: Vec::new(), waiting: false }
+        let replicator = Replicator { all_servers: policy.all_servers, ..Replicator::new(picker, policy.replication) };
+        Planner { state, table, policy, replicator, slots, segments: Vec::new(), waiting: false }
     }
 
     /// Load is counted in segments for a balanced table, and in mirror sets otherwise.
@@ -184,12 +194,23 @@ impl<'a> Planner<'a> {
     }
 
     fn repair_slots(&mut self, by_slot: &BySlot<'_>, is_loaded: IsLoaded<'_>) {
-        let table = self.table.incarnation;
-        for (mut servers, slots) in slots::mirror_sets(&self.slots) {
+        let (table, mut sets) = (self.table.incarnation, slots::mirror_sets(&self.slots));
+        let needs_servers = sets.keys().any(|servers| self.replicator.lacks_replicas(servers));
+        let tenant = if needs_servers { tenant_sets(self.state, self.policy) } else { Vec::new() };
+        // Each table repairs all the tenant's sets in the same order, so that they choose the same replacements.
+        for set in &tenant {
+            sets.entry(set.servers.clone()).or_insert_with(|| {
+                set.servers.iter().for_each(|id| self.replicator.picker.add_load(*id, 1));
+                Vec::new()
+            });
+        }
+        for (mut servers, slots) in sets {
+            let is_lost = |id| self.replicator.picker.is_lost(id);
+            let preferred = successor(&tenant, &servers, self.replicator.replication, is_lost).unwrap_or_default();
             let segments =
                 || slots.iter().filter_map(|slot| by_slot.get(slot)).flatten().filter(|segment| segment.stored);
             let serving = |id| segments().all(|segment| is_loaded(id, table, segment.ordinal, segment.generation));
-            self.waiting |= self.replicator.repair(&mut servers, serving);
+            self.waiting |= self.replicator.repair(&mut servers, preferred, serving) && !slots.is_empty();
             self.slots.extend(slots.iter().map(|slot| (*slot, servers.clone())));
         }
     }
@@ -215,7 +236,7 @@ impl<'a> Planner<'a> {
             let (ordinal, mut servers) = (generations[0].ordinal, before.to_vec());
             let stored = || generations.iter().filter(|segment| segment.stored);
             let serving = |id| stored().all(|segment| is_loaded(id, table, ordinal, segment.generation));
-            self.waiting |= self.replicator.repair(&mut servers, serving);
+            self.waiting |= self.replicator.repair(&mut servers, &[], serving);
             if generations.iter().any(|segment| segment.staged) {
                 self.replicator.ensure_live(&mut servers);
             }
@@ -233,7 +254,7 @@ impl<'a> Planner<'a> {
             && !new.is_empty()
         {
             let shape = ReplicaGroups { partitions: new.len(), servers_per_partition: Some(1), ..shape.clone() };
-            slots::create_missing(&mut self.slots, &shape, new.iter().map(|slot| slot.partition), &mut self.replicator);
+            self.create_slots(&shape, new.iter().map(|slot| slot.partition));
         } else {
             for slot in &new {
                 let mut servers = self.replicator.place();
@@ -242,6 +263,11 @@ impl<'a> Planner<'a> {
             }
         }
         new.iter().filter(|slot| !self.slots.contains_key(slot)).count()
+    }
+
+    fn create_slots(&mut self, shape: &ReplicaGroups, partitions: impl Iterator<Item = u32>) {
+        let tenant = || tenant_sets(self.state, self.policy);
+        slots::create_missing(&mut self.slots, shape, partitions, &mut self.replicator, tenant);
     }
 
     fn place_balanced(&mut self, unassigned: &[&SegmentGeneration<'_>]) {
@@ -255,9 +281,13 @@ impl<'a> Planner<'a> {
     }
 
     fn place_in_slots(&mut self, shape: &ReplicaGroups, by_slot: &BySlot<'_>, unassigned: &[&SegmentGeneration<'_>]) {
-        slots::create_missing(&mut self.slots, shape, 0..shape.partitions as u32, &mut self.replicator);
-        let load_of = |slot| by_slot.get(&slot).map_or(0, |segments| segments.len() as u64);
-        let mut queue = SlotQueue::new(&self.slots, load_of, &self.replicator);
+        self.create_slots(shape, 0..shape.partitions as u32);
+        let round_robin = self.policy.round_robin;
+        let load_of = |slot| match by_slot.get(&slot).map_or(&[][..], Vec::as_slice) {
+            [.., latest] if round_robin => u64::from(latest.ordinal.0) + 1,
+            segments => segments.len() as u64,
+        };
+        let mut queue = SlotQueue::new(&self.slots, load_of, round_robin, &self.replicator);
         for segment in unassigned {
             let slot = queue.take(slots::partition_of(shape, segment.ordinal, segment.partition));
             self.segments.extend(slot.map(|slot| (segment.ordinal, Target::Slot(slot))));

@@ -1,10 +1,13 @@
 //! Reads a table's placement policy from Pinot's table config keys.
 
+use std::collections::BTreeSet;
+
 use cluster_catalog::Table;
-use cluster_catalog::topology::DEFAULT_TENANT;
-use cluster_types::{TableConfig, TableName, TableType};
+use cluster_catalog::topology::{DEFAULT_TENANT, Topology};
+use cluster_types::{NodeId, NodeRole, TableConfig, TableName, TableType};
 use serde_json::{Value, json};
 
+use crate::replicas::REPLICATION_MAX;
 use crate::tiers::{self, Tier};
 
 /// The largest count of servers, replica groups or partitions in a config.
@@ -23,6 +26,10 @@ pub struct Policy {
     pub choices: Vec<&'static str>,
     /// Invalid settings, for which the defaults apply. Stored tables must stay placeable whatever their config holds.
     pub problems: Vec<String>,
+    /// Every host of the tenant gets a replica. `replication` then only says how many must stay available.
+    pub(crate) all_servers: bool,
+    /// New segments go to the servers in turn, whatever their load.
+    pub(crate) round_robin: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,7 +48,7 @@ pub struct ReplicaGroups {
     pub partition_column: Option<String>,
     pub partitions: usize,
     pub servers_per_partition: Option<usize>,
-    /// Shares its mirror sets with the tenant's other tables that have this flag and the same shape.
+    /// Takes its mirror sets from one list, which the tenant's tables with this flag and replication share.
     pub mirrored: bool,
 }
 
@@ -64,29 +71,73 @@ impl Policy {
         })
     }
 
+    /// With the replication that the tenant's present servers give, apart from those `excluded`.
+    pub(crate) fn in_cluster(table: &Table, topology: &Topology, excluded: &BTreeSet<NodeId>) -> Policy {
+        let policy = Policy::of_table(table);
+        Policy { replication: policy.copies_without(topology, excluded), ..policy }
+    }
+
+    /// How many replicas a segment should have.
+    pub fn copies(&self, topology: &Topology) -> usize {
+        self.copies_without(topology, &BTreeSet::new())
+    }
+
+    fn copies_without(&self, topology: &Topology, excluded: &BTreeSet<NodeId>) -> usize {
+        if !self.all_servers {
+            return self.replication;
+        }
+        let members = self.members(topology, NodeRole::Server);
+        let usable = members.iter().filter(|node| node.enabled && !excluded.contains(&node.id));
+        usable.map(|node| &node.host_id).collect::<BTreeSet<_>>().len().clamp(1, REPLICATION_MAX)
+    }
+
+    pub(crate) fn is_mirrored(&self) -> bool {
+        matches!(&self.strategy, Strategy::ReplicaGroups(shape) if shape.mirrored)
+    }
+
     pub fn of(config: &TableConfig) -> Policy {
         let mut keys = Keys::of(config);
-        let kind = if config.table_type == TableType::Offline { "OFFLINE" } else { "CONSUMING" };
+        let is_offline = config.table_type == TableType::Offline;
+        let (kind, selectors, strategies) = match is_offline {
+            true => ("OFFLINE", &SELECTORS[..3], &STRATEGIES[..]),
+            false => ("CONSUMING", &SELECTORS[..], &STRATEGIES[..4]),
+        };
         let instances = format!("instanceAssignmentConfigMap.{kind}");
         let shape = format!("{instances}.replicaGroupPartitionConfig");
         let mut tag = |key, suffix| format!("{}_{suffix}", keys.text(key).as_deref().unwrap_or(DEFAULT_TENANT));
         let broker_tag = tag("tenants.broker", "BROKER");
         let tenant_tag = tag("tenants.server", config.table_type.name());
         let mut tag_override = |key| keys.text(key).filter(|_| config.table_type == TableType::Realtime);
-        let completed_tag = tag_override("instanceAssignmentConfigMap.COMPLETED.tagPoolConfig.tag")
-            .or_else(|| tag_override("tenants.tagOverrideConfig.realtimeCompleted"));
+        let completed_tag = tag_override("instanceAssignmentConfigMap.COMPLETED.tagPoolConfig.tag");
+        // As in Pinot, this spreads completed segments even over the consumers' own servers.
+        let relocates = completed_tag.is_some() && !config.has_primary_key_index();
+        let completed_tag = completed_tag.or_else(|| tag_override("tenants.tagOverrideConfig.realtimeCompleted"));
         let consuming_tag = tag_override("tenants.tagOverrideConfig.realtimeConsuming");
         let completed_tag = completed_tag.or(consuming_tag.as_ref().map(|_| tenant_tag.clone()));
         let tenant_tag = consuming_tag.unwrap_or(tenant_tag);
         let server_tag = keys.text(&format!("{instances}.tagPoolConfig.tag")).unwrap_or(tenant_tag);
-        let mirrored = keys.choice(&format!("{instances}.partitionSelector"), &SELECTORS) == Some(MIRROR_SELECTOR);
+        let selector = keys.choice(&format!("{instances}.partitionSelector"), selectors);
+        let mirrored = selector == Some(MIRROR_SELECTOR);
         let named = keys
-            .choice(&format!("segmentAssignmentConfigMap.{kind}.segmentAssignmentStrategy"), &STRATEGIES)
-            .or_else(|| keys.choice("segmentsConfig.segmentAssignmentStrategy", &STRATEGIES));
+            .choice(&format!("segmentAssignmentConfigMap.{kind}.segmentAssignmentStrategy"), strategies)
+            .or_else(|| keys.choice("segmentsConfig.segmentAssignmentStrategy", strategies));
         let grouped = keys.choice(&format!("{shape}.replicaGroupBased"), &["true", "false"]) == Some("true");
+        if selector == Some(IMPLICIT_SELECTOR) && !grouped {
+            keys.problems.push(format!("{IMPLICIT_SELECTOR} needs {shape}.replicaGroupBased: true"));
+        }
+        let tiers =
+            tiers::read(config, completed_tag.filter(|tag| relocates || *tag != server_tag), &mut keys.problems);
+        if named == Some(ALL_SERVERS) && !tiers.is_empty() {
+            keys.problems
+                .push(format!("the strategy {ALL_SERVERS} does not work with tierConfigs; remove one of them"));
+        }
+        let all_servers =
+            is_offline && tiers.is_empty() && (named == Some(ALL_SERVERS) || config.is_dim_table == Some(true));
 
         let mut replication = config.replication().map_or(1, |count| count as usize);
-        let strategy = if grouped || mirrored {
+        let strategy = if all_servers {
+            Strategy::Balanced { servers: None }
+        } else if grouped || mirrored {
             replication = keys.count(&format!("{shape}.numReplicaGroups")).unwrap_or(replication);
             Strategy::ReplicaGroups(ReplicaGroups {
                 servers_per_group: keys.count(&format!("{shape}.numInstancesPerReplicaGroup")),
@@ -95,7 +146,7 @@ impl Policy {
                 servers_per_partition: keys.count(&format!("{shape}.numInstancesPerPartition")),
                 mirrored,
             })
-        } else if named.map_or(keys.get(LEGACY).is_object(), |name| name.starts_with("ReplicaGroup")) {
+        } else if named.map_or(keys.get(LEGACY).is_object(), |name| name.contains("ReplicaGroup")) {
             Strategy::ReplicaGroups(legacy_groups(config, &mut keys))
         } else {
             Strategy::Balanced { servers: keys.count(&format!("{shape}.numInstances")) }
@@ -105,17 +156,33 @@ impl Policy {
         {
             keys.problems.push(format!("partitionColumn: add `{column}` to tableIndexConfig.segmentPartitionConfig"));
         }
-        let tiers = tiers::read(config, completed_tag.filter(|tag| *tag != server_tag), &mut keys.problems);
-        Policy { replication, server_tag, broker_tag, strategy, tiers, choices: keys.choices, problems: keys.problems }
+        let (round_robin, Keys { choices, problems, .. }) =
+            (named.is_some_and(|name| name.starts_with("RoundRobin")), keys);
+        Policy { replication, server_tag, broker_tag, strategy, tiers, choices, problems, all_servers, round_robin }
     }
 }
 
 const MIRROR_SELECTOR: &str = "MIRROR_SERVER_SET_PARTITION_SELECTOR";
-/// The first two are equivalent here, because placement is always zone-diverse.
-const SELECTORS: [&str; 3] =
-    ["INSTANCE_REPLICA_GROUP_PARTITION_SELECTOR", "FD_AWARE_INSTANCE_PARTITION_SELECTOR", MIRROR_SELECTOR];
-const STRATEGIES: [&str; 4] =
-    ["Balanced", "ReplicaGroup", "BalanceNumSegmentAssignmentStrategy", "ReplicaGroupSegmentAssignmentStrategy"];
+/// Gives each stream partition one server of each replica group, as the others do here too.
+const IMPLICIT_SELECTOR: &str = "IMPLICIT_REALTIME_TABLE_PARTITION_SELECTOR";
+/// The first two are equivalent here, because placement is always zone-diverse. The last is for real-time tables.
+const SELECTORS: [&str; 4] = [
+    "INSTANCE_REPLICA_GROUP_PARTITION_SELECTOR",
+    "FD_AWARE_INSTANCE_PARTITION_SELECTOR",
+    MIRROR_SELECTOR,
+    IMPLICIT_SELECTOR,
+];
+const ALL_SERVERS: &str = "AllServers";
+/// The last three are for offline tables.
+const STRATEGIES: [&str; 7] = [
+    "Balanced",
+    "ReplicaGroup",
+    "BalanceNumSegmentAssignmentStrategy",
+    "ReplicaGroupSegmentAssignmentStrategy",
+    "RoundRobin",
+    "RoundRobinReplicaGroup",
+    ALL_SERVERS,
+];
 const LEGACY: &str = "segmentsConfig.replicaGroupStrategyConfig";
 const LEGACY_COLUMN: &str = "segmentsConfig.replicaGroupStrategyConfig.partitionColumn";
 

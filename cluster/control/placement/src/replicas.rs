@@ -11,11 +11,12 @@ pub(crate) const REPLICATION_MAX: usize = 100;
 pub(crate) struct Replicator {
     pub(crate) picker: Picker,
     pub(crate) replication: usize,
+    pub(crate) all_servers: bool,
 }
 
 impl Replicator {
     pub(crate) fn new(picker: Picker, replication: usize) -> Replicator {
-        Replicator { picker, replication: replication.min(REPLICATION_MAX) }
+        Replicator { picker, replication: replication.min(REPLICATION_MAX), all_servers: false }
     }
 
     /// The live replicas that a push needs to survive the loss of a host.
@@ -41,11 +42,24 @@ impl Replicator {
         while self.picker.count_up(servers) < self.live_needed() && self.add(servers) {}
     }
 
-    /// Adds missing replicas, then releases surplus ones if all that remain are `serving`. Returns whether a release
-    /// is still waiting for servers to load.
-    pub(crate) fn repair(&mut self, servers: &mut Vec<NodeId>, serving: impl Fn(NodeId) -> bool) -> bool {
+    pub(crate) fn lacks_replicas(&self, servers: &[NodeId]) -> bool {
+        servers.iter().filter(|id| !self.picker.is_lost(**id)).count() < self.replication
+    }
+
+    /// Adds missing replicas, `preferred` ones first, then releases surplus ones if all that remain are `serving`.
+    /// Returns whether a release is still waiting for servers to load.
+    pub(crate) fn repair(
+        &mut self,
+        servers: &mut Vec<NodeId>,
+        preferred: &[NodeId],
+        serving: impl Fn(NodeId) -> bool,
+    ) -> bool {
+        if self.all_servers {
+            self.add_all(servers);
+            return false;
+        }
         let before = servers.len();
-        while servers.iter().filter(|id| !self.picker.is_lost(**id)).count() < self.replication && self.add(servers) {
+        while self.lacks_replicas(servers) && (self.adopt(servers, preferred) || self.add(servers)) {
             // The replacement joins the replica group of the lost server.
             if let Some(lost) = servers.iter().position(|id| self.picker.is_lost(*id)) {
                 let last = servers.len() - 1;
@@ -70,6 +84,22 @@ impl Replicator {
             *servers = kept;
         }
         !safe
+    }
+
+    /// Releases only removed servers. A rebalance releases those that have left the tenant.
+    fn add_all(&mut self, servers: &mut Vec<NodeId>) {
+        let holders = |picker: &Picker, ids: &[NodeId]| {
+            ids.iter().filter(|id| !picker.is_lost(**id) && picker.all_eligible(&[**id])).count()
+        };
+        while holders(&self.picker, servers) < self.replication && self.add(servers) {}
+        if servers.iter().any(|id| !self.picker.is_removed(*id)) {
+            servers.retain(|id| !self.picker.is_removed(*id));
+        }
+    }
+
+    fn adopt(&mut self, servers: &mut Vec<NodeId>, preferred: &[NodeId]) -> bool {
+        let found = preferred.iter().find(|id| servers.len() < REPLICAS_MAX && self.picker.adopt(**id, servers));
+        found.inspect(|id| servers.push(**id)).is_some()
     }
 
     fn add(&mut self, servers: &mut Vec<NodeId>) -> bool {

@@ -8,6 +8,7 @@ use cluster_catalog::topology::SlotId;
 use cluster_types::{NodeId, SegmentOrdinal};
 
 use crate::ReplicaGroups;
+use crate::mirrors::TenantSet;
 use crate::picker::relative_load;
 use crate::replicas::Replicator;
 
@@ -26,11 +27,13 @@ pub(crate) fn mirror_sets(slots: &Slots) -> BTreeMap<Vec<NodeId>, Vec<SlotId>> {
 }
 
 /// Adds the slots that `shape` asks for in `partitions`, as far as the servers suffice. Existing slots stay as they are.
+/// A mirrored table takes its new sets from the `tenant`.
 pub(crate) fn create_missing(
     slots: &mut Slots,
     shape: &ReplicaGroups,
     partitions: impl Iterator<Item = u32>,
     replicator: &mut Replicator,
+    tenant: impl Fn() -> Vec<TenantSet>,
 ) {
     replicator.picker.prefer_large_zones();
     let possible = (replicator.picker.live_candidates() / replicator.replication).max(1);
@@ -38,6 +41,7 @@ pub(crate) fn create_missing(
     let width = shape.servers_per_partition.unwrap_or(set_count).min(set_count).min(SLOTS_MAX / shape.partitions);
     let mut sets: Vec<(usize, Vec<NodeId>)> =
         mirror_sets(slots).into_iter().map(|(servers, slots)| (slots.len(), servers)).collect();
+    let mut offered = (!shape.mirrored).then(Vec::new);
     for partition in partitions {
         for index in 0..width as u32 {
             let slot = SlotId { partition, index };
@@ -45,7 +49,8 @@ pub(crate) fn create_missing(
                 continue;
             }
             if sets.len() < set_count {
-                sets.push((0, replicator.place()));
+                let offered = offered.get_or_insert_with(|| unused_sets(tenant(), &sets, possible, replicator));
+                sets.push((0, offered.pop().unwrap_or_else(|| replicator.place())));
             }
             let in_use: BTreeSet<_> = of_partition(slots, partition).map(|(_, servers)| servers).collect();
             let least_used = sets.iter_mut().min_by_key(|(uses, servers)| (in_use.contains(servers), *uses));
@@ -54,6 +59,27 @@ pub(crate) fn create_missing(
             slots.insert(slot, servers.clone());
         }
     }
+}
+
+/// Completes the tenant's list to `possible` sets, and returns those that the table lacks, least used last.
+fn unused_sets(
+    mut tenant: Vec<TenantSet>,
+    own: &[(usize, Vec<NodeId>)],
+    possible: usize,
+    replicator: &mut Replicator,
+) -> Vec<Vec<NodeId>> {
+    let picker = &mut replicator.picker;
+    tenant.retain(|set| {
+        own.iter().all(|(_, servers)| *servers != set.servers)
+            && set.servers.iter().all(|id| !picker.is_removed(*id))
+            && picker.all_eligible(&set.servers)
+    });
+    tenant.iter().flat_map(|set| &set.servers).for_each(|id| picker.add_load(*id, 1));
+    while own.len() + tenant.len() < possible {
+        tenant.push(TenantSet { servers: replicator.place(), tables: 0 });
+    }
+    tenant.sort_by_key(|set| set.tables);
+    tenant.into_iter().rev().map(|set| set.servers).collect()
 }
 
 /// Segments that do not hold exactly one partition of the column are spread over all partitions.
@@ -66,8 +92,11 @@ pub(crate) fn partition_of(shape: &ReplicaGroups, ordinal: SegmentOrdinal, found
     id % shape.partitions as u32
 }
 
-/// Hands out the least loaded healthy slot of a partition.
-pub(crate) struct SlotQueue(BTreeMap<u32, BTreeSet<Entry>>);
+/// Hands out the least loaded healthy slot of a partition, or in round-robin mode the one that has waited longest.
+pub(crate) struct SlotQueue {
+    partitions: BTreeMap<u32, BTreeSet<Entry>>,
+    turn: Option<u64>,
+}
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Entry {
@@ -80,7 +109,13 @@ struct Entry {
 }
 
 impl SlotQueue {
-    pub(crate) fn new(slots: &Slots, load_of: impl Fn(SlotId) -> u64, replicator: &Replicator) -> SlotQueue {
+    /// With `round_robin`, `load_of` gives the slot's latest turn.
+    pub(crate) fn new(
+        slots: &Slots,
+        load_of: impl Fn(SlotId) -> u64,
+        round_robin: bool,
+        replicator: &Replicator,
+    ) -> SlotQueue {
         let mut partitions: BTreeMap<u32, BTreeSet<Entry>> = BTreeMap::new();
         // A slot that a rebalance has made surplus repeats the servers of an earlier one.
         let mut seen = BTreeSet::new();
@@ -89,19 +124,22 @@ impl SlotQueue {
             partitions.entry(slot.partition).or_default().insert(Entry {
                 missing_live: replicator.live_needed().saturating_sub(replicator.picker.count_up(servers)),
                 ineligible: !replicator.picker.all_eligible(servers),
-                relative_load: relative_load(load, weight),
+                relative_load: if round_robin { load } else { relative_load(load, weight) },
                 slot: *slot,
                 load,
                 weight,
             });
         }
-        SlotQueue(partitions)
+        let turn = partitions.values().flatten().map(|entry| entry.load).max().filter(|_| round_robin);
+        SlotQueue { partitions, turn }
     }
 
     pub(crate) fn take(&mut self, partition: u32) -> Option<SlotId> {
-        let queue = self.0.get_mut(&partition)?;
+        let queue = self.partitions.get_mut(&partition)?;
         let best = queue.pop_first()?;
-        queue.insert(Entry { load: best.load + 1, relative_load: relative_load(best.load + 1, best.weight), ..best });
+        self.turn = self.turn.map(|turn| turn + 1);
+        let relative_load = self.turn.unwrap_or_else(|| relative_load(best.load + 1, best.weight));
+        queue.insert(Entry { load: best.load + 1, relative_load, ..best });
         Some(best.slot)
     }
 }

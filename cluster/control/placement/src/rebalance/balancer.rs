@@ -5,11 +5,14 @@
 //! primal-dual method: replicas move only between servers whose prices make the move free, and prices rise on the
 //! servers from which no such path leads to one below its quota.
 
+mod tenant;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 
 use crate::Violation;
 use crate::picker::relative_load;
+pub(super) use tenant::Background;
 
 /// Zones and hosts are numbered from 0, and a host is in one zone.
 #[derive(Clone, Copy)]
@@ -54,10 +57,20 @@ pub(super) struct Balancer<'a> {
 impl<'a> Balancer<'a> {
     /// Makes only the changes that the rules require. There must be at least `replication` hosts.
     pub fn new(servers: &'a [Server], before: &'a [Vec<usize>], replication: usize) -> Result<Balancer<'a>, Violation> {
+        Balancer::beside(None, servers, before, replication)
+    }
+
+    /// The `background` decides between servers that have an equal claim to an item.
+    pub fn beside(
+        background: Option<&Background<'_>>,
+        servers: &'a [Server],
+        before: &'a [Vec<usize>],
+        replication: usize,
+    ) -> Result<Balancer<'a>, Violation> {
         let spread = Spread::new(servers, replication);
         let mut loads = vec![0; servers.len()];
         before.iter().flatten().for_each(|server| loads[*server] += 1);
-        let quotas = quotas(servers, &spread, &loads, before.len());
+        let quotas = quotas(servers, &spread, &loads, before.len(), background);
         let excess = loads.iter().zip(quotas).map(|(load, quota)| *load as i64 - quota as i64).collect();
         let (price, held) = (vec![0; servers.len()], vec![Vec::new(); servers.len()]);
         let mut this = Balancer { servers, before, after: Vec::new(), spread, excess, price, held };
@@ -222,11 +235,19 @@ impl<'a> Balancer<'a> {
 
 /// Hands out the replicas one by one to the least loaded server that the rules allow. Ties go to a server that has the
 /// replica already, so a balanced table stays as it is.
-fn quotas(servers: &[Server], spread: &Spread, loads: &[usize], items: usize) -> Vec<usize> {
+fn quotas(
+    servers: &[Server],
+    spread: &Spread,
+    loads: &[usize],
+    items: usize,
+    background: Option<&Background<'_>>,
+) -> Vec<usize> {
     let mut quotas = vec![0; servers.len()];
     let (mut on_host, mut in_zone) = (vec![0; servers.len()], vec![0; spread.max.len()]);
-    let rank =
-        |at: usize, quota: usize| Reverse((relative_load(quota as u64, servers[at].weight), quota >= loads[at], at));
+    let rank = |at: usize, quota: usize| {
+        let in_tenant = background.map(|background| background.rank(at, servers[at], quota, quota < loads[at]));
+        Reverse((relative_load(quota as u64, servers[at].weight), in_tenant, quota >= loads[at], at))
+    };
     let mut queue: BinaryHeap<_> = (0..servers.len()).map(|at| rank(at, 0)).collect();
     let mut extra_left = spread.extra * items;
     while let Some(Reverse((.., at))) = queue.pop() {

@@ -6,6 +6,7 @@ use cluster_types::{NodeId, NodeRole};
 use serde::{Deserialize, Serialize};
 
 use super::layout::{Layout, Move};
+use crate::mirrors::successor;
 use crate::picker::Picker;
 use crate::slots::{Slots, mirror_sets};
 
@@ -30,10 +31,19 @@ impl Evacuation {
         let excluded = excluded | &self.servers;
         let picker =
             |tier| Picker::new(layout.topology, &layout.candidates(tier, &excluded), &BTreeSet::new(), layout.seed);
-        let (mut slots, mut set_picker, sets) = (Slots::new(), picker(None), mirror_sets(&layout.slots));
+        let (mut slots, mut set_picker, mut sets) = (Slots::new(), picker(None), mirror_sets(&layout.slots));
+        // Each table plans all the tenant's sets in the same order, so that they choose the same replacements.
+        for set in &layout.tenant_sets {
+            sets.entry(set.servers.clone()).or_default();
+        }
         count_load(&mut set_picker, sets.keys().map(Vec::as_slice));
         for (from, ids) in sets.iter().filter(|(from, _)| self.affects(from, layout.policy.replication)) {
-            let to = self.replace(layout, None, &mut set_picker, from)?;
+            let known = successor(&layout.tenant_sets, from, layout.policy.replication, |id| excluded.contains(&id));
+            let to = match known.filter(|to| to.iter().all(|id| !excluded.contains(id)) && set_picker.all_eligible(to))
+            {
+                Some(to) => to.to_vec(),
+                None => self.replace(layout, None, &mut set_picker, from)?,
+            };
             slots.extend(ids.iter().map(|slot| (*slot, to.clone())));
         }
         let mut moves: Vec<Move> = layout.slot_moves(&slots).collect();
@@ -61,7 +71,7 @@ impl Evacuation {
         let host = |id: NodeId| layout.topology.node(id).map(|node| &node.host_id);
         let mut to: Vec<NodeId> = from.iter().copied().filter(|id| !self.servers.contains(id)).collect();
         for (position, old) in from.iter().enumerate().filter(|(_, id)| self.servers.contains(id)) {
-            if to.len() >= layout.policy.replication {
+            if to.len() >= if layout.policy.all_servers { 1 } else { layout.policy.replication } {
                 break;
             }
             let fits = |new: &NodeId| {

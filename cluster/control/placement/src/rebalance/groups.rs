@@ -8,6 +8,7 @@ use cluster_types::NodeId;
 
 use super::balancer::{Balancer, Server};
 use super::pool::Pool;
+use crate::mirrors::{TenantSet, best_first};
 use crate::slots::{SLOTS_MAX, Slots, mirror_sets, of_partition};
 use crate::{ReplicaGroups, Violation};
 
@@ -17,16 +18,30 @@ pub(super) struct MirrorSets {
 }
 
 impl MirrorSets {
-    pub fn new(pool: &Pool<'_>, shape: &ReplicaGroups, slots: &Slots) -> Result<MirrorSets, String> {
+    /// A mirrored table plans all the sets of its `tenant`, and takes those closest to its own.
+    pub fn new(
+        pool: &Pool<'_>,
+        shape: &ReplicaGroups,
+        slots: &Slots,
+        tenant: &[TenantSet],
+    ) -> Result<MirrorSets, String> {
         let possible = (pool.nodes.len() / pool.replication).max(1);
         let count = shape.servers_per_group.map_or(possible, |wanted| wanted.min(possible));
         let weights: BTreeMap<_, _> = pool.nodes.iter().map(|node| (node.id, u64::from(node.weight))).collect();
         let mut old: Vec<_> = mirror_sets(slots).into_iter().collect();
         old.sort_by_key(|(ids, slots)| (Reverse(ids.iter().filter(|id| weights.contains_key(id)).count()), slots[0]));
-        let mut before: Vec<&[NodeId]> = old.iter().map(|(ids, _)| ids.as_slice()).collect();
-        before.resize(count, &[]);
-        let (mut sets, mut seen) = (pool.assign(&before, true)?, BTreeSet::new());
+        let own: Vec<&[NodeId]> = old.iter().map(|(ids, _)| ids.as_slice()).collect();
+        let mut before = if shape.mirrored { best_first(tenant, pool.topology, &pool.ids()) } else { own.clone() };
+        before.resize(if shape.mirrored { possible } else { count }, &[]);
+        let (mut sets, mut seen) = (pool.assign(&before, true, None)?, BTreeSet::new());
         sets.retain(|ids| seen.insert(ids.iter().copied().collect::<BTreeSet<_>>()));
+        if shape.mirrored {
+            let shared = |set: &[NodeId]| own.iter().map(|ids| ids.iter().filter(|id| set.contains(id)).count()).max();
+            sets.sort_by_cached_key(|set| (Reverse(shared(set)), set.clone()));
+            sets.truncate(count);
+            // In one order for all tables, so that those of one shape put a partition on the same set.
+            sets.sort();
+        }
         Ok(MirrorSets { sets, weights })
     }
 

@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_catalog::topology::{Node, SlotId, Target, Topology};
 use cluster_catalog::{Segment, State, Table};
-use cluster_types::{NodeId, NodeRole, SegmentOrdinal, TableType};
+use cluster_types::{NodeId, NodeRole, SegmentOrdinal, TableIncarnation, TableType};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::Policy;
+use crate::mirrors::{TenantSet, tenant_sets};
 use crate::slots::Slots;
 use crate::tenants::tagged;
-use crate::{Policy, Strategy};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -49,9 +50,12 @@ pub(super) struct Placed<'a> {
 pub(super) struct Layout<'a> {
     pub topology: &'a Topology,
     pub policy: &'a Policy,
+    pub table: TableIncarnation,
     pub is_stream: bool,
     pub seed: u64,
     pub slots: Slots,
+    /// Empty unless the table is mirrored.
+    pub tenant_sets: Vec<TenantSet>,
     /// By the tag of their tier. Shuffled, so that no server ends up with one range of time.
     pub segments: BTreeMap<Option<&'a str>, Vec<Placed<'a>>>,
 }
@@ -76,9 +80,9 @@ impl<'a> Layout<'a> {
             placed.sort_by_cached_key(|placed| xxh3_64(&placed.segment.ordinal.0.to_le_bytes()));
         }
         // Equal slots and an equal seed make mirrored tables choose the same servers.
-        let mirrored = matches!(&policy.strategy, Strategy::ReplicaGroups(shape) if shape.mirrored);
-        let seed = if mirrored { 0 } else { table.incarnation.0 };
-        Layout { topology, policy, is_stream: table.table_type() == TableType::Realtime, seed, slots, segments }
+        let seed = if policy.is_mirrored() { 0 } else { table.incarnation.0 };
+        let (is_stream, tenant_sets) = (table.table_type() == TableType::Realtime, tenant_sets(state, policy));
+        Layout { topology, policy, table: table.incarnation, is_stream, seed, slots, tenant_sets, segments }
     }
 
     /// The servers of a tier, or of the table itself, that may get replicas.

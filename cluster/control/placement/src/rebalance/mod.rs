@@ -1,11 +1,13 @@
 //! Plans where a table's replicas should be after a change of servers, replication, tags, tiers or strategy.
 
+mod audit;
 mod balancer;
 mod evacuate;
 mod groups;
 mod layout;
 mod manual;
 mod pool;
+mod tenant;
 
 use std::collections::BTreeSet;
 
@@ -14,8 +16,10 @@ use cluster_catalog::{State, Table};
 use cluster_types::NodeId;
 use serde::{Deserialize, Serialize};
 
+pub use audit::{Audit, Misplaced, audit};
 pub use evacuate::Evacuation;
 pub use layout::{Item, Move};
+pub use tenant::TenantLoad;
 
 use crate::invariants::check_hosts;
 use crate::replicas::REPLICATION_MAX;
@@ -24,6 +28,7 @@ use crate::{Policy, ReplicaGroups, Strategy};
 use groups::MirrorSets;
 use layout::{Layout, Placed};
 use pool::Pool;
+use tenant::Load;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -57,8 +62,18 @@ pub struct Request {
 
 /// The moves, ordered by item, or why the goal cannot be reached and what would help.
 pub fn plan(state: &State, table: &Table, request: &Request) -> Result<Vec<Move>, String> {
-    let policy = Policy::of_table(table);
-    let planner = Planner { layout: Layout::new(state, table, &policy, request.now_ms), request };
+    plan_in_tenant(state, table, request, None)
+}
+
+/// Like [`plan`], and also levels the bytes and stream partitions of the `tenant` as far as this table can.
+pub fn plan_in_tenant(
+    state: &State,
+    table: &Table,
+    request: &Request,
+    tenant: Option<&TenantLoad>,
+) -> Result<Vec<Move>, String> {
+    let policy = Policy::in_cluster(table, state.topology(), &request.excluded);
+    let planner = Planner { layout: Layout::new(state, table, &policy, request.now_ms), request, tenant };
     let mut moves = match &request.goal {
         Goal::Balance => planner.untiered()?.into_iter().chain(planner.tiered()?).collect(),
         Goal::Manual(slots) => manual::plan(&planner.layout, slots, &request.excluded)?,
@@ -75,6 +90,7 @@ pub fn plan(state: &State, table: &Table, request: &Request) -> Result<Vec<Move>
 struct Planner<'a> {
     layout: Layout<'a>,
     request: &'a Request,
+    tenant: Option<&'a TenantLoad>,
 }
 
 impl<'a> Planner<'a> {
@@ -89,9 +105,33 @@ impl<'a> Planner<'a> {
     }
 
     fn balanced(&self, pool: &Pool<'_>, segments: &[&Placed<'_>]) -> Result<Vec<Move>, String> {
-        let before = self.origins(segments.iter().map(|placed| placed.servers));
-        let after = pool.assign(&before, self.request.goal == Goal::Balance)?;
+        let level = self.request.goal == Goal::Balance;
+        // Without levelling, a completed segment would stay with its consumers if they have the tier's tag.
+        let origins =
+            segments.iter().map(|placed| if !level && self.is_consumed(placed) { &[] } else { placed.servers });
+        let sizes: Vec<u64> = segments.iter().map(|placed| placed.segment.bytes).collect();
+        let after = self.assign(pool, &self.origins(origins), level, &sizes, |load| load.bytes)?;
         Ok(segments.iter().zip(after).filter_map(|(placed, to)| placed.move_to(None, &to)).collect())
+    }
+
+    fn assign(
+        &self,
+        pool: &Pool<'_>,
+        before: &[&[NodeId]],
+        level: bool,
+        sizes: &[u64],
+        unit: fn(Load) -> u64,
+    ) -> Result<Vec<Vec<NodeId>>, String> {
+        // Moving a copy of such a table between the servers of one host would level nothing.
+        let Some(tenant) = self.tenant.filter(|_| !self.layout.policy.all_servers) else {
+            return pool.assign(before, level, None);
+        };
+        pool.assign(before, level, Some((sizes, &|id| unit(tenant.of_others(self.layout.table, id)))))
+    }
+
+    /// Whether the segment is still on the servers of its stream partition.
+    fn is_consumed(&self, placed: &Placed<'_>) -> bool {
+        self.layout.is_stream && placed.slot.is_some()
     }
 
     fn tiered(&self) -> Result<Vec<Move>, String> {
@@ -100,10 +140,14 @@ impl<'a> Planner<'a> {
             let pool = self.pool(*tier);
             // A tier's server that is only disabled or down is no reason to relocate.
             let is_outside = |id: &NodeId| self.layout.topology.node(*id).is_some_and(|n| !n.tags.contains(pool.tag));
-            let wanted = |servers: &[NodeId]| self.request.goal == Goal::Balance || servers.iter().any(is_outside);
-            if segments.iter().any(|placed| wanted(placed.servers)) {
+            let is_wanted = |placed: &&Placed<'_>| {
+                self.request.goal == Goal::Balance || self.is_consumed(placed) || placed.servers.iter().any(is_outside)
+            };
+            let wanted: BTreeSet<_> =
+                segments.iter().filter(is_wanted).map(|placed| Item::Segment(placed.segment.ordinal, None)).collect();
+            if !wanted.is_empty() {
                 let planned = self.balanced(&pool, &segments.iter().collect::<Vec<_>>())?;
-                moves.extend(planned.into_iter().filter(|step| wanted(&step.from)));
+                moves.extend(planned.into_iter().filter(|step| wanted.contains(&step.item)));
             }
         }
         Ok(moves)
@@ -145,8 +189,10 @@ impl<'a> Planner<'a> {
     }
 
     fn mirror_sets(&self, pool: &Pool<'_>, shape: &ReplicaGroups) -> Result<MirrorSets, String> {
-        let none = Slots::new();
-        MirrorSets::new(pool, shape, if self.request.fresh_instances { &none } else { &self.layout.slots })
+        match self.request.fresh_instances {
+            true => MirrorSets::new(pool, shape, &Slots::new(), &[]),
+            false => MirrorSets::new(pool, shape, &self.layout.slots, &self.layout.tenant_sets),
+        }
     }
 
     fn partitions(&self, pool: &Pool<'_>) -> Result<Vec<Move>, String> {
@@ -156,7 +202,9 @@ impl<'a> Planner<'a> {
         }
         let before = self.origins(slots.values().map(Vec::as_slice));
         let after = match &self.layout.policy.strategy {
-            Strategy::Balanced { .. } => pool.assign(&before, true)?,
+            Strategy::Balanced { .. } => {
+                self.assign(pool, &before, true, &vec![1; before.len()], |load| load.partitions)?
+            }
             Strategy::ReplicaGroups(shape) => self.mirror_sets(pool, shape)?.assign(&before)?,
         };
         Ok(self.layout.slot_moves(&slots.keys().copied().zip(after).collect()).collect())

@@ -6,15 +6,18 @@ use cluster_catalog::topology::{Node, Topology};
 use cluster_types::NodeId;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::balancer::{Balancer, Server};
+use super::balancer::{Background, Balancer, Server};
 use crate::picker::intern;
 
 pub(super) struct Pool<'a> {
-    topology: &'a Topology,
+    pub topology: &'a Topology,
     pub nodes: Vec<&'a Node>,
     pub replication: usize,
     pub tag: &'a str,
 }
+
+/// The size of each item, and what the tenant's other tables put on a server, in the same unit.
+pub(super) type Sizes<'a> = (&'a [u64], &'a dyn Fn(NodeId) -> u64);
 
 impl<'a> Pool<'a> {
     /// `seed` breaks ties, so that small tables do not all prefer the same servers.
@@ -44,7 +47,12 @@ impl<'a> Pool<'a> {
     }
 
     /// The new servers of each item. Without `level`, only replicas that break a rule move.
-    pub fn assign(&self, before: &[&[NodeId]], level: bool) -> Result<Vec<Vec<NodeId>>, String> {
+    pub fn assign(
+        &self,
+        before: &[&[NodeId]],
+        level: bool,
+        sizes: Option<Sizes<'_>>,
+    ) -> Result<Vec<Vec<NodeId>>, String> {
         if before.is_empty() {
             return Ok(Vec::new());
         }
@@ -52,8 +60,17 @@ impl<'a> Pool<'a> {
         let positions: BTreeMap<NodeId, usize> = self.nodes.iter().map(|node| node.id).zip(0..).collect();
         let numbered: Vec<Vec<usize>> =
             before.iter().map(|ids| ids.iter().filter_map(|id| positions.get(id).copied()).collect()).collect();
-        let balancer = Balancer::new(&servers, &numbered, self.replication)?;
-        let after = if level { balancer.level() } else { balancer }.finish()?;
+        let background = sizes.map(|(sizes, others)| {
+            let others = self.nodes.iter().map(|node| others(node.id)).collect();
+            Background::new(&servers, others, sizes, &numbered, self.replication)
+        });
+        let balancer = Balancer::beside(background.as_ref(), &servers, &numbered, self.replication)?;
+        let after = match &background {
+            _ if !level => balancer,
+            Some(background) => balancer.level().swap_by_size(background),
+            None => balancer.level(),
+        }
+        .finish()?;
         let ids = after.into_iter().map(|servers| servers.into_iter().map(|at| self.nodes[at].id).collect());
         Ok(ids.zip(before).map(|(after, before)| self.in_group_order(before, after)).collect())
     }

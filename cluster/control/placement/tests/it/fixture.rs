@@ -45,11 +45,15 @@ impl Cluster {
 
     /// Runs of three segments share a partition of column `k`.
     pub fn push(&mut self, table: TableIncarnation, count: usize) {
+        self.push_sized(table, count, |_| 1);
+    }
+
+    pub fn push_sized(&mut self, table: TableIncarnation, count: usize, bytes: impl Fn(usize) -> u64) {
         let first = self.0.table(table).unwrap().segment_count();
         let segment = |n: &usize| {
             let partition =
                 json!({"column": "k", "function": "Modulo", "partitions": PARTITIONS, "ids": [n / 3 % PARTITIONS]});
-            let row = json!({"name": format!("s{n}"), "key": format!("{table}/{n}"), "rows": 1, "bytes": 1,
+            let row = json!({"name": format!("s{n}"), "key": format!("{table}/{n}"), "rows": 1, "bytes": bytes(*n),
                 "digest": "00", "partition": partition, "schema_version": 1, "index_version": 1});
             serde_json::from_value(row).unwrap()
         };

@@ -2,6 +2,7 @@ mod fixture;
 mod rebalance;
 mod repair;
 mod strategies;
+mod tenant;
 
 use std::collections::{BTreeMap, BTreeSet};
 

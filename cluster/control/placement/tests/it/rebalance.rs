@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_catalog::topology::{Assign, NodeSpec, Target, TopologyChange};
 use cluster_placement::plan_table;
-use cluster_placement::rebalance::{Evacuation, Goal, Item, Move, Request, plan};
+use cluster_placement::rebalance::{Audit, Evacuation, Goal, Item, Move, Request, audit, plan};
 use cluster_types::{NodeId, TableIncarnation};
 use proptest::prelude::*;
 use serde_json::{Value, json};
@@ -27,11 +27,21 @@ fn loaded(
 }
 
 /// Also checks that a second run has nothing to do.
-fn rebalance(cluster: &mut Cluster, table: TableIncarnation, request: &Request) -> Result<Vec<Move>, String> {
+pub fn rebalance(cluster: &mut Cluster, table: TableIncarnation, request: &Request) -> Result<Vec<Move>, String> {
     let moves = plan(&cluster.0, cluster.0.table(table).unwrap(), request)?;
+    apply(cluster, table, &moves);
+    let table = cluster.0.table(table).unwrap();
+    assert_eq!(copies(&plan(&cluster.0, table, request)?), 0);
+    if request.goal == Goal::Balance {
+        assert_eq!(audit(&cluster.0, table, request, None), Audit::default());
+    }
+    Ok(moves)
+}
+
+pub fn apply(cluster: &mut Cluster, table: TableIncarnation, moves: &[Move]) {
     let if_version = cluster.0.topology().assignment(table).unwrap().version();
     let mut assign = Assign { table, if_version, slots: Vec::new(), segments: Vec::new() };
-    for Move { item, to, .. } in moves.clone() {
+    for Move { item, to, .. } in moves.iter().cloned() {
         match item {
             Item::Slot(slot) | Item::Partition(slot) => assign.slots.push((slot, to)),
             Item::Segment(ordinal, slot) => {
@@ -40,11 +50,9 @@ fn rebalance(cluster: &mut Cluster, table: TableIncarnation, request: &Request) 
         }
     }
     cluster.change(TopologyChange::Assign(assign));
-    assert_eq!(copies(&plan(&cluster.0, cluster.0.table(table).unwrap(), request)?), 0);
-    Ok(moves)
 }
 
-fn copies(moves: &[Move]) -> u64 {
+pub fn copies(moves: &[Move]) -> u64 {
     moves.iter().filter(|step| !matches!(step.item, Item::Slot(_))).map(|step| step.added().count() as u64).sum()
 }
 
@@ -100,11 +108,11 @@ fn optimum(cluster: &Cluster, before: &[Vec<NodeId>], after: &[Vec<NodeId>]) -> 
     best.into_values().min().unwrap()
 }
 
-fn strategies() -> [Value; 3] {
+fn strategies() -> [Value; 4] {
     let groups = |shape| json!({"instanceAssignmentConfigMap": {"OFFLINE": {"replicaGroupPartitionConfig": shape}}});
     let partitioned =
         json!({"replicaGroupBased": true, "partitionColumn": "k", "numPartitions": 4, "numInstancesPerPartition": 1});
-    [json!({}), groups(json!({"replicaGroupBased": true})), groups(partitioned)]
+    [json!({}), groups(json!({"replicaGroupBased": true})), groups(partitioned), crate::mirrored()]
 }
 
 proptest! {
@@ -113,7 +121,7 @@ proptest! {
     #[test]
     fn any_change_keeps_the_rules_and_balanced_tables_move_the_least(
         hardware in prop::collection::vec((0..4usize, 0..4, 1..3u32, 0..5), 2..9),
-        (old, replication, segments, strategy) in (1..8usize, 1..4usize, 1..9usize, 0..5usize),
+        (old, replication, segments, strategy) in (1..8usize, 1..4usize, 1..9usize, 0..6usize),
     ) {
         let specs: Vec<_> = hardware.iter().enumerate().map(|(id, (zone, host, weight, _))| {
             NodeSpec { host_id: format!("{zone}-{host}"), weight: weight * 100, ..server(id, *zone) }

@@ -138,3 +138,65 @@ fn segments_without_a_server_are_counted() {
         assert_eq!(plan_table(&cluster.0, cluster.0.table(table).unwrap(), None).unplaced, 3);
     }
 }
+
+fn named(strategy: &str) -> Value {
+    json!({"segmentAssignmentConfigMap": {"OFFLINE": {"segmentAssignmentStrategy": strategy}}})
+}
+
+#[test]
+fn dimension_tables_are_on_every_host_of_their_tenant() {
+    for config in [json!({"isDimTable": true}), named("allservers")] {
+        let mut cluster = Cluster::even(5, 3);
+        let table = cluster.placed(1, config, 2);
+        assert_eq!(cluster.loads(table).into_values().collect::<Vec<_>>(), [2; 5]);
+
+        // One joins while the only server of a zone leaves.
+        cluster.change(TopologyChange::RegisterNode(server(5, 0)));
+        cluster.change(TopologyChange::SetEnabled { node: NodeId(3), enabled: false });
+        cluster.settle(table, &[]);
+        assert_eq!(cluster.loads(table).len(), 6);
+        rebalance::rebalance(&mut cluster, table, &Default::default()).unwrap();
+        assert_eq!(cluster.loads(table).into_keys().collect::<Vec<_>>(), [1, 2, 4, 5, 6].map(NodeId));
+        let health = table_health(cluster.0.topology(), cluster.0.table(table).unwrap(), &|id, _, _, _| id.0 != 1);
+        assert_eq!((health.strategy, health.replication, health.missing_replicas), ("allServers", 5, 2));
+    }
+}
+
+#[test]
+fn round_robin_does_not_send_all_new_segments_to_new_servers() {
+    for (strategy, replication) in [("roundrobin", 1), ("roundrobin", 2), ("roundrobinreplicagroup", 2)] {
+        for batch in [1, 30] {
+            let mut cluster = Cluster::even(4, 2);
+            let table = cluster.placed(replication, named(strategy), 100);
+            cluster.change(TopologyChange::RegisterNode(server(4, 0)));
+            cluster.change(TopologyChange::RegisterNode(NodeSpec { weight: 300, ..server(5, 1) }));
+            let before = cluster.loads(table);
+            for _ in 0..30 / batch {
+                cluster.push(table, batch);
+                cluster.step(table, None);
+            }
+            let gains: Vec<_> = cluster.loads(table).iter().map(|(id, n)| n - before.get(id).unwrap_or(&0)).collect();
+            assert_eq!(gains, [5 * replication; 6], "{strategy}, replication {replication}, batches of {batch}");
+        }
+    }
+}
+
+#[test]
+fn settings_of_real_time_tables_follow_pinot() {
+    let policy = |instances: Value, more: Value| {
+        let mut config =
+            json!({"tableName": "t_REALTIME", "tableType": "REALTIME", "instanceAssignmentConfigMap": instances});
+        config.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        Policy::of(&serde_json::from_value(config).unwrap())
+    };
+    let implicit = |grouped: bool| {
+        json!({"CONSUMING": {"partitionSelector": "IMPLICIT_REALTIME_TABLE_PARTITION_SELECTOR",
+            "replicaGroupPartitionConfig": {"replicaGroupBased": grouped}}})
+    };
+    assert_eq!(policy(implicit(true), json!({})).problems, [""; 0]);
+    assert_eq!(policy(implicit(false), json!({})).problems.len(), 1);
+    let completed = json!({"COMPLETED": {"tagPoolConfig": {"tag": "DefaultTenant_REALTIME"}}});
+    assert_eq!(policy(completed.clone(), json!({})).tiers.len(), 1);
+    let upsert = policy(completed, json!({"upsertConfig": {"mode": "FULL"}}));
+    assert_eq!((upsert.tiers.len(), upsert.problems.len()), (0, 0));
+}

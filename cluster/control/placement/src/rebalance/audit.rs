@@ -1,0 +1,136 @@
+//! Counts the replicas that are not where a table's policy wants them. Uneven load does not count.
+
+use std::collections::BTreeSet;
+
+use cluster_catalog::topology::SlotId;
+use cluster_catalog::{State, Table};
+use cluster_types::{NodeId, NodeRole, SegmentOrdinal};
+use serde::Serialize;
+
+use super::layout::{Layout, Placed};
+use super::pool::Pool;
+use super::{Planner, Request};
+use crate::slots::partition_of;
+use crate::tenants::tagged;
+use crate::{Policy, Strategy, mirrors};
+
+/// A replica counts once, under the first reason that applies. A stream partition counts as a segment.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Misplaced {
+    /// On a server without the table's tag.
+    pub tenant: usize,
+    /// Not yet moved to its tier.
+    pub tier: usize,
+    /// Outside the servers, replica groups or mirror server sets that the strategy selects.
+    pub strategy: usize,
+    /// In a zone that has another replica, while a zone of the tenant has none.
+    pub zone: usize,
+}
+
+impl Misplaced {
+    pub fn by_reason(&self) -> [(&'static str, usize); 4] {
+        [("tenant", self.tenant), ("tier", self.tier), ("strategy", self.strategy), ("zone", self.zone)]
+    }
+
+    pub fn total(&self) -> usize {
+        self.by_reason().iter().map(|(_, count)| count).sum()
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Audit {
+    pub misplaced: Misplaced,
+    /// Replicas without a server, or whose server the request excludes.
+    pub unassigned: usize,
+}
+
+/// Judges what `request` may move: the stream partitions, and the segments up to `last`.
+pub fn audit(state: &State, table: &Table, request: &Request, last: Option<SegmentOrdinal>) -> Audit {
+    let policy = Policy::in_cluster(table, state.topology(), &request.excluded);
+    let planner = Planner { layout: Layout::new(state, table, &policy, request.now_ms), request, tenant: None };
+    let (layout, mut audit) = (&planner.layout, Audit::default());
+    let in_scope = |placed: &&Placed<'_>| last.is_none_or(|last| placed.segment.ordinal <= last);
+    let untiered: Vec<&Placed<'_>> = layout.segments.get(&None).into_iter().flatten().collect();
+    let rules = Rules::new(&planner, None, &planner.select_instances(&untiered));
+    let skips = |slot: Option<SlotId>| layout.is_stream && request.skip_partitions && slot.is_some();
+    for placed in untiered.into_iter().filter(in_scope).filter(|placed| !skips(placed.slot)) {
+        let fits = match &policy.strategy {
+            Strategy::ReplicaGroups(shape) if !layout.is_stream => {
+                let partition = partition_of(shape, placed.segment.ordinal, placed.segment.partition.as_ref());
+                placed.slot.is_some_and(|slot| slot.partition == partition)
+            }
+            _ => true,
+        };
+        rules.judge(placed.servers, fits && (placed.slot.is_none() || rules.has_set(placed.servers)), &mut audit);
+    }
+    for servers in layout.slots.values().filter(|_| layout.is_stream && !request.skip_partitions) {
+        rules.judge(servers, rules.has_set(servers), &mut audit);
+    }
+    for (tier, segments) in layout.segments.iter().filter(|(tier, _)| tier.is_some()) {
+        let rules = Rules::new(&planner, *tier, &planner.pool(*tier));
+        for placed in segments.iter().filter(in_scope) {
+            rules.judge(placed.servers, !(layout.is_stream && placed.slot.is_some()), &mut audit);
+        }
+    }
+    audit
+}
+
+/// What the table, or one of its tiers, allows.
+struct Rules<'a> {
+    planner: &'a Planner<'a>,
+    is_tier: bool,
+    tagged: BTreeSet<NodeId>,
+    /// Tagged and usable, but left out by `numInstances`.
+    unselected: BTreeSet<NodeId>,
+    zones: usize,
+    /// The mirror server sets that are left over beside the tenant's list.
+    surplus_sets: BTreeSet<&'a [NodeId]>,
+}
+
+impl<'a> Rules<'a> {
+    fn new(planner: &'a Planner<'a>, tier: Option<&str>, pool: &Pool<'_>) -> Rules<'a> {
+        let (layout, selected) = (&planner.layout, pool.ids());
+        let members = match tier {
+            Some(tag) => tagged(layout.topology, NodeRole::Server, tag),
+            None => layout.policy.members(layout.topology, NodeRole::Server),
+        };
+        let usable = members.iter().filter(|node| node.enabled && !planner.request.excluded.contains(&node.id));
+        let tagged: BTreeSet<NodeId> = members.iter().map(|node| node.id).collect();
+        let sets = mirrors::best_first(&layout.tenant_sets, layout.topology, &tagged);
+        Rules {
+            planner,
+            is_tier: tier.is_some(),
+            unselected: usable.map(|node| node.id).filter(|id| !selected.contains(id)).collect(),
+            zones: pool.nodes.iter().map(|node| &node.zone).collect::<BTreeSet<_>>().len(),
+            surplus_sets: sets.into_iter().skip((tagged.len() / pool.replication).max(1)).collect(),
+            tagged,
+        }
+    }
+
+    fn has_set(&self, servers: &[NodeId]) -> bool {
+        // These options choose the sets without regard to the tenant's other tables.
+        let Request { keep_instances, fresh_instances, .. } = *self.planner.request;
+        keep_instances || fresh_instances || !self.surplus_sets.contains(servers)
+    }
+
+    /// Unless the list `fits` the strategy or tier as a whole, all its replicas are misplaced.
+    fn judge(&self, servers: &[NodeId], fits: bool, audit: &mut Audit) {
+        let (topology, replication) = (self.planner.layout.topology, self.planner.layout.policy.replication);
+        let nodes = || servers.iter().filter_map(|id| topology.node(*id));
+        let usable = nodes().filter(|node| !self.planner.request.excluded.contains(&node.id)).count();
+        audit.unassigned += replication.saturating_sub(usable);
+        let (count, outside) = (nodes().count(), nodes().filter(|node| !self.tagged.contains(&node.id)).count());
+        let stray =
+            if fits { nodes().filter(|node| self.unselected.contains(&node.id)).count() } else { count - outside };
+        let misplaced = &mut audit.misplaced;
+        if self.is_tier {
+            misplaced.tier += outside + stray;
+        } else {
+            (misplaced.tenant, misplaced.strategy) = (misplaced.tenant + outside, misplaced.strategy + stray);
+        }
+        let zones = nodes().map(|node| &node.zone).collect::<BTreeSet<_>>().len();
+        misplaced.zone += self.zones.min(replication).min(count).saturating_sub(zones + outside + stray);
+    }
+}
