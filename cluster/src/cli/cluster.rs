@@ -138,6 +138,11 @@ fn print_status(status: &Value) -> Result<()> {
         Some(leader) => println!("leader   {leader}, term {}", status["term"]),
         None => println!("leader   none: changes are refused, and the node states below may be out of date"),
     }
+    let [missing, misplaced] = ["missingReplicas", "misplacedReplicas"].map(|key| status[key].as_u64().unwrap_or(0));
+    if missing + misplaced > 0 {
+        let remedy = if misplaced > 0 { "; `gamay rebalance` moves the misplaced ones" } else { "" };
+        println!("replicas {missing} missing, {misplaced} misplaced{remedy}");
+    }
     if let Some(error) = status["catalogError"].as_str() {
         println!("error    {error}");
     }
@@ -172,9 +177,15 @@ fn print_status(status: &Value) -> Result<()> {
             ("under-replicated", "/underReplicatedSegments"),
             ("unavailable", "/unavailableSegments"),
             ("in too few zones", "/poorlySpreadSegments"),
+            ("misplaced replicas", "/misplacedReplicas"),
         ],
     )?;
     for table in items(&status["tables"]) {
+        let reasons = table["misplacedBy"].as_object().into_iter().flatten().filter(|(_, count)| **count != 0);
+        let reasons: Vec<_> = reasons.map(|(reason, count)| format!("{count} by {reason}")).collect();
+        if !reasons.is_empty() {
+            println!("misplaced {}: {}", text(&table["table"]), reasons.join(", "));
+        }
         items(&table["warnings"]).for_each(|warning| println!("warning  {}: {}", text(&table["table"]), text(warning)));
     }
     Ok(())

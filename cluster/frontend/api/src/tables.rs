@@ -91,7 +91,12 @@ pub async fn update(
                 return Err(cluster_controller::Error::Invalid(message));
             }
             controller.update_table(&table)?;
-            let answer = json!({"unrecognizedProperties": unrecognized(&table), "status": format!("Table config updated for {name}")});
+            let mut answer = json!({"unrecognizedProperties": unrecognized(&table), "status": format!("Table config updated for {name}")});
+            let state = controller.state();
+            let stored = state.table_by_name(&table.name.to_string());
+            if let Some((job, warning)) = stored.and_then(|table| cluster_controller::rebalance::blocking_job(&state, table)) {
+                (answer["waitsForJob"], answer["warnings"]) = (json!(job.id), json!([warning]));
+            }
             Ok((answer, table.config))
         })
         .await?;

@@ -92,6 +92,8 @@ const GROUPS: &[Group] = &[
             (Gauge, "table_unavailable_segments", &["table"], "Segments without an online replica"),
             (Gauge, "table_under_replicated_segments", &["table"], "Segments that lack replicas"),
             (Gauge, "table_poorly_spread_segments", &["table"], "Segments in too few zones"),
+            (Gauge, "table_missing_replicas", &["table"], "Replicas that are not online"),
+            (Gauge, "table_misplaced_replicas", &["table", "reason"], "Replicas that a rebalance would move"),
             (
                 Gauge,
                 "table_retention_waiting_segments",

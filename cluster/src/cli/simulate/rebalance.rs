@@ -44,9 +44,10 @@ pub(super) fn run(args: &Args) -> Result<Value> {
     change_servers(&mut fleet, args)?;
     fleet.start_servers();
     let (options, started) = (Options::default(), Instant::now());
-    let mut previewer = Previewer::new(fleet.context(), Goal::Balance, &options);
+    let tables: Vec<_> = fleet.state.tables().map(|table| &**table).collect();
+    let mut previewer = Previewer::new(fleet.context(), Goal::Balance, &options).across(&tables, None);
     let (mut copies, mut bytes, mut lower_bound) = (0, 0, 0);
-    for table in fleet.state.tables() {
+    for table in tables {
         let preview = previewer.preview(table).map_err(Error::msg)?;
         preview.check().map_err(Error::msg)?;
         copies += preview.counts().additions;

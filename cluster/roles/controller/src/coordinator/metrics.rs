@@ -60,9 +60,14 @@ impl Coordinator {
                 ("table_unavailable_segments", "Segments without an online replica", health.unavailable_segments),
                 ("table_under_replicated_segments", "Segments that lack replicas", health.under_replicated_segments),
                 ("table_poorly_spread_segments", "Segments in too few zones", health.poorly_spread_segments),
+                ("table_missing_replicas", "Replicas that are not online", health.missing_replicas),
                 ("table_retention_waiting_segments", "Expired segments that are not copied to offline yet", waiting),
             ] {
                 out.set(name, help, &[("table", &table.name)], value as f64);
+            }
+            for (reason, count) in health.misplaced_by.by_reason() {
+                let labels = [("table", table.name.as_str()), ("reason", reason)];
+                out.set("table_misplaced_replicas", "Replicas that a rebalance would move", &labels, count as f64);
             }
         }
         out

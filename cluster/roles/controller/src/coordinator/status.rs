@@ -7,11 +7,15 @@ use cluster_catalog::topology::{ControllerMode, LEAD_PARTITIONS, Node};
 use cluster_catalog::{State, Table};
 use cluster_health::Problem;
 use cluster_placement::health::{self, Loss, TableHealth};
+use cluster_placement::rebalance::{Request, audit};
+use cluster_types::clock::now_ms;
 use cluster_types::{ClusterId, NodeId, NodeRole, Roles};
 use serde::Serialize;
 
 use super::Coordinator;
 use super::health::is_sick;
+use crate::jobs::Context;
+use crate::rebalance::{blocking_job, lost_servers};
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -32,6 +36,9 @@ pub struct ClusterStatus {
     zones: BTreeMap<String, ZoneLoss>,
     tables: Vec<TableHealth>,
     under_replicated_tables: Vec<String>,
+    missing_replicas: usize,
+    /// They serve, so they do not count against `healthy`.
+    misplaced_replicas: usize,
 }
 
 #[derive(Debug, Serialize)]
@@ -108,6 +115,8 @@ impl Coordinator {
                 .collect(),
             nodes,
             zones: self.zone_loss(&state),
+            missing_replicas: tables.iter().map(|table| table.missing_replicas).sum(),
+            misplaced_replicas: tables.iter().map(|table| table.misplaced_replicas).sum(),
             tables,
             under_replicated_tables,
         }
@@ -139,6 +148,14 @@ impl Coordinator {
         let observed = self.observed();
         let mut health = health::table_health(state.topology(), table, &|n, t, o, g| observed.has(n, t, o, g));
         health.warnings.extend(table.config().ok().and_then(|config| crate::quota::storage_bytes(config).err()));
+        let context = Context::new(state, &observed, now_ms());
+        let request = Request { excluded: lost_servers(context), now_ms: context.now_ms, ..Request::default() };
+        let found = audit(state, table, &request, None);
+        (health.misplaced_replicas, health.misplaced_by) = (found.misplaced.total(), found.misplaced);
+        if let Some((job, warning)) = blocking_job(state, table).filter(|_| found.unassigned > 0) {
+            health.waits_for_job = Some(job.id.clone());
+            health.warnings.push(warning);
+        }
         health
     }
 

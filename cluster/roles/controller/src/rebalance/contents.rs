@@ -83,7 +83,7 @@ pub(super) fn server_name(context: Context<'_>, id: NodeId) -> String {
 }
 
 /// Servers that were removed, or have been down for longer than the repair delay without a maintenance claim.
-pub(super) fn lost_servers(context: Context<'_>) -> BTreeSet<NodeId> {
+pub(crate) fn lost_servers(context: Context<'_>) -> BTreeSet<NodeId> {
     let (topology, delay_ms) = (context.state.topology(), Settings::of(context.state.configs()).repair_delay_ms);
     let down = topology.nodes().filter(|node| !node.up && !topology.is_claimed(node.id));
     let lost = down.filter(|node| node.since_ms.saturating_add_unsigned(delay_ms) <= context.now_ms);

@@ -19,7 +19,9 @@ pub use group::{GROUP_KIND, GroupParams, Totals, evacuate, preview_evacuation, t
 pub use options::Options;
 pub use preview::{Preview, Previewer};
 pub use progress::Progress;
-pub use table::{RELOCATION_KIND, TABLE_KIND, TableParams, moving_job};
+pub use table::{RELOCATION_KIND, TABLE_KIND, TableParams, blocking_job, moving_job};
+
+pub(crate) use contents::lost_servers;
 
 use crate::jobs::Runner;
 

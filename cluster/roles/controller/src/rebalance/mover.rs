@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_catalog::command::ROWS_MAX;
 use cluster_catalog::jobs::Transaction;
-use cluster_catalog::realtime::RealtimeChange;
+use cluster_catalog::realtime::{RealtimeChange, ordinal_partition};
 use cluster_catalog::topology::{Assign, Node, SlotId, TableAssignment, Target, Topology, TopologyChange};
 use cluster_catalog::{Body, Table};
 use cluster_deepstore::shared_store_url;
@@ -15,7 +15,7 @@ use cluster_placement::rebalance::{Item, Move};
 use cluster_types::{Generation, NodeId, NodeRole, SegmentOrdinal};
 
 use super::Options;
-use super::contents::{Contents, Part, disk_share, server_name, stored_pushes};
+use super::contents::{Contents, Part, all_parts, disk_share, server_name, stored_pushes};
 use super::progress::{Cause, Counts, Wait};
 use crate::jobs::Context;
 use crate::settings::Settings;
@@ -30,6 +30,8 @@ const ROW_OVERHEAD: usize = 3;
 pub(super) struct Survey {
     pub remaining: Counts,
     pub converging: u64,
+    /// Replicas that do not move and do not serve.
+    pub missing: u64,
     /// Bytes that each server has yet to load.
     pub backlog: BTreeMap<NodeId, u64>,
     /// The most serious reason why a move waits.
@@ -111,6 +113,24 @@ impl<'a> Mover<'a> {
             moves => self.advance(moves, &contents),
         }
         self.commit(changes)
+    }
+
+    /// Counts the replicas of partitions, and of segments up to `last`, that do not serve. Maintenance excuses a server.
+    pub fn find_missing(mut self, last: Option<SegmentOrdinal>) -> Survey {
+        let assignment = self.assignment;
+        let in_scope = |part: &Part<'_>| match ordinal_partition(part.ordinal) {
+            Some(_) => self.options.include_consuming,
+            None => last.is_none_or(|last| part.ordinal <= last),
+        };
+        for part in all_parts(self.table).filter(in_scope).collect::<Vec<_>>() {
+            for &id in assignment.replicas(part.ordinal) {
+                if !self.has(id, &part) && !self.lost.contains(&id) && !self.topology.is_claimed(id) {
+                    self.survey.missing += 1;
+                    self.explain(id, &part);
+                }
+            }
+        }
+        self.survey
     }
 
     fn moving<'m>(&self, plan: &'m Move, contents: &Contents<'a>) -> Moving<'a, 'm> {

@@ -4,25 +4,27 @@ use std::collections::BTreeMap;
 
 use cluster_catalog::Table;
 use cluster_placement::Policy;
-use cluster_placement::rebalance::{Goal, Move, Request, plan};
+use cluster_placement::rebalance::{Goal, Move, Request, TenantLoad, plan, plan_in_tenant};
 use cluster_routing::partitions::PartitionStatus;
 use cluster_types::NodeId;
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::Options;
 use super::checks::{Check, Checker, Status};
 use super::contents::lost_servers;
 use super::options::Minimize;
 use super::progress::Counts;
 use super::summary::Summary;
+use super::{Options, tenant_tables};
 use crate::jobs::Context;
 
 /// Previews the tables of one request in turn, and adds up their use of the disks.
 pub struct Previewer<'a> {
     context: Context<'a>,
     options: &'a Options,
-    request: Request,
+    pub(super) request: Request,
+    /// With it, plans also level the load across tables.
+    pub(super) tenant: Option<TenantLoad>,
     growth: BTreeMap<NodeId, i64>,
 }
 
@@ -44,14 +46,30 @@ impl<'a> Previewer<'a> {
             fresh_instances: options.minimize_data_movement == Minimize::Disable,
             bootstrap: options.bootstrap,
         };
-        Previewer { context, options, request, growth: BTreeMap::new() }
+        Previewer { context, options, request, tenant: None, growth: BTreeMap::new() }
+    }
+
+    /// Levels the servers across `tables`, which must all be previewed, and the other tables of the `tenant`.
+    pub fn across(mut self, tables: &[&Table], tenant: Option<&str>) -> Previewer<'a> {
+        let (state, mut load) = (self.context.state, TenantLoad::default());
+        tenant.into_iter().flat_map(|name| tenant_tables(state, name)).for_each(|table| load.record(state, table, &[]));
+        for table in tables {
+            // Otherwise the first tables would fill the new servers that the later ones must use too. A table without
+            // a plan fails in its turn.
+            load.record(state, table, &plan(state, table, &self.request).unwrap_or_default());
+        }
+        self.tenant = Some(load);
+        self
     }
 
     /// Fails with the cause and the remedy if there is no plan.
     pub fn preview(&mut self, table: &'a Table) -> Result<Preview<'a>, String> {
         let (context, options) = (self.context, self.options);
-        let moves =
-            plan(context.state, table, &self.request).map_err(|cause| format!("table `{}`: {cause}", table.name))?;
+        let moves = plan_in_tenant(context.state, table, &self.request, self.tenant.as_ref())
+            .map_err(|cause| format!("table `{}`: {cause}", table.name))?;
+        if let Some(tenant) = &mut self.tenant {
+            tenant.record(context.state, table, &moves);
+        }
         let summary = Summary::new(context, table, moves);
         let (policy, moves, traffic) = (Policy::of_table(table), &summary.moves, &summary.traffic);
         let checks = Checker { context, table, policy, options, moves, traffic, growth: &self.growth }.run();

@@ -1,19 +1,21 @@
 //! The job that rebalances one table. It stores its plan before anything moves, and plans again only if the plan can
-//! no longer be reached.
+//! no longer be reached, or if replicas are still misplaced at its end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_catalog::jobs::{Job, JobSpec, JobStatus, Transaction};
 use cluster_catalog::{State, Table};
-use cluster_placement::rebalance::{Goal, Move};
+use cluster_placement::Policy;
+use cluster_placement::rebalance::{Goal, Move, Request, TenantLoad, audit, plan};
 use cluster_types::retry::RetryPolicy;
-use cluster_types::{NodeId, TableIncarnation};
+use cluster_types::{NodeId, NodeRole, SegmentOrdinal, TableIncarnation};
 use serde::{Deserialize, Serialize};
 
 use super::contents::{lost_servers, server_name};
+use super::group::members;
 use super::mover::{Mover, Survey};
 use super::progress::{Cause, Estimator, PROGRESS_KEY, Progress};
-use super::{Options, Previewer};
+use super::{GROUP_KIND, GroupParams, Options, Previewer};
 use crate::jobs::{Context, Runner, StepResult};
 
 pub const TABLE_KIND: &str = "rebalance";
@@ -69,6 +71,23 @@ pub fn moving_job<'a>(state: &'a State, table: &Table) -> Option<&'a Job> {
     state.jobs().lock_holder(&lock(table))
 }
 
+/// The job that keeps a change of the table's replication or placement from taking effect, and what to do about it.
+pub fn blocking_job<'a>(state: &'a State, table: &Table) -> Option<(&'a Job, String)> {
+    let job = moving_job(state, table)?;
+    let id = job.parent.as_ref().unwrap_or(&job.id);
+    let remedy = match job.status {
+        // It plans again at once.
+        JobStatus::Running if TableParams::of(job).is_some_and(|params| params.goal == Goal::Balance) => return None,
+        JobStatus::Paused | JobStatus::Halted => format!("run `gamay jobs resume {id}` or `gamay jobs cancel {id}`"),
+        _ => format!("wait for it, or run `gamay jobs cancel {id}`"),
+    };
+    let status = job.status.to_string().to_lowercase();
+    Some((
+        job,
+        format!("changes to the replicas of `{}` wait for job {}, which is {status}; {remedy}", table.name, job.id),
+    ))
+}
+
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct PlanHead {
@@ -77,6 +96,11 @@ struct PlanHead {
     config_version: u64,
     moves: usize,
     stored: usize,
+    /// With `last_segment`, the job's scope: later segments and later ageing are not its concern.
+    #[serde(default)]
+    planned_ms: Option<i64>,
+    #[serde(default)]
+    last_segment: Option<SegmentOrdinal>,
 }
 
 /// The leader's memory of one plan.
@@ -97,6 +121,8 @@ struct Run {
 #[derive(Default)]
 pub(super) struct TableRunner {
     runs: BTreeMap<String, Run>,
+    /// By parent job. Its children plan one after the other, so each sees what the others will move.
+    tenants: BTreeMap<String, TenantLoad>,
 }
 
 impl Runner for TableRunner {
@@ -106,14 +132,17 @@ impl Runner for TableRunner {
 
     fn step(&mut self, context: Context<'_>, job: &Job, changes: &mut Transaction) -> StepResult {
         let (run, stored) = (self.runs.entry(job.id.clone()).or_default(), Progress::of(job)?);
-        let mut step = Step { context, job, params: job.params()?, progress: stored.clone(), run, changes, end: None };
+        let (params, progress, tenants) = (job.params()?, stored.clone(), &mut self.tenants);
+        let mut step = Step { context, job, params, progress, run, tenants, changes, end: None };
         step.run()?;
         step.record(&stored);
         Ok(())
     }
 
     fn background(&mut self, context: Context<'_>) -> Vec<Transaction> {
-        self.runs.retain(|id, _| context.state.jobs().get(id).is_some_and(|job| !job.status.is_finished()));
+        let is_unfinished = |id: &String| context.state.jobs().get(id).is_some_and(|job| !job.status.is_finished());
+        self.runs.retain(|id, _| is_unfinished(id));
+        self.tenants.retain(|id, _| is_unfinished(id));
         Vec::new()
     }
 }
@@ -124,6 +153,7 @@ struct Step<'a> {
     params: TableParams,
     progress: Progress,
     run: &'a mut Run,
+    tenants: &'a mut BTreeMap<String, TenantLoad>,
     changes: &'a mut Transaction,
     end: Option<(JobStatus, String)>,
 }
@@ -160,7 +190,19 @@ impl Step<'_> {
             (options.plan_id, options.bootstrap) =
                 (String::new(), options.bootstrap && self.progress.plan_id.is_empty());
         }
-        let mut preview = Previewer::new(self.context, self.params.goal.clone(), &options).preview(table)?;
+        let (state, mut previewer) =
+            (self.context.state, Previewer::new(self.context, self.params.goal.clone(), &options));
+        let parent = self.job.parent.as_ref().and_then(|id| state.jobs().get(id));
+        let parent = parent.filter(|job| job.kind == GROUP_KIND && self.params.goal == Goal::Balance);
+        if let Some(parent) = parent {
+            previewer.tenant = self.tenants.remove(&parent.id);
+            if previewer.tenant.is_none() {
+                previewer = across_group(previewer, state, parent).map_err(|error| error.to_string())?;
+            }
+        }
+        let preview = previewer.preview(table);
+        self.tenants.extend(parent.map(|job| job.id.clone()).zip(previewer.tenant));
+        let mut preview = preview?;
         // A job that has been accepted waits for servers and disks instead of failing.
         preview.checks.retain(|name, _| *name == "zoneSpread");
         preview.check()?;
@@ -176,7 +218,15 @@ impl Step<'_> {
         let version = self.job.version;
         *self.run = Run { version, plan_id: preview.plan_id, pending: preview.summary.moves, ..Run::default() };
         self.discard_plan();
-        self.store(PlanHead { version, config_version: table.config_version, moves, stored: 0 });
+        let (planned_ms, last_segment) = (Some(self.context.now_ms), table.segments().map(|of| of.ordinal).max());
+        self.store(PlanHead {
+            version,
+            config_version: table.config_version,
+            moves,
+            stored: 0,
+            planned_ms,
+            last_segment,
+        });
         Ok(())
     }
 
@@ -210,17 +260,29 @@ impl Step<'_> {
     fn advance(&mut self, table: &Table, head: &PlanHead) {
         let lost = lost_servers(self.context);
         if let Some(reason) = self.why_outdated(table, head, &lost) {
-            self.changes.event(&self.job.id, format!("planning again: {reason}"));
-            return self.discard_plan();
+            return self.plan_again(&reason);
         }
-        if let Some(mover) = Mover::new(self.context, table, &self.params.options, &lost) {
-            let survey = mover.step(&mut self.run.pending, self.changes);
-            if let Some(violation) = &survey.violation {
-                return self.finish(JobStatus::Failed, violation.to_string());
-            }
-            self.measure(survey);
+        let options = self.params.options.clone();
+        let (context, mut survey) = (self.context, Survey::default());
+        let mover = || Mover::new(context, table, &options, &lost);
+        if let Some(mover) = mover() {
+            survey = mover.step(&mut self.run.pending, self.changes);
+        }
+        if let Some(violation) = &survey.violation {
+            return self.finish(JobStatus::Failed, violation.to_string());
         }
         if self.run.pending.is_empty() {
+            if !self.is_placed(table, head) {
+                (self.progress.remaining, self.progress.remaining_moves) = (survey.remaining, 0);
+                return;
+            }
+            if let Some(mover) = mover().filter(|_| self.params.goal == Goal::Balance) {
+                survey = mover.find_missing(head.last_segment);
+            }
+        }
+        let is_done = self.run.pending.is_empty() && survey.missing == 0;
+        self.measure(survey);
+        if is_done {
             self.finish(
                 JobStatus::Done,
                 format!(
@@ -233,14 +295,53 @@ impl Step<'_> {
         }
     }
 
+    fn plan_again(&mut self, reason: &str) {
+        self.changes.event(&self.job.id, format!("planning again: {reason}"));
+        self.discard_plan();
+    }
+
+    /// Whether no replica in the job's scope is misplaced or unassigned. Otherwise the job plans again or fails.
+    fn is_placed(&mut self, table: &Table, head: &PlanHead) -> bool {
+        let (state, goal) = (self.context.state, self.params.goal.clone());
+        let request = Previewer::new(self.context, goal, &self.params.options).request;
+        let request = Request { now_ms: head.planned_ms.unwrap_or(request.now_ms), bootstrap: false, ..request };
+        let found = || audit(state, table, &request, head.last_segment);
+        let left = match request.goal {
+            Goal::Balance => {
+                let found = found();
+                found.misplaced.total() + found.unassigned
+            }
+            Goal::Relocate => found().misplaced.tier,
+            // An evacuation's parent job looks for what is left, and a manual plan is its own goal.
+            Goal::Evacuate(_) | Goal::Manual(_) => 0,
+        };
+        if left > 0 {
+            let reason = format!("{left} replicas are misplaced or unassigned");
+            match plan(state, table, &request) {
+                Ok(moves) if moves.is_empty() => self.finish(JobStatus::Failed, format!("{reason}, and no move helps")),
+                _ => self.plan_again(&reason),
+            }
+        }
+        left == 0
+    }
+
     fn why_outdated(&self, table: &Table, head: &PlanHead, lost: &BTreeSet<NodeId>) -> Option<String> {
         if table.config_version != head.config_version {
             return Some("the table config has changed".to_owned());
         }
-        let disabled = self.context.state.topology().nodes().filter(|node| !node.enabled).map(|node| node.id);
-        let unusable: BTreeSet<NodeId> = disabled.chain(lost.iter().copied()).collect();
-        let id = self.run.pending.iter().flat_map(Move::added).find(|id| unusable.contains(id))?;
-        Some(format!("{} is disabled or lost", server_name(self.context, id)))
+        let (topology, policy) = (self.context.state.topology(), Policy::of_table(table));
+        let members: BTreeSet<NodeId> = policy.members(topology, NodeRole::Server).iter().map(|node| node.id).collect();
+        let receivers: BTreeSet<NodeId> = self.run.pending.iter().flat_map(Move::added).collect();
+        receivers.into_iter().find_map(|id| {
+            let problem = match topology.node(id).filter(|node| node.enabled && !lost.contains(&id)) {
+                None => "is disabled or lost",
+                Some(node) if members.contains(&id) || policy.server_tags().any(|tag| node.tags.contains(tag)) => {
+                    return None;
+                }
+                Some(_) => "no longer has the table's tag",
+            };
+            Some(format!("{} {problem}", server_name(self.context, id)))
+        })
     }
 
     fn measure(&mut self, survey: Survey) {
@@ -248,7 +349,7 @@ impl Step<'_> {
         let elapsed_ms = run.stepped_at_ms.replace(now_ms).map_or(0, |then| (now_ms - then).clamp(0, STEP_GAP_MS_MAX));
         run.running_ms += elapsed_ms as u64;
         run.stalled_ms += elapsed_ms as u64;
-        let left = survey.remaining.replicas() + run.pending.len() as u64;
+        let left = survey.remaining.replicas() + survey.missing + run.pending.len() as u64;
         if left < std::mem::replace(&mut run.left, left) {
             run.longest_gap_ms = run.longest_gap_ms.max(std::mem::take(&mut run.stalled_ms));
         }
@@ -307,6 +408,22 @@ impl Step<'_> {
             changes.set_status(&job.id, status, message);
         }
     }
+}
+
+/// The tables of a finished child are counted as they are.
+fn across_group<'a>(previewer: Previewer<'a>, state: &State, parent: &Job) -> serde_json::Result<Previewer<'a>> {
+    let members = members(state, parent)?;
+    let tables = |finished: bool| {
+        let selected =
+            members.iter().filter(move |(_, child)| child.is_some_and(|job| job.status.is_finished()) == finished);
+        selected.filter_map(|(table, _)| state.table(*table)).map(|table| &**table)
+    };
+    let mut previewer =
+        previewer.across(&tables(false).collect::<Vec<_>>(), parent.params::<GroupParams>()?.tenant.as_deref());
+    if let Some(load) = &mut previewer.tenant {
+        tables(true).for_each(|table| load.record(state, table, &[]));
+    }
+    Ok(previewer)
 }
 
 fn describe(progress: &Progress) -> String {

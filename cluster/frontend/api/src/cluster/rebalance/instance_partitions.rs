@@ -104,7 +104,9 @@ async fn pursue(cluster: &Cluster, halves: Vec<Arc<Table>>, goal: Goal, dry_run:
         let (options, mut answer) = (Options::default(), json!({}));
         let mut previewer = Previewer::new(context, goal.clone(), &options);
         for table in halves.iter().filter_map(|half| context.state.table(half.incarnation)) {
-            refuse_conflict(context.state, table)?;
+            if !dry_run {
+                refuse_conflict(context.state, table)?;
+            }
             let preview = previewer.preview(table).map_err(Error::Refused)?;
             answer[kind(table)] = describe(context.state, table, preview.moves());
             if preview.moves().is_empty() {

@@ -68,10 +68,12 @@ pub(super) async fn start(
     transact(&cluster, move |context, changes| {
         let table =
             context.state.table(table.incarnation).ok_or_else(|| Error::not_found("table", &table.name, None))?;
-        refuse_conflict(context.state, table)?;
+        if !options.dry_run {
+            refuse_conflict(context.state, table)?;
+        }
         let preview = Previewer::new(context, Goal::Balance, &options).preview(table).map_err(Error::Refused)?;
         if options.dry_run || preview.moves().is_empty() {
-            return Ok(preview.result(None, &offsets));
+            return Ok(with_conflict(preview.result(None, &offsets), context.state, table));
         }
         preview.check().map_err(Error::Refused)?;
         let id = context.state.new_id(TABLE_KIND);
@@ -80,6 +82,21 @@ pub(super) async fn start(
         Ok(preview.result(Some(&id), &offsets))
     })
     .await
+}
+
+/// Tells in the result of a dry run that the real one would be refused.
+pub(super) fn with_conflict(
+    mut result: Value,
+    state: &cluster_catalog::State,
+    table: &cluster_catalog::Table,
+) -> Value {
+    if let Some(job) = moving_job(state, table) {
+        let description = result["description"].as_str().unwrap_or_default();
+        result["description"] =
+            format!("{description}. Job {} is moving the table, and has to end first", job.id).into();
+        result["waitsForJob"] = job.id.clone().into();
+    }
+    result
 }
 
 pub(super) fn refuse_conflict(state: &cluster_catalog::State, table: &cluster_catalog::Table) -> Result<(), Error> {

@@ -1,6 +1,6 @@
 //! Rebalancing the tables of a tenant.
 
-use super::table::refuse_conflict;
+use super::table::{refuse_conflict, with_conflict};
 use super::{Cluster, find, metadata, transact, unreadable};
 use crate::extract::{Parameters, Path};
 use crate::parameters::{database, in_database};
@@ -95,11 +95,13 @@ impl TenantRequest {
         offsets: &[(NodeId, PartitionStatus)],
         changes: &mut Transaction,
     ) -> Result<Value> {
-        let (id, mut previewer) =
-            (context.state.new_id(TABLE_KIND), Previewer::new(context, Goal::Balance, &self.options));
+        let (id, tables) = (context.state.new_id(TABLE_KIND), self.tables(context)?);
+        let mut previewer = Previewer::new(context, Goal::Balance, &self.options).across(&tables, Some(&self.tenant));
         let (mut results, mut moving) = (Map::new(), Vec::new());
-        for table in self.tables(context)? {
-            refuse_conflict(context.state, table)?;
+        for table in tables {
+            if !self.options.dry_run {
+                refuse_conflict(context.state, table)?;
+            }
             let preview = previewer.preview(table).map_err(Error::Refused)?;
             let starts = !self.options.dry_run && !preview.moves().is_empty();
             let child = starts.then(|| GroupParams::child_id(&id, moving.len()));
@@ -107,7 +109,10 @@ impl TenantRequest {
                 preview.check().map_err(Error::Refused)?;
                 moving.push(table);
             }
-            results.insert(table.name.clone(), preview.result(child.as_deref(), offsets));
+            results.insert(
+                table.name.clone(),
+                with_conflict(preview.result(child.as_deref(), offsets), context.state, table),
+            );
         }
         if !moving.is_empty() {
             *changes = self.job(&id, &moving);
