@@ -45,6 +45,8 @@ LONGEST = [
     "packages",
     "reloads",
     "maintenance",
+    "host_steps",
+    "placement_outcomes",
     "random_sql",
     "random_subqueries",
     "random_postgres",

@@ -1,16 +1,20 @@
 //! The executor behind `--exec`: takes host steps and runs a command for each.
 
 use super::follow::{Bar, Controllers, POLL, has_stopped};
+use super::process_group::ProcessGroup;
 use crate::cli::cluster::{items, text};
 use anyhow::Result;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::str::FromStr;
 use std::time::{Duration, Instant};
 
+/// `JOB/TOKEN`, for `gamay migrate may-stop`.
+pub(super) const TASK_VARIABLE: &str = "GAMAY_TASK";
+pub(super) const CONTROLLERS_VARIABLE: &str = "GAMAY_TASK_CONTROLLERS";
 const HEARTBEAT: Duration = Duration::from_secs(10);
 const PLACEHOLDERS: [&str; 8] = ["instance", "host", "hostId", "nodeId", "zone", "role", "tenant", "action"];
 
@@ -53,6 +57,20 @@ impl Template {
         self.0.iter().map(|word| placeholder(word).map_or_else(|| word.clone(), |name| text(&task[name]))).collect()
     }
 
+    /// One for each selected node of the host, without repeats: a command that names only the host runs once.
+    fn commands(&self, task: &Value) -> VecDeque<Vec<String>> {
+        let mut commands = VecDeque::from([self.fill(task)]);
+        for node in items(&task["instances"]).filter(|node| node["selected"] == true) {
+            let mut task = task.clone();
+            node.as_object().into_iter().flatten().for_each(|(key, value)| task[key] = value.clone());
+            let words = self.fill(&task);
+            if !commands.contains(&words) {
+                commands.push_back(words);
+            }
+        }
+        commands
+    }
+
     /// A command that cannot tell the direction must not run for a rollback that someone starts later.
     fn actions(&self, rollback: bool) -> Value {
         match rollback {
@@ -63,74 +81,126 @@ impl Template {
     }
 }
 
+/// The commands of one task, which run one after the other.
 struct Step {
-    command: String,
-    child: io::Result<Child>,
+    commands: VecDeque<Vec<String>>,
+    environment: [(&'static str, String); 2],
+    running: Option<(String, ProcessGroup)>,
+    /// Kept until a controller has it.
+    result: Option<Value>,
     renewed: Instant,
+    may_stop: bool,
+    is_withdrawn: bool,
 }
 
 impl Step {
-    fn start(words: &[String]) -> Step {
-        // Standard output is for this program's own result.
-        let child = Command::new(&words[0]).args(&words[1..]).stdin(Stdio::null()).stdout(io::stderr()).spawn();
-        Step { command: words[0].clone(), child, renewed: Instant::now() }
+    fn new(commands: VecDeque<Vec<String>>, task: String, controllers: String) -> Step {
+        let environment = [(TASK_VARIABLE, task), (CONTROLLERS_VARIABLE, controllers)];
+        Step {
+            commands,
+            environment,
+            running: None,
+            result: None,
+            renewed: Instant::now(),
+            may_stop: true,
+            is_withdrawn: false,
+        }
     }
 
     /// Names only the program, because the arguments may hold secrets and the history is kept.
-    fn result(&mut self) -> Result<Option<Value>> {
-        let failure = match &mut self.child {
-            Err(error) => Some(format!("cannot run `{}`: {error}", self.command)),
-            Ok(child) => {
-                let Some(status) = child.try_wait()? else { return Ok(None) };
-                (!status.success()).then(|| format!("`{}` ended with {status}", self.command))
+    fn advance(&mut self, bar: &Bar) -> Result<()> {
+        while self.result.is_none() {
+            let failure = if let Some((program, group)) = &mut self.running {
+                let Some(status) = group.try_wait()? else { break };
+                let failure = (!status.success()).then(|| format!("`{program}` ended with {status}"));
+                self.running = None;
+                failure
+            } else if self.is_withdrawn {
+                Some("its command was stopped".to_owned())
+            } else if let Some(words) = self.commands.pop_front() {
+                bar.print(&format!("$ {}", shell_words::join(&words)));
+                let mut command = Command::new(&words[0]);
+                // Standard output is for this program's own result.
+                command.args(&words[1..]).envs(self.environment.clone()).stdin(Stdio::null()).stdout(io::stderr());
+                let started =
+                    ProcessGroup::spawn(&mut command).map(|group| self.running = Some((words[0].clone(), group)));
+                started.err().map(|error| format!("cannot run `{}`: {error}", words[0]))
+            } else {
+                self.result = Some(json!({"success": true}));
+                None
+            };
+            self.result = self.result.take().or(failure.map(|message| json!({"success": false, "message": message})));
+        }
+        Ok(())
+    }
+
+    /// Follows what the controller says of the task, which is `None` if it no longer belongs to this executor.
+    fn update(&mut self, token: &str, task: Option<&Value>, bar: &Bar) {
+        let Some(task) = task else {
+            if let (false, Some((_, group))) = (std::mem::replace(&mut self.is_withdrawn, true), &mut self.running) {
+                bar.print(&format!(
+                    "warning: task {token} has timed out, expired or been cancelled, so its command is stopped"
+                ));
+                group.stop();
             }
+            return;
         };
-        Ok(Some(json!({"success": failure.is_none(), "message": failure})))
+        let may_stop = task["mayStop"] != false || task["action"] == "provision";
+        match (std::mem::replace(&mut self.may_stop, may_stop), may_stop, text(&task["instance"])) {
+            (true, false, instance) => {
+                bar.print(&format!("warning: {instance} must not stop now, because another host has failed"))
+            }
+            (false, true, instance) => bar.print(&format!("{instance} may stop again")),
+            _ => {}
+        }
     }
 }
 
-/// Returns once the migration at `path` has ended or halted, and no command runs.
+/// Returns once the migration `id` has ended or halted, and no command runs.
 pub(super) fn run(
     controllers: &mut Controllers,
-    path: &str,
+    id: &str,
     template: &Template,
     parallel: u16,
     rollback: bool,
 ) -> Result<()> {
     let name = format!("cli-{}-{:08x}", std::process::id(), RandomState::new().hash_one(()) as u32);
     let request = json!({"executor": name, "maxTasks": parallel, "actions": template.actions(rollback)});
-    let (mut steps, mut bar) = (BTreeMap::<String, Step>::new(), Bar::new());
+    let (path, mut steps, mut bar) = (super::migrate::path(id), BTreeMap::<String, Step>::new(), Bar::new());
     loop {
         let job = controllers.call(&format!("{path}/tasks"), Some(&request))?.success()?;
         let held: BTreeMap<String, &Value> = items(&job["tasks"]).map(|task| (text(&task["token"]), task)).collect();
-        for (token, step) in steps.extract_if(.., |token, _| !held.contains_key(token)) {
-            bar.print(&format!("warning: the lease of task {token} has expired, so its command is stopped"));
-            if let Ok(mut child) = step.child {
-                child.kill().and_then(|()| child.wait())?;
-            }
+        for (token, task) in &held {
+            let new = || Step::new(template.commands(task), format!("{id}/{token}"), controllers.urls());
+            steps.entry(token.clone()).or_insert_with(new);
         }
-        if held.is_empty() && has_stopped(&job) {
+        if steps.is_empty() && has_stopped(&job) {
             return Ok(());
         }
         bar.show(&job);
-        for (token, task) in held {
-            let step = steps.entry(token.clone()).or_insert_with(|| {
-                bar.print(&format!("$ {}", shell_words::join(template.fill(task))));
-                Step::start(&template.fill(task))
-            });
-            let (endpoint, body) = match step.result()? {
+        // A host's next command must not run beside one that is still being stopped.
+        let is_stopping = steps.iter().any(|(token, step)| step.running.is_some() && !held.contains_key(token));
+        let mut ended = Vec::new();
+        for (token, step) in &mut steps {
+            step.update(token, held.get(token).copied(), &bar);
+            if step.running.is_some() || step.is_withdrawn || !is_stopping {
+                step.advance(&bar)?;
+            }
+            let (endpoint, body) = match &step.result {
                 Some(result) => ("result", result),
-                None if step.renewed.elapsed() >= HEARTBEAT => ("heartbeat", json!({})),
+                None if step.renewed.elapsed() >= HEARTBEAT => ("heartbeat", &json!({})),
                 None => continue,
             };
+            let answer = controllers.call(&format!("{path}/tasks/{token}/{endpoint}"), Some(body))?;
             step.renewed = Instant::now();
-            let answer = controllers.call(&format!("{path}/tasks/{token}/{endpoint}"), Some(&body))?;
             // After a conflict, the next round finds the task gone.
-            if answer.status != 409 {
+            let is_conflict = answer.status == 409;
+            if !is_conflict {
                 answer.success()?;
-                steps.retain(|other, _| endpoint != "result" || *other != token);
             }
+            ended.extend((step.result.is_some() && (step.is_withdrawn || !is_conflict)).then(|| token.clone()));
         }
+        steps.retain(|token, _| !ended.contains(token));
         std::thread::sleep(POLL);
     }
 }

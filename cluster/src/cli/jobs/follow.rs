@@ -46,6 +46,11 @@ impl Controllers {
         }
     }
 
+    /// Comma-separated.
+    pub(super) fn urls(&self) -> String {
+        self.clients.iter().map(Client::base).collect::<Vec<_>>().join(",")
+    }
+
     /// Shows the job's progress, and returns the job if it succeeds.
     pub fn wait(&mut self, id: &str) -> Result<Value> {
         let job = self.follow(id)?;

@@ -1,8 +1,9 @@
 //! `gamay migrate`.
 
-use super::executor::{self, Template};
-use super::{Common, outcome, print_action, print_job, print_outcome};
-use crate::cli::client::encode;
+use super::executor::{self, CONTROLLERS_VARIABLE, TASK_VARIABLE, Template};
+use super::follow::{Controllers, POLL};
+use super::{Common, change_query, job_path, outcome, print_action, print_job, print_outcome};
+use crate::cli::client::{controller_address, encode};
 use crate::cli::cluster::{items, print_fields, text};
 use anyhow::{Context, Result, ensure};
 use cluster_types::Roles;
@@ -17,6 +18,8 @@ pub(in crate::cli) enum Command {
     /// Carry out the host steps of a running migration
     #[command(mut_arg("exec", |exec| exec.required(true)))]
     Work(WorkArgs),
+    /// Inside an --exec command: succeed only if its host may stop now
+    MayStop(MayStopArgs),
     /// Let the running steps end, and start no others
     Pause(StopArgs),
     /// Continue; failed hosts are judged again without repeating their steps
@@ -24,11 +27,36 @@ pub(in crate::cli) enum Command {
     /// Repeat the steps of the failed hosts
     Retry(HostArgs),
     /// Go on without the failed hosts
-    Skip(HostArgs),
+    Skip(Forced<HostArgs>),
     /// Undo the migration, last wave first
     Rollback(ProceedArgs),
     /// Stop the migration; migrated hosts stay migrated
-    Cancel(StopArgs),
+    Cancel(Forced<StopArgs>),
+}
+
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Forced<T: clap::Args> {
+    #[command(flatten)]
+    args: T,
+    /// Stop running commands instead of waiting for them
+    #[arg(long)]
+    force: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct MayStopArgs {
+    /// Wait until it may, or until the step times out or is cancelled
+    #[arg(long)]
+    wait: bool,
+    /// The step, as JOB/TOKEN (default: GAMAY_TASK, which the executor sets)
+    #[arg(long)]
+    task: Option<String>,
+    /// Addresses of controllers (default: those of the executor)
+    #[arg(long)]
+    controller: Option<String>,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
 }
 
 #[derive(Debug, clap::Args)]
@@ -54,9 +82,18 @@ pub(in crate::cli) struct StartArgs {
     /// How much slower a migrated host may be
     #[arg(long, default_value_t = 15)]
     latency_tolerance_percent: u32,
-    /// A host that is still down this long after its step is replaced
+    /// A host that is still down this long after its step is replaced, and one that has not restarted fails
     #[arg(long, default_value_t = 900)]
     return_timeout_seconds: u32,
+    /// A command that runs longer is stopped, and its host fails (default: 7200)
+    #[arg(long)]
+    step_timeout_seconds: Option<u32>,
+    /// In place: what a step may stop. A host is claimed with every node on it (default: host)
+    #[arg(long, value_parser = ["host", "instance"])]
+    unit: Option<String>,
+    /// In place: what the cluster must see before a step counts (default: restart)
+    #[arg(long, value_parser = ["restart", "nothing"])]
+    expect: Option<String>,
     /// Let the only replica, broker or controller stop
     #[arg(long)]
     allow_downtime: bool,
@@ -127,27 +164,53 @@ pub(in crate::cli) struct HostArgs {
 
 pub(super) fn run(command: Command) -> Result<()> {
     let stop = |change| ProceedArgs { work: Work::default(), change };
+    let force =
+        matches!(command, Command::Cancel(Forced { force: true, .. }) | Command::Skip(Forced { force: true, .. }));
     let (action, instances, ProceedArgs { work, change: StopArgs { dry_run, target } }) = match command {
         Command::Start(args) => return start(&args),
         Command::Status(target) => return target.common.print(&target.common.get(&path(&target.id()?))?, print_status),
         Command::Work(args) => return args.work.finish(&args.target.common, &args.target.id()?),
+        Command::MayStop(args) => return may_stop(args),
         Command::Pause(args) => ("pause", Vec::new(), stop(args)),
-        Command::Cancel(args) => ("cancel", Vec::new(), stop(args)),
+        Command::Cancel(Forced { args, .. }) => ("cancel", Vec::new(), stop(args)),
         Command::Resume(args) => ("resume", Vec::new(), args),
         Command::Rollback(args) => ("rollback", Vec::new(), args),
         Command::Retry(args) => ("retry", args.instances, args.proceed),
-        Command::Skip(args) => ("skip", args.instances, args.proceed),
+        Command::Skip(Forced { args, .. }) => ("skip", args.instances, args.proceed),
     };
     let id = target.id()?;
-    let response = target.common.act(&id, action, &instances, dry_run)?;
+    let query = change_query(&instances, dry_run) + if force { "&force=true" } else { "" };
+    let response = target.common.post(&format!("{}/{action}{query}", job_path(&id)), &json!({}))?;
     if work.waits() && !dry_run {
         return work.finish(&target.common, &id);
     }
     target.common.print(&response, |response| print_action(action, response))
 }
 
+fn may_stop(args: MayStopArgs) -> Result<()> {
+    let task = args.task.or_else(|| std::env::var(TASK_VARIABLE).ok()).unwrap_or_default();
+    let (job, token) = task.split_once('/').context("run this inside an --exec command, or pass --task JOB/TOKEN")?;
+    let urls = args.controller.or_else(|| std::env::var(CONTROLLERS_VARIABLE).ok()).unwrap_or_else(controller_address);
+    let (mut controllers, path) =
+        (Controllers::new(&urls)?, format!("{}/tasks/{}/heartbeat", path(job), encode(token)));
+    let mut ask = || controllers.call(&path, Some(&json!({})))?.success();
+    let mut answer = ask()?;
+    if args.wait && answer["mayStop"] != true {
+        eprintln!("waiting until the host may stop; `gamay migrate status` says why");
+        while answer["mayStop"] != true {
+            std::thread::sleep(4 * POLL);
+            answer = ask()?;
+        }
+    }
+    if args.json {
+        println!("{answer:#}");
+    }
+    ensure!(answer["mayStop"] == true, "the host must not stop now; `gamay migrate status` says why");
+    Ok(())
+}
+
 fn start(args: &StartArgs) -> Result<()> {
-    let request = json!({
+    let mut request = json!({
         "mode": args.mode,
         "roles": args.roles.unwrap_or_default(),
         "tenants": args.tenants,
@@ -159,6 +222,13 @@ fn start(args: &StartArgs) -> Result<()> {
         "allowDowntime": args.allow_downtime,
         "dryRun": args.dry_run,
     });
+    // An older controller refuses keys that it does not know.
+    let steps = [
+        ("unit", json!(args.unit)),
+        ("expect", json!(args.expect)),
+        ("stepTimeoutSeconds", json!(args.step_timeout_seconds)),
+    ];
+    steps.into_iter().filter(|(_, value)| !value.is_null()).for_each(|(key, value)| request[key] = value);
     let plan = args.common.post("/migrations", &request)?;
     match plan["jobId"].as_str() {
         Some(id) if args.work.waits() => {
@@ -181,7 +251,7 @@ impl Work {
         let (mut controllers, path) = (common.controllers()?, path(id));
         let rollback = controllers.call(&path, None)?.success()?["rollback"] == true;
         match &self.exec {
-            Some(template) => executor::run(&mut controllers, &path, template, self.parallel, rollback)?,
+            Some(template) => executor::run(&mut controllers, id, template, self.parallel, rollback)?,
             None => drop(controllers.follow(id)?),
         }
         let job = controllers.call(&path, None)?.success()?;
@@ -208,7 +278,7 @@ impl Target {
     }
 }
 
-fn path(id: &str) -> String {
+pub(super) fn path(id: &str) -> String {
     format!("/migrations/{}", encode(id))
 }
 
@@ -222,6 +292,7 @@ fn print_status(job: &Value) -> Result<()> {
             ("tenant", "/tenant"),
             ("instance", "/instance"),
             ("phase", "/phase"),
+            ("may stop", "/mayStop"),
             ("replacement", "/replacement"),
             ("message", "/message"),
         ],

@@ -4,6 +4,7 @@ mod executor;
 pub(super) mod follow;
 mod maintenance;
 mod migrate;
+mod process_group;
 mod task;
 
 use super::client::{self, Client, encode};
@@ -101,7 +102,7 @@ fn run_jobs(command: JobsCommand) -> Result<()> {
         JobsCommand::Retry(args) => ("retry", args),
         JobsCommand::Cancel(args) => ("cancel", args),
     };
-    common.print(&common.act(&job, action, &[], dry_run)?, |response| print_action(action, response))
+    common.print(&common.act(&job, action, dry_run)?, |response| print_action(action, response))
 }
 
 impl Common {
@@ -123,8 +124,8 @@ impl Common {
         Ok(response)
     }
 
-    fn act(&self, job: &str, action: &str, instances: &[String], dry_run: bool) -> Result<Value> {
-        self.post(&format!("{}/{action}{}", job_path(job), change_query(instances, dry_run)), &json!({}))
+    fn act(&self, job: &str, action: &str, dry_run: bool) -> Result<Value> {
+        self.post(&format!("{}/{action}{}", job_path(job), change_query(&[], dry_run)), &json!({}))
     }
 
     fn print(&self, value: &Value, print: impl FnOnce(&Value) -> Result<()>) -> Result<()> {

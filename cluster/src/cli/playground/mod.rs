@@ -190,7 +190,13 @@ impl Playground {
             } else {
                 self.any_controller(|url| join_token::create(url, &request))?
             };
-            let flags = [&node.first_flags()[..], &self.flags, flags].concat();
+            let mut flags = [&self.flags, flags].concat();
+            // Nodes that are given one host id stand for a shared host.
+            let has_host = flags.iter().any(|flag| flag.starts_with("--host-id"));
+            flags.splice(
+                ..0,
+                node.first_flags().into_iter().filter(|flag| !(has_host && flag.starts_with("--host-id"))),
+            );
             // The folder was created just now and holds no table yet.
             node.start(&self.dir, &flags, token["token"].as_str()).inspect_err(|_| drop(fs::remove_dir_all(&data)))?;
         }

@@ -15,6 +15,8 @@ const ENVIRONMENT: &[Setting] = &[
     ["GAMAY_CONTROLLER", "`http://127.0.0.1:9000`", "The controllers that commands call, separated by commas"],
     ["GAMAY_BROKER", "`http://127.0.0.1:8099`", "The brokers that commands call, separated by commas"],
     ["GAMAY_TOKEN", "", "The API token of commands. It is sent only over HTTPS"],
+    ["GAMAY_TASK", "", "Set by `gamay migrate` for its commands: the step that `gamay migrate may-stop` asks about"],
+    ["GAMAY_TASK_CONTROLLERS", "", "Set with `GAMAY_TASK`: the controllers that the executor knows"],
     ["GAMAY_CA_FILE", "The system's CAs", "The CA that commands trust. It also makes `https` the default scheme"],
     ["GAMAY_JOIN_TOKEN", "", "The value of `gamay start --join`"],
     [

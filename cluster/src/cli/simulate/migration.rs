@@ -54,6 +54,7 @@ struct Simulation<'a> {
     rng: fastrand::Rng,
     /// When each host comes back, and with what.
     stopped: BTreeMap<NodeId, (i64, Option<Arc<ServerReport>>)>,
+    restarts: BTreeMap<NodeId, i64>,
     /// With the time at which each ends.
     tasks: Vec<(i64, Task)>,
     outages: u64,
@@ -70,9 +71,19 @@ pub(super) fn run(args: &Args) -> Result<Value> {
         migration::start(&Gate::new(fleet.context(), &mut sets, &voters(&fleet.state)), &MigrationRequest::default())?;
     fleet.commit(changes)?;
     let job = plan["jobId"].as_str().context("the migration has no id")?.to_owned();
-    let (rng, (stopped, tasks)) = (fastrand::Rng::with_seed(args.seed), Default::default());
-    let mut simulation =
-        Simulation { args, fleet, job, rng, stopped, tasks, outages: 0, unsafe_stops: 0, fewest_replicas: None };
+    let (rng, (stopped, restarts, tasks)) = (fastrand::Rng::with_seed(args.seed), Default::default());
+    let mut simulation = Simulation {
+        args,
+        fleet,
+        job,
+        rng,
+        stopped,
+        restarts,
+        tasks,
+        outages: 0,
+        unsafe_stops: 0,
+        fewest_replicas: None,
+    };
     simulation.run(sets)?;
     let Simulation { fleet, job, outages, unsafe_stops, fewest_replicas, .. } = simulation;
     let job = migration::describe(&fleet.state, &job)?;
@@ -158,6 +169,7 @@ impl Simulation<'_> {
         reading.vitals.applied_index = state.applied_index();
         probes.voters = voters(state);
         for probe in probes.take(self.fleet.now_ms) {
+            reading.vitals.started_ms = self.restarts.get(&probe.node).copied().unwrap_or(0);
             probes.answer(probe, state.topology().node(probe.node).filter(|node| node.up).map(|_| reading.clone()));
         }
     }
@@ -186,7 +198,10 @@ impl Simulation<'_> {
             let ends_ms = self.fleet.now_ms + self.args.step_seconds * self.rng.i64(500..1500);
             let is_lost =
                 self.rng.u32(..1000) < self.args.losses && self.fleet.observed.servers.contains_key(&task.node_id);
-            self.unsafe_stops += u64::from(!self.stop(task.node_id, if is_lost { i64::MAX } else { ends_ms })?);
+            for id in task.instances.iter().map(|instance| instance.node_id) {
+                let back_ms = if is_lost && id == task.node_id { i64::MAX } else { ends_ms };
+                self.unsafe_stops += u64::from(!self.stop(id, back_ms)?);
+            }
             self.tasks.push((ends_ms, task));
         }
         Ok(())
@@ -206,6 +221,7 @@ impl Simulation<'_> {
                 self.fewest_replicas = Some(self.fewest_replicas.map_or(serving, |fewest| fewest.min(serving)));
             }
         }
+        *self.restarts.entry(id).or_default() += 1;
         self.stopped.entry(id).or_insert((back_ms, report)).0 = back_ms;
         self.fleet.change(TopologyChange::SetUp(vec![(id, false)]))?;
         Ok(safe)

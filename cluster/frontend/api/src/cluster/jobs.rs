@@ -2,7 +2,7 @@
 
 use super::context::Cluster;
 use crate::ApiError;
-use crate::extract::{Path, Query};
+use crate::extract::{Parameters, Path, Query};
 use axum::Json;
 use cluster_catalog::State;
 use cluster_catalog::jobs::{Signal, Transaction};
@@ -93,26 +93,30 @@ impl ChangeParameters {
 
 /// Pause, resume, cancel or retry a job; skip hosts of a migration, or roll it back
 #[utoipa::path(post, path = "/jobs/{jobId}/{action}", tag = "Job",
-    params(("jobId" = String, Path), ("action" = String, Path, description = "pause, resume, cancel, retry, skip or rollback"), ChangeParameters),
+    params(("jobId" = String, Path), ("action" = String, Path, description = "pause, resume, cancel, retry, skip or rollback"), ChangeParameters,
+        ("force" = Option<bool>, Query, description = "With cancel or skip: stop the running commands of a migration")),
     responses((status = 200, description = "`{\"jobId\", \"instances\"}`"), (status = 404, description = "no such job"),
     (status = 409, description = "the job's status does not allow it")))]
 pub(super) async fn act(
     cluster: Cluster,
     Path((id, action)): Path<(String, Action)>,
     Query(parameters): Query<ChangeParameters>,
+    others: Parameters,
 ) -> Result<Json<Value>, ApiError> {
+    let force = others.flag("force")?;
     cluster
         .transact(move |context| {
             let (job, instances) = (view::find(context.state, &id)?, parameters.instances());
             let (changes, instances) = match job.kind.as_str() {
+                migration::KIND if force => migration::control_by_force(context, &id, action, &instances)?,
                 migration::KIND => migration::control(context, &id, action, &instances)?,
                 migration::TENANT_KIND => {
                     return Err(Error::Refused(format!("job `{id}` follows its migration; use `gamay migrate`")));
                 }
                 _ => {
-                    let signal = signal_of(action).filter(|_| instances.is_empty());
+                    let signal = signal_of(action).filter(|_| instances.is_empty() && !force);
                     let signal = signal.ok_or_else(|| {
-                        Error::Invalid("skip, rollback and instances apply only to migrations".to_owned())
+                        Error::Invalid("skip, rollback, force and instances apply only to migrations".to_owned())
                     })?;
                     if signal.next_status(job.status).is_none() {
                         return Err(Error::Refused(format!(

@@ -5,24 +5,26 @@ use crate::extract::Path;
 use crate::{ApiError, receive};
 use axum::Json;
 use axum::extract::Request;
-use cluster_controller::fleet::migration::{self, executor};
+use cluster_controller::fleet::migration::{self, StepOptions, executor};
 use cluster_controller::jobs::view;
 use serde_json::{Value, json};
 
 /// Start a migration
 #[utoipa::path(post, path = "/migrations", tag = "Migration",
     request_body(content = Object, description = "`{\"mode\", \"roles\", \"tenants\", \"instances\", \"maxHostsPerWave\", \"observeSeconds\", \
-        \"latencyTolerancePercent\", \"returnTimeoutSeconds\", \"allowDowntime\", \"dryRun\"}`"),
+        \"latencyTolerancePercent\", \"returnTimeoutSeconds\", \"allowDowntime\", \"unit\", \"expect\", \
+        \"stepTimeoutSeconds\", \"dryRun\"}`"),
     responses((status = 200, description = "`{\"jobId\", \"hosts\", \"waves\", \"warnings\"}`"),
     (status = 404, description = "no such instance or tenant"), (status = 409, description = "impossible; the error names the remedy")))]
 pub(super) async fn start(cluster: Cluster, request: Request) -> Result<Json<Value>, ApiError> {
-    let body: Value = receive::json(request, cluster.app.limits.document).await?;
+    let mut body: Value = receive::json(request, cluster.app.limits.document).await?;
     if body.get("mode").is_none() {
         return Err(ApiError::bad_request("mode is missing; use in-place or out-of-place"));
     }
-    let request =
-        serde_json::from_value(body).map_err(|error| ApiError::bad_request(format!("invalid body: {error}")))?;
-    cluster.transact_with_gate(move |gate| migration::start(&gate, &request)).await
+    let invalid = |error| ApiError::bad_request(format!("invalid body: {error}"));
+    let steps = StepOptions::take_from(&mut body).map_err(invalid)?;
+    let request = serde_json::from_value(body).map_err(invalid)?;
+    cluster.transact_with_gate(move |gate| migration::start_with(&gate, &request, steps)).await
 }
 
 /// A migration, with the phase and the checks of every host

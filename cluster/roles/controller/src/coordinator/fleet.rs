@@ -74,7 +74,7 @@ impl Coordinator {
         let ClaimRequest { dry_run, ttl_seconds, .. } = request;
         let nodes: Vec<NodeId> = names.keys().copied().collect();
         let unresponsive = self.unresponsive_peers(&nodes).await;
-        let Decision { claim, mut verdict, draining } =
+        let Decision { claim, mut verdict, draining, warnings } =
             self.transact_async(move |gate| claims::decide(&gate.without(&unresponsive), &request, &nodes)).await?;
         verdict.approved.retain(|node| !draining.contains(node));
         if let Some(id) = claim.clone() {
@@ -96,6 +96,7 @@ impl Coordinator {
                 .map(|(node, denial)| DeniedInstance { instance: name(node), denial })
                 .collect(),
             dry_run,
+            warnings,
         })
     }
 

@@ -1,6 +1,6 @@
 //! Grants claims, and decides when their nodes may stop.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_catalog::State;
 use cluster_catalog::jobs::{Job, JobStatus, Transaction};
@@ -10,7 +10,7 @@ use cluster_types::{NodeId, NodeRole, Roles};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{Denial, Gate, Probes, Verdict, Waivers, check_range, instance, migration, moves};
+use super::{Denial, Gate, Probes, Verdict, Waivers, check_range, instance, migration, moves, some_names};
 use crate::{Error, Result};
 
 const TTL_SECONDS_DEFAULT: u32 = 600;
@@ -48,6 +48,7 @@ pub struct ClaimResponse {
     pub(crate) denied: Vec<DeniedInstance>,
     pub(crate) expires_at_ms: Option<i64>,
     pub(crate) dry_run: bool,
+    pub(crate) warnings: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -62,6 +63,7 @@ pub(crate) struct Decision {
     pub verdict: Verdict,
     /// The approved nodes whose sole replicas have to move.
     pub draining: BTreeSet<NodeId>,
+    pub warnings: Vec<String>,
 }
 
 pub(crate) fn decide(gate: &Gate<'_>, request: &ClaimRequest, nodes: &[NodeId]) -> Result<(Transaction, Decision)> {
@@ -77,7 +79,7 @@ pub(crate) fn decide(gate: &Gate<'_>, request: &ClaimRequest, nodes: &[NodeId]) 
         migration::refuse_overlap(state, "a deploy")?;
     }
     let waivers = Waivers { downtime: request.allow_downtime, drain: request.drain, retire: false };
-    let verdict = gate.verdict(nodes.iter().copied(), waivers);
+    let verdict = gate.verdict_by_host(&group_named_hosts(gate, request, nodes), waivers);
     let draining = sole_holders(gate, verdict.approved.iter().copied().filter(|_| !request.allow_downtime));
     if !draining.is_empty() {
         moves::preview(gate, Transaction::default(), &moves::drain(&draining))
@@ -98,7 +100,32 @@ pub(crate) fn decide(gate: &Gate<'_>, request: &ClaimRequest, nodes: &[NodeId]) 
             planned_at: state.applied_index(),
         }));
     }
-    Ok((changes, Decision { claim, verdict, draining }))
+    let warnings = unclaimed_neighbours(gate, nodes, &verdict.approved).into_iter().collect();
+    Ok((changes, Decision { claim, verdict, draining, warnings }))
+}
+
+/// The nodes of a host that is named by its id stay together.
+fn group_named_hosts(gate: &Gate<'_>, request: &ClaimRequest, nodes: &[NodeId]) -> Vec<Vec<NodeId>> {
+    let (named, mut hosts) = (request.instances.iter().collect::<BTreeSet<_>>(), BTreeMap::<_, Vec<_>>::new());
+    for node in nodes.iter().filter_map(|id| gate.topology.node(*id)) {
+        let key = if named.contains(&node.host_id) { Ok(&node.host_id) } else { Err(node.id) };
+        hosts.entry(key).or_default().push(node.id);
+    }
+    hosts.into_values().collect()
+}
+
+/// A warning if rebooting the host of an approved node would stop nodes that were not asked about.
+fn unclaimed_neighbours(gate: &Gate<'_>, asked: &[NodeId], approved: &BTreeSet<NodeId>) -> Option<String> {
+    let hosts: BTreeSet<_> =
+        approved.iter().filter_map(|id| gate.topology.node(*id)).map(|node| &node.host_id).collect();
+    let shares =
+        |node: &&Node| hosts.contains(&node.host_id) && !asked.contains(&node.id) && gate.is_available(node.id);
+    let others: Vec<&Node> = gate.topology.nodes().filter(shares).collect();
+    Some(format!(
+        "not claimed, but on the same hosts: {}. To stop a whole host, name its id, such as `{}`",
+        some_names(gate.topology, others.iter().map(|node| node.id)),
+        others.first()?.host_id
+    ))
 }
 
 /// Starts the claim's time to live. Releases the `nodes` that may still not stop, and returns them with the reasons.

@@ -156,12 +156,48 @@ impl<'a> Gate<'a> {
         Verdict { approved, denied }
     }
 
+    /// Approves the nodes of each host together or not at all.
+    pub(super) fn verdict_by_host(&self, hosts: &[Vec<NodeId>], waivers: Waivers) -> Verdict {
+        let mut verdict = self.verdict(hosts.iter().flatten().copied(), waivers);
+        let is_whole = |verdict: &Verdict, nodes: &[NodeId]| nodes.iter().all(|id| verdict.approved.contains(id));
+        let split: Vec<_> = hosts.iter().filter(|nodes| !is_whole(&verdict, nodes)).collect();
+        let approved = verdict.approved.len();
+        for nodes in &split {
+            let Some((id, denial)) = nodes.iter().find_map(|id| Some((*id, verdict.denied.get(id)?))) else { continue };
+            let reason = format!("{} on the same host cannot stop: {}", some_names(self.topology, [id]), denial.reason);
+            let denial = Denial { reason, ..*denial };
+            for id in nodes.iter().filter(|id| verdict.approved.remove(id)) {
+                verdict.denied.insert(*id, denial.clone());
+            }
+        }
+        // The verdict may have spent one rule's allowance on one host, and another's on another.
+        let fits_alone = |nodes: &&&Vec<NodeId>| is_whole(&self.verdict(nodes.iter().copied(), waivers), nodes);
+        if approved > 0
+            && verdict.approved.is_empty()
+            && let Some(nodes) = split.iter().find(fits_alone)
+        {
+            verdict.denied.retain(|id, _| !nodes.contains(id));
+            verdict.approved.extend(nodes.iter().copied());
+        }
+        verdict
+    }
+
     /// Why a node cannot stop now, whether or not it is claimed.
     pub(super) fn obstacle(&self, node: &Node, waivers: Waivers) -> Option<Denial> {
         let broken = self.rules(node, waivers).into_iter().filter(|rule| self.spare(rule) < self.cost(node, rule));
         broken
             .min_by_key(|rule| rule.members.len() > rule.required)
             .map(|rule| self.explain(node.id, &rule, &BTreeSet::new()))
+    }
+
+    /// Why these nodes can never stop together, although each could alone.
+    pub(super) fn joint_obstacle(&self, nodes: &[NodeId], waivers: Waivers) -> Option<String> {
+        let rules = nodes.iter().filter_map(|id| self.topology.node(*id)).flat_map(|node| self.rules(node, waivers));
+        let others = |rule: &Rule<'_>| rule.members.iter().filter(|id| !nodes.contains(id)).count();
+        let rule = rules.into_iter().find(|rule| others(rule) < rule.required)?;
+        let subject =
+            if rule.cause == Cause::Quorum { "the Raft quorum".to_owned() } else { format!("`{}`", rule.subject) };
+        Some(format!("{subject} needs {} nodes, and other hosts have {}", rule.required, others(&rule)))
     }
 
     fn choose(&self, nodes: &[&Node], waivers: Waivers, denied: &mut BTreeMap<NodeId, Denial>) -> BTreeSet<NodeId> {

@@ -61,6 +61,12 @@ impl Probes {
         confirmed
     }
 
+    /// When the node's process started, by an answer since `since_ms`. Without one, it is asked.
+    pub(super) fn start_time(&mut self, node: NodeId, since_ms: i64) -> Option<i64> {
+        self.confirm(node, since_ms, |_| true).then_some(())?;
+        Some(self.answers.get(&(node, false))?.1.as_ref()?.vitals.started_ms)
+    }
+
     /// Detailed readings taken since `since_ms`, without the nodes that did not respond.
     pub(super) fn measure(
         &mut self,

@@ -241,6 +241,23 @@ fn nothing_is_approved_without_reports_or_beyond_the_tenants_share() {
 }
 
 #[test]
+fn hosts_are_approved_whole_and_one_is_found_whenever_one_is_safe() {
+    for seed in 0..400 {
+        let mut rng = Rng::with_seed(seed);
+        let mut world = random_world(&mut rng, 12, 1);
+        let (is_safe, mut nodes) = (world.oracle(1), ids(&(1..=12).collect::<Vec<_>>()));
+        nodes.sort_by_key(|id| world.state.topology().node(*id).map(|node| node.zone.clone()));
+        let hosts: Vec<Vec<NodeId>> = nodes.chunks(rng.usize(1..=3)).map(<[NodeId]>::to_vec).collect();
+        let verdict = world.gate().verdict_by_host(&hosts, Waivers::default());
+        let approved: u32 = verdict.approved.iter().copied().map(bit).sum();
+        let masks = || hosts.iter().map(|nodes| nodes.iter().copied().map(bit).sum::<u32>());
+        assert!(is_safe(approved) && masks().all(|host| [0, host].contains(&(approved & host))), "seed {seed}");
+        assert_eq!(approved != 0, masks().any(&is_safe), "seed {seed}: {verdict:?}");
+        assert_eq!(verdict.approved.len() + verdict.denied.len(), 12, "seed {seed}");
+    }
+}
+
+#[test]
 fn the_catalog_refuses_what_was_planned_without_a_claim() {
     let mut world = World::small();
     let concurrent = world.plan_claim(&ids(&[2]));

@@ -1,5 +1,7 @@
 //! What an operator can do to a migration.
 
+use std::collections::BTreeSet;
+
 use cluster_catalog::jobs::{JobStatus, Signal, Transaction};
 use serde::Deserialize;
 
@@ -7,6 +9,8 @@ use super::{Host, Migration, Mode, Phase, Progress, ROLLBACK_STEP};
 use crate::fleet::resolve;
 use crate::jobs::Context;
 use crate::{Error, Result};
+
+const STOPPED: &str = "the operator stopped its step";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -28,6 +32,29 @@ pub fn control(
     action: Action,
     instances: &[String],
 ) -> Result<(Transaction, Vec<String>)> {
+    apply(context, id, action, instances, false)
+}
+
+/// A `Cancel` or `Skip` that also has the executors stop the running steps.
+pub fn control_by_force(
+    context: Context<'_>,
+    id: &str,
+    action: Action,
+    instances: &[String],
+) -> Result<(Transaction, Vec<String>)> {
+    if !matches!(action, Action::Cancel | Action::Skip) {
+        return Err(Error::Invalid("force applies only to cancel and skip".to_owned()));
+    }
+    apply(context, id, action, instances, true)
+}
+
+fn apply(
+    context: Context<'_>,
+    id: &str,
+    action: Action,
+    instances: &[String],
+    force: bool,
+) -> Result<(Transaction, Vec<String>)> {
     let (state, migration) = (context.state, Migration::load(context.state, id)?);
     let (status, mut changes) = (migration.job.status, Transaction::on(migration.job));
     let allowed = match action {
@@ -41,13 +68,25 @@ pub fn control(
         let rollback = if migration.rollback { " after a rollback was requested" } else { "" };
         return Err(Error::Refused(format!("`{verb}` does not apply, because migration `{id}` is {status}{rollback}")));
     }
-    let hosts = migration.targets(context, action, instances)?;
-    changes.event(id, format!("the operator requested: {verb}"));
+    let named = migration.targets(context, action, instances)?;
+    let mut hosts = migration.with_neighbours(context, action, &named);
+    if force && action == Action::Cancel {
+        hosts.extend(migration.in_phase(Phase::Running));
+    }
+    changes.event(id, format!("the operator requested: {verb}{}", if force { " by force" } else { "" }));
     for host in &hosts {
         if action == Action::Skip {
             host.keep_in_service(state, &mut changes);
         }
-        host.save(state, &migration.after(host, action, context)?, &mut changes);
+        let next = match (action, host.progress.phase) {
+            (Action::Skip, Phase::Running) if force => host.revoking(Phase::Skipped, STOPPED.to_owned()),
+            (Action::Cancel, _) => host.revoking(Phase::Pending, STOPPED.to_owned()),
+            (Action::Retry, _) if named.iter().all(|other| other.id != host.id) => {
+                Progress { replacement: None, ..host.entering(Phase::Pending, context.now_ms) }
+            }
+            _ => migration.after(host, action, context)?,
+        };
+        host.save(state, &next, &mut changes);
     }
     if action == Action::Rollback {
         changes.put_step(id, ROLLBACK_STEP, &true);
@@ -56,6 +95,7 @@ pub fn control(
         && migration.in_phase(Phase::Failed).any(|failed| hosts.iter().all(|host| host.id != failed.id));
     match action {
         Action::Pause => changes.signal(id, Signal::Pause),
+        Action::Cancel if status == JobStatus::Cancelling => {}
         Action::Cancel => changes.signal(id, Signal::Cancel),
         Action::Skip if status != JobStatus::Halted => {}
         _ if still_failed => {}
@@ -88,13 +128,36 @@ impl<'a> Migration<'a> {
         }
     }
 
+    /// A host's step is repeated for all its nodes, and skipped for all that have not finished it.
+    fn with_neighbours<'s>(
+        &'s self,
+        context: Context<'_>,
+        action: Action,
+        named: &[&'s Host<'a>],
+    ) -> Vec<&'s Host<'a>> {
+        let follows = |host: &&Host<'_>| match (action, host.progress.phase) {
+            (Action::Skip, phase) => {
+                phase <= Phase::Running || host.progress.failed_in.is_some_and(|phase| phase <= Phase::Running)
+            }
+            (Action::Retry, Phase::Running | Phase::Replacing | Phase::Replaced) => false,
+            (Action::Retry, _) => context.state.topology().node(host.id).is_some(),
+            _ => false,
+        };
+        let all = named.iter().copied().chain(named.iter().flat_map(|host| self.neighbours(host)).filter(follows));
+        let mut seen = BTreeSet::new();
+        all.filter(|host| seen.insert(host.id)).collect()
+    }
+
     fn after(&self, host: &Host<'_>, action: Action, context: Context<'_>) -> Result<Progress> {
         let (progress, in_place) = (&host.progress, self.options.mode == Mode::InPlace);
         let refuse = |why: &str| {
             Err(Error::Refused(format!("{} is {}; {why}", host.name(context.state), progress.phase.name())))
         };
         let phase = match (action, progress.phase, progress.failed_in) {
-            (Action::Skip, Phase::Running | Phase::Retiring, _) => return refuse("wait until that step ends"),
+            (Action::Skip, Phase::Running, _) => {
+                return refuse("wait until that step ends, or pass --force to stop it");
+            }
+            (Action::Skip, Phase::Retiring, _) => return refuse("wait until that step ends"),
             (Action::Skip, Phase::Done | Phase::Replaced, _) => return refuse("there is nothing to skip"),
             (Action::Skip, ..) => Phase::Skipped,
             (Action::Resume, _, Some(Phase::Running)) => {

@@ -2,11 +2,12 @@
 
 use cluster_catalog::State;
 use cluster_catalog::jobs::{JobStatus, Transaction};
+use cluster_catalog::topology::Node;
 use cluster_placement::tenants::parse_tag;
 use cluster_types::NodeId;
 use serde::{Deserialize, Serialize};
 
-use super::{Host, Migration, Mode, Phase, Progress, find};
+use super::{Host, Migration, Mode, Phase, Progress, RunningStep, find};
 use crate::fleet::{check_range, resolve_one};
 use crate::jobs::Context;
 use crate::{Error, Result};
@@ -50,6 +51,22 @@ pub struct Task {
     pub zone: String,
     pub tenant: String,
     pub lease_seconds: i64,
+    /// As the heartbeat's answer.
+    pub may_stop: bool,
+    /// All nodes that the step covers. The fields above describe the first.
+    pub instances: Vec<TaskInstance>,
+}
+
+#[derive(Debug, Clone, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct TaskInstance {
+    pub instance: String,
+    pub node_id: NodeId,
+    pub role: String,
+    pub tenant: String,
+    /// False for a node that is claimed only because it shares the host.
+    pub selected: bool,
 }
 
 #[derive(Debug, Clone, Deserialize)]
@@ -67,25 +84,37 @@ pub fn take(context: Context<'_>, id: &str, request: &TaskRequest) -> Result<(Tr
     check_range("maxTasks", wanted, 1, TASKS_MAX)?;
     check_range("the length of executor", request.executor.len(), 1, EXECUTOR_BYTES_MAX)?;
     let migration = Migration::load(state, id)?;
-    let held =
-        migration.in_phase(Phase::Running).filter(|host| host.progress.executor.as_ref() == Some(&request.executor));
-    let mut tasks: Vec<Task> = held.filter_map(|host| migration.task(state, host, host.progress.attempt)).collect();
+    let is_held = |host: &Host<'_>| {
+        let Progress { phase, executor, .. } = &host.progress;
+        *phase == Phase::Running && executor.as_ref() == Some(&request.executor) && host.revoked().is_none()
+    };
+    let held = migration.units().map(|nodes| nodes.into_iter().filter(|host| is_held(host)).collect::<Vec<_>>());
+    let mut tasks: Vec<Task> = held.filter_map(|nodes| migration.task(state, &nodes, 0)).collect();
     let proceeds = migration.job.status == JobStatus::Running && migration.in_phase(Phase::Failed).next().is_none();
     let may_start = |host: &&Host<'_>| {
         proceeds
+            && host.progress.phase == Phase::Offered
             && host.progress.undo == migration.rollback
             && (migration.options.mode == Mode::OutOfPlace || state.topology().is_stoppable(host.id))
             && request.actions.as_ref().is_none_or(|actions| actions.contains(&migration.action(host)))
     };
     let mut changes = Transaction::on(migration.job);
-    for host in migration.in_phase(Phase::Offered).filter(may_start).take(wanted.saturating_sub(tasks.len())) {
-        let (attempt, executor) = (host.progress.attempt + 1, Some(request.executor.clone()));
-        host.save(
-            state,
-            &Progress { attempt, executor, ..host.entering(Phase::Running, context.now_ms) },
-            &mut changes,
-        );
-        tasks.extend(migration.task(state, host, attempt));
+    let offered = migration.units().filter_map(|mut nodes| {
+        nodes.retain(|host| host.progress.phase <= Phase::Running);
+        (!nodes.is_empty() && nodes.iter().all(may_start)).then_some(nodes)
+    });
+    for nodes in offered.take(wanted.saturating_sub(tasks.len())) {
+        for host in &nodes {
+            let shared_with = nodes.iter().filter(|other| other.id != host.id).map(|other| other.token(1)).collect();
+            let next = Progress {
+                attempt: host.progress.attempt + 1,
+                executor: Some(request.executor.clone()),
+                running: Some(RunningStep { began_ms: context.now_ms, shared_with, revoked: None }),
+                ..host.entering(Phase::Running, context.now_ms)
+            };
+            host.save(state, &next, &mut changes);
+        }
+        tasks.extend(migration.task(state, &nodes, 1));
     }
     Ok((changes, tasks))
 }
@@ -96,8 +125,14 @@ pub fn heartbeat(context: Context<'_>, id: &str, token: &str) -> Result<(Transac
     if host.progress.phase != Phase::Running {
         return Err(Error::Refused(format!("task `{token}` has ended")));
     }
-    host.save(context.state, &host.entering(Phase::Running, context.now_ms), &mut changes);
-    Ok((changes, context.state.topology().is_stoppable(host.id)))
+    if let Some((_, reason)) = host.revoked() {
+        return Err(Error::Refused(format!("task `{token}` was revoked ({reason}); stop its command, then report")));
+    }
+    let nodes = sharing_step(context.state, id, host);
+    for host in &nodes {
+        host.save(context.state, &host.entering(Phase::Running, context.now_ms), &mut changes);
+    }
+    Ok((changes, nodes.iter().all(|host| context.state.topology().is_stoppable(host.id))))
 }
 
 /// Repeating a report changes nothing.
@@ -107,10 +142,22 @@ pub fn report(context: Context<'_>, id: &str, token: &str, result: &TaskResult) 
         let replacement =
             result.replacement.as_ref().map(|name| check_replacement(context.state, id, &host, name)).transpose()?;
         let (phase, default) = if result.success { (Phase::Returning, "") } else { (Phase::Failed, "its step failed") };
-        let next = Progress { replacement, ..host.entering(phase, context.now_ms) };
-        host.save(context.state, &next.because(result.message.as_deref().unwrap_or(default)), &mut changes);
+        let message = result.message.as_deref().unwrap_or(default);
+        for host in sharing_step(context.state, id, host) {
+            let reported = || Progress { replacement, ..host.entering(phase, context.now_ms) }.because(message);
+            host.save(context.state, &host.after_revocation(context.now_ms).unwrap_or_else(reported), &mut changes);
+        }
     }
     Ok(changes)
+}
+
+/// The node, and the others on its host that are still in the same step.
+fn sharing_step<'a>(state: &'a State, id: &str, host: Host<'a>) -> Vec<Host<'a>> {
+    let tokens = host.progress.running.iter().flat_map(|step| &step.shared_with);
+    let others = tokens.filter_map(|token| holder(state, id, token).ok());
+    let mut nodes: Vec<_> = others.filter(|other| other.progress.phase == Phase::Running).collect();
+    nodes.push(host);
+    nodes
 }
 
 fn check_replacement(state: &State, id: &str, host: &Host<'_>, name: &str) -> Result<NodeId> {
@@ -143,6 +190,18 @@ fn holder<'a>(state: &'a State, id: &str, token: &str) -> Result<Host<'a>> {
     Ok(host)
 }
 
+impl Host<'_> {
+    /// Of the attempt that is `ahead` of the latest.
+    fn token(&self, ahead: u32) -> String {
+        let tenant = self.tenant.id.rsplit('.').next().unwrap_or_default();
+        format!("{tenant}-{}-{}", self.id, self.progress.attempt + ahead)
+    }
+}
+
+fn tenant_of(node: &Node) -> String {
+    node.tags.iter().find_map(|tag| parse_tag(tag)).map_or("", |(tenant, _)| tenant).to_owned()
+}
+
 impl Migration<'_> {
     fn action(&self, host: &Host<'_>) -> TaskAction {
         match self.options.mode {
@@ -152,10 +211,18 @@ impl Migration<'_> {
         }
     }
 
-    fn task(&self, state: &State, host: &Host<'_>, attempt: u32) -> Option<Task> {
-        let node = state.topology().node(host.id)?;
+    fn task(&self, state: &State, nodes: &[&Host<'_>], ahead: u32) -> Option<Task> {
+        let known = || nodes.iter().filter_map(|host| Some((*host, state.topology().node(host.id)?)));
+        let describe = |(host, node): (&Host<'_>, &Node)| TaskInstance {
+            instance: host.name(state),
+            node_id: host.id,
+            role: node.roles.to_string(),
+            tenant: tenant_of(node),
+            selected: !self.companions.contains(&host.id),
+        };
+        let (host, node) = known().next()?;
         Some(Task {
-            token: format!("{}-{}-{attempt}", host.tenant.id.rsplit('.').next()?, host.id),
+            token: host.token(ahead),
             action: self.action(host),
             instance: host.name(state),
             node_id: host.id,
@@ -163,8 +230,10 @@ impl Migration<'_> {
             host: node.address.ip.to_string(),
             role: node.roles.to_string(),
             zone: node.zone.clone(),
-            tenant: node.tags.iter().find_map(|tag| parse_tag(tag)).map_or("", |(tenant, _)| tenant).to_owned(),
+            tenant: tenant_of(node),
             lease_seconds: LEASE_MS / 1000,
+            may_stop: known().all(|(host, _)| state.topology().is_stoppable(host.id)),
+            instances: known().map(describe).collect(),
         })
     }
 }

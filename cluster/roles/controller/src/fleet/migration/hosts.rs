@@ -9,6 +9,7 @@ use cluster_types::{NodeId, NodeRole, Roles};
 
 use super::executor::LEASE_MS;
 use super::plan::is_spare;
+use super::steps::Expect;
 use super::{Host, Migration, Mode, Phase, Progress};
 use crate::fleet::decommission::Decommission;
 use crate::fleet::validation::{Observation, Outcome, Panel, sickness};
@@ -17,6 +18,8 @@ use crate::fleet::{Gate, Probes, claims, instance, moves};
 /// One host may be replaced, plus one for this many migrated. A step that kills every host must not consume the fleet.
 const MIGRATED_PER_REPLACEMENT: usize = 20;
 const BASELINE_PERIODS: i64 = 4;
+/// How old an answer may be that tells which process runs on a node.
+const ANSWER_AGE_MS: i64 = 5_000;
 
 pub(super) struct Stepper<'a> {
     gate: &'a Gate<'a>,
@@ -101,22 +104,41 @@ impl<'a> Stepper<'a> {
     fn next(&mut self, host: &Host<'_>, observation: Option<&Observation>) -> Option<Progress> {
         let (phase, now_ms) = (host.progress.phase, self.now_ms);
         let enter = |phase| host.entering(phase, now_ms);
+        let migration = self.migration;
+        let neighbours = || migration.neighbours(host);
+        let is_left_over = || {
+            let mut selected = neighbours().filter(|other| !migration.companions.contains(&other.id));
+            migration.companions.contains(&host.id) && selected.all(|other| other.progress.phase > Phase::Done)
+        };
         match (phase, self.gate.topology.node(host.id)) {
             (Phase::Failed | Phase::Done | Phase::Replaced | Phase::Skipped, _) => None,
             (Phase::Retiring | Phase::Replacing, _) => self.delegate(host),
             (_, None) => Some(enter(Phase::Skipped).because("it was removed from the cluster")),
+            (Phase::Pending, _) if is_left_over() => {
+                Some(enter(Phase::Skipped).because("no selected node of its host is left"))
+            }
             (Phase::Pending, Some(node)) => {
                 let dead = self.in_place() && host.progress.attempt == 0 && !node.up && self.is_overdue(node.since_ms);
                 dead.then(|| enter(Phase::Skipped).because("it was down before its turn"))
             }
-            (Phase::Draining | Phase::Offered, _) if !self.proceeds => Some(enter(Phase::Pending)),
-            (Phase::Draining, Some(node)) => self.drain(host, node),
-            (Phase::Offered, _) => {
-                (self.in_place() && !self.gate.topology.is_claimed(host.id)).then(|| enter(Phase::Pending))
+            (Phase::Draining | Phase::Offered, _)
+                if !self.proceeds || neighbours().any(|other| other.progress.phase == Phase::Pending) =>
+            {
+                Some(enter(Phase::Pending))
             }
-            (Phase::Running, _) => (now_ms > host.progress.since_ms + LEASE_MS).then(|| {
-                Progress { executor: None, ..enter(Phase::Offered) }.because("its executor sent no heartbeat")
-            }),
+            (Phase::Draining, Some(node)) => self.drain(host, node),
+            (Phase::Offered, _) if self.in_place() && !self.gate.topology.is_claimed(host.id) => {
+                Some(enter(Phase::Pending))
+            }
+            // A crash while the host waits for an executor must not pass for the step's restart.
+            (Phase::Offered, Some(node)) if host.progress.attempt == 0 => match self.process_to_replace(host, node) {
+                Poll::Ready(started_ms @ Some(_)) if started_ms != host.progress.started_ms => {
+                    Some(Progress { started_ms, ..host.progress.clone() })
+                }
+                _ => None,
+            },
+            (Phase::Offered, _) => None,
+            (Phase::Running, _) => self.supervise(host),
             (Phase::Returning, Some(node)) if self.in_place() => self.await_return(host, node),
             (Phase::Returning, Some(node)) => self.await_replacement(host, node),
             (_, _) if self.gate.topology.node(host.subject()).is_none() => {
@@ -163,17 +185,50 @@ impl<'a> Stepper<'a> {
             return Some(Progress { baseline: Some(baseline), ..host.progress.clone() });
         }
         if self.gate.topology.is_stoppable(host.id) {
-            return Some(host.entering(Phase::Offered, self.now_ms));
+            let Poll::Ready(started_ms) = self.process_to_replace(host, node) else { return None };
+            return Some(Progress { started_ms, ..host.entering(Phase::Offered, self.now_ms) });
         }
         let failed = claims::drains(self.gate, claim)
             .find(|job| matches!(job.status, JobStatus::Failed | JobStatus::Cancelled))?;
         Some(self.fail(host, format!("job `{}` did not move the sole replicas: {}", failed.id, failed.message)))
     }
 
+    /// The start time of the process that the step has to restart, if there is one.
+    fn process_to_replace(&mut self, host: &Host<'_>, node: &Node) -> Poll<Option<i64>> {
+        let is_expected =
+            self.migration.steps.expect == Expect::Restart && !self.migration.companions.contains(&host.id);
+        if !is_expected || !self.gate.is_running(node) {
+            return Poll::Ready(None);
+        }
+        self.probes.start_time(host.id, self.now_ms - ANSWER_AGE_MS).map_or(Poll::Pending, |ms| Poll::Ready(Some(ms)))
+    }
+
+    /// Ends a running step whose lease or time is over.
+    fn supervise(&self, host: &Host<'_>) -> Option<Progress> {
+        if self.now_ms > host.progress.since_ms + LEASE_MS {
+            let offered = || host.entering(Phase::Offered, self.now_ms).because("its executor sent no heartbeat");
+            return Some(Progress { executor: None, ..host.after_revocation(self.now_ms).unwrap_or_else(offered) });
+        }
+        let (step, seconds) = host.progress.running.as_ref().zip(self.migration.steps.step_timeout_seconds)?;
+        (step.revoked.is_none() && self.now_ms - step.began_ms > i64::from(seconds) * 1000)
+            .then(|| host.revoking(Phase::Failed, format!("its step took longer than {seconds} s")))
+    }
+
+    fn has_restarted(&mut self, host: &Host<'_>) -> bool {
+        let Progress { started_ms, since_ms, .. } = host.progress;
+        started_ms.is_none_or(|before| self.probes.confirm(host.id, since_ms, |vitals| vitals.started_ms != before))
+    }
+
     fn await_return(&mut self, host: &Host<'_>, node: &Node) -> Option<Progress> {
-        let (since_ms, problem) = (host.progress.since_ms, sickness(self.gate, host.id));
-        if problem.is_none() && self.has_caught_up(host.id, since_ms) {
-            return Some(host.entering(if host.progress.undo { Phase::Done } else { Phase::Validating }, self.now_ms));
+        let (migration, since_ms) = (self.migration, host.progress.since_ms);
+        let (problem, restarted) = (sickness(self.gate, host.id), self.has_restarted(host));
+        // An answer from before a delayed reboot says nothing about a node that need not restart.
+        let recent_ms = if migration.companions.contains(&host.id) { self.now_ms - ANSWER_AGE_MS } else { since_ms };
+        if problem.is_none() && restarted && self.has_caught_up(host.id, since_ms.max(recent_ms)) {
+            // Until then the host may still go down, so all its nodes keep their claim.
+            let mut waiting = migration.neighbours(host).filter(|other| other.progress.phase == Phase::Returning);
+            let phase = if host.progress.undo { Phase::Done } else { Phase::Validating };
+            return waiting.all(|other| self.has_restarted(other)).then(|| host.entering(phase, self.now_ms));
         }
         // With an empty disk, the host comes back as a new node.
         let reinstalled = !node.up && self.free.iter().any(|new| instance(new) == instance(node));
@@ -183,10 +238,17 @@ impl<'a> Stepper<'a> {
         if node.up {
             // A host that has only just stopped still counts as up.
             let lease_ms = self.gate.settings.lease_ms as i64;
-            let problem = problem.unwrap_or_else(|| "it does not respond".to_owned());
-            return self
-                .is_overdue(since_ms + 2 * lease_ms)
-                .then(|| self.fail(host, format!("it did not become healthy in time: {problem}")));
+            let responds = self.probes.start_time(host.id, since_ms).is_some();
+            let reason = match problem {
+                None if responds && !restarted => {
+                    "its step did not restart it; a step that needs no restart takes --expect nothing".to_owned()
+                }
+                problem => format!(
+                    "it did not become healthy in time: {}",
+                    problem.as_deref().unwrap_or("it does not respond")
+                ),
+            };
+            return self.is_overdue(since_ms + 2 * lease_ms).then(|| self.fail(host, reason));
         }
         if !reinstalled && self.replacements_left == 0 {
             return Some(

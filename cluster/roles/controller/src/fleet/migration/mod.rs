@@ -5,12 +5,15 @@
 //!                                                                   └─▶ replacing ─▶ replaced
 //!   out of place:  pending ─▶ offered ─▶ running ─▶ returning ─▶ moving ─▶ validating ─▶ retiring ─▶ done
 //! ```
+//!
+//! Each node has a phase of its own. The nodes of one host are claimed together, and share one step.
 
 mod control;
 pub mod executor;
 mod hosts;
 mod plan;
 mod run;
+mod steps;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,13 +24,15 @@ use cluster_catalog::topology::{ClaimChange, TopologyChange};
 use cluster_types::{NodeId, Roles};
 use serde::{Deserialize, Serialize};
 
-pub use control::{Action, control};
-pub use plan::start;
+pub use control::{Action, control, control_by_force};
+pub use plan::{start, start_with};
 pub(super) use run::step;
+pub use steps::StepOptions;
 pub use view::{describe, phase_counts};
 
 use super::validation::Baseline;
 use crate::{Error, Result};
+use steps::{Steps, Unit};
 
 pub const KIND: &str = "migration";
 pub const TENANT_KIND: &str = "tenantMigration";
@@ -84,6 +89,11 @@ struct Params {
     options: MigrationRequest,
     /// The other nodes at the start, to tell them from those that join later.
     bystanders: BTreeSet<NodeId>,
+    #[serde(default)]
+    steps: Steps,
+    /// Nodes that take part only because they share a host with a selected one.
+    #[serde(default)]
+    companions: BTreeSet<NodeId>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -155,6 +165,26 @@ struct Progress {
     failed_in: Option<Phase>,
     #[serde(skip_serializing_if = "String::is_empty")]
     message: String,
+    /// As at its first wave, since a new system image may change it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    host_id: Option<String>,
+    /// The start time of the process that the step has to replace.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    started_ms: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    running: Option<RunningStep>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+struct RunningStep {
+    began_ms: i64,
+    /// The tokens of the other nodes on the host.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    shared_with: Vec<String>,
+    /// The next phase and the reason, once the executor has to stop the step. The claim stays until it has.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    revoked: Option<(Phase, String)>,
 }
 
 #[derive(Clone)]
@@ -183,6 +213,10 @@ impl<'a> Host<'a> {
         }
     }
 
+    fn host_id<'s>(&'s self, state: &'s State) -> Option<&'s str> {
+        self.progress.host_id.as_deref().or_else(|| Some(state.topology().node(self.id)?.host_id.as_str()))
+    }
+
     fn checks_key(&self) -> String {
         format!("checks/{}", self.id)
     }
@@ -197,8 +231,26 @@ impl<'a> Host<'a> {
             failed_in,
             baseline,
             message: String::new(),
+            running: self.progress.running.clone().filter(|_| phase == Phase::Running),
             ..self.progress.clone()
         }
+    }
+
+    fn revoked(&self) -> Option<&(Phase, String)> {
+        self.progress.running.as_ref()?.revoked.as_ref()
+    }
+
+    /// Takes a running step from its executor.
+    fn revoking(&self, then: Phase, reason: String) -> Progress {
+        let message = format!("{reason}; waiting for its executor to stop the command");
+        let running =
+            RunningStep { revoked: Some((then, reason)), ..self.progress.running.clone().unwrap_or_default() };
+        Progress { running: Some(running), message, ..self.progress.clone() }
+    }
+
+    /// The progress of a revoked step that has ended.
+    fn after_revocation(&self, now_ms: i64) -> Option<Progress> {
+        self.revoked().map(|(phase, reason)| self.entering(*phase, now_ms).because(reason))
     }
 
     /// Fails with a conflict if the host has changed since it was loaded.
@@ -239,10 +291,15 @@ impl Progress {
 struct Migration<'a> {
     job: &'a Job,
     options: MigrationRequest,
+    steps: Steps,
     bystanders: BTreeSet<NodeId>,
+    companions: BTreeSet<NodeId>,
     rollback: bool,
-    /// Ordered by tenant.
+    /// One for each node, ordered by tenant.
     hosts: Vec<Host<'a>>,
+    /// The positions in `hosts` of the nodes that share a step, selected ones first.
+    units: Vec<Vec<usize>>,
+    unit_of: BTreeMap<NodeId, usize>,
     /// By job id.
     tenant_names: BTreeMap<&'a str, String>,
 }
@@ -250,7 +307,7 @@ struct Migration<'a> {
 impl<'a> Migration<'a> {
     fn load(state: &'a State, id: &str) -> Result<Migration<'a>> {
         let job = find(state, id)?;
-        let Params { options, bystanders } = job.params().map_err(unreadable)?;
+        let Params { options, bystanders, steps, companions } = job.params().map_err(unreadable)?;
         let (mut hosts, mut tenant_names) = (Vec::new(), BTreeMap::new());
         for child in state.jobs().children(id).filter(|child| child.kind == TENANT_KIND) {
             let TenantParams { tenant, nodes } = child.params().map_err(unreadable)?;
@@ -259,14 +316,39 @@ impl<'a> Migration<'a> {
                 hosts.push(Host::load(child, node)?);
             }
         }
+        let (mut units, mut unit_of, mut by_host) = (Vec::<Vec<usize>>::new(), BTreeMap::new(), BTreeMap::new());
+        for (at, host) in hosts.iter().enumerate() {
+            let unit = match host.host_id(state).filter(|_| steps.unit == Unit::Host) {
+                Some(host_id) => *by_host.entry(host_id).or_insert(units.len()),
+                None => units.len(),
+            };
+            units.resize(units.len().max(unit + 1), Vec::new());
+            units[unit].push(at);
+            unit_of.insert(host.id, unit);
+        }
+        units.iter_mut().for_each(|unit| unit.sort_by_key(|at| companions.contains(&hosts[*at].id)));
         Ok(Migration {
             job,
             options,
+            steps,
+            companions,
+            units,
+            unit_of,
             bystanders,
             rollback: job.steps(ROLLBACK_STEP).next().is_some(),
             hosts,
             tenant_names,
         })
+    }
+
+    fn units(&self) -> impl Iterator<Item = Vec<&Host<'a>>> {
+        self.units.iter().map(|unit| unit.iter().map(|at| &self.hosts[*at]).collect())
+    }
+
+    /// The other nodes that share the step of this one.
+    fn neighbours(&self, host: &Host<'_>) -> impl Iterator<Item = &Host<'a>> + use<'_, 'a> {
+        let id = host.id;
+        self.units[self.unit_of[&id]].iter().map(|at| &self.hosts[*at]).filter(move |other| other.id != id)
     }
 
     fn in_phase(&self, phase: Phase) -> impl Iterator<Item = &Host<'a>> {

@@ -1,11 +1,14 @@
 //! One step of a migration: advances the hosts of the current wave, or starts the next wave.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_catalog::jobs::{Job, JobStatus, Transaction};
+use cluster_catalog::topology::ClaimPhase;
+use cluster_types::NodeId;
 
 use super::hosts::Stepper;
-use super::plan::group;
+use super::plan::{Members, group};
+use super::steps::Unit;
 use super::{Host, Migration, Mode, Phase, Progress, TENANT_KIND};
 use crate::fleet::validation::{Observation, sickness};
 use crate::fleet::{Gate, Probes, claims, instance, some_names};
@@ -54,7 +57,8 @@ impl Migration<'_> {
                 changes.set_status(&tenant.id, status, "");
             }
         }
-        let (done, total) = (settled(&self.hosts), self.hosts.len() as u64);
+        let done = self.units().filter(|nodes| nodes.iter().all(|node| node.progress.phase.is_settled())).count();
+        let (done, total) = (done as u64, self.units.len() as u64);
         let (status, message) = if let Some(host) = self.in_phase(Phase::Failed).next() {
             let remedy = "run `gamay migrate retry`, `resume`, `skip` or `rollback`";
             (JobStatus::Halted, format!("{} failed: {}; {remedy}", host.name(state), host.progress.message))
@@ -90,7 +94,11 @@ impl Migration<'_> {
             .filter(|job| !job.status.is_finished())
             .partition(|job| job.kind == TENANT_KIND);
         if self.in_phase(Phase::Running).next().is_some() || !others.is_empty() {
-            return changes.progress(self.job, self.job.done, self.job.total, "waiting for the running steps to end");
+            let message = match self.in_phase(Phase::Running).any(|host| host.revoked().is_none()) {
+                true => "waiting for the running steps to end; `gamay migrate cancel --force` stops them",
+                false => "waiting for the running steps to end",
+            };
+            return changes.progress(self.job, self.job.done, self.job.total, message);
         }
         self.hosts.iter().for_each(|host| host.keep_in_service(state, changes));
         tenants.iter().for_each(|tenant| changes.set_status(&tenant.id, JobStatus::Cancelled, ""));
@@ -103,21 +111,13 @@ impl Migration<'_> {
             return "no host is being worked on".to_owned();
         }
         let in_place = self.options.mode == Mode::InPlace;
-        let (mut pending, mut proven) = (Vec::new(), BTreeSet::new());
-        for host in &self.hosts {
-            match (host.progress.phase, gate.topology.node(host.subject())) {
-                (Phase::Done, Some(node)) => proven.extend([group(&host.tenant.id, node)]),
-                // A host that failed by itself waits until it is back or is skipped.
-                (Phase::Pending, Some(node)) if node.up || host.progress.attempt > 0 || !in_place => {
-                    pending.push((group(&host.tenant.id, node), node));
-                }
-                _ => {}
-            }
-        }
-        if pending.is_empty() {
-            let down = some_names(gate.topology, self.in_phase(Phase::Pending).map(|host| host.id));
-            return format!("waiting for {down} to come back; `gamay migrate skip` goes on without");
-        }
+        let done = self.in_phase(Phase::Done);
+        let proven: BTreeSet<_> =
+            done.filter_map(|host| Some(group(&host.tenant.id, gate.topology.node(host.subject())?))).collect();
+        let pending = match self.ready_hosts(gate) {
+            Ok(pending) => pending,
+            Err(reason) => return reason,
+        };
         let wave = match self.options.next_wave(gate, &pending, (!self.rollback).then_some(&proven)) {
             Ok(wave) => wave,
             Err(reason) => return reason,
@@ -129,11 +129,12 @@ impl Migration<'_> {
                 instance: instance(node),
                 zone: node.zone.clone(),
                 wave: number,
+                host_id: host.host_id(gate.context.state).map(str::to_owned),
                 ..host.entering(phase, gate.context.now_ms)
             };
             host.save(gate.context.state, &next, changes);
         }
-        let canary = if wave.canaries == wave.nodes.len() { " (canary)" } else { "" };
+        let canary = if wave.canaries == wave.hosts { " (canary)" } else { "" };
         let message = format!(
             "wave {number} in zone {}{canary}: {}",
             wave.zone,
@@ -146,21 +147,67 @@ impl Migration<'_> {
         message
     }
 
+    /// The pending hosts that can be worked on, or why there is none.
+    fn ready_hosts<'s>(&'s self, gate: &Gate<'s>) -> Result<Vec<Members<'s>>, String> {
+        let mut running = BTreeMap::<&str, Vec<NodeId>>::new();
+        for node in gate.topology.nodes().filter(|node| self.steps.unit == Unit::Host && gate.is_running(node)) {
+            running.entry(&node.host_id).or_default().push(node.id);
+        }
+        let (mut ready, mut down, mut blocked) = (Vec::new(), Vec::new(), None);
+        for mut hosts in self.units() {
+            hosts.retain(|host| host.progress.phase == Phase::Pending);
+            let member = |host: &&'s Host<'_>| {
+                gate.topology.node(host.subject()).map(|node| (group(&host.tenant.id, node), node))
+            };
+            let members: Members<'s> = hosts.iter().filter_map(member).collect();
+            // A host that failed by itself waits until it is back or is skipped.
+            let is_untouched =
+                self.options.mode == Mode::InPlace && hosts.iter().all(|host| host.progress.attempt == 0);
+            let known_down = down.len();
+            down.extend(members.iter().filter(|(_, node)| is_untouched && !node.up).map(|(_, node)| node.id));
+            let on_host = members.iter().filter_map(|(_, node)| running.get(&*node.host_id)).flatten();
+            match on_host.copied().find(|id| members.iter().all(|(_, node)| node.id != *id)) {
+                _ if members.is_empty() || down.len() > known_down => {}
+                Some(stranger) => blocked = Some((instance(members[0].1), some_names(gate.topology, [stranger]))),
+                None => ready.push(members),
+            }
+        }
+        match blocked {
+            _ if !ready.is_empty() => Ok(ready),
+            Some((node, stranger)) => Err(format!(
+                "{node} shares its host with {stranger}, which was skipped or joined later; `gamay migrate skip {node}` goes on without the host"
+            )),
+            None => Err(format!(
+                "waiting for {} to come back; `gamay migrate skip` goes on without",
+                some_names(gate.topology, down)
+            )),
+        }
+    }
+
     /// Describes the host that is furthest behind in the current wave.
     fn waiting_for(&self, gate: &Gate<'_>) -> Option<String> {
+        let is_suspended = |host: &Host<'_>| {
+            gate.topology.claim_on(host.id).is_some_and(|claim| claim.nodes[&host.id] == ClaimPhase::Suspended)
+        };
+        let active = self.hosts.iter().filter(|host| host.progress.phase.is_active());
         let host =
-            self.hosts.iter().filter(|host| host.progress.phase.is_active()).min_by_key(|host| host.progress.phase)?;
+            active.min_by_key(|host| (!is_suspended(host), host.progress.phase, self.companions.contains(&host.id)))?;
         let Progress { phase, wave, zone, instance, .. } = &host.progress;
         let claim = gate.topology.claim_on(host.id).zip(gate.topology.node(host.id));
         let blocked = || claim.and_then(|(claim, node)| claims::waiting_for(gate, claim, node));
         let detail = match phase {
             Phase::Draining => blocked(),
             Phase::Offered => blocked().or_else(|| Some(NO_EXECUTOR.to_owned())),
+            Phase::Running if host.revoked().is_some() => Some(host.progress.message.clone()),
+            Phase::Running | Phase::Returning if is_suspended(host) => {
+                blocked().map(|reason| format!("suspended, it must not stop: {reason}"))
+            }
             Phase::Running => host.progress.executor.as_ref().map(|executor| format!("executor {executor}")),
             Phase::Returning if self.options.mode == Mode::OutOfPlace => {
                 Some("waiting for its replacement to join".to_owned())
             }
-            Phase::Returning => sickness(gate, host.id),
+            Phase::Returning => sickness(gate, host.id)
+                .or_else(|| host.progress.started_ms.map(|_| "waiting for it to restart".to_owned())),
             _ => host
                 .progress
                 .job
@@ -174,18 +221,20 @@ impl Migration<'_> {
     }
 
     fn summary(&self) -> String {
-        let done = |undo: bool| self.in_phase(Phase::Done).filter(|host| host.progress.undo == undo).count();
+        // A host counts as its least successful node.
+        let rank = |node: &&Progress| (!node.phase.is_settled(), node.phase, !node.message.is_empty());
+        let hosts: Vec<&Progress> =
+            self.units().filter_map(|nodes| nodes.into_iter().map(|node| &node.progress).max_by_key(rank)).collect();
+        let in_phase = |phase| hosts.iter().filter(move |host| host.phase == phase);
+        let done = |undo: bool| in_phase(Phase::Done).filter(|host| host.undo == undo).count();
         let counts = [
             (done(true), "rolled back"),
-            (
-                self.in_phase(Phase::Done).filter(|host| !host.progress.message.is_empty()).count(),
-                "with inconclusive checks",
-            ),
-            (self.in_phase(Phase::Replaced).count(), "replaced"),
-            (self.in_phase(Phase::Skipped).count(), "skipped"),
+            (in_phase(Phase::Done).filter(|host| !host.message.is_empty()).count(), "with inconclusive checks"),
+            (in_phase(Phase::Replaced).count(), "replaced"),
+            (in_phase(Phase::Skipped).count(), "skipped"),
         ];
         let others = counts.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} {what}"));
-        std::iter::once(format!("{} of {} hosts migrated", done(false), self.hosts.len()))
+        std::iter::once(format!("{} of {} hosts migrated", done(false), hosts.len()))
             .chain(others)
             .collect::<Vec<_>>()
             .join(", ")

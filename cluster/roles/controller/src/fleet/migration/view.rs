@@ -17,6 +17,8 @@ pub fn describe(state: &State, id: &str) -> Result<Value> {
         Ok(json!({
             "instance": host.name(state),
             "nodeId": host.id,
+            "hostId": host.host_id(state),
+            "mayStop": state.topology().is_claimed(host.id).then(|| state.topology().is_stoppable(host.id)),
             "tenant": migration.tenant_names[host.tenant.id.as_str()],
             "zone": state.topology().node(host.id).map_or(&progress.zone, |node| &node.zone),
             "phase": progress.phase,
@@ -33,6 +35,9 @@ pub fn describe(state: &State, id: &str) -> Result<Value> {
     hosts.sort_by_key(|host| (host.progress.wave == 0, host.progress.wave));
     let mut view = crate::jobs::view::details(state, migration.job);
     view["options"] = json!(migration.options);
+    for (key, value) in json!(migration.steps).as_object().into_iter().flatten() {
+        view["options"][key] = value.clone();
+    }
     view["rollback"] = migration.rollback.into();
     view["wave"] = migration.wave().into();
     view["hosts"] = hosts.into_iter().map(describe).collect::<Result<Value>>()?;
