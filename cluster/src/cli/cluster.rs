@@ -154,9 +154,22 @@ fn print_status(status: &Value) -> Result<()> {
         let state = if node["claimId"].is_null() { state } else { format!("{state}, {}", text(&node["claimId"])) };
         let is_server = items(&node["roles"]).any(|role| role == "server");
         let replicas = is_server.then(|| format!("{} of {}", node["onlineReplicas"], node["assignedReplicas"]));
-        json!([node["zone"], node["instance"], node["roles"], state, node["raft"], replicas, node["sku"], node["id"]])
+        json!([
+            node["zone"],
+            node["instance"],
+            node["roles"],
+            state,
+            node["raft"],
+            replicas,
+            node["sku"],
+            node["id"],
+            node["hostId"]
+        ])
     });
-    print_table(&["zone", "instance", "roles", "state", "raft", "replicas online", "sku", "node id"], nodes)?;
+    print_table(
+        &["zone", "instance", "roles", "state", "raft", "replicas online", "sku", "node id", "host id"],
+        nodes,
+    )?;
     for node in items(&status["nodes"]) {
         for problem in items(&node["problems"]) {
             println!("problem  {}: {}", text(&node["instance"]), text(&problem["message"]));
@@ -177,6 +190,7 @@ fn print_status(status: &Value) -> Result<()> {
             ("under-replicated", "/underReplicatedSegments"),
             ("unavailable", "/unavailableSegments"),
             ("in too few zones", "/poorlySpreadSegments"),
+            ("missing replicas", "/missingReplicas"),
             ("misplaced replicas", "/misplacedReplicas"),
         ],
     )?;

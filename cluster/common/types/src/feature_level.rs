@@ -29,6 +29,8 @@ pub const SCALED_DECIMALS: u32 = 4;
 
 /// Segments whose raw strings are compressed with FSST.
 pub const FSST: u32 = 5;
+/// Migration steps that cover several nodes, expect a restart or time out.
+pub const HOST_STEPS: u32 = 5;
 /// The recorded time up to which a hybrid table's offline half is complete.
 pub const HYBRID_WATERMARK: u32 = 5;
 /// The functions behind INTERVAL values and the PostgreSQL dialect.

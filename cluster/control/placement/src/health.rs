@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use crate::rebalance::Misplaced;
 use crate::replicas::REPLICATION_MAX;
-use crate::{IsLoaded, Policy};
+use crate::{IsLoaded, Policy, Strategy};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -78,7 +78,11 @@ pub fn table_health(topology: &Topology, table: &Table, is_loaded: IsLoaded<'_>)
     let zones_wanted = count_zones(members.into_iter()).min(policy.replication);
     let mut health = TableHealth {
         table: table.name.clone(),
-        strategy: if policy.all_servers { "allServers" } else { policy.strategy.name() },
+        strategy: match policy.strategy {
+            _ if policy.all_servers => "allServers",
+            Strategy::Balanced { .. } if policy.round_robin => "roundRobin",
+            _ => policy.strategy.name(),
+        },
         replication: policy.replication,
         segments: table.segment_count(),
         warnings: policy.warnings(topology),

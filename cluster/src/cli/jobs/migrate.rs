@@ -188,8 +188,9 @@ pub(super) fn run(command: Command) -> Result<()> {
 }
 
 fn may_stop(args: MayStopArgs) -> Result<()> {
-    let task = args.task.or_else(|| std::env::var(TASK_VARIABLE).ok()).unwrap_or_default();
-    let (job, token) = task.split_once('/').context("run this inside an --exec command, or pass --task JOB/TOKEN")?;
+    let task = args.task.or_else(|| std::env::var(TASK_VARIABLE).ok());
+    let task = task.context("run this inside an --exec command, or pass --task JOB/TOKEN")?;
+    let (job, token) = task.split_once('/').with_context(|| format!("`{task}` is not JOB/TOKEN"))?;
     let urls = args.controller.or_else(|| std::env::var(CONTROLLERS_VARIABLE).ok()).unwrap_or_else(controller_address);
     let (mut controllers, path) =
         (Controllers::new(&urls)?, format!("{}/tasks/{}/heartbeat", path(job), encode(token)));
@@ -290,8 +291,11 @@ fn print_status(job: &Value) -> Result<()> {
             ("wave", "/wave"),
             ("zone", "/zone"),
             ("tenant", "/tenant"),
+            ("host", "/hostId"),
             ("instance", "/instance"),
+            ("selected", "/selected"),
             ("phase", "/phase"),
+            ("rollback", "/rollback"),
             ("may stop", "/mayStop"),
             ("replacement", "/replacement"),
             ("message", "/message"),

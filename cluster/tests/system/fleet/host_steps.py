@@ -74,6 +74,19 @@ def test_a_step_counts_only_after_a_restart(fleet):
     assert executor.wait(120) == 0
 
 
+def test_a_scheduled_restart_keeps_its_claim_through_a_rollback_and_a_cancellation(fleet):
+    executor = in_background(fleet, *START, "--roles=server", "--exec=true")
+    wait_for("the step's result", lambda: "waiting for it to restart" in status(fleet)["message"])
+    [claim] = fleet.call("/maintenance/claims")["claims"]
+    fleet.gamay("migrate", "rollback")
+    wait_for("the rollback to begin", lambda: status(fleet)["hosts"][1]["phase"] == "skipped")
+    fleet.gamay("migrate", "cancel")
+    wait_for("the advice", lambda: "to restart; `gamay migrate cancel --force`" in status(fleet)["message"])
+    assert fleet.call(f"/maintenance/claims/{claim['claimId']}")["approved"] == fleet.instances("server-1")
+    cancel(fleet, "--force")
+    assert executor.wait(60) == 1 and not fleet.call("/maintenance/claims")["claims"]
+
+
 def test_a_host_is_claimed_and_changed_once_with_all_its_nodes(fleet):
     fleet.manage("add", "--role=server", "--zone=a", "--", "--host-id=server-1")
     fleet.manage("add", "--role=broker", "--zone=a", "--", "--host-id=server-1")
@@ -119,8 +132,13 @@ def test_a_command_learns_that_its_host_must_not_stop(fleet):
     wait_for("the executor's warning", lambda: "must not stop now" in read(fleet, "executor.log"))
     (fleet.folder / "go").touch()
     assert read(fleet, "code") == "1\n" and json.loads(read(fleet, "refused")) == {"mayStop": False}
-    assert not (fleet.folder / "approved").exists()
+
+    fleet.manage("add", "--role=broker", "--zone=a", "--", "--host-id=server-1")
     fleet.start(["server-2"])
+    wait_for("the unclaimed node to show", lambda: "a node without a claim" in status(fleet)["message"])
+    assert "must not stop" in fleet.refusal("migrate", "may-stop", "--task", read(fleet, "task").strip())
+    assert not (fleet.folder / "approved").exists()
+    fleet.manage("stop", "broker-2")
     assert executor.wait(120) == 0 and read(fleet, "approved")
 
 

@@ -144,6 +144,11 @@ def test_a_tenant_is_planned_as_a_whole(site):
     site.gamay("rebalance", "--tenant=DefaultTenant", "--wait", "-o", "degreeOfParallelism=8")
     assert sorted(site.loads(*small).values()) == [2] * 4
     wait_for("all replicas", lambda: site.call("/cluster/status")["missingReplicas"] == 0)
+    site.grow("c")
+    wait_for("a replica in the third zone", lambda: len(site.loads("dimension")) == 5)
+    site.retag("server-5", "gold_OFFLINE")
+    site.gamay("rebalance", "dimension", "--wait")
+    assert len(site.loads("dimension")) == 4
     site.signal(["server-1", "server-2"], SIGKILL)
     site.check("dimension")
 

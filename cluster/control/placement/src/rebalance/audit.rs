@@ -12,7 +12,7 @@ use super::pool::Pool;
 use super::{Planner, Request};
 use crate::slots::partition_of;
 use crate::tenants::tagged;
-use crate::{Policy, Strategy, mirrors};
+use crate::{Policy, Strategy};
 
 /// A replica counts once, under the first reason that applies. A stream partition counts as a segment.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
@@ -22,7 +22,7 @@ pub struct Misplaced {
     pub tenant: usize,
     /// Not yet moved to its tier.
     pub tier: usize,
-    /// Outside the servers, replica groups or mirror server sets that the strategy selects.
+    /// Outside the servers or replica groups that the strategy selects.
     pub strategy: usize,
     /// In a zone that has another replica, while a zone of the tenant has none.
     pub zone: usize,
@@ -63,10 +63,10 @@ pub fn audit(state: &State, table: &Table, request: &Request, last: Option<Segme
             }
             _ => true,
         };
-        rules.judge(placed.servers, fits && (placed.slot.is_none() || rules.has_set(placed.servers)), &mut audit);
+        rules.judge(placed.servers, fits, &mut audit);
     }
     for servers in layout.slots.values().filter(|_| layout.is_stream && !request.skip_partitions) {
-        rules.judge(servers, rules.has_set(servers), &mut audit);
+        rules.judge(servers, true, &mut audit);
     }
     for (tier, segments) in layout.segments.iter().filter(|(tier, _)| tier.is_some()) {
         let rules = Rules::new(&planner, *tier, &planner.pool(*tier));
@@ -85,8 +85,6 @@ struct Rules<'a> {
     /// Tagged and usable, but left out by `numInstances`.
     unselected: BTreeSet<NodeId>,
     zones: usize,
-    /// The mirror server sets that are left over beside the tenant's list.
-    surplus_sets: BTreeSet<&'a [NodeId]>,
 }
 
 impl<'a> Rules<'a> {
@@ -98,21 +96,13 @@ impl<'a> Rules<'a> {
         };
         let usable = members.iter().filter(|node| node.enabled && !planner.request.excluded.contains(&node.id));
         let tagged: BTreeSet<NodeId> = members.iter().map(|node| node.id).collect();
-        let sets = mirrors::best_first(&layout.tenant_sets, layout.topology, &tagged);
         Rules {
             planner,
             is_tier: tier.is_some(),
             unselected: usable.map(|node| node.id).filter(|id| !selected.contains(id)).collect(),
             zones: pool.nodes.iter().map(|node| &node.zone).collect::<BTreeSet<_>>().len(),
-            surplus_sets: sets.into_iter().skip((tagged.len() / pool.replication).max(1)).collect(),
             tagged,
         }
-    }
-
-    fn has_set(&self, servers: &[NodeId]) -> bool {
-        // These options choose the sets without regard to the tenant's other tables.
-        let Request { keep_instances, fresh_instances, .. } = *self.planner.request;
-        keep_instances || fresh_instances || !self.surplus_sets.contains(servers)
     }
 
     /// Unless the list `fits` the strategy or tier as a whole, all its replicas are misplaced.

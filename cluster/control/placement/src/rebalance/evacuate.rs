@@ -33,12 +33,14 @@ impl Evacuation {
             |tier| Picker::new(layout.topology, &layout.candidates(tier, &excluded), &BTreeSet::new(), layout.seed);
         let (mut slots, mut set_picker, mut sets) = (Slots::new(), picker(None), mirror_sets(&layout.slots));
         // Each table plans all the tenant's sets in the same order, so that they choose the same replacements.
-        for set in &layout.tenant_sets {
+        let tenant = layout.tenant_sets();
+        for set in &tenant {
             sets.entry(set.servers.clone()).or_default();
         }
         count_load(&mut set_picker, sets.keys().map(Vec::as_slice));
         for (from, ids) in sets.iter().filter(|(from, _)| self.affects(from, layout.policy.replication)) {
-            let known = successor(&layout.tenant_sets, from, layout.policy.replication, |id| excluded.contains(&id));
+            let known = successor(&tenant, from, layout.policy.replication, |id| excluded.contains(&id))
+                .filter(|_| self.replacements.iter().all(|(old, _)| !from.contains(old)));
             let to = match known.filter(|to| to.iter().all(|id| !excluded.contains(id)) && set_picker.all_eligible(to))
             {
                 Some(to) => to.to_vec(),

@@ -48,14 +48,13 @@ pub(super) struct Placed<'a> {
 }
 
 pub(super) struct Layout<'a> {
+    state: &'a State,
     pub topology: &'a Topology,
     pub policy: &'a Policy,
     pub table: TableIncarnation,
     pub is_stream: bool,
     pub seed: u64,
     pub slots: Slots,
-    /// Empty unless the table is mirrored.
-    pub tenant_sets: Vec<TenantSet>,
     /// By the tag of their tier. Shuffled, so that no server ends up with one range of time.
     pub segments: BTreeMap<Option<&'a str>, Vec<Placed<'a>>>,
 }
@@ -81,8 +80,13 @@ impl<'a> Layout<'a> {
         }
         // Equal slots and an equal seed make mirrored tables choose the same servers.
         let seed = if policy.is_mirrored() { 0 } else { table.incarnation.0 };
-        let (is_stream, tenant_sets) = (table.table_type() == TableType::Realtime, tenant_sets(state, policy));
-        Layout { topology, policy, table: table.incarnation, is_stream, seed, slots, tenant_sets, segments }
+        let is_stream = table.table_type() == TableType::Realtime;
+        Layout { state, topology, policy, table: table.incarnation, is_stream, seed, slots, segments }
+    }
+
+    /// Empty unless the table is mirrored. It visits every table.
+    pub fn tenant_sets(&self) -> Vec<TenantSet> {
+        tenant_sets(self.state, self.policy)
     }
 
     /// The servers of a tier, or of the table itself, that may get replicas.

@@ -191,7 +191,7 @@ impl<'a> Planner<'a> {
     fn mirror_sets(&self, pool: &Pool<'_>, shape: &ReplicaGroups) -> Result<MirrorSets, String> {
         match self.request.fresh_instances {
             true => MirrorSets::new(pool, shape, &Slots::new(), &[]),
-            false => MirrorSets::new(pool, shape, &self.layout.slots, &self.layout.tenant_sets),
+            false => MirrorSets::new(pool, shape, &self.layout.slots, &self.layout.tenant_sets()),
         }
     }
 

@@ -136,6 +136,18 @@ proptest! {
 }
 
 #[test]
+fn a_mirrored_table_is_in_place_while_an_older_one_has_not_moved() {
+    let mut cluster = Cluster::even(4, 2);
+    let tables = [cluster.placed(2, mirrored(), 4), cluster.placed(2, mirrored(), 4)];
+    cluster.change(TopologyChange::SetEnabled { node: NodeId(2), enabled: false });
+    cluster.change(TopologyChange::RegisterNode(server(4, 1)));
+    for table in tables.iter().rev() {
+        assert!(!rebalance(&mut cluster, *table, &Request::default()).unwrap().is_empty());
+    }
+    cluster.assert_mirrored(&tables);
+}
+
+#[test]
 fn misplaced_replicas_are_counted_by_reason() {
     let mut cluster = Cluster::even(3, 1);
     let plain = cluster.placed(2, json!({}), 6);

@@ -15,7 +15,7 @@ use serde::Serialize;
 use super::Coordinator;
 use super::health::is_sick;
 use crate::jobs::Context;
-use crate::rebalance::{blocking_job, lost_servers};
+use crate::rebalance::{blocking_job, is_online, lost_servers};
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -146,7 +146,7 @@ impl Coordinator {
 
     pub fn table_health(&self, state: &State, table: &Table) -> TableHealth {
         let observed = self.observed();
-        let mut health = health::table_health(state.topology(), table, &|n, t, o, g| observed.has(n, t, o, g));
+        let mut health = health::table_health(state.topology(), table, &|n, t, o, g| is_online(&observed, n, t, o, g));
         health.warnings.extend(table.config().ok().and_then(|config| crate::quota::storage_bytes(config).err()));
         let context = Context::new(state, &observed, now_ms());
         let request = Request { excluded: lost_servers(context), now_ms: context.now_ms, ..Request::default() };

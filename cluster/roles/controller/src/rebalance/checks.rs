@@ -107,7 +107,9 @@ impl Checker<'_> {
     fn zones(&self) -> Check {
         let zone_of: BTreeMap<_, _> = self.context.state.topology().nodes().map(|node| (node.id, &node.zone)).collect();
         let count = |ids: &[NodeId]| ids.iter().filter_map(|id| zone_of.get(id)).collect::<BTreeSet<_>>().len();
-        let narrows = |step: &&Move| count(&step.to) < step.to.len() && count(&step.to) < count(&step.from);
+        let narrows = |step: &&Move| {
+            count(&step.to) < step.to.len().min(self.policy.replication) && count(&step.to) < count(&step.from)
+        };
         match self.moves.iter().find(narrows) {
             Some(step) => Status::Error.because(format!(
                 "Too few zones: replicas that span {} zones would span {}; add, tag or enable a server in another zone, \

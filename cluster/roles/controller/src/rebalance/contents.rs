@@ -6,7 +6,9 @@ use cluster_catalog::realtime::{ordinal_partition, partition_ordinal, partition_
 use cluster_catalog::topology::{SlotId, Target};
 use cluster_catalog::{Segment, Table};
 use cluster_placement::rebalance::{Item, Move};
-use cluster_types::{Generation, NodeId, NodeRole, SegmentOrdinal};
+use cluster_routing::observed::Observed;
+use cluster_routing::partitions::Freshness;
+use cluster_types::{Generation, NodeId, NodeRole, SegmentOrdinal, TableIncarnation};
 
 use crate::jobs::Context;
 use crate::settings::Settings;
@@ -76,6 +78,18 @@ pub(super) fn all_parts(table: &Table) -> impl Iterator<Item = Part<'_>> {
 pub(super) fn stored_pushes(table: &Table) -> impl Iterator<Item = (SegmentOrdinal, Generation)> {
     let segments = table.staged().filter(|(_, push)| push.is_stored()).flat_map(|(_, push)| push.segments());
     segments.filter_map(|segment| segment.ordinal.zip(segment.generation))
+}
+
+/// Whether the replica is online. A consumer that lags is, since the cause may be its stream.
+pub(crate) fn is_online(
+    observed: &Observed,
+    id: NodeId,
+    table: TableIncarnation,
+    ordinal: SegmentOrdinal,
+    generation: Generation,
+) -> bool {
+    let freshness = || observed.servers.get(&id)?.freshness(table, ordinal_partition(ordinal)?);
+    observed.has(id, table, ordinal, generation) || freshness() == Some(Freshness::Lagging)
 }
 
 pub(super) fn server_name(context: Context<'_>, id: NodeId) -> String {

@@ -21,7 +21,7 @@ pub use preview::{Preview, Previewer};
 pub use progress::Progress;
 pub use table::{RELOCATION_KIND, TABLE_KIND, TableParams, blocking_job, moving_job};
 
-pub(crate) use contents::lost_servers;
+pub(crate) use contents::{is_online, lost_servers};
 
 use crate::jobs::Runner;
 

@@ -15,7 +15,7 @@ use cluster_placement::rebalance::{Item, Move};
 use cluster_types::{Generation, NodeId, NodeRole, SegmentOrdinal};
 
 use super::Options;
-use super::contents::{Contents, Part, all_parts, disk_share, server_name, stored_pushes};
+use super::contents::{Contents, Part, all_parts, disk_share, is_online, server_name, stored_pushes};
 use super::progress::{Cause, Counts, Wait};
 use crate::jobs::Context;
 use crate::settings::Settings;
@@ -124,7 +124,9 @@ impl<'a> Mover<'a> {
         };
         for part in all_parts(self.table).filter(in_scope).collect::<Vec<_>>() {
             for &id in assignment.replicas(part.ordinal) {
-                if !self.has(id, &part) && !self.lost.contains(&id) && !self.topology.is_claimed(id) {
+                let online =
+                    is_online(self.context.observed, id, self.table.incarnation, part.ordinal, part.generation);
+                if !online && !self.lost.contains(&id) && !self.topology.is_claimed(id) {
                     self.survey.missing += 1;
                     self.explain(id, &part);
                 }

@@ -101,6 +101,9 @@ struct PlanHead {
     planned_ms: Option<i64>,
     #[serde(default)]
     last_segment: Option<SegmentOrdinal>,
+    /// It follows the tenant's size for a table that is on all servers.
+    #[serde(default)]
+    copies: Option<usize>,
 }
 
 /// The leader's memory of one plan.
@@ -226,6 +229,7 @@ impl Step<'_> {
             stored: 0,
             planned_ms,
             last_segment,
+            copies: Some(Policy::of_table(table).copies(state.topology())),
         });
         Ok(())
     }
@@ -330,6 +334,9 @@ impl Step<'_> {
             return Some("the table config has changed".to_owned());
         }
         let (topology, policy) = (self.context.state.topology(), Policy::of_table(table));
+        if head.copies.is_some_and(|copies| copies != policy.copies(topology)) {
+            return Some("the tenant has gained or lost a host".to_owned());
+        }
         let members: BTreeSet<NodeId> = policy.members(topology, NodeRole::Server).iter().map(|node| node.id).collect();
         let receivers: BTreeSet<NodeId> = self.run.pending.iter().flat_map(Move::added).collect();
         receivers.into_iter().find_map(|id| {

@@ -62,7 +62,9 @@ impl Balancer<'_> {
     /// Swaps large items of the fullest servers for small items of the emptiest.
     pub(in crate::rebalance) fn swap_by_size(mut self, background: &Background<'_>) -> Self {
         let (sizes, servers) = (background.sizes, self.servers);
-        let (mut loads, mut open) = (loads(&background.others, sizes, &self.after), vec![true; servers.len()]);
+        let (mut loads, smallest) = (loads(&background.others, sizes, &self.after), sizes.iter().min().unwrap_or(&0));
+        let has_large = |items: &Vec<usize>| items.iter().any(|item| sizes[*item] > 2 * smallest);
+        let mut open: Vec<bool> = self.held.iter().map(has_large).collect();
         // Each swap lowers the sum of the squared loads, so this ends.
         loop {
             let relative = |at: usize| loads[at] as f64 / servers[at].weight as f64;

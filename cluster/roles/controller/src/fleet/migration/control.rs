@@ -71,7 +71,10 @@ fn apply(
     let named = migration.targets(context, action, instances)?;
     let mut hosts = migration.with_neighbours(context, action, &named);
     if force && action == Action::Cancel {
-        hosts.extend(migration.in_phase(Phase::Running));
+        let awaits_restart = |nodes: &Vec<&Host<'_>>| nodes.iter().any(|host| host.awaits_restart(state));
+        let returning =
+            migration.units().filter(awaits_restart).flatten().filter(|host| host.progress.phase == Phase::Returning);
+        hosts.extend(migration.in_phase(Phase::Running).chain(returning));
     }
     changes.event(id, format!("the operator requested: {verb}{}", if force { " by force" } else { "" }));
     for host in &hosts {
@@ -80,7 +83,8 @@ fn apply(
         }
         let next = match (action, host.progress.phase) {
             (Action::Skip, Phase::Running) if force => host.revoking(Phase::Skipped, STOPPED.to_owned()),
-            (Action::Cancel, _) => host.revoking(Phase::Pending, STOPPED.to_owned()),
+            (Action::Cancel, Phase::Running) => host.revoking(Phase::Pending, STOPPED.to_owned()),
+            (Action::Cancel, _) => host.entering(Phase::Pending, context.now_ms).because("it had not restarted"),
             (Action::Retry, _) if named.iter().all(|other| other.id != host.id) => {
                 Progress { replacement: None, ..host.entering(Phase::Pending, context.now_ms) }
             }

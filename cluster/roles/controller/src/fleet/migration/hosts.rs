@@ -10,7 +10,7 @@ use cluster_types::{NodeId, NodeRole, Roles};
 use super::executor::LEASE_MS;
 use super::plan::is_spare;
 use super::steps::Expect;
-use super::{Host, Migration, Mode, Phase, Progress};
+use super::{Host, Migration, Mode, Phase, Progress, unclaimed_hosts};
 use crate::fleet::decommission::Decommission;
 use crate::fleet::validation::{Observation, Outcome, Panel, sickness};
 use crate::fleet::{Gate, Probes, claims, instance, moves};
@@ -33,7 +33,10 @@ pub(super) struct Stepper<'a> {
     migrated: BTreeSet<NodeId>,
     /// Spares and newly joined nodes that replace no host yet.
     free: Vec<&'a Node>,
-    replacements_left: usize,
+    /// The units that have had a node replaced, and how many may.
+    replaced: BTreeSet<usize>,
+    replaced_max: usize,
+    unclaimed_hosts: BTreeSet<&'a str>,
 }
 
 impl<'a> Stepper<'a> {
@@ -44,6 +47,8 @@ impl<'a> Stepper<'a> {
         changes: &'a mut Transaction,
     ) -> Stepper<'a> {
         let (hosts, count) = (&migration.hosts, |phase| migration.in_phase(phase).count());
+        let units_in =
+            |phase| migration.in_phase(phase).map(|host| migration.unit_of[&host.id]).collect::<BTreeSet<_>>();
         let selected: BTreeSet<NodeId> = hosts.iter().map(|host| host.id).collect();
         let taken: BTreeSet<NodeId> = hosts.iter().filter_map(|host| host.progress.replacement).collect();
         let is_free = |node: &&Node| {
@@ -63,8 +68,9 @@ impl<'a> Stepper<'a> {
             wave: hosts.iter().filter(|host| host.progress.phase.is_active()).map(Host::subject).collect(),
             migrated: migration.in_phase(Phase::Done).map(Host::subject).collect(),
             free: gate.topology.nodes().filter(is_free).collect(),
-            replacements_left: (1 + count(Phase::Done) / MIGRATED_PER_REPLACEMENT)
-                .saturating_sub(count(Phase::Replacing) + count(Phase::Replaced)),
+            replaced: &units_in(Phase::Replacing) | &units_in(Phase::Replaced),
+            replaced_max: 1 + units_in(Phase::Done).len() / MIGRATED_PER_REPLACEMENT,
+            unclaimed_hosts: unclaimed_hosts(gate.context.state),
         }
     }
 
@@ -113,6 +119,14 @@ impl<'a> Stepper<'a> {
         match (phase, self.gate.topology.node(host.id)) {
             (Phase::Failed | Phase::Done | Phase::Replaced | Phase::Skipped, _) => None,
             (Phase::Retiring | Phase::Replacing, _) => self.delegate(host),
+            // The step goes on for the others, under this node's token.
+            (Phase::Running, None)
+                if neighbours().any(|other| {
+                    other.progress.phase == Phase::Running && self.gate.topology.node(other.id).is_some()
+                }) =>
+            {
+                self.supervise(host)
+            }
             (_, None) => Some(enter(Phase::Skipped).because("it was removed from the cluster")),
             (Phase::Pending, _) if is_left_over() => {
                 Some(enter(Phase::Skipped).because("no selected node of its host is left"))
@@ -122,7 +136,9 @@ impl<'a> Stepper<'a> {
                 dead.then(|| enter(Phase::Skipped).because("it was down before its turn"))
             }
             (Phase::Draining | Phase::Offered, _)
-                if !self.proceeds || neighbours().any(|other| other.progress.phase == Phase::Pending) =>
+                if !self.proceeds
+                    || host.has_unclaimed_neighbour(&self.unclaimed_hosts)
+                    || neighbours().any(|other| other.progress.phase == Phase::Pending) =>
             {
                 Some(enter(Phase::Pending))
             }
@@ -131,13 +147,12 @@ impl<'a> Stepper<'a> {
                 Some(enter(Phase::Pending))
             }
             // A crash while the host waits for an executor must not pass for the step's restart.
-            (Phase::Offered, Some(node)) if host.progress.attempt == 0 => match self.process_to_replace(host, node) {
+            (Phase::Offered, Some(node)) => match self.process_to_replace(host, node) {
                 Poll::Ready(started_ms @ Some(_)) if started_ms != host.progress.started_ms => {
                     Some(Progress { started_ms, ..host.progress.clone() })
                 }
                 _ => None,
             },
-            (Phase::Offered, _) => None,
             (Phase::Running, _) => self.supervise(host),
             (Phase::Returning, Some(node)) if self.in_place() => self.await_return(host, node),
             (Phase::Returning, Some(node)) => self.await_replacement(host, node),
@@ -158,6 +173,10 @@ impl<'a> Stepper<'a> {
     /// Puts a host on the way back after a rollback was requested, unless it is in a step that has to end first.
     fn turn_back(&mut self, host: &Host<'_>) -> Option<Progress> {
         if !self.migration.rollback || host.progress.undo {
+            return None;
+        }
+        let awaits_restart = |host: &Host<'_>| host.awaits_restart(self.gate.context.state);
+        if awaits_restart(host) || self.migration.neighbours(host).any(awaits_restart) {
             return None;
         }
         let phase = match host.progress.phase {
@@ -206,7 +225,9 @@ impl<'a> Stepper<'a> {
     /// Ends a running step whose lease or time is over.
     fn supervise(&self, host: &Host<'_>) -> Option<Progress> {
         if self.now_ms > host.progress.since_ms + LEASE_MS {
-            let offered = || host.entering(Phase::Offered, self.now_ms).because("its executor sent no heartbeat");
+            // Draining notes the process again, so that this attempt's restart cannot pass for the next one's.
+            let phase = if self.migration.steps.expect == Expect::Restart { Phase::Draining } else { Phase::Offered };
+            let offered = || host.entering(phase, self.now_ms).because("its executor sent no heartbeat");
             return Some(Progress { executor: None, ..host.after_revocation(self.now_ms).unwrap_or_else(offered) });
         }
         let (step, seconds) = host.progress.running.as_ref().zip(self.migration.steps.step_timeout_seconds)?;
@@ -214,21 +235,20 @@ impl<'a> Stepper<'a> {
             .then(|| host.revoking(Phase::Failed, format!("its step took longer than {seconds} s")))
     }
 
-    fn has_restarted(&mut self, host: &Host<'_>) -> bool {
-        let Progress { started_ms, since_ms, .. } = host.progress;
-        started_ms.is_none_or(|before| self.probes.confirm(host.id, since_ms, |vitals| vitals.started_ms != before))
-    }
-
     fn await_return(&mut self, host: &Host<'_>, node: &Node) -> Option<Progress> {
-        let (migration, since_ms) = (self.migration, host.progress.since_ms);
-        let (problem, restarted) = (sickness(self.gate, host.id), self.has_restarted(host));
+        let (migration, &Progress { since_ms, started_ms, .. }) = (self.migration, &host.progress);
+        if started_ms.is_some_and(|before| self.probes.confirm(host.id, since_ms, |vitals| vitals.started_ms != before))
+        {
+            return Some(Progress { started_ms: None, ..host.progress.clone() });
+        }
+        let (problem, restarted) = (sickness(self.gate, host.id), started_ms.is_none());
         // An answer from before a delayed reboot says nothing about a node that need not restart.
         let recent_ms = if migration.companions.contains(&host.id) { self.now_ms - ANSWER_AGE_MS } else { since_ms };
         if problem.is_none() && restarted && self.has_caught_up(host.id, since_ms.max(recent_ms)) {
             // Until then the host may still go down, so all its nodes keep their claim.
             let mut waiting = migration.neighbours(host).filter(|other| other.progress.phase == Phase::Returning);
             let phase = if host.progress.undo { Phase::Done } else { Phase::Validating };
-            return waiting.all(|other| self.has_restarted(other)).then(|| host.entering(phase, self.now_ms));
+            return waiting.all(|other| other.progress.started_ms.is_none()).then(|| host.entering(phase, self.now_ms));
         }
         // With an empty disk, the host comes back as a new node.
         let reinstalled = !node.up && self.free.iter().any(|new| instance(new) == instance(node));
@@ -241,7 +261,7 @@ impl<'a> Stepper<'a> {
             let responds = self.probes.start_time(host.id, since_ms).is_some();
             let reason = match problem {
                 None if responds && !restarted => {
-                    "its step did not restart it; a step that needs no restart takes --expect nothing".to_owned()
+                    "its step did not restart it; the command must restart every selected node of the host, unless you pass --expect nothing".to_owned()
                 }
                 problem => format!(
                     "it did not become healthy in time: {}",
@@ -250,12 +270,13 @@ impl<'a> Stepper<'a> {
             };
             return self.is_overdue(since_ms + 2 * lease_ms).then(|| self.fail(host, reason));
         }
-        if !reinstalled && self.replacements_left == 0 {
+        let unit = migration.unit_of[&host.id];
+        if !reinstalled && !self.replaced.contains(&unit) && self.replaced.len() >= self.replaced_max {
             return Some(
                 self.fail(host, "it did not come back, and too many hosts were replaced already; check the host step"),
             );
         }
-        self.replacements_left = self.replacements_left.saturating_sub(1);
+        self.replaced.insert(unit);
         let replacement = self.take_free(node);
         if replacement.is_none() && node.roles != Roles::SERVER {
             return Some(self.fail(

@@ -165,10 +165,10 @@ struct Progress {
     failed_in: Option<Phase>,
     #[serde(skip_serializing_if = "String::is_empty")]
     message: String,
-    /// As at its first wave, since a new system image may change it.
+    /// If the host is the unit. It is that of the first wave, since a new system image may change it.
     #[serde(skip_serializing_if = "Option::is_none")]
     host_id: Option<String>,
-    /// The start time of the process that the step has to replace.
+    /// The start time of the process that the step has to replace, until the node runs as another.
     #[serde(skip_serializing_if = "Option::is_none")]
     started_ms: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -215,6 +215,17 @@ impl<'a> Host<'a> {
 
     fn host_id<'s>(&'s self, state: &'s State) -> Option<&'s str> {
         self.progress.host_id.as_deref().or_else(|| Some(state.topology().node(self.id)?.host_id.as_str()))
+    }
+
+    /// Its step has ended, but may have scheduled a reboot that is yet to come.
+    fn awaits_restart(&self, state: &State) -> bool {
+        let Progress { phase, started_ms, .. } = self.progress;
+        phase == Phase::Returning && started_ms.is_some() && state.topology().node(self.id).is_some_and(|node| node.up)
+    }
+
+    /// Such a node has joined or come back since the wave began.
+    fn has_unclaimed_neighbour(&self, unclaimed_hosts: &BTreeSet<&str>) -> bool {
+        self.progress.host_id.as_deref().is_some_and(|id| unclaimed_hosts.contains(id))
     }
 
     fn checks_key(&self) -> String {
@@ -364,6 +375,15 @@ impl<'a> Migration<'a> {
     }
 }
 
+/// The hosts that have both a claimed node and a running one without a claim.
+fn unclaimed_hosts(state: &State) -> BTreeSet<&str> {
+    let topology = state.topology();
+    let claimed: BTreeSet<&str> =
+        topology.claimed().filter_map(|id| topology.node(id)).map(|node| &*node.host_id).collect();
+    let unclaimed = topology.nodes().filter(|node| node.up && !topology.is_claimed(node.id));
+    unclaimed.map(|node| &*node.host_id).filter(|id| claimed.contains(id)).collect()
+}
+
 fn find<'a>(state: &'a State, id: &str) -> Result<&'a Job> {
     state.jobs().get(id).filter(|job| job.kind == KIND).ok_or_else(|| Error::not_found("migration", id, None))
 }
@@ -374,9 +394,13 @@ fn unreadable(error: serde_json::Error) -> Error {
 
 pub(super) fn refuse_overlap(state: &State, what: &str) -> Result<()> {
     let Some(job) = state.jobs().lock_holder(LOCK) else { return Ok(()) };
+    let remedy = match job.status {
+        JobStatus::Cancelling => format!("run `gamay jobs wait {}`", job.id),
+        _ => "wait for the migration, or run `gamay migrate cancel`".to_owned(),
+    };
     Err(Error::Refused(format!(
         "{what} is refused because migration `{}` is {} ({} of {} hosts), and it would change the peers that hosts are \
-         validated against; wait for the migration, or run `gamay migrate cancel`",
+         validated against; {remedy}",
         job.id, job.status, job.done, job.total
     )))
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cluster_catalog::jobs::{JobSpec, Transaction};
 use cluster_catalog::topology::Node;
 use cluster_placement::tenants::parse_tag;
-use cluster_types::{NodeId, NodeRole, Roles};
+use cluster_types::{NodeId, NodeRole, Roles, feature_level};
 use serde_json::{Value, json};
 
 use super::steps::{Steps, Unit};
@@ -141,7 +141,9 @@ impl MigrationRequest {
             }
         }
         for members in hosts.iter().filter(|members| members.len() > 1) {
-            if let Some(reason) = gate.joint_obstacle(&ids(members), self.waivers()) {
+            let is_split = members.iter().any(|(_, node)| node.zone != members[0].1.zone);
+            let split = is_split.then(|| "its nodes are in different zones".to_owned());
+            if let Some(reason) = split.or_else(|| gate.joint_obstacle(&ids(members), self.waivers())) {
                 let host = &members[0].1.host_id;
                 return Err(Error::Refused(format!("host `{host}` can never stop safely: {reason}; {BY_INSTANCE}")));
             }
@@ -223,6 +225,18 @@ pub fn start_with(gate: &Gate<'_>, request: &MigrationRequest, steps: StepOption
         ));
     }
     let mut warnings = request.check(gate, &hosts, &companions)?;
+    if state.feature_level() < feature_level::HOST_STEPS {
+        let remedy = "upgrade all nodes and run `gamay cluster finalize`";
+        if let Some(members) = hosts.iter().find(|members| members.len() > 1) {
+            let host = &members[0].1.host_id;
+            return Err(Error::Refused(format!(
+                "an older controller would give each node of host `{host}` a step of its own; {remedy}, or {BY_INSTANCE}"
+            )));
+        }
+        warnings.push(format!(
+            "an older controller neither waits for a restart nor times a step out; to rule that out, {remedy}"
+        ));
+    }
     let waves = request.preview(gate, hosts.clone(), &mut warnings)?;
     let id = (!request.dry_run).then(|| state.new_id(KIND));
     let changes = id.as_ref().map(|id| create(gate, id, request, steps, &hosts, companions)).unwrap_or_default();

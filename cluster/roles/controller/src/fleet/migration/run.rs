@@ -9,7 +9,7 @@ use cluster_types::NodeId;
 use super::hosts::Stepper;
 use super::plan::{Members, group};
 use super::steps::Unit;
-use super::{Host, Migration, Mode, Phase, Progress, TENANT_KIND};
+use super::{Host, Migration, Mode, Phase, Progress, TENANT_KIND, unclaimed_hosts};
 use crate::fleet::validation::{Observation, sickness};
 use crate::fleet::{Gate, Probes, claims, instance, some_names};
 use crate::jobs::StepResult;
@@ -60,7 +60,8 @@ impl Migration<'_> {
         let done = self.units().filter(|nodes| nodes.iter().all(|node| node.progress.phase.is_settled())).count();
         let (done, total) = (done as u64, self.units.len() as u64);
         let (status, message) = if let Some(host) = self.in_phase(Phase::Failed).next() {
-            let remedy = "run `gamay migrate retry`, `resume`, `skip` or `rollback`";
+            let resume = if host.progress.failed_in == Some(Phase::Running) { "" } else { " `resume`," };
+            let remedy = format!("run `gamay migrate retry`,{resume} `skip` or `rollback`");
             (JobStatus::Halted, format!("{} failed: {}; {remedy}", host.name(state), host.progress.message))
         } else if self.is_abandoned(gate.context.now_ms) {
             (
@@ -100,6 +101,13 @@ impl Migration<'_> {
             };
             return changes.progress(self.job, self.job.done, self.job.total, message);
         }
+        if let Some(host) = self.hosts.iter().find(|host| host.awaits_restart(state)) {
+            let message = format!(
+                "waiting for {} to restart; `gamay migrate cancel --force` ends its claim now",
+                host.name(state)
+            );
+            return changes.progress(self.job, self.job.done, self.job.total, message);
+        }
         self.hosts.iter().for_each(|host| host.keep_in_service(state, changes));
         tenants.iter().for_each(|tenant| changes.set_status(&tenant.id, JobStatus::Cancelled, ""));
         changes.set_status(&self.job.id, JobStatus::Cancelled, self.summary());
@@ -129,7 +137,7 @@ impl Migration<'_> {
                 instance: instance(node),
                 zone: node.zone.clone(),
                 wave: number,
-                host_id: host.host_id(gate.context.state).map(str::to_owned),
+                host_id: host.host_id(gate.context.state).filter(|_| self.steps.unit == Unit::Host).map(str::to_owned),
                 ..host.entering(phase, gate.context.now_ms)
             };
             host.save(gate.context.state, &next, changes);
@@ -201,6 +209,9 @@ impl Migration<'_> {
             Phase::Running if host.revoked().is_some() => Some(host.progress.message.clone()),
             Phase::Running | Phase::Returning if is_suspended(host) => {
                 blocked().map(|reason| format!("suspended, it must not stop: {reason}"))
+            }
+            Phase::Running if host.has_unclaimed_neighbour(&unclaimed_hosts(gate.context.state)) => {
+                Some("it must not stop: a node without a claim has started on its host".to_owned())
             }
             Phase::Running => host.progress.executor.as_ref().map(|executor| format!("executor {executor}")),
             Phase::Returning if self.options.mode == Mode::OutOfPlace => {

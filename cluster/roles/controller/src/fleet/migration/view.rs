@@ -5,20 +5,21 @@ use std::collections::BTreeMap;
 use cluster_catalog::State;
 use serde_json::{Value, json};
 
-use super::{Host, LOCK, Migration, unreadable};
+use super::{Host, LOCK, Migration, unclaimed_hosts, unreadable};
 use crate::Result;
 use crate::fleet::name;
 
 /// The job, with the phase and the checks of every host.
 pub fn describe(state: &State, id: &str) -> Result<Value> {
-    let migration = Migration::load(state, id)?;
+    let (migration, unclaimed) = (Migration::load(state, id)?, unclaimed_hosts(state));
     let describe = |host: &Host<'_>| {
         let progress = &host.progress;
         Ok(json!({
             "instance": host.name(state),
             "nodeId": host.id,
             "hostId": host.host_id(state),
-            "mayStop": state.topology().is_claimed(host.id).then(|| state.topology().is_stoppable(host.id)),
+            "selected": !migration.companions.contains(&host.id),
+            "mayStop": state.topology().is_claimed(host.id).then(|| host.may_stop(state, &unclaimed)),
             "tenant": migration.tenant_names[host.tenant.id.as_str()],
             "zone": state.topology().node(host.id).map_or(&progress.zone, |node| &node.zone),
             "phase": progress.phase,
