@@ -6,7 +6,8 @@ const WIDE = /^-?\d{16,}$/;
 
 /** Parses JSON without rounding any whole number. */
 export function parse(text: string): Json {
-  if (!/(?<![\d.])\d{16}/.test(text)) return JSON.parse(text) as Json;
+  // Node ids have 16 digits and are exact, and the status of a fleet is too large for the slow way.
+  if ((text.match(/(?<![\d.])\d{16,}/g) ?? []).every((digits) => Number.isSafeInteger(Number(digits)))) return JSON.parse(text) as Json;
   // JSON.parse rounds before anybody is asked, so wide numbers go through it as strings with a mark that no string has.
   let mark = "#";
   while (text.includes(`"${mark}`)) mark += "#";
