@@ -1,12 +1,11 @@
 import { useEffect, useLayoutEffect, useState } from "preact/hooks";
-import { degraded, version } from "./data/node";
+import { Health } from "./cluster/health";
 import { Help } from "./help";
 import { LogoutButton } from "./login/login";
 import { PAGES } from "./pages";
 import { QueryPage } from "./query/page";
 import { Icon, Mark, type IconName } from "./ui/icons";
 import { lazy } from "./ui/lazy";
-import { useLoaded } from "./ui/load";
 import { go, link, route } from "./ui/route";
 import { Store } from "./ui/store";
 import "./shell.css";
@@ -75,13 +74,6 @@ function loadDropped(event: DragEvent): void {
   event.stopPropagation();
   go("load");
   void import("./load/queue").then(({ add }) => add(files, ""));
-}
-
-function Health() {
-  const { value, error } = useLoaded(async () => ({ version: await version(), missing: await degraded() }), "version", 10_000);
-  if (value?.missing && !error) return <p class="health warn" role="status" title={value.missing}><a href={link("tables")}>Data is missing</a></p>;
-  const state = error ? "No answer" : value ? `Serving · ${value.version}` : "…";
-  return <p class={error ? "health bad" : "health"} role="status">{state}</p>;
 }
 
 type Theme = "system" | "light" | "dark";

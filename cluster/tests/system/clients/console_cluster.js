@@ -1,14 +1,13 @@
-// Checks the cluster page of a playground before and after a server dies. SCREENSHOTS names a folder for pictures.
+// Checks the cluster page of a playground before and after a server dies.
 const assert = require("node:assert/strict");
-const path = require("node:path");
-const { chromium } = require("playwright-core");
-const axe = require("axe-core");
+const { withConsole } = require("./console_browser");
 
 const nodes = JSON.parse(process.env.NODES);
 
-async function check(page) {
+async function check({ page, url, see, shot, assertAccessible }) {
+  page.setDefaultTimeout(60_000);
   const zone = (name) => page.getByRole("region", { name: `Zone ${name}` });
-  await page.goto(`${nodes[0].url}/#/cluster`);
+  await page.goto(`${url}/#/cluster`);
   await page.getByText("Healthy", { exact: true }).waitFor();
   for (const node of nodes) await zone(node.zone).getByText(node.instance).waitFor();
   await page.getByText("leader", { exact: true }).waitFor();
@@ -20,26 +19,14 @@ async function check(page) {
   await zone(server.zone).getByText("down", { exact: true }).waitFor();
   await zone("b").getByText(/segments? of events_OFFLINE unavailable/).waitFor();
   await page.getByRole("row", { name: /events_OFFLINE.*1 of 2.*under-replicated/ }).waitFor();
-  await page.evaluate(axe.source);
+  await see("Cluster degraded");
   for (const [width, colorScheme] of [[1280, "light"], [390, "dark"]]) {
     await page.setViewportSize({ width, height: 1000 });
     await page.emulateMedia({ colorScheme, reducedMotion: "reduce" });
-    if (process.env.SCREENSHOTS) await page.screenshot({ path: path.join(process.env.SCREENSHOTS, `cluster-${width}.png`) });
-    const { violations } = await page.evaluate("axe.run()");
-    assert.deepEqual(violations.filter(({ impact }) => ["serious", "critical"].includes(impact)).map(({ id }) => id), []);
+    await shot(`cluster-${width}`);
+    await assertAccessible();
   }
   assert.deepEqual(await page.getByRole("alert").allTextContents(), []);
 }
 
-async function main() {
-  const browser = await chromium.launch({ executablePath: process.env.BROWSER, args: ["--no-sandbox"] });
-  try {
-    const page = await browser.newPage();
-    page.setDefaultTimeout(60_000);
-    await check(page);
-  } finally {
-    await browser.close();
-  }
-}
-
-main();
+withConsole(nodes[0].url, check);

@@ -1,63 +1,55 @@
 import type { JSX } from "preact";
-import type { ClusterNode, ClusterStatus, TableHealth, ZoneLoss } from "../data/cluster";
-import { bytes, count, counted, duration } from "../data/format";
-import type { Claim } from "../data/jobs";
+import { useRef, useState } from "preact/hooks";
+import type { Claim } from "../data/claims";
+import type { ClusterStatus, ZoneLoss } from "../data/cluster";
+import { count, counted } from "../data/format";
 import { Failure } from "../ui/notice";
+import { NodeMap } from "./node_map";
+import { claimsByNode, NO_FILTER, NodeItem, NodeTable, type NodeFilter } from "./nodes";
+import { Replication } from "./replication";
 import "./topology.css";
 
 const TABLES_NAMED_MAX = 3;
+/** A larger cluster is drawn as a map, with one table of nodes below it. */
+const NODES_LISTED_MAX = 30;
 
 /** The nodes by zone, the cost of losing each zone, and the replicas of each table. */
 export function Topology({ status, claims }: { status: ClusterStatus; claims: Claim[] }): JSX.Element {
+  const [filter, setFilter] = useState(NO_FILTER);
+  const table = useRef<HTMLDivElement>(null);
   const zones = Object.entries(status.zones);
+  const byZone = Map.groupBy(status.nodes, (node) => node.zone);
+  const claimed = claimsByNode(claims);
   const up = status.nodes.filter((node) => node.state === "up").length;
+  const isLarge = status.nodes.length > NODES_LISTED_MAX;
+  const show = (chosen: Partial<NodeFilter>): void => {
+    setFilter({ ...NO_FILTER, ...chosen });
+    table.current?.scrollIntoView();
+  };
   return (
     <>
       {status.leader === null && <Failure>No controller leads. Queries continue, changes are refused, and node states may be out of date.</Failure>}
       {status.catalogError !== null && <Failure>{status.catalogError}</Failure>}
       <p class="cluster-summary">
         <strong class={status.healthy ? "health-good" : "health-warn"}>{status.healthy ? "Healthy" : "Degraded"}</strong>
-        <span class="muted">{up} of {counted(status.nodes.length, "node")} up in {counted(zones.length, "zone")}</span>
+        <span class="muted">{count(up)} of {counted(status.nodes.length, "node")} up in {counted(zones.length, "zone")}</span>
+        {!!status.missingReplicas && <span class="health-warn">{counted(status.missingReplicas, "replica")} missing</span>}
+        {!!status.misplacedReplicas && <span class="health-warn">{counted(status.misplacedReplicas, "replica")} misplaced</span>}
       </p>
       <div class="cluster-zones">
         {zones.map(([zone, loss]) => (
           <section key={zone} class="card cluster-zone" aria-label={`Zone ${zone}`}>
             <h2>Zone {zone}</h2>
-            <ul>{status.nodes.filter((node) => node.zone === zone).map((node) => <NodeRow key={node.id} node={node} claims={claims} />)}</ul>
+            {isLarge
+              ? <NodeMap nodes={byZone.get(zone) ?? []} onSelect={(chosen) => show({ zone, ...chosen })} />
+              : <ul>{byZone.get(zone)?.map((node) => <NodeItem key={node.id} node={node} claimed={claimed.get(node.id)} />)}</ul>}
             <LossCost loss={loss} />
           </section>
         ))}
       </div>
+      {isLarge && <div ref={table} class="node-table"><NodeTable nodes={status.nodes} claimed={claimed} filter={filter} onFilter={setFilter} /></div>}
       {status.tables.length > 0 && <Replication tables={status.tables} />}
     </>
-  );
-}
-
-function NodeRow({ node, claims }: { node: ClusterNode; claims: Claim[] }): JSX.Element {
-  const details = [
-    node.raft !== null && `${node.raft === "observer" ? "observer" : "voter"}, leads ${counted(node.leadPartitions, "partition")}`,
-    node.roles.includes("broker") && node.state === "up" && "routes queries",
-    node.roles.includes("server") && `${count(node.onlineReplicas)} of ${counted(node.assignedReplicas, "replica")} online, ${bytes(node.assignedBytes)}`,
-  ];
-  return (
-    <li>
-      <div class="grow">
-        <span class="mono">{node.instance}</span>
-        <p class="muted">{details.filter(Boolean).join(" · ")}</p>
-        {claims.flatMap((claim) => claim.instances.filter(({ nodeId }) => nodeId === node.id).map(({ phase, waitingFor }) => (
-          <p key={claim.reason}>
-            <span class="tag strong">claimed: {phase}</span>{" "}
-            {[claim.reason, waitingFor, claim.expiresAtMs && `expires in ${duration(Math.max(0, claim.expiresAtMs - Date.now()))}`].filter(Boolean).join(" · ")}
-          </p>
-        )))}
-        {node.problems?.map(({ message }) => (
-          <p key={message} class="health-bad">{message}</p>
-        ))}
-      </div>
-      {node.raft === "leader" && <span class="tag strong">leader</span>}
-      {!node.enabled && <span class="tag">disabled</span>}
-      <span class={node.state === "up" ? "health-good" : "health-bad"}>{node.state}</span>
-    </li>
   );
 }
 
@@ -73,40 +65,5 @@ function LossCost({ loss }: { loss: ZoneLoss }): JSX.Element {
       <span class="muted">If this zone fails: </span>
       <span class={costs.length > 0 ? "health-warn" : "health-good"}>{costs.join("; ") || "everything stays available"}</span>
     </footer>
-  );
-}
-
-function Replication({ tables }: { tables: TableHealth[] }): JSX.Element {
-  const worstFirst = [...tables].sort((a, b) => b.unavailableSegments - a.unavailableSegments || b.underReplicatedSegments - a.underReplicatedSegments);
-  return (
-    <>
-      <h2 class="section">Replication</h2>
-      <div class="card scroll-x" role="region" aria-label="Replication" tabIndex={0}>
-        <table class="listing">
-          <thead><tr><th>Table</th><th>Placement</th><th class="number">Segments</th><th class="number">Fewest replicas online</th><th>State</th></tr></thead>
-          <tbody>{worstFirst.map((table) => <TableRow key={table.table} table={table} />)}</tbody>
-        </table>
-      </div>
-    </>
-  );
-}
-
-function TableRow({ table }: { table: TableHealth }): JSX.Element {
-  const short = table.underReplicatedSegments - table.unavailableSegments;
-  const problems = [
-    table.unavailableSegments > 0 && `${counted(table.unavailableSegments, "segment")} unavailable`,
-    short > 0 && `${counted(short, "segment")} under-replicated`,
-    table.poorlySpreadSegments > 0 && `${counted(table.poorlySpreadSegments, "segment")} in too few zones`,
-    ...table.warnings,
-  ].filter(Boolean);
-  const severity = table.unavailableSegments > 0 ? "health-bad" : "health-warn";
-  return (
-    <tr>
-      <td>{table.table}</td>
-      <td>{table.strategy}</td>
-      <td class="number">{count(table.segments)}</td>
-      <td class="number">{table.minOnlineReplicas ?? "–"} of {table.replication}</td>
-      <td class={problems.length > 0 ? severity : "health-good"}>{problems.join("; ") || "fully replicated"}</td>
-    </tr>
   );
 }

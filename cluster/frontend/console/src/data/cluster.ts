@@ -5,6 +5,9 @@ export interface ClusterNode {
   instance: string;
   roles: string[];
   zone: string;
+  hostId: string;
+  tags: string[];
+  claimId: string | null;
   /** Absent before an upgrade of the controller. */
   problems?: { cause: string; message: string }[];
   state: "up" | "sick" | "draining" | "unresponsive" | "down";
@@ -33,10 +36,16 @@ export interface TableHealth {
   unavailableSegments: number;
   poorlySpreadSegments: number;
   warnings: string[];
+  missingReplicas?: number;
+  misplacedReplicas?: number;
+  misplacedBy?: Record<string, number>;
+  waitsForJob?: string | null;
 }
 
 export interface ClusterStatus {
   healthy: boolean;
+  missingReplicas?: number;
+  misplacedReplicas?: number;
   leader: string | null;
   catalogError: string | null;
   nodes: ClusterNode[];
@@ -46,4 +55,9 @@ export interface ClusterStatus {
 
 export async function clusterStatus(): Promise<ClusterStatus> {
   return (await call("GET", "/cluster/status")) as unknown as ClusterStatus;
+}
+
+export async function tenants(): Promise<{ servers: string[]; all: string[] }> {
+  const found = (await call("GET", "/tenants")) as unknown as { SERVER_TENANTS: string[]; BROKER_TENANTS: string[] };
+  return { servers: found.SERVER_TENANTS, all: [...new Set([...found.SERVER_TENANTS, ...found.BROKER_TENANTS])].sort() };
 }

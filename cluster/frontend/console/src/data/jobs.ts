@@ -1,4 +1,3 @@
-/** Jobs, migrations and maintenance claims. */
 import { call } from "./http";
 
 export interface Job {
@@ -17,23 +16,9 @@ export interface Job {
 export interface JobEvent { timeMs: number; text: string }
 export interface JobDetails extends Job { children: Job[]; history: JobEvent[] }
 
-export interface MigratedHost {
-  instance: string;
-  zone: string;
-  phase: string;
-  sinceMs: number | null;
-  wave: number | null;
-  message: string;
-  checks: { name: string; outcome: string; detail: string }[];
-}
-
-export interface Claim {
-  reason: string;
-  expiresAtMs: number | null;
-  instances: { nodeId: number; phase: string; waitingFor: string | null }[];
-}
-
 export const isFinished = (job: Job): boolean => ["DONE", "FAILED", "CANCELLED"].includes(job.status);
+
+export const elapsedMs = (job: Job): number => Math.max(job.updatedAtMs, isFinished(job) ? 0 : Date.now()) - job.createdAtMs;
 
 export async function jobs(): Promise<Job[]> {
   const all = (await call("GET", "/jobs")) as unknown as { jobs: Job[] };
@@ -44,18 +29,7 @@ export async function jobDetails(id: string): Promise<JobDetails> {
   return (await call("GET", `/jobs/${encodeURIComponent(id)}`)) as unknown as JobDetails;
 }
 
-export async function controlJob(id: string, action: string): Promise<void> {
-  await call("POST", `/jobs/${encodeURIComponent(id)}/${action}`);
-}
-
-export async function migration(id: string): Promise<{ hosts: MigratedHost[]; events: JobEvent[] }> {
-  const { hosts, children } = (await call("GET", `/migrations/${encodeURIComponent(id)}`)) as unknown as JobDetails & { hosts: MigratedHost[] };
-  const tenants = await Promise.all(children.map((child) => jobDetails(child.jobId)));
-  // The history omits the phases before an executor takes a host.
-  const waiting = hosts.flatMap(({ instance, phase, sinceMs }) => (sinceMs && ["pending", "draining", "offered"].includes(phase) ? [{ timeMs: sinceMs, text: `${instance} ${phase}` }] : []));
-  return { hosts, events: [...tenants.flatMap((tenant) => tenant.history), ...waiting] };
-}
-
-export async function claims(): Promise<Claim[]> {
-  return ((await call("GET", "/maintenance/claims")) as unknown as { claims: Claim[] }).claims;
+export async function controlJob(id: string, action: string, parameters: Record<string, string> = {}): Promise<void> {
+  const query = String(new URLSearchParams(parameters));
+  await call("POST", `/jobs/${encodeURIComponent(id)}/${action}${query && `?${query}`}`);
 }

@@ -1,24 +1,35 @@
 import type { JSX } from "preact";
-import { jobs } from "../data/jobs";
-import { useLoaded } from "../ui/load";
-import { Failure } from "../ui/notice";
 import { link, route } from "../ui/route";
-import { JobList, JobPage } from "./job";
-import { RebalanceForm } from "./rebalance";
+import { ClaimsPage } from "./claims/page";
+import { JobPage } from "./jobs/job";
+import { AllJobs } from "./jobs/list";
+import { MigrationForm } from "./migration/form";
+import { TableRebalanceForm } from "./rebalance/table";
+import { TenantRebalanceForm } from "./rebalance/tenant";
 import "./page.css";
 
-export function OperationsPage(): JSX.Element {
-  const [, view, id] = route.use().path;
-  return <div class="page" tabIndex={0}>{view === "rebalance" ? <RebalanceForm /> : id ? <JobPage key={id} id={id} /> : <AllJobs />}</div>;
-}
+const VIEWS = [
+  { id: "jobs", title: "Jobs", View: AllJobs },
+  { id: "claims", title: "Claims", View: ClaimsPage },
+  { id: "rebalance", title: "Rebalance a table", View: TableRebalanceForm },
+  { id: "rebalance-tenant", title: "Rebalance a tenant", View: TenantRebalanceForm },
+  { id: "migrate", title: "Migrate hosts", View: MigrationForm },
+] as const;
 
-function AllJobs(): JSX.Element {
-  const { value, error } = useLoaded(jobs, "jobs", 2000);
+export function OperationsPage(): JSX.Element {
+  const { path: [, view, jobId], query } = route.use();
+  const current = VIEWS.find(({ id }) => id === view) ?? VIEWS[0];
   return (
-    <>
-      <header class="page-head"><h1>Operations</h1><a class="button primary" href={link("operations", "rebalance")}>Rebalance a table</a></header>
-      {error && <Failure>{error}</Failure>}
-      {value && (value.length > 0 ? <JobList jobs={value} /> : <p class="card nothing">No rebalance, decommission or migration has run yet.</p>)}
-    </>
+    <div key={`${view}/${jobId}?${query}`} class="page" tabIndex={0}>
+      <div class="panels operations">
+        <header class="inline-row">
+          <h1 class="list-title">Operations</h1>
+          <nav class="views" aria-label="Operations">
+            {VIEWS.map(({ id, title }) => <a key={id} href={link("operations", id)} aria-current={id === current.id ? "page" : undefined}>{title}</a>)}
+          </nav>
+        </header>
+        {jobId ? <JobPage id={jobId} /> : <current.View />}
+      </div>
+    </div>
   );
 }

@@ -3,6 +3,7 @@ import { bytes, count, counted, instantText } from "../data/format";
 import { tables } from "../data/node";
 import { useLoaded } from "../ui/load";
 import { Failure } from "../ui/notice";
+import { usePage } from "../ui/pager";
 import { link, route } from "../ui/route";
 import { TablePage } from "./table";
 import "./page.css";
@@ -16,6 +17,7 @@ function AllTables() {
   const { value, error } = useLoaded(tables, "tables", 5000);
   const [search, setSearch] = useState("");
   const found = (value ?? []).filter((table) => table.name.toLowerCase().includes(search.trim().toLowerCase()));
+  const { rows, pager } = usePage("Tables", found, search, 100);
   const most = Math.max(1, ...found.map((table) => table.bytes));
   const sum = (key: "rows" | "bytes") => (value ?? []).reduce((all, table) => all + table[key], 0);
   return (
@@ -36,7 +38,7 @@ function AllTables() {
             <table class="listing">
               <thead><tr><th>Name</th><th class="number">Rows</th><th class="number">Segments</th><th class="number">Size</th><th class="wide-only">From, to</th><th class="share-head"><span class="hidden-text">Share</span></th></tr></thead>
               <tbody>
-                {found.map((table) => (
+                {rows.map((table) => (
                   <tr key={table.name}>
                     <td>
                       <a class="table-name" href={link("tables", table.name)}>{table.name}</a>
@@ -53,6 +55,7 @@ function AllTables() {
               </tbody>
             </table>
           </div>
+          {pager}
         </>
       )}
     </div>

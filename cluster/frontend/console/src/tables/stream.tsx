@@ -7,6 +7,7 @@ import { Lines } from "../query/lines";
 import { tableInSql } from "../query/schema_tree";
 import { useAction } from "../ui/action";
 import { useLoaded } from "../ui/load";
+import { Message } from "../ui/message";
 import { Failure } from "../ui/notice";
 import { Status } from "../ui/status";
 
@@ -34,7 +35,7 @@ export function Stream({ table }: { table: string }): JSX.Element {
               <tr key={i}>
                 <td>{cell(row["partition_id"])}</td>
                 <td class="mono">{cell(row["server"])}</td>
-                <td><Status value={cell(row["state"])} /><p>{cell(row["error"])}</p><p class="health-warn">{cell(row["warning"])}</p></td>
+                <td><Status value={cell(row["state"])} /><p><Message text={cell(row["error"])} /></p><p class="health-warn"><Message text={cell(row["warning"])} /></p></td>
                 {["current_offset", "offset_lag", "consuming_rows"].map((key) => <td key={key} class="number">{row[key] === null ? "–" : count(row[key] as number)}</td>)}
                 <td class="number nowrap">{row["delay_ms"] === null ? "–" : duration(Number(row["delay_ms"]))}</td>
                 <td class="nowrap">{cell(row["last_message_time"]).slice(0, 19)}</td>

@@ -1,8 +1,8 @@
 import type { JSX } from "preact";
 
 export function toneOf(status: string): string {
-  if (/^(done|pass|passed|consuming)$/i.test(status)) return "health-good";
-  if (/^(failed|halted|error|stalled|unreachable|unassigned)$/i.test(status)) return "health-bad";
+  if (/^(done|pass|passed|consuming|stoppable)$/i.test(status)) return "health-good";
+  if (/^(fail|failed|halted|suspended|error|stalled|unreachable|unassigned)$/i.test(status)) return "health-bad";
   return /^(warn|paused|lagging|inconclusive|skipped)$/i.test(status) ? "health-warn" : "muted";
 }
 

@@ -2,6 +2,7 @@ import type { JSX } from "preact";
 import { counted } from "../data/format";
 import type { UnusedSetting } from "../data/unused_settings";
 import { Icon } from "./icons";
+import { Message } from "./message";
 import "./unused_settings.css";
 
 /** A longer list starts collapsed. */
@@ -15,7 +16,7 @@ export function UnusedSettings({ settings }: { settings: UnusedSetting[] }): JSX
       <details class="grow" open={settings.length <= EXPANDED_MAX}>
         <summary>{counted(settings.length, "setting")} without effect</summary>
         <ul>
-          {settings.map(({ document, key, message }) => <li key={`${document} ${key}`}>{document}: <code>{key}</code> {message}</li>)}
+          {settings.map(({ document, key, message }) => <li key={`${document} ${key}`}>{document}: <code>{key}</code> <Message text={message} /></li>)}
         </ul>
       </details>
     </div>
