@@ -19,6 +19,8 @@ OPTIONS = {
 EXCLUSIVE = [
     # Small queries must meet their timeouts beside 16 extreme ones.
     "memory_limit.test_one_node_under_every_kind_of_pressure",
+    # It sorts a million rows at a low priority, which takes over four minutes on a worker's share of two cores.
+    "distributed_joins.test_a_join_beyond_memory_cancelled_and_with_a_dead_server",
     # A rebalance must make progress every 4 seconds.
     "rebalance.test_tables_and_tenants_under_load",
     # Eleven nodes must answer 200 queries in time during each fault.
