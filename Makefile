@@ -252,8 +252,9 @@ unit-crates: unit-build
 	$(CARGO_TEST) --doc
 
 # These start nodes and often wait, like the system tests. `perf` is selected for its features: see .ci/test-crate.
+# One at a time, because the low-priority threads of one test's node would starve beside another test in its session.
 unit-cluster: unit-build
-	cargo test --locked --no-fail-fast -p cluster -p perf --lib --bin gamay --test '*' $(TIMED)
+	cargo test --locked --no-fail-fast -p cluster -p perf --lib --bin gamay --test '*' $(TIMED) --test-threads=1
 
 unit-exclusive: unit-build
 	$(CARGO_TEST) --tests -- --test-threads=1 $(EXCLUSIVE_TESTS)

@@ -9,6 +9,9 @@ use std::time::{Duration, Instant};
 /// Joins every row with every other one: minutes of work.
 const ENDLESS: &str = "SELECT count(*) FROM t a JOIN t b ON a.id % 2 = b.id % 2 JOIN t c ON b.id % 2 = c.id % 2 WHERE a.amount + b.amount + c.amount > 1";
 
+/// Leaves a busy machine time to plan, since a timeout during planning has another error code.
+const TIMEOUT_MS: u64 = 5_000;
+
 fn node() -> Node {
     node_of(20_000)
 }
@@ -72,7 +75,7 @@ const SMALL_JOIN: &str = "SELECT count(*) FROM t a JOIN t b ON a.id = b.id WHERE
 #[test]
 fn loops_above_the_leaves_end_with_their_time() {
     let node = node_of(200_000);
-    let asked = LOOPS.map(|sql| ask_for(sql, &node, "timeoutMs=1000"));
+    let asked = LOOPS.map(|sql| ask_for(sql, &node, &format!("timeoutMs={TIMEOUT_MS}")));
     for (sql, asked) in LOOPS.iter().zip(asked) {
         let answer = asked.join().unwrap();
         assert_eq!(answer["exceptions"][0]["errorCode"], 250, "{sql}: {answer}");
@@ -133,12 +136,12 @@ fn a_client_that_goes_away() {
 fn time_runs_out() {
     let node = node();
     let started = Instant::now();
-    let answer = ask_in_background(&node, "timeoutMs=300").join().unwrap();
+    let answer = ask_in_background(&node, &format!("timeoutMs={TIMEOUT_MS}")).join().unwrap();
     assert_eq!(answer["exceptions"][0]["errorCode"], 250, "{answer}");
     assert!(started.elapsed() < Duration::from_secs(30));
     // The table's own time-out.
     let mut config = node.get("/tables/t").ok()["OFFLINE"].clone();
-    config["query"] = json!({"timeoutMs": 200});
+    config["query"] = json!({"timeoutMs": TIMEOUT_MS});
     node.put("/tables/t", &config).ok();
     assert_eq!(ask_in_background(&node, "").join().unwrap()["exceptions"][0]["errorCode"], 250);
     assert_eq!(node.count("t"), Some(20_000));
