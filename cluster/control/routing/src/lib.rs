@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+mod frames;
 pub mod hybrid;
 pub mod key_index;
 mod load;

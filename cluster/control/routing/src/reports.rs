@@ -1,15 +1,15 @@
 //! Carries server reports to brokers and controllers. The stream's heartbeats double as the failure detector.
 
+use crate::frames::{Encoder, Subscription, decode};
 use crate::observed::{Observed, ServerReport};
 use crate::provenance::{Provenance, Verifier};
 use cluster_base::invariants::Invariant;
-use cluster_base::rpc::{self, Link, Method, RpcError};
+use cluster_base::rpc::{self, Frames, Link, Method, Request, RpcError};
 use cluster_base::tasks::Task;
-use cluster_catalog::{LogPosition, State};
+use cluster_catalog::State;
 use cluster_types::retry::RetryPolicy;
 use cluster_types::{NodeId, NodeRole, Plane, Roles};
 use futures_util::stream::{self, StreamExt};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -49,20 +49,6 @@ struct Trusting;
 
 impl Policy for Trusting {}
 
-#[derive(Serialize)]
-struct Frame<'a> {
-    #[serde(flatten)]
-    report: &'a ServerReport,
-    #[serde(flatten)]
-    origin: Origin,
-}
-
-#[derive(Serialize, Deserialize)]
-struct Origin {
-    /// Identifies the catalog, and with it the digest of each segment, that the server checked its files against.
-    position: Option<LogPosition>,
-}
-
 /// Streams this server's report on every change, and empty frames in between.
 pub fn serve(link: &dyn Link, reports: watch::Receiver<Arc<ServerReport>>) {
     serve_frames(link, reports, None);
@@ -83,20 +69,36 @@ fn serve_frames(
     catalog: Option<watch::Receiver<Arc<State>>>,
 ) {
     reports.mark_changed();
-    let next = |(mut reports, catalog): (watch::Receiver<Arc<ServerReport>>, Option<watch::Receiver<Arc<State>>>)| async move {
+    let handler = move |request: Request| {
+        let subscription =
+            if request.body.is_empty() { Ok(Subscription::default()) } else { rpc::from_json(&request.body) };
+        match subscription {
+            Ok(subscription) => report_stream(reports.clone(), catalog.clone(), Encoder::new(&subscription)),
+            Err(error) => stream::iter([Err(error)]).boxed(),
+        }
+    };
+    link.serve(&WATCH, Arc::new(handler));
+}
+
+fn report_stream(
+    reports: watch::Receiver<Arc<ServerReport>>,
+    catalog: Option<watch::Receiver<Arc<State>>>,
+    encoder: Encoder,
+) -> Frames {
+    let frames = stream::unfold((reports, catalog, encoder), |(mut reports, catalog, mut encoder)| async move {
         let frame = match timeout(HEARTBEAT, reports.changed()).await {
             Ok(changed) => {
                 changed.ok()?;
                 let report = reports.borrow_and_update().clone();
                 let state = catalog.as_ref().map(|catalog| catalog.borrow().clone());
                 let position = state.map(|state| state.position_at(state.applied_index()));
-                rpc::to_json(&Frame { report: &report, origin: Origin { position } })
+                rpc::to_json(&encoder.encode(&report, position))
             }
             Err(_) => Default::default(),
         };
-        Some((Ok(frame), (reports, catalog)))
-    };
-    link.serve(&WATCH, Arc::new(move |_| stream::unfold((reports.clone(), catalog.clone()), next).boxed()));
+        Some((Ok(frame), (reports, catalog, encoder)))
+    });
+    frames.boxed()
 }
 
 /// Follows every other server in the catalog. A server in this process writes its own report to `observed`.
@@ -171,35 +173,35 @@ async fn read_reports(
     observed: &watch::Sender<Arc<Observed>>,
     policy: &dyn Policy,
 ) -> RpcError {
-    let mut frames = link.call(node, &WATCH, Default::default(), None);
+    let mut frames = link.call(node, &WATCH, rpc::to_json(&Subscription { deltas: true }), None);
     // The first frame may need a handshake.
     let mut patience = SILENCE * 4;
     let (started, mut report, mut verifier) = (Instant::now(), Arc::<ServerReport>::default(), Verifier::default());
     let (mut was_avoided, mut last_provenance) = (false, None);
     loop {
-        let origin: Option<Origin> = match timeout(patience, frames.next()).await {
+        let (is_report, position) = match timeout(patience, frames.next()).await {
             Err(_) => return RpcError::Timeout,
             Ok(None) => return RpcError::Unreachable("the server stopped".to_owned()),
             Ok(Some(Err(error))) => return error,
-            Ok(Some(Ok(frame))) if frame.is_empty() => None,
-            Ok(Some(Ok(frame))) => match (rpc::from_json(&frame), rpc::from_json(&frame)) {
-                (Ok(new), Ok(origin)) => {
+            Ok(Some(Ok(frame))) if frame.is_empty() => (false, None),
+            Ok(Some(Ok(frame))) => match decode(&frame, &report) {
+                Ok((new, position)) => {
                     report = Arc::new(new);
-                    Some(origin)
+                    (true, position)
                 }
-                (Err(error), _) | (_, Err(error)) => return error,
+                Err(error) => return error,
             },
         };
         // The borrow must end first: the policy takes a lock under which others read the catalog.
         let state = catalog.borrow().clone();
         let avoided = started.elapsed() > SETTLING && policy.avoids(node);
-        let provenance = match verifier.check(&state, origin.as_ref().and_then(|origin| origin.position)) {
+        let provenance = match verifier.check(&state, position) {
             // A broker that is behind flags its answers anyway.
             Provenance::Unverified if !policy.can_change_catalog() => Provenance::SameHistory,
             provenance => provenance,
         };
         let has_changed = last_provenance.replace(provenance) != Some(provenance);
-        if origin.is_some() || avoided != was_avoided || has_changed {
+        if is_report || avoided != was_avoided || has_changed {
             let draining = || Arc::new(ServerReport { draining: true, ..ServerReport::clone(&report) });
             match provenance {
                 Provenance::OtherHistory if has_changed => {
