@@ -65,6 +65,16 @@ impl View {
         View { tables: Arc::new(tables), infos: Arc::new(infos), named: Arc::new(named), ..View::empty(state) }
     }
 
+    /// Other segments under the same catalog.
+    pub(crate) fn with_tables(&self, tables: HashMap<TableIncarnation, Arc<ServedTable>>) -> View {
+        View { tables: Arc::new(tables), ..self.clone() }
+    }
+
+    /// Whatever the user may read.
+    pub(crate) fn all_tables(&self) -> &HashMap<TableIncarnation, Arc<ServedTable>> {
+        &self.tables
+    }
+
     pub(crate) fn with_cluster(self, cluster: ClusterView) -> View {
         View { cluster: Some(Arc::new(cluster)), ..self }
     }

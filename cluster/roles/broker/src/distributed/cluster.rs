@@ -1,6 +1,7 @@
 //! What all queries of a broker share: the link, the newest cluster state and what was measured of each server.
 
 use super::batcher::Batcher;
+use super::changes::Inputs;
 use cluster_base::rpc::{Handler, Link};
 use cluster_catalog::State;
 use cluster_leaf::counters::{Counter, Counters};
@@ -41,6 +42,7 @@ pub(crate) struct Cluster {
     pub joins: Counter,
     pub pruned_calls: Counter,
     pub started: Instant,
+    viewed: Mutex<Inputs>,
     loads: Mutex<HashMap<NodeId, ServerLoad>>,
     silent_since: Mutex<HashMap<NodeId, Instant>>,
     plans: Mutex<HashMap<u128, PlanHistory>>,
@@ -72,7 +74,9 @@ impl Cluster {
     ) -> Cluster {
         let mut counters = Counters::default();
         let batches = counters.add("leaf_batches", "Calls to servers that carried one or more small leaf requests");
+        let (state, reports) = (catalog.borrow().clone(), observed.borrow().clone());
         Cluster {
+            viewed: Mutex::new(Inputs { state, observed: reports }),
             batcher: Batcher::new(link.clone(), runtime.clone(), batches),
             link,
             catalog,
@@ -165,6 +169,20 @@ impl Cluster {
     pub fn newest(&self) -> (Arc<State>, Arc<Observed>) {
         let state = self.catalog.borrow().clone();
         (state, self.observed.borrow().clone())
+    }
+
+    /// The inputs of the latest view. What a table caches must come from these, because the next view looks for changes
+    /// only since then.
+    pub(super) fn viewed(&self) -> Inputs {
+        lock(&self.viewed).clone()
+    }
+
+    /// The inputs of a new view.
+    pub(super) fn advance(&self) -> Inputs {
+        let (state, observed) = self.newest();
+        let inputs = Inputs { state, observed };
+        let _replaced = std::mem::replace(&mut *lock(&self.viewed), inputs.clone());
+        inputs
     }
 
     pub fn load(&self, node: NodeId) -> ServerLoad {

@@ -7,6 +7,7 @@
 mod batcher;
 mod buffer;
 mod call;
+mod changes;
 mod cluster;
 mod dead_letters;
 mod gather;
@@ -29,6 +30,8 @@ mod service;
 mod table;
 mod threshold;
 mod top_n;
+#[cfg(test)]
+mod view_tests;
 
 pub use inspect::{ServerRoutingStats, TableRoute};
 pub(crate) use joins::{execute, sessions_max as join_sessions_max};

@@ -33,8 +33,8 @@ enum Server {
 }
 use Server::{Frozen, Half, Healthy, Late, Overloaded, Stuck, Unreachable};
 
-pub(super) fn catalog() -> State {
-    let segment = |n: u32| NewSegment {
+pub(super) fn segment(n: u64) -> NewSegment {
+    NewSegment {
         name: format!("s{n}"),
         ordinal: None,
         generation: None,
@@ -48,10 +48,13 @@ pub(super) fn catalog() -> State {
         schema_version: 1,
         index_version: 1,
         inputs: Vec::new(),
-    };
+    }
+}
+
+pub(super) fn catalog() -> State {
     let operation = |sequence| OperationId { session: 1, sequence };
     let schema = r#"{"schemaName":"t","dimensionFieldSpecs":[{"name":"a","dataType":"INT"}]}"#;
-    let (config, segments) = (r#"{"tableName":"t"}"#, (0..SEGMENTS).map(segment).collect());
+    let (config, segments) = (r#"{"tableName":"t"}"#, (0..SEGMENTS.into()).map(segment).collect());
     let (push, mode) = (operation(9), PushMode::Append);
     let bodies = [
         Body::PutSchema(PutSchema { name: "t".into(), document: schema.into(), if_version: None }),

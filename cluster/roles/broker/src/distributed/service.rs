@@ -1,5 +1,6 @@
 //! Builds the broker's view from the catalog, the servers' reports and the segments of this process.
 
+use super::changes::{Inputs, ServerChanges};
 use super::cluster::Cluster;
 use super::table::{ClusterView, RoutedTable};
 use crate::LeafService;
@@ -39,7 +40,7 @@ pub struct ClusterLeaves {
 /// A view and its inputs.
 struct Built {
     view: Arc<View>,
-    observed: Arc<Observed>,
+    inputs: Inputs,
     epoch: u64,
 }
 
@@ -53,7 +54,8 @@ impl ClusterLeaves {
         source: Option<Arc<dyn SegmentSource>>,
         runtime: tokio::runtime::Handle,
     ) -> Arc<ClusterLeaves> {
-        let empty = Built { view: Arc::new(View::empty(catalog.borrow().clone())), observed: Arc::default(), epoch: 0 };
+        let inputs = Inputs { state: catalog.borrow().clone(), observed: Arc::default() };
+        let empty = Built { view: Arc::new(View::empty(inputs.state.clone())), inputs, epoch: 0 };
         let cluster = Arc::new(Cluster::new(link, catalog, observed, source, runtime));
         Arc::new(ClusterLeaves {
             cluster,
@@ -101,56 +103,74 @@ impl ClusterLeaves {
     fn view_if_current(&self) -> Option<Arc<View>> {
         let built = self.current.load();
         let current = Arc::ptr_eq(built.view.state(), &self.cluster.catalog.borrow())
-            && Arc::ptr_eq(&built.observed, &self.cluster.observed.borrow())
+            && Arc::ptr_eq(&built.inputs.observed, &self.cluster.observed.borrow())
             && built.epoch == self.epoch();
         current.then(|| built.view.clone())
     }
 
     fn rebuild(&self) -> Arc<View> {
         let before = self.current.load_full();
-        let ((state, observed), epoch) = (self.cluster.newest(), self.epoch());
-        let (mut served_tables, mut routed_tables) = (HashMap::new(), HashMap::new());
-        let same_nodes = before.view.state().topology().nodes().eq(state.topology().nodes())
-            && before.view.state().topology().claimed().eq(state.topology().claimed())
-            && liveness(&before.observed).eq(liveness(&observed));
-        for table in state.tables() {
-            let id = table.incarnation;
-            let old = before.view.table(id).zip(before.view.cluster().and_then(|view| view.tables.get(&id)));
-            // A recovered catalog may have gone back, and would never reach the offsets of earlier queries.
-            let old = old.filter(|_| before.view.state().recovery_epoch() == state.recovery_epoch());
-            let placement = |state: &State| state.topology().assignment(id).map(|assignment| assignment.version());
-            let stamp = (state.last_delete(id), table.config_version);
-            let unchanged = old.filter(|(served, routed)| {
-                same_nodes
-                    && routed.stamp == stamp
-                    && self.cluster.source.as_ref().is_none_or(|source| source.table_epoch(id) <= before.epoch)
-                    && served.table().version == table.version
-                    && placement(before.view.state()) == placement(&state)
-                    && reports(&before.observed, id).eq(reports(&observed, id))
-            });
-            let (served, routed) = match unchanged {
-                Some((served, routed)) => (served.with_table(table.clone()), routed.clone()),
-                None => {
-                    let (served, offline) = self.serve(table, old.map(|(served, _)| &**served), &state, &observed);
-                    let history = old.map(|(_, routed)| routed.history.clone()).unwrap_or_default();
-                    let is_local = is_local(&served, self.cluster.link.local(), &state, &observed);
-                    let mut routed = RoutedTable::new(self.cluster.clone(), table.clone(), offline, is_local, history);
-                    (routed.loading_until, routed.stamp) = (loading_until(&served, &state, &observed), stamp);
-                    let exists = |ordinal, at| table.segment_by_ordinal(ordinal).is_some_and(|of| of.generation == at);
-                    routed.history.key_filters.keep(stamp, exists);
-                    (served, Arc::new(routed))
+        let (inputs, epoch) = (self.cluster.advance(), self.epoch());
+        let (state, changes) = (&inputs.state, ServerChanges::between(&before.inputs, &inputs));
+        let same_catalog = before.view.cluster().filter(|_| Arc::ptr_eq(&before.inputs.state, state));
+        // Reports are the most frequent change, and name the tables that they affect.
+        let (mut served_tables, mut routed_tables, candidates): (_, _, Vec<&Arc<Table>>) =
+            match same_catalog.filter(|_| epoch == before.epoch && changes.servers.is_empty()) {
+                Some(old) => {
+                    let reported = changes.tables.iter().filter_map(|id| state.table(*id)).collect();
+                    (before.view.all_tables().clone(), old.tables.clone(), reported)
                 }
+                None => (HashMap::new(), HashMap::new(), state.tables().collect()),
             };
-            served_tables.insert(id, Arc::new(served));
-            routed_tables.insert(id, routed);
+        for table in candidates {
+            let (served, routed) = self.update_table(table, &before, &inputs, &changes);
+            served_tables.insert(table.incarnation, served);
+            routed_tables.insert(table.incarnation, routed);
         }
-        self.deleted.sweep(&state);
+        self.deleted.sweep(state);
         let has_loading = routed_tables.values().any(|routed| routed.loading_until.is_some());
         let (cluster, boundaries) = (self.cluster.clone(), Mutex::default());
-        let cluster = ClusterView { cluster, tables: routed_tables, has_loading, boundaries };
-        let view = Arc::new(View::new(state, served_tables, &before.view).with_cluster(cluster));
-        self.current.store(Arc::new(Built { view: view.clone(), observed, epoch }));
+        let view = match same_catalog {
+            Some(_) => before.view.with_tables(served_tables),
+            None => View::new(state.clone(), served_tables, &before.view),
+        };
+        let view = Arc::new(view.with_cluster(ClusterView { cluster, tables: routed_tables, has_loading, boundaries }));
+        self.current.store(Arc::new(Built { view: view.clone(), inputs, epoch }));
         view
+    }
+
+    /// Keeps the table's routes unless its segments, its placement or its servers have changed.
+    fn update_table(
+        &self,
+        table: &Arc<Table>,
+        before: &Built,
+        Inputs { state, observed }: &Inputs,
+        changes: &ServerChanges,
+    ) -> (Arc<ServedTable>, Arc<RoutedTable>) {
+        let id = table.incarnation;
+        let old = before.view.table(id).zip(before.view.cluster().and_then(|view| view.tables.get(&id)));
+        // A recovered catalog may have gone back, and would never reach the offsets of earlier queries.
+        let old = old.filter(|_| before.inputs.state.recovery_epoch() == state.recovery_epoch());
+        let placement = |state: &State| state.topology().assignment(id).map(|assignment| assignment.version());
+        let stamp = (state.last_delete(id), table.config_version);
+        if let Some((served, routed)) = old
+            && routed.stamp == stamp
+            && self.cluster.source.as_ref().is_none_or(|source| source.table_epoch(id) <= before.epoch)
+            && served.table().version == table.version
+            && placement(&before.inputs.state) == placement(state)
+            && !changes.affects(routed, state)
+        {
+            let is_same = Arc::ptr_eq(served.table(), table);
+            return (if is_same { served.clone() } else { Arc::new(served.with_table(table.clone())) }, routed.clone());
+        }
+        let (served, offline) = self.serve(table, old.map(|(served, _)| &**served), state, observed);
+        let history = old.map(|(_, routed)| routed.history.clone()).unwrap_or_default();
+        let is_local = is_local(&served, self.cluster.link.local(), state, observed);
+        let mut routed = RoutedTable::new(self.cluster.clone(), table.clone(), offline, is_local, history);
+        (routed.loading_until, routed.stamp) = (loading_until(&served, state, observed), stamp);
+        let exists = |ordinal, at| table.segment_by_ordinal(ordinal).is_some_and(|of| of.generation == at);
+        routed.history.key_filters.keep(stamp, exists);
+        (Arc::new(served), Arc::new(routed))
     }
 
     /// The table with its local segments, and the segments that no live server has.
@@ -224,10 +244,6 @@ fn loading_until(served: &ServedTable, state: &State, observed: &Observed) -> Op
     });
     let age_ms = cluster_types::clock::now_ms() - expected.map(|segment| segment.pushed_ms).max()?;
     Some(Instant::now() + Duration::from_millis(u64::try_from(LOADING_MS - age_ms.max(0)).ok()?))
-}
-
-fn liveness(observed: &Observed) -> impl Iterator<Item = (NodeId, bool)> {
-    observed.servers.iter().map(|(node, report)| (*node, report.draining))
 }
 
 fn reports(observed: &Observed, table: TableIncarnation) -> impl Iterator<Item = (NodeId, &TableReport)> {

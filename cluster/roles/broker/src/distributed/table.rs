@@ -1,11 +1,13 @@
 //! One table version with its routing settings and cached routes.
 
+use super::changes::{Inputs, takes_queries};
 use super::cluster::Cluster;
 use super::key_filters::{KeyFilters, Stamp};
 use super::seen_offsets::SeenOffsets;
 use crate::local_scan::split_by_rows;
 use crate::time_boundary::TimeBoundary;
 use cluster_catalog::realtime::{ordinal_partition, partition_ordinal};
+use cluster_catalog::topology::Target;
 use cluster_catalog::{Segment, State, Table};
 use cluster_leaf::metadata::ColumnStatistics;
 use cluster_leaf::protocol::{PartitionRead, segments_hash};
@@ -13,7 +15,7 @@ use cluster_routing::observed::{Observed, SegmentSet};
 use cluster_routing::{PlacedSegment, Route, RoutingTable, Selection, Strategy, Tails};
 use cluster_types::sync::lock;
 use cluster_types::{Generation, NodeId, SegmentOrdinal, TableConfig, TableIncarnation, TableType};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -112,6 +114,7 @@ pub(super) struct RoutedTable {
     /// What the sets of those routes read, by their address.
     reads: Mutex<HashMap<usize, Arc<Reads>>>,
     all_reads: OnceLock<Reads>,
+    assigned_servers: OnceLock<BTreeSet<NodeId>>,
 }
 
 /// A set of units as a request names it: the tails apart from the segments.
@@ -133,7 +136,7 @@ impl RoutedTable {
     ) -> Self {
         let config = table.config().ok();
         let tenant = config.and_then(|config| config.tenants.get("server")?.as_str());
-        let (state, observed) = cluster.newest();
+        let Inputs { state, observed } = cluster.viewed();
         RoutedTable {
             tails: (table.table_type() == TableType::Realtime).then(|| Tails::of(&state, &table, &observed)),
             settings: config.map(RoutingSettings::of).unwrap_or_default(),
@@ -149,7 +152,24 @@ impl RoutedTable {
             routes: Mutex::default(),
             reads: Mutex::default(),
             all_reads: OnceLock::new(),
+            assigned_servers: OnceLock::new(),
         }
+    }
+
+    /// `state` must have the placement that this table was built with.
+    pub fn assigned_servers(&self, state: &State) -> &BTreeSet<NodeId> {
+        self.assigned_servers.get_or_init(|| {
+            let mut servers = BTreeSet::new();
+            if let Some(assignment) = state.topology().assignment(self.table.incarnation) {
+                servers.extend(assignment.slots().flat_map(|(_, listed)| listed.iter().copied()));
+                for (_, target) in assignment.segments() {
+                    if let Target::Servers(listed) = target {
+                        servers.extend(listed.iter().copied());
+                    }
+                }
+            }
+            servers
+        })
     }
 
     /// The query's `option` overrides the table's setting.
@@ -185,7 +205,8 @@ impl RoutedTable {
         let routing = self.routing.get_or_init(|| {
             let partitions = self.table.stream().partitions().map(|partition| partition_ordinal(partition.id));
             let ordinals = self.table.segments().map(|segment| segment.ordinal).chain(partitions);
-            self.routing_table(ordinals, &self.cluster.newest().1)
+            let Inputs { state, observed } = self.cluster.viewed();
+            self.routing_table(ordinals, &state, &observed)
         });
         let rotation = rotation % if few { routing.servers().clamp(1, FEW_ROTATIONS_MAX) } else { routing.rotations() };
         let cacheable = segments.is_none() && self.settings.strategy != Some(Strategy::Adaptive);
@@ -215,14 +236,14 @@ impl RoutedTable {
         rotation: usize,
         excluded: &dyn Fn(NodeId, SegmentOrdinal) -> bool,
     ) -> Route {
-        let (_, mut observed) = self.cluster.newest();
+        let (state, mut observed) = self.cluster.newest();
         let unreachable: Vec<_> =
             observed.servers.keys().copied().filter(|id| self.cluster.is_unreachable(*id)).collect();
         for node in unreachable {
             let Observed { servers, silent } = Arc::make_mut(&mut observed);
             silent.extend(servers.remove_entry(&node));
         }
-        let routing = self.routing_table(segments.iter().map(|(ordinal, _)| ordinal), &observed);
+        let routing = self.routing_table(segments.iter().map(|(ordinal, _)| ordinal), &state, &observed);
         self.select(&routing, None, rotation, excluded)
     }
 
@@ -300,13 +321,15 @@ impl RoutedTable {
         routing.route(&Selection { strategy, rotation, segments, excluded, cost: &cost })
     }
 
-    fn routing_table(&self, ordinals: impl Iterator<Item = SegmentOrdinal>, observed: &Observed) -> RoutingTable {
-        let (state, _) = self.cluster.newest();
+    fn routing_table(
+        &self,
+        ordinals: impl Iterator<Item = SegmentOrdinal>,
+        state: &State,
+        observed: &Observed,
+    ) -> RoutingTable {
         let (topology, table) = (state.topology(), self.table.incarnation);
         let placed = ordinals.filter_map(|ordinal| PlacedSegment::of(topology, &self.table, ordinal));
-        RoutingTable::new(table, placed, observed, |node| {
-            topology.node(node).is_some_and(|node| node.enabled && !topology.is_claimed(node.id))
-        })
+        RoutingTable::new(table, placed, observed, |node| takes_queries(topology, node))
     }
 }
 
