@@ -2,7 +2,7 @@
 
 use crate::throttling::{Connector, RETRY_TIMEOUT};
 use bytes::Bytes;
-use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
+use futures_util::stream::{BoxStream, FuturesUnordered, StreamExt, TryStreamExt};
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::buffered::BufWriter;
 use object_store::local::LocalFileSystem;
@@ -18,6 +18,10 @@ use tokio::io::AsyncWriteExt;
 
 /// The most bytes that one request reads, so that a throttled download stays within the client's timeout.
 pub(crate) const READ_BYTES: u64 = 8 << 20;
+/// So many small files take about as much memory as the parts of one large file, which overlap by themselves.
+const SMALL_UPLOADS_AT_ONCE: usize = 4;
+const SMALL_FILE_BYTES: u64 = 8 << 20;
+const DELETIONS_AT_ONCE: usize = 32;
 
 #[derive(Clone)]
 pub struct SharedStore(Arc<dyn ObjectStore>);
@@ -68,6 +72,16 @@ impl SharedStore {
         }
     }
 
+    /// Copies each file to its key. After a failure some of them are stored, and none is still being written.
+    pub async fn upload_all(&self, files: &[(&Path, &str)]) -> io::Result<()> {
+        let is_small = |file: &Path| file.metadata().is_ok_and(|found| found.len() <= SMALL_FILE_BYTES);
+        let (small, large): (Vec<_>, Vec<_>) = files.iter().copied().partition(|(file, _)| is_small(file));
+        for (files, at_once) in [(small, SMALL_UPLOADS_AT_ONCE), (large, 1)] {
+            run_until_failure(files.into_iter().map(|(file, key)| self.upload(file, key)), at_once).await?;
+        }
+        Ok(())
+    }
+
     /// Writes an object atomically.
     pub async fn put(&self, key: &str, contents: Vec<u8>) -> io::Result<()> {
         let mut target = BufWriter::new(self.0.clone(), key.into()).with_max_concurrency(2);
@@ -109,5 +123,55 @@ impl SharedStore {
             Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
             Err(error) => Err(error.into()),
         }
+    }
+
+    pub async fn delete_all(&self, keys: impl Iterator<Item = impl AsRef<str>>) -> io::Result<()> {
+        run_until_failure(keys.map(|key| async move { self.delete(key.as_ref()).await }), DELETIONS_AT_ONCE).await
+    }
+}
+
+/// Returns the first error. Requests under way are completed, because a dropped upload leaves its parts in the bucket.
+async fn run_until_failure(
+    mut requests: impl Iterator<Item = impl Future<Output = io::Result<()>>>,
+    at_once: usize,
+) -> io::Result<()> {
+    let (mut running, mut outcome) = (FuturesUnordered::new(), Ok(()));
+    loop {
+        let free = if outcome.is_ok() { at_once - running.len() } else { 0 };
+        running.extend(requests.by_ref().take(free));
+        match running.next().await {
+            Some(result) => outcome = outcome.and(result),
+            None => return outcome,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::cell::Cell;
+
+    /// The outcome of 20 requests, how many were started and the most that ran at once.
+    async fn run(failing: Option<usize>) -> (io::Result<()>, usize, usize) {
+        let (started, running, most) = (&Cell::new(0), &Cell::new(0), &Cell::new(0));
+        let request = |number| async move {
+            started.set(started.get() + 1);
+            running.set(running.get() + 1);
+            most.set(most.get().max(running.get()));
+            tokio::task::yield_now().await;
+            running.set(running.get() - 1);
+            if failing == Some(number) { Err(io::Error::other("refused")) } else { Ok(()) }
+        };
+        let outcome = run_until_failure((0..20).map(request), 4).await;
+        assert_eq!(running.get(), 0, "a request was dropped");
+        (outcome, started.get(), most.get())
+    }
+
+    #[tokio::test]
+    async fn requests_overlap_and_a_failure_starts_no_more() {
+        assert!(matches!(run(None).await, (Ok(()), 20, 4)));
+        let (outcome, started, most) = run(Some(5)).await;
+        assert_eq!((outcome.unwrap_err().to_string(), most), ("refused".to_owned(), 4));
+        assert!(started < 12, "{started}");
     }
 }

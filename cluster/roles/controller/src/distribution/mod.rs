@@ -163,8 +163,7 @@ impl SegmentHost for Distribution {
         let request = (self.catalog.snapshot().applied_index(), tombstones.iter().map(|t| t.id).collect::<Vec<_>>());
         let failures = self.broadcast(cluster_deepstore::STORAGE_ROLES, &PURGE, &request);
         if let Some(shared) = self.objects.shared()? {
-            let mut keys = tombstones.iter().flat_map(|tombstone| tombstone.keys());
-            keys.try_for_each(|key| block_on(shared.delete(&key)))?;
+            block_on(shared.delete_all(tombstones.iter().flat_map(|tombstone| tombstone.keys())))?;
         }
         if failures.is_empty() { Ok(()) } else { Err(io::Error::other(failures.join("; "))) }
     }

@@ -139,11 +139,11 @@ impl Distribution {
         let failed = |error| {
             Error::Busy(format!("cannot write to the deep store: {error}; nothing was changed, push again later"))
         };
-        let Some(shared) = self.objects.shared().map_err(failed)? else {
-            let objects: Vec<_> = files.iter().map(|segment| (&*segment.file.path, &*segment.key)).collect();
-            return Ok(self.objects.local().put(&objects)?);
-        };
-        files.iter().try_for_each(|segment| block_on(shared.upload(&segment.file.path, &segment.key))).map_err(failed)
+        let objects: Vec<_> = files.iter().map(|segment| (&*segment.file.path, &*segment.key)).collect();
+        match self.objects.shared().map_err(failed)? {
+            Some(shared) => block_on(shared.upload_all(&objects)).map_err(failed),
+            None => Ok(self.objects.local().put(&objects)?),
+        }
     }
 
     async fn await_ready(&self, table: TableIncarnation, segments: &[NewSegment]) -> Result<()> {
