@@ -21,7 +21,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::timeout;
 
 // All per plane.
-const CONNECTIONS_MAX: usize = 8192;
+/// In both directions together. A controller has two with each of up to 20,000 nodes, and four while certificates
+/// are replaced.
+const CONNECTIONS_MAX: usize = 131_072;
 const HANDSHAKES_MAX: usize = 512;
 const JOINERS_MAX: usize = 64;
 /// Bytes of partly received requests.
