@@ -32,7 +32,7 @@ pub use view::{describe, phase_counts};
 
 use super::validation::Baseline;
 use crate::{Error, Result};
-use steps::{Steps, Unit};
+use steps::Steps;
 
 pub const KIND: &str = "migration";
 pub const TENANT_KIND: &str = "tenantMigration";
@@ -327,16 +327,9 @@ impl<'a> Migration<'a> {
                 hosts.push(Host::load(child, node)?);
             }
         }
-        let (mut units, mut unit_of, mut by_host) = (Vec::<Vec<usize>>::new(), BTreeMap::new(), BTreeMap::new());
-        for (at, host) in hosts.iter().enumerate() {
-            let unit = match host.host_id(state).filter(|_| steps.unit == Unit::Host) {
-                Some(host_id) => *by_host.entry(host_id).or_insert(units.len()),
-                None => units.len(),
-            };
-            units.resize(units.len().max(unit + 1), Vec::new());
-            units[unit].push(at);
-            unit_of.insert(host.id, unit);
-        }
+        let mut units = steps.unit.group(hosts.iter().map(|host| host.host_id(state)).zip(0_usize..));
+        let positions = units.iter().enumerate().flat_map(|(unit, members)| members.iter().map(move |at| (*at, unit)));
+        let unit_of = positions.map(|(at, unit)| (hosts[at].id, unit)).collect();
         units.iter_mut().for_each(|unit| unit.sort_by_key(|at| companions.contains(&hosts[*at].id)));
         Ok(Migration {
             job,

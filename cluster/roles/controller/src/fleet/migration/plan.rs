@@ -48,12 +48,7 @@ fn ids(members: &Members<'_>) -> Vec<NodeId> {
 /// Adds the other nodes on the hosts of the `selected` ones, if the host is the unit.
 fn members<'a>(gate: &Gate<'a>, selected: &BTreeSet<NodeId>, unit: Unit) -> Vec<Members<'a>> {
     let member = |node: &'a Node| (group(tenants(node).next().unwrap_or(NO_TENANT), node), node);
-    let (mut units, mut by_host) = (Vec::<Members<'a>>::new(), BTreeMap::new());
-    for node in gate.topology.nodes() {
-        let at = if unit == Unit::Host { *by_host.entry(&node.host_id).or_insert(units.len()) } else { units.len() };
-        units.resize(units.len().max(at + 1), Vec::new());
-        units[at].push(member(node));
-    }
+    let mut units = unit.group(gate.topology.nodes().map(|node| (Some(node.host_id.as_str()), member(node))));
     units.retain(|members| members.iter().any(|(_, node)| selected.contains(&node.id)));
     units
 }

@@ -1,5 +1,7 @@
 //! What a host step covers, what shows that it took effect, and how long it may run.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -16,6 +18,22 @@ pub(super) enum Unit {
     Host,
     #[default]
     Instance,
+}
+
+impl Unit {
+    /// Groups the nodes that take a step together, in the order of each group's first. They come with their host ids.
+    pub(super) fn group<'a, T>(self, nodes: impl Iterator<Item = (Option<&'a str>, T)>) -> Vec<Vec<T>> {
+        let (mut groups, mut by_host) = (Vec::<Vec<T>>::new(), BTreeMap::new());
+        for (host_id, node) in nodes {
+            let at = match host_id.filter(|_| self == Unit::Host) {
+                Some(host_id) => *by_host.entry(host_id).or_insert(groups.len()),
+                None => groups.len(),
+            };
+            groups.resize_with(groups.len().max(at + 1), Vec::new);
+            groups[at].push(node);
+        }
+        groups
+    }
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
