@@ -10,7 +10,7 @@ const SHARED: usize = 256;
 /// A list is first sorted when it has so many pairs.
 const SORTED: usize = 1 << 14;
 
-/// Pairs that another worker takes over in one step, rounded up to whole lists.
+/// Pairs that are merged, counted or returned in one step, rounded up to whole lists.
 const STEP_PAIRS: usize = 1 << 12;
 
 /// Pairs that are known to be there: some groups have most rows, and these say the same again and again.
@@ -64,7 +64,8 @@ impl List {
         let mut start = 0;
         for (group, end) in ends.into_iter().enumerate() {
             let ids = &mut ids[std::mem::replace(&mut start, end)..end];
-            ids.sort_unstable();
+            // With a closure of its own: a development build would link a dependency's unoptimised sort.
+            ids.sort_unstable_by_key(|id| *id);
             let mut distinct = usize::from(!ids.is_empty());
             for at in 1..ids.len() {
                 if ids[at] != ids[distinct - 1] {
@@ -142,7 +143,7 @@ impl PairLog {
         self.lists[list_of(group as usize)].count(group)
     }
 
-    /// The group before which a merge step that starts at `from` should end. It may be beyond the last one.
+    /// The group before which a step that starts at `from` should end. It may be beyond the last one.
     pub fn step_end(&self, from: usize) -> usize {
         let (mut list, mut pairs) = (list_of(from), 0);
         while pairs < STEP_PAIRS && list < self.lists.len() {

@@ -347,7 +347,7 @@ impl Pairs {
         (ids, places)
     }
 
-    /// Where a merge step from group `from` should end, if its cost follows the pairs and not the groups.
+    /// Where a step from group `from` should end, if its cost follows the pairs and not the groups.
     pub fn step_end(&self, from: usize) -> Option<usize> {
         match &self.held {
             Held::Log { log, .. } => Some(log.step_end(from)),

@@ -85,7 +85,8 @@ impl Answering {
         if let (Some(mut best), Some(top)) = (self.best.take(), &job.request.plan.options.top) {
             let rows = self.fewest_rows(bound, top, best.bound[0]);
             let possible = self.groups.possible();
-            let looked_at = self.next..(self.next + if rows > 0 { COUNTED } else { STEP }).min(possible);
+            let end = (self.next + if rows > 0 { COUNTED } else { STEP }).min(possible);
+            let looked_at = self.next..self.groups.step_end(self.next..end);
             self.next = looked_at.end;
             let groups = self.groups.present_in(looked_at, rows);
             self.ranked(bound, top, &groups, &best.bound)?
@@ -106,7 +107,7 @@ impl Answering {
             present.truncate(job.any_groups(bound).map_or(usize::MAX, |limit| limit as usize));
             present
         });
-        let chunk = self.next..(self.next + STEP).min(chosen.len());
+        let chunk = self.next..self.next + self.groups.step_len(&chosen[self.next..], STEP);
         self.next = chunk.end;
         if !chunk.is_empty() {
             let groups = &chosen[chunk];

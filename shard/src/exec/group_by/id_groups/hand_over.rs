@@ -47,11 +47,22 @@ impl IdGroups {
         self.rows.at_least(groups, least)
     }
 
+    /// Where a step over these groups should end, which is earlier if they hold many distinct values.
+    pub fn step_end(&self, groups: Range<usize>) -> usize {
+        self.aggregates.iter().filter_map(|aggregate| aggregate.step_end(groups.start)).fold(groups.end, usize::min)
+    }
+
+    /// How many of these ascending groups one step should take: at least one if there is any, and at most `most`.
+    pub fn step_len(&self, groups: &[u32], most: usize) -> usize {
+        let Some(first) = groups.first() else { return 0 };
+        let end = self.step_end(*first as usize..usize::MAX);
+        groups[..most.min(groups.len())].partition_point(|group| (*group as usize) < end)
+    }
+
     /// Takes some groups of another worker over, whose numbers are the same; true when it has given all.
     pub fn absorb_step(&mut self, other: &mut IdGroups, next: &mut usize) -> Result<bool> {
         let from = *next;
-        let end = (from + from.clamp(ABSORBED.start, ABSORBED.end)).min(other.rows.len());
-        *next = other.aggregates.iter().filter_map(|aggregate| aggregate.step_end(from)).fold(end, usize::min);
+        *next = other.step_end(from..(from + from.clamp(ABSORBED.start, ABSORBED.end)).min(other.rows.len()));
         let mut to = Vec::new();
         if !self.codes.take_over(&other.codes, from..*next, &mut to) {
             self.find_groups(other, from as u32..*next as u32, &mut to);
@@ -182,8 +193,9 @@ impl IdGroups {
         if !self.ready_step() {
             return Ok(false);
         }
+        let count = self.flush.as_ref().map_or(0, |flush| self.step_len(&flush.groups[flush.next..], FLUSHED));
         let Some(flush) = &mut self.flush else { return Ok(true) };
-        let end = (flush.next + FLUSHED).min(flush.groups.len());
+        let end = flush.next + count;
         let groups = flush.groups[flush.next..end].to_vec();
         flush.next = end;
         let last = end == flush.groups.len();
