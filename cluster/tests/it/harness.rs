@@ -272,7 +272,9 @@ fn launch(dir: &Path, arguments: &[String], environment: &[(&str, &str)]) -> Res
         (Some(controller), Some(broker)) => {
             // Both pipes are read to the end, so that the node never waits for a reader.
             std::thread::spawn(move || lines.count());
-            std::thread::spawn(move || std::io::copy(&mut stderr, &mut std::io::sink()));
+            // A test that fails shows these warnings and panics.
+            let warnings = BufReader::new(stderr).split(b'\n').map_while(Result::ok);
+            std::thread::spawn(move || warnings.for_each(|line| eprintln!("node: {}", text(&line))));
             Ok((child, controller, broker))
         }
         _ => {
