@@ -25,7 +25,7 @@ EXCLUSIVE = [
     "rebalance.test_tables_and_tenants_under_load",
     # Eleven nodes must answer 200 queries in time during each fault.
     "cluster_faults.test_short_form",
-    # Eleven unoptimised nodes need 0.6 cores for their heartbeats alone, more than a worker's share of two cores.
+    # The heartbeats of eleven development nodes take most of a worker's share of two cores.
     "cluster_manual.test_playground",
     # A healthy cluster must answer within 2 s, and a fault must show within 14 s.
     "soak_seed",
