@@ -16,12 +16,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 
 static SEEN: Method = Method { name: "node.seenControllers", plane: Plane::Control, callers: Roles::ANY };
 
 pub(super) const CONTROL_PORT: u16 = 8095;
 pub(super) const SEEDS_MAX: usize = 16;
 const INTERVAL: Duration = Duration::from_millis(500);
+/// With subscriptions and a leader, where a controller has thousands of peers.
+const SETTLED_INTERVAL: Duration = Duration::from_secs(2);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How many nodes are asked where the controllers are.
 const ASKED_MAX: usize = 8;
@@ -66,7 +70,8 @@ pub(super) async fn discover(quic: Arc<QuicLink>, catalog: Arc<ReplicatedCatalog
     loop {
         let (state, seen) = (catalog.snapshot(), quic.seen_addresses());
         quic.set_alternatives(&alternatives(&state, seen.clone().into_iter().chain(hints)));
-        tokio::time::sleep(INTERVAL).await;
+        let is_settled = state.has_subscriptions() && catalog.status().leader.is_some();
+        tokio::time::sleep(if is_settled { SETTLED_INTERVAL } else { INTERVAL }).await;
         hints = match catalog.status().leader {
             Some(_) => Sightings::new(),
             None => {
@@ -75,6 +80,21 @@ pub(super) async fn discover(quic: Arc<QuicLink>, catalog: Arc<ReplicatedCatalog
                 found
             }
         };
+    }
+}
+
+/// With subscriptions, a node keeps only the connections that it uses, and keeps those quiet. Runs until it is dropped.
+pub(super) async fn keep_quiet(quic: Arc<QuicLink>, mut states: watch::Receiver<Arc<State>>) {
+    let lease_of = |state: &Arc<State>| state.has_subscriptions().then(|| state.lease());
+    loop {
+        let lease = lease_of(&states.borrow());
+        quic.set_quiet(lease);
+        let changed = tokio::time::timeout(SWEEP_INTERVAL, states.wait_for(|state| lease_of(state) != lease));
+        match changed.await.map(|changed| changed.is_ok()) {
+            Ok(false) => return,
+            Err(_) if lease.is_some() => quic.close_unused(),
+            _ => {}
+        }
     }
 }
 

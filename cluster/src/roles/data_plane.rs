@@ -13,6 +13,7 @@ use cluster_base::tasks::report_join;
 use cluster_broker::ClusterLeaves;
 use cluster_broker::transforms::SqlTransformPlanner;
 use cluster_catalog::CatalogClient;
+use cluster_catalog::partial::may_subscribe;
 use cluster_controller::assign::assign_table;
 use cluster_controller::distribution::Distribution;
 use cluster_deepstore::{DeepStore, Objects};
@@ -24,7 +25,7 @@ use cluster_server::Server;
 use cluster_server::leaf_service::{LeafLimits, LeafServer};
 use cluster_server::realtime::{Consumers, Services};
 use cluster_server::replica::Replicas;
-use cluster_types::{NodeId, NodeRole, Roles};
+use cluster_types::{NodeRole, Roles};
 use shard::{Residency, Shards};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -102,14 +103,25 @@ impl DataPlane {
                 let report = move || report_sickness(health.clone(), replicas.clone());
                 control.spawn(member.task("server-health").restart_on_failure(report));
             }
+            if may_subscribe(member.roles()) {
+                let (health, reports) = (member.health.clone(), replicas.watch_report());
+                let send = move || health.clone().send_reports(reports.clone());
+                control.spawn(member.task("report-sender").restart_on_failure(send));
+            }
             (replicas, service)
         });
         if member.roles() != Roles::SERVER {
             // A restart would keep the report of a server that was removed meanwhile.
-            let policy = Arc::new(ReportPolicy(member.health.clone()));
+            let policy = Arc::new(member.health.report_policy());
+            if policy.has_relay() {
+                let (health, reports) = (member.health.clone(), reports.clone());
+                let merge = move || health.clone().merge_reports(reports.clone());
+                control.spawn(member.task("relayed-reports").restart_on_failure(merge));
+            }
             let watching = watch_servers_with(link.clone(), catalog.watch(), reports, policy);
             control.spawn(member.task("server-reports").exit_on_failure(watching));
-            let servers = || state.topology().nodes_with(NodeRole::Server).filter(|node| node.up);
+            let servers =
+                || state.topology().nodes_with(NodeRole::Server).filter(|node| node.up && state.is_peer(node.id));
             let heard = observed.wait_for(|observed| servers().all(|node| observed.servers.contains_key(&node.id)));
             if control.block_on(async { tokio::time::timeout(REPORTS_TIMEOUT, heard).await.is_err() }) {
                 tracing::warn!("some servers have not reported yet");
@@ -232,17 +244,5 @@ async fn report_sickness(health: Arc<Health>, replicas: Arc<Replicas>) {
             Ok(()) = problems.changed() => {}
             () = replicas.out_of_space() => health.note_out_of_space(),
         }
-    }
-}
-
-struct ReportPolicy(Arc<Health>);
-
-impl Policy for ReportPolicy {
-    fn avoids(&self, server: NodeId) -> bool {
-        self.0.avoids(server)
-    }
-
-    fn can_change_catalog(&self) -> bool {
-        self.0.can_change_catalog()
     }
 }

@@ -28,6 +28,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tokio::runtime::{Builder, Handle, Runtime};
 
+/// For each node in the address book.
+const ADDRESS_BOOK_PAUSE: Duration = Duration::from_micros(20);
 const REGISTER_RETRY: RetryPolicy = RetryPolicy::constant_millis(5_000);
 
 enum Network {
@@ -145,6 +147,9 @@ impl Member {
             return Err(error);
         }
         let join = signer.clone().map(|signer| serve_joins(&quic, JoinService { catalog: catalog.clone(), signer }));
+        let (quiet, states) = (quic.clone(), catalog.watch());
+        let close = move || addresses::keep_quiet(quiet.clone(), states.clone());
+        control.spawn(task("idle-connections", &stopping).restart_on_failure(close));
         let (announced, root) = (peers::serve(&link, &catalog), dir.root().to_owned());
         control.spawn(watch_history(&catalog));
         let (book, states, saved) = (quic.clone(), catalog.watch(), identity.clone());
@@ -351,7 +356,8 @@ fn open_catalog(
         false => Mode::Subscribe { cluster, seeds },
     };
     let disk = Arc::new(FileDisk::open(&dir.catalog())?.with_reserve());
-    let config = Config::new(identity.node, mode, RandomState::new().hash_one(identity.node));
+    let mut config = Config::new(identity.node, mode, RandomState::new().hash_one(identity.node));
+    config.roles = identity.roles;
     let catalog = ReplicatedCatalog::open_with(disk, link, config, move || clock.now_ms())?;
     catalog.recovery().notes.iter().for_each(|note| tracing::warn!(%note, "catalog"));
     Ok(catalog)
@@ -411,8 +417,15 @@ async fn follow_addresses(
                 tracing::warn!("cannot save the addresses of the controllers: {error:#}");
             }
         }
+        let has_changed = |newer: &Arc<State>| {
+            newer.recovery_epoch() != state.recovery_epoch()
+                || newer.topology().removed().count() != topology.removed().count()
+                || !newer.topology().changed_nodes(topology).is_empty()
+        };
+        // A large fleet's address book takes too long to write for each node that joins.
+        tokio::time::sleep(ADDRESS_BOOK_PAUSE * topology.nodes().len() as u32).await;
         tokio::select! {
-            Ok(()) = states.changed() => {}
+            true = async { states.wait_for(has_changed).await.is_ok() } => {}
             Ok(()) = announced.changed() => {}
             else => return,
         }

@@ -494,6 +494,7 @@ impl State {
             let tombstone = tombstone.clone();
             self.forget_deleted_rows(&tombstone)?;
             self.forget_log_followers(&tombstone)?;
+            self.forget_former_consumers(&tombstone)?;
             self.tombstones.remove(id);
             self.deletion.schemas.remove(id);
         }

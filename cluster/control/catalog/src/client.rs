@@ -37,4 +37,7 @@ pub trait CatalogClient: Send + Sync {
 
     /// Returns once `snapshot` includes every command committed before the call.
     fn barrier(&self) -> Result<()>;
+
+    /// Asks for the state at `index` soon. A partial copy otherwise learns late of changes that do not concern it.
+    fn request_index(&self, _index: u64) {}
 }

@@ -19,7 +19,7 @@ pub struct LogPosition {
     pub epoch: u64,
     pub index: u64,
     /// `None` if the command is no longer remembered.
-    operation: Option<OperationId>,
+    pub(crate) operation: Option<OperationId>,
 }
 
 impl LogPosition {

@@ -25,6 +25,7 @@ mod history;
 pub mod jobs;
 pub mod legacy;
 pub mod log;
+pub mod partial;
 pub mod realtime;
 pub mod records;
 pub mod replacement;

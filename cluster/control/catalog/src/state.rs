@@ -44,6 +44,8 @@ pub struct State {
     pub(crate) operation_times: OrdSet<(i64, OperationId)>,
     /// The state after the last multiple of [`crate::apply::DIGEST_EVERY`] entries, until the log says what it was.
     pub(crate) checkpoint: Option<Arc<State>>,
+    /// Set in a [partial](crate::partial) copy: the nodes that share a table with its holder.
+    pub(crate) peers: Option<Arc<std::collections::BTreeSet<cluster_types::NodeId>>>,
 }
 
 /// The answer to a command that has been applied, kept so that sending it again gives it again.
@@ -249,6 +251,13 @@ pub enum Subject {
     Table(Arc<Table>),
 }
 
+/// For tombstones of one history, in which an id always has the same subject.
+impl PartialEq for Tombstone {
+    fn eq(&self, other: &Tombstone) -> bool {
+        (self.id, self.reason, self.delete_after_ms) == (other.id, other.reason, other.delete_after_ms)
+    }
+}
+
 impl Tombstone {
     /// The deep-store keys that may be deleted.
     pub fn keys(&self) -> Vec<Arc<str>> {
@@ -321,7 +330,7 @@ impl Table {
         self.staged.values().flat_map(|push| push.segments()).filter_map(|s| s.ordinal.zip(s.generation)).collect()
     }
 
-    fn keys(&self) -> Vec<Arc<str>> {
+    pub(crate) fn keys(&self) -> Vec<Arc<str>> {
         let visible = self.segments.values().map(|s| s.key.clone());
         let staged = self.staged.values().flat_map(|push| push.segments.iter().map(|s| Arc::from(s.key.as_str())));
         visible.chain(staged).collect()
@@ -352,6 +361,7 @@ impl State {
             operations: OrdMap::new(),
             operation_times: OrdSet::new(),
             checkpoint: None,
+            peers: None,
         }
     }
 

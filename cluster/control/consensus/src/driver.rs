@@ -29,7 +29,7 @@ const REOPEN_RESET: Duration = Duration::from_secs(60);
 pub type Done = Box<dyn FnOnce(Result<Applied>) + Send>;
 
 /// Milliseconds since 1970.
-type Clock = Box<dyn Fn() -> i64 + Send>;
+pub type Clock = Arc<Mutex<dyn Fn() -> i64 + Send>>;
 
 pub enum Event {
     Input(Input),
@@ -52,6 +52,8 @@ pub struct Published {
     pub status: watch::Sender<Status>,
     /// When the last step ended. There is one at every tick.
     pub stepped: Arc<Mutex<Instant>>,
+    /// A controller has told this node to subscribe instead of fetching the log.
+    pub must_subscribe: watch::Sender<bool>,
 }
 
 /// The way in for the node's other threads.
@@ -165,7 +167,8 @@ impl Driver {
         let mut inputs = Vec::new();
         events.into_iter().for_each(|event| self.accept(event, &mut inputs));
         inputs.extend(tick.then_some(Input::Tick));
-        let outputs = self.core.step(inputs, (self.clock)());
+        let now_ms = lock(&self.clock)();
+        let outputs = self.core.step(inputs, now_ms);
         self.publish();
         outputs.into_iter().for_each(|output| self.perform(output));
         *lock(&self.published.stepped) = Instant::now();
@@ -228,6 +231,9 @@ impl Driver {
             let Status { leader, term, voters, recovering, .. } = status;
             let (leader, voters) = (leader.map(|leader| leader.0), voters.len());
             tracing::info!(leader, term, voters, recovering, "the Raft group changed");
+        }
+        if self.core.must_subscribe() {
+            self.published.must_subscribe.send_replace(true);
         }
         if !Arc::ptr_eq(&self.published.state.borrow(), self.core.state()) {
             self.published.state.send_replace(self.core.state().clone());

@@ -5,13 +5,16 @@
 
 #![forbid(unsafe_code)]
 
+mod backend;
 mod driver;
 mod membership;
 mod network;
 pub mod protocol;
 mod replicated;
 mod store;
+mod subscription;
 
 pub use protocol::{Mode, Status};
 pub use replicated::ReplicatedCatalog;
 pub use store::{Salvaged, create_with_state, replay, salvage};
+pub use subscription::Heartbeats;

@@ -117,12 +117,16 @@ impl<E: From<Received> + Send + 'static> Network<E> {
     pub fn call(&self, call: u64, to: NodeId, request: Request) {
         let (link, inbox) = (self.link.clone(), self.inbox.clone());
         self.runtime.spawn(async move {
-            let method = if matches!(request, Request::Snapshot(_)) { &SNAPSHOT } else { &REQUEST };
-            let frame = call_once(&*link, to, method, rpc::to_json(&request), request.timeout()).await;
-            let response = frame.and_then(|frame| Response::decode(&frame));
+            let response = call_core(&*link, to, &request).await;
             inbox.send(Received::Input(Input::Response { call, response }).into()).ok();
         });
     }
+}
+
+/// `None` if the call fails or times out.
+pub async fn call_core(link: &dyn Link, to: NodeId, request: &Request) -> Option<Response> {
+    let method = if matches!(request, Request::Snapshot(_)) { &SNAPSHOT } else { &REQUEST };
+    Response::decode(&call_once(link, to, method, rpc::to_json(request), request.timeout()).await?)
 }
 
 async fn send_in_order<E: From<Received>>(

@@ -1,21 +1,24 @@
 //! A node's handle on the replicated catalog.
 
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex, Weak};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use cluster_base::rpc::Link;
+use cluster_base::tasks::report_join;
 use cluster_catalog::log::Disk;
 use cluster_catalog::{Applied, Body, CatalogClient, Command, Error, Recovery, Result, State};
 use cluster_types::sync::lock;
-use cluster_types::{NodeId, OperationId};
+use cluster_types::{NodeId, OperationId, TableIncarnation};
 use tokio::sync::watch;
 
-use crate::driver::{self, Event, Published};
+use crate::backend::{Backend, Starter};
+use crate::driver::{self, Done, Event, Published};
 use crate::protocol::{Config, Core, Mode, Status};
+use crate::subscription::{Feed, Heartbeats, Subscriber};
 
 /// The core times requests out itself. This bounds the wait when its thread is stuck on the disk.
 const STALL_SECONDS: u64 = 30;
@@ -31,8 +34,13 @@ const DISK_AMPLE_BYTES: u64 = 64 << 20;
 /// Stops when it is dropped.
 pub struct ReplicatedCatalog {
     node: NodeId,
-    driver: driver::Handle,
-    thread: Mutex<Option<JoinHandle<()>>>,
+    starter: Starter,
+    backend: Mutex<Backend>,
+    /// Held while the backend is replaced or stopped.
+    changing: Mutex<()>,
+    is_stopped: watch::Sender<bool>,
+    /// On a controller.
+    feed: Option<Arc<Feed>>,
     published: Published,
     recovery: Recovery,
     disk: Weak<dyn Disk>,
@@ -56,27 +64,104 @@ impl ReplicatedCatalog {
         clock: impl Fn() -> i64 + Send + 'static,
     ) -> Result<Arc<ReplicatedCatalog>> {
         assert_eq!(config.node, link.local(), "the config is for another node than the link");
-        let (node, controller) = (config.node, config.mode.is_controller());
-        let weak_disk = Arc::downgrade(&disk);
-        let (core, recovery) = Core::open(disk, config)?;
-        let published = Published {
-            state: watch::Sender::new(core.state().clone()),
-            status: watch::Sender::new(core.status()),
-            stepped: Arc::new(Mutex::new(Instant::now())),
-        };
-        let (driver, thread) = driver::spawn(core, Box::new(clock), link, controller, published.clone())
-            .map_err(|e| Error::io("start the thread", "catalog", e))?;
-        let (thread, sequence) = (Mutex::new(Some(thread)), AtomicU64::new(0));
+        let (node, weak_disk) = (config.node, Arc::downgrade(&disk));
+        let starter = Starter { link, config, clock: Arc::new(Mutex::new(clock)) };
+        let (backend, published, recovery) = starter.open(disk)?;
         Ok(Arc::new(ReplicatedCatalog {
             node,
-            driver,
-            thread,
+            feed: starter.config.mode.is_controller().then(|| Feed::new(published.clone())),
+            starter,
+            backend: Mutex::new(backend),
+            changing: Mutex::default(),
+            is_stopped: watch::Sender::new(false),
             published,
             recovery,
             disk: weak_disk,
             session: RandomState::new().hash_one(node),
-            sequence,
+            sequence: AtomicU64::new(0),
         }))
+    }
+
+    /// Serves subscribers on a controller. On a broker or server, subscribes while the cluster has subscriptions on.
+    /// Runs until it is dropped.
+    pub async fn run_subscriptions(self: Arc<Self>, heartbeats: Arc<dyn Heartbeats>) {
+        let run = async {
+            if let Some(feed) = &self.feed {
+                return feed.clone().run(&self.starter.link, &heartbeats).await;
+            }
+            loop {
+                match self.subscriber() {
+                    Some(subscriber) => subscriber.run(&*heartbeats).await,
+                    None => _ = self.published.must_subscribe.subscribe().wait_for(|must| *must).await,
+                }
+                let this = self.clone();
+                report_join("catalog-subscription", tokio::task::spawn_blocking(move || this.change_backend()).await);
+            }
+        };
+        let mut is_stopped = self.is_stopped.subscribe();
+        tokio::select! {
+            () = run => {}
+            _ = is_stopped.wait_for(|is_stopped| *is_stopped) => {}
+        }
+        std::future::pending().await
+    }
+
+    fn change_backend(&self) {
+        let _changing = lock(&self.changing);
+        let Some(disk) = self.disk.upgrade() else { return };
+        let old = std::mem::replace(&mut *lock(&self.backend), Backend::Stopped);
+        *lock(&self.published.stepped) = Instant::now();
+        let new = match old {
+            Backend::Stopped => return,
+            Backend::Log(..) => {
+                tracing::info!("this node now subscribes to the tables of its tenants");
+                old.stop();
+                self.starter.subscribe(disk, &self.published)
+            }
+            Backend::Subscription(subscriber) => {
+                tracing::info!("subscriptions are off, so this node fetches the whole catalog");
+                let log = subscriber.discard().and_then(|disk| self.starter.resume_log(disk, &self.published));
+                log.unwrap_or_else(|error| {
+                    tracing::error!(error = error.chain(), "cannot open the catalog's log; will retry");
+                    self.starter.subscribe(disk, &self.published)
+                })
+            }
+        };
+        *lock(&self.backend) = new;
+    }
+
+    fn subscriber(&self) -> Option<Arc<Subscriber>> {
+        if let Backend::Subscription(subscriber) = &*lock(&self.backend) { Some(subscriber.clone()) } else { None }
+    }
+
+    fn driver(&self) -> Option<Arc<driver::Handle>> {
+        if let Backend::Log(driver, _) = &*lock(&self.backend) { Some(driver.clone()) } else { None }
+    }
+
+    /// Whether this node follows the catalog by a subscription now.
+    pub fn is_subscribed(&self) -> bool {
+        self.subscriber().is_some()
+    }
+
+    /// The progress that a subscribed broker needs for its tables to be as current as this node's catalog.
+    pub fn progress_required_of(&self, broker: NodeId) -> (u64, u64) {
+        let (epoch, index) = self.snapshot().progress();
+        let last_change = match &self.feed {
+            Some(feed) => feed.last_change_for(broker),
+            None => self.subscriber().and_then(|subscriber| subscriber.last_change_for(broker)),
+        };
+        (epoch, last_change.unwrap_or(index))
+    }
+
+    /// The brokers whose tables, users or configs have changed after `index`. `None` unless this is a controller of a
+    /// cluster with subscriptions. Blocks.
+    pub fn brokers_concerned_after(&self, index: u64) -> Option<BTreeSet<NodeId>> {
+        self.feed.as_ref()?.brokers_concerned_after(index)
+    }
+
+    /// The brokers and servers that subscribe to a table. `None` as above, and for an unknown table. Blocks.
+    pub fn subscribers_of(&self, table: TableIncarnation) -> Option<BTreeSet<NodeId>> {
+        self.feed.as_ref()?.subscribers_of(table)
     }
 
     /// Clone the state out of a borrow at once: a held borrow blocks the catalog's thread.
@@ -99,14 +184,13 @@ impl ReplicatedCatalog {
 
     /// The time since the catalog's thread last ran, normally at most a tick. [`Self::status`] is as old as that.
     pub fn stalled_for(&self) -> Duration {
-        lock(&self.published.stepped).elapsed()
+        self.subscriber().map_or_else(|| lock(&self.published.stepped).elapsed(), |subscriber| subscriber.stalled_for())
     }
 
     /// [`CatalogClient::barrier`] without blocking a thread.
     pub async fn await_barrier(&self) -> Result<()> {
         let (done, result) = tokio::sync::oneshot::channel();
-        let event = Event::Submit(None, Box::new(move |result| drop(done.send(result))));
-        self.driver.inbox.send(event).map_err(|_| Error::Stopped)?;
+        self.send(None, Box::new(move |result| drop(done.send(result))));
         match tokio::time::timeout(Duration::from_secs(STALL_SECONDS), result).await {
             Ok(result) => result.unwrap_or(Err(Error::Stopped)).map(drop),
             Err(_) => Err(Error::NoQuorum { seconds: STALL_SECONDS }),
@@ -141,10 +225,10 @@ impl ReplicatedCatalog {
 
     /// Hands over leadership, ends the threads and releases the disk. The last state stays readable.
     pub fn stop(&self) {
-        if let Some(thread) = lock(&self.thread).take() {
-            self.driver.inbox.send(Event::Stop).ok();
-            thread.join().ok();
-        }
+        let _changing = lock(&self.changing);
+        self.is_stopped.send_replace(true);
+        let backend = std::mem::replace(&mut *lock(&self.backend), Backend::Stopped);
+        backend.stop();
     }
 
     /// The committed commands after the state's `index`, as logged. `None` if some are no longer in memory.
@@ -156,7 +240,10 @@ impl ReplicatedCatalog {
 
     /// Follows a controller that this node's copy may not list.
     pub fn fetch_from(&self, controller: NodeId) {
-        self.on_core(move |core| core.fetch_from(controller));
+        match self.subscriber() {
+            Some(subscriber) => subscriber.move_to(controller),
+            None => self.on_core(move |core| core.fetch_from(controller)),
+        }
     }
 
     /// Fetches the next entries from a node that is known to have them.
@@ -187,23 +274,44 @@ impl ReplicatedCatalog {
         recorded.await.unwrap_or(false)
     }
 
+    /// Does nothing on a subscriber.
     fn on_core(&self, call: impl FnOnce(&mut Core) + Send + 'static) {
-        self.driver.inbox.send(Event::Run(Box::new(call))).ok();
+        self.driver().map(|driver| driver.inbox.send(Event::Run(Box::new(call))).ok());
+    }
+
+    /// Drops `done` if the backend has stopped, or stops first.
+    fn send(&self, command: Option<Command>, done: Done) {
+        if let Some(subscriber) = self.subscriber() {
+            subscriber.submit(command, done);
+        } else if let Some(driver) = self.driver() {
+            driver.inbox.send(Event::Submit(command, done)).ok();
+        }
     }
 
     fn submit(&self, command: Option<Command>) -> Result<Applied> {
-        let (done, result) = mpsc::sync_channel(1);
-        let event = Event::Submit(command, Box::new(move |result| drop(done.send(result))));
-        // With other voters, heartbeats must never wait for a caller's thread.
-        if self.published.status.borrow().voters == [self.node] {
-            self.driver.run_or_send(event);
-        } else {
-            self.driver.inbox.send(event).map_err(|_| Error::Stopped)?;
+        let deadline = Instant::now() + Duration::from_secs(STALL_SECONDS);
+        loop {
+            let (done, result) = mpsc::sync_channel(1);
+            let (done, was_subscribed): (Done, _) =
+                (Box::new(move |result| drop(done.send(result))), self.is_subscribed());
+            // With other voters, heartbeats must never wait for a caller's thread.
+            let is_sole_voter = self.published.status.borrow().voters == [self.node];
+            match self.driver().filter(|_| is_sole_voter) {
+                Some(driver) => driver.run_or_send(Event::Submit(command.clone(), done)),
+                None => self.send(command.clone(), done),
+            }
+            match result.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
+                Ok(result) => return result,
+                Err(RecvTimeoutError::Timeout) => return Err(Error::NoQuorum { seconds: STALL_SECONDS }),
+                Err(RecvTimeoutError::Disconnected) => {
+                    // The operation id makes it safe to propose again on the other backend.
+                    drop(lock(&self.changing));
+                    if self.is_subscribed() == was_subscribed {
+                        return Err(Error::Stopped);
+                    }
+                }
+            }
         }
-        result.recv_timeout(Duration::from_secs(STALL_SECONDS)).map_err(|error| match error {
-            RecvTimeoutError::Timeout => Error::NoQuorum { seconds: STALL_SECONDS },
-            RecvTimeoutError::Disconnected => Error::Stopped,
-        })?
     }
 }
 
@@ -227,6 +335,10 @@ impl CatalogClient for ReplicatedCatalog {
 
     fn barrier(&self) -> Result<()> {
         self.submit(None).map(drop)
+    }
+
+    fn request_index(&self, index: u64) {
+        self.subscriber().inspect(|subscriber| subscriber.request_index(index));
     }
 }
 

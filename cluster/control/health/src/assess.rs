@@ -18,7 +18,7 @@ use crate::{Cause, Findings, Health, Problem, Witnesses};
 /// An election takes less.
 const NO_QUORUM_AFTER: Duration = Duration::from_secs(3);
 /// A controller's word that there is a leader holds for this long.
-const LEADER_CONTACT: Duration = Duration::from_millis(1_500);
+pub(crate) const LEADER_CONTACT: Duration = Duration::from_millis(1_500);
 /// The clock of a silent node still votes for this long.
 const CLOCK_LIFETIME: Duration = Duration::from_secs(600);
 
@@ -29,6 +29,7 @@ impl Health {
         findings.peers.retain(|node, _| state.topology().node(*node).is_some());
         self.clock.set(now, self.clock_bounds(&state, findings, now));
         self.update_freshness(&state, findings, now);
+        self.update_busy();
 
         let mut problems = Vec::from_iter(self.catalog_problem());
         let is_stale = findings.freshness.stale_for >= Some(PATIENCE);
@@ -97,10 +98,15 @@ impl Health {
 
     /// A controller takes one vote from each host. Other nodes follow the controllers.
     fn clock_bounds(&self, state: &State, findings: &Findings, now: Instant) -> Option<Bounds> {
-        let samples = state
-            .topology()
-            .nodes()
-            .filter_map(|node| clock_sample(findings, node, now).map(|(heartbeat, age_ms)| (node, heartbeat, age_ms)));
+        if self.catalog.is_subscribed() {
+            let sample = findings.contact.clock.map(|(at, time_ms)| (now.saturating_duration_since(at), time_ms));
+            let times = sample.filter(|(age, _)| *age < CLOCK_LIFETIME).map(|(age, ms)| ms + age.as_millis() as i64);
+            return Bounds::without_own_vote(Vec::from_iter(times));
+        }
+        let samples =
+            findings.peers.keys().filter_map(|id| state.topology().node(*id)).filter_map(|node| {
+                clock_sample(findings, node, now).map(|(heartbeat, age_ms)| (node, heartbeat, age_ms))
+            });
         if !self.roles.contains(NodeRole::Controller) {
             let controllers = samples.filter(|(node, ..)| node.roles.contains(NodeRole::Controller));
             let times = controllers.map(|(_, heartbeat, age_ms)| heartbeat.cluster_time_ms.saturating_add(age_ms));
@@ -117,6 +123,9 @@ impl Health {
 
     /// When another controller last said that there is a leader.
     pub(crate) fn leader_contact(&self, state: &State, findings: &Findings) -> Option<Instant> {
+        if self.catalog.is_subscribed() {
+            return findings.contact.leader;
+        }
         // An older version does not say, so this node's own view stands in.
         let says_so = |heartbeat: Option<&Heartbeat>| {
             heartbeat.map_or_else(|| self.catalog.status().leader.is_some(), |heartbeat| heartbeat.has_leader)
@@ -143,17 +152,25 @@ impl Health {
     }
 
     fn update_freshness(&self, state: &State, findings: &mut Findings, now: Instant) {
-        let contact = match self.is_sole_voter() {
+        let is_subscribed = self.catalog.is_subscribed();
+        // A subscribed server answers only what a broker asks of it, so it has nothing to confirm.
+        let contact = match self.is_sole_voter() || (is_subscribed && !self.roles.contains(NodeRole::Broker)) {
             true => Some(now),
+            false if is_subscribed => findings.contact.leader,
             false => self.leader_contact(state, findings).max(self.majority_contact(state, findings, now)),
         };
         let freshness = &mut findings.freshness;
         freshness.contact = freshness.contact.max(contact);
         freshness.advance(state.progress(), now);
-        let until = freshness.current_until(state.progress()).filter(|_| !self.is_recorded_down());
+        let mut until = freshness.current_until(state.progress()).filter(|_| !self.is_not_awaited());
+        if is_subscribed {
+            until = until.min(findings.contact.confirmed_until());
+            self.catalog.request_index(freshness.required_index());
+        }
         let until_ms = until.map_or(0, |until| until.saturating_duration_since(self.started).as_millis() as u64);
         self.current_until_ms.store(until_ms, Ordering::Release);
-        if freshness.is_behind(state.progress())
+        if !is_subscribed
+            && freshness.is_behind(state.progress())
             && let Some(source) = self.catch_up_source(state, findings, now)
         {
             self.catalog.catch_up_from(source);
@@ -163,14 +180,14 @@ impl Health {
     /// A controller that is ahead. A broker or server takes changes from its like only while nobody hears of a leader.
     fn catch_up_source(&self, state: &State, findings: &Findings, now: Instant) -> Option<NodeId> {
         let heard =
-            || state.topology().nodes().filter_map(|node| Some((node, findings.peers.get(&node.id)?.recent(now)?)));
+            || findings.peers.iter().filter_map(|(id, peer)| Some((state.topology().node(*id)?, peer.recent(now)?)));
         let trusts_peers =
             !self.roles.contains(NodeRole::Controller) && heard().all(|(_, heartbeat)| !heartbeat.has_leader);
         let is_controller = |node: &Node| node.roles.contains(NodeRole::Controller);
         let sources = heard().filter(|(node, heartbeat)| {
             heartbeat.position.progress() > state.progress()
                 && heartbeat.problems.iter().all(|problem| problem.cause != Cause::Catalog)
-                && (is_controller(node) || trusts_peers)
+                && (is_controller(node) || (trusts_peers && !state.is_subscriber(node.roles)))
         });
         sources.min_by_key(|(node, heartbeat)| (!is_controller(node), !heartbeat.has_leader)).map(|(node, _)| node.id)
     }

@@ -57,6 +57,10 @@ impl Freshness {
         self.stale_for = self.problem(own, now).map(|_| self.stale_for.map_or(Duration::ZERO, |before| before + step));
     }
 
+    pub fn required_index(&self) -> u64 {
+        self.required.1
+    }
+
     pub fn is_behind(&self, own: Progress) -> bool {
         own < self.required
     }

@@ -10,11 +10,16 @@ mod clock;
 mod disk;
 mod freshness;
 mod peers;
+mod polled;
 mod probes;
 mod problem;
+mod relayed;
+mod subscriber;
+mod subscriptions;
 mod witnesses;
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -22,11 +27,13 @@ use std::time::{Duration, Instant};
 
 use cluster_base::gauges::Gauges;
 use cluster_base::rpc::Link;
+use cluster_catalog::partial::may_subscribe;
 use cluster_catalog::{CatalogClient, LogPosition};
 use cluster_consensus::ReplicatedCatalog;
+use cluster_routing::reports::Policy;
 use cluster_types::sync::lock;
 use cluster_types::{NodeId, NodeRole, Roles};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use boot::BootCounter;
 pub use clock::ClusterClock;
@@ -52,6 +59,16 @@ pub struct Health {
     current_until_ms: AtomicU64,
     findings: Mutex<Findings>,
     problems: watch::Sender<Vec<Problem>>,
+    /// Differs at each start.
+    process: u64,
+    /// On a subscriber: the controller that it polls. Also changes when that lacks this server's report.
+    controller: watch::Sender<Option<NodeId>>,
+    busy: watch::Sender<bool>,
+    busy_until_ms: AtomicU64,
+    // Locked after `findings`.
+    polled: Mutex<polled::Polled>,
+    relayed: Mutex<relayed::Relayed>,
+    relayed_changed: Notify,
 }
 
 #[derive(Default)]
@@ -65,6 +82,8 @@ struct Findings {
     blocked: Vec<(NodeId, Port)>,
     /// The end of the catalog at the last heartbeat.
     position: Option<LogPosition>,
+    contact: subscriber::Contact,
+    port_checks: subscriptions::PortChecks,
 }
 
 impl Health {
@@ -77,7 +96,15 @@ impl Health {
         data_dir: &Path,
     ) -> Arc<Health> {
         let (current_until_ms, findings, problems) = Default::default();
+        let (controller, busy, busy_until_ms, polled, relayed, relayed_changed) = Default::default();
         let health = Arc::new(Health {
+            process: RandomState::new().hash_one(link.local()),
+            controller,
+            busy,
+            busy_until_ms,
+            polled,
+            relayed,
+            relayed_changed,
             link,
             catalog,
             roles,
@@ -89,6 +116,9 @@ impl Health {
             problems,
         });
         health.serve_probes();
+        if roles.contains(NodeRole::Controller) {
+            health.serve_subscribers();
+        }
         health
     }
 
@@ -104,6 +134,10 @@ impl Health {
 
     pub fn set_deep_store_error(&self, error: Option<String>) {
         lock(&self.findings).deep_store_error = error;
+    }
+
+    pub fn catalog(&self) -> &ReplicatedCatalog {
+        &self.catalog
     }
 
     pub fn clock(&self) -> &ClusterClock {
@@ -131,6 +165,7 @@ impl Health {
         let (findings, now) = (lock(&self.findings), Instant::now());
         let heard = findings.peers.iter().filter_map(|(node, peer)| Some((*node, peer.recent(now)?.problems.clone())));
         let mut all: BTreeMap<_, _> = heard.collect();
+        all.extend(lock(&self.relayed).troubled().map(|(node, presence)| (node, presence.problems.clone())));
         all.insert(self.link.local(), self.own_problems());
         let (state, mut blocked) = (self.catalog.snapshot(), findings.blocked.clone());
         blocked.retain(|blocked| self.is_confirmed(&findings, *blocked, now));
@@ -159,14 +194,21 @@ impl Health {
     pub fn broken_links(&self) -> Vec<(NodeId, NodeId, String)> {
         let (findings, now) = (lock(&self.findings), Instant::now());
         let heard = findings.peers.iter().filter_map(|(node, peer)| Some((*node, peer.recent(now)?)));
-        let lists =
-            heard.map(|(node, heartbeat)| (node, &heartbeat.blocked)).chain([(self.link.local(), &findings.blocked)]);
-        lists.flat_map(|(from, blocked)| blocked.iter().map(move |(to, port)| (from, *to, port.to_string()))).collect()
+        let relayed = lock(&self.relayed);
+        let mut lists: BTreeMap<_, _> = heard.map(|(node, heartbeat)| (node, &heartbeat.blocked)).collect();
+        lists.extend(relayed.troubled().map(|(node, presence)| (node, &presence.blocked)));
+        lists.insert(self.link.local(), &findings.blocked);
+        lists
+            .into_iter()
+            .flat_map(|(from, blocked)| blocked.iter().map(move |(to, port)| (from, *to, port.to_string())))
+            .collect()
     }
 
     /// Whether a node has just answered a heartbeat.
     pub fn hears(&self, node: NodeId) -> bool {
-        node == self.link.local()
+        let is_polling = lock(&self.relayed).get(node).is_some();
+        is_polling
+            || node == self.link.local()
             || lock(&self.findings).peers.get(&node).is_some_and(|peer| peer.is_heard(Instant::now()))
     }
 
@@ -178,6 +220,11 @@ impl Health {
         (self.roles.contains(NodeRole::Broker) && peer.is_failing(Port::Query))
             || reported.iter().any(|problem| problem.cause.is_local())
             || findings.blocked.iter().any(|(blocked, _)| *blocked == node)
+    }
+
+    /// How this node treats the reports of servers.
+    pub fn report_policy(self: &Arc<Self>) -> impl Policy + use<> {
+        ReportPolicy(self.clone())
     }
 
     /// Whether this node's last ping of another one's query port has failed.
@@ -197,21 +244,22 @@ impl Health {
 
     /// Waits briefly until the catalog is recent enough for a query, or says why it may not be.
     pub async fn catch_up(&self) -> Result<(), Problem> {
+        self.await_confirmation().await;
         self.await_freshness().await?;
-        // Changes do not wait for a node that is recorded as down, so it has to ask.
         let may_change = || {
             let status = self.catalog.status();
             status.leader.is_some() || status.error.is_some()
         };
         let barrier = || tokio::time::timeout(BARRIER_PATIENCE, self.catalog.await_barrier());
-        if !self.is_recorded_down() || (may_change() && matches!(barrier().await, Ok(Ok(())))) {
+        if !self.is_not_awaited() || (may_change() && matches!(barrier().await, Ok(Ok(())))) {
             return Ok(());
         }
         // Half of the witnesses have every acknowledged change to a table.
         if !may_change() && self.poll_witnesses().await {
             return self.await_freshness().await;
         }
-        Err(Problem::new(Cause::Behind, "it is recorded as down, and cannot confirm that it has every change"))
+        let reason = if self.is_recorded_down() { "it is recorded as down, and" } else { "it" };
+        Err(Problem::new(Cause::Behind, format!("{reason} cannot confirm that it has every change")))
     }
 
     async fn await_freshness(&self) -> Result<(), Problem> {
@@ -262,7 +310,35 @@ impl Health {
         self.catalog.status().voters == [self.link.local()]
     }
 
+    /// Whether changes go on without this node, so that it has to confirm each query. With subscriptions, that also holds
+    /// for a controller or minion that is no broker.
+    fn is_not_awaited(&self) -> bool {
+        let is_reader = self.roles.contains(NodeRole::Broker) || may_subscribe(self.roles);
+        self.is_recorded_down() || (!is_reader && self.catalog.snapshot().has_subscriptions())
+    }
+
     fn is_recorded_down(&self) -> bool {
         self.catalog.snapshot().topology().node(self.link.local()).is_some_and(|node| !node.up)
+    }
+}
+
+struct ReportPolicy(Arc<Health>);
+
+impl Policy for ReportPolicy {
+    fn avoids(&self, server: NodeId) -> bool {
+        self.0.avoids(server)
+    }
+
+    fn can_change_catalog(&self) -> bool {
+        self.0.can_change_catalog()
+    }
+
+    /// A broker must notice a silent server sooner than a relay would tell it.
+    fn has_relay(&self) -> bool {
+        !self.0.roles.contains(NodeRole::Broker)
+    }
+
+    fn watch_busy(&self) -> Option<watch::Receiver<bool>> {
+        Some(self.0.busy.subscribe())
     }
 }

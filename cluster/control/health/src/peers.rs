@@ -49,6 +49,9 @@ pub(crate) struct Heartbeat {
     pub halted: bool,
     pub problems: Vec<Problem>,
     pub blocked: Vec<(NodeId, Port)>,
+    /// With subscriptions: the nodes whose pings fail, so that the other controllers check them too.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failing: Vec<NodeId>,
     pub boot: Option<Boot>,
     /// The caller's start with the highest count that the sender has seen.
     pub caller_boot: Option<Boot>,

@@ -3,6 +3,7 @@
 //! Every node asks the controllers for heartbeats, and controllers ask everyone. Other nodes ask the witnesses only while
 //! they hear of no leader. Pings test the query and bulk ports in the direction in which they are used. Their answers
 //! carry the catalog's progress, so that a broker without a working control port still learns that it is behind.
+//! With subscriptions, polls take the place of most of these.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use std::time::{Duration, Instant};
 use cluster_base::invariants::Invariant;
 use cluster_base::rpc::{Link, Method, RpcError};
 use cluster_base::tasks::report_join;
+use cluster_catalog::partial::may_subscribe;
 use cluster_catalog::{CatalogClient, LogPosition, State};
 use cluster_types::clock::now_ms;
 use cluster_types::sync::lock;
@@ -21,6 +23,7 @@ use tokio::task::JoinSet;
 use crate::boot::Boot;
 use crate::freshness::Progress;
 use crate::peers::{Heartbeat, Port};
+use crate::subscriptions::SUSPECTS_MAX;
 use crate::{Cause, Findings, Health, Witnesses};
 
 static HEARTBEAT: Method = Method { name: "health.heartbeat", plane: Plane::Control, callers: Roles::ANY };
@@ -29,12 +32,12 @@ static PING_BULK: Method = Method { name: "health.pingBulk", plane: Plane::Bulk,
 static REQUIRE_PROGRESS: Method =
     Method { name: "health.requireProgress", plane: Plane::Control, callers: Roles::CONTROLLER.with(NodeRole::Minion) };
 
-const TICK: Duration = Duration::from_millis(250);
+pub(crate) const TICK: Duration = Duration::from_millis(250);
 /// An interval between probes, and the timeout of each.
-type Pace = (Duration, Duration);
-const NORMAL: Pace = (Duration::from_secs(1), Duration::from_secs(2));
+pub(crate) type Pace = (Duration, Duration);
+pub(crate) const NORMAL: Pace = (Duration::from_secs(1), Duration::from_secs(2));
 /// For probes that queries depend on.
-const FAST: Pace = (Duration::from_millis(500), Duration::from_secs(1));
+pub(crate) const FAST: Pace = (Duration::from_millis(500), Duration::from_secs(1));
 /// How long a start waits for the first heartbeats.
 const FIRST_ROUND: Duration = Duration::from_secs(1);
 
@@ -42,7 +45,7 @@ const HISTORY_LOST: &str = "another node has changes that this controller lacks,
                             stop one controller and run `gamay catalog recover` on it, while the other nodes run";
 
 /// A node, and the port to ping. Without a port it is a heartbeat.
-type Probe = (NodeId, Option<Port>);
+pub(crate) type Probe = (NodeId, Option<Port>);
 
 /// The end of another node's catalog.
 pub async fn log_position(link: &Arc<dyn Link>, node: NodeId) -> Result<LogPosition, RpcError> {
@@ -87,9 +90,9 @@ impl Health {
         let weak = Arc::downgrade(self);
         for method in [&PING_QUERY, &PING_BULK] {
             let weak = weak.clone();
-            self.link.serve_json(method, move |_, (): ()| {
+            self.link.serve_json(method, move |caller, (): ()| {
                 let health = weak.upgrade().filter(|health| !health.catalog.status().halted);
-                std::future::ready(Ok(health.map(|health| health.catalog.snapshot().progress())))
+                std::future::ready(Ok(health.map(|health| health.catalog.progress_required_of(caller))))
             });
         }
         let required_of = weak.clone();
@@ -126,13 +129,24 @@ impl Health {
             halted: self.catalog.status().halted,
             problems: self.problems.borrow().clone(),
             blocked: findings.blocked.clone(),
+            failing: findings.failing().take(if state.has_subscriptions() { SUSPECTS_MAX } else { 0 }).collect(),
             boot: lock(&self.boot).current,
             caller_boot: findings.peers.get(&caller).and_then(|peer| peer.highest_boot),
         }
     }
 
-    /// Probes and assesses until it is dropped.
+    /// Probes, assesses and runs the catalog's subscriptions until it is dropped.
     pub async fn run(self: Arc<Self>) {
+        let subscribes = may_subscribe(self.roles);
+        tokio::select! {
+            () = self.run_probes() => {}
+            () = self.catalog.clone().run_subscriptions(self.clone()) => {}
+            () = self.watch_witnesses(), if subscribes && self.roles.contains(NodeRole::Broker) => {}
+            () = self.follow_relays(), if !subscribes => {}
+        }
+    }
+
+    async fn run_probes(self: &Arc<Self>) {
         let (mut running, mut in_flight, mut next_at) = (JoinSet::new(), BTreeSet::new(), BTreeMap::new());
         loop {
             while let Some(joined) = running.try_join_next() {
@@ -143,13 +157,20 @@ impl Health {
             self.assess();
             let now = Instant::now();
             next_at.retain(|_, due| *due > now);
-            for (probe, (interval, timeout)) in self.wanted_probes(&self.catalog.snapshot(), now) {
+            let state = self.catalog.snapshot();
+            if let Some(oldest) = now.checked_sub(state.lease() / 2) {
+                lock(&self.polled).expire(oldest);
+            }
+            for (probe, (interval, timeout)) in self.wanted_probes(&state, now) {
                 if !next_at.contains_key(&probe) && in_flight.insert(probe) {
                     next_at.insert(probe, now + interval - TICK / 2);
                     running.spawn(self.clone().probe(probe, timeout));
                 }
             }
-            tokio::time::sleep(TICK).await;
+            let has_no_probes = self.roles == Roles::SERVER && self.catalog.is_subscribed();
+            let pause = if has_no_probes { state.lease() / 5 } else { TICK };
+            drop(state);
+            tokio::time::sleep(pause).await;
         }
     }
 
@@ -159,7 +180,7 @@ impl Health {
         let heartbeats: Vec<_> =
             self.wanted_probes(&state, started).into_iter().filter(|((_, port), _)| port.is_none()).collect();
         let is_done = || {
-            heartbeats.iter().all(|((node, _), _)| self.hears(*node))
+            (!self.catalog.is_subscribed() && heartbeats.iter().all(|((node, _), _)| self.hears(*node)))
                 || self.leader_contact(&state, &lock(&self.findings)).is_some()
         };
         while !is_done() && started.elapsed() < FIRST_ROUND {
@@ -169,15 +190,28 @@ impl Health {
     }
 
     fn wanted_probes(&self, state: &State, now: Instant) -> Vec<(Probe, Pace)> {
-        let (findings, local) = (lock(&self.findings), self.link.local());
+        let (mut findings, local) = (lock(&self.findings), self.link.local());
+        if self.catalog.is_subscribed() {
+            return self.subscriber_probes(state, &findings);
+        }
         let (is_controller, is_broker) =
             (self.roles.contains(NodeRole::Controller), self.roles.contains(NodeRole::Broker));
-        let mut wanted = Vec::new();
+        let leaves_out_subscribers = is_controller && state.has_subscriptions();
+        let mut wanted =
+            if leaves_out_subscribers { self.subscriber_checks(state, &mut findings, now) } else { Vec::new() };
         if !is_controller && !self.has_leader(state, &findings, now) {
             let witnesses = Witnesses::of(state);
             wanted.extend(witnesses.current().filter(|node| *node != local).map(|node| ((node, None), FAST)));
         }
-        for node in state.topology().nodes().filter(|node| node.id != local) {
+        // A controller that is also a broker routes to every server.
+        let nodes: Vec<_> = match leaves_out_subscribers && !is_broker {
+            true => [NodeRole::Controller, NodeRole::Minion]
+                .iter()
+                .flat_map(|role| state.topology().nodes_with(*role))
+                .collect(),
+            false => state.topology().nodes().collect(),
+        };
+        for node in nodes.into_iter().filter(|node| node.id != local) {
             let peer = findings.peers.get(&node.id);
             // A heartbeat tells a blocked port from a stopped node.
             let is_suspect = peer.is_some_and(|peer| peer.is_failing(Port::Query));
@@ -241,12 +275,15 @@ impl Health {
         let peer = findings.peers.entry(node).or_default();
         let after_gap = !peer.is_answering(port);
         peer.record_ping(port, sent, answer.is_ok());
-        if let Ok(Some(progress)) = answer {
+        // A server's progress includes the changes of other tenants, so a subscriber goes by it only as a last resort.
+        if let Ok(Some(progress)) = answer
+            && (!self.catalog.is_subscribed() || findings.contact.lacks_witnesses)
+        {
             self.hear(findings, progress, after_gap);
         }
     }
 
-    fn hear(&self, findings: &mut Findings, progress: Progress, after_gap: bool) {
+    pub(crate) fn hear(&self, findings: &mut Findings, progress: Progress, after_gap: bool) {
         findings.freshness.hear(progress, after_gap, Instant::now());
         if findings.freshness.is_behind(self.catalog.snapshot().progress()) {
             self.current_until_ms.store(0, Ordering::Release);
@@ -262,6 +299,7 @@ impl Health {
         let news = heartbeat.as_ref().map(|new| (new.halted, new.position.progress()));
         peer.record_heartbeat(sent, heartbeat);
         match news {
+            _ if self.catalog.is_subscribed() => {}
             Some((false, progress)) => self.hear(findings, progress, previous.is_none()),
             Some((true, _)) if was_running => findings.freshness.forget(),
             _ => {}

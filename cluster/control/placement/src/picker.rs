@@ -4,14 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_catalog::topology::{Node, Topology};
 use cluster_types::{NodeId, NodeRole};
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// Fixed-point scale of load divided by weight.
 const SCALE: u64 = 1 << 24;
 
+/// Zones and hosts are known by the hashes of their names.
+#[derive(Clone, Copy)]
 struct Server {
-    zone: usize,
-    host: usize,
+    zone: u64,
+    host: u64,
     weight: u64,
     load: u64,
     lost: bool,
@@ -25,7 +27,7 @@ struct Rank {
     relative_load: u64,
     tie_break: u64,
     id: NodeId,
-    host: usize,
+    host: u64,
 }
 
 #[derive(Default)]
@@ -36,8 +38,12 @@ struct Zone {
 }
 
 pub(crate) struct Picker {
+    topology: Topology,
+    lost: BTreeSet<NodeId>,
+    seed: u64,
+    /// The members, and other servers once they have load. The rest of the fleet is looked up when needed.
     servers: BTreeMap<NodeId, Server>,
-    zones: Vec<Zone>,
+    zones: BTreeMap<u64, Zone>,
     /// In round-robin mode, the latest turn.
     turn: Option<u64>,
 }
@@ -45,31 +51,43 @@ pub(crate) struct Picker {
 impl Picker {
     /// `seed` breaks ties, so that small tables do not all start on the same server.
     pub(crate) fn new(topology: &Topology, members: &[&Node], lost: &BTreeSet<NodeId>, seed: u64) -> Picker {
-        let (mut zone_ids, mut host_ids, mut servers) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        for node in topology.nodes_with(NodeRole::Server) {
-            let (zone, host) = (intern(&mut zone_ids, &node.zone), intern(&mut host_ids, &node.host_id));
-            let weight = u64::from(node.weight);
-            let tie_break = xxh3_64_with_seed(&node.id.0.to_le_bytes(), seed) / weight;
-            let down = !node.up || topology.is_claimed(node.id);
-            let rank = Rank { down, relative_load: 0, tie_break, id: node.id, host };
-            servers.insert(node.id, Server { zone, host, weight, load: 0, lost: lost.contains(&node.id), rank });
-        }
-        let mut zones: Vec<Zone> = zone_ids.iter().map(|_| Zone::default()).collect();
-        for server in members.iter().filter(|node| node.enabled).map(|node| &servers[&node.id]) {
-            if !server.lost {
-                zones[server.zone].candidates.insert(server.rank);
-                zones[server.zone].weight += server.weight;
+        let (servers, zones) = Default::default();
+        let mut picker = Picker { topology: topology.clone(), lost: lost.clone(), seed, servers, zones, turn: None };
+        for node in members {
+            let server = picker.describe(node);
+            picker.servers.insert(node.id, server);
+            if node.enabled && !server.lost {
+                let zone = picker.zones.entry(server.zone).or_default();
+                zone.candidates.insert(server.rank);
+                zone.weight += server.weight;
             }
         }
-        Picker { servers, zones, turn: None }
+        picker
+    }
+
+    fn describe(&self, node: &Node) -> Server {
+        let (zone, host, weight) =
+            (xxh3_64(node.zone.as_bytes()), xxh3_64(node.host_id.as_bytes()), u64::from(node.weight));
+        let tie_break = xxh3_64_with_seed(&node.id.0.to_le_bytes(), self.seed) / weight;
+        let down = !node.up || self.topology.is_claimed(node.id);
+        let rank = Rank { down, relative_load: 0, tie_break, id: node.id, host };
+        Server { zone, host, weight, load: 0, lost: self.lost.contains(&node.id), rank }
+    }
+
+    fn node(&self, id: NodeId) -> Option<&Node> {
+        self.topology.node(id).filter(|node| node.roles.contains(NodeRole::Server))
+    }
+
+    fn server(&self, id: NodeId) -> Option<Server> {
+        self.servers.get(&id).copied().or_else(|| Some(self.describe(self.node(id)?)))
     }
 
     pub(crate) fn is_removed(&self, id: NodeId) -> bool {
-        !self.servers.contains_key(&id)
+        self.server(id).is_none()
     }
 
     pub(crate) fn is_lost(&self, id: NodeId) -> bool {
-        self.servers.get(&id).is_none_or(|server| server.lost)
+        self.server(id).is_none_or(|server| server.lost)
     }
 
     pub(crate) fn count_up(&self, ids: &[NodeId]) -> usize {
@@ -80,8 +98,8 @@ impl Picker {
         self.known(ids).map(|server| server.zone).collect::<BTreeSet<_>>().len()
     }
 
-    pub(crate) fn zone(&self, id: NodeId) -> Option<usize> {
-        self.servers.get(&id).map(|server| server.zone)
+    pub(crate) fn zone(&self, id: NodeId) -> Option<&str> {
+        self.node(id).map(|node| node.zone.as_str())
     }
 
     pub(crate) fn min_weight(&self, ids: &[NodeId]) -> u64 {
@@ -90,7 +108,9 @@ impl Picker {
 
     /// Whether none of the servers is disabled or outside the tenant.
     pub(crate) fn all_eligible(&self, ids: &[NodeId]) -> bool {
-        self.known(ids).all(|server| server.lost || self.zones[server.zone].candidates.contains(&server.rank))
+        let is_candidate =
+            |server: &Server| self.zones.get(&server.zone).is_some_and(|zone| zone.candidates.contains(&server.rank));
+        self.known(ids).all(|server| server.lost || is_candidate(&server))
     }
 
     pub(crate) fn live_candidates(&self) -> usize {
@@ -98,8 +118,8 @@ impl Picker {
     }
 
     pub(crate) fn add_load(&mut self, id: NodeId, units: u64) {
-        let Some(server) = self.servers.get_mut(&id) else { return };
-        let zone = &mut self.zones[server.zone];
+        let Some(server) = self.server(id) else { return };
+        let (zone, server) = (self.zones.entry(server.zone).or_default(), self.servers.entry(id).or_insert(server));
         let is_candidate = zone.candidates.remove(&server.rank);
         server.load += units;
         server.rank.relative_load = relative_load(server.load, server.weight);
@@ -111,7 +131,7 @@ impl Picker {
 
     /// Ranks zones by their load after a pick. Otherwise small zones could pair up and leave a large one's servers idle.
     pub(crate) fn prefer_large_zones(&mut self) {
-        self.zones.iter_mut().for_each(|zone| zone.load += 1);
+        self.zones.values_mut().for_each(|zone| zone.load += 1);
     }
 
     /// Narrows the candidates to those already in use, topped up to `count` across zones.
@@ -122,7 +142,7 @@ impl Picker {
         {
             kept.push(id);
         }
-        for zone in &mut self.zones {
+        for zone in self.zones.values_mut() {
             zone.candidates.retain(|rank| kept.contains(&rank.id));
         }
     }
@@ -136,8 +156,7 @@ impl Picker {
     /// Counts a server that another table has picked, if it can join `replicas`.
     pub(crate) fn adopt(&mut self, id: NodeId, replicas: &[NodeId]) -> bool {
         let is_apart = |server: &Server| self.known(replicas).all(|other| other.host != server.host);
-        let fits =
-            self.servers.get(&id).is_some_and(|server| !server.lost && is_apart(server)) && self.all_eligible(&[id]);
+        let fits = self.server(id).is_some_and(|server| !server.lost && is_apart(&server)) && self.all_eligible(&[id]);
         self.add_load(id, u64::from(fits));
         fits
     }
@@ -152,28 +171,28 @@ impl Picker {
 
     fn count_pick(&mut self, id: NodeId) {
         self.turn = self.turn.map(|turn| turn + 1);
-        let to_the_back = self.turn.zip(self.servers.get(&id)).map(|(turn, server)| turn * server.weight - server.load);
+        let to_the_back = self.turn.zip(self.server(id)).map(|(turn, server)| turn * server.weight - server.load);
         self.add_load(id, to_the_back.unwrap_or(1));
     }
 
     fn best(&self, replicas: &[NodeId], allow_down: bool) -> Option<NodeId> {
-        let taken: Vec<&Server> = self.known(replicas).collect();
-        let best_of_zone = |(index, zone): (usize, &Zone)| {
+        let taken: Vec<Server> = self.known(replicas).collect();
+        let best_of_zone = |(id, zone): (&u64, &Zone)| {
             let rank = zone.candidates.iter().find(|rank| taken.iter().all(|server| server.host != rank.host))?;
-            let in_zone = taken.iter().filter(|server| server.zone == index && !server.lost).count();
+            let in_zone = taken.iter().filter(|server| server.zone == *id && !server.lost).count();
             // Draining zones evenly keeps the last idle servers from all being in one zone.
             let zone_load = relative_load(zone.load, zone.weight);
             (allow_down || !rank.down).then_some((in_zone, rank.down, rank.relative_load, zone_load, *rank))
         };
-        self.zones.iter().enumerate().filter_map(best_of_zone).min().map(|(.., rank)| rank.id)
+        self.zones.iter().filter_map(best_of_zone).min().map(|(.., rank)| rank.id)
     }
 
     fn candidates(&self) -> impl Iterator<Item = &Rank> {
-        self.zones.iter().flat_map(|zone| &zone.candidates)
+        self.zones.values().flat_map(|zone| &zone.candidates)
     }
 
-    fn known(&self, ids: &[NodeId]) -> impl Iterator<Item = &Server> {
-        ids.iter().filter_map(|id| self.servers.get(id))
+    fn known(&self, ids: &[NodeId]) -> impl Iterator<Item = Server> {
+        ids.iter().filter_map(|id| self.server(*id))
     }
 }
 

@@ -1,7 +1,9 @@
 //! Tenants are tags on nodes: `{tenant}_OFFLINE`, `{tenant}_REALTIME` and `{tenant}_BROKER`.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use cluster_catalog::topology::{DEFAULT_TENANT, Node, Topology};
-use cluster_types::NodeRole;
+use cluster_types::{NodeId, NodeRole};
 
 use crate::Policy;
 
@@ -15,7 +17,7 @@ pub fn parse_tag(tag: &str) -> Option<(&str, NodeRole)> {
 }
 
 pub fn tagged<'a>(topology: &'a Topology, role: NodeRole, tag: &str) -> Vec<&'a Node> {
-    topology.nodes_with(role).filter(|node| node.tags.contains(tag)).collect()
+    topology.nodes_tagged(tag).filter(|node| node.roles.contains(role)).collect()
 }
 
 impl Policy {
@@ -33,8 +35,24 @@ impl Policy {
         if !members.is_empty() {
             return members;
         }
-        let is_default = |node: &&Node| node.tags.iter().any(|tag| parse_tag(tag) == Some((DEFAULT_TENANT, role)));
-        topology.nodes_with(role).filter(is_default).collect()
+        let suffixes: &[&str] = if role == NodeRole::Broker { &["BROKER"] } else { &["OFFLINE", "REALTIME"] };
+        let tagged = suffixes.iter().flat_map(|suffix| tagged(topology, role, &format!("{DEFAULT_TENANT}_{suffix}")));
+        tagged.map(|node| (node.id, node)).collect::<BTreeMap<_, _>>().into_values().collect()
+    }
+
+    /// The servers that may be given a segment of the table, in any tier.
+    pub fn eligible_servers(&self, topology: &Topology) -> BTreeSet<NodeId> {
+        let tiers = self.tiers.iter().flat_map(|tier| tagged(topology, NodeRole::Server, &tier.server_tag));
+        self.members(topology, NodeRole::Server).into_iter().chain(tiers).map(|node| node.id).collect()
+    }
+
+    /// Whether the table's brokers or servers may change when a node gains or loses this tag.
+    pub fn depends_on_tag(&self, tag: &str) -> bool {
+        [&self.broker_tag, &self.server_tag]
+            .into_iter()
+            .chain(self.tiers.iter().map(|tier| &tier.server_tag))
+            .any(|own| own == tag)
+            || parse_tag(tag).is_some_and(|(tenant, _)| tenant == DEFAULT_TENANT)
     }
 
     /// The settings that this cluster cannot follow.

@@ -52,7 +52,7 @@ impl Policy {
 
     pub fn tiers_in(&self, topology: &Topology) -> Tiers<'_> {
         let has_servers =
-            |tier: &&Tier| topology.nodes_with(NodeRole::Server).any(|node| node.tags.contains(&tier.server_tag));
+            |tier: &&Tier| topology.nodes_tagged(&tier.server_tag).any(|node| node.roles.contains(NodeRole::Server));
         Tiers(self.tiers.iter().filter(has_servers).collect())
     }
 }

@@ -12,6 +12,9 @@ use std::sync::Arc;
 #[serde(default)]
 pub(crate) struct Subscription {
     pub deltas: bool,
+    /// No heartbeats: an idle broker leaves failure detection to the connection.
+    pub only_reports: bool,
+    pub only_heartbeats: bool,
 }
 
 #[derive(Serialize)]
@@ -54,6 +57,26 @@ impl Encoder {
             header: Header { position, removed },
         }
     }
+}
+
+/// Encodes a whole report, and from then on differences.
+pub struct ReportEncoder(Encoder);
+
+impl Default for ReportEncoder {
+    fn default() -> ReportEncoder {
+        ReportEncoder(Encoder { deltas: true, sent: None })
+    }
+}
+
+impl ReportEncoder {
+    pub fn encode(&mut self, report: &Arc<ServerReport>) -> String {
+        serde_json::to_string(&self.0.encode(report, None)).expect("its keys are strings and numbers")
+    }
+}
+
+/// Reads what a [`ReportEncoder`] wrote after `previous`.
+pub fn decode_report(frame: &str, previous: Option<&ServerReport>) -> Result<ServerReport, RpcError> {
+    Ok(decode(frame.as_bytes(), previous.unwrap_or(&ServerReport::default()))?.0)
 }
 
 /// The report after `frame`, and the end of the server's catalog. `previous` is the stream's report so far.
@@ -99,7 +122,7 @@ mod tests {
             deltas: bool,
             steps in prop::collection::vec(prop::collection::vec((0..9u8, 0..4u64, 0..4u32), 0..4), 1..30),
         ) {
-            let mut encoder = Encoder::new(&Subscription { deltas });
+            let mut encoder = Encoder::new(&Subscription { deltas, ..Subscription::default() });
             let (mut report, mut received) = (ServerReport::default(), ServerReport::default());
             for step in steps {
                 for what in step {
@@ -119,7 +142,7 @@ mod tests {
     #[test]
     fn the_size_of_a_delta_does_not_depend_on_the_other_tables() {
         let delta_bytes = |tables| {
-            let (mut report, mut encoder) = (ServerReport::default(), Encoder::new(&Subscription { deltas: true }));
+            let (mut report, mut encoder) = (ServerReport::default(), ReportEncoder::default().0);
             for table in 0..tables {
                 change(&mut report, (6, table, 0));
             }

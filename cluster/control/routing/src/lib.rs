@@ -2,7 +2,7 @@
 
 #![forbid(unsafe_code)]
 
-mod frames;
+pub mod frames;
 pub mod hybrid;
 pub mod key_index;
 mod load;
@@ -15,6 +15,7 @@ pub mod rewrites;
 mod select;
 mod table;
 mod tails;
+mod watch;
 
 pub use load::ServerLoad;
 pub use rate::{RateLimiter, RetryBudget};

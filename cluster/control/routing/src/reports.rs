@@ -3,6 +3,7 @@
 use crate::frames::{Encoder, Subscription, decode};
 use crate::observed::{Observed, ServerReport};
 use crate::provenance::{Provenance, Verifier};
+use crate::watch::{WATCH, Watch};
 use cluster_base::invariants::Invariant;
 use cluster_base::rpc::{self, Frames, Link, Method, Request, RpcError};
 use cluster_base::tasks::Task;
@@ -10,27 +11,22 @@ use cluster_catalog::State;
 use cluster_types::retry::RetryPolicy;
 use cluster_types::{NodeId, NodeRole, Plane, Roles};
 use futures_util::stream::{self, StreamExt};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
-static WATCH: Method = Method {
-    name: "server.watch",
-    plane: Plane::Control,
-    callers: Roles::BROKER.with(NodeRole::Controller).with(NodeRole::Minion),
-};
 /// Retries a server's failed loads now; returns when each has been tried.
 pub static RELOAD: Method = Method { name: "server.reload", plane: Plane::Control, callers: Roles::CONTROLLER };
 
 const HEARTBEAT: Duration = Duration::from_millis(200);
 const RECONNECT: RetryPolicy = RetryPolicy::constant_millis(200);
-/// After this long without a frame a server counts as silent.
-const SILENCE: Duration = Duration::from_millis(800);
 /// What was known of a server before it reconnected is outdated after this long.
 const SETTLING: Duration = Duration::from_secs(2);
+/// How often an idle broker tries a server that is recorded as down.
+const IDLE_RECONNECT: Duration = Duration::from_secs(30);
 
 /// How the receiving node treats the reports that arrive.
 pub trait Policy: Send + Sync {
@@ -42,6 +38,16 @@ pub trait Policy: Send + Sync {
     /// Whether this node can publish or move segments now, and so must not believe what it cannot verify yet.
     fn can_change_catalog(&self) -> bool {
         false
+    }
+
+    /// Whether the reports of subscribed servers come by way of their controllers.
+    fn has_relay(&self) -> bool {
+        false
+    }
+
+    /// Whether the node has queries. With a partial catalog, it asks for heartbeats only then.
+    fn watch_busy(&self) -> Option<watch::Receiver<bool>> {
+        None
     }
 }
 
@@ -73,20 +79,31 @@ fn serve_frames(
         let subscription =
             if request.body.is_empty() { Ok(Subscription::default()) } else { rpc::from_json(&request.body) };
         match subscription {
-            Ok(subscription) => report_stream(reports.clone(), catalog.clone(), Encoder::new(&subscription)),
+            Ok(Subscription { only_heartbeats: true, .. }) => heartbeat_stream(),
+            Ok(subscription) => report_stream(reports.clone(), catalog.clone(), &subscription),
             Err(error) => stream::iter([Err(error)]).boxed(),
         }
     };
     link.serve(&WATCH, Arc::new(handler));
 }
 
+fn heartbeat_stream() -> Frames {
+    let next = |pause| async move {
+        tokio::time::sleep(pause).await;
+        Some((Ok(Default::default()), HEARTBEAT))
+    };
+    stream::unfold(Duration::ZERO, next).boxed()
+}
+
 fn report_stream(
     reports: watch::Receiver<Arc<ServerReport>>,
     catalog: Option<watch::Receiver<Arc<State>>>,
-    encoder: Encoder,
+    subscription: &Subscription,
 ) -> Frames {
-    let frames = stream::unfold((reports, catalog, encoder), |(mut reports, catalog, mut encoder)| async move {
-        let frame = match timeout(HEARTBEAT, reports.changed()).await {
+    let (encoder, heartbeat) =
+        (Encoder::new(subscription), if subscription.only_reports { Duration::MAX } else { HEARTBEAT });
+    let frames = stream::unfold((reports, catalog, encoder), move |(mut reports, catalog, mut encoder)| async move {
+        let frame = match timeout(heartbeat, reports.changed()).await {
             Ok(changed) => {
                 changed.ok()?;
                 let report = reports.borrow_and_update().clone();
@@ -119,10 +136,17 @@ pub async fn watch_servers_with(
 ) {
     let mut tasks = JoinSet::new();
     let mut watched: BTreeMap<NodeId, AbortHandle> = BTreeMap::new();
+    let mut was_partial = catalog.borrow().is_partial();
     loop {
         let state = catalog.borrow_and_update().clone();
-        for (node, task) in watched.extract_if(.., |node, _| state.topology().node(*node).is_none()) {
+        let wanted = servers_to_watch(&state, &*policy);
+        // The streams of a partial catalog are of another kind.
+        let restarts = std::mem::replace(&mut was_partial, state.is_partial()) != state.is_partial();
+        for (node, task) in watched.extract_if(.., |node, _| restarts || !wanted.contains(node)) {
             task.abort();
+            if state.topology().node(node).is_some() && state.is_peer(node) {
+                continue;
+            }
             observed.send_modify(|observed| {
                 let observed = Arc::make_mut(observed);
                 observed.servers.remove(&node);
@@ -130,18 +154,28 @@ pub async fn watch_servers_with(
             });
         }
         while tasks.try_join_next().is_some() {}
-        for node in state.topology().nodes_with(NodeRole::Server).filter(|node| node.id != link.local()) {
-            watched.entry(node.id).or_insert_with(|| {
-                let (link, id, observed, policy) = (link.clone(), node.id, observed.clone(), policy.clone());
+        for id in wanted.into_iter().filter(|id| *id != link.local()) {
+            watched.entry(id).or_insert_with(|| {
+                let (link, observed, policy) = (link.clone(), observed.clone(), policy.clone());
                 let catalog = catalog.clone();
                 let watch = move || watch_server(link.clone(), id, catalog.clone(), observed.clone(), policy.clone());
                 tasks.spawn(Task::new("server-watch").restart_on_failure(watch))
             });
         }
+        drop(state);
         if catalog.changed().await.is_err() {
             return;
         }
     }
+}
+
+fn servers_to_watch(state: &State, policy: &dyn Policy) -> BTreeSet<NodeId> {
+    let topology = state.topology();
+    if state.has_subscriptions() && policy.has_relay() {
+        let others = topology.nodes_with(NodeRole::Controller).chain(topology.nodes_with(NodeRole::Minion));
+        return others.filter(|node| node.roles.contains(NodeRole::Server)).map(|node| node.id).collect();
+    }
+    topology.nodes_with(NodeRole::Server).map(|node| node.id).filter(|id| state.is_peer(*id)).collect()
 }
 
 async fn watch_server(
@@ -163,6 +197,15 @@ async fn watch_server(
             true
         });
         tokio::time::sleep(backoff.next_delay()).await;
+        if let Some(mut busy) = policy.watch_busy().filter(|_| catalog.borrow().is_partial()) {
+            let (mut catalog, is_up) =
+                (catalog.clone(), |state: &Arc<State>| state.topology().node(node).is_none_or(|of| of.up));
+            tokio::select! {
+                _ = catalog.wait_for(is_up) => {}
+                _ = busy.wait_for(|busy| *busy) => {}
+                () = tokio::time::sleep(IDLE_RECONNECT) => {}
+            }
+        }
     }
 }
 
@@ -173,18 +216,14 @@ async fn read_reports(
     observed: &watch::Sender<Arc<Observed>>,
     policy: &dyn Policy,
 ) -> RpcError {
-    let mut frames = link.call(node, &WATCH, rpc::to_json(&Subscription { deltas: true }), None);
-    // The first frame may need a handshake.
-    let mut patience = SILENCE * 4;
+    let mut frames = Watch::open(link, node, policy.watch_busy().filter(|_| catalog.borrow().is_partial()));
     let (started, mut report, mut verifier) = (Instant::now(), Arc::<ServerReport>::default(), Verifier::default());
     let (mut was_avoided, mut last_provenance) = (false, None);
     loop {
-        let (is_report, position) = match timeout(patience, frames.next()).await {
-            Err(_) => return RpcError::Timeout,
-            Ok(None) => return RpcError::Unreachable("the server stopped".to_owned()),
-            Ok(Some(Err(error))) => return error,
-            Ok(Some(Ok(frame))) if frame.is_empty() => (false, None),
-            Ok(Some(Ok(frame))) => match decode(&frame, &report) {
+        let (is_report, position) = match frames.next().await {
+            Err(error) => return error,
+            Ok(frame) if frame.is_empty() => (false, None),
+            Ok(frame) => match decode(&frame, &report) {
                 Ok((new, position)) => {
                     report = Arc::new(new);
                     (true, position)
@@ -215,7 +254,6 @@ async fn read_reports(
             }
         }
         was_avoided = avoided;
-        patience = SILENCE;
     }
 }
 

@@ -13,6 +13,8 @@ use std::time::Duration;
 use tokio::runtime::{Handle, Runtime};
 
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
+/// The shorter of the two sides' idle timeouts applies, so the caller chooses it, up to this.
+const IDLE_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 /// Requested from the kernel, which caps it at `net.core.rmem_max` and `wmem_max`.
 const SOCKET_BUFFER_BYTES: usize = 8 << 20;
 /// What a peer may use before its certificate is checked.
@@ -42,7 +44,7 @@ impl Limits {
         Limits { name, calls, call_window, connection_window, idle_millis, threads, background: plane == Plane::Bulk }
     }
 
-    fn transport(&self, calls: u32, window: u32, keep_alive: Option<Duration>) -> Arc<TransportConfig> {
+    fn transport(&self, calls: u32, window: u32, idle: Duration, keep_alive: Option<Duration>) -> Arc<TransportConfig> {
         let mut config = TransportConfig::default();
         config
             .max_concurrent_bidi_streams(calls.into())
@@ -51,7 +53,7 @@ impl Limits {
             .stream_receive_window(self.call_window.into())
             .receive_window(window.into())
             .send_window(self.connection_window.into())
-            .max_idle_timeout(Some(VarInt::from_u32(self.idle_millis).into()))
+            .max_idle_timeout(Some(VarInt::from_u32(idle.min(IDLE_TIMEOUT_MAX).as_millis() as u32).into()))
             .keep_alive_interval(keep_alive)
             // The default suits the internet and would repeat a lost first packet only after a second.
             .initial_rtt(Duration::from_millis(10));
@@ -59,7 +61,13 @@ impl Limits {
     }
 
     pub(crate) fn caller_transport(&self) -> Arc<TransportConfig> {
-        self.transport(0, self.connection_window, Some(KEEP_ALIVE))
+        self.transport(0, self.connection_window, Duration::from_millis(self.idle_millis.into()), Some(KEEP_ALIVE))
+    }
+
+    /// Tolerates at least `silence`, and sends only as many keep-alives as that needs.
+    pub(crate) fn quiet_transport(&self, silence: Duration) -> Arc<TransportConfig> {
+        let idle = silence.clamp(Duration::from_millis(self.idle_millis.into()), IDLE_TIMEOUT_MAX);
+        self.transport(0, self.connection_window, idle, Some(idle * 2 / 5))
     }
 }
 
@@ -87,6 +95,7 @@ impl Drop for Threads {
 
 pub(crate) struct PlaneEndpoint {
     pub endpoint: Endpoint,
+    pub client: quinn::ClientConfig,
     pub port: u16,
     pub runtime: Handle,
     /// Gone once the port is free.
@@ -132,9 +141,9 @@ impl PlaneEndpoint {
         let mut endpoint =
             Endpoint::new_with_abstract_socket(config, Some(server), socket.clone(), Arc::new(TokioRuntime))
                 .map_err(failed)?;
-        endpoint.set_default_client_config(client);
+        endpoint.set_default_client_config(client.clone());
         let socket = Arc::downgrade(&socket);
-        Ok(PlaneEndpoint { endpoint, port, runtime: runtime.clone(), socket, _threads: threads })
+        Ok(PlaneEndpoint { endpoint, client, port, runtime: runtime.clone(), socket, _threads: threads })
     }
 }
 
@@ -146,7 +155,7 @@ pub(crate) fn quic_configs(
     let admits_joiners = plane == Plane::Control && credentials.identity().roles.contains(NodeRole::Controller);
     let mut server = tls::server(credentials, admits_joiners)?;
     server
-        .transport_config(limits.transport(INITIAL_CALLS, INITIAL_WINDOW, None))
+        .transport_config(limits.transport(INITIAL_CALLS, INITIAL_WINDOW, IDLE_TIMEOUT_MAX, None))
         .max_incoming(1024)
         .incoming_buffer_size_total(4 << 20);
     let mut client = tls::client(credentials.policy().fingerprints()?, Some(credentials))?;

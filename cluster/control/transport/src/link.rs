@@ -2,7 +2,7 @@
 
 use crate::authority::random;
 use crate::credentials::Credentials;
-use crate::endpoint::{PlaneEndpoint, quic_configs};
+use crate::endpoint::{Limits, PlaneEndpoint, quic_configs};
 use crate::error::Error;
 use crate::inbound::{Handlers, Inbound, removal_message};
 use crate::join::{Admission, JoinRequest};
@@ -50,9 +50,17 @@ impl QuicLink {
         listen: NodeAddress,
         query_runtime: Option<Handle>,
     ) -> Result<Arc<QuicLink>, Error> {
-        let bind = |plane, runtime| PlaneEndpoint::bind(plane, listen.socket(plane), credentials, runtime);
-        let (query, control, bulk) =
-            (bind(Plane::Query, query_runtime)?, bind(Plane::Control, None)?, bind(Plane::Bulk, None)?);
+        QuicLink::bind_on(credentials, listen, |plane| query_runtime.clone().filter(|_| plane == Plane::Query))
+    }
+
+    /// Like [`QuicLink::bind`], with a choice of runtime for each plane.
+    pub fn bind_on(
+        credentials: &Credentials,
+        listen: NodeAddress,
+        runtime: impl Fn(Plane) -> Option<Handle>,
+    ) -> Result<Arc<QuicLink>, Error> {
+        let bind = |plane| PlaneEndpoint::bind(plane, listen.socket(plane), credentials, runtime(plane));
+        let (query, control, bulk) = (bind(Plane::Query)?, bind(Plane::Control)?, bind(Plane::Bulk)?);
         let address = NodeAddress { ip: listen.ip, query: query.port, control: control.port, bulk: bulk.port };
         let handlers = Arc::new(RwLock::new(Handlers::default()));
         let removed = watch::Sender::new(BTreeSet::new());
@@ -104,6 +112,18 @@ impl QuicLink {
             let sockets = |addresses: &[NodeAddress]| addresses.iter().map(|address| address.socket(*plane)).collect();
             outbound.set_alternatives(nodes.iter().map(|(node, addresses)| (*node, sockets(addresses))).collect());
         }
+    }
+
+    /// Makes new connections send as few keep-alives as possible, and outlast at least `silence`. `None` undoes that.
+    pub fn set_quiet(&self, silence: Option<Duration>) {
+        for (plane, outbound) in &self.planes {
+            outbound.set_transport(silence.map(|silence| Limits::of(*plane).quiet_transport(silence)));
+        }
+    }
+
+    /// Closes this node's connections that have had no call since the last time.
+    pub fn close_unused(&self) {
+        self.planes.values().for_each(|outbound| outbound.sweep());
     }
 
     /// The control-plane address at which each node was last authenticated.
@@ -217,13 +237,17 @@ impl Link for QuicLink {
         let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
         let outbound = self.planes[&method.plane].clone();
         let start = async move {
-            let connection = outbound.connection(to).await?;
+            let (call, connection) = (outbound.start_call(to), outbound.connection(to).await?);
             let response = wire::send_request(&connection, method.name, body, deadline).await?;
-            Ok::<_, RpcError>(stream::try_unfold(response, |mut response| async move {
-                Ok::<_, RpcError>(wire::read_response(&mut response).await?.map(|frame| (frame, response)))
+            Ok::<_, RpcError>(stream::try_unfold((response, call), |(mut response, call)| async move {
+                Ok::<_, RpcError>(wire::read_response(&mut response).await?.map(|frame| (frame, (response, call))))
             }))
         };
         with_deadline(stream::once(start).try_flatten().boxed(), deadline)
+    }
+
+    fn introduce(&self, node: NodeId, address: NodeAddress) {
+        self.planes.iter().for_each(|(plane, outbound)| outbound.introduce(node, address.socket(*plane)));
     }
 
     fn serve(&self, method: &'static Method, handler: Handler) {

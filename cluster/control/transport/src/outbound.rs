@@ -8,11 +8,11 @@ use cluster_types::NodeId;
 use cluster_types::sync::lock;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared, select_ok};
-use quinn::{Connection, Endpoint};
+use quinn::{Connection, Endpoint, TransportConfig};
 use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -33,14 +33,34 @@ struct Pool {
     /// `None` once closed.
     plane: Option<PlaneEndpoint>,
     addresses: BTreeMap<NodeId, SocketAddr>,
+    introduced: HashMap<NodeId, SocketAddr>,
     alternatives: BTreeMap<NodeId, Vec<SocketAddr>>,
     connections: HashMap<NodeId, Attempt>,
+    usage: HashMap<NodeId, Usage>,
+    /// Replaces the default for new connections.
+    transport: Option<Arc<TransportConfig>>,
+}
+
+#[derive(Default)]
+struct Usage {
+    /// Each call in progress holds a clone.
+    calls: Arc<()>,
+    /// Whether a call has started since the last sweep.
+    is_recent: bool,
 }
 
 impl Outbound {
     pub(crate) fn new(plane: PlaneEndpoint) -> Outbound {
-        let (addresses, alternatives, connections) = Default::default();
-        Outbound(Mutex::new(Pool { plane: Some(plane), addresses, alternatives, connections }))
+        let (addresses, introduced, alternatives, connections, usage, transport) = Default::default();
+        Outbound(Mutex::new(Pool {
+            plane: Some(plane),
+            addresses,
+            introduced,
+            alternatives,
+            connections,
+            usage,
+            transport,
+        }))
     }
 
     pub(crate) fn runtime(&self) -> Option<tokio::runtime::Handle> {
@@ -51,6 +71,16 @@ impl Outbound {
         let pool = &mut *self.pool();
         pool.connections.retain(|node, _| addresses.get(node) == pool.addresses.get(node));
         pool.addresses = addresses;
+    }
+
+    /// For a node that is not in the address book.
+    pub(crate) fn introduce(&self, node: NodeId, address: SocketAddr) {
+        let mut pool = self.pool();
+        if pool.introduced.insert(node, address).is_some_and(|old| old != address)
+            && !pool.addresses.contains_key(&node)
+        {
+            pool.connections.remove(&node);
+        }
     }
 
     pub(crate) fn set_alternatives(&self, alternatives: BTreeMap<NodeId, Vec<SocketAddr>>) {
@@ -76,8 +106,30 @@ impl Outbound {
         let mut pool = self.pool();
         if let Some(plane) = &mut pool.plane {
             plane.endpoint.set_server_config(Some(server));
-            plane.endpoint.set_default_client_config(client);
+            plane.client = client;
         }
+        pool.apply_transport();
+    }
+
+    pub(crate) fn set_transport(&self, transport: Option<Arc<TransportConfig>>) {
+        let mut pool = self.pool();
+        pool.transport = transport;
+        pool.apply_transport();
+    }
+
+    /// Keeps the connection to `node` from being swept while the result lives.
+    pub(crate) fn start_call(&self, node: NodeId) -> Arc<()> {
+        let mut pool = self.pool();
+        let usage = pool.usage.entry(node).or_default();
+        usage.is_recent = true;
+        usage.calls.clone()
+    }
+
+    /// Closes the connections that have had no call since the last sweep.
+    pub(crate) fn sweep(&self) {
+        let Pool { connections, usage, .. } = &mut *self.pool();
+        usage.retain(|_, usage| std::mem::take(&mut usage.is_recent) || Arc::strong_count(&usage.calls) > 1);
+        connections.retain(|node, _| usage.contains_key(node));
     }
 
     /// Replaces every connection. Calls use the old one until the new one is open, so heartbeats never wait for a
@@ -152,9 +204,17 @@ impl Outbound {
 }
 
 impl Pool {
+    fn apply_transport(&mut self) {
+        if let Some(plane) = &mut self.plane {
+            let mut client = plane.client.clone();
+            self.transport.iter().for_each(|transport| _ = client.transport_config(transport.clone()));
+            plane.endpoint.set_default_client_config(client);
+        }
+    }
+
     fn dial(&self, node: NodeId, limit: Duration) -> Result<Attempt, RpcError> {
         let plane = self.plane.as_ref().ok_or_else(stopping)?;
-        let address = self.addresses.get(&node).copied();
+        let address = self.addresses.get(&node).or(self.introduced.get(&node)).copied();
         let address = address.ok_or_else(|| RpcError::Unreachable(format!("node {node} has no known address")))?;
         let mut alternatives = self.alternatives.get(&node).cloned().unwrap_or_default();
         alternatives.retain(|other| *other != address);

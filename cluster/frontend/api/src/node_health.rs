@@ -69,10 +69,10 @@ pub(crate) async fn guard_change(
         }
         Some(Change::Rows) => false,
     };
-    let before = app.controller.state().progress();
+    let (before, table) = (app.controller.state().progress(), table_of(path, &request));
     let response = next.run(request).await;
     if change == Some(Change::Table) && response.status().is_success() && !app.controller.is_visible() {
-        app.control(|controller| controller.await_visible()).await?;
+        await_visible(&app, table).await?;
     }
     // That something is missing or exists is final for a client. An append's conflict is with the stream's log.
     let is_conflict = response.status() == StatusCode::CONFLICT && change != Some(Change::Rows);
@@ -83,6 +83,24 @@ pub(crate) async fn guard_change(
         }
     }
     Ok(response)
+}
+
+/// The table that a request names in its path or query. `None` if a `database` header may qualify it.
+fn table_of(route: &str, request: &Request) -> Option<String> {
+    let is_table = |name: &str| ["tableName", "tableNameWithType"].contains(&name.trim_matches(['{', '}']));
+    let mut parts = route.split('/').zip(request.uri().path().split('/'));
+    let in_path = parts.find(|(part, _)| is_table(part)).map(|(_, name)| name.to_owned());
+    let in_query =
+        || pairs(request.uri().query()).into_iter().find(|(key, _)| is_table(key)).map(|(_, name)| name.to_string());
+    in_path.or_else(in_query).filter(|_| !request.headers().contains_key("database"))
+}
+
+async fn await_visible(app: &AppState, table: Option<String>) -> Result<(), ApiError> {
+    app.control(|controller| match table {
+        Some(table) => controller.await_table_visible(&table),
+        None => controller.await_visible(),
+    })
+    .await
 }
 
 /// The route itself refuses a value that is not valid.
@@ -107,9 +125,10 @@ pub(crate) async fn await_brokers(
     next: Next,
 ) -> Result<Response, ApiError> {
     let is_wanted = is_set(&request, AWAIT_BROKERS_HEADER)?;
+    let table = request.extensions().get::<MatchedPath>().and_then(|route| table_of(route.as_str(), &request));
     let response = next.run(request).await;
     if is_wanted && response.status().is_success() {
-        app.control(|controller| controller.await_visible()).await?;
+        await_visible(&app, table).await?;
     }
     Ok(response)
 }

@@ -88,7 +88,8 @@ impl NamedQuotas {
 
     fn count(&self, state: &State, kind: QuotaKind, name: &str, user: &str) -> Result<(), SqlError> {
         let Some(rate) = kind.rate(state, name).filter(|rate| *rate > 0.0) else { return Ok(()) };
-        let brokers = state.topology().nodes_with(NodeRole::Broker).filter(|node| node.up && node.enabled).count();
+        let brokers = state.topology().nodes_with(NodeRole::Broker);
+        let brokers = brokers.filter(|node| node.up && node.enabled && state.is_peer(node.id)).count();
         let (share, now) = (rate / brokers.max(1) as f64, self.started.elapsed());
         let mut limiters = lock(&self.limiters);
         if limiters.len() >= LIMITERS_MAX {

@@ -58,10 +58,12 @@ pub use segment_host::{SegmentHost, Servers};
 use cluster_base::data_dir::DataDir;
 use cluster_catalog::command::SetConfig;
 use cluster_catalog::deletion::Deletion;
+use cluster_catalog::partial::{SUBSCRIPTIONS, SUBSCRIPTIONS_LEVEL};
 use cluster_catalog::{Body, CatalogClient, Command, Outcome, State};
 use cluster_deepstore::DeepStore;
 use cluster_ingest::TransformPlanner;
 use cluster_types::OperationId;
+use distribution::visibility::Readers;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -149,6 +151,9 @@ impl Controller {
 
     /// Sets a config of the cluster, or takes it back.
     pub fn set_config(&self, key: String, value: Option<String>) -> Result<()> {
+        if key == SUBSCRIPTIONS && value.as_deref() == Some("true") {
+            self.state().require_level(SUBSCRIPTIONS_LEVEL, SUBSCRIPTIONS).map_err(cluster_catalog::Error::from)?;
+        }
         self.propose(Body::SetConfig(SetConfig { key, value })).map(drop)
     }
 
@@ -177,10 +182,11 @@ impl Controller {
         {
             cluster.await_loaded(&table);
         }
-        if must_be_visible {
-            self.await_visible()?;
-        } else {
-            self.await_brokers();
+        let readers = Readers::ConcernedAfter(applied.index.saturating_sub(1));
+        match self.distribution() {
+            Some(cluster) if must_be_visible => cluster.await_visible(readers)?,
+            Some(cluster) => cluster.await_brokers(&cluster.readers(readers)),
+            None => self.await_brokers(),
         }
         Ok(applied.outcome)
     }
@@ -198,9 +204,18 @@ impl Controller {
     /// Returns once no broker answers without this node's changes and without a flag. The changes stay if it fails.
     pub fn await_visible(&self) -> Result<()> {
         if let Some(cluster) = self.distribution() {
-            return cluster.await_visible();
+            return cluster.await_visible(Readers::Lagging);
         }
         self.await_brokers();
         Ok(())
+    }
+
+    /// [`Controller::await_visible`] for the changes of the table with this name, if there is one.
+    pub fn await_table_visible(&self, name: &str) -> Result<()> {
+        let tables: Vec<_> = self.state().resolve(name).iter().map(|table| table.incarnation).collect();
+        match self.distribution() {
+            Some(cluster) if !tables.is_empty() => cluster.await_visible(Readers::OfTables(&tables)),
+            _ => self.await_visible(),
+        }
     }
 }

@@ -37,9 +37,16 @@ impl Controller {
             let (id, table) = (tombstone.id, &tombstone.table_name);
             Invariant::Deletion.violated(format_args!("tombstone {id} names visible data of {table}, which is kept"));
         }
-        // Every batch is tried, so that a node that is down does not keep the others from freeing their disks.
-        due.chunks(ROWS_MAX).map(|batch| self.purge_batch(batch)).fold(advanced, Result::and)?;
-        Ok(due.len())
+        // A node that is down keeps only the tombstones of its own tables.
+        let (count, mut reaches) = (due.len(), std::collections::BTreeMap::new());
+        let (reachable, waiting): (Vec<_>, Vec<_>) = due.into_iter().partition(|tombstone| {
+            let ask = || self.distribution().is_none_or(|cluster| cluster.reaches_holders(&state, tombstone.table));
+            *reaches.entry(tombstone.table).or_insert_with(ask)
+        });
+        // Every batch is tried, so that such a node does not keep the others from freeing their disks.
+        let batches = reachable.chunks(ROWS_MAX).chain(waiting.chunks(ROWS_MAX));
+        batches.map(|batch| self.purge_batch(batch)).fold(advanced, Result::and)?;
+        Ok(count)
     }
 
     /// Deletes the files of dropped tables of this name, and of its deleted segments, without waiting for their recovery window.
@@ -75,7 +82,15 @@ impl Controller {
             }
         }
         self.server().drop_files(due).map_err(Error::io("delete the files of", &due[0].table_name))?;
-        self.propose(Body::PurgeTombstones(PurgeTombstones { ids: due.iter().map(|t| t.id).collect() })).map(drop)
+        // A dropped table's tombstone keeps its servers subscribed, so it outlasts those of its segments.
+        let (state, mut ids) = (self.state(), due.iter().map(|t| t.id).collect::<Vec<_>>());
+        let is_needed = |table: &&Arc<Tombstone>| {
+            matches!(table.subject, Subject::Table(_))
+                && state.tombstones().any(|other| other.table == table.table && !ids.contains(&other.id))
+        };
+        let needed: Vec<_> = due.iter().filter(|_| state.has_subscriptions()).filter(is_needed).map(|t| t.id).collect();
+        ids.retain(|id| !needed.contains(id));
+        self.propose(Body::PurgeTombstones(PurgeTombstones { ids })).map(drop)
     }
 
     /// Logs an empty entry if the clock has passed a window that log time has not.

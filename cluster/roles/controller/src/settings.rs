@@ -2,6 +2,7 @@
 
 use crate::tables::parse_period;
 use crate::{Error, Result};
+use cluster_catalog::partial::{LEASE, LEASE_DEFAULT, LEASE_MIN, SUBSCRIPTIONS};
 
 const SECOND: u64 = 1000;
 const MINUTE: u64 = 60 * SECOND;
@@ -10,6 +11,7 @@ pub(crate) const REQUIRE_MAJORITY: &str = "controller.tableChanges.requireMajori
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
     pub(crate) lease_ms: u64,
+    pub(crate) subscriptions: bool,
     pub(crate) repair_delay_ms: u64,
     pub(crate) mass_failure_delay_ms: u64,
     pub(crate) lead_move_delay_ms: u64,
@@ -31,7 +33,8 @@ pub struct Settings {
 impl Default for Settings {
     fn default() -> Settings {
         Settings {
-            lease_ms: 5 * SECOND,
+            lease_ms: LEASE_DEFAULT.as_millis() as u64,
+            subscriptions: false,
             repair_delay_ms: 5 * MINUTE,
             mass_failure_delay_ms: 5 * MINUTE,
             lead_move_delay_ms: 5 * MINUTE,
@@ -74,7 +77,8 @@ impl Settings {
         };
         let frequency = || if negative { Ok(None) } else { period(1).map(Some) };
         match key {
-            "controller.lease.duration" => self.lease_ms = period(3)?,
+            LEASE => self.lease_ms = period(LEASE_MIN.as_secs())?,
+            SUBSCRIPTIONS => self.subscriptions = value.parse().or(Err("true or false"))?,
             "controller.repair.delay" => self.repair_delay_ms = period(0)?,
             "controller.repair.massFailureDelay" => self.mass_failure_delay_ms = period(0)?,
             "controller.lead.moveDelay" => self.lead_move_delay_ms = period(0)?,

@@ -82,6 +82,7 @@ struct Replica {
 
 impl Replica {
     async fn find(services: Arc<Services>, request: SegmentRequest) -> Result<Replica> {
+        services.catalog.request_index(request.index);
         let mut states = services.states.clone();
         let state = states.wait_for(|state| state.applied_index() >= request.index).await.map_err(transient)?.clone();
         let find = || {

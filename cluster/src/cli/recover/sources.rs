@@ -8,8 +8,9 @@ use crate::roles::identity::Identity;
 use anyhow::{Context, Result, bail, ensure};
 use cluster_base::data_dir::DataDir;
 use cluster_base::rpc::{Link, RpcError};
-use cluster_catalog::State;
 use cluster_catalog::log::FileDisk;
+use cluster_catalog::topology::Node;
+use cluster_catalog::{LogPosition, State};
 use cluster_consensus::{Salvaged, salvage};
 use cluster_controller::recovery::Archive;
 use cluster_controller::recovery::peers::{self, Position};
@@ -169,6 +170,17 @@ impl Sources {
                         self.name
                     );
                 }
+                let is_ahead = |position| self.state.lacks(position);
+                if let Some((_, name)) =
+                    find_node(&link, &self.state, |node| self.state.is_subscriber(node.roles), is_ahead).await
+                {
+                    self.warnings.push(format!("{name} has seen later changes, but holds only a part of the catalog"));
+                    ensure!(
+                        args.allow_data_loss,
+                        "{}; start a controller that has them, or drop them with --allow-data-loss",
+                        self.warnings.join("; ")
+                    );
+                }
                 let controllers = self.state.topology().nodes_with(NodeRole::Controller).map(|node| node.id);
                 for id in controllers.filter(|id| alive.contains_key(id)) {
                     self.has_halted_controller |= cluster_health::is_halted(&link, id).await == Ok(true);
@@ -194,13 +206,22 @@ async fn read_archive(url: &str, cluster: Option<String>, warnings: &mut Vec<Str
     Ok(Archived { store, end: archive.end().await?.unwrap_or_default(), state: archive.read(warnings).await? })
 }
 
-/// A running node that has applied other commands than `state`.
+/// A running node with a whole catalog that has applied other commands than `state`.
 async fn find_other_history(link: &Arc<dyn Link>, state: &State) -> Option<(NodeId, String)> {
-    let others = state.topology().nodes().filter(|node| node.id != link.local());
+    find_node(link, state, |node| !state.is_subscriber(node.roles), |position| state.contradicts(position)).await
+}
+
+async fn find_node(
+    link: &Arc<dyn Link>,
+    state: &State,
+    is_asked: impl Fn(&Node) -> bool,
+    is_wanted: impl Fn(LogPosition) -> bool,
+) -> Option<(NodeId, String)> {
+    let others = state.topology().nodes().filter(|node| node.id != link.local() && is_asked(node));
     let calls = others.map(|node| async move { (node, cluster_health::log_position(link, node.id).await) });
     let mut answers = stream::iter(calls).buffer_unordered(CALLS_MAX);
     while let Some((node, position)) = answers.next().await {
-        if position.is_ok_and(|position| state.contradicts(position)) {
+        if position.is_ok_and(&is_wanted) {
             return Some((node.id, node.name()));
         }
     }

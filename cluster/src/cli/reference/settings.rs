@@ -56,6 +56,11 @@ const CONTROLLER_CONFIGS: &[Setting] = &[
         "`true`",
         "Whether changes to tables need [all brokers or half of the witnesses](../operate/health.md#changes-during-a-partition)",
     ],
+    [
+        "controller.catalog.subscriptions",
+        "`false`",
+        "With `true`, brokers and servers hold only [the tables of their tenants](../operate/fleet.md)",
+    ],
     ["controller.lead.enabled", "`true`", "With `false`, the Raft leader runs the periodic tasks of all tables"],
     [
         "controller.lead.moveDelay",

@@ -5,7 +5,7 @@ mod local;
 pub use local::LocalNetwork;
 
 use bytes::Bytes;
-use cluster_types::{NodeId, Plane, Roles};
+use cluster_types::{NodeAddress, NodeId, Plane, Roles};
 use futures_util::stream::{self, BoxStream, StreamExt};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -72,6 +72,9 @@ pub trait Link: Send + Sync {
 
     /// Registers the handler of a method.
     fn serve(&self, method: &'static Method, handler: Handler);
+
+    /// Makes a node callable that a partial catalog does not list.
+    fn introduce(&self, _node: NodeId, _address: NodeAddress) {}
 }
 
 impl dyn Link {

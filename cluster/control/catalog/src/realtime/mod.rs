@@ -10,6 +10,7 @@ mod change;
 mod commit;
 mod control;
 mod log;
+mod partial;
 mod read_offset;
 pub(crate) mod snapshot;
 

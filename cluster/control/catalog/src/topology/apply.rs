@@ -20,6 +20,9 @@ impl State {
         if matches!(change, TopologyChange::RegisterNode(spec) if spec.roles.contains(NodeRole::Minion)) {
             self.require_level(feature_level::MINIONS, "the minion role")?;
         }
+        if let TopologyChange::Assign(assign) = change {
+            self.record_former_consumers(assign)?;
+        }
         let (topology, now_ms) = (&mut self.topology, self.log_time_ms);
         match change {
             TopologyChange::RegisterNode(spec) => topology.register(spec, now_ms)?,
@@ -27,7 +30,8 @@ impl State {
             TopologyChange::SetTags(nodes) => {
                 for (node, tags) in nodes {
                     check_tags(tags)?;
-                    topology.node_mut(*node)?.tags = tags.clone();
+                    let old = topology.node(*node).ok_or(Rejection::NoNode { node: *node })?;
+                    topology.put_node(Node { tags: tags.clone(), ..old.clone() });
                 }
             }
             TopologyChange::SetEnabled { node, enabled } => topology.node_mut(*node)?.enabled = *enabled,
@@ -106,19 +110,20 @@ impl Topology {
         if !(1..=WEIGHT_MAX).contains(&spec.weight) {
             return Err(invalid("weight", format!("{} is not between 1 and {WEIGHT_MAX}", spec.weight)));
         }
-        if let Ok(node) = self.node_mut(spec.id) {
-            node.spec = spec.clone();
-            set_up(node, true, now_ms);
+        if let Some(old) = self.node(spec.id) {
+            let mut node = Node { spec: spec.clone(), ..old.clone() };
+            set_up(&mut node, true, now_ms);
+            self.put_node(node);
             return Ok(());
         }
         check_count("the number of nodes", self.nodes.len() + 1, NODES_MAX)?;
         let node = Node { spec: spec.clone(), tags: spec.first_tags(), enabled: true, up: true, since_ms: now_ms };
-        self.nodes.insert(spec.id, Arc::new(node));
+        self.put_node(node);
         Ok(())
     }
 
     fn remove(&mut self, id: NodeId) -> Result<(), Rejection> {
-        let node = self.nodes.remove(&id).ok_or(Rejection::NoNode { node: id })?;
+        let node = self.take_node(id).ok_or(Rejection::NoNode { node: id })?;
         if node.roles.contains(NodeRole::Controller) && self.nodes_with(NodeRole::Controller).next().is_none() {
             return Err(invalid("node", "the last controller cannot be removed"));
         }

@@ -93,6 +93,20 @@ impl Claims {
         self.by_id.insert(claim.id.clone(), Arc::new(claim));
     }
 
+    /// Adds nodes to a claim that may have others.
+    pub(super) fn merge(&mut self, mut claim: Claim) {
+        self.by_node.extend(claim.nodes.keys().map(|node| (*node, claim.id.clone())));
+        if let Some(old) = self.by_id.remove(&claim.id) {
+            let added = std::mem::replace(&mut claim.nodes, Arc::unwrap_or_clone(old).nodes);
+            claim.nodes.extend(added);
+        }
+        self.by_id.insert(claim.id.clone(), Arc::new(claim));
+    }
+
+    pub(super) fn is_same(&self, other: &Claims) -> bool {
+        self.by_id.ptr_eq(&other.by_id)
+    }
+
     pub(super) fn release(&mut self, node: NodeId) {
         if let Some(id) = self.by_node.remove(&node)
             && let Some(claim) = self.by_id.get_mut(&id).map(Arc::make_mut)
@@ -115,7 +129,7 @@ impl Topology {
     /// Removes the nodes that a recovery gives up, and voids the claims that no job holds.
     pub(crate) fn recover(&mut self, lost: &BTreeSet<NodeId>) {
         for node in lost {
-            self.nodes.remove(node);
+            self.take_node(*node);
             self.removed.insert(*node);
             self.claims.release(*node);
         }

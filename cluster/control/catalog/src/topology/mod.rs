@@ -5,6 +5,7 @@ mod assignment;
 mod change;
 mod claims;
 mod node;
+mod partial;
 pub(crate) mod snapshot;
 
 use std::sync::Arc;
@@ -40,6 +41,9 @@ pub struct Lead {
 #[derive(Debug, Clone, Default)]
 pub struct Topology {
     nodes: OrdMap<NodeId, Arc<Node>>,
+    // Indexes of `nodes`.
+    by_role: OrdMap<NodeRole, OrdSet<NodeId>>,
+    by_tag: OrdMap<String, OrdSet<NodeId>>,
     removed: OrdSet<NodeId>,
     leads: OrdMap<u32, Lead>,
     claims: claims::Claims,
@@ -59,7 +63,43 @@ impl Topology {
     }
 
     pub fn nodes_with(&self, role: NodeRole) -> impl Iterator<Item = &Node> {
-        self.nodes().filter(move |node| node.roles.contains(role))
+        // Most nodes are servers, so looking each of those up would be slower.
+        let is_common = role == NodeRole::Server;
+        let scanned = is_common.then(|| self.nodes().filter(move |node| node.roles.contains(role)));
+        scanned.into_iter().flatten().chain(self.listed(self.by_role.get(&role).filter(|_| !is_common)))
+    }
+
+    /// Ordered by id.
+    pub fn nodes_tagged<'a>(&'a self, tag: &str) -> impl Iterator<Item = &'a Node> + use<'a> {
+        self.listed(self.by_tag.get(tag))
+    }
+
+    fn listed<'a>(&'a self, ids: Option<&'a OrdSet<NodeId>>) -> impl Iterator<Item = &'a Node> + use<'a> {
+        ids.into_iter().flatten().filter_map(|id| self.node(*id))
+    }
+
+    /// Adds or replaces a node. Any change of roles or tags must go through this.
+    fn put_node(&mut self, node: Node) {
+        self.take_node(node.id);
+        for role in node.roles.iter() {
+            self.by_role.entry(role).or_default().insert(node.id);
+        }
+        for tag in &node.tags {
+            self.by_tag.entry(tag.clone()).or_default().insert(node.id);
+        }
+        self.nodes.insert(node.id, Arc::new(node));
+    }
+
+    fn take_node(&mut self, id: NodeId) -> Option<Arc<Node>> {
+        fn unlist<K: Ord + Clone>(index: &mut OrdMap<K, OrdSet<NodeId>>, key: &K, id: NodeId) {
+            if index.get_mut(key).is_some_and(|ids| ids.remove(&id).is_some() && ids.is_empty()) {
+                index.remove(key);
+            }
+        }
+        let node = self.nodes.remove(&id)?;
+        node.roles.iter().for_each(|role| unlist(&mut self.by_role, &role, id));
+        node.tags.iter().for_each(|tag| unlist(&mut self.by_tag, tag, id));
+        Some(node)
     }
 
     pub fn node(&self, id: NodeId) -> Option<&Node> {

@@ -1,7 +1,5 @@
 //! The topology's snapshot chunks. An empty topology has none.
 
-use std::sync::Arc;
-
 use cluster_types::{NodeId, SegmentOrdinal, TableIncarnation};
 use serde::{Deserialize, Serialize};
 
@@ -35,11 +33,7 @@ impl Topology {
 
     pub(crate) fn add_chunk(&mut self, chunk: Chunk) {
         match chunk {
-            Chunk::Nodes(rows) => {
-                for node in rows {
-                    self.nodes.insert(node.id, Arc::new(node));
-                }
-            }
+            Chunk::Nodes(rows) => rows.into_iter().for_each(|node| self.put_node(node)),
             Chunk::Removed(rows) => self.removed.extend(rows),
             Chunk::Leads(rows) => self.leads.extend(rows),
             Chunk::Claim(claim) => self.claims.insert(claim),

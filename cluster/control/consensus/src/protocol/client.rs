@@ -10,7 +10,7 @@ use super::leader::Caller;
 use super::message::{Answer, Decision};
 use super::{Core, Output, Request};
 
-const TIMEOUT_SECONDS: u64 = 10;
+pub(crate) const SUBMIT_SECONDS: u64 = 10;
 
 pub(super) struct Submission {
     /// `None` for the barrier that ends recovery.
@@ -29,7 +29,7 @@ enum Phase {
 impl Core {
     pub(super) fn submit(&mut self, id: Option<u64>, command: Option<Command>) {
         let key = self.next_id();
-        let deadline = self.ticks + TIMEOUT_SECONDS * TICKS_PER_SECOND;
+        let deadline = self.ticks + SUBMIT_SECONDS * TICKS_PER_SECOND;
         let phase = Phase::Unsent { not_before: 0 };
         self.submissions.insert(key, Submission { id, command: command.map(Arc::new), deadline, phase });
     }
@@ -90,7 +90,7 @@ impl Core {
         for (_, submission) in self.submissions.extract_if(.., |_, submission| is_over(submission)) {
             let result = match submission.phase {
                 Phase::Decided { wait_for, decision } if wait_for <= visible => into_result(decision),
-                _ => Err(Error::NoQuorum { seconds: TIMEOUT_SECONDS }),
+                _ => Err(Error::NoQuorum { seconds: SUBMIT_SECONDS }),
             };
             match submission.id {
                 Some(id) => self.outputs.push(Output::Done { id, result }),
@@ -107,7 +107,7 @@ impl Core {
     }
 }
 
-fn into_result(decision: Decision) -> Result<Applied> {
+pub(super) fn into_result(decision: Decision) -> Result<Applied> {
     match decision {
         Decision::Applied { index, outcome } => Ok(Applied { index, outcome }),
         Decision::Rejected(rejection) => Err(rejection.into()),

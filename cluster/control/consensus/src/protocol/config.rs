@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use cluster_types::{ClusterId, NodeId};
+use cluster_types::{ClusterId, NodeId, Roles};
 
 pub(super) const TICKS_PER_SECOND: u64 = 10;
 pub const TICK: Duration = Duration::from_millis(1000 / TICKS_PER_SECOND);
@@ -25,12 +25,12 @@ pub enum Mode {
 }
 
 impl Mode {
-    pub(super) fn cluster(&self) -> ClusterId {
+    pub(crate) fn cluster(&self) -> ClusterId {
         let (Mode::Bootstrap { cluster } | Mode::Join { cluster, .. } | Mode::Subscribe { cluster, .. }) = self;
         *cluster
     }
 
-    pub(super) fn seeds(&self) -> &[NodeId] {
+    pub(crate) fn seeds(&self) -> &[NodeId] {
         match self {
             Mode::Bootstrap { .. } => &[],
             Mode::Join { seeds, .. } | Mode::Subscribe { seeds, .. } => seeds,
@@ -53,10 +53,22 @@ pub struct Config {
     pub snapshot_every: u64,
     /// Bytes of a snapshot in one response.
     pub chunk_bytes: u64,
+    /// Those in the node's certificate. They set the pace of its subscription.
+    pub roles: Roles,
+    /// Subscribes at once, instead of waiting for a controller to say so.
+    pub subscribes: bool,
 }
 
 impl Config {
     pub fn new(node: NodeId, mode: Mode, seed: u64) -> Config {
-        Config { node, mode, seed, snapshot_every: 10_000, chunk_bytes: 1 << 20 }
+        Config {
+            node,
+            mode,
+            seed,
+            snapshot_every: 10_000,
+            chunk_bytes: 1 << 20,
+            roles: Roles::SERVER,
+            subscribes: false,
+        }
     }
 }

@@ -22,6 +22,7 @@ pub(super) struct Fetcher {
     pub call: Option<u64>,
     pub download: Option<Download>,
     pub removed: bool,
+    pub must_subscribe: bool,
     source: Option<NodeId>,
     /// The leader that the source last named.
     source_leader: Option<NodeId>,
@@ -103,7 +104,7 @@ impl Core {
             }
             return Ok(());
         };
-        self.fetcher.source_leader = leader;
+        (self.fetcher.source_leader, self.fetcher.must_subscribe) = (leader, false);
         match answer {
             Answer::Entries => match Batch::decode(&payload[..]) {
                 // Raft may have delivered later commands since the request.
@@ -127,6 +128,10 @@ impl Core {
                 self.switch_source();
                 self.fetcher.removed = true;
                 self.fetcher.not_before = self.ticks + TICKS_PER_SECOND;
+            }
+            Answer::Subscribe => {
+                self.switch_source();
+                self.fetcher.must_subscribe = true;
             }
             Answer::Retry | Answer::Decided { .. } => self.switch_source(),
         }

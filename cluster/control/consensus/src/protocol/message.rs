@@ -118,6 +118,15 @@ impl Response {
         [&serde_json::to_vec(self).expect("plain data")[..], b"\n", &self.payload].concat()
     }
 
+    /// The result of a proposal or barrier, unless it must be sent again.
+    pub(crate) fn decision(self) -> Option<Result<Applied>> {
+        if let Answer::Decided { decision, .. } = self.answer {
+            Some(super::client::into_result(decision))
+        } else {
+            None
+        }
+    }
+
     pub(crate) fn decode(bytes: &[u8]) -> Option<Response> {
         let end = memchr::memchr(b'\n', bytes)?;
         Some(Response { payload: bytes[end + 1..].to_vec(), ..serde_json::from_slice(&bytes[..end]).ok()? })
@@ -139,6 +148,8 @@ pub(super) enum Answer {
     Chunk { generation: u64, offset: u64, last: bool },
     /// The caller was removed from the cluster.
     Removed,
+    /// The caller may not have the log, because subscriptions are on.
+    Subscribe,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -26,6 +26,7 @@ use raft::{RawNode, StateRole};
 use serde::Serialize;
 
 use crate::store::{MemoryLog, Opened, Snapshot, Store};
+pub(crate) use client::SUBMIT_SECONDS;
 pub use config::{Config, Mode, TICK};
 use config::{ELECTION_TICKS, TICKS_PER_SECOND};
 pub use jobs::{Job, JobResult};
@@ -35,7 +36,7 @@ pub use message::{Input, Output, Request, Response, SnapshotRequest};
 /// How long another node's word on who leads is believed.
 const HINT_TICKS: u64 = 3 * TICKS_PER_SECOND;
 
-const FORKED: &str = "this node's history differs from a controller's, which may have been restored from an old copy; \
+pub(crate) const FORKED: &str = "this node's history differs from a controller's, which may have been restored from an old copy; \
                       stop one controller and run `gamay catalog recover` on it, while the other nodes run";
 
 /// The Raft group as one node sees it.
@@ -56,6 +57,22 @@ pub struct Status {
     /// The node has stopped for another reason than its disk, so its copy cannot be trusted.
     #[serde(skip)]
     pub halted: bool,
+}
+
+impl Status {
+    pub(crate) fn without_contact(state: &State) -> Status {
+        let (applied_index, (voters, learners)) = (state.applied_index(), Default::default());
+        Status {
+            leader: None,
+            term: 0,
+            voters,
+            learners,
+            applied_index,
+            recovering: applied_index == 0,
+            error: None,
+            halted: false,
+        }
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -166,6 +183,16 @@ impl Core {
 
     pub fn state(&self) -> &Arc<State> {
         &self.published
+    }
+
+    /// Publishes nothing older than `state` from now on.
+    pub(crate) fn publish_after(&mut self, state: Arc<State>) {
+        self.published = state;
+        self.publish();
+    }
+
+    pub(crate) fn must_subscribe(&self) -> bool {
+        self.fetcher.must_subscribe
     }
 
     pub(crate) fn commands_after(&self, index: u64) -> Option<Vec<Vec<u8>>> {

@@ -30,6 +30,7 @@ impl Core {
                 self.on_submit(Caller { node: from, roles, token }, term, id, command.as_ref());
             }
             _ if self.applied.state.topology().is_removed(from) => self.reply(token, Answer::Removed, Vec::new()),
+            _ if self.applied.state.is_subscriber(roles) => self.reply(token, Answer::Subscribe, Vec::new()),
             Request::Fetch { after, leader } => {
                 let fetch = HeldFetch { token, after, leader, until: self.ticks + HOLD_TICKS };
                 if let Some(replaced) = self.held_fetches.insert(from, fetch) {

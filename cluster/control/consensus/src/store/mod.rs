@@ -10,8 +10,8 @@
 
 mod chain;
 mod create;
-mod files;
-mod frame;
+pub(crate) mod files;
+pub(crate) mod frame;
 mod log_file;
 mod memory;
 mod meta;

@@ -215,7 +215,7 @@ impl Cluster {
     /// Takes optional extra requests from the budget. While a zone is down, the others have no capacity to spare.
     pub fn may_retry(&self, tenant: &str, requests: usize) -> bool {
         let (state, observed) = self.newest();
-        let servers = || state.topology().nodes_with(NodeRole::Server);
+        let servers = || state.topology().nodes_with(NodeRole::Server).filter(|node| state.is_peer(node.id));
         let live = servers().filter(|node| observed.servers.contains_key(&node.id));
         let live_zones: BTreeSet<&String> = live.map(|node| &node.zone).collect();
         servers().all(|node| live_zones.contains(&node.zone))

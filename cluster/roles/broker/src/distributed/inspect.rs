@@ -64,7 +64,8 @@ impl Broker {
     pub fn server_routing_stats(&self) -> BTreeMap<String, ServerRoutingStats> {
         let view = self.view();
         let Some(cluster) = view.cluster().map(|view| &view.cluster) else { return BTreeMap::new() };
-        let servers = view.state().topology().nodes_with(NodeRole::Server).map(|node| {
+        let servers = view.state().topology().nodes_with(NodeRole::Server).filter(|node| view.state().is_peer(node.id));
+        let servers = servers.map(|node| {
             let load = cluster.load(node.id);
             let stats = ServerRoutingStats {
                 live: cluster.is_live(node.id),

@@ -8,7 +8,7 @@ use arrow_array::RecordBatch;
 use bytes::Bytes;
 use cluster_base::rpc::{Method, Request, RpcError, from_json, to_json};
 use cluster_leaf::protocol::QUERY_ROLES;
-use cluster_types::{Plane, Roles};
+use cluster_types::{NodeRole, Plane, Roles};
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use serde::{Deserialize, Serialize};
@@ -131,7 +131,8 @@ async fn broadcast<T>(
     let (state, _) = cluster.newest();
     let mut calls = Vec::new();
     for node in state.topology().nodes() {
-        if node.up && node.roles.intersects(roles) && node.id != cluster.link.local() {
+        let is_related = state.is_peer(node.id) || node.roles.contains(NodeRole::Controller);
+        if node.up && node.roles.intersects(roles) && is_related && node.id != cluster.link.local() {
             let (node, mut frames) = (node.id, cluster.link.call(node.id, method, body.clone(), Some(PEER_TIMEOUT)));
             calls.push(async move {
                 let response = frames.next().await?.and_then(|frame| decode(&frame));

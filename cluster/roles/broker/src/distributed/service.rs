@@ -14,7 +14,7 @@ use cluster_leaf::deleted_rows::DeletedRows;
 use cluster_leaf::{SegmentSource, ServedTable, StreamSource, Unavailable};
 use cluster_routing::observed::{Observed, SegmentSet, TableReport};
 use cluster_types::sync::lock;
-use cluster_types::{Generation, NodeId, TableIncarnation};
+use cluster_types::{Generation, NodeId, NodeRole, Roles, TableIncarnation};
 use shard::Shards;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -23,6 +23,8 @@ use tokio::sync::watch;
 
 /// The longest time that an idle broker's view keeps an unloaded segment open.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+/// The same on a controller of a fleet with subscriptions, which has few queries and the routes of all tenants.
+const CONTROLLER_REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 
 /// How long after a segment became visible queries wait for its first replica.
 const LOADING_MS: i64 = 10_000;
@@ -69,12 +71,24 @@ impl ClusterLeaves {
     /// Tracks silent servers and releases unloaded segments while no query does. Never returns.
     pub async fn run(self: Arc<Self>) {
         let (mut observed, mut refresh) = (self.cluster.observed.clone(), tokio::time::interval(REFRESH_INTERVAL));
+        let mut refreshed = Instant::now();
         loop {
             tokio::select! {
                 Ok(()) = observed.changed() => self.cluster.track_servers(),
-                _ = refresh.tick() => drop(self.view()),
+                _ = refresh.tick() => {
+                    if !self.only_controls_fleet() || refreshed.elapsed() > CONTROLLER_REFRESH_INTERVAL {
+                        drop(self.view());
+                        refreshed = Instant::now();
+                    }
+                }
             }
         }
+    }
+
+    fn only_controls_fleet(&self) -> bool {
+        let (state, serving) = (self.cluster.newest().0, Roles::BROKER.with(NodeRole::Server));
+        let own = state.topology().node(self.cluster.link.local());
+        state.has_subscriptions() && own.is_some_and(|own| !own.roles.intersects(serving))
     }
 
     /// Lets local scans read the stream partitions of this process.
@@ -182,13 +196,14 @@ impl ClusterLeaves {
         observed: &Observed,
     ) -> (ServedTable, SegmentSet) {
         let (id, local) = (table.incarnation, self.cluster.link.local());
-        let failures = reports(observed, id).flat_map(|(_, report)| &report.failed);
+        let reports: Vec<_> = reports(observed, id).collect();
+        let failures = reports.iter().flat_map(|(_, report)| &report.failed);
         let failures: HashMap<_, _> = failures.map(|(ordinal, at, reason)| ((*ordinal, *at), &**reason)).collect();
         let (mut open, mut unavailable, mut offline) = (Vec::new(), Vec::new(), SegmentSet::default());
         for segment in table.segments() {
             let (ordinal, generation) = (segment.ordinal, segment.generation);
             // Assigned servers come first because they nearly always have it.
-            let mut servers = state.topology().replicas(id, ordinal).iter().chain(observed.servers.keys());
+            let mut servers = state.topology().replicas(id, ordinal).iter().chain(reports.iter().map(|(node, _)| node));
             if let Some(handle) = self.cluster.source.as_ref().and_then(|source| source.handle(id, ordinal, generation))
             {
                 open.push((segment.clone(), self.deleted.hide(state, handle)));
@@ -223,10 +238,15 @@ impl ClusterLeaves {
 /// servers count, because a route would try them.
 fn is_local(served: &ServedTable, local: NodeId, state: &State, observed: &Observed) -> bool {
     let table = served.table();
+    let of_table = std::cell::LazyCell::new(|| {
+        let all = observed.servers.iter().chain(&observed.silent);
+        all.filter(|(_, report)| report.tables.contains_key(&table.incarnation)).collect::<Vec<_>>()
+    });
     let is_elsewhere = |(ordinal, generation)| {
-        let mut reports = observed.servers.iter().chain(&observed.silent);
         state.topology().replicas(table.incarnation, ordinal).iter().any(|node| *node != local)
-            || reports.any(|(node, report)| *node != local && report.has(table.incarnation, ordinal, generation))
+            || of_table
+                .iter()
+                .any(|(node, report)| **node != local && report.has(table.incarnation, ordinal, generation))
     };
     let segments = table.segments().map(|segment| (segment.ordinal, segment.generation));
     let not_open = segments.filter(|(ordinal, generation)| served.handle(*ordinal, *generation).is_none());

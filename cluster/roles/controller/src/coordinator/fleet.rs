@@ -1,5 +1,6 @@
 //! Connects the maintenance gate and the migrations to the network.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use cluster_base::gauges::Gauges;
 use cluster_base::vitals::VITALS;
 use cluster_catalog::State;
 use cluster_catalog::jobs::Transaction;
-use cluster_catalog::topology::ClaimPhase;
+use cluster_catalog::topology::{ClaimPhase, Node};
 use cluster_routing::partitions::PARTITION_STATUS;
 use cluster_types::sync::lock;
 use cluster_types::{NodeId, NodeRole, Roles, TableIncarnation};
@@ -108,7 +109,8 @@ impl Coordinator {
         ttl_seconds: Option<u32>,
     ) -> Result<Vec<(NodeId, String)>> {
         let mut catalog = self.catalog.watch();
-        let notice = Duration::from_millis(crate::settings::Settings::of(self.state().configs()).broker_notice_ms);
+        let settings = crate::settings::Settings::of(self.state().configs());
+        let notice = Duration::from_millis(settings.broker_notice_ms.max(claims::proof_ms(&settings) as u64));
         let drained = catalog.wait_for(|state| {
             state.topology().claim(&id).is_none() || nodes.iter().all(|node| state.topology().is_stoppable(*node))
         });
@@ -122,10 +124,14 @@ impl Coordinator {
         let state = self.state();
         let roles = nodes.iter().filter_map(|id| state.topology().node(*id)).flat_map(|node| node.roles.iter());
         let roles = roles.filter(|role| *role != NodeRole::Server).fold(Roles::NONE, Roles::with);
+        let tags: BTreeSet<_> =
+            nodes.iter().filter_map(|id| state.topology().node(*id)).flat_map(|of| &of.tags).collect();
+        let is_related =
+            |node: &Node| !state.is_subscriber(node.roles) || node.tags.iter().any(|tag| tags.contains(tag));
         let peers: Vec<NodeId> = state
             .topology()
             .nodes()
-            .filter(|node| node.up && node.roles.intersects(roles))
+            .filter(|node| node.up && node.roles.intersects(roles) && is_related(node))
             .map(|node| node.id)
             .collect();
         let answers = join_all(peers.iter().map(|node| self.probe(*node))).await;

@@ -61,9 +61,11 @@ impl Coordinator {
     async fn probe_nodes(self: &Arc<Self>, answers: &Answers) {
         let mut probes = JoinSet::new();
         loop {
-            // A server's reports renew its lease already.
+            // A server's reports renew its lease already, and so do a subscriber's polls.
             let (state, observed) = (self.state(), self.observed());
-            for node in state.topology().nodes().map(|node| node.id).filter(|id| !observed.servers.contains_key(id)) {
+            lock(answers).extend(self.controller.health().map(|health| health.subscribers()).unwrap_or_default());
+            let probed = state.topology().nodes().filter(|node| !state.is_subscriber(node.roles));
+            for node in probed.map(|node| node.id).filter(|id| !observed.servers.contains_key(id)) {
                 let (this, answers) = (self.clone(), answers.clone());
                 probes.spawn(async move {
                     if this.probe(node).await {

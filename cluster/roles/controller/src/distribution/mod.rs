@@ -5,6 +5,7 @@ mod consumed;
 pub(crate) mod deep_store;
 mod files;
 mod publish;
+mod purge;
 mod release;
 mod replicas;
 pub mod rule;
@@ -13,15 +14,16 @@ pub(crate) mod visibility;
 use crate::SegmentHost;
 use crate::assign::assign_table;
 use cluster_base::blocking::block_on;
-use cluster_base::rpc::{Link, Method, RpcError};
+use cluster_base::rpc::{Link, Method};
 use cluster_catalog::topology::Node;
 use cluster_catalog::{CatalogClient, State, Table, Tombstone};
 use cluster_deepstore::Objects;
 use cluster_health::Health;
 use cluster_routing::observed::Observed;
 use cluster_routing::reports::RELOAD;
-use cluster_types::{NodeId, Plane, Roles, TableIncarnation};
+use cluster_types::{NodeId, NodeRole, TableIncarnation};
 use futures_util::future::join_all;
+pub use purge::file_holders;
 use rule::{Readiness, readiness};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -31,9 +33,8 @@ use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::timeout;
-use visibility::AWAIT_INDEX;
-
-static PURGE: Method = Method { name: "object.purge", plane: Plane::Bulk, callers: Roles::CONTROLLER };
+use visibility::Readers;
+pub use visibility::serve_await_index;
 
 /// How long a request waits for servers to load or delete files.
 const FILES_TIMEOUT: Duration = Duration::from_secs(30);
@@ -66,31 +67,9 @@ impl Distribution {
         drop_links: impl Fn(&Tombstone) -> io::Result<()> + Clone + Send + Sync + 'static,
     ) -> Arc<Distribution> {
         let streams = cluster_stream::Streams::new(link.clone(), states.clone(), cluster_base::blocking::runtime());
-        let awaited = states.clone();
-        link.serve_json(&AWAIT_INDEX, move |_, index: u64| {
-            let state = state_at(awaited.clone(), index);
-            async { state.await.map(drop) }
-        });
-        let store = objects.local().clone();
-        deep_store::serve(&link, store.clone());
-        link.serve_json(&PURGE, move |_, (index, ids): (u64, Vec<u64>)| {
-            let (state, store, drop_links) = (state_at(states.clone(), index), store.clone(), drop_links.clone());
-            async move {
-                let state = state.await?;
-                // The node's own catalog decides what may go, not the caller.
-                let purge = move || {
-                    let tombstones = ids.iter().filter_map(|id| state.tombstone(*id));
-                    tombstones.filter(|tombstone| tombstone.delete_after_ms <= state.log_time_ms()).try_for_each(
-                        |tombstone| {
-                            tombstone.keys().iter().try_for_each(|key| store.purge(key)).map_err(io::Error::other)?;
-                            drop_links(tombstone)
-                        },
-                    )
-                };
-                let purged = tokio::task::spawn_blocking(purge).await.unwrap_or_else(|error| Err(error.into()));
-                purged.map_err(|error| RpcError::Failed(error.to_string()))
-            }
-        });
+        serve_await_index(&link, &catalog, states.clone());
+        deep_store::serve(&link, objects.local().clone());
+        purge::serve(&link, catalog.clone(), states, objects.local().clone(), drop_links);
         let (health, announced_down, visible) = Default::default();
         Arc::new(Distribution { catalog, link, objects, observed, runtime, health, streams, announced_down, visible })
     }
@@ -109,15 +88,20 @@ impl Distribution {
         (node.up || self.health.get().is_some_and(|health| health.hears(node.id))).then_some(FILES_TIMEOUT)
     }
 
-    /// Calls every node that has one of `roles`, and returns one line per node that failed or is down.
-    fn broadcast(&self, roles: Roles, method: &'static Method, request: &impl Serialize) -> Vec<String> {
+    /// Calls the selected nodes, and returns those that failed or are down, with a line each.
+    fn broadcast(
+        &self,
+        is_selected: impl Fn(&Node) -> bool,
+        method: &'static Method,
+        request: &impl Serialize,
+    ) -> Vec<(NodeId, String)> {
         let state = self.catalog.snapshot();
-        let calls = state.topology().nodes().filter(|node| node.roles.intersects(roles)).map(|node| async move {
+        let calls = state.topology().nodes().filter(|node| is_selected(node)).map(|node| async move {
             let error = match self.files_timeout(node) {
                 Some(limit) => self.link.call_json::<_, ()>(node.id, method, request, limit).await.err()?.to_string(),
                 None => "the node is down".to_owned(),
             };
-            Some(format!("{}: {error}", node.instance_name(node.roles.iter().next()?)))
+            Some((node.id, format!("{}: {error}", node.name())))
         });
         block_on(join_all(calls)).into_iter().flatten().collect()
     }
@@ -149,35 +133,29 @@ impl Distribution {
 
 impl SegmentHost for Distribution {
     fn follow(&self, _: &Arc<State>) {
-        self.await_brokers();
+        self.await_brokers(&self.readers(Readers::Lagging));
     }
 
     fn reload(&self, _: &Arc<State>) {
-        for failure in self.broadcast(Roles::SERVER, &RELOAD, &()) {
+        // In a fleet with subscriptions, only where a load has failed.
+        let (is_fleet, observed) = (self.catalog.snapshot().has_subscriptions(), self.observed.borrow().clone());
+        let has_failed =
+            |id| observed.servers.get(&id).is_some_and(|of| of.tables.values().any(|of| !of.failed.is_empty()));
+        let is_selected = |node: &Node| node.roles.contains(NodeRole::Server) && (!is_fleet || has_failed(node.id));
+        for (_, failure) in self.broadcast(is_selected, &RELOAD, &()) {
             tracing::warn!(%failure, "a server did not reload");
         }
     }
 
-    /// Fails while a node is down, so that the tombstones stay until it is back or removed.
     fn drop_files(&self, tombstones: &[Arc<Tombstone>]) -> io::Result<()> {
-        let request = (self.catalog.snapshot().applied_index(), tombstones.iter().map(|t| t.id).collect::<Vec<_>>());
-        let failures = self.broadcast(cluster_deepstore::STORAGE_ROLES, &PURGE, &request);
-        if let Some(shared) = self.objects.shared()? {
-            block_on(shared.delete_all(tombstones.iter().flat_map(|tombstone| tombstone.keys())))?;
-        }
-        if failures.is_empty() { Ok(()) } else { Err(io::Error::other(failures.join("; "))) }
+        self.purge(tombstones)
     }
 
     fn unavailable(&self, table: TableIncarnation) -> Vec<String> {
         let (state, observed) = (self.catalog.snapshot(), self.observed.borrow().clone());
         let segments = state.table(table).into_iter().flat_map(|table| table.segments());
-        let missing =
-            segments.filter(|s| !observed.servers.values().any(|report| report.has(table, s.ordinal, s.generation)));
+        let reports: Vec<_> = observed.servers.values().filter(|report| report.tables.contains_key(&table)).collect();
+        let missing = segments.filter(|s| !reports.iter().any(|report| report.has(table, s.ordinal, s.generation)));
         missing.map(|segment| segment.name.to_string()).collect()
     }
-}
-
-async fn state_at(mut states: watch::Receiver<Arc<State>>, index: u64) -> Result<Arc<State>, RpcError> {
-    let state = states.wait_for(|state| state.applied_index() >= index).await;
-    state.map(|state| state.clone()).map_err(|_| RpcError::Failed("the node is stopping".to_owned()))
 }

@@ -5,6 +5,7 @@
 
 use super::Distribution;
 use super::rule::{Readiness, readiness};
+use super::visibility::Readers;
 use crate::assign::assign_table;
 use crate::push::Verified;
 use crate::tables::REPLACE_WINDOW_MS;
@@ -43,7 +44,7 @@ impl Distribution {
         let (part, window_ms) = (self.stage(table, files, rows, mode, push)?, REPLACE_WINDOW_MS);
         let last = PushSegments { table, push, part, last: true, mode, segments: Vec::new(), window_ms };
         let outcome = if only_new { self.publish_new(last, rows)? } else { self.propose(Body::PushSegments(last))? };
-        self.await_visible()?;
+        self.await_visible(Readers::OfTables(&[table]))?;
         Ok(outcome)
     }
 

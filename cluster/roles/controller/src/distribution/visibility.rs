@@ -1,34 +1,71 @@
 //! Keeps a change from being acknowledged while a broker could answer without it and without a flag.
 //!
-//! A change to a table must reach all brokers, or half of the [`Witnesses`].
+//! A change to a table must reach all brokers that hold it, or half of the [`Witnesses`].
 
 use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use cluster_base::blocking::block_on;
-use cluster_base::rpc::Method;
+use cluster_base::rpc::{Link, Method, RpcError};
+use cluster_catalog::partial::may_subscribe;
 use cluster_catalog::topology::Node;
-use cluster_catalog::{Body, State, deletion::Deletion};
+use cluster_catalog::{Body, CatalogClient, State, deletion::Deletion};
 use cluster_health::Witnesses;
 use cluster_types::sync::lock;
-use cluster_types::{NodeId, NodeRole, Plane, Roles};
+use cluster_types::{NodeId, NodeRole, Plane, Roles, TableIncarnation};
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use tokio::sync::watch;
 
 use super::Distribution;
 use crate::settings::{REQUIRE_MAJORITY, Settings};
 use crate::{Error, Result};
 
-pub(super) static AWAIT_INDEX: Method =
+static AWAIT_INDEX: Method =
     Method { name: "catalog.awaitIndex", plane: Plane::Control, callers: Roles::CONTROLLER.with(NodeRole::Minion) };
 
-const READER_ROLES: Roles = Roles::BROKER.with(NodeRole::Controller);
 /// How long a change waits for a node that is not yet recorded as down.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long after it was recorded as down a node may still not know that it is behind.
 const DOWN_NOTICE: Duration = Duration::from_millis(2_500);
 const HEARTBEAT_POLL: Duration = Duration::from_millis(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// With subscriptions, the smaller of the two groups that can confirm a change gets this long alone.
+const HEAD_START: Duration = Duration::from_millis(100);
+/// With subscriptions, a controller confirms each query itself. This wait only lets its REST API show the change.
+const CONTROLLER_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// Which subscribed brokers must have this node's changes. Brokers with the whole catalog always must.
+#[derive(Clone, Copy)]
+pub(crate) enum Readers<'a> {
+    /// Those that any change concerns which is not known to be visible.
+    Lagging,
+    /// Those that a change after this index concerns.
+    ConcernedAfter(u64),
+    OfTables(&'a [TableIncarnation]),
+}
+
+/// Lets controllers wait until this node has applied an index.
+pub fn serve_await_index(link: &Arc<dyn Link>, catalog: &Arc<dyn CatalogClient>, states: watch::Receiver<Arc<State>>) {
+    let catalog = Arc::downgrade(catalog);
+    link.serve_json(&AWAIT_INDEX, move |_, index: u64| {
+        let state = state_at(&catalog, states.clone(), index);
+        async { state.await.map(drop) }
+    });
+}
+
+pub(super) fn state_at(
+    catalog: &Weak<dyn CatalogClient>,
+    mut states: watch::Receiver<Arc<State>>,
+    index: u64,
+) -> impl Future<Output = Result<Arc<State>, RpcError>> + use<> {
+    catalog.upgrade().inspect(|catalog| catalog.request_index(index));
+    async move {
+        let state = states.wait_for(|state| state.applied_index() >= index).await;
+        state.map(|state| state.clone()).map_err(|_| RpcError::Failed("the node is stopping".to_owned()))
+    }
+}
 
 /// Whether queries could depend on the command. The others must work in any outage, to repair the cluster.
 pub(crate) fn affects_tables(body: &Body) -> bool {
@@ -51,7 +88,7 @@ impl Distribution {
         if self.hears_majority(&state) {
             return Ok(());
         }
-        self.confirm_majority(&state, consequence)
+        self.confirm_majority(&state, brokers(&state).collect(), consequence)
     }
 
     /// A restored controller knows that it is behind a moment before it halts.
@@ -70,11 +107,12 @@ impl Distribution {
         brokers(state).all(hears) || Witnesses::of(state).missing(hears).is_empty()
     }
 
-    fn confirm_majority(&self, state: &State, consequence: &str) -> Result<()> {
+    fn confirm_majority(&self, state: &State, brokers: BTreeSet<NodeId>, consequence: &str) -> Result<()> {
         if !Settings::of(state.configs()).require_majority {
             return Ok(());
         }
-        block_on(self.await_majority(state)).map_err(|missing| no_majority(consequence, state, &missing))?;
+        block_on(self.await_confirmations(state, brokers))
+            .map_err(|missing| no_majority(consequence, state, &missing))?;
         // Nodes that are ahead of a restored controller confirm its index too. Only their heartbeats show that.
         let deadline = Instant::now() + SYNC_TIMEOUT;
         let is_controller = self.health.get().is_some_and(|health| health.can_change_catalog());
@@ -88,10 +126,29 @@ impl Distribution {
         self.catalog.snapshot().progress() <= *lock(&self.visible)
     }
 
-    /// Returns once every broker has this node's changes, or knows that it is behind.
-    pub(crate) fn await_visible(&self) -> Result<()> {
-        let state = self.catalog.snapshot();
-        self.confirm_majority(&state, "the request took effect in whole or in part, but queries may not see it yet")?;
+    /// The brokers to wait for. Blocks.
+    pub(crate) fn readers(&self, readers: Readers<'_>) -> BTreeSet<NodeId> {
+        let (state, visible) = (self.catalog.snapshot(), *lock(&self.visible));
+        let subscribers = self.health.get().map(|health| health.catalog()).and_then(|catalog| match readers {
+            Readers::Lagging => {
+                catalog.brokers_concerned_after(if visible.0 == state.recovery_epoch() { visible.1 } else { 0 })
+            }
+            Readers::ConcernedAfter(index) => catalog.brokers_concerned_after(index),
+            Readers::OfTables(tables) => {
+                let sets: Option<Vec<_>> = tables.iter().map(|table| catalog.subscribers_of(*table)).collect();
+                Some(sets?.into_iter().flatten().collect())
+            }
+        });
+        let reads =
+            |node: &&Node| !may_subscribe(node.roles) || subscribers.as_ref().is_none_or(|ids| ids.contains(&node.id));
+        state.topology().nodes_with(NodeRole::Broker).filter(reads).map(|node| node.id).collect()
+    }
+
+    /// Returns once each of the readers has this node's changes, or knows that it is behind.
+    pub(crate) fn await_visible(&self, readers: Readers<'_>) -> Result<()> {
+        let (state, brokers) = (self.catalog.snapshot(), self.readers(readers));
+        let consequence = "the request took effect in whole or in part, but queries may not see it yet";
+        self.confirm_majority(&state, brokers.clone(), consequence)?;
         {
             // Only now can a broker learn from its peers that it is recorded as down.
             let mut announced = lock(&self.announced_down);
@@ -99,16 +156,23 @@ impl Distribution {
             let keys = down.map(|node| (node.id, node.since_ms));
             *announced = keys.map(|key| (key, announced.get(&key).copied().unwrap_or_else(Instant::now))).collect();
         }
-        self.await_brokers();
-        let mut visible = lock(&self.visible);
-        *visible = state.progress().max(*visible);
+        self.await_brokers(&brokers);
+        if matches!(readers, Readers::Lagging) || !state.has_subscriptions() {
+            let mut visible = lock(&self.visible);
+            *visible = state.progress().max(*visible);
+        }
         Ok(())
     }
 
-    pub(super) fn await_brokers(&self) {
+    /// Controllers answer queries too.
+    pub(crate) fn await_brokers(&self, brokers: &BTreeSet<NodeId>) {
         let state = self.catalog.snapshot();
-        let readers = state.topology().nodes().filter(|node| node.roles.intersects(READER_ROLES));
-        let waits = readers.filter_map(|node| Some(self.await_reader(node.id, &state, self.sync_timeout(node)?)));
+        let controllers = state.topology().nodes_with(NodeRole::Controller).filter(|node| !brokers.contains(&node.id));
+        let limit = if state.has_subscriptions() { CONTROLLER_TIMEOUT } else { Duration::MAX };
+        let brokers = brokers.iter().filter_map(|id| Some((state.topology().node(*id)?, Duration::MAX)));
+        let readers = brokers.chain(controllers.map(|node| (node, limit)));
+        let waits = readers
+            .filter_map(|(node, limit)| Some(self.await_reader(node.id, &state, self.sync_timeout(node)?.min(limit))));
         block_on(join_all(waits));
     }
 
@@ -153,11 +217,24 @@ impl Distribution {
 
     /// Waits until all brokers or half of the witnesses have applied `state`. Fails with the witnesses that have not.
     pub(crate) async fn await_majority(&self, state: &State) -> Result<(), BTreeSet<NodeId>> {
+        self.await_confirmations(state, brokers(state).collect()).await
+    }
+
+    async fn await_confirmations(&self, state: &State, mut brokers: BTreeSet<NodeId>) -> Result<(), BTreeSet<NodeId>> {
         let (witnesses, local) = (Witnesses::of(state), self.link.local());
-        let mut brokers: BTreeSet<_> = brokers(state).filter(|node| *node != local).collect();
+        brokers.remove(&local);
         let mut lacking: BTreeSet<_> = witnesses.all().filter(|node| *node != local).collect();
-        let mut calls: FuturesUnordered<_> =
-            brokers.union(&lacking).map(|node| self.await_index(*node, state, SYNC_TIMEOUT)).collect();
+        let first = if brokers.len() <= lacking.len() { &brokers } else { &lacking };
+        let call = |&node: &NodeId| {
+            let waits = state.has_subscriptions() && !first.contains(&node);
+            async move {
+                if waits {
+                    tokio::time::sleep(HEAD_START).await;
+                }
+                self.await_index(node, state, SYNC_TIMEOUT).await
+            }
+        };
+        let mut calls: FuturesUnordered<_> = brokers.union(&lacking).map(call).collect();
         loop {
             let missing = witnesses.missing(|node| !lacking.contains(&node));
             if brokers.is_empty() || missing.is_empty() {

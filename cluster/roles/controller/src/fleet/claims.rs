@@ -4,18 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_catalog::State;
 use cluster_catalog::jobs::{Job, JobStatus, Transaction};
-use cluster_catalog::topology::{CLAIM_NODES_MAX, Claim, ClaimChange, ClaimPhase, Grant, Node};
+use cluster_catalog::topology::{CLAIM_NODES_MAX, Claim, ClaimChange, ClaimPhase, DEFAULT_TENANT, Grant, Node};
 use cluster_health::Witnesses;
+use cluster_placement::tenants::parse_tag;
 use cluster_types::{NodeId, NodeRole, Roles};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{Denial, Gate, Probes, Verdict, Waivers, check_range, instance, migration, moves, some_names};
+use crate::settings::Settings;
 use crate::{Error, Result};
 
 const TTL_SECONDS_DEFAULT: u32 = 600;
 const TTL_SECONDS_MAX: u32 = 7 * 24 * 3600;
-/// Longer than a server can be silent unnoticed, so the remaining replicas have all reported since the grant.
 const PROOF_MS: i64 = 1_000;
 /// Queries that still run after this fail over when their server stops.
 const IN_FLIGHT_WAIT_MS: i64 = 15_000;
@@ -96,7 +97,7 @@ pub(crate) fn decide(gate: &Gate<'_>, request: &ClaimRequest, nodes: &[NodeId]) 
             retire: false,
             nodes: verdict.approved.clone(),
             // `confirm` sets the requested time once the drain is over.
-            ttl_ms: Some(ttl_ms + DRAIN_TTL_MS + gate.settings.broker_notice_ms as i64),
+            ttl_ms: Some(ttl_ms + DRAIN_TTL_MS + proof_ms(&gate.settings).max(gate.settings.broker_notice_ms as i64)),
             planned_at: state.applied_index(),
         }));
     }
@@ -287,7 +288,12 @@ fn is_leaving_witness(gate: &Gate<'_>, claim: &Claim, node: &Node) -> bool {
 /// Whether every node that routes queries knows of the claim.
 fn is_rerouted(gate: &Gate<'_>, probes: &mut Probes, claim: &Claim) -> bool {
     let routers = gate.topology.nodes().filter(|node| node.up && node.roles != Roles::SERVER);
-    let others = routers.filter(|node| !gate.topology.is_stoppable(node.id));
+    let tags: BTreeSet<_> = claim.nodes.keys().flat_map(|id| gate.sets.broker_tags(*id)).collect();
+    // The default tenant's brokers stand in for a tenant without any.
+    let is_concerned =
+        |tag: &String| tags.contains(tag.as_str()) || parse_tag(tag).is_some_and(|(of, _)| of == DEFAULT_TENANT);
+    let routes = |node: &Node| !gate.context.state.is_subscriber(node.roles) || node.tags.iter().any(is_concerned);
+    let others = routers.filter(|node| !gate.topology.is_stoppable(node.id) && routes(node));
     // Counting asks all of them at once.
     others
         .filter(|node| !probes.confirm(node.id, claim.created_ms, |vitals| vitals.applied_index >= claim.index))
@@ -301,7 +307,13 @@ fn is_idle(gate: &Gate<'_>, probes: &mut Probes, claim: &Claim, node: &Node) -> 
     let finished = age_ms >= IN_FLIGHT_WAIT_MS
         || probes.confirm(node.id, claim.created_ms, |vitals| vitals.leaf_requests_in_flight == 0);
     let still_votes = claim.retire && gate.voters.contains(&node.id);
-    !gate.is_running(node) || (finished && !still_votes && age_ms >= PROOF_MS.max(notice_ms as i64))
+    !gate.is_running(node) || (finished && !still_votes && age_ms >= proof_ms(&gate.settings).max(notice_ms as i64))
+}
+
+/// Longer than a server can be silent unnoticed, so the remaining replicas have all reported since the grant.
+pub(crate) fn proof_ms(settings: &Settings) -> i64 {
+    // Its controller notices within half a lease, and the others notice that controller's silence in another half.
+    if settings.subscriptions { settings.lease_ms as i64 } else { PROOF_MS }
 }
 
 fn operators_claim<'a>(state: &'a State, id: &str) -> Result<&'a Claim> {

@@ -114,6 +114,10 @@ impl ReplicaSets {
         })
     }
 
+    pub(super) fn broker_tags(&self, server: NodeId) -> impl Iterator<Item = &str> {
+        self.by_server.get(&server).into_iter().flat_map(BTreeMap::keys).map(|id| self.tables[id].broker_tag.as_str())
+    }
+
     /// A table of which the server has not loaded a segment or has not caught up with a partition.
     pub(super) fn missing_table(&self, server: NodeId) -> Option<&str> {
         let lacks = |set: &ReplicaSet| set.serving.iter().any(|serving| !serving.contains(&server));

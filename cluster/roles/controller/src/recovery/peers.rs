@@ -43,13 +43,19 @@ pub fn serve(link: &Arc<dyn Link>, catalog: &Arc<ReplicatedCatalog>) -> watch::R
     link.serve_json(&POSITION, move |_, (): ()| {
         let (state, status) = (own.snapshot(), own.status());
         let (has_leader, intact) = (status.leader.is_some(), !status.recovering && !status.halted);
-        async move { Ok(Position { epoch: state.recovery_epoch(), index: state.applied_index(), has_leader, intact }) }
+        // A partial copy is no source.
+        let (epoch, index) = if state.is_partial() { (0, 0) } else { state.progress() };
+        async move { Ok(Position { epoch, index, has_leader, intact }) }
     });
     let own = catalog.clone();
     link.serve(
         &COPY,
         Arc::new(move |_| {
             let (state, (chunks, mut queued)) = (own.snapshot(), mpsc::channel::<Vec<u8>>(2));
+            if state.is_partial() {
+                return stream::iter([Err(RpcError::Failed("the node has only a part of the catalog".to_owned()))])
+                    .boxed();
+            }
             // An empty chunk marks the end.
             tokio::task::spawn_blocking(move || {
                 state.encode().chain([Vec::new()]).try_for_each(|chunk| chunks.blocking_send(chunk))

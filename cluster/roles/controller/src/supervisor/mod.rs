@@ -6,10 +6,11 @@ mod leases;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use cluster_catalog::topology::{Node, TableAssignment, TopologyChange};
+use cluster_catalog::topology::{TableAssignment, Topology, TopologyChange};
 use cluster_catalog::{State, Table};
-use cluster_placement::{Plan, Repair, plan_table};
+use cluster_placement::{Plan, Policy, Repair, plan_table};
 use cluster_routing::observed::Observed;
 use cluster_types::{NodeId, OperationId, TableIncarnation, TableVersion};
 
@@ -21,15 +22,28 @@ use leases::Leases;
 /// What a table's plan depends on besides the nodes: its version, its assignment's version and its staged pushes.
 type TableInputs = (TableVersion, Option<u64>, Vec<(OperationId, u32)>);
 
+/// A step ends after so many changes or planned segments, so that leases are not kept waiting in a large fleet.
+const CHANGES_MAX: usize = 128;
+const PLANNED_SEGMENTS_MAX: usize = 200_000;
+
+/// A table that needs no planning until its inputs or its servers change.
+struct Settled {
+    inputs: TableInputs,
+    policy: Policy,
+    /// Those that it has, and those that it may be given.
+    servers: BTreeSet<NodeId>,
+}
+
 /// Lives for one term of one leader. Times are monotonic milliseconds.
 pub struct Supervisor {
     leader: NodeId,
     leases: Leases,
-    /// Tables that need no planning until their inputs, `nodes`, `lost` or `claimed` change.
-    settled: BTreeMap<TableIncarnation, TableInputs>,
-    nodes: Vec<Node>,
+    settled: BTreeMap<TableIncarnation, Settled>,
+    /// As of the last step.
+    topology: Topology,
     lost: BTreeSet<NodeId>,
-    claimed: Vec<NodeId>,
+    /// The table with which the next step starts, if the last one did not get to all.
+    resume_at: Option<TableIncarnation>,
     sick: BTreeMap<NodeId, bool>,
 }
 
@@ -40,9 +54,9 @@ impl Supervisor {
             leader,
             leases,
             settled: BTreeMap::new(),
-            nodes: Vec::new(),
+            topology: Topology::default(),
             lost: BTreeSet::new(),
-            claimed: Vec::new(),
+            resume_at: None,
             sick: BTreeMap::new(),
         }
     }
@@ -79,26 +93,48 @@ impl Supervisor {
         moves.into_iter().chain(self.repair(state, observed, lost)).collect()
     }
 
-    fn repair(&mut self, state: &State, observed: &Observed, lost: BTreeSet<NodeId>) -> Vec<TopologyChange> {
-        let claimed: Vec<NodeId> = state.topology().claimed().collect();
-        if lost != self.lost || claimed != self.claimed || !state.topology().nodes().eq(&self.nodes) {
+    /// Forgets that tables are settled if one of their servers has changed.
+    fn note_node_changes(&mut self, state: &State, lost: BTreeSet<NodeId>) {
+        let (before, topology) = (std::mem::replace(&mut self.topology, state.topology().clone()), state.topology());
+        let mut changed = topology.changed_nodes(&before);
+        changed.extend(lost.symmetric_difference(&self.lost));
+        self.lost = lost;
+        // A single node stands in for every tenant.
+        if before.nodes().len().min(topology.nodes().len()) <= 1 && !changed.is_empty() {
             self.settled.clear();
-            self.nodes = state.topology().nodes().cloned().collect();
-            self.lost = lost;
-            self.claimed = claimed;
         }
+        let mut tags = BTreeSet::new();
+        for id in &changed {
+            let [old, new] = [&before, topology].map(|of| of.node(*id).map(|node| (node.roles, &node.tags)));
+            tags.extend(old.into_iter().chain(new).filter(|_| old != new).flat_map(|(_, tags)| tags));
+        }
+        if !changed.is_empty() {
+            self.settled.retain(|_, settled| {
+                settled.servers.is_disjoint(&changed) && !tags.iter().any(|tag| settled.policy.depends_on_tag(tag))
+            });
+        }
+    }
+
+    fn repair(&mut self, state: &State, observed: &Observed, lost: BTreeSet<NodeId>) -> Vec<TopologyChange> {
+        self.note_node_changes(state, lost);
         self.settled.retain(|table, _| state.table(*table).is_some());
         // A draining server is about to stop, so its copy justifies no release.
         let is_loaded = |node, table, ordinal, generation| {
             observed.servers.get(&node).is_some_and(|report| !report.draining && report.has(table, ordinal, generation))
         };
-        let mut changes = Vec::new();
-        for table in state.tables() {
+        let (mut changes, mut planned, first) = (Vec::new(), 0, self.resume_at.take());
+        let is_earlier = |table: &&Arc<Table>| Some(table.incarnation) < first;
+        for table in state.tables().skip_while(is_earlier).chain(state.tables().take_while(is_earlier)) {
             let assignment = state.topology().assignment(table.incarnation).map(TableAssignment::version);
             let inputs = (table.version, assignment, table.staged().map(|(id, push)| (*id, push.parts)).collect());
-            if self.settled.get(&table.incarnation) == Some(&inputs) {
+            if self.settled.get(&table.incarnation).is_some_and(|settled| settled.inputs == inputs) {
                 continue;
             }
+            if changes.len() >= CHANGES_MAX || planned >= PLANNED_SEGMENTS_MAX {
+                self.resume_at = Some(table.incarnation);
+                break;
+            }
+            planned += table.segment_count();
             if moving_job(state, table).is_some() {
                 // The job decides which replicas are surplus. Repair only replaces those of lost servers.
                 let repair = Repair { lost: &self.lost, is_loaded: &|_, _, _, _| false };
@@ -108,7 +144,9 @@ impl Supervisor {
             }
             let plan = plan_table(state, table, Some(Repair { lost: &self.lost, is_loaded: &is_loaded }));
             if plan.commands.is_empty() && !plan.waiting {
-                self.settled.insert(table.incarnation, inputs);
+                let (policy, mut servers) = (Policy::of_table(table), state.holders(table.incarnation));
+                servers.extend(policy.eligible_servers(state.topology()));
+                self.settled.insert(table.incarnation, Settled { inputs, policy, servers });
             }
             changes.extend(changes_of(table, plan));
         }

@@ -90,7 +90,8 @@ fn settle_rewrites(attempt: &Attempt<'_>) -> Result<()> {
 
 fn erase_everywhere(minion: &Minion, table: TableIncarnation, delete: (u64, i64)) -> Result<Option<u64>> {
     let state = minion.state();
-    let nodes = state.topology().nodes().filter(|node| node.roles.intersects(cluster_deepstore::STORAGE_ROLES));
+    let holders = cluster_controller::distribution::file_holders(&state, table);
+    let nodes = holders.iter().filter_map(|id| state.topology().node(*id));
     let calls = nodes.map(|node| async move {
         let name = node.instance_name(node.roles.iter().next().unwrap_or(NodeRole::Server));
         let is_running = node.up || minion.controller.health().is_some_and(|health| health.hears(node.id));

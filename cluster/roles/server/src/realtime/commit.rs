@@ -260,8 +260,10 @@ async fn upload(partition: &Partition, file: &NewSegment) -> bool {
 /// Deletes this server's own builds of a segment that was settled without them.
 async fn delete_losers(partition: &Partition, state: &State, files: Vec<Stored>) {
     let objects = &partition.services.objects;
+    // The winner may have the same key, and a server that no longer subscribes to the table cannot tell.
+    let is_unknown = state.is_partial() && state.topology().assignment(partition.table).is_none();
     for Stored { file, uploaded } in files {
-        if state.knows_key(&file.key) {
+        if is_unknown || state.knows_key(&file.key) {
             continue;
         }
         let delete = async {

@@ -293,7 +293,9 @@ impl Running {
 fn is_newly_placed(before: &State, state: &State, table: TableIncarnation, id: u32) -> bool {
     let is_recent = |time_ms: i64| now_ms().abs_diff(time_ms) < NEW_PARTITION_MS;
     let partition = state.table(table).and_then(|table| table.stream().partition(id));
-    let is_next_version = state.applied_index() <= before.applied_index() + NEW_PARTITION_ENTRIES;
+    // A table that is new to a partial catalog may be an old one.
+    let is_next_version = state.applied_index() <= before.applied_index() + NEW_PARTITION_ENTRIES
+        && (!before.is_partial() || before.table(table).is_some());
     before.consumers(table, id).is_empty()
         && (partition.is_some_and(|of| of.first_open().sequence == 0 && is_recent(of.first_open().created_ms))
             || (is_next_version && is_recent(state.log_time_ms())))

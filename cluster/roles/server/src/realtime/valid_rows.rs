@@ -64,6 +64,7 @@ impl Consumers {
 
     /// A view that has indexed the generation and all commits of its partition, and the segment's sequence.
     async fn indexed_view(&self, request: SegmentRequest) -> Result<(Arc<View>, u64), RpcError> {
+        self.services.catalog.request_index(request.index);
         let find = || {
             let state = Some(self.services.state()).filter(|state| state.applied_index() >= request.index)?;
             let stream = state.table(request.table)?.stream();

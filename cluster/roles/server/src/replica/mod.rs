@@ -152,6 +152,10 @@ impl Replicas {
         }
     }
 
+    pub fn watch_report(&self) -> watch::Receiver<Arc<ServerReport>> {
+        self.report.subscribe()
+    }
+
     /// Tells brokers to prefer other replicas.
     pub fn drain(&self) {
         self.draining.store(true, Ordering::Relaxed);

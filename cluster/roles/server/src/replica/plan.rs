@@ -116,8 +116,10 @@ impl Reconciler {
                     Phase::Loaded { unload_at } => *unload_at = None,
                     Phase::Failed { retry_at } if now < *retry_at => {}
                     Phase::Failed { .. } | Phase::Deleted => {
-                        let lacks =
-                            |table: &Arc<Table>| table.segment_by_ordinal(id.1).is_none_or(|s| s.generation != id.2);
+                        // By version, because a partial catalog also lacks the segments of other servers.
+                        let visible = state.table(table).and_then(|table| table.segment_by_ordinal(id.1));
+                        let visible = visible.filter(|segment| segment.generation == id.2);
+                        let lacks = |table: &Arc<Table>| visible.is_none_or(|of| of.visible_since > table.version);
                         entry.is_new |=
                             previous.or(state.table(table)).is_some_and(lacks) && !key.ends_with(REWRITE_KEY_SUFFIX);
                         entry.phase = Phase::Loading;

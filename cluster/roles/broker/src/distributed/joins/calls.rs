@@ -7,7 +7,7 @@ use cluster_base::rpc::{Method, RpcError};
 use cluster_leaf::protocol::QUERY_ROLES;
 use cluster_sql::SqlError;
 use cluster_sql::distributed::{Call, Frames, Network};
-use cluster_types::{ErrorCode, NodeId, Plane, Roles};
+use cluster_types::{ErrorCode, NodeAddress, NodeId, Plane, Roles};
 use futures_util::{StreamExt, TryStreamExt};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -31,6 +31,9 @@ pub(super) struct OpenRequest {
     pub remaining_micros: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<Requester>,
+    /// With subscriptions: the query's servers, which may be of several tenants and not know each other.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub servers: Vec<(NodeId, NodeAddress)>,
 }
 
 pub(super) fn method(call: Call) -> &'static Method {

@@ -10,9 +10,9 @@ use cluster_auth::Requester;
 use cluster_base::rpc::to_json;
 use cluster_sql::distributed::{self, Assignment, Cluster, Frames, Network, Server};
 use cluster_sql::{Body, ExecuteContext, LeafRunner, Planned, QueryOptions, QueryResult, SqlError};
-use cluster_types::NodeId;
 use cluster_types::feature_level::{DISTRIBUTED_JOINS, HYBRID_WATERMARK};
 use cluster_types::sync::lock;
+use cluster_types::{NodeAddress, NodeId};
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use shard_plan::LeafPlan;
@@ -33,7 +33,8 @@ pub(crate) async fn execute(
         return cluster_sql::execute(planned, runner, context).await;
     };
     let calls = Arc::new(Calls { cluster: view.cluster.clone(), deadline: query.deadline });
-    let cluster = QueryCluster { query, view, options: &planned.options, realtime, user, calls, lost: Arc::default() };
+    let (lost, servers) = Default::default();
+    let cluster = QueryCluster { query, view, options: &planned.options, realtime, user, calls, lost, servers };
     let is_finalized = query.view.state().feature_level()
         >= cluster.required_level(planned.plan.tables.iter().map(|table| &*table.name));
     let servers = if is_finalized { view.cluster.observed.borrow().servers.len() } else { 0 };
@@ -49,6 +50,8 @@ struct QueryCluster<'a> {
     calls: Arc<Calls>,
     /// Servers that have failed this query.
     lost: Arc<Mutex<BTreeSet<NodeId>>>,
+    /// For [`OpenRequest::servers`].
+    servers: Mutex<Vec<(NodeId, NodeAddress)>>,
 }
 
 impl QueryCluster<'_> {
@@ -81,7 +84,7 @@ impl Cluster for QueryCluster<'_> {
             }
             let (query, view, options, lost) = (self.query, self.view, self.options, lock(&self.lost).clone());
             let without = |excluded: &BTreeSet<NodeId>| Assigner { query, view, options, excluded }.assign(leaves);
-            match without(&lost) {
+            let assignment = match without(&lost) {
                 // It has the only replicas, and may just have been slow.
                 Err(_) if !lost.is_empty() => {
                     let returns: Vec<_> = lost.iter().map(|node| view.cluster.wait_for_liveness(*node, true)).collect();
@@ -90,14 +93,19 @@ impl Cluster for QueryCluster<'_> {
                     without(&BTreeSet::new())
                 }
                 assigned => assigned,
-            }
+            }?;
+            let (state, _) = view.cluster.newest();
+            let nodes = assignment.servers.iter().filter_map(|server| state.topology().node(server.node));
+            *lock(&self.servers) =
+                nodes.filter(|_| state.has_subscriptions()).map(|node| (node.id, node.address)).collect();
+            Ok(assignment)
         })
     }
 
     fn open(&self, server: &Server, setup: Vec<u8>) -> Frames {
         let remaining_micros = self.calls.remaining().as_micros() as u64;
-        let request =
-            to_json(&OpenRequest { setup, share: server.scans.clone(), remaining_micros, user: self.user.cloned() });
+        let (user, servers) = (self.user.cloned(), lock(&self.servers).clone());
+        let request = to_json(&OpenRequest { setup, share: server.scans.clone(), remaining_micros, user, servers });
         let (node, cluster, failed) = (server.node, self.view.cluster.clone(), self.lost.clone());
         // A process that was killed closes no connection.
         let silence = stream::once(async move {

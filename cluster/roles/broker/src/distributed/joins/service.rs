@@ -51,7 +51,10 @@ impl Broker {
     }
 
     fn open_session(&self, cluster: Arc<Cluster>, body: &[u8]) -> Result<Frames, RpcError> {
-        let OpenRequest { setup, share, remaining_micros, user } = from_json(body)?;
+        let OpenRequest { setup, share, remaining_micros, user, servers } = from_json(body)?;
+        for (node, address) in servers {
+            cluster.link.introduce(node, address);
+        }
         let Some(session_share) = self.users.join_sessions.try_take(user.as_ref(), 1) else {
             let message = "a server already runs the user's share of its distributed joins; retry later";
             return Ok(Sessions::refuse(SqlError::new(ErrorCode::ServerOutOfCapacity, message)).map(Ok).boxed());
