@@ -11,6 +11,7 @@
 mod access;
 pub mod answer;
 pub mod budget;
+mod cancel;
 mod column_summary;
 pub mod cursors;
 pub mod database;

@@ -5,9 +5,9 @@ use super::answer::{Answer, AnswerRows};
 use super::budget::QueryBudget;
 use super::leaf_runner::QueryLeaves;
 use super::request::QueryRequest;
-use super::running::Cancel;
 use super::slots::Slot;
 use super::statistics;
+use crate::cancel::{Listing, QueryCancel};
 use crate::database;
 use crate::query_log::Record;
 use crate::view::View;
@@ -22,12 +22,11 @@ use cluster_sql::{
     TableCatalog, Unplanned,
 };
 use cluster_types::{BrokerResponse, Dialect, ErrorCode, QueryException};
-use shard::CancelToken;
 use shard::memory::MemoryPool;
 use shard_plan::memory::MemoryBudget;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// The longest time that a query may ask for: a day.
@@ -52,16 +51,6 @@ const SLOW_PLANNING_CPU: Duration = Duration::from_millis(100);
 /// Memory for tokens, for each byte of a statement.
 const TOKEN_BYTES: u64 = 32;
 
-/// A query's cancel flag, as the shards and as the operators above the leaves read it.
-#[derive(Debug, Default)]
-struct QueryCancel {
-    shards: CancelToken,
-    above: Arc<AtomicBool>,
-    /// Wakes the broker, which lets go of what runs.
-    told: tokio::sync::Notify,
-    budget: std::sync::OnceLock<std::sync::Weak<shard::memory::Budget>>,
-}
-
 /// What is learnt of a query before it ends, also if it then fails.
 #[derive(Default)]
 struct Progress {
@@ -84,18 +73,6 @@ impl Drop for LogEntry<'_> {
         record.time_ms = cluster_types::clock::now_ms();
         record.duration_us = self.started.elapsed().as_micros() as u64;
         self.broker.running().log.add(record, &self.sql, self.progress.plan.as_deref());
-    }
-}
-
-impl Cancel for QueryCancel {
-    fn cancel(&self) {
-        self.shards.cancel();
-        self.above.store(true, Ordering::Relaxed);
-        self.told.notify_one();
-    }
-
-    fn memory_bytes(&self) -> u64 {
-        self.budget.get().and_then(|budget| budget.upgrade()).map_or(0, |budget| budget.used())
     }
 }
 
@@ -130,13 +107,14 @@ impl Broker {
         let id = self.running().next_id();
         let progress = Progress { client_id: query.options.get("clientQueryId").map(str::to_owned), plan: None };
         let mut entry = LogEntry { broker: self, record: self.cancelled_record(id), sql: query.sql.clone(), started, progress };
+        self.health.iter().for_each(|health| health.note_query());
         let stale = match &self.health {
             Some(health) if !health.is_current() => Box::pin(health.catch_up()).await.err(),
             _ => None,
         };
         let mut answer = match self.run((id, started), query, door, database, &mut entry.progress, description).await {
             Ok(answer) => answer,
-            Err(error) => Answer::failed(self.name_user_limit(error, started.elapsed())),
+            Err(error) => Answer::failed(self.name_scope(self.name_user_limit(error, started.elapsed()))),
         };
         if let Some(problem) = stale {
             flag_stale(&mut answer, &problem.message);
@@ -161,6 +139,13 @@ impl Broker {
         answer
     }
 
+    fn name_scope(&self, mut error: SqlError) -> SqlError {
+        if error.code == ErrorCode::TableDoesNotExist && self.server.view().state().is_partial() {
+            error.message.push_str("; this broker knows only the tables of its own tenants");
+        }
+        error
+    }
+
     fn cancelled_record(&self, id: u64) -> Record {
         Record {
             id,
@@ -179,8 +164,9 @@ impl Broker {
         options.set(Dialect::OPTION, Dialect::default().name());
         options.set("enableNullHandling", "false");
         let query = QueryRequest { sql: sql.into(), options, trace: false };
-        let planned = self.plan_as(Some(id), query, Profile::Mse, None, &view, started).await?;
-        let answer = self.run_plan(id, (&sql.into(), false), None, &planned, &view, started).await?;
+        let listing = &mut Listing::with_id(id);
+        let planned = self.plan_as(listing, query, Profile::Mse, None, &view, started).await?;
+        let answer = self.run_plan(listing, (&sql.into(), false), None, &planned, &view, started).await?;
         match answer.response.exceptions.first() {
             Some(exception) => Err(SqlError::new(ErrorCode::BrokerSegmentUnavailable, &exception.message)),
             None => Ok(answer.rows.map(|rows| rows.batches).unwrap_or_default()),
@@ -200,12 +186,13 @@ impl Broker {
         let mut view = self.server.view();
         let (sql, trace) = (query.sql.clone(), query.trace);
         let again = view.cluster().is_some_and(|view| view.has_loading).then(|| (query.clone(), database.clone()));
-        let mut planned = self.plan_as(Some(id), query, door, database, &view, started).await?;
+        let listing = &mut Listing::with_id(id);
+        let mut planned = self.plan_as(listing, query, door, database, &view, started).await?;
         if let Some((query, database)) = again
-            && let Some(loaded) = Box::pin(self.await_loading(id, &planned, &view, started)).await?
+            && let Some(loaded) = Box::pin(self.await_loading(listing, &planned, &view, started)).await?
         {
             view = loaded;
-            planned = Box::pin(self.plan_as(Some(id), query, door, database, &view, started)).await?;
+            planned = Box::pin(self.plan_as(listing, query, door, database, &view, started)).await?;
         }
         if let Some(description) = description {
             *description = Some(self.planner.description(&planned.plan));
@@ -225,15 +212,15 @@ impl Broker {
         self.quotas.admit(&view, &planned.plan)?;
         self.named_quotas.admit(view.state(), &planned, self.user().map_or("", |user| &user.username))?;
         let client_id = progress.client_id.as_deref();
-        match self.run_plan(id, (&sql, trace), client_id, &planned, &view, started).await {
+        match self.run_plan(listing, (&sql, trace), client_id, &planned, &view, started).await {
             Err(error) if replan::may_help(&planned, &error) => {
                 let request = SqlRequest { sql: sql.clone(), options: planned.options, profile: door };
                 let Begun::Unplanned(unplanned) = self.planner.begin(request, &replan::NoTables)? else {
                     return Err(error);
                 };
                 let planned =
-                    Box::pin(self.plan_anew((id, sql.clone()), unplanned, &view, &replan::NoTables, started)).await?;
-                Box::pin(self.run_plan(id, (&sql, trace), client_id, &planned, &view, started)).await
+                    Box::pin(self.plan_anew((listing, sql.clone()), unplanned, &view, &replan::NoTables, started)).await?;
+                Box::pin(self.run_plan(listing, (&sql, trace), client_id, &planned, &view, started)).await
             }
             result => result,
         }
@@ -242,7 +229,7 @@ impl Broker {
     /// Gives segments that have just become visible up to half of the query's time to load. `None` if it reads none.
     async fn await_loading(
         &self,
-        id: u64,
+        listing: &mut Listing,
         planned: &Planned,
         view: &View,
         started: Instant,
@@ -251,8 +238,8 @@ impl Broker {
         if planned.explain == Some(Explain::Plan) || !is_loading(view) {
             return Ok(None);
         }
-        let (patience, cancel) = (LOADING_WAIT_MAX.min(self.timeout(planned)? / 2), Arc::new(QueryCancel::default()));
-        let _listed = self.register((id, planned.sql.clone()), planned.options.get("clientQueryId"), None, cancel.clone());
+        let patience = LOADING_WAIT_MAX.min(self.timeout(planned)? / 2);
+        let cancel = listing.begin_phase(self, &planned.sql, planned.options.get("clientQueryId"), Some(&planned.plan))?;
         loop {
             if tokio::time::timeout(LOADING_POLL, cancel.told.notified()).await.is_ok() {
                 return Err(SqlError::new(ErrorCode::QueryCancellation, "the query was cancelled"));
@@ -266,7 +253,7 @@ impl Broker {
 
     async fn run_plan(
         &self,
-        id: u64,
+        listing: &mut Listing,
         (sql, trace): (&Arc<str>, bool),
         client_id: Option<&str>,
         planned: &Planned,
@@ -274,8 +261,7 @@ impl Broker {
         started: Instant,
     ) -> Result<Answer, SqlError> {
         let deadline = started + self.timeout(planned)?;
-        let cancel = Arc::new(QueryCancel::default());
-        let guard = self.register((id, sql.clone()), client_id, Some(&planned.plan), cancel.clone());
+        let cancel = listing.begin_phase(self, sql, client_id, Some(&planned.plan))?;
         let _slot = self.admit(deadline, &cancel).await?;
 
         let analyze = planned.explain == Some(Explain::Analyze);
@@ -318,7 +304,7 @@ impl Broker {
             let message = "the shards did not answer in the query's time (timeoutMs)";
             return Err(SqlError::new(ErrorCode::BrokerTimeout, message));
         };
-        guard.finish();
+        cancel.finish();
         let mut result = result?;
         self.unsent.admit(&mut result.batches, self.options.query_memory_bytes, deadline).await?;
         result.stats.thread_mem_allocated_bytes = result.stats.thread_mem_allocated_bytes.max(budget.most());
@@ -339,12 +325,12 @@ impl Broker {
         view: &Arc<View>,
         started: Instant,
     ) -> Result<Planned, SqlError> {
-        self.plan_as(None, query, door, database, view, started).await
+        self.plan_as(&mut Listing::default(), query, door, database, view, started).await
     }
 
     async fn plan_as(
         &self,
-        id: Option<u64>,
+        listing: &mut Listing,
         query: QueryRequest,
         door: Profile,
         database: Option<String>,
@@ -369,14 +355,13 @@ impl Broker {
             Begun::Unplanned(unplanned) => unplanned,
         };
         database::check_option(header, unplanned.options())?;
-        let id = id.unwrap_or_else(|| self.running().next_id());
-        Box::pin(self.plan_anew((id, query.sql), unplanned, view, &**view, started)).await
+        Box::pin(self.plan_anew((listing, query.sql), unplanned, view, &**view, started)).await
     }
 
     /// A plan that another query caches meanwhile is used if it is current in `lookup`.
     async fn plan_anew(
         &self,
-        (id, sql): (u64, Arc<str>),
+        (listing, sql): (&mut Listing, Arc<str>),
         unplanned: Box<Unplanned>,
         view: &Arc<View>,
         lookup: &dyn TableCatalog,
@@ -386,9 +371,8 @@ impl Broker {
         let timeout = unplanned.options().timeout_ms()?.map_or(self.options.timeout, Duration::from_millis);
         let timeout = self.capped(timeout);
         let deadline = started + timeout.min(TIMEOUT_MAX);
-        let cancel = Arc::new(QueryCancel::default());
         // Dropping it stops the planning thread.
-        let _listed = self.register((id, sql), unplanned.options().get("clientQueryId"), None, cancel.clone());
+        let cancel = listing.begin_phase(self, &sql, unplanned.options().get("clientQueryId"), None)?;
         let planning = async {
             // Before the turn, or other users' statements of this shape would wait in this user's queue.
             let share = self.users.planners.take_one(self.user(), self.concurrency_max()).await;

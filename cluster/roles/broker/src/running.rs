@@ -205,6 +205,16 @@ pub struct Guard {
 }
 
 impl Guard {
+    /// Adds what planning has found out.
+    pub(crate) fn update(&self, client_id: Option<&str>, plan: Option<&Arc<Plan>>) {
+        if let Some(entry) = self.queries.list_of(self.id).get_mut(&self.id) {
+            entry.client_id = entry.client_id.take().or_else(|| client_id.map(str::to_owned));
+            if let Some(((_, known), plan)) = entry.owner.as_mut().zip(plan) {
+                *known = Some(plan.clone());
+            }
+        }
+    }
+
     /// The query has ended by itself.
     pub fn finish(mut self) {
         self.done = true;
