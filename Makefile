@@ -53,8 +53,8 @@ dev: $(CONSOLE)/dist/index.html.gz
 	@sh .ci/packages build
 	cargo build --locked --workspace --bin gamay
 
-# $(call keep,DIR) copies the binaries to DIR, because every release build writes the same two files.
-keep = mkdir -p $1 && cp --remove-destination $(TARGET)/release/gamay $(TARGET)/release/gamay-perf $1
+# $(call keep,DIR) copies the binaries to DIR, because every release build writes the same files.
+keep = mkdir -p $1 && cp --remove-destination $(addprefix $(TARGET)/release/,gamay gamay-perf gamay-hollow) $1
 
 # These settings reach only the workspace's crates: Cargo.toml fixes those of the dependencies.
 opt: $(CONSOLE)/dist/index.html.gz
@@ -182,6 +182,11 @@ test-fleet: $(OPTIMISED) $(VENV)/ready
 	@sh .ci/packages test
 	$(TESTS_PATH) $(VENV)/bin/python -m system.fleet.fleet_operations --gamay $(GAMAY) $(ARGS)
 
+.PHONY: test-hollow
+test-hollow: $(OPTIMISED)
+	@sh .ci/packages cluster
+	$(TESTS_PATH) python3 -m system.fleet.hollow_fleet --gamay $(GAMAY) --hollow $(dir $(GAMAY))gamay-hollow $(ARGS)
+
 $(TARGET)/seaweedfs/bin/weed:
 	@command -v micromamba >/dev/null || { echo "gamay: install micromamba, or SeaweedFS and set WEED=/path/to/weed" >&2; exit 1; }
 	micromamba create --quiet --yes --prefix $(abspath $(TARGET))/seaweedfs --channel conda-forge seaweedfs
@@ -280,6 +285,7 @@ system-parallel:
 
 # The tests that need an otherwise idle machine.
 system-exclusive:
+	cargo build --locked --workspace --bin gamay-hollow
 	$(PYTEST) -m exclusive
 
 $(LINT)/ready: .ci/lint/requirements.txt .ci/lint/package.json .ci/lint/eslint.config.mjs

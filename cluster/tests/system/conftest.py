@@ -29,6 +29,8 @@ EXCLUSIVE = [
     "cluster_manual.test_playground",
     # A healthy cluster must answer within 2 s, and a fault must show within 14 s.
     "soak_seed",
+    # Eight nodes and a process of sixteen more.
+    "hollow_fleet",
 ]
 
 # One worker runs each group, one test after the other.
@@ -49,6 +51,7 @@ LONGEST = [
     "maintenance",
     "host_steps",
     "placement_outcomes",
+    "subscriptions",
     "random_sql",
     "random_subqueries",
     "random_postgres",
