@@ -39,6 +39,7 @@ def parse_options():
     parser.add_argument("--isolated", action="store_true", help=argparse.SUPPRESS)
     fixed = parser.add_argument_group("instead of the seed's choice")
     fixed.add_argument("--shape", choices=SHAPES)
+    fixed.add_argument("--subscriptions", action=argparse.BooleanOptionalAction, help="at the start")
     fixed.add_argument("--deep-store", choices=sorted(set(DEEP_STORES)))
     for flag, kinds in (("--faults", EXCLUSIVE + OVERLAPPING), ("--operations", OPERATIONS)):
         fixed.add_argument(flag, nargs="+", choices=kinds, metavar="KIND", help=", ".join(kinds))
@@ -68,7 +69,8 @@ def run_seed(seed, options, services):
         services.recover()
     soak = Run(seed, options, services)
     if not options.json:
-        print(f"seed {seed}: {soak.shape} nodes, {soak.store} deep store", flush=True)
+        subscriptions = ", subscriptions" if soak.subscriptions else ""
+        print(f"seed {seed}: {soak.shape} nodes, {soak.store} deep store{subscriptions}", flush=True)
     soak.execute()
     timeline = soak.timeline
     if options.json:

@@ -90,6 +90,17 @@ class Checks:
             if failure and controller in self.healthy():
                 self.timeline.violate("false health", f"{controller} reports health, but {failure}")
 
+    def unaffected_by(self, stopped):
+        """The gate has approved a stop, and nothing else is wrong."""
+        broker = next(node for node in self.cluster.having("broker") if node is not stopped)
+        for table in list(self.workload.tables):
+            # A rebalance with downtime may leave a segment without replicas at any time.
+            if not table.may_be_down:
+                try:
+                    self.workload.query(broker, table)
+                except REQUEST_ERRORS as error:
+                    self.timeline.violate("unavailable", f"after the approved stop of {stopped}: {error}", table.name)
+
     def must_survive(self, victims):
         """Whether the faults are within one zone, and most controllers work."""
         controllers = self.cluster.having("controller")

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 
 from harness import wait_for
 
+from soak import fleet
 from soak.nodes import PLANES, REQUEST_ERRORS, run
 
 DAY = 86_400
@@ -44,9 +45,9 @@ class NotApplicable(Exception):
 class Faults:
     """Draws faults for one round. No node gets two."""
 
-    def __init__(self, cluster, rng, proxy, services=None):
+    def __init__(self, cluster, rng, proxy, services=None, checks=None):
         self.cluster, self.rng, self.proxy, self.services = cluster, rng, proxy, services
-        self.taken = set()
+        self.checks, self.taken = checks, set()
         # Clients have forgotten them, but they still vote and serve, so firewall rules must name them.
         self.leaving = []
 
@@ -152,6 +153,9 @@ class Faults:
 
     def restore_directory(self):
         node = self.pick(self.rng.choice([None, "controller"]))
+        # No subscriber has a whole catalog to recover from.
+        if self.cluster.has_subscriptions and self.cluster.having("controller") == [node]:
+            raise NotApplicable
         copy = self.cluster.folder / "old-data"
         copy_running(node, copy)
         time.sleep(self.rng.uniform(1, 4))
@@ -219,11 +223,16 @@ class Faults:
     def decommission(self, role="server"):
         node = self.pick(role)
         self.taken.add(self.join_like(node))
-        node_id = self.cluster.registration(node)["id"]
-        self.cluster.administer("decommission", node_id, "--no-wait")
+        self.leave(node)
+        yield Fault(f"decommission {node}")
+        self.await_removal(node)
+
+    def leave(self, node):
+        self.cluster.administer("decommission", self.cluster.registration(node)["id"], "--no-wait")
         self.cluster.forget(node)
         self.leaving.append(node)
-        yield Fault(f"decommission {node}")
+
+    def await_removal(self, node):
         wait_for(f"{node} to be removed", lambda: not self.cluster.registration(node), 90, REQUEST_ERRORS, pause=0.5)
         node.kill()
 
@@ -238,6 +247,41 @@ class Faults:
         self.remove(node)
         node.kill()
         yield Fault(f"replace {node}")
+
+    def maintain(self):
+        node = self.pick("server")
+        try:
+            self.cluster.command(self.cluster.having("controller"), "maintenance", "begin", node, timeout=60)
+        except REQUEST_ERRORS as error:
+            yield Fault(f"ask in vain to stop {node}: {error}")
+        else:
+            with cut_off(node):
+                fleet.stop(node)
+                self.checks.unaffected_by(node)
+                yield Fault(f"stop {node} under a claim", [node], lambda: True)
+                node.start()
+        fleet.end_claims(self.cluster)
+
+    def migrate(self):
+        node = self.pick("server")
+        with cut_off(node), fleet.migrated(self.cluster, node, self.checks.timeline.count):
+            yield Fault(f"migrate {node} in place", [node])
+
+    def retag(self):
+        if self.cluster.shape == "combined":
+            raise NotApplicable
+        node = self.pick("server")
+        self.taken.add(self.join_like(node))
+        with fleet.outside_tenant(self.cluster, node):
+            yield Fault(f"move {node} to another tenant")
+        self.leave(node)
+        self.await_removal(node)
+
+    def toggle_subscriptions(self):
+        if self.cluster.shape == "combined":
+            raise NotApplicable
+        self.cluster.set_subscriptions(not self.cluster.has_subscriptions)
+        yield Fault(f"turn subscriptions {'on' if self.cluster.has_subscriptions else 'off'}")
 
     def recover(self, controller):
         """Follows the manual's steps for a restored controller."""
@@ -263,7 +307,17 @@ class Faults:
 
 
 # A round has at most one of these. It starts first and ends last, because an operator's steps need a working cluster.
-EXCLUSIVE = ["wipe", "restore_directory", "clone_directory", "decommission", "replace_controller"]
+EXCLUSIVE = [
+    "wipe",
+    "restore_directory",
+    "clone_directory",
+    "decommission",
+    "replace_controller",
+    "maintain",
+    "migrate",
+    "retag",
+    "toggle_subscriptions",
+]
 # These start in this order, so that the firewall rules name the new addresses.
 OVERLAPPING = [
     "kafka_outage",

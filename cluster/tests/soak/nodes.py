@@ -25,6 +25,9 @@ PLANES = {"query": 8098, "control": 8095, "bulk": 8096}
 NODE_FLAGS = ["--shards=1", "--memory-mib=1024", "--disk-reserve-mib=8"]
 # The embedded stream takes no appends with less than 256 MiB free.
 DISK_SIZE = "384m"
+SUBSCRIPTIONS = "controller.catalog.subscriptions"
+TIER_TAG = "cold_OFFLINE"
+SERVER_TAGS = f"DefaultTenant_OFFLINE,DefaultTenant_REALTIME,{TIER_TAG}"
 REQUEST_ERRORS = (OSError, http.client.HTTPException)
 
 
@@ -94,7 +97,7 @@ class SoakCluster(Cluster):
 
     def __init__(self, gamay, folder, shape, deep_store=None, env=()):
         super().__init__(gamay, env, folder)
-        self.shape, self.deep_store = shape, deep_store
+        self.shape, self.deep_store, self.has_subscriptions = shape, deep_store, False
         self.members, self.created, self.processes = [], [], []
         self.file_numbers = itertools.count(1)
         self.addresses, self.preload = itertools.count(2), self.folder / "preload.so"
@@ -135,10 +138,18 @@ class SoakCluster(Cluster):
     def join(self, roles, zone):
         token = self.administer("cluster", "token", "--roles", roles, "--zone", zone).strip()
         node = self.create(roles, zone)
-        node.start("--join", token, f"--host-id={node}")
+        # The first server is outside the tier, so that segments have to move there.
+        in_tier = "server" in node.roles and any("server" in other.roles for other in self.members)
+        tags = [f"--tags={SERVER_TAGS}{',DefaultTenant_BROKER' * ('broker' in node.roles)}"] if in_tier else []
+        node.start("--join", token, f"--host-id={node}", *tags)
         node.await_ready()
         self.members = [*self.members, node]
         return node
+
+    def set_subscriptions(self, is_on):
+        url = self.having("controller")[0].url("controller")
+        request("POST", f"{url}/cluster/configs", {SUBSCRIPTIONS: is_on}, timeout=20).checked()
+        self.has_subscriptions = is_on
 
     def forget(self, node):
         self.members = [member for member in self.members if member is not node]

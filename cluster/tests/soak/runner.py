@@ -36,6 +36,8 @@ class Run:
         # Each seed leaves some kinds out, so that a fault which shows early does not hide the others in every run.
         faults, operations = self.some(EXCLUSIVE + OVERLAPPING), self.some(OPERATIONS)
         self.faults, self.operations = options.faults or faults, options.operations or sorted({"push", *operations})
+        wanted = self.rng.random() < 0.5 if options.subscriptions is None else options.subscriptions
+        self.subscriptions = wanted and self.shape != "combined"
         self.folder = options.out / str(seed)
         self.folder.mkdir(parents=True)
         self.timeline, self.proxy = Timeline(self.folder / "timeline.txt"), None
@@ -62,6 +64,8 @@ class Run:
             try:
                 cluster = SoakCluster(self.options.gamay, self.folder, self.shape, *self.deep_store(stack))
                 workload = Workload(stack.enter_context(cluster), self.timeline, self.seed, self.operations)
+                if self.subscriptions:
+                    cluster.set_subscriptions(True)
                 streams = StreamWorkload(cluster, self.timeline, self.seed, self.services, self.options.sources)
                 checks = Checks(workload, streams)
                 stack.callback(checks.processes)
@@ -100,7 +104,7 @@ class Run:
         drawn = self.rng.sample(self.faults, min(len(self.faults), self.rng.choice(FAULTS_PER_ROUND)))
         kinds = [kind for kind in drawn if kind in EXCLUSIVE][:1] + [kind for kind in OVERLAPPING if kind in drawn]
         brief, seconds = self.rng.random() < BRIEF_ROUNDS, self.rng.uniform(*BRIEF_SECONDS)
-        source, faults = Faults(cluster, self.rng, self.proxy, self.services), []
+        source, faults = Faults(cluster, self.rng, self.proxy, self.services, checks), []
 
         with contextlib.ExitStack() as stack:
             for kind in kinds:

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from harness import HttpError, request
 
 from soak.model import TableModel, add, become, remove
-from soak.nodes import REQUEST_ERRORS
+from soak.nodes import REQUEST_ERRORS, TIER_TAG
 
 DAY_MS = 86_400_000
 ROWS_PER_FILE = 10
@@ -21,6 +21,41 @@ UNKNOWN_OUTCOMES_MAX = 3
 TABLE_NOT_FOUND = 190
 PUSH = "/ingestFromFile?batchConfigMapStr=%7B%22inputFormat%22:%22csv%22%7D&tableNameWithType="
 MERGE = {"1d.bucketTimePeriod": "1d", "1d.bufferTimePeriod": "1d"}
+TIER = {
+    "name": "cold",
+    "segmentSelectorType": "time",
+    "segmentAge": "1d",
+    "storageType": "pinot_server",
+    "serverTag": TIER_TAG,
+}
+# A tier has at least this many servers.
+TIER_SERVERS = 2
+GROUPS = {"replicaGroupPartitionConfig": {"replicaGroupBased": True}}
+STRATEGIES = [
+    {},
+    {"OFFLINE": GROUPS},
+    {"OFFLINE": GROUPS | {"partitionSelector": "MIRROR_SERVER_SET_PARTITION_SELECTOR"}},
+]
+# A rebalance takes each with some chance. The others only shape its response.
+REBALANCE_OPTIONS = {
+    "bootstrap=true": 0.7,
+    "reassignInstances=false": 0.2,
+    "includeConsuming=false": 0.2,
+    "minimizeDataMovement=DISABLE": 0.2,
+    "downtime=true": 0.1,
+    "allowPeerDownloadDataLoss=true": 0.1,
+    "minAvailableReplicas=1": 0.2,
+    "lowDiskMode=true": 0.3,
+    "bestEfforts=true": 0.2,
+    "batchSizePerServer=1": 0.3,
+    "externalViewStabilizationTimeoutInMs=5000": 0.2,
+    "maxAttempts=1": 0.2,
+    "retryInitialDelayInMs=1000": 0.5,
+    "diskUtilizationThreshold=1": 0.2,
+    "forceCommit=true": 0.1,
+    "force=true": 0.1,
+    "dryRun=true": 0.1,
+}
 
 
 class Flagged(OSError):
@@ -59,6 +94,8 @@ class Table:
         self.expired_files = 0
         # The job that erases the rows of the last DELETE.
         self.erasing = None
+        # Whether it may have a tier, and whether a rebalance has been allowed to take segments offline.
+        self.may_have_tier = self.may_be_down = False
         self.controller, self.timeout = None, WRITE_TIMEOUT
 
     def writable(self):
@@ -120,7 +157,7 @@ class Table:
     def draw_replication(self):
         # A node in all roles could hold both the only replica and the default deep store's copy.
         least = 2 if self.cluster.shape == "combined" and not self.cluster.deep_store else 1
-        return self.rng.randint(least, 3)
+        return self.rng.randint(least, TIER_SERVERS if self.may_have_tier else 3)
 
     def push(self):
         path, ids = self.new_file()
@@ -237,7 +274,22 @@ class Table:
         self.retention()
 
     def rebalance(self):
-        self.call("POST", f"/tables/{self.name}/rebalance?type=OFFLINE&bootstrap=true")
+        options = [option for option, chance in REBALANCE_OPTIONS.items() if self.rng.random() < chance]
+        self.may_be_down |= bool({"downtime=true", "bestEfforts=true"} & set(options))
+        self.call("POST", f"/tables/{self.name}/rebalance?{'&'.join(['type=OFFLINE', *options])}")
+
+    def reconfigure(self, **keys):
+        config = self.call("GET", f"/tables/{self.name}")["OFFLINE"]
+        config["segmentsConfig"]["replication"] = str(self.draw_replication())
+        self.call("PUT", f"/tables/{self.name}", config | keys)
+        self.rebalance()
+
+    def set_tier(self):
+        self.may_have_tier = True
+        self.reconfigure(tierConfigs=self.rng.choice([[TIER], []]))
+
+    def set_strategy(self):
+        self.reconfigure(instanceAssignmentConfigMap=self.rng.choice(STRATEGIES))
 
     def set_replication(self):
         self.command("table", "set-replication", self.name, self.draw_replication())
@@ -259,7 +311,9 @@ OPERATIONS = {
     "merge": 1,
     "retention": 2,
     "expire": 1,
-    "rebalance": 1,
+    "rebalance": 2,
+    "set_tier": 1,
+    "set_strategy": 1,
     "set_replication": 1,
 }
 # The model cannot say what these restore while an earlier change may still take effect.
