@@ -207,8 +207,5 @@ impl ResolvesClientCert for Credentials {
 /// The cryptography of all TLS connections. It has no post-quantum key exchange.
 #[allow(deprecated, reason = "ring is the only cryptography library in the build")]
 pub fn crypto_provider() -> Arc<rustls::crypto::CryptoProvider> {
-    use rustls::crypto::ring::{default_provider, kx_group};
-    // The default prefers P-384, which makes a handshake several times as costly.
-    let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
-    Arc::new(rustls::crypto::CryptoProvider { kx_groups, ..default_provider() })
+    Arc::new(rustls::crypto::ring::default_provider())
 }

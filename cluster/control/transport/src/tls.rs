@@ -43,7 +43,9 @@ pub(crate) fn client(
     ca_fingerprints: Vec<String>,
     credentials: Option<&Credentials>,
 ) -> Result<quinn::ClientConfig, Error> {
-    let provider = crypto_provider();
+    // A server picks P-384 whenever it is offered. That costs several times as much, and the certificates are P-256.
+    let mut provider = crypto_provider();
+    Arc::make_mut(&mut provider).kx_groups.retain(|group| group.name() == rustls::NamedGroup::X25519);
     let verifier = PinnedCa { fingerprints: ca_fingerprints, algorithms: provider.signature_verification_algorithms };
     let builder = rustls::ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])
