@@ -24,7 +24,9 @@ from harness import Cluster, Process, wait_for
 CONTROLLER_ZONES = "abca"
 PORTS = {"controller": 9000, "broker": 8099, "server": 8097}
 PUSH = "/ingestFromFile?batchConfigMapStr=%7B%22inputFormat%22:%22csv%22%7D&tableNameWithType="
-REPLICATION, BROKERS_PER_TENANT, REAL_ROWS = 3, 2, 1000
+REPLICATION, REAL_ROWS = 3, 1000
+# A tenant needs two brokers to be migrated. The later tenants have one, because a broker polls far more often than a server.
+FIRST_BROKERS, LATER_BROKERS = 2, 1
 MEASURED_SERVER = "server-1"
 TESTS = Path(__file__).parents[2]
 
@@ -195,11 +197,11 @@ class RealTenant:
         assert not self.failures, (len(self.failures), self.failures[:3])
 
 
-def grow(fleet, tenants):
+def grow(fleet, tenants, brokers):
     """Adds this many of the tenants, with their share of the servers, tables and segments."""
-    options, started = fleet.options, time.monotonic()
+    options, routed, started = fleet.options, fleet.hollow("unserved")["segments"], time.monotonic()
     servers = options.servers // options.tenants
-    status = fleet.hollow({"addTenants": {"tenants": tenants, "servers": servers, "brokers": BROKERS_PER_TENANT}})
+    status = fleet.hollow({"addTenants": {"tenants": tenants, "servers": servers, "brokers": brokers}})
     joined, fleet.nodes_total = time.monotonic(), status["running"]
     tables, segments = (total * tenants // options.tenants for total in (options.tables, options.segments))
     fleet.hollow({"addTables": {"tables": tables, "segments": segments}})
@@ -209,7 +211,7 @@ def grow(fleet, tenants):
     loaded = time.monotonic()
     fleet.await_served()
     fleet.await_healthy()
-    assert fleet.hollow("unserved")["segments"] == BROKERS_PER_TENANT * fleet.segments_total
+    assert fleet.hollow("unserved")["segments"] == routed + brokers * segments
     assert fleet.hollow("status")["mostTables"] == -(-tables // tenants)
     seconds = {"joinSeconds": round(joined - started, 1), "loadSeconds": round(loaded - joined, 1)}
     fleet.record(f"grown to {fleet.nodes_total} hollow nodes", segments=fleet.segments_total, **seconds)
@@ -321,7 +323,7 @@ def migrate(fleet, tenant):
         command = [fleet.binary, "migrate", "start", *flags, f"--exec={restart} {{hostId}}"]
         subprocess.run(command, env=fleet.env, stdout=log, stderr=log, check=True, timeout=3 * fleet.options.patience)
     status = json.loads(fleet.gamay("migrate", "status", "--json"))
-    hosts = fleet.options.servers // fleet.options.tenants + BROKERS_PER_TENANT
+    hosts = fleet.options.servers // fleet.options.tenants + FIRST_BROKERS
     assert (status["status"], status["done"]) == ("DONE", hosts), status
     seconds = round(time.monotonic() - started, 1)
     fleet.await_healthy()
@@ -333,16 +335,16 @@ def run(options):
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     with HollowFleet(options) as fleet:
         real, tenth = RealTenant(fleet), max(1, options.tenants // 10)
-        for tenants in (tenth, options.tenants - tenth):
+        for tenants, brokers in ((tenth, FIRST_BROKERS), (options.tenants - tenth, LATER_BROKERS)):
             with real.queried():
-                grow(fleet, tenants)
+                grow(fleet, tenants, brokers)
             if options.idle_seconds:
                 measure_idle(fleet)
         with real.queried():
             fleet.record("pushes", **push(fleet, options.pushes))
             replace_leader(fleet)
             lose_zone(fleet, "c")
-            migrate(fleet, "tenant1")
+            migrate(fleet, "tenant0")
         started = time.monotonic()
         fleet.call("/cluster/status")
         fleet.record("end", realQueries=real.queries, failed=0, statusSeconds=round(time.monotonic() - started, 1))
@@ -365,7 +367,7 @@ def main():
     parser.add_argument("--hollow", required=True, type=os.path.abspath, help="the gamay-hollow binary")
     parser.add_argument("--out", type=os.path.abspath, help="a new folder to keep the data and logs in")
     sizes = {"servers": 5000, "tenants": 200, "tables": 4500, "segments": 1_000_000, "pushes": 300}
-    for name, default in (sizes | {"lease": 20, "idle-seconds": 30, "patience": 600}).items():
+    for name, default in (sizes | {"lease": 40, "idle-seconds": 30, "patience": 600}).items():
         parser.add_argument(f"--{name}", type=int, default=default, help=f"default: {default}")
     parser.add_argument("--isolated", action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args()

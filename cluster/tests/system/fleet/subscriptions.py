@@ -123,7 +123,7 @@ def test_nothing_waits_for_another_tenant_or_for_a_controller(site):
 
     site.load("blue", 1, tenants={"broker": "red", "server": "blue"})
     site.signal(["server-2"], SIGKILL)
-    site.gamay("table", "drop", "blue", "--yes")
+    site.call("/tables/blue", method="DELETE")
     site.gamay("table", "purge", "blue", "--yes")
     assert not list((site.folder / "server-3").glob("**/segments/*/*"))
     site.start(["server-2"])
