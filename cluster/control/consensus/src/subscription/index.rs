@@ -1,7 +1,8 @@
 //! Which tables and nodes each subscriber holds, and when they last changed. Pure, and cheap to clone.
 //!
 //! Every index in it is an upper bound: the end of the batch in which a change was seen. A subscriber at that position
-//! or later has the change, whichever controller it came from.
+//! or later has the change, whichever controller it came from. One that another controller has left in the middle of a
+//! batch gets everything, because it may hold a change that the rest of the batch has undone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,6 +19,8 @@ use super::wire::LastChanges;
 
 /// Longer than a broker can be behind without flagging its answers, unless it reaches nobody.
 const LEAVING_MS: i64 = 10_000;
+/// Batches of several entries that are remembered. A subscriber from before them gets everything.
+const LONG_BATCHES_MAX: usize = 16_384;
 
 type Nodes = Arc<BTreeSet<NodeId>>;
 
@@ -32,6 +35,8 @@ pub(super) struct ScopeIndex {
     nodes_changed: OrdMap<NodeId, u64>,
     /// Nothing is known of changes up to this index.
     start: u64,
+    /// The index before each batch of several entries, by its last index.
+    long_batches: OrdMap<u64, u64>,
     shared_changed: u64,
     /// When one of `common` changed, came or went, and likewise one of `witnesses`.
     common_changed: u64,
@@ -93,6 +98,7 @@ impl ScopeIndex {
             scopes: OrdMap::new(),
             nodes_changed: OrdMap::new(),
             start,
+            long_batches: OrdMap::new(),
             shared_changed: start,
             common_changed: start,
             witnesses_changed: start,
@@ -106,6 +112,7 @@ impl ScopeIndex {
         let before = std::mem::replace(&mut self.state, state.clone());
         let changes = state.changes_since(&before);
         let mut batch = Batch { at: state.applied_index(), ..Batch::default() };
+        self.record_batch(before.applied_index(), batch.at);
         self.index_tombstones(&changes);
 
         let mut regrouped = self.tables_of_retagged_nodes(&before, &changes);
@@ -134,6 +141,21 @@ impl ScopeIndex {
         let brokers = state.topology().nodes_with(NodeRole::Broker).map(|node| node.id);
         batch.urgent.extend(brokers.filter(|id| concerns_all || batch.concerned.contains(id)));
         batch.urgent
+    }
+
+    fn record_batch(&mut self, before: u64, end: u64) {
+        if end > before + 1 {
+            self.long_batches.insert(end, before);
+        }
+        if let Some(&(oldest, _)) = self.long_batches.get_min().filter(|_| self.long_batches.len() > LONG_BATCHES_MAX) {
+            self.long_batches.remove(&oldest);
+            self.start = oldest;
+        }
+    }
+
+    /// Whether this controller has seen the state at that index, and knows all changes since.
+    fn has_seen(&self, index: u64) -> bool {
+        index >= self.start && self.long_batches.get_next(&(index + 1)).is_none_or(|(_, before)| index <= *before)
     }
 
     fn index_tombstones(&mut self, changes: &Changes) {
@@ -276,12 +298,14 @@ impl ScopeIndex {
             true => self.last_change_for_all_brokers(),
             false => self.shared_changed.max(self.common_changed),
         };
-        Some(self.scopes.get(&node).map_or(0, |scope| scope.changed).max(for_all)) > after
+        Some(self.scopes.get(&node).map_or(0, |scope| scope.changed).max(for_all))
+            > after.filter(|after| self.has_seen(*after))
     }
 
     /// The update for a subscriber at `after`, or without a copy. `base` is the state at that index, if it is at hand.
     pub fn update(&self, node: NodeId, roles: Roles, after: Option<u64>, base: Option<&State>) -> Vec<Vec<u8>> {
-        let after = after.filter(|after| *after >= self.start);
+        let after = after.filter(|after| self.has_seen(*after));
+        let base = base.filter(|_| after.is_some());
         let (is_new, is_broker) = (|index: u64| Some(index) > after, roles.contains(NodeRole::Broker));
         let (mut writer, scope) =
             (UpdateWriter::new(&self.state, base, node), self.scopes.get(&node).cloned().unwrap_or_default());

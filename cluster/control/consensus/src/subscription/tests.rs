@@ -317,6 +317,19 @@ fn a_change_of_another_tenant_concerns_nobody_else() {
 }
 
 #[test]
+fn a_change_that_the_next_controller_never_saw_is_undone() {
+    let mut world = World::new(0);
+    let mut next = Source::new(&world.state);
+    assert!(world.apply(json!({"setConfig": {"key": "brief", "value": "1"}})));
+    let copy = State::new(CLUSTER);
+    let copy = copy.updated(&Source::new(&world.state).update(BROKERS[0], &copy)).unwrap();
+    assert!(world.apply(json!({"setConfig": {"key": "brief", "value": null}})));
+    next.0.advance(Arc::new(world.state.clone()), witnesses(&world.state));
+    assert!(next.0.has_changes(NodeId(BROKERS[0]), Roles::BROKER, Some(copy.applied_index())));
+    check(&world.state, BROKERS[0], &copy.updated(&next.update(BROKERS[0], &copy)).unwrap());
+}
+
+#[test]
 fn a_saved_copy_is_read_up_to_its_first_damaged_update() {
     let (mut world, folder) = (World::new(1), tempfile::tempdir().unwrap());
     let disk: Arc<dyn Disk> = Arc::new(FileDisk::open(folder.path()).unwrap());
