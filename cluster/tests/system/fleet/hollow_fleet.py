@@ -25,7 +25,7 @@ CONTROLLER_ZONES = "abca"
 PORTS = {"controller": 9000, "broker": 8099, "server": 8097}
 PUSH = "/ingestFromFile?batchConfigMapStr=%7B%22inputFormat%22:%22csv%22%7D&tableNameWithType="
 REPLICATION, REAL_ROWS = 3, 1000
-# A tenant needs two brokers to be migrated. The later tenants have one, because a broker polls far more often than a server.
+# A tenant needs two brokers to be migrated. The later ones have one, because brokers poll far more often than servers.
 FIRST_BROKERS, LATER_BROKERS = 2, 1
 MEASURED_SERVER = "server-1"
 TESTS = Path(__file__).parents[2]
@@ -279,7 +279,8 @@ def lose_zone(fleet, zone):
     real = [name for name, node in fleet.nodes.items() if node["zone"] == zone]
     drop = "meta l4proto udp drop"
     nft(
-        f"table ip zone {{ chain input {{ type filter hook input priority 0; ip saddr {network} {drop}; ip daddr {network} {drop}; }}; }}"
+        f"table ip zone {{ chain input {{ type filter hook input priority 0; "
+        f"ip saddr {network} {drop}; ip daddr {network} {drop}; }}; }}"
     )
     started = time.monotonic()
     for name in real:
