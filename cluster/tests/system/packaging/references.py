@@ -53,7 +53,8 @@ def test_environment_variables_are_listed():
 
 def test_cluster_configs_are_listed():
     key = r'"((?:gamay|pinot|controller|minion)\.[\w.]+|\w+MaxQueriesPerSecond)"'
-    assert_same(in_sources(key, ("cluster/roles", "cluster/common")), listed_settings("Cluster configs"))
+    folders = ("cluster/roles", "cluster/common", "cluster/control/catalog")
+    assert_same(in_sources(key, folders), listed_settings("Cluster configs"))
 
 
 def test_query_options_are_listed():
