@@ -223,12 +223,12 @@ def measure_idle(fleet):
     fleet.record(f"idle with {fleet.nodes_total} hollow nodes", **fleet.usage(fleet.options.idle_seconds))
 
 
-def push(fleet, pushes):
-    """Real files through the REST API, into the tables of hollow tenants."""
+def push(fleet, pushes, tenants):
+    """Real files through the REST API, into the tables of the first hollow tenants."""
     options, rng = fleet.options, random.Random(fleet.segments_total)
     tables = [
         f"tenant{tenant}_table{number}"
-        for tenant in range(options.tenants)
+        for tenant in range(tenants)
         for number in range(options.tables // options.tenants)
     ]
     fleet.hollow("delays")
@@ -273,8 +273,8 @@ def set_marker(fleet):
     return fleet.call("/schemas", {"schemaName": "marker", "dimensionFieldSpecs": [{"name": "a", "dataType": "INT"}]})
 
 
-def lose_zone(fleet, zone):
-    """Its packets are dropped first, so that no node says goodbye."""
+def lose_zone(fleet, zone, tenants):
+    """Its packets are dropped first, so that no node says goodbye. The first `tenants` keep a broker."""
     network = f"127.{'abc'.index(zone) + 1}.0.0/16"
     real = [name for name, node in fleet.nodes.items() if node["zone"] == zone]
     drop = "meta l4proto udp drop"
@@ -300,7 +300,7 @@ def lose_zone(fleet, zone):
     fleet.timed_wait("exactly the zone to be down", is_noticed, pause=2)
     noticed = round(time.monotonic() - started, 1)
     assert not any(table["unavailableSegments"] for table in fleet.call("/cluster/status")["tables"])
-    pushed = push(fleet, fleet.options.pushes // 10)
+    pushed = push(fleet, fleet.options.pushes // 10, tenants)
 
     nft("delete table ip zone")
     started = time.monotonic()
@@ -342,9 +342,9 @@ def run(options):
             if options.idle_seconds:
                 measure_idle(fleet)
         with real.queried():
-            fleet.record("pushes", **push(fleet, options.pushes))
+            fleet.record("pushes", **push(fleet, options.pushes, options.tenants))
             replace_leader(fleet)
-            lose_zone(fleet, "c")
+            lose_zone(fleet, "c", tenth)
             migrate(fleet, "tenant0")
         started = time.monotonic()
         fleet.call("/cluster/status")
