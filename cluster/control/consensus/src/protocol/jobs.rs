@@ -15,6 +15,9 @@ use crate::store::{Snapshot, Store};
 
 /// A snapshot is also due after this much log.
 const LOG_BYTES_MAX: u64 = 64 << 20;
+/// A larger snapshot is not rewritten before the log has grown by its share of the excess.
+const SMALL_SNAPSHOT_BYTES: u64 = 16 << 20;
+const SNAPSHOT_BYTES_PER_LOG_BYTE: u64 = 8;
 const SNAPSHOT_RETRY_TICKS: u64 = 10 * TICKS_PER_SECOND;
 
 pub struct Job {
@@ -47,6 +50,11 @@ impl Job {
             Task::ReadDownload(cluster) => Finished::ReadDownload(Store::read_download(&*self.disk, cluster)),
         }))
     }
+}
+
+/// Keeps the cost of snapshots in proportion to the changes, however large the catalog is.
+fn is_worth_rewriting(snapshot_bytes: u64, log_bytes: u64) -> bool {
+    snapshot_bytes <= SMALL_SNAPSHOT_BYTES + log_bytes * SNAPSHOT_BYTES_PER_LOG_BYTE
 }
 
 fn digest(state: &State) -> StateDigest {
@@ -109,8 +117,10 @@ impl Core {
             return Ok(jobs.retry.take_if(|(due, _)| *due <= self.ticks).map(|(_, task)| task));
         }
         let entries = self.applied.index - self.store.snapshot_index;
-        let large = entries > 0 && self.store.tail.position().1 >= LOG_BYTES_MAX;
-        if !std::mem::take(&mut jobs.snapshot_wanted) && !large && entries < self.config.snapshot_every {
+        let log_bytes = self.store.tail.position().1;
+        let is_long = entries >= self.config.snapshot_every || (entries > 0 && log_bytes >= LOG_BYTES_MAX);
+        let is_due = is_long && is_worth_rewriting(self.store.snapshot_bytes, log_bytes);
+        if !std::mem::take(&mut jobs.snapshot_wanted) && !is_due {
             return Ok(None);
         }
         let later = self.raft.store().entries_after(self.applied.index);

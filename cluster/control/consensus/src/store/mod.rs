@@ -44,6 +44,7 @@ pub struct Store {
     /// Of the newest complete snapshot.
     pub snapshot_generation: u64,
     pub snapshot_index: u64,
+    pub snapshot_bytes: u64,
 }
 
 pub struct Opened {
@@ -94,7 +95,8 @@ impl Store {
         };
         create::remove_format_1(&*disk)?;
         files::sync_dir(&*disk)?;
-        let store = Store { disk, meta, tail, snapshot_generation: generation, snapshot_index: snapshot.index };
+        let (snapshot_index, snapshot_bytes) = (snapshot.index, snapshot_bytes(&*disk, generation));
+        let store = Store { disk, meta, tail, snapshot_generation: generation, snapshot_index, snapshot_bytes };
         Ok(Opened { store, snapshot, log, notes })
     }
 
@@ -125,7 +127,7 @@ impl Store {
 
     pub fn snapshot_written(&mut self, generation: u64, index: u64) -> Result<()> {
         let previous = std::mem::replace(&mut self.snapshot_generation, generation);
-        self.snapshot_index = index;
+        (self.snapshot_index, self.snapshot_bytes) = (index, snapshot_bytes(&*self.disk, generation));
         files::remove_where(&*self.disk, files::SNAPSHOT, |found| found < previous)?;
         files::remove_where(&*self.disk, files::LOG, |found| found < previous)
     }
@@ -164,6 +166,11 @@ impl Store {
         }
         self.meta.update(|meta| (meta.voters, meta.voters_index) = (applied.voters(), applied.index))
     }
+}
+
+/// 0 if unknown, which only brings the next snapshot forward.
+fn snapshot_bytes(disk: &dyn Disk, generation: u64) -> u64 {
+    disk.open(&files::name(files::SNAPSHOT, generation), false).and_then(|file| file.size()).unwrap_or(0)
 }
 
 fn first_batch(snapshot: &Snapshot, later: &[Entry], commit: u64) -> Batch {

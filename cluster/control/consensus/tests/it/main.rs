@@ -6,4 +6,5 @@ mod damage;
 mod faulty_disk;
 mod formats;
 mod group;
+mod snapshots;
 mod support;
