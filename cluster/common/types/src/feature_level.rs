@@ -37,6 +37,12 @@ pub const HYBRID_WATERMARK: u32 = 5;
 pub const INTERVALS: u32 = 5;
 /// Restarts that rely on the journal alone.
 pub const JOURNAL: u32 = 5;
+/// Segments with more than 128 replicas.
+pub const LONG_REPLICA_LISTS: u32 = 5;
+/// Instance pools.
+pub const POOLS: u32 = 5;
+/// Joins in which each server reads its own copy of a dimension table.
+pub const REPLICATED_JOINS: u32 = 5;
 /// Followers of the embedded stream's log.
 pub const REPLICATED_LOG: u32 = 5;
 /// Stream settings that older servers would refuse or read differently.

@@ -27,7 +27,8 @@ pub fn explain_servers<'a>(
     table: &Table,
     segment: Option<&Segment>,
 ) -> Vec<ServerExplanation<'a>> {
-    let members = Policy::of_table(table).members(topology, NodeRole::Server);
+    let policy = Policy::of_table(table);
+    let members = policy.members(topology, NodeRole::Server);
     let members: BTreeSet<NodeId> = members.iter().map(|node| node.id).collect();
     let replicas: Vec<&Node> = segment.into_iter().flat_map(|segment| assigned(topology, table, segment)).collect();
     let mut loads: BTreeMap<NodeId, usize> = BTreeMap::new();
@@ -37,6 +38,7 @@ pub fn explain_servers<'a>(
     let explain = |node: &'a Node| {
         let rules = [
             (replicas.iter().any(|replica| replica.id == node.id), "holds a replica"),
+            (!members.contains(&node.id) && node.tags.contains(&policy.server_tag), "is outside the table's pools"),
             (!members.contains(&node.id), "lacks the table's tag"),
             (!node.enabled, "is disabled"),
             (replicas.iter().any(|replica| replica.host_id == node.host_id), "its host already has a replica"),

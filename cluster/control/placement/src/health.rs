@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use cluster_catalog::realtime::partition_ordinal;
 use cluster_catalog::topology::{Node, Topology};
 use cluster_catalog::{Segment, State, Table};
-use cluster_types::{Generation, NodeId, NodeRole};
+use cluster_types::{Generation, NodeId, NodeRole, feature_level};
 use serde::Serialize;
 
 use crate::rebalance::Misplaced;
-use crate::replicas::REPLICATION_MAX;
+use crate::replicas::all_servers_max;
 use crate::{IsLoaded, Policy, Strategy};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -71,8 +71,15 @@ pub fn assigned<'a>(
     topology.replicas(table.incarnation, segment.ordinal).iter().filter_map(|id| topology.node(*id))
 }
 
+/// Assumes the first feature level; see [`table_health_at`].
 pub fn table_health(topology: &Topology, table: &Table, is_loaded: IsLoaded<'_>) -> TableHealth {
-    let policy = Policy::in_cluster(table, topology, &BTreeSet::new());
+    table_health_at(feature_level::INITIAL, topology, table, is_loaded)
+}
+
+/// The feature level limits the replicas of a table that is on all servers.
+pub fn table_health_at(level: u32, topology: &Topology, table: &Table, is_loaded: IsLoaded<'_>) -> TableHealth {
+    let mut policy = Policy::of_table(table);
+    policy.replication = policy.copies_without(topology, level, &BTreeSet::new());
     let members = policy.members(topology, NodeRole::Server);
     let hosts = members.iter().map(|node| &node.host_id).collect::<BTreeSet<_>>().len();
     let zones_wanted = count_zones(members.into_iter()).min(policy.replication);
@@ -85,15 +92,16 @@ pub fn table_health(topology: &Topology, table: &Table, is_loaded: IsLoaded<'_>)
         },
         replication: policy.replication,
         segments: table.segment_count(),
-        warnings: policy.warnings(topology),
+        warnings: [policy.warnings(topology), policy.pool_warnings(topology)].concat(),
         ..TableHealth::default()
     };
     if hosts < policy.replication {
         let wanted = policy.replication;
         health.warnings.push(format!("replication {wanted} needs as many server hosts, and the tenant has {hosts}"));
     }
-    if policy.all_servers && hosts > REPLICATION_MAX {
-        health.warnings.push(format!("only {REPLICATION_MAX} of the tenant's {hosts} server hosts get a replica"));
+    let most = all_servers_max(level);
+    if policy.all_servers && hosts > most {
+        health.warnings.push(format!("only {most} of the tenant's {hosts} server hosts get a replica"));
     }
     for ordinal in table.stream().partitions().map(|partition| partition_ordinal(partition.id)) {
         let consumers = topology.replicas(table.incarnation, ordinal).iter();

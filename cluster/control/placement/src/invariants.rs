@@ -1,10 +1,12 @@
 //! Checks the planners' results against the design rules I-3 (spread) and I-4 (release), before they are proposed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use cluster_catalog::topology::Topology;
 use cluster_types::NodeId;
+
+use crate::pools::FaultDomains;
 
 /// A planned change that breaks a design rule. It is always a bug.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,9 +47,10 @@ impl From<Violation> for String {
 /// Only added servers are checked, because a server may have changed its host since it got its replicas.
 pub(crate) fn check_hosts(topology: &Topology, before: &[NodeId], after: &[NodeId]) -> Result<(), Violation> {
     let host = |id: &NodeId| topology.node(*id).map(|node| &node.host_id);
-    for added in after.iter().filter(|id| !before.contains(id)).filter_map(host) {
-        if after.iter().filter(|id| host(id) == Some(added)).count() > 1 {
-            return Err(Violation::spread(format!("{after:?} has two replicas on host `{added}`")));
+    let mut by_host = BTreeMap::new();
+    for (id, host) in after.iter().filter_map(|id| Some((id, host(id)?))) {
+        if by_host.insert(host, id).is_some_and(|other| !before.contains(id) || !before.contains(other)) {
+            return Err(Violation::spread(format!("{after:?} has two replicas on host `{host}`")));
         }
     }
     Ok(())
@@ -56,6 +59,7 @@ pub(crate) fn check_hosts(topology: &Topology, before: &[NodeId], after: &[NodeI
 /// Checks one step of placement or repair. Servers that were removed from the cluster do not count.
 pub(crate) fn check_change(
     topology: &Topology,
+    domains: &FaultDomains,
     replication: usize,
     before: &[NodeId],
     after: &[NodeId],
@@ -65,8 +69,9 @@ pub(crate) fn check_change(
     if before.iter().all(|id| after.contains(id)) {
         return Ok(());
     }
-    let zones =
-        |ids: &[NodeId]| ids.iter().filter_map(|id| Some(&topology.node(*id)?.zone)).collect::<BTreeSet<_>>().len();
+    let zones = |ids: &[NodeId]| {
+        ids.iter().filter_map(|id| Some(domains.of(topology.node(*id)?))).collect::<BTreeSet<_>>().len()
+    };
     if zones(after) < zones(before).min(replication) {
         return Err(Violation::spread(format!("{after:?} spans fewer zones than {before:?}")));
     }
@@ -94,7 +99,9 @@ mod tests {
             state.apply(id, 0, &Command::new(OperationId { session: 1, sequence: id }, body)).unwrap();
         }
         let ids = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
-        let checked = check_change(state.topology(), 2, &ids(before), &ids(after), |id| serving.contains(&id.0));
+        let checked = check_change(state.topology(), &FaultDomains::ZONES, 2, &ids(before), &ids(after), |id| {
+            serving.contains(&id.0)
+        });
         checked.err().map(|violation| violation.rule)
     }
 

@@ -12,6 +12,7 @@ mod mirrors;
 mod picker;
 mod plan;
 mod policy;
+pub mod pools;
 pub mod rebalance;
 mod replicas;
 mod slots;

@@ -8,6 +8,7 @@ use cluster_catalog::topology::Topology;
 use cluster_types::{NodeId, NodeRole};
 
 use crate::Policy;
+use crate::pools::FaultDomains;
 
 pub(crate) struct TenantSet {
     pub(crate) servers: Vec<NodeId>,
@@ -29,7 +30,7 @@ pub(crate) fn tenant_sets(state: &State, policy: &Policy) -> Vec<TenantSet> {
         // Reading a policy is slow, and most tables add no set.
         if own.iter().any(|servers| !positions.contains_key(servers)) {
             let other = Policy::of_table(table);
-            let same_servers = || other.server_tag == policy.server_tag || ids(&other) == members;
+            let same_servers = || other.has_servers_of(policy) || ids(&other) == members;
             if !(other.is_mirrored() && other.replication == policy.replication && same_servers()) {
                 continue;
             }
@@ -49,12 +50,13 @@ pub(crate) fn tenant_sets(state: &State, policy: &Policy) -> Vec<TenantSet> {
 pub(crate) fn best_first<'a>(
     sets: &'a [TenantSet],
     topology: &Topology,
+    domains: &FaultDomains,
     usable: &BTreeSet<NodeId>,
 ) -> Vec<&'a [NodeId]> {
     let mut sets: Vec<&[NodeId]> = sets.iter().map(|set| set.servers.as_slice()).collect();
     sets.sort_by_cached_key(|servers| {
         let nodes = servers.iter().filter(|id| usable.contains(id)).filter_map(|id| topology.node(*id));
-        Reverse((nodes.clone().count(), nodes.map(|node| &node.zone).collect::<BTreeSet<_>>().len()))
+        Reverse((nodes.clone().count(), nodes.map(|node| domains.of(node)).collect::<BTreeSet<_>>().len()))
     });
     let mut taken = BTreeSet::new();
     let (apart, overlapping): (Vec<_>, Vec<_>) = sets.into_iter().partition(|servers| {

@@ -6,10 +6,12 @@ use cluster_catalog::topology::{Node, Topology};
 use cluster_types::{NodeId, NodeRole};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+use crate::pools::FaultDomains;
+
 /// Fixed-point scale of load divided by weight.
 const SCALE: u64 = 1 << 24;
 
-/// Zones and hosts are known by the hashes of their names.
+/// Zones and hosts are known by the hashes of their names. A pool may take the place of the zone.
 #[derive(Clone, Copy)]
 struct Server {
     zone: u64,
@@ -39,6 +41,7 @@ struct Zone {
 
 pub(crate) struct Picker {
     topology: Topology,
+    domains: FaultDomains,
     lost: BTreeSet<NodeId>,
     seed: u64,
     /// The members, and other servers once they have load. The rest of the fleet is looked up when needed.
@@ -50,9 +53,16 @@ pub(crate) struct Picker {
 
 impl Picker {
     /// `seed` breaks ties, so that small tables do not all start on the same server.
-    pub(crate) fn new(topology: &Topology, members: &[&Node], lost: &BTreeSet<NodeId>, seed: u64) -> Picker {
+    pub(crate) fn new(
+        topology: &Topology,
+        domains: &FaultDomains,
+        members: &[&Node],
+        lost: &BTreeSet<NodeId>,
+        seed: u64,
+    ) -> Picker {
         let (servers, zones) = Default::default();
-        let mut picker = Picker { topology: topology.clone(), lost: lost.clone(), seed, servers, zones, turn: None };
+        let (topology, domains, lost) = (topology.clone(), domains.clone(), lost.clone());
+        let mut picker = Picker { topology, domains, lost, seed, servers, zones, turn: None };
         for node in members {
             let server = picker.describe(node);
             picker.servers.insert(node.id, server);
@@ -67,7 +77,7 @@ impl Picker {
 
     fn describe(&self, node: &Node) -> Server {
         let (zone, host, weight) =
-            (xxh3_64(node.zone.as_bytes()), xxh3_64(node.host_id.as_bytes()), u64::from(node.weight));
+            (xxh3_64(self.domains.of(node).as_bytes()), xxh3_64(node.host_id.as_bytes()), u64::from(node.weight));
         let tie_break = xxh3_64_with_seed(&node.id.0.to_le_bytes(), self.seed) / weight;
         let down = !node.up || self.topology.is_claimed(node.id);
         let rank = Rank { down, relative_load: 0, tie_break, id: node.id, host };
@@ -99,7 +109,7 @@ impl Picker {
     }
 
     pub(crate) fn zone(&self, id: NodeId) -> Option<&str> {
-        self.node(id).map(|node| node.zone.as_str())
+        self.node(id).map(|node| self.domains.of(node))
     }
 
     pub(crate) fn min_weight(&self, ids: &[NodeId]) -> u64 {
@@ -151,6 +161,15 @@ impl Picker {
     /// that is the only way to spread over the zones.
     pub(crate) fn pick(&mut self, replicas: &[NodeId], allow_down: bool) -> Option<NodeId> {
         self.best(replicas, allow_down).inspect(|id| self.count_pick(*id))
+    }
+
+    /// One server of each host that has none of the `replicas`, from the zones in turn. Counts no load.
+    pub(crate) fn on_other_hosts(&self, replicas: &[NodeId], allow_down: bool) -> Vec<NodeId> {
+        let mut hosts: BTreeSet<u64> = self.known(replicas).map(|server| server.host).collect();
+        let mut ranks: Vec<_> = self.zones.values().flat_map(|zone| zone.candidates.iter().enumerate()).collect();
+        ranks.sort_by_key(|(turn, rank)| (rank.down, *turn));
+        let usable = ranks.into_iter().map(|(_, rank)| rank).filter(|rank| allow_down || !rank.down);
+        usable.filter(|rank| hosts.insert(rank.host)).map(|rank| rank.id).collect()
     }
 
     /// Counts a server that another table has picked, if it can join `replicas`.

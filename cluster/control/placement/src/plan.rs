@@ -11,6 +11,7 @@ use cluster_types::{Generation, NodeId, NodeRole, SegmentOrdinal, TableType};
 use crate::invariants::check_change;
 use crate::mirrors::{successor, tenant_sets};
 use crate::picker::Picker;
+use crate::pools::FaultDomains;
 use crate::replicas::Replicator;
 use crate::slots::{self, SlotQueue, Slots};
 use crate::{IsLoaded, Policy, ReplicaGroups, Strategy, Violation};
@@ -61,7 +62,7 @@ pub fn plan_table(state: &State, table: &Table, repair: Option<Repair<'_>>) -> P
     }
     let none = BTreeSet::new();
     let lost = repair.map_or(&none, |repair| repair.lost);
-    let policy = Policy::in_cluster(table, state.topology(), lost);
+    let policy = Policy::in_cluster(table, state, lost);
     let mut planner = Planner::new(state, table, &policy, &current, lost);
     planner.count_load(&policy, &listed);
     if let Some(repair) = repair {
@@ -137,7 +138,7 @@ fn shared_slots(state: &State, policy: &Policy) -> Option<Slots> {
     state.tables().find_map(|table| {
         let assignment = state.topology().assignment(table.incarnation).filter(|a| a.slots().next().is_some())?;
         let other = Policy::of_table(table);
-        let same_servers = other.server_tag == policy.server_tag && other.replication == policy.replication;
+        let same_servers = other.has_servers_of(policy) && other.replication == policy.replication;
         (same_servers && other.strategy == policy.strategy).then(|| slots_of(assignment))
     })
 }
@@ -151,6 +152,8 @@ struct Planner<'a> {
     slots: Slots,
     /// Changed segments only.
     segments: Vec<(SegmentOrdinal, Target)>,
+    /// Of the segments in tiers.
+    tier_domains: BTreeMap<SegmentOrdinal, &'a FaultDomains>,
     waiting: bool,
 }
 
@@ -165,19 +168,33 @@ impl<'a> Planner<'a> {
         let mirrored = policy.is_mirrored();
         // Equal slots and an equal seed make mirrored tables choose the same replacements.
         let seed = if mirrored { 0 } else { table.incarnation.0 };
-        let picker = Picker::new(state.topology(), &policy.members(state.topology(), NodeRole::Server), lost, seed);
+        let members = policy.members(state.topology(), NodeRole::Server);
+        let picker = Picker::new(state.topology(), &policy.domains, &members, lost, seed);
         let mut slots = slots_of(current);
         if mirrored && slots.is_empty() {
             slots = shared_slots(state, policy).unwrap_or_default();
             slots.values_mut().for_each(|servers| servers.retain(|id| !picker.is_removed(*id)));
             slots.retain(|_, servers| !servers.is_empty());
         }
-        let replicator = Replicator { all_servers: policy.all_servers, ..Replicator::new(picker, policy.replication) };
-        Planner { state, table, policy, replicator, slots, segments: Vec::new(), waiting: false }
+        let replicator = Replicator::new(picker, policy);
+        Planner {
+            state,
+            table,
+            policy,
+            replicator,
+            slots,
+            segments: Vec::new(),
+            tier_domains: BTreeMap::new(),
+            waiting: false,
+        }
     }
 
     /// Load is counted in segments for a balanced table, and in mirror sets otherwise.
     fn count_load(&mut self, policy: &Policy, listed: &[Listed<'_>]) {
+        // Without load, the same server of a host gets all segments.
+        if policy.all_servers {
+            return;
+        }
         let picker = &mut self.replicator.picker;
         let Strategy::Balanced { servers: limit } = policy.strategy else {
             return slots::mirror_sets(&self.slots).keys().flatten().for_each(|id| picker.add_load(*id, 1));
@@ -216,13 +233,15 @@ impl<'a> Planner<'a> {
     }
 
     /// Takes the segments that belong to a tier out of `listed`, and repairs them with the tier's servers.
-    fn repair_tiers(&mut self, state: &State, policy: &Policy, listed: &mut Vec<Listed<'_>>, repair: Repair<'_>) {
+    fn repair_tiers(&mut self, state: &State, policy: &'a Policy, listed: &mut Vec<Listed<'_>>, repair: Repair<'_>) {
         let (topology, table, tiers) = (state.topology(), self.table, policy.tiers_in(state.topology()));
         let tier_of = |ordinal| tiers.of(table.segment_by_ordinal(ordinal)?, state.log_time_ms());
         for tier in &policy.tiers {
             let own: Vec<_> = listed.extract_if(.., |(segment, _)| tier_of(segment[0].ordinal) == Some(tier)).collect();
-            let members = crate::tenants::tagged(topology, NodeRole::Server, &tier.server_tag);
-            let mut picker = Picker::new(topology, &members, repair.lost, table.incarnation.0);
+            let members = policy.tier_members(topology, &tier.server_tag);
+            let domains = policy.domains_of(Some(&tier.server_tag));
+            self.tier_domains.extend(own.iter().map(|(segment, _)| (segment[0].ordinal, domains)));
+            let mut picker = Picker::new(topology, domains, &members, repair.lost, table.incarnation.0);
             own.iter().flat_map(|(_, servers)| *servers).for_each(|id| picker.add_load(*id, 1));
             let untiered = std::mem::replace(&mut self.replicator.picker, picker);
             self.repair_segments(&own, repair.is_loaded);
@@ -308,10 +327,10 @@ impl<'a> Planner<'a> {
             !segment.stored
                 || repair.is_some_and(|repair| (repair.is_loaded)(id, table, segment.ordinal, segment.generation))
         };
-        let slots: BTreeMap<_, _> = current.slots().collect();
+        let (slots, domains): (BTreeMap<_, _>, _) = (current.slots().collect(), &self.policy.domains);
         for (slot, after) in &self.slots {
             let serves = |id| by_slot.get(slot).into_iter().flatten().all(|segment| has(id, segment));
-            check_change(topology, replication, slots.get(slot).copied().unwrap_or_default(), after, serves)?;
+            check_change(topology, domains, replication, slots.get(slot).copied().unwrap_or_default(), after, serves)?;
         }
         for (ordinal, target) in &self.segments {
             let Target::Servers(after) = target else { continue };
@@ -319,7 +338,8 @@ impl<'a> Planner<'a> {
                 let own = &generations[generations.partition_point(|segment| segment.ordinal < *ordinal)..];
                 own.iter().take_while(|segment| segment.ordinal == *ordinal).all(|segment| has(id, segment))
             };
-            check_change(topology, replication, current.replicas(*ordinal), after, serves)?;
+            let domains = self.tier_domains.get(ordinal).copied().unwrap_or(domains);
+            check_change(topology, domains, replication, current.replicas(*ordinal), after, serves)?;
         }
         Ok(())
     }

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use cluster_catalog::Table;
 use cluster_catalog::topology::{DEFAULT_TENANT, Topology};
+use cluster_catalog::{State, Table};
 use cluster_types::{NodeId, NodeRole, TableConfig, TableName, TableType};
 use serde_json::{Value, json};
+use xxhash_rust::xxh3::xxh3_64;
 
-use crate::replicas::REPLICATION_MAX;
+use crate::pools::{Choice, FaultDomains, Pools};
+use crate::replicas::all_servers_max;
 use crate::tiers::{self, Tier};
 
 /// The largest count of servers, replica groups or partitions in a config.
@@ -30,6 +32,12 @@ pub struct Policy {
     pub(crate) all_servers: bool,
     /// New segments go to the servers in turn, whatever their load.
     pub(crate) round_robin: bool,
+    pub(crate) pools: Option<Pools>,
+    /// Of the tier for completed segments.
+    pub(crate) completed_pools: Option<Pools>,
+    /// Zones, unless the policy comes from [`Policy::in_cluster`].
+    pub(crate) domains: FaultDomains,
+    pub(crate) completed_domains: FaultDomains,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -71,24 +79,36 @@ impl Policy {
         })
     }
 
-    /// With the replication that the tenant's present servers give, apart from those `excluded`.
-    pub(crate) fn in_cluster(table: &Table, topology: &Topology, excluded: &BTreeSet<NodeId>) -> Policy {
-        let policy = Policy::of_table(table);
-        Policy { replication: policy.copies_without(topology, excluded), ..policy }
+    /// With the replication and fault domains that the tenant's present servers give, apart from those `excluded`.
+    pub(crate) fn in_cluster(table: &Table, state: &State, excluded: &BTreeSet<NodeId>) -> Policy {
+        let (policy, topology) = (Policy::of_table(table), state.topology());
+        let replication = policy.copies_without(topology, state.feature_level(), excluded);
+        let [domains, completed_domains] =
+            [&policy.pools, &policy.completed_pools].map(|pools| FaultDomains::new(pools.as_ref(), topology));
+        Policy { replication, domains, completed_domains, ..policy }
     }
 
     /// How many replicas a segment should have.
-    pub fn copies(&self, topology: &Topology) -> usize {
-        self.copies_without(topology, &BTreeSet::new())
+    pub fn copies(&self, state: &State) -> usize {
+        self.copies_without(state.topology(), state.feature_level(), &BTreeSet::new())
     }
 
-    fn copies_without(&self, topology: &Topology, excluded: &BTreeSet<NodeId>) -> usize {
+    /// The pool settings that are acted on, in a form that can be compared.
+    pub fn pool_settings(&self) -> String {
+        format!("{:?}", (&self.pools, &self.completed_pools))
+    }
+
+    pub(crate) fn copies_without(&self, topology: &Topology, level: u32, excluded: &BTreeSet<NodeId>) -> usize {
         if !self.all_servers {
             return self.replication;
         }
         let members = self.members(topology, NodeRole::Server);
         let usable = members.iter().filter(|node| node.enabled && !excluded.contains(&node.id));
-        usable.map(|node| &node.host_id).collect::<BTreeSet<_>>().len().clamp(1, REPLICATION_MAX)
+        usable.map(|node| &node.host_id).collect::<BTreeSet<_>>().len().clamp(1, all_servers_max(level))
+    }
+
+    pub(crate) fn has_servers_of(&self, other: &Policy) -> bool {
+        (&self.server_tag, &self.pools) == (&other.server_tag, &other.pools)
     }
 
     pub(crate) fn is_mirrored(&self) -> bool {
@@ -156,9 +176,28 @@ impl Policy {
         {
             keys.problems.push(format!("partitionColumn: add `{column}` to tableIndexConfig.segmentPartitionConfig"));
         }
-        let (round_robin, Keys { choices, problems, .. }) =
-            (named.is_some_and(|name| name.starts_with("RoundRobin")), keys);
-        Policy { replication, server_tag, broker_tag, strategy, tiers, choices, problems, all_servers, round_robin }
+        // Mirrored tables must choose the same pools.
+        let seed = config.name().ok().filter(|_| !mirrored).map_or(0, |name| xxh3_64(name.raw().as_bytes()));
+        let pools = read_pools(&mut keys, seed, kind, &server_tag, replication);
+        let completed_pools = tiers
+            .last()
+            .filter(|_| relocates)
+            .and_then(|tier| read_pools(&mut keys, seed, "COMPLETED", &tier.server_tag, replication));
+        Policy {
+            replication,
+            server_tag,
+            broker_tag,
+            strategy,
+            tiers,
+            choices: keys.choices,
+            problems: keys.problems,
+            all_servers,
+            round_robin: named.is_some_and(|name| name.starts_with("RoundRobin")),
+            pools,
+            completed_pools,
+            domains: FaultDomains::ZONES,
+            completed_domains: FaultDomains::ZONES,
+        }
     }
 }
 
@@ -196,6 +235,16 @@ fn legacy_groups(config: &TableConfig, keys: &mut Keys) -> ReplicaGroups {
         servers_per_partition: keys.count(&format!("{LEGACY}.numInstancesPerPartition")),
         mirrored: false,
     }
+}
+
+fn read_pools(keys: &mut Keys, seed: u64, kind: &str, tag: &str, replication: usize) -> Option<Pools> {
+    let path = |key| format!("instanceAssignmentConfigMap.{kind}.tagPoolConfig.{key}");
+    keys.choice(&path("poolBased"), &["true", "false"]).filter(|value| *value == "true")?;
+    let choice = match keys.numbers(&path("pools")) {
+        Some(listed) => Choice::Listed(listed),
+        None => keys.count(&path("numPools")).map_or(Choice::All, |count| Choice::Any { count, seed }),
+    };
+    Some(Pools { tag: tag.to_owned(), choice, replication })
 }
 
 fn partitions_of(config: &TableConfig, column: &str) -> Option<u32> {
@@ -240,6 +289,14 @@ impl Keys {
             Ok(count @ ..=COUNT_MAX) => Some(count),
             _ => self.invalid(path, &format!("a number from 0 to {COUNT_MAX}")),
         }
+    }
+
+    /// An empty list means unset.
+    fn numbers(&mut self, path: &str) -> Option<BTreeSet<u32>> {
+        let number = |item: &Value| item.to_string().trim_matches('"').parse().ok();
+        let list = Some(self.get(path)).filter(|value| !value.is_null())?.as_array();
+        let numbers: Option<BTreeSet<u32>> = list.and_then(|items| items.iter().map(number).collect());
+        numbers.or_else(|| self.invalid(path, "a list of numbers from 0")).filter(|numbers| !numbers.is_empty())
     }
 
     fn choice(&mut self, path: &str, choices: &[&'static str]) -> Option<&'static str> {

@@ -1,12 +1,28 @@
 //! Grows and shrinks the server list of one segment or mirror set.
 
-use cluster_catalog::topology::REPLICAS_MAX;
-use cluster_types::NodeId;
+use std::collections::BTreeMap;
 
+use cluster_catalog::topology::{LONG_REPLICAS_MAX, REPLICAS_MAX};
+use cluster_types::NodeId;
+use cluster_types::feature_level::LONG_REPLICA_LISTS;
+
+use crate::Policy;
 use crate::picker::Picker;
 
 /// Leaves room in a server list for replacements.
 pub(crate) const REPLICATION_MAX: usize = 100;
+/// The same for a table that is on all servers, which may move to as many others.
+const ALL_SERVERS_MAX: usize = 1_000;
+
+pub(crate) fn all_servers_max(feature_level: u32) -> usize {
+    if feature_level >= LONG_REPLICA_LISTS { ALL_SERVERS_MAX } else { REPLICATION_MAX }
+}
+
+impl Policy {
+    pub(crate) fn planned_replicas(&self) -> usize {
+        if self.all_servers { self.replication } else { self.replication.min(REPLICATION_MAX) }
+    }
+}
 
 pub(crate) struct Replicator {
     pub(crate) picker: Picker,
@@ -15,8 +31,8 @@ pub(crate) struct Replicator {
 }
 
 impl Replicator {
-    pub(crate) fn new(picker: Picker, replication: usize) -> Replicator {
-        Replicator { picker, replication: replication.min(REPLICATION_MAX), all_servers: false }
+    pub(crate) fn new(picker: Picker, policy: &Policy) -> Replicator {
+        Replicator { picker, replication: policy.planned_replicas(), all_servers: policy.all_servers }
     }
 
     /// The live replicas that a push needs to survive the loss of a host.
@@ -26,7 +42,8 @@ impl Replicator {
 
     /// Empty if there is no candidate.
     pub(crate) fn place(&mut self) -> Vec<NodeId> {
-        let mut servers = Vec::with_capacity(self.replication);
+        let mut servers = if self.all_servers { self.picker.on_other_hosts(&[], true) } else { Vec::new() };
+        servers.truncate(self.replication);
         while servers.len() < self.replication
             && let Some(id) = self.picker.pick(&servers, true)
         {
@@ -69,7 +86,7 @@ impl Replicator {
         if servers.len() > before {
             return true;
         }
-        let mut kept = servers.clone();
+        let mut kept = self.shortlist(servers, &serving);
         while let Some(surplus) = self.surplus(&kept, &serving) {
             kept.swap_remove(surplus);
         }
@@ -86,12 +103,28 @@ impl Replicator {
         !safe
     }
 
+    /// Drops most servers of a former dimension table, because [`Replicator::surplus`] is slow on long lists.
+    fn shortlist(&self, servers: &[NodeId], serving: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
+        let mut kept = servers.to_vec();
+        if kept.len() > REPLICAS_MAX {
+            let mut in_zone = BTreeMap::new();
+            kept.sort_by_cached_key(|id| (self.picker.is_lost(*id), self.picker.count_up(&[*id]) == 0, !serving(*id)));
+            kept.retain(|id| {
+                *in_zone.entry(self.picker.zone(*id)).and_modify(|count| *count += 1).or_insert(1) <= self.replication
+            });
+        }
+        kept
+    }
+
     /// Releases only removed servers. A rebalance releases those that have left the tenant.
     fn add_all(&mut self, servers: &mut Vec<NodeId>) {
-        let holders = |picker: &Picker, ids: &[NodeId]| {
-            ids.iter().filter(|id| !picker.is_lost(**id) && picker.all_eligible(&[**id])).count()
-        };
-        while holders(&self.picker, servers) < self.replication && self.add(servers) {}
+        let picker = &self.picker;
+        let holders = servers.iter().filter(|id| !picker.is_lost(**id) && picker.all_eligible(&[**id])).count();
+        let longest = if self.replication > REPLICATION_MAX { LONG_REPLICAS_MAX } else { REPLICAS_MAX };
+        let missing = self.replication.saturating_sub(holders).min(longest.saturating_sub(servers.len()));
+        if missing > 0 {
+            servers.extend(picker.on_other_hosts(servers, false).into_iter().take(missing));
+        }
         if servers.iter().any(|id| !self.picker.is_removed(*id)) {
             servers.retain(|id| !self.picker.is_removed(*id));
         }

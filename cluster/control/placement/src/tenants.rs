@@ -6,6 +6,9 @@ use cluster_catalog::topology::{DEFAULT_TENANT, Node, Topology};
 use cluster_types::{NodeId, NodeRole};
 
 use crate::Policy;
+use crate::pools::{FaultDomains, parse_pool_tag};
+
+static ZONES: FaultDomains = FaultDomains::ZONES;
 
 /// The tenant and role that a tag stands for.
 pub fn parse_tag(tag: &str) -> Option<(&str, NodeRole)> {
@@ -33,11 +36,38 @@ impl Policy {
         }
         let members = tagged(topology, role, self.tag(role));
         if !members.is_empty() {
-            return members;
+            return match &self.pools {
+                Some(pools) if role == NodeRole::Server => pools.select(members),
+                _ => members,
+            };
         }
         let suffixes: &[&str] = if role == NodeRole::Broker { &["BROKER"] } else { &["OFFLINE", "REALTIME"] };
         let tagged = suffixes.iter().flat_map(|suffix| tagged(topology, role, &format!("{DEFAULT_TENANT}_{suffix}")));
         tagged.map(|node| (node.id, node)).collect::<BTreeMap<_, _>>().into_values().collect()
+    }
+
+    /// The servers of the tier with this tag.
+    pub(crate) fn tier_members<'a>(&self, topology: &'a Topology, tag: &str) -> Vec<&'a Node> {
+        let members = tagged(topology, NodeRole::Server, tag);
+        match &self.completed_pools {
+            Some(pools) if pools.tag == tag => pools.select(members),
+            _ => members,
+        }
+    }
+
+    /// Of the tier with this tag, or of the table itself.
+    pub(crate) fn domains_of(&self, tier: Option<&str>) -> &FaultDomains {
+        match tier {
+            None => &self.domains,
+            Some(tag) if self.completed_pools.as_ref().is_some_and(|pools| pools.tag == tag) => &self.completed_domains,
+            Some(_) => &ZONES,
+        }
+    }
+
+    /// Unlike [`Policy::warnings`], these are no reason to refuse a config: pools may be assigned later.
+    pub(crate) fn pool_warnings(&self, topology: &Topology) -> Vec<String> {
+        let all = self.pools.iter().chain(&self.completed_pools);
+        all.filter_map(|pools| pools.warning(&tagged(topology, NodeRole::Server, &pools.tag))).collect()
     }
 
     /// The servers that may be given a segment of the table, in any tier.
@@ -48,6 +78,7 @@ impl Policy {
 
     /// Whether the table's brokers or servers may change when a node gains or loses this tag.
     pub fn depends_on_tag(&self, tag: &str) -> bool {
+        let tag = parse_pool_tag(tag).map_or(tag, |(tag, _)| tag);
         [&self.broker_tag, &self.server_tag]
             .into_iter()
             .chain(self.tiers.iter().map(|tier| &tier.server_tag))

@@ -52,7 +52,7 @@ pub async fn get(State(app): State<AppState>, Path(name): Path<String>) -> Resul
         "hostId": node.host_id,
         "sku": node.sku,
         "weight": node.weight,
-        "pools": null,
+        "pools": Some(instance.pools()).filter(|pools| !pools.is_empty()),
         "grpcPort": -1,
         "adminPort": -1,
         "queryServicePort": -1,

@@ -178,6 +178,32 @@ def test_replica_groups_and_the_options_of_a_rebalance(site):
     assert site.call("/cluster/status")["misplacedReplicas"] == 0
 
 
+def test_a_whole_pool_can_stop(site):
+    site.grow("a", "a", "a")
+    site.retag("server-2", "spare_OFFLINE")
+    tag, pools = "DefaultTenant_OFFLINE", {"server-1": 0, "server-3": 0, "server-4": 1, "server-5": 1}
+    config = {"instanceAssignmentConfigMap": {"OFFLINE": {"tagPoolConfig": {"tag": tag, "poolBased": True}}}}
+    site.load("t", 12, 2, **config)
+    assert "too few hosts" in site.health("t")["warnings"][0]
+
+    paths = {name: f"/instances/{site.nodes[name]['instance']}" for name in [*pools, "broker-1"]}
+    for name, pool in pools.items():
+        site.call(paths[name], site.call(paths[name]) | {"pools": {tag: pool}}, "PUT")
+    site.retag("server-4", tag)
+    instance = site.call(paths["server-4"])
+    assert (instance["tags"], instance["pools"]) == ([tag], {tag: 1}), instance
+    for name, wrong in [("server-1", {tag: -1}), ("server-1", [0]), ("server-1", {"x": 0}), ("broker-1", {tag: 0})]:
+        with pytest.raises(OSError, match="pools"):
+            site.call(paths[name], site.call(paths[name]) | {"pools": wrong}, "PUT")
+
+    site.gamay("rebalance", "t", "--wait")
+    assert all({pools[name] for name in names} == {0, 1} for names in site.placement("t").values())
+    health = site.health("t")
+    assert not health["warnings"] and not health["misplacedReplicas"], health
+    site.signal(["server-1", "server-3"], SIGKILL)
+    site.check("t")
+
+
 def test_completed_segments_spread_over_the_servers_of_their_own_tag(site):
     site.call("/cluster/configs", {"controller.segment.relocator.frequencyPeriod": "1s"})
     site.call("/schemas", {"schemaName": "s", "dimensionFieldSpecs": [{"name": "id", "dataType": "LONG"}]})

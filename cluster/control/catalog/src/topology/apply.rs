@@ -1,14 +1,14 @@
 //! Validates and applies topology commands. The caller discards the state after a rejection.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cluster_types::feature_level;
 use cluster_types::{Generation, NodeId, NodeRole, SegmentOrdinal, TableIncarnation};
 
 use super::{
-    Assign, Fenced, LEAD_PARTITIONS, Lead, NODES_MAX, Node, NodeSpec, REPLICAS_MAX, TAGS_MAX, Target, Topology,
-    TopologyChange, WEIGHT_MAX,
+    Assign, Fenced, LEAD_PARTITIONS, LONG_REPLICAS_MAX, Lead, NODES_MAX, Node, NodeSpec, REPLICAS_MAX, TAGS_MAX,
+    Target, Topology, TopologyChange, WEIGHT_MAX,
 };
 use crate::check::{check_count, check_text, invalid};
 use crate::command::ROWS_MAX;
@@ -47,7 +47,8 @@ impl State {
             }
             TopologyChange::Assign(assign) => {
                 let table = self.tables.get(&assign.table).ok_or(Rejection::NoTable { table: assign.table })?;
-                topology.assign(table, assign, now_ms)?;
+                let is_long = self.feature_level >= feature_level::LONG_REPLICA_LISTS;
+                topology.assign(table, assign, if is_long { LONG_REPLICAS_MAX } else { REPLICAS_MAX }, now_ms)?;
             }
         }
         Ok(Outcome::Done)
@@ -142,7 +143,7 @@ impl Topology {
         Ok(())
     }
 
-    fn assign(&mut self, table: &Table, change: &Assign, now_ms: i64) -> Result<(), Rejection> {
+    fn assign(&mut self, table: &Table, change: &Assign, replicas_max: usize, now_ms: i64) -> Result<(), Rejection> {
         check_count("the number of assignments", change.slots.len() + change.segments.len(), ROWS_MAX)?;
         let mut assignment = self.assignment(change.table).cloned().unwrap_or_default();
         if assignment.version != change.if_version {
@@ -150,14 +151,20 @@ impl Topology {
             return Err(Rejection::Conflict { what, expected: change.if_version, found: assignment.version });
         }
         for (slot, servers) in &change.slots {
-            self.check_replicas(assignment.slots.get(slot).map(Vec::as_slice).unwrap_or_default(), servers)?;
+            self.check_replicas(
+                assignment.slots.get(slot).map(Vec::as_slice).unwrap_or_default(),
+                servers,
+                replicas_max,
+            )?;
         }
         for (ordinal, target) in &change.segments {
             if ordinal.0 >= table.next_ordinal {
                 return Err(invalid("assignment", format!("table `{}` has no segment {ordinal}", table.name)));
             }
             match target {
-                Target::Servers(servers) => self.check_replicas(assignment.replicas(*ordinal), servers)?,
+                Target::Servers(servers) => {
+                    self.check_replicas(assignment.replicas(*ordinal), servers, replicas_max)?
+                }
                 Target::Slot(slot) => {
                     if !assignment.slots.contains_key(slot) && !change.slots.iter().any(|(new, _)| new == slot) {
                         return Err(invalid("assignment", format!("segment {ordinal} refers to an unknown slot")));
@@ -180,15 +187,16 @@ impl Topology {
     }
 
     /// Checks only the servers being added: the others may since have been removed or have changed hosts.
-    fn check_replicas(&self, before: &[NodeId], after: &[NodeId]) -> Result<(), Rejection> {
-        check_count("the number of replicas", after.len(), REPLICAS_MAX)?;
+    fn check_replicas(&self, before: &[NodeId], after: &[NodeId], replicas_max: usize) -> Result<(), Rejection> {
+        check_count("the number of replicas", after.len(), replicas_max)?;
         if after.is_empty() || after.iter().collect::<BTreeSet<_>>().len() != after.len() {
             return Err(invalid("assignment", "a segment needs at least one server, and each only once"));
         }
+        let mut on_host = BTreeMap::<_, usize>::new();
+        after.iter().filter_map(|id| self.node(*id)).for_each(|node| *on_host.entry(&node.host_id).or_default() += 1);
         for id in after.iter().filter(|id| !before.contains(id)) {
             let host = &self.require_role(*id, NodeRole::Server)?.host_id;
-            if after.iter().filter_map(|other| self.node(*other)).any(|other| other.id != *id && other.host_id == *host)
-            {
+            if on_host[host] > 1 {
                 return Err(invalid("assignment", format!("two replicas of a segment would share host `{host}`")));
             }
         }

@@ -26,6 +26,8 @@ pub const TAGS_MAX: usize = 100;
 pub const WEIGHT_MAX: u32 = 100_000;
 /// The most servers that one segment can be assigned to, including replicas that are being replaced.
 pub const REPLICAS_MAX: usize = 128;
+/// The same from the feature level for long lists, which only tables on all servers have.
+pub const LONG_REPLICAS_MAX: usize = 2_048;
 /// Tables are hashed into this many partitions, each led by one controller.
 pub const LEAD_PARTITIONS: u32 = 24;
 

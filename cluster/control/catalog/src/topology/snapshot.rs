@@ -3,8 +3,8 @@
 use cluster_types::{NodeId, SegmentOrdinal, TableIncarnation};
 use serde::{Deserialize, Serialize};
 
-use super::{Claim, Lead, Node, SlotId, TableAssignment, Target, Topology};
-use crate::snapshot::{CHUNK_ROWS, batches};
+use super::{Claim, Lead, Node, REPLICAS_MAX, SlotId, TableAssignment, Target, Topology};
+use crate::snapshot::{CHUNK_ROWS, batches, batches_by};
 
 /// A node with the most and longest tags takes about 100 KiB.
 const NODES_PER_CHUNK: usize = 32;
@@ -46,9 +46,17 @@ impl Topology {
 }
 
 fn table_chunks(table: TableIncarnation, assignment: &TableAssignment) -> impl Iterator<Item = Chunk> + '_ {
+    // A long list counts as several rows.
+    let weight = |servers: &[NodeId]| servers.len().div_ceil(REPLICAS_MAX).max(1);
+    let target_weight = move |target: &Target| match target {
+        Target::Servers(servers) => weight(servers),
+        Target::Slot(_) => 1,
+    };
+    let slots = batches_by(assignment.slots.iter(), CHUNK_ROWS, move |(_, servers)| weight(servers), owned);
+    let segments = batches_by(assignment.segments.iter(), CHUNK_ROWS, move |(_, target)| target_weight(target), owned);
     std::iter::once(Chunk::Version(table, assignment.version))
-        .chain(batches(assignment.slots.iter(), CHUNK_ROWS, owned).map(move |rows| Chunk::Slots(table, rows)))
-        .chain(batches(assignment.segments.iter(), CHUNK_ROWS, owned).map(move |rows| Chunk::Segments(table, rows)))
+        .chain(slots.map(move |rows| Chunk::Slots(table, rows)))
+        .chain(segments.map(move |rows| Chunk::Segments(table, rows)))
         .chain(batches(assignment.released.iter(), CHUNK_ROWS, owned).map(move |rows| Chunk::Released(table, rows)))
 }
 

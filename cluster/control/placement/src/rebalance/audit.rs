@@ -10,21 +10,21 @@ use serde::Serialize;
 use super::layout::{Layout, Placed};
 use super::pool::Pool;
 use super::{Planner, Request};
+use crate::pools::FaultDomains;
 use crate::slots::partition_of;
-use crate::tenants::tagged;
 use crate::{Policy, Strategy};
 
 /// A replica counts once, under the first reason that applies. A stream partition counts as a segment.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Misplaced {
-    /// On a server without the table's tag.
+    /// On a server without the table's tag, or outside its pools.
     pub tenant: usize,
     /// Not yet moved to its tier.
     pub tier: usize,
     /// Outside the servers or replica groups that the strategy selects.
     pub strategy: usize,
-    /// In a zone that has another replica, while a zone of the tenant has none.
+    /// In a zone that has another replica, while a zone of the tenant has none. Pools may stand in for zones.
     pub zone: usize,
 }
 
@@ -48,7 +48,7 @@ pub struct Audit {
 
 /// Judges what `request` may move: the stream partitions, and the segments up to `last`.
 pub fn audit(state: &State, table: &Table, request: &Request, last: Option<SegmentOrdinal>) -> Audit {
-    let policy = Policy::in_cluster(table, state.topology(), &request.excluded);
+    let policy = Policy::in_cluster(table, state, &request.excluded);
     let planner = Planner { layout: Layout::new(state, table, &policy, request.now_ms), request, tenant: None };
     let (layout, mut audit) = (&planner.layout, Audit::default());
     let in_scope = |placed: &&Placed<'_>| last.is_none_or(|last| placed.segment.ordinal <= last);
@@ -81,6 +81,7 @@ pub fn audit(state: &State, table: &Table, request: &Request, last: Option<Segme
 struct Rules<'a> {
     planner: &'a Planner<'a>,
     is_tier: bool,
+    domains: &'a FaultDomains,
     tagged: BTreeSet<NodeId>,
     /// Tagged and usable, but left out by `numInstances`.
     unselected: BTreeSet<NodeId>,
@@ -91,7 +92,7 @@ impl<'a> Rules<'a> {
     fn new(planner: &'a Planner<'a>, tier: Option<&str>, pool: &Pool<'_>) -> Rules<'a> {
         let (layout, selected) = (&planner.layout, pool.ids());
         let members = match tier {
-            Some(tag) => tagged(layout.topology, NodeRole::Server, tag),
+            Some(tag) => layout.policy.tier_members(layout.topology, tag),
             None => layout.policy.members(layout.topology, NodeRole::Server),
         };
         let usable = members.iter().filter(|node| node.enabled && !planner.request.excluded.contains(&node.id));
@@ -99,8 +100,9 @@ impl<'a> Rules<'a> {
         Rules {
             planner,
             is_tier: tier.is_some(),
+            domains: layout.policy.domains_of(tier),
             unselected: usable.map(|node| node.id).filter(|id| !selected.contains(id)).collect(),
-            zones: pool.nodes.iter().map(|node| &node.zone).collect::<BTreeSet<_>>().len(),
+            zones: pool.nodes.iter().map(|node| pool.domains.of(node)).collect::<BTreeSet<_>>().len(),
             tagged,
         }
     }
@@ -120,7 +122,7 @@ impl<'a> Rules<'a> {
         } else {
             (misplaced.tenant, misplaced.strategy) = (misplaced.tenant + outside, misplaced.strategy + stray);
         }
-        let zones = nodes().map(|node| &node.zone).collect::<BTreeSet<_>>().len();
+        let zones = nodes().map(|node| self.domains.of(node)).collect::<BTreeSet<_>>().len();
         misplaced.zone += self.zones.min(replication).min(count).saturating_sub(zones + outside + stray);
     }
 }

@@ -29,8 +29,10 @@ impl Evacuation {
 
     pub(super) fn plan(&self, layout: &Layout<'_>, excluded: &BTreeSet<NodeId>) -> Result<Vec<Move>, String> {
         let excluded = excluded | &self.servers;
-        let picker =
-            |tier| Picker::new(layout.topology, &layout.candidates(tier, &excluded), &BTreeSet::new(), layout.seed);
+        let picker = |tier| {
+            let members = layout.candidates(tier, &excluded);
+            Picker::new(layout.topology, layout.policy.domains_of(tier), &members, &BTreeSet::new(), layout.seed)
+        };
         let (mut slots, mut set_picker, mut sets) = (Slots::new(), picker(None), mirror_sets(&layout.slots));
         // Each table plans all the tenant's sets in the same order, so that they choose the same replacements.
         let tenant = layout.tenant_sets();

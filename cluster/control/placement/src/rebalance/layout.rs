@@ -11,7 +11,6 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::Policy;
 use crate::mirrors::{TenantSet, tenant_sets};
 use crate::slots::Slots;
-use crate::tenants::tagged;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -92,7 +91,7 @@ impl<'a> Layout<'a> {
     /// The servers of a tier, or of the table itself, that may get replicas.
     pub fn candidates(&self, tier: Option<&str>, excluded: &BTreeSet<NodeId>) -> Vec<&'a Node> {
         let mut nodes = match tier {
-            Some(tag) => tagged(self.topology, NodeRole::Server, tag),
+            Some(tag) => self.policy.tier_members(self.topology, tag),
             None => self.policy.members(self.topology, NodeRole::Server),
         };
         nodes.retain(|node| node.enabled && !excluded.contains(&node.id));

@@ -9,7 +9,7 @@ mod manual;
 mod pool;
 mod tenant;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_catalog::topology::SlotId;
 use cluster_catalog::{State, Table};
@@ -22,12 +22,11 @@ pub use layout::{Item, Move};
 pub use tenant::TenantLoad;
 
 use crate::invariants::check_hosts;
-use crate::replicas::REPLICATION_MAX;
 use crate::slots::{Slots, partition_of};
 use crate::{Policy, ReplicaGroups, Strategy};
 use groups::MirrorSets;
 use layout::{Layout, Placed};
-use pool::Pool;
+use pool::{Others, Pool};
 use tenant::Load;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,7 +71,7 @@ pub fn plan_in_tenant(
     request: &Request,
     tenant: Option<&TenantLoad>,
 ) -> Result<Vec<Move>, String> {
-    let policy = Policy::in_cluster(table, state.topology(), &request.excluded);
+    let policy = Policy::in_cluster(table, state, &request.excluded);
     let planner = Planner { layout: Layout::new(state, table, &policy, request.now_ms), request, tenant };
     let mut moves = match &request.goal {
         Goal::Balance => planner.untiered()?.into_iter().chain(planner.tiered()?).collect(),
@@ -97,7 +96,7 @@ impl<'a> Planner<'a> {
     fn pool(&self, tier: Option<&'a str>) -> Pool<'a> {
         let Layout { topology, policy, seed, .. } = self.layout;
         let nodes = self.layout.candidates(tier, &self.request.excluded);
-        Pool::new(topology, nodes, tier.unwrap_or(&policy.server_tag), policy.replication.min(REPLICATION_MAX), seed)
+        Pool::new(topology, policy, nodes, tier, seed)
     }
 
     fn origins<'b>(&self, lists: impl Iterator<Item = &'b [NodeId]>) -> Vec<&'b [NodeId]> {
@@ -122,11 +121,14 @@ impl<'a> Planner<'a> {
         sizes: &[u64],
         unit: fn(Load) -> u64,
     ) -> Result<Vec<Vec<NodeId>>, String> {
+        pool.assign(before, level, self.others(unit).as_deref().map(|others| (sizes, others)))
+    }
+
+    /// What the tenant's other tables put on a server, if the plan is to make up for it.
+    fn others(&self, unit: fn(Load) -> u64) -> Option<Box<Others<'a>>> {
         // Moving a copy of such a table between the servers of one host would level nothing.
-        let Some(tenant) = self.tenant.filter(|_| !self.layout.policy.all_servers) else {
-            return pool.assign(before, level, None);
-        };
-        pool.assign(before, level, Some((sizes, &|id| unit(tenant.of_others(self.layout.table, id)))))
+        let (tenant, table) = (self.tenant.filter(|_| !self.layout.policy.all_servers)?, self.layout.table);
+        Some(Box::new(move |id| unit(tenant.of_others(table, id))))
     }
 
     /// Whether the segment is still on the servers of its stream partition.
@@ -139,7 +141,9 @@ impl<'a> Planner<'a> {
         for (tier, segments) in self.layout.segments.iter().filter(|(tier, _)| tier.is_some()) {
             let pool = self.pool(*tier);
             // A tier's server that is only disabled or down is no reason to relocate.
-            let is_outside = |id: &NodeId| self.layout.topology.node(*id).is_some_and(|n| !n.tags.contains(pool.tag));
+            let members = self.layout.policy.tier_members(self.layout.topology, pool.tag);
+            let members: BTreeSet<NodeId> = members.iter().map(|node| node.id).collect();
+            let is_outside = |id: &NodeId| self.layout.topology.node(*id).is_some() && !members.contains(id);
             let is_wanted = |placed: &&Placed<'_>| {
                 self.request.goal == Goal::Balance || self.is_consumed(placed) || placed.servers.iter().any(is_outside)
             };
@@ -188,10 +192,18 @@ impl<'a> Planner<'a> {
         pool
     }
 
-    fn mirror_sets(&self, pool: &Pool<'_>, shape: &ReplicaGroups) -> Result<MirrorSets, String> {
+    /// `size` is that of the table, in the `unit`.
+    fn mirror_sets(
+        &self,
+        pool: &Pool<'_>,
+        shape: &ReplicaGroups,
+        size: u64,
+        unit: fn(Load) -> u64,
+    ) -> Result<MirrorSets<'a>, String> {
+        let others = self.others(unit);
         match self.request.fresh_instances {
-            true => MirrorSets::new(pool, shape, &Slots::new(), &[]),
-            false => MirrorSets::new(pool, shape, &self.layout.slots, &self.layout.tenant_sets()),
+            true => MirrorSets::new(pool, shape, &Slots::new(), &[], size, others),
+            false => MirrorSets::new(pool, shape, &self.layout.slots, &self.layout.tenant_sets(), size, others),
         }
     }
 
@@ -205,23 +217,36 @@ impl<'a> Planner<'a> {
             Strategy::Balanced { .. } => {
                 self.assign(pool, &before, true, &vec![1; before.len()], |load| load.partitions)?
             }
-            Strategy::ReplicaGroups(shape) => self.mirror_sets(pool, shape)?.assign(&before)?,
+            Strategy::ReplicaGroups(shape) => {
+                self.mirror_sets(pool, shape, before.len() as u64, |load| load.partitions)?.assign(&before)?
+            }
         };
         Ok(self.layout.slot_moves(&slots.keys().copied().zip(after).collect()).collect())
     }
 
     fn in_groups(&self, pool: &Pool<'_>, shape: &ReplicaGroups, segments: &[&Placed<'_>]) -> Result<Vec<Move>, String> {
-        let mirror_sets = self.mirror_sets(pool, shape)?;
-        let sets = mirror_sets.by_partition(shape, &self.layout.slots)?;
-        let mut moves: Vec<Move> = self.layout.slot_moves(&groups::slots_for(&sets, &self.layout.slots)).collect();
-        let mut by_partition = vec![Vec::new(); sets.len()];
+        let (mut by_partition, mut bytes) = (vec![Vec::new(); shape.partitions], vec![0; shape.partitions]);
         for placed in segments {
             let partition = partition_of(shape, placed.segment.ordinal, placed.segment.partition.as_ref());
             by_partition[partition as usize].push(placed);
+            bytes[partition as usize] += placed.segment.bytes;
+        }
+        let mirror_sets = self.mirror_sets(pool, shape, bytes.iter().sum(), |load| load.bytes)?;
+        let sets = mirror_sets.by_partition(shape, &self.layout.slots, &bytes)?;
+        let mut moves: Vec<Move> = self.layout.slot_moves(&groups::slots_for(&sets, &self.layout.slots)).collect();
+        // Each partition also makes up for the table's others, as they are by then.
+        let mut own = BTreeMap::<NodeId, u64>::new();
+        for placed in segments {
+            placed.servers.iter().for_each(|id| *own.entry(*id).or_default() += placed.segment.bytes);
         }
         for ((sets, segments), partition) in sets.iter().zip(by_partition).zip(0..) {
             let before = self.origins(segments.iter().map(|placed| placed.servers));
-            for (placed, index) in segments.iter().zip(mirror_sets.spread(sets, &before)?) {
+            let sizes: Vec<u64> = segments.iter().map(|placed| placed.segment.bytes).collect();
+            for placed in &segments {
+                placed.servers.iter().for_each(|id| *own.entry(*id).or_default() -= placed.segment.bytes);
+            }
+            for (placed, index) in segments.iter().zip(mirror_sets.spread(sets, &before, &sizes, &own)?) {
+                sets[index].iter().for_each(|id| *own.entry(*id).or_default() += placed.segment.bytes);
                 moves.extend(placed.move_to(Some(SlotId { partition, index: index as u32 }), &sets[index]));
             }
         }

@@ -1,4 +1,5 @@
 mod fixture;
+mod pools;
 mod rebalance;
 mod repair;
 mod strategies;

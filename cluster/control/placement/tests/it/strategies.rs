@@ -1,5 +1,8 @@
+use cluster_catalog::Body;
+use cluster_catalog::command::Finalize;
 use cluster_placement::Policy;
 use cluster_placement::health::{table_health, zone_loss};
+use cluster_types::feature_level::LONG_REPLICA_LISTS;
 
 use super::*;
 
@@ -163,6 +166,26 @@ fn dimension_tables_are_on_every_host_of_their_tenant() {
 }
 
 #[test]
+fn a_dimension_table_is_on_a_thousand_hosts_from_its_feature_level() {
+    let mut cluster = Cluster::even(1000, 3);
+    let table = cluster.placed(1, json!({"isDimTable": true}), 2);
+    assert_eq!(cluster.loads(table).len(), 100);
+    cluster.apply(Body::Finalize(Finalize { level: LONG_REPLICA_LISTS }));
+    cluster.settle(table, &[]);
+    cluster.push(table, 250);
+    cluster.step(table, None);
+    assert_eq!(cluster.loads(table).into_values().collect::<Vec<_>>(), [252; 1000]);
+    assert!(cluster.0.encode().all(|chunk| chunk.len() < 1 << 20), "ids of 20 digits must fit a chunk too");
+
+    let small = cluster.placed(1, json!({"isDimTable": true}), 1);
+    cluster.change(TopologyChange::SetEnabled { node: NodeId(3), enabled: false });
+    cluster.change(TopologyChange::RegisterNode(server(1000, 0)));
+    assert_eq!(rebalance::copies(&rebalance::rebalance(&mut cluster, small, &Default::default()).unwrap()), 1);
+    let loads = cluster.loads(small);
+    assert!(loads.len() == 1000 && !loads.contains_key(&NodeId(3)));
+}
+
+#[test]
 fn round_robin_does_not_send_all_new_segments_to_new_servers() {
     for (strategy, replication) in [("roundrobin", 1), ("roundrobin", 2), ("roundrobinreplicagroup", 2)] {
         for batch in [1, 30] {
@@ -197,6 +220,8 @@ fn settings_of_real_time_tables_follow_pinot() {
     assert_eq!(policy(implicit(false), json!({})).problems.len(), 1);
     let completed = json!({"COMPLETED": {"tagPoolConfig": {"tag": "DefaultTenant_REALTIME"}}});
     assert_eq!(policy(completed.clone(), json!({})).tiers.len(), 1);
+    let pooled = json!({"COMPLETED": {"tagPoolConfig": {"tag": "cold_REALTIME", "poolBased": true, "pools": [2]}}});
+    assert_ne!(policy(pooled, json!({})).pool_settings(), policy(completed.clone(), json!({})).pool_settings());
     let upsert = policy(completed, json!({"upsertConfig": {"mode": "FULL"}}));
     assert_eq!((upsert.tiers.len(), upsert.problems.len()), (0, 0));
 }

@@ -69,6 +69,28 @@ fn small_tables_spread_over_new_servers_with_few_copies() {
 }
 
 #[test]
+fn small_tables_in_replica_groups_spread_over_new_servers() {
+    let one_partition = groups(json!({"partitionColumn": "k", "numInstancesPerPartition": 1}));
+    for config in [groups(json!({})), groups(json!({"numInstancesPerReplicaGroup": 1})), one_partition, mirrored()] {
+        let mut cluster = Cluster::even(6, 2);
+        (0..60).for_each(|_| _ = cluster.placed(2, config.clone(), 1));
+        (6..12).for_each(|id| cluster.change(TopologyChange::RegisterNode(server(id, id % 2))));
+        cluster.rebalance_tenant();
+        let bytes = cluster.bytes();
+        assert!(bytes.iter().all(|load| load.abs_diff(10) <= 2), "{config}: {bytes:?}");
+    }
+}
+
+#[test]
+fn the_partitions_of_a_table_do_not_all_choose_the_emptiest_set() {
+    let mut cluster = Cluster::even(4, 2);
+    cluster.placed(2, json!({}), 1);
+    cluster.placed(2, groups(json!({"partitionColumn": "k", "numPartitions": 4})), 12);
+    cluster.rebalance_tenant();
+    assert!(cluster.bytes().iter().all(|load| (6..=7).contains(load)), "{:?}", cluster.bytes());
+}
+
+#[test]
 fn large_segments_are_swapped_for_small_ones() {
     let mut cluster = Cluster::even(4, 2);
     let table = cluster.table(1, json!({}));

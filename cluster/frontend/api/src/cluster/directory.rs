@@ -3,10 +3,11 @@
 use crate::{ApiError, App};
 use cluster_catalog::topology::{DEFAULT_TENANT, Node, NodeSpec};
 use cluster_catalog::{Segment, State, Table};
+use cluster_placement::pools::parse_pool_tag;
 use cluster_placement::tenants::parse_tag;
 use cluster_placement::{Policy, health};
 use cluster_types::{NodeAddress, NodeId, NodeRole, Roles};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 #[derive(Clone, Copy)]
@@ -21,8 +22,17 @@ impl<'a> Instance<'a> {
     }
 
     /// The roles of a node share one set of tags. A tag that names no role belongs to the server, if there is one.
+    /// Pool tags are shown and changed as pools.
     pub(crate) fn owns_tag(self, tag: &str) -> bool {
-        parse_tag(tag).map(|(_, role)| role).or(self.node.roles.iter().last()) == Some(self.role)
+        let role = parse_tag(tag).map(|(_, role)| role).or(self.node.roles.iter().last());
+        role == Some(self.role) && parse_pool_tag(tag).is_none()
+    }
+
+    /// By tag. Only servers have pools.
+    pub(crate) fn pools(self) -> BTreeMap<&'a str, u32> {
+        // Placement takes the first of several pools for one tag.
+        let tags = self.node.tags.iter().rev().filter(|_| self.role == NodeRole::Server);
+        tags.filter_map(|tag| parse_pool_tag(tag)).filter(|(tag, _)| self.node.tags.contains(*tag)).collect()
     }
 
     pub(crate) fn tags(self) -> Vec<&'a str> {

@@ -2,7 +2,7 @@
 
 use super::context::Cluster;
 use super::directory::{Directory, names};
-use super::nodes::{self, RemoveParameters, StateParameter, TagsParameter, parse_state};
+use super::nodes::{self, RemoveParameters, StateParameter, parse_state};
 use super::tenants::parse_role;
 use crate::extract::{Parameters, Path, Query};
 use crate::{ApiError, AppState, receive};
@@ -50,7 +50,7 @@ async fn post_state(cluster: Cluster, name: Path<String>, request: Request) -> R
     }
 }
 
-/// Replace the tags of an instance; its other fields come from the node's flags
+/// Replace the tags and pools of an instance; its other fields come from the node's flags
 #[utoipa::path(put, path = "/instances/{instanceName}", tag = "Instance", params(("instanceName" = String, Path)), request_body = Value,
     responses((status = 200, description = "changed"), (status = 404, description = "no such instance")))]
 async fn update(cluster: Cluster, Path(name): Path<String>, request: Request) -> Response {
@@ -61,15 +61,24 @@ async fn update(cluster: Cluster, Path(name): Path<String>, request: Request) ->
     current["type"] = Directory::of(&cluster.app).instance(&name)?.role.to_string().into();
     let tags = fields.remove("tags").and_then(|tags| Vec::<String>::deserialize(tags).ok());
     let tags = tags.ok_or_else(|| ApiError::bad_request("`tags` must be a list of strings"))?.join(",");
+    let pools = fields.remove("pools").map(read_pools).transpose()?;
     let plain = |value: &Value| value.to_string().trim_matches('"').to_lowercase();
     let is_unset = |value: &Value| ["null", "0", "-1", "false", "{}"].contains(&&*plain(value));
     let mut changed = fields.iter().filter(|(key, new)| plain(new) != plain(&current[key]));
     if let Some((key, _)) = changed.find(|(key, new)| !(is_unset(new) && is_unset(&current[key]))) {
         return Err(ApiError::bad_request(format!(
-            "`{key}` cannot be changed here, only `tags`; see the flags of `gamay start`"
+            "`{key}` cannot be changed here, only `tags` and `pools`; see the flags of `gamay start`"
         )));
     }
-    nodes::update_tags(cluster, Path(name), Query(TagsParameter { tags })).await
+    nodes::retag(cluster, name, &tags, pools).await
+}
+
+/// Pinot returns the numbers as strings in some versions, and accepts both.
+fn read_pools(pools: Value) -> Result<BTreeMap<String, u32>, ApiError> {
+    let entry = |(tag, pool): (String, Value)| Some((tag, pool.to_string().trim_matches('"').parse().ok()?));
+    let entries = Option::<Map<String, Value>>::deserialize(pools).ok().map(Option::unwrap_or_default);
+    let pools: Option<BTreeMap<String, u32>> = entries.and_then(|entries| entries.into_iter().map(entry).collect());
+    pools.ok_or_else(|| ApiError::bad_request("`pools` must map tags to numbers from 0, as in {\"gold_OFFLINE\": 0}"))
 }
 
 /// Wait until this controller has applied all tag changes; the broker lists follow them by themselves

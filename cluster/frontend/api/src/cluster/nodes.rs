@@ -7,8 +7,11 @@ use crate::extract::{Path, Query};
 use axum::Json;
 use axum::http::StatusCode;
 use cluster_controller::coordinator::ClusterStatus;
+use cluster_placement::pools::{parse_pool_tag, pool_tag};
+use cluster_types::{NodeRole, feature_level};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use utoipa::IntoParams;
 
 /// Nodes, leader, replication of each table and the cost of losing each zone
@@ -99,11 +102,21 @@ pub(super) async fn update_tags(
     Path(name): Path<String>,
     Query(parameter): Query<TagsParameter>,
 ) -> Result<Json<Value>, ApiError> {
+    retag(cluster, name, &parameter.tags, None).await
+}
+
+/// Replaces an instance's tags by a comma-separated list, and its pools if some are given.
+pub(super) async fn retag(
+    cluster: Cluster,
+    name: String,
+    list: &str,
+    pools: Option<BTreeMap<String, u32>>,
+) -> Result<Json<Value>, ApiError> {
     let directory = Directory::of(&cluster.app);
     let instance = directory.instance(&name)?;
     let (id, mut tags) = (instance.node.id, instance.node.tags.clone());
     tags.retain(|tag| !instance.owns_tag(tag));
-    for tag in parameter.tags.split(',').map(str::trim).filter(|tag| !tag.is_empty()) {
+    for tag in list.split(',').map(str::trim).filter(|tag| !tag.is_empty()) {
         // Pinot's way to say "no tags".
         if tag == format!("{}_untagged", instance.role) {
             continue;
@@ -113,6 +126,18 @@ pub(super) async fn update_tags(
         }
         tags.insert(tag.to_owned());
     }
+    let kept = || instance.pools().into_iter().map(|(tag, pool)| (tag.to_owned(), pool));
+    let pools = pools.unwrap_or_else(|| kept().filter(|(tag, _)| tags.contains(tag)).collect());
+    let is_server = instance.role == NodeRole::Server;
+    if let Some(tag) = pools.keys().find(|tag| !is_server || !instance.owns_tag(tag) || !tags.contains(*tag)) {
+        return Err(ApiError::bad_request(format!("`pools`: `{tag}` must be in `tags`, and the instance a server")));
+    }
+    if !pools.is_empty() {
+        let level = directory.state.require_level(feature_level::POOLS, "a pool");
+        level.map_err(|rejection| cluster_controller::Error::from(cluster_catalog::Error::from(rejection)))?;
+    }
+    tags.retain(|tag| !is_server || parse_pool_tag(tag).is_none());
+    tags.extend(pools.iter().map(|(tag, pool)| pool_tag(tag, *pool)));
     cluster.blocking(move |context| context.set_tags([(id, tags)].into())).await?;
     Ok(Json(json!({"status": format!("Updated the tags of {name}")})))
 }

@@ -146,7 +146,9 @@ impl Coordinator {
 
     pub fn table_health(&self, state: &State, table: &Table) -> TableHealth {
         let observed = self.observed();
-        let mut health = health::table_health(state.topology(), table, &|n, t, o, g| is_online(&observed, n, t, o, g));
+        let mut health = health::table_health_at(state.feature_level(), state.topology(), table, &|n, t, o, g| {
+            is_online(&observed, n, t, o, g)
+        });
         health.warnings.extend(table.config().ok().and_then(|config| crate::quota::storage_bytes(config).err()));
         let context = Context::new(state, &observed, now_ms());
         let request = Request { excluded: lost_servers(context), now_ms: context.now_ms, ..Request::default() };

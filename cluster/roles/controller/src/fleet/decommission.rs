@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use cluster_catalog::jobs::{Job, JobSpec, JobStatus, Transaction};
 use cluster_catalog::topology::{Node, TopologyChange};
 use cluster_health::Witnesses;
+use cluster_placement::pools::parse_pool_tag;
 use cluster_placement::rebalance::Evacuation;
 use cluster_placement::tenants::parse_tag;
 use cluster_types::{NodeId, NodeRole};
@@ -135,9 +136,14 @@ impl Decommission {
             if old.enabled && old.roles.contains(NodeRole::Server) {
                 changes.topology(TopologyChange::SetEnabled { node: old.id, enabled: false });
             }
-            if let Some(new) = self.replacement(gate).filter(|new| !new.tags.is_superset(&old.tags)) {
-                let in_use = gate.sets.of(new.id).next().is_some() || new.roles != old.roles;
-                let tags = if in_use { &new.tags | &old.tags } else { old.tags.clone() };
+            let Some(new) = self.replacement(gate) else { continue };
+            let in_use = gate.sets.of(new.id).next().is_some() || new.roles != old.roles;
+            // A server that holds replicas keeps its pools.
+            let pooled: Vec<_> = new.tags.iter().filter_map(|tag| Some(parse_pool_tag(tag)?.0)).collect();
+            let mut given = old.tags.clone();
+            given.retain(|tag| !in_use || parse_pool_tag(tag).is_none_or(|(of, _)| !pooled.contains(&of)));
+            if !new.tags.is_superset(&given) {
+                let tags = if in_use { &new.tags | &given } else { given };
                 changes.topology(TopologyChange::SetTags(vec![(new.id, tags)]));
             }
         }

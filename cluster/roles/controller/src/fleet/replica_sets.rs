@@ -62,17 +62,21 @@ impl ReplicaSets {
         if self.reports.iter().map(identity).eq(observed.servers.iter().map(identity)) {
             return;
         }
+        let mut changed = BTreeSet::new();
         for (server, tables) in &self.by_server {
             let (old, new) = (self.reports.get(server), observed.servers.get(server));
             if old.map(Arc::as_ptr) == new.map(Arc::as_ptr) {
                 continue;
             }
             for (id, positions) in tables {
-                if let Some(table) = self.tables.get_mut(id)
-                    && (old.is_some() != new.is_some() || table_report(old, *id) != table_report(new, *id))
-                {
-                    positions.iter().for_each(|at| table.sets[*at].observe(*id, observed));
+                if old.is_some() != new.is_some() || table_report(old, *id) != table_report(new, *id) {
+                    changed.extend(positions.iter().map(|at| (*id, *at)));
                 }
+            }
+        }
+        for (id, at) in changed {
+            if let Some(table) = self.tables.get_mut(&id) {
+                table.sets[at].observe(id, observed);
             }
         }
         self.reports.clone_from(&observed.servers);
@@ -133,12 +137,8 @@ impl ReplicaSet {
 
     fn observe(&mut self, table: TableIncarnation, observed: &Observed) {
         let reports: Vec<_> = self.servers.iter().map(|id| table_report(observed.servers.get(id), table)).collect();
-        // One bit for each of at most `REPLICAS_MAX` servers.
-        let mask = |has: &dyn Fn(&TableReport) -> bool| {
-            reports
-                .iter()
-                .enumerate()
-                .fold(0u128, |mask, (at, report)| mask | (u128::from(report.is_some_and(has)) << at))
+        let mask = |has: &dyn Fn(&TableReport) -> bool| -> Vec<bool> {
+            reports.iter().map(|report| report.is_some_and(has)).collect()
         };
         let mut masks = BTreeSet::new();
         masks.extend(self.segments.iter().map(|(ordinal, at)| mask(&|report| report.loaded.contains(*ordinal, *at))));
@@ -149,17 +149,14 @@ impl ReplicaSet {
             // is behind another replica's offset reports that it is loading.
             masks.insert(
                 Some(at_least(Freshness::Fresh))
-                    .filter(|fresh| *fresh != 0)
+                    .filter(|fresh| fresh.contains(&true))
                     .unwrap_or_else(|| at_least(Freshness::Lagging)),
             );
         }
         if self.is_only_a_log() {
-            let live = (0..self.servers.len()).filter(|at| observed.servers.contains_key(&self.servers[*at]));
-            masks.insert(live.fold(0, |mask, at| mask | (1 << at)));
+            masks.insert(self.servers.iter().map(|id| observed.servers.contains_key(id)).collect());
         }
-        let list = |mask: u128| {
-            (0..self.servers.len()).filter(|at| (mask >> at) & 1 == 1).map(|at| self.servers[at]).collect()
-        };
+        let list = |mask: Vec<bool>| self.servers.iter().zip(mask).filter(|(_, has)| *has).map(|(id, _)| *id).collect();
         self.serving = masks.into_iter().map(list).collect();
     }
 }

@@ -67,7 +67,7 @@ fn evacuation(from: &BTreeSet<NodeId>, to: Option<NodeId>, sole_replicas_only: b
 fn affected<'a>(state: &'a State, evacuation: &Evacuation) -> impl Iterator<Item = &'a Table> {
     state.tables().map(|table| &**table).filter(move |table| {
         state.topology().assignment(table.incarnation).is_some_and(|assignment| {
-            let replication = Policy::of_table(table).copies(state.topology());
+            let replication = Policy::of_table(table).copies(state);
             let segments = all_parts(table).map(|part| assignment.replicas(part.ordinal));
             assignment
                 .slots()
@@ -196,7 +196,7 @@ fn conclude(
             members.iter().filter_map(|(_, child)| child.map(|child| child.updated_ms)).fold(job.created_ms, i64::max);
         let is_pushing = |table: &Table| {
             stored_pushes(table).any(|(ordinal, _)| {
-                let replication = Policy::of_table(table).copies(state.topology());
+                let replication = Policy::of_table(table).copies(state);
                 evacuation.affects(state.topology().replicas(table.incarnation, ordinal), replication)
             })
         };

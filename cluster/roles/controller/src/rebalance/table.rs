@@ -229,7 +229,7 @@ impl Step<'_> {
             stored: 0,
             planned_ms,
             last_segment,
-            copies: Some(Policy::of_table(table).copies(state.topology())),
+            copies: Some(Policy::of_table(table).copies(state)),
         });
         Ok(())
     }
@@ -334,7 +334,7 @@ impl Step<'_> {
             return Some("the table config has changed".to_owned());
         }
         let (topology, policy) = (self.context.state.topology(), Policy::of_table(table));
-        if head.copies.is_some_and(|copies| copies != policy.copies(topology)) {
+        if head.copies.is_some_and(|copies| copies != policy.copies(self.context.state)) {
             return Some("the tenant has gained or lost a host".to_owned());
         }
         let members: BTreeSet<NodeId> = policy.members(topology, NodeRole::Server).iter().map(|node| node.id).collect();

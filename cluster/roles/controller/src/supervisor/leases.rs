@@ -79,7 +79,8 @@ impl Leases {
         let (mut tags, mut zones) = (BTreeMap::<_, Vec<&Node>>::new(), BTreeMap::<_, Vec<&Node>>::new());
         for node in topology.nodes_with(NodeRole::Server) {
             zones.entry(&node.zone).or_default().push(node);
-            node.tags.iter().for_each(|tag| tags.entry(tag).or_default().push(node));
+            let own = node.tags.iter().filter(|tag| cluster_placement::pools::parse_pool_tag(tag).is_none());
+            own.for_each(|tag| tags.entry(tag).or_default().push(node));
         }
         let failed = |nodes: &[&Node]| nodes.iter().filter(|node| recent(&self.nodes[&node.id])).count();
         if tags.values().any(|nodes| failed(nodes) > (nodes.len() / 3).max(1))

@@ -39,6 +39,8 @@ pub struct Supervisor {
     leader: NodeId,
     leases: Leases,
     settled: BTreeMap<TableIncarnation, Settled>,
+    /// At which the tables were settled.
+    feature_level: u32,
     /// As of the last step.
     topology: Topology,
     lost: BTreeSet<NodeId>,
@@ -54,6 +56,7 @@ impl Supervisor {
             leader,
             leases,
             settled: BTreeMap::new(),
+            feature_level: 0,
             topology: Topology::default(),
             lost: BTreeSet::new(),
             resume_at: None,
@@ -117,6 +120,10 @@ impl Supervisor {
 
     fn repair(&mut self, state: &State, observed: &Observed, lost: BTreeSet<NodeId>) -> Vec<TopologyChange> {
         self.note_node_changes(state, lost);
+        // The level limits the replicas of dimension tables.
+        if std::mem::replace(&mut self.feature_level, state.feature_level()) != state.feature_level() {
+            self.settled.clear();
+        }
         self.settled.retain(|table, _| state.table(*table).is_some());
         // A draining server is about to stop, so its copy justifies no release.
         let is_loaded = |node, table, ordinal, generation| {

@@ -39,6 +39,7 @@ impl Default for TableReaders {
                 // An invalid value has no effect, so its error must not pass for one.
                 let policy = cluster_placement::Policy::of(config);
                 (
+                    policy.pool_settings(),
                     policy.replication,
                     policy.server_tag,
                     policy.broker_tag,
