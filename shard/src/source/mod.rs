@@ -117,6 +117,8 @@ pub const DOC_ID: &str = "$docId";
 pub const SEGMENT_NAME: &str = "$segmentName";
 pub const HOST_NAME: &str = "$hostName";
 pub const PARTITION_ID: &str = "$partitionId";
+/// The catalog numbers a table's segments in the order of their creation.
+pub(crate) const SEGMENT_ORDINAL: &str = "$segmentOrdinal";
 
 /// A virtual column of a source. Names are case-insensitive, as in Pinot.
 pub fn virtual_column(name: &str, source: &dyn RowSource, host: &str) -> Option<ColumnHandle> {

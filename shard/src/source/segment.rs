@@ -86,7 +86,7 @@ impl SegmentHandle {
             }
         };
         let star_trees = StarTreeSource::open_all(&segment, &file, &store, &name)?;
-        let source = Arc::new(SegmentSource { star_trees, ..SegmentSource::new(segment, store, name, 0) });
+        let source = Arc::new(SegmentSource { star_trees, ordinal: key.ordinal, ..SegmentSource::new(segment, store, name, 0) });
         let handle = Arc::new(SegmentHandle { key, path: path.to_owned(), source, held, first_row: None });
         shards.segment_opened(&handle);
         Ok(handle)
@@ -309,13 +309,15 @@ pub struct SegmentSource {
     star_trees: Vec<Arc<StarTreeSource>>,
     side_indexes: SideIndexes,
     hidden: HiddenColumns,
+    /// From the catalog: the file's own may be that of another table.
+    ordinal: u32,
 }
 
 impl SegmentSource {
     /// A segment that starts at `origin` of the file.
     pub(super) fn new(segment: Segment, store: Store, file: Arc<str>, origin: u64) -> SegmentSource {
         let (columns, star_trees, side_indexes, hidden) = Default::default();
-        SegmentSource { segment, columns, store, file, origin, star_trees, side_indexes, hidden }
+        SegmentSource { segment, columns, store, file, origin, star_trees, side_indexes, hidden, ordinal: 0 }
     }
 
     /// Column `index`, in the order of the file.
@@ -351,6 +353,10 @@ impl RowSource for SegmentSource {
     }
 
     fn column(&self, name: &str) -> Option<ColumnHandle> {
+        if name == super::SEGMENT_ORDINAL {
+            let kind = ColumnKind::Constant(shard_plan::Scalar::Long(self.ordinal.into()));
+            return Some(ColumnHandle { ty: Type::LONG, kind, has_nulls: false });
+        }
         self.segment.column(name).map(|column| self.column_at(column.index() as usize)).or_else(|| self.hidden.column(name))
     }
 

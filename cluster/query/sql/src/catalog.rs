@@ -114,7 +114,7 @@ pub struct ColumnInfo {
 }
 
 /// The columns that every table has, hidden from `*`.
-const VIRTUAL: [(&str, Type, Scalar); 8] = [
+const VIRTUAL: [(&str, Type, Scalar); 9] = [
     ("$docId", Type::INT, Scalar::Int(0)),
     ("$partitionId", Type::STRING, Scalar::Null(Type::STRING)),
     ("$hostName", Type::STRING, Scalar::Null(Type::STRING)),
@@ -123,6 +123,7 @@ const VIRTUAL: [(&str, Type, Scalar); 8] = [
     ("$startTime", Type::LONG, Scalar::Long(0)),
     ("$endTime", Type::LONG, Scalar::Long(0)),
     ("$totalDocs", Type::INT, Scalar::Int(0)),
+    ("$segmentOrdinal", Type::LONG, Scalar::Long(0)),
 ];
 
 impl TableInfo {

@@ -56,7 +56,7 @@ class Joins(Playground):
         wrong = answers.difference(expected, got, answers.is_ordered(sql))
         assert not wrong, (sql, wrong)
 
-    def create(self, name, select, segments, replication=1, partitioned=False):
+    def create(self, name, select, segments, replication=1, partitioned=False, key=None):
         """A table in both engines."""
         self.duckdb.sql(f"CREATE TABLE {name} AS {select}")
         kinds = {"BIGINT": "LONG", "INTEGER": "INT", "DOUBLE": "DOUBLE", "VARCHAR": "STRING"}
@@ -64,6 +64,8 @@ class Joins(Playground):
         fields = [{"name": column[0], "dataType": kinds[column[1]]} for column in columns]
         schema = {"schemaName": name, "dimensionFieldSpecs": fields, "enableColumnBasedNullHandling": True}
         config = {"tableName": name, "tableType": "OFFLINE", "segmentsConfig": {"replication": str(replication)}}
+        if key:
+            schema["primaryKeyColumns"], config["isDimTable"] = [key], True
         if partitioned:
             by_key = {"columnPartitionMap": {"k": {"functionName": "Modulo", "numPartitions": PARTITIONS}}}
             groups = {"replicaGroupBased": True, "numReplicaGroups": 1, "numInstancesPerPartition": 1}
@@ -217,6 +219,36 @@ def test_every_strategy_and_kind_of_join(args):
         cluster.gamay("sql", "--broker", cluster.nodes["broker-1"]["url"], "DELETE FROM a WHERE g = 2")
         cluster.duckdb.sql("DELETE FROM a WHERE g = 2")
         cluster.check("SELECT a.id, b.id FROM a JOIN b ON a.k = b.k")
+
+
+def test_servers_join_with_their_own_copy_of_a_dimension_table(args):
+    with Joins(args) as cluster:
+        cluster.create("a", generated(3000, 200, 1), 6)
+        cluster.create("d", generated(300, 150, 9, nulls=False), 3, key="k")
+        cluster.create("e", generated(5, 5, 3), 1, key="id")
+        cluster.duckdb.sql("CREATE MACRO rand() AS random()")
+        on_each = "SELECT a.id, d.id FROM a JOIN d ON a.k = d.k"
+        wait_for("all copies", lambda: cluster.strategies(on_each)[0].startswith("replicated"))
+        for sql, expected in {
+            on_each: ["replicated"],
+            "SELECT a.id, d.s FROM a LEFT JOIN d ON a.k = d.k AND d.g > 2": ["replicated"],
+            "SELECT a.id FROM a WHERE NOT EXISTS (SELECT 1 FROM d WHERE d.k = a.k AND d.g > a.g)": ["replicated"],
+            "SELECT a.id, d.id FROM d LEFT JOIN a ON a.k = d.k": ["hash-partitioned"],
+            "SELECT a.id, d.id FROM a FULL JOIN d ON a.k = d.k": ["hash-partitioned"],
+            "SELECT a.id, t.id FROM a LEFT JOIN (SELECT id FROM d WHERE rand() < 2) t ON a.k = t.id": ["broadcast"],
+            "SELECT d.id, e.id FROM d FULL JOIN e ON d.k = e.k": ["hash-partitioned"],
+        }.items():
+            assert [name.split()[0] for name in cluster.strategies(sql)] == expected, (sql, cluster.profile(sql))
+            cluster.check(sql)
+
+        # Keys repeat in `d`, and the last row of each counts.
+        lookups = "SELECT id, lookUp('d', 'id', 'k', k), lookUp('e', 's', 'id', g) FROM a ORDER BY id"
+        last = "(SELECT max(d.id) FROM d WHERE d.k = a.k)"
+        expected = cluster.duckdb.sql(f"SELECT id, {last}, (SELECT s FROM e WHERE e.id = a.g) FROM a ORDER BY id")
+        expected, profile = [list(row) for row in expected.fetchall()], cluster.profile(lookups)
+        assert profile.count("JoinStrategy: replicated") == 2 and "Broadcast" not in profile, profile
+        for options in (ON_SERVERS, f"{ON_SERVERS};stageParallelism=3", ""):
+            assert cluster.rows(lookups, options) == expected, options
 
 
 def test_random_queries_over_every_type_survive_encoding(args):

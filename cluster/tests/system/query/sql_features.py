@@ -248,6 +248,10 @@ def test_dimension_tables(args):
         )
         assert db.load("teams", [{"id": 3, "name": "three"}])[0] == 200
         db.check((games, [["one"], ["three"]]))
+        # The names of the segments sort in no particular order.
+        for number in range(12):
+            assert db.load("teams", [{"id": 3, "name": f"v{number}"}])[0] == 200
+            db.check((games, [["one"], [f"v{number}"]]))
 
 
 def test_errors_are_readable(args):

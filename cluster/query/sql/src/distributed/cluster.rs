@@ -38,6 +38,16 @@ pub trait Cluster: Send + Sync {
     /// Gives each row of the leaves' tables to exactly one server, or fails. Avoids servers that this query has lost.
     fn assign<'a>(&'a self, leaves: &'a [&'a LeafPlan]) -> BoxFuture<'a, Result<Assignment>>;
 
+    /// Like [`Cluster::assign`], but if `may_replicate`, gives all servers the dimension tables that they all have.
+    /// Returns those too. They are not among [`Assignment::tables`].
+    fn assign_or_replicate<'a>(
+        &'a self,
+        leaves: &'a [&'a LeafPlan],
+        _may_replicate: bool,
+    ) -> BoxFuture<'a, Result<(Assignment, Vec<String>)>> {
+        Box::pin(async move { Ok((self.assign(leaves).await?, Vec::new())) })
+    }
+
     /// Calls [`super::Sessions::open`] on the server. The frames end with an error as soon as the server is lost.
     fn open(&self, server: &Server, setup: Vec<u8>) -> Frames;
 

@@ -19,6 +19,7 @@ use datafusion::common::Result as DfResult;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::DataFusionError;
 use datafusion::execution::{SessionStateBuilder, TaskContext};
+use datafusion::functions_window::rank::rank_udwf;
 use datafusion::logical_expr::{AggregateUDF, ColumnarValue, ScalarUDF, Volatility, WindowUDF};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::lit;
@@ -82,6 +83,9 @@ const LEAF: u32 = 1;
 const SCAN_STATES: u32 = 2;
 const MERGE_STATES: u32 = 3;
 const COPY: u32 = 4;
+
+/// The only window function that servers run.
+const RANK: &str = "rank";
 
 #[derive(Clone, PartialEq, Message)]
 struct OperatorMessage {
@@ -288,7 +292,11 @@ impl PhysicalExtensionCodec for Codec {
     }
 
     fn try_encode_udwf(&self, function: &WindowUDF, _out: &mut Vec<u8>) -> DfResult<()> {
-        Err(unsupported(function.name()))
+        if function.name() == RANK { Ok(()) } else { Err(unsupported(function.name())) }
+    }
+
+    fn try_decode_udwf(&self, name: &str, _bytes: &[u8]) -> DfResult<Arc<WindowUDF>> {
+        (name == RANK).then(rank_udwf).ok_or_else(|| unsupported(name))
     }
 }
 

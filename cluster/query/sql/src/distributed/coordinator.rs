@@ -164,28 +164,37 @@ impl Query<'_> {
     /// `None` leaves the query to the broker. No row reaches the client before the end, so an attempt can be repeated.
     async fn run(&self, mut partitions: Option<usize>) -> Result<Option<QueryResult>> {
         let scans: Vec<_> = self.leaves.iter().map(|query| &*query.leaf).collect();
-        let (mut may_lose_a_server, mut may_broadcast) = (true, true);
+        let (mut may_lose_a_server, mut may_broadcast, mut may_replicate) = (true, true, true);
         let (batch_rows, mut sizes) = (Arc::new(AtomicUsize::new(BATCH_ROWS)), None);
         loop {
             self.context.check()?;
-            let assignment = Arc::new(self.cluster.assign(&scans).await?);
+            let (assignment, replicated) =
+                self.cluster.assign_or_replicate(&scans, may_replicate && may_broadcast).await?;
+            let assignment = Arc::new(assignment);
             if assignment.servers.len() < if self.forced { 1 } else { 2 } {
                 return Ok(None);
             }
             let known = match sizes.take() {
                 Some(known) => known,
-                None => Arc::new(self.measure(&assignment).await?),
+                None => Arc::new(self.measure(&assignment, &replicated).await?),
             };
             let known = sizes.insert(known).clone();
-            let mut plan =
-                self.place(assignment.clone(), known, batch_rows.load(Ordering::Relaxed), may_broadcast).await?;
+            let copied_leaves = scans.iter().filter(|leaf| replicated.contains(&leaf.table)).count();
+            let rows_max = batch_rows.load(Ordering::Relaxed);
+            let mut plan = self.place(assignment.clone(), replicated, known, rows_max, may_broadcast).await?;
+            // The broker would have to read any other such leaf, which the servers can share instead.
+            let is_replicated = |strategy| matches!(strategy, Strategy::ReplicatedLeft | Strategy::ReplicatedRight);
+            if plan.joins.iter().filter(|join| is_replicated(join.strategy)).count() < copied_leaves {
+                may_replicate = false;
+                continue;
+            }
             if !plan.joins.iter().any(|join| self.forced || join.is_large) {
                 return Ok(None);
             }
             plan.setup.partitions = partitions;
             let rows = plan.setup.batch_rows;
-            let is_broadcast = |strategy| matches!(strategy, Strategy::BroadcastLeft | Strategy::BroadcastRight);
-            let broadcasts = plan.joins.iter().any(|join| is_broadcast(join.strategy));
+            let is_partitioned = |strategy| matches!(strategy, Strategy::Colocated | Strategy::HashPartitioned);
+            let broadcasts = plan.joins.iter().any(|join| !is_partitioned(join.strategy));
             match self.attempt(plan, &assignment, batch_rows.clone()).await {
                 Err(_) if batch_rows.load(Ordering::Relaxed) < rows => {}
                 Err(error) if is_lost(&error) && may_lose_a_server => may_lose_a_server = false,
@@ -203,9 +212,10 @@ impl Query<'_> {
         }
     }
 
-    async fn measure(&self, assignment: &Assignment) -> Result<HashMap<usize, Size>> {
+    async fn measure(&self, assignment: &Assignment, replicated: &[String]) -> Result<HashMap<usize, Size>> {
         let mut counts = Vec::new();
-        for query in self.leaves.iter().filter(|query| assignment.tables.contains_key(&query.leaf.table)) {
+        let is_on_servers = |table: &String| assignment.tables.contains_key(table) || replicated.contains(table);
+        for query in self.leaves.iter().filter(|query| is_on_servers(&query.leaf.table)) {
             counts.push(async move {
                 sizes::measure(query, &self.params, &**self.runner, self.context).await.map(|size| (query.number, size))
             });
@@ -216,6 +226,7 @@ impl Query<'_> {
     async fn place(
         &self,
         assignment: Arc<Assignment>,
+        replicated: Vec<String>,
         sizes: Arc<HashMap<usize, Size>>,
         batch_rows_max: usize,
         may_broadcast: bool,
@@ -246,6 +257,7 @@ impl Query<'_> {
             let mut placement = Placement {
                 stages: Stages::new(&setup),
                 assignment: &assignment,
+                replicated: &replicated,
                 sizes: &sizes,
                 codec: &Codec { registry: leaves.context.registry.clone() },
                 context: &state.task_ctx(),

@@ -15,6 +15,7 @@
 //! | `sizes` | Row counts of leaves, and estimates for joins |
 //! | `partitioning` | Which columns decide the server of a row |
 //! | `stages` | Exchanges between stages |
+//! | `replicated` | Subplans that each server computes from its own copy of a dimension table |
 //! | `placement` | Chooses where each operator runs, and how each join gets its inputs |
 //! | `session` | A query's tasks on one node |
 //! | `sessions` | The sessions of a node |
@@ -28,6 +29,7 @@ mod parallel;
 mod partitioning;
 mod placement;
 mod protocol;
+mod replicated;
 mod session;
 mod sessions;
 mod sizes;

@@ -8,6 +8,7 @@ use super::cluster::Assignment;
 use super::codec::Codec;
 use super::operators::{Operation, OperationExec, state_schema};
 use super::partitioning::{Function, Partitioning};
+use super::replicated::ReplicatedInputs;
 use super::sizes::{Size, Threshold, row_bytes};
 use super::stages::{Location, Stages};
 use crate::error::external;
@@ -49,6 +50,9 @@ pub(super) enum Strategy {
     HashPartitioned,
     BroadcastLeft,
     BroadcastRight,
+    /// Each server has all rows of this input.
+    ReplicatedLeft,
+    ReplicatedRight,
 }
 
 impl fmt::Display for Strategy {
@@ -58,6 +62,8 @@ impl fmt::Display for Strategy {
             Strategy::HashPartitioned => "hash-partitioned",
             Strategy::BroadcastLeft => "broadcast left",
             Strategy::BroadcastRight => "broadcast right",
+            Strategy::ReplicatedLeft => "replicated left",
+            Strategy::ReplicatedRight => "replicated right",
         })
     }
 }
@@ -74,6 +80,8 @@ pub(super) struct PlacedJoin {
 pub(super) struct Placement<'a> {
     pub stages: Stages<'a>,
     pub assignment: &'a Assignment,
+    /// The tables that each server has whole.
+    pub replicated: &'a [String],
     /// By leaf number.
     pub sizes: &'a HashMap<usize, Size>,
     pub codec: &'a Codec,
@@ -149,6 +157,16 @@ impl Join {
         })
     }
 
+    /// Whether all servers may have all rows of the left and of the right input. None of them could tell that such a
+    /// row has no partner anywhere.
+    fn may_copy(&self) -> [bool; 2] {
+        use JoinType::*;
+        [
+            matches!(self.kind, Inner | Right | RightSemi | RightAnti | RightMark) && !self.null_aware,
+            matches!(self.kind, Inner | Left | LeftSemi | LeftAnti | LeftMark),
+        ]
+    }
+
     fn swapped_keys(&self) -> Vec<(usize, usize)> {
         self.keys.iter().map(|(left, right)| (*right, *left)).collect()
     }
@@ -171,7 +189,7 @@ fn column(expr: &Arc<dyn PhysicalExpr>) -> Option<usize> {
     expr.downcast_ref::<Column>().map(Column::index)
 }
 
-fn with_inputs(node: &Node, inputs: Vec<Node>) -> DfResult<Node> {
+pub(super) fn with_inputs(node: &Node, inputs: Vec<Node>) -> DfResult<Node> {
     if node.children().into_iter().zip(&inputs).all(|(old, new)| Arc::ptr_eq(old, new)) {
         return Ok(node.clone());
     }
@@ -184,7 +202,7 @@ fn sources(projection: Option<&[usize]>, columns: usize) -> Vec<Option<usize>> {
 }
 
 /// The input column behind each output column, if the operator handles each row by itself.
-fn row_by_row(node: &Node) -> Option<Vec<Option<usize>>> {
+pub(super) fn row_by_row(node: &Node) -> Option<Vec<Option<usize>>> {
     let columns = node.schema().fields().len();
     if let Some(projection) = node.downcast_ref::<ProjectionExec>() {
         return Some(projection.expr().iter().map(|output| column(&output.expr)).collect());
@@ -362,9 +380,19 @@ impl Placement<'_> {
         if node.fetch().is_some()
             || node.output_ordering().is_some()
             || node.output_partitioning().partition_count() > 1
-            || is_mostly_on_broker(left, right)
-            || is_mostly_on_broker(right, left)
         {
+            return None;
+        }
+        let [left_may, right_may] = join.may_copy().map(|may| may && self.may_broadcast);
+        let is_replicated =
+            |side: &Placed, other: &Placed| other.location == Location::Servers && self.on_each_server(side).is_some();
+        if left_may && is_replicated(left, right) {
+            return Some(Strategy::ReplicatedLeft);
+        }
+        if right_may && is_replicated(right, left) {
+            return Some(Strategy::ReplicatedRight);
+        }
+        if is_mostly_on_broker(left, right) || is_mostly_on_broker(right, left) {
             return None;
         }
         if let (Some(by), Some(other)) = (&left.partitioning, &right.partitioning)
@@ -383,19 +411,21 @@ impl Placement<'_> {
             let moved = [left, right].into_iter().zip(join.shuffles(left, right)).filter(|(_, keys)| keys.is_some());
             options.push((moved.map(|(side, _)| side.bytes()).sum::<f64>(), Strategy::HashPartitioned));
         }
-        // No server could tell that a broadcast row has no partner anywhere.
-        use JoinType::*;
-        let left_may = matches!(join.kind, Inner | Right | RightSemi | RightAnti | RightMark) && !join.null_aware;
-        let right_may = matches!(join.kind, Inner | Left | LeftSemi | LeftAnti | LeftMark);
         for (may, side, other, strategy) in
             [(left_may, left, right, Strategy::BroadcastLeft), (right_may, right, left, Strategy::BroadcastRight)]
         {
             let fits = side.size.rows_max * row_bytes(&side.plan.schema()) <= self.memory as f64 * BROADCAST_SHARE;
-            if self.may_broadcast && may && fits && other.location == Location::Servers {
+            if may && fits && other.location == Location::Servers {
                 options.push((side.bytes() * self.stages.servers() as f64, strategy));
             }
         }
         options.into_iter().min_by(|a, b| a.0.total_cmp(&b.0)).map(|(_, strategy)| strategy)
+    }
+
+    /// The input as each server computes it by itself, if it reads only a replicated table.
+    fn on_each_server(&self, input: &Placed) -> Option<Node> {
+        let inputs = ReplicatedInputs { tables: self.replicated, codec: self.codec, context: self.context };
+        inputs.plan(input.on_broker.as_ref().filter(|_| !self.replicated.is_empty())?)
     }
 
     fn join(
@@ -422,6 +452,11 @@ impl Placement<'_> {
                     side.plan = self.stages.shuffle(side.plan.clone(), side.location, &keys)?;
                     side.partitioning = Some(Partitioning::new(Function::Hash, keys));
                 }
+            }
+            Strategy::ReplicatedLeft | Strategy::ReplicatedRight => {
+                let side = &mut sides[usize::from(strategy == Strategy::ReplicatedRight)];
+                side.plan = self.on_each_server(side).expect("the strategy was chosen for such an input");
+                side.partitioning = None;
             }
             Strategy::BroadcastLeft | Strategy::BroadcastRight => {
                 let side = &mut sides[usize::from(strategy == Strategy::BroadcastRight)];

@@ -13,8 +13,8 @@ pub use top_n::PushTopN;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::window::{StandardWindowExpr, WindowExpr};
-use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec, WindowUDFExpr};
+use datafusion::physical_plan::{ExecutionPlan, InputOrderMode};
 use std::sync::Arc;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,6 +60,19 @@ pub fn unpacked(plan: &Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
         Some(sort) => Arc::new(sort.unpacked()),
         None => plan.clone(),
     }
+}
+
+/// Whether the operator only drops rows that a filter above its window would drop too.
+pub fn is_top_n(plan: &Arc<dyn ExecutionPlan>) -> bool {
+    plan.is::<top_n::TopNExec>()
+}
+
+/// DataFusion's form of a window that computes only `rank`, whose result does not depend on the order of ties.
+pub fn plain_rank(plan: &Arc<dyn ExecutionPlan>) -> Option<Arc<dyn ExecutionPlan>> {
+    let exprs = &plan.downcast_ref::<streaming::StreamingWindowExec>()?.exprs;
+    let exprs = exprs.iter().all(|expr| Ranking::of(expr) == Some(Ranking::Rank)).then(|| exprs.clone())?;
+    let window = BoundedWindowAggExec::try_new(exprs, plan.children()[0].clone(), InputOrderMode::Sorted, false);
+    Some(Arc::new(window.ok()?))
 }
 
 /// The functions of a window operator, if all of them rank rows by the same partitioning and order.

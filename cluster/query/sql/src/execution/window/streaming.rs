@@ -17,6 +17,7 @@ use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::window::WindowExpr;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
 use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet};
@@ -80,6 +81,8 @@ pub(super) struct StreamingWindowExec {
     pub partition_by: Vec<Arc<dyn PhysicalExpr>>,
     order_by: Vec<Arc<dyn PhysicalExpr>>,
     functions: Vec<Function>,
+    /// DataFusion's form of the functions.
+    pub exprs: Vec<Arc<dyn WindowExpr>>,
     properties: Arc<PlanProperties>,
     metrics: ExecutionPlanMetricsSet,
 }
@@ -105,6 +108,7 @@ impl StreamingWindowExec {
             partition_by,
             order_by,
             functions,
+            exprs: window.window_expr().to_vec(),
             properties,
             metrics: Default::default(),
         })

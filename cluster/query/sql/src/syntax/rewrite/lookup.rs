@@ -66,10 +66,11 @@ impl Rewriter<'_> {
             let table = self.table(&name_of(Ident::new(table)))?;
             // Renamed, so that they cannot be confused with the aliases of the SELECT.
             let renamed = |column: &ColumnInfo| format!("{} AS {}", quote(&column.name), quote(&output(&column.name)));
-            // One row for each key, so that a duplicate cannot multiply the rows of the query.
+            // One row for each key, so that a duplicate cannot multiply the rows of the query. The order has no ties,
+            // and `rank`, unlike `row_number`, is known to be the same on every server.
             let sql = format!(
-                "SELECT {} FROM {} QUALIFY row_number() OVER (PARTITION BY {} \
-                 ORDER BY \"$creationTime\" DESC, \"$segmentName\" DESC, \"$docId\" DESC) = 1",
+                "SELECT {} FROM {} QUALIFY rank() OVER (PARTITION BY {} \
+                 ORDER BY \"$segmentOrdinal\" DESC, \"$segmentName\" DESC, \"$docId\" DESC) = 1",
                 table.columns.iter().map(renamed).collect::<Vec<_>>().join(", "),
                 quote(&table.name),
                 keys.iter().map(|(key, _)| quote(key)).collect::<Vec<_>>().join(", "),

@@ -1,4 +1,4 @@
-//! Gives each segment and stream partition of a join's tables to one live server.
+//! Gives each segment and stream partition of a join's tables to one live server, and dimension tables to all.
 
 use super::colocation::{Groups, Partitions};
 use super::scans::{Scan, Share};
@@ -8,6 +8,7 @@ use crate::time_boundary::TimeBoundary;
 use cluster_routing::observed::SegmentSet;
 use cluster_sql::distributed::{Assignment, PartitionColumn, Server};
 use cluster_sql::{QueryOptions, SqlError};
+use cluster_types::feature_level::REPLICATED_JOINS;
 use cluster_types::{ErrorCode, NodeId};
 use shard_plan::LeafPlan;
 use std::cmp::Reverse;
@@ -34,7 +35,8 @@ struct Named<'a> {
 }
 
 impl<'a> Assigner<'a> {
-    pub fn assign(&self, leaves: &[&'a LeafPlan]) -> Result<Assignment, SqlError> {
+    /// Also returns the dimension tables that each of the servers scans whole.
+    pub fn assign(&self, leaves: &[&'a LeafPlan], may_replicate: bool) -> Result<(Assignment, Vec<String>), SqlError> {
         let mut tables: Vec<Named<'_>> = Vec::new();
         for named in leaves.iter().filter_map(|leaf| self.named(leaf)) {
             match tables.iter_mut().find(|known| known.name == named.name) {
@@ -44,32 +46,71 @@ impl<'a> Assigner<'a> {
         }
         // Large tables have the first choice of partners.
         tables.sort_by_key(|named| Reverse(named.halves.iter().map(|half| half.table.rows()).sum::<u64>()));
+        let (dimensions, facts): (Vec<_>, Vec<_>) = tables.iter().partition(|named| self.is_dimension(named));
+        if may_replicate && !dimensions.is_empty() && !facts.is_empty() {
+            let (assignment, mut shares) = self.split(&facts)?;
+            if dimensions.iter().all(|named| shares.keys().all(|node| self.has_all(*node, named.halves[0]))) {
+                for named in &dimensions {
+                    let (table, units) = (named.halves[0], named.halves[0].units());
+                    shares.values_mut().for_each(|share| self.add_scans(share, named, table, &units));
+                }
+                return Ok((self.finish(assignment, shares), dimensions.iter().map(|of| of.name.to_owned()).collect()));
+            }
+        }
+        let (assignment, shares) = self.split(&tables.iter().collect::<Vec<_>>())?;
+        Ok((self.finish(assignment, shares), Vec::new()))
+    }
+
+    fn is_dimension(&self, named: &Named<'_>) -> bool {
+        let [RoutedTable { table, tails: None, .. }] = named.halves[..] else { return false };
+        self.query.view.state().feature_level() >= REPLICATED_JOINS
+            && table.config().is_ok_and(|config| config.is_dim_table == Some(true))
+    }
+
+    /// Only assigned replicas count, because a server may unload any other at once.
+    fn has_all(&self, node: NodeId, RoutedTable { table, .. }: &RoutedTable) -> bool {
+        let (state, observed) = self.view.cluster.newest();
+        table.segments().all(|segment| {
+            observed.has(node, table.incarnation, segment.ordinal, segment.generation)
+                && state.topology().replicas(table.incarnation, segment.ordinal).contains(&node)
+        })
+    }
+
+    /// Gives each segment and stream partition of the `tables` to one server.
+    fn split(&self, tables: &[&Named<'_>]) -> Result<(Assignment, BTreeMap<NodeId, Share>), SqlError> {
         let (mut groups, mut assignment) = (Groups::default(), Assignment::default());
-        for named in &tables {
+        for named in tables {
             let partitions = self.partitions(&named.halves);
             let column = partitions.map(|(name, partitions)| PartitionColumn { name, group: groups.add(partitions) });
             assignment.tables.insert(named.name.to_owned(), column);
         }
         let (partition_servers, mut shares) = (groups.servers(), BTreeMap::<NodeId, Share>::new());
-        for named in &tables {
+        for named in tables {
             for half in &named.halves {
                 let route = match &assignment.tables[named.name] {
                     Some(column) => by_partition(half, &partition_servers[column.group]),
                     None => self.route(half)?,
                 };
                 for (node, units) in route {
-                    let scans = shares.entry(node).or_default().tables.entry(named.name.to_owned()).or_default();
-                    let portions = half.portions(&units, named.portion_rows);
-                    scans.extend(portions.iter().map(|portion| self.scan(named, half, portion)));
+                    self.add_scans(shares.entry(node).or_default(), named, half, &units);
                 }
             }
         }
+        Ok((assignment, shares))
+    }
+
+    fn add_scans(&self, share: &mut Share, named: &Named<'_>, half: &RoutedTable, units: &SegmentSet) {
+        let scans = share.tables.entry(named.name.to_owned()).or_default();
+        scans.extend(half.portions(units, named.portion_rows).iter().map(|portion| self.scan(named, half, portion)));
+    }
+
+    fn finish(&self, mut assignment: Assignment, shares: BTreeMap<NodeId, Share>) -> Assignment {
         let (skip_upsert, profile) = (self.options.boolean("skipUpsert").unwrap_or(false), self.query.profile);
         for (node, share) in shares {
             let scans = serde_json::to_string(&Share { skip_upsert, profile, ..share }).expect("keys are strings");
             assignment.servers.push(Server { node, name: self.view.cluster.server_name(node), scans });
         }
-        Ok(assignment)
+        assignment
     }
 
     /// `None` for a system table.

@@ -73,6 +73,14 @@ impl Cluster for QueryCluster<'_> {
     }
 
     fn assign<'a>(&'a self, leaves: &'a [&'a LeafPlan]) -> BoxFuture<'a, Result<Assignment, SqlError>> {
+        Box::pin(async move { Ok(self.assign_or_replicate(leaves, false).await?.0) })
+    }
+
+    fn assign_or_replicate<'a>(
+        &'a self,
+        leaves: &'a [&'a LeafPlan],
+        may_replicate: bool,
+    ) -> BoxFuture<'a, Result<(Assignment, Vec<String>), SqlError>> {
         Box::pin(async move {
             let level = self.query.view.state().feature_level();
             let required = self.required_level(leaves.iter().map(|leaf| &*leaf.table));
@@ -83,8 +91,9 @@ impl Cluster for QueryCluster<'_> {
                 )));
             }
             let (query, view, options, lost) = (self.query, self.view, self.options, lock(&self.lost).clone());
-            let without = |excluded: &BTreeSet<NodeId>| Assigner { query, view, options, excluded }.assign(leaves);
-            let assignment = match without(&lost) {
+            let without =
+                |excluded: &BTreeSet<NodeId>| Assigner { query, view, options, excluded }.assign(leaves, may_replicate);
+            let (assignment, replicated) = match without(&lost) {
                 // It has the only replicas, and may just have been slow.
                 Err(_) if !lost.is_empty() => {
                     let returns: Vec<_> = lost.iter().map(|node| view.cluster.wait_for_liveness(*node, true)).collect();
@@ -98,7 +107,7 @@ impl Cluster for QueryCluster<'_> {
             let nodes = assignment.servers.iter().filter_map(|server| state.topology().node(server.node));
             *lock(&self.servers) =
                 nodes.filter(|_| state.has_subscriptions()).map(|node| (node.id, node.address)).collect();
-            Ok(assignment)
+            Ok((assignment, replicated))
         })
     }
 
