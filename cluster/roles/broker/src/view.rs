@@ -8,8 +8,10 @@ use cluster_catalog::{State, Table};
 use cluster_leaf::metadata::ColumnStatistics;
 use cluster_sql::{ColumnFacts, ColumnSummary, SqlError, TableCatalog, TableInfo};
 use cluster_types::{Schema, TableIncarnation, TableName, TableType};
+use imbl::OrdMap;
 use segfmt::RowSet;
 use segfmt::side_index::SideIndexSpec;
+use std::borrow::Borrow;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
@@ -19,15 +21,19 @@ pub use cluster_leaf::{ServedTable, Unavailable};
 /// Any plan is fast enough for a smaller table.
 const REPLAN_ROWS_MIN: u64 = 1024;
 
+type ServedTables = OrdMap<TableIncarnation, Arc<ServedTable>>;
+pub(crate) type ChangedTable = (TableIncarnation, Option<Arc<ServedTable>>);
+
 /// Tables, schemas and segments as one query sees them.
 #[derive(Clone)]
 pub struct View {
     state: Arc<State>,
-    tables: Arc<HashMap<TableIncarnation, Arc<ServedTable>>>,
+    /// A trait object, or proving that a future with a view is `Send` would exceed the compiler's recursion limit.
+    tables: Arc<dyn Borrow<ServedTables> + Send + Sync>,
     /// By raw name in lower case: the spelling that queries compare.
-    infos: Arc<HashMap<String, Vec<Arc<TableInfo>>>>,
+    infos: OrdMap<String, Vec<Arc<TableInfo>>>,
     /// By raw name as the catalog spells it, which is how plans name a table: what it means to them.
-    named: Arc<HashMap<String, Named>>,
+    named: OrdMap<String, Arc<Named>>,
     cluster: Option<Arc<ClusterView>>,
     remote_rows: Option<Arc<RemoteRows>>,
     /// A table is readable if all of them accept it.
@@ -40,39 +46,71 @@ pub struct View {
 
 impl View {
     pub fn empty(state: Arc<State>) -> View {
-        let (tables, infos, named) = Default::default();
+        let (tables, (infos, named)) = (Arc::new(ServedTables::new()), Default::default());
         View { state, tables, infos, named, cluster: None, remote_rows: None, filters: Vec::new(), account_id: None, filtered_for: None }
     }
 
     pub fn new(state: Arc<State>, tables: HashMap<TableIncarnation, Arc<ServedTable>>, before: &View) -> View {
-        let mut infos: HashMap<String, Vec<Arc<TableInfo>>> = HashMap::new();
-        let mut named = HashMap::new();
-        for table in tables.values().map(|served| served.table()) {
-            let halves = state.resolve(&table.raw_name());
-            // Each half of a hybrid table can be queried under its own name.
-            if halves.len() > 1
-                && let Some(half) = Named::new(&state, table.name.clone(), &[table], before)
-            {
-                named.insert(table.name.clone(), half);
-            }
-            if halves.first().is_some_and(|first| first.incarnation == table.incarnation)
-                && let Some(whole) = Named::new(&state, table.raw_name(), &halves, before)
-            {
-                infos.entry(whole.info.name.to_lowercase()).or_default().push(whole.info.clone());
-                named.insert(whole.info.name.clone(), whole);
+        let changed = tables.into_iter().map(|(id, served)| (id, Some(served)));
+        View::empty(state).replacing(changed, before)
+    }
+
+    /// The next view, which shares all but the `changed` tables with this one. A dropped table is `None`.
+    pub(crate) fn updated(&self, state: Arc<State>, changed: impl IntoIterator<Item = ChangedTable>) -> View {
+        View { state, ..self.clone() }.replacing(changed, self)
+    }
+
+    fn replacing(mut self, changed: impl IntoIterator<Item = ChangedTable>, before: &View) -> View {
+        let (mut tables, mut raw_names) = (self.served().clone(), HashSet::new());
+        for (id, served) in changed {
+            let table = served.as_ref().map(|served| served.table().clone());
+            let old = match served {
+                Some(served) => tables.insert(id, served),
+                None => tables.remove(&id),
+            };
+            let old = old.as_ref().map(|old| old.table());
+            if old.map(Arc::as_ptr) != table.as_ref().map(Arc::as_ptr) {
+                raw_names.extend(old.into_iter().chain(&table).map(|table| table.raw_name()));
             }
         }
-        View { tables: Arc::new(tables), infos: Arc::new(infos), named: Arc::new(named), ..View::empty(state) }
+        self.tables = Arc::new(tables);
+        raw_names.into_iter().for_each(|raw| self.index_names(raw, before));
+        self
     }
 
-    /// Other segments under the same catalog.
-    pub(crate) fn with_tables(&self, tables: HashMap<TableIncarnation, Arc<ServedTable>>) -> View {
-        View { tables: Arc::new(tables), ..self.clone() }
+    /// Brings the names of a table and of its halves up to date.
+    fn index_names(&mut self, raw: String, before: &View) {
+        // Queries take such a name for a half of another table.
+        if TableName::parse(&raw).is_ok_and(|name| name.table_type().is_some()) {
+            return;
+        }
+        let (state, folded) = (&*self.state, raw.to_lowercase());
+        let typed = [TableType::Offline, TableType::Realtime].map(|half| format!("{raw}_{}", half.name()));
+        let halves: Vec<_> = typed.iter().filter_map(|name| state.table_by_name(name)).collect();
+        let mut infos = self.infos.remove(&folded).unwrap_or_default();
+        infos.retain(|info| info.name != raw);
+        for name in typed.iter().chain([&raw]) {
+            self.named.remove(name);
+        }
+        // Each half of a hybrid table can be queried under its own name.
+        let served: &ServedTables = (*self.tables).borrow();
+        for half in halves.iter().filter(|half| halves.len() > 1 && served.contains_key(&half.incarnation)) {
+            let named = Named::new(state, half.name.clone(), &[half], before);
+            self.named.extend(named.map(|named| (half.name.clone(), Arc::new(named))));
+        }
+        if halves.first().is_some_and(|first| served.contains_key(&first.incarnation))
+            && let Some(whole) = Named::new(state, raw.clone(), &halves, before)
+        {
+            infos.push(whole.info.clone());
+            self.named.insert(raw, Arc::new(whole));
+        }
+        if !infos.is_empty() {
+            self.infos.insert(folded, infos);
+        }
     }
 
-    /// Whatever the user may read.
-    pub(crate) fn all_tables(&self) -> &HashMap<TableIncarnation, Arc<ServedTable>> {
-        &self.tables
+    fn served(&self) -> &ServedTables {
+        (*self.tables).borrow()
     }
 
     pub(crate) fn with_cluster(self, cluster: ClusterView) -> View {
@@ -116,7 +154,7 @@ impl View {
 
     /// The readable tables that [`View::tables`] leaves out.
     pub(crate) fn filtered_tables(&self) -> impl Iterator<Item = &Arc<Table>> {
-        let tables = self.tables.values().map(|served| served.table());
+        let tables = self.served().values().map(|served| served.table());
         tables.filter(|table| self.is_filtered(table) && self.may_read(&table.raw_name()))
     }
 
@@ -137,7 +175,7 @@ impl View {
     }
 
     pub fn table(&self, incarnation: TableIncarnation) -> Option<&Arc<ServedTable>> {
-        self.tables.get(&incarnation)
+        self.served().get(&incarnation)
     }
 
     /// The served table that a plan means by a raw name.
@@ -146,19 +184,19 @@ impl View {
             Some(named) => named.halves[0],
             None => self.state.resolve(raw).first()?.incarnation,
         };
-        self.tables.get(&table)
+        self.served().get(&table)
     }
 
     /// Every table of the state is here with all its segments.
     pub fn is_complete(&self) -> bool {
-        self.tables.len() == self.state.tables().len()
-            && self.tables.values().all(|table| table.unavailable().is_empty())
+        self.served().len() == self.state.tables().len()
+            && self.served().values().all(|table| table.unavailable().is_empty())
     }
 
     /// The tables of which all rows may be read.
     pub fn tables(&self) -> impl Iterator<Item = &Arc<ServedTable>> {
         let is_open = |table: &Table| self.may_read(&table.raw_name()) && !self.is_filtered(table);
-        self.tables.values().filter(move |served| !self.is_restricted() || is_open(served.table()))
+        self.served().values().filter(move |served| !self.is_restricted() || is_open(served.table()))
     }
 
     /// The tables as plans see them.
@@ -189,7 +227,7 @@ impl View {
 
     /// The tables behind a name in a plan: for a hybrid table the offline half, then the real-time half.
     pub(crate) fn halves<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Arc<ServedTable>> + use<'a> {
-        self.named.get(name).into_iter().flat_map(|named| &named.halves).filter_map(|id| self.tables.get(id))
+        self.named.get(name).into_iter().flat_map(|named| &named.halves).filter_map(|id| self.served().get(id))
     }
 
     /// See [`ClusterView::is_loading`].

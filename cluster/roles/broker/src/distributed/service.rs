@@ -16,7 +16,7 @@ use cluster_routing::observed::{Observed, SegmentSet, TableReport};
 use cluster_types::sync::lock;
 use cluster_types::{Generation, NodeId, NodeRole, Roles, TableIncarnation};
 use shard::Shards;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
@@ -44,6 +44,8 @@ struct Built {
     view: Arc<View>,
     inputs: Inputs,
     epoch: u64,
+    /// The latest [`RoutedTable::loading_until`] so far.
+    loading_until: Option<Instant>,
 }
 
 impl ClusterLeaves {
@@ -57,7 +59,7 @@ impl ClusterLeaves {
         runtime: tokio::runtime::Handle,
     ) -> Arc<ClusterLeaves> {
         let inputs = Inputs { state: catalog.borrow().clone(), observed: Arc::default() };
-        let empty = Built { view: Arc::new(View::empty(inputs.state.clone())), inputs, epoch: 0 };
+        let empty = Built { view: Arc::new(View::empty(inputs.state.clone())), inputs, epoch: 0, loading_until: None };
         let cluster = Arc::new(Cluster::new(link, catalog, observed, source, runtime));
         Arc::new(ClusterLeaves {
             cluster,
@@ -126,30 +128,24 @@ impl ClusterLeaves {
         let before = self.current.load_full();
         let (inputs, epoch) = (self.cluster.advance(), self.epoch());
         let (state, changes) = (&inputs.state, ServerChanges::between(&before.inputs, &inputs));
-        let same_catalog = before.view.cluster().filter(|_| Arc::ptr_eq(&before.inputs.state, state));
-        // Reports are the most frequent change, and name the tables that they affect.
-        let (mut served_tables, mut routed_tables, candidates): (_, _, Vec<&Arc<Table>>) =
-            match same_catalog.filter(|_| epoch == before.epoch && changes.servers.is_empty()) {
-                Some(old) => {
-                    let reported = changes.tables.iter().filter_map(|id| state.table(*id)).collect();
-                    (before.view.all_tables().clone(), old.tables.clone(), reported)
-                }
-                None => (HashMap::new(), HashMap::new(), state.tables().collect()),
+        let mut routed_tables = before.view.cluster().map(|old| old.tables.clone()).unwrap_or_default();
+        let (mut served_tables, mut loading_until) = (Vec::new(), before.loading_until);
+        for id in candidates(&before, state, epoch, &changes) {
+            let updated = state.table(id).map(|table| self.update_table(table, &before, &inputs, &changes));
+            let (served, routed) = updated.unzip();
+            loading_until = loading_until.max(routed.as_ref().and_then(|routed| routed.loading_until));
+            match routed {
+                Some(routed) => routed_tables.insert(id, routed),
+                None => routed_tables.remove(&id),
             };
-        for table in candidates {
-            let (served, routed) = self.update_table(table, &before, &inputs, &changes);
-            served_tables.insert(table.incarnation, served);
-            routed_tables.insert(table.incarnation, routed);
+            served_tables.push((id, served));
         }
         self.deleted.sweep(state);
-        let has_loading = routed_tables.values().any(|routed| routed.loading_until.is_some());
+        let has_loading = loading_until.is_some_and(|until| Instant::now() < until);
         let (cluster, boundaries) = (self.cluster.clone(), Mutex::default());
-        let view = match same_catalog {
-            Some(_) => before.view.with_tables(served_tables),
-            None => View::new(state.clone(), served_tables, &before.view),
-        };
+        let view = before.view.updated(state.clone(), served_tables);
         let view = Arc::new(view.with_cluster(ClusterView { cluster, tables: routed_tables, has_loading, boundaries }));
-        self.current.store(Arc::new(Built { view: view.clone(), inputs, epoch }));
+        self.current.store(Arc::new(Built { view: view.clone(), inputs, epoch, loading_until }));
         view
     }
 
@@ -232,6 +228,19 @@ impl ClusterLeaves {
         };
         (served, offline)
     }
+}
+
+/// The tables that may differ from those of `before`, including dropped ones.
+fn candidates(before: &Built, state: &State, epoch: u64, changes: &ServerChanges) -> BTreeSet<TableIncarnation> {
+    let (old, mut tables) = (&*before.inputs.state, changes.tables.clone());
+    // Reports and catalog entries are the frequent changes, and name the tables that they affect.
+    let is_same_history = before.view.cluster().is_some() && old.recovery_epoch() == state.recovery_epoch();
+    if !is_same_history || epoch != before.epoch || !changes.servers.is_empty() {
+        tables.extend(old.tables().chain(state.tables()).map(|table| table.incarnation));
+    } else if !std::ptr::eq(old, state) {
+        tables.extend(state.changes_since(old).tables);
+    }
+    tables
 }
 
 /// Whether no other node has a replica of a stream partition, or of a segment that is not open here. Assigned and silent

@@ -56,7 +56,7 @@ impl RoutingSettings {
 /// The cluster's part of a [`crate::view::View`].
 pub(crate) struct ClusterView {
     pub cluster: Arc<Cluster>,
-    pub(super) tables: HashMap<TableIncarnation, Arc<RoutedTable>>,
+    pub(super) tables: imbl::OrdMap<TableIncarnation, Arc<RoutedTable>>,
     /// False if no table [`ClusterView::is_loading`].
     pub has_loading: bool,
     /// By the offline half of each hybrid table. Computed by the first query.

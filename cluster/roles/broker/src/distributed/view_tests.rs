@@ -5,10 +5,11 @@ use super::table::RoutedTable;
 use crate::LeafService;
 use crate::view::View;
 use cluster_base::rpc::LocalNetwork;
-use cluster_catalog::command::{CreateTable, PushSegments, PutSchema};
+use cluster_catalog::command::{CreateTable, DropTable, PushSegments, PutSchema};
 use cluster_catalog::topology::{Assign, NodeSpec, SlotId, Target, TopologyChange};
 use cluster_catalog::{Body, Command, PushMode, State};
 use cluster_routing::observed::{Observed, ServerReport};
+use cluster_sql::TableCatalog;
 use cluster_types::{ClusterId, NodeAddress, NodeId, OperationId, Roles, SegmentOrdinal, TableIncarnation};
 use proptest::prelude::*;
 use shard::{ShardOptions, Shards};
@@ -18,6 +19,7 @@ use tokio::sync::watch;
 
 const TABLES: u64 = 3;
 const SERVERS: u64 = 6;
+const NAMES: [&str; 3] = ["events", "Events", "users"];
 
 static SHARDS: LazyLock<Shards> =
     LazyLock::new(|| Shards::start(ShardOptions::default(), Arc::new(shard_plan::Registry::empty())).unwrap());
@@ -132,6 +134,23 @@ impl Fleet {
         });
     }
 
+    /// Changes a schema, or creates or drops one half of a table. Two of the names differ only in case.
+    fn define(&self, (kind, name, half): (u8, usize, usize)) {
+        let (raw, half) = (NAMES[name], ["OFFLINE", "REALTIME"][half]);
+        let name = format!("{raw}_{half}");
+        let column = format!(r#"{{"name":"c{}","dataType":"INT"}}"#, self.state().applied_index());
+        let document = format!(r#"{{"schemaName":"{raw}","dimensionFieldSpecs":[{column}]}}"#);
+        if kind == 0 || self.state().schema(raw).is_none() {
+            assert!(self.apply(Body::PutSchema(PutSchema { name: raw.to_owned(), document, if_version: None })));
+        }
+        let document = format!(r#"{{"tableName":"{raw}","tableType":"{half}"}}"#);
+        match self.state().table_by_name(&name) {
+            _ if kind == 0 => {}
+            Some(table) => assert!(self.apply(Body::DropTable(DropTable { table: table.incarnation, window_ms: 1 }))),
+            None => _ = self.apply(Body::CreateTable(CreateTable { name, schema: raw.to_owned(), document })),
+        }
+    }
+
     fn silence(&self, server: NodeId, keeps_report: bool) {
         self.observed.send_modify(|observed| {
             let Observed { servers, silent } = Arc::make_mut(observed);
@@ -168,7 +187,43 @@ fn describe(view: &View, table: u64) -> String {
     format!("{:?} {:?} {} {routes:?}", served.unavailable(), routed.offline, routed.is_local)
 }
 
+/// What each spelling of each name means.
+fn names(view: &View) -> Vec<String> {
+    let spellings = ["events", "Events", "EVENTS", "users"].into_iter();
+    let spellings = spellings.flat_map(|raw| ["", "_OFFLINE", "_REALTIME"].map(|suffix| format!("{raw}{suffix}")));
+    let meaning = |name: String| {
+        let info = TableCatalog::table(view, &name).unwrap().map(|info| (info.name.clone(), info.version));
+        let halves: Vec<_> = view.halves(&name).map(|half| (half.table().incarnation, half.table().version)).collect();
+        format!("{name} {info:?} {halves:?}")
+    };
+    let mut names: Vec<_> = spellings.map(meaning).chain(view.table_names()).collect();
+    names.sort();
+    names
+}
+
 proptest! {
+    #[test]
+    fn updated_names_equal_new_ones(
+        steps in prop::collection::vec(prop::collection::vec((0..3u8, 0..3usize, 0..2usize), 1..4), 1..12),
+    ) {
+        let fleet = Fleet::new();
+        let broker = fleet.broker();
+        for changes in steps {
+            for change in changes {
+                fleet.define(change);
+            }
+            let updated = broker.view();
+            prop_assert_eq!(names(&updated), names(&fleet.broker().view()));
+            let state = fleet.state();
+            prop_assert!(updated.cluster().unwrap().tables.keys().copied().eq(state.tables().map(|of| of.incarnation)));
+            for table in state.tables() {
+                let halves: Vec<_> = updated.halves(&table.raw_name()).map(|half| half.table().incarnation).collect();
+                let expected: Vec<_> = state.resolve(&table.raw_name()).iter().map(|half| half.incarnation).collect();
+                prop_assert_eq!(halves, expected);
+            }
+        }
+    }
+
     #[test]
     fn an_updated_view_equals_a_new_one(
         steps in prop::collection::vec(
