@@ -59,7 +59,7 @@ impl Downloader {
         file.sync_all().await?;
         let (target, replica) = (self.objects.local().path(&replica.key).map_err(io::Error::other)?, replica.clone());
         let _permit = self.throttles.build(lane).await;
-        tokio::task::spawn_blocking(move || lane.run(|| install(partial, target, &replica))).await?
+        tokio::task::spawn_blocking(move || lane.run(|| install(partial, target, &replica, lane))).await?
     }
 
     /// As `df` counts it. Keeps `last` after a small change, because every new report makes brokers rebuild their routes.
@@ -72,8 +72,12 @@ impl Downloader {
     }
 }
 
-fn install(partial: TempPath, target: PathBuf, replica: &Replica) -> io::Result<()> {
-    Expected { digest: &replica.digest, bytes: Some(replica.bytes) }.verify(&partial)?;
+fn install(partial: TempPath, target: PathBuf, replica: &Replica, lane: Lane) -> io::Result<()> {
+    let expected = Expected { digest: &replica.digest, bytes: Some(replica.bytes) };
+    match lane {
+        Lane::New => expected.verify(&partial)?,
+        Lane::Background => expected.verify_copy(&partial)?,
+    }
     let folder = target.parent().expect("a key has folders");
     std::fs::create_dir_all(folder)?;
     partial.persist(&target)?;
