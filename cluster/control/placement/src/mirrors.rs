@@ -46,6 +46,30 @@ pub(crate) fn tenant_sets(state: &State, policy: &Policy) -> Vec<TenantSet> {
     sets
 }
 
+pub(crate) fn same_servers(one: &[NodeId], other: &[NodeId]) -> bool {
+    one.len() == other.len() && one.iter().all(|id| other.contains(id))
+}
+
+/// Whether two sets disagree about the mirrors of a server.
+pub(crate) fn conflict(one: &[NodeId], other: &[NodeId]) -> bool {
+    one.iter().any(|id| other.contains(id)) && !same_servers(one, other)
+}
+
+/// The servers that mirrored tables put into different sets.
+pub(crate) fn servers_in_conflict(state: &State) -> BTreeSet<NodeId> {
+    let (mut first_sets, mut found) = (BTreeMap::<NodeId, &[NodeId]>::new(), BTreeSet::new());
+    for table in state.tables() {
+        let Some(assignment) = state.topology().assignment(table.incarnation) else { continue };
+        if assignment.slots().next().is_none() || !Policy::of_table(table).is_mirrored() {
+            continue;
+        }
+        for (_, set) in assignment.slots() {
+            found.extend(set.iter().filter(|id| !same_servers(first_sets.entry(**id).or_insert(set), set)));
+        }
+    }
+    found
+}
+
 /// The sets worth keeping come first: those on `usable` servers, in the most zones, and apart from the earlier ones.
 pub(crate) fn best_first<'a>(
     sets: &'a [TenantSet],

@@ -1,5 +1,6 @@
 //! Counts the replicas that are not where a table's policy wants them. Uneven load does not count.
 
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
 use cluster_catalog::topology::SlotId;
@@ -10,6 +11,7 @@ use serde::Serialize;
 use super::layout::{Layout, Placed};
 use super::pool::Pool;
 use super::{Planner, Request};
+use crate::mirrors::{conflict, servers_in_conflict};
 use crate::pools::FaultDomains;
 use crate::slots::partition_of;
 use crate::{Policy, Strategy};
@@ -46,14 +48,67 @@ pub struct Audit {
     pub unassigned: usize,
 }
 
-/// Judges what `request` may move: the stream partitions, and the segments up to `last`.
+/// Audits many tables of one state, and compares their mirror sets only once.
+#[derive(Debug)]
+pub struct Auditor<'a> {
+    state: &'a State,
+    in_conflict: OnceCell<BTreeSet<NodeId>>,
+}
+
+impl<'a> Auditor<'a> {
+    pub fn new(state: &'a State) -> Auditor<'a> {
+        Auditor { state, in_conflict: OnceCell::new() }
+    }
+
+    /// As [`audit`], and also counts the replicas in mirror sets that differ from the tenant's.
+    pub fn audit(&self, table: &Table, request: &Request) -> Audit {
+        count(self.state, table, request, None, Some(self))
+    }
+
+    /// The table's mirror sets that conflict with another table's, and that its rebalance would give up.
+    fn unmirrored<'p>(&self, planner: &'p Planner<'_>, pool: &Pool<'_>) -> BTreeSet<&'p [NodeId]> {
+        let layout = &planner.layout;
+        let shape = match &layout.policy.strategy {
+            Strategy::ReplicaGroups(shape) if shape.mirrored => shape,
+            _ => return BTreeSet::new(),
+        };
+        let (in_conflict, usable) = (self.in_conflict.get_or_init(|| servers_in_conflict(self.state)), pool.ids());
+        // A set with a missing or unusable server is counted for that reason.
+        let is_whole = |set: &&[NodeId]| set.len() == pool.replication && set.iter().all(|id| usable.contains(id));
+        let sets = layout.slots.values().map(Vec::as_slice).filter(is_whole);
+        let mut sets: BTreeSet<_> = sets.filter(|set| set.iter().any(|id| in_conflict.contains(id))).collect();
+        if !sets.is_empty() {
+            let (tenant, planned) = (layout.tenant_sets(), planner.mirror_sets(pool, shape, 0, |load| load.bytes));
+            // A slot that is moving lists its old and its new servers.
+            let is_settled = tenant.iter().all(|other| other.servers.len() <= pool.replication);
+            sets.retain(|set| is_settled && tenant.iter().any(|other| conflict(set, &other.servers)));
+            sets.retain(|set| planned.as_ref().is_ok_and(|planned| !planned.contains(set)));
+        }
+        sets
+    }
+}
+
+/// Judges what `request` may move: the stream partitions, and the segments up to `last`. Ignores the mirror sets of
+/// other tables, which may be about to move too.
 pub fn audit(state: &State, table: &Table, request: &Request, last: Option<SegmentOrdinal>) -> Audit {
+    count(state, table, request, last, None)
+}
+
+fn count(
+    state: &State,
+    table: &Table,
+    request: &Request,
+    last: Option<SegmentOrdinal>,
+    mirrors: Option<&Auditor<'_>>,
+) -> Audit {
     let policy = Policy::in_cluster(table, state, &request.excluded);
     let planner = Planner { layout: Layout::new(state, table, &policy, request.now_ms), request, tenant: None };
     let (layout, mut audit) = (&planner.layout, Audit::default());
     let in_scope = |placed: &&Placed<'_>| last.is_none_or(|last| placed.segment.ordinal <= last);
     let untiered: Vec<&Placed<'_>> = layout.segments.get(&None).into_iter().flatten().collect();
-    let rules = Rules::new(&planner, None, &planner.select_instances(&untiered));
+    let pool = planner.select_instances(&untiered);
+    let rules = Rules::new(&planner, None, &pool);
+    let unmirrored = mirrors.map(|auditor| auditor.unmirrored(&planner, &pool)).unwrap_or_default();
     let skips = |slot: Option<SlotId>| layout.is_stream && request.skip_partitions && slot.is_some();
     for placed in untiered.into_iter().filter(in_scope).filter(|placed| !skips(placed.slot)) {
         let fits = match &policy.strategy {
@@ -63,10 +118,14 @@ pub fn audit(state: &State, table: &Table, request: &Request, last: Option<Segme
             }
             _ => true,
         };
-        rules.judge(placed.servers, fits, &mut audit);
+        rules.judge(
+            placed.servers,
+            fits && (placed.slot.is_none() || !unmirrored.contains(placed.servers)),
+            &mut audit,
+        );
     }
     for servers in layout.slots.values().filter(|_| layout.is_stream && !request.skip_partitions) {
-        rules.judge(servers, true, &mut audit);
+        rules.judge(servers, !unmirrored.contains(servers.as_slice()), &mut audit);
     }
     for (tier, segments) in layout.segments.iter().filter(|(tier, _)| tier.is_some()) {
         let rules = Rules::new(&planner, *tier, &planner.pool(*tier));

@@ -8,7 +8,7 @@ use cluster_types::NodeId;
 
 use super::balancer::{Background, Balancer, Server};
 use super::pool::{Others, Pool};
-use crate::mirrors::{TenantSet, best_first};
+use crate::mirrors::{TenantSet, best_first, same_servers};
 use crate::slots::{SLOTS_MAX, Slots, mirror_sets, of_partition};
 use crate::{ReplicaGroups, Violation};
 
@@ -50,6 +50,10 @@ impl<'a> MirrorSets<'a> {
             sets.sort();
         }
         Ok(MirrorSets { sets, weights, others })
+    }
+
+    pub fn contains(&self, servers: &[NodeId]) -> bool {
+        self.sets.iter().any(|set| same_servers(set, servers))
     }
 
     /// One set for each of the server lists, such as the partitions of a stream.

@@ -16,7 +16,7 @@ use cluster_catalog::{State, Table};
 use cluster_types::NodeId;
 use serde::{Deserialize, Serialize};
 
-pub use audit::{Audit, Misplaced, audit};
+pub use audit::{Audit, Auditor, Misplaced, audit};
 pub use evacuate::Evacuation;
 pub use layout::{Item, Move};
 pub use tenant::TenantLoad;

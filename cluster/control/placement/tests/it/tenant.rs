@@ -1,6 +1,6 @@
 //! Plans and counts that look beyond one table.
 
-use cluster_placement::rebalance::{Evacuation, Goal, Request, TenantLoad, audit, plan, plan_in_tenant};
+use cluster_placement::rebalance::{Auditor, Evacuation, Goal, Request, TenantLoad, audit, plan, plan_in_tenant};
 
 use super::rebalance::{apply, copies, rebalance};
 use super::*;
@@ -43,7 +43,7 @@ impl Cluster {
     }
 
     fn misplaced(&self, table: TableIncarnation) -> [usize; 4] {
-        let found = audit(&self.0, self.0.table(table).unwrap(), &Request::default(), None);
+        let found = Auditor::new(&self.0).audit(self.0.table(table).unwrap(), &Request::default());
         found.misplaced.by_reason().map(|(_, count)| count)
     }
 }
@@ -166,6 +166,24 @@ fn a_mirrored_table_is_in_place_while_an_older_one_has_not_moved() {
     for table in tables.iter().rev() {
         assert!(!rebalance(&mut cluster, *table, &Request::default()).unwrap().is_empty());
     }
+    cluster.assert_mirrored(&tables);
+}
+
+#[test]
+fn mirror_sets_that_differ_from_the_tenants_are_misplaced_until_a_rebalance() {
+    let mut cluster = Cluster::even(4, 2);
+    let tables = [cluster.placed(2, mirrored(), 4), cluster.placed(2, mirrored(), 4)];
+    let sets: Vec<_> = cluster.all_sets(&tables).into_iter().collect();
+    let (one, other) = (sets[0][1], sets[1][1]);
+    let swap = |id: &NodeId| [(one, other), (other, one)].iter().find(|pair| pair.0 == *id).map_or(*id, |pair| pair.1);
+    let assignment = cluster.0.topology().assignment(tables[1]).unwrap();
+    let slots = assignment.slots().map(|(slot, servers)| (slot, servers.iter().map(swap).collect())).collect();
+    let (table, if_version) = (tables[1], assignment.version());
+    let swapped = cluster_catalog::topology::Assign { table, if_version, slots, segments: Vec::new() };
+    cluster.change(TopologyChange::Assign(swapped));
+    assert_eq!(tables.map(|table| cluster.misplaced(table)), [[0; 4], [0, 0, 8, 0]]);
+    rebalance(&mut cluster, table, &Request::default()).unwrap();
+    assert_eq!(tables.map(|table| cluster.misplaced(table)), [[0; 4]; 2]);
     cluster.assert_mirrored(&tables);
 }
 

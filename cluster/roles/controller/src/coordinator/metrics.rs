@@ -51,8 +51,7 @@ impl Coordinator {
 
     fn health_gauges(&self) -> Gauges {
         let (state, mut out) = (self.state(), Gauges::default());
-        for table in state.tables() {
-            let health = self.table_health(&state, table);
+        for (table, health) in self.tables_health(&state) {
             let waiting = Hybrid::waiting_segments(&state, table);
             for (name, help, value) in [
                 ("table_segments", "Visible segments", health.segments),

@@ -7,7 +7,7 @@ use cluster_catalog::topology::{ControllerMode, LEAD_PARTITIONS, Node};
 use cluster_catalog::{State, Table};
 use cluster_health::Problem;
 use cluster_placement::health::{self, Loss, TableHealth};
-use cluster_placement::rebalance::{Request, audit};
+use cluster_placement::rebalance::{Auditor, Request};
 use cluster_types::clock::now_ms;
 use cluster_types::{ClusterId, NodeId, NodeRole, Roles};
 use serde::Serialize;
@@ -90,7 +90,7 @@ impl Coordinator {
     pub fn status(&self) -> ClusterStatus {
         let (state, raft) = (self.state(), self.catalog.status());
         let nodes = self.node_statuses(&state, &raft);
-        let tables: Vec<_> = state.tables().map(|table| self.table_health(&state, table)).collect();
+        let tables: Vec<_> = self.tables_health(&state).map(|(_, health)| health).collect();
         let under_replicated_tables: Vec<_> = tables
             .iter()
             .filter(|table| table.under_replicated_segments > 0)
@@ -145,6 +145,15 @@ impl Coordinator {
     }
 
     pub fn table_health(&self, state: &State, table: &Table) -> TableHealth {
+        self.audited_health(state, table, &Auditor::new(state))
+    }
+
+    pub(super) fn tables_health<'a>(&'a self, state: &'a State) -> impl Iterator<Item = (&'a Table, TableHealth)> {
+        let auditor = Auditor::new(state);
+        state.tables().map(move |table| (&**table, self.audited_health(state, table, &auditor)))
+    }
+
+    fn audited_health(&self, state: &State, table: &Table, auditor: &Auditor<'_>) -> TableHealth {
         let observed = self.observed();
         let mut health = health::table_health_at(state.feature_level(), state.topology(), table, &|n, t, o, g| {
             is_online(&observed, n, t, o, g)
@@ -152,7 +161,7 @@ impl Coordinator {
         health.warnings.extend(table.config().ok().and_then(|config| crate::quota::storage_bytes(config).err()));
         let context = Context::new(state, &observed, now_ms());
         let request = Request { excluded: lost_servers(context), now_ms: context.now_ms, ..Request::default() };
-        let found = audit(state, table, &request, None);
+        let found = auditor.audit(table, &request);
         (health.misplaced_replicas, health.misplaced_by) = (found.misplaced.total(), found.misplaced);
         if let Some((job, warning)) = blocking_job(state, table).filter(|_| found.unassigned > 0) {
             health.waits_for_job = Some(job.id.clone());
