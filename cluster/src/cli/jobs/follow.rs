@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 pub(super) const POLL: Duration = Duration::from_millis(300);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long all controllers may be unavailable.
 const OUTAGE_MAX: Duration = Duration::from_secs(600);
 
@@ -30,6 +30,16 @@ impl Controllers {
 
     /// A GET, or a POST of `body`. It must be safe to repeat.
     pub fn call(&mut self, path: &str, body: Option<&Value>) -> Result<Answer> {
+        self.call_with(path, body, || ())
+    }
+
+    /// Runs `on_failure` after each attempt that no controller has answered.
+    pub(super) fn call_with(
+        &mut self,
+        path: &str,
+        body: Option<&Value>,
+        mut on_failure: impl FnMut(),
+    ) -> Result<Answer> {
         let (started, mut failures) = (Instant::now(), 0);
         loop {
             let result = self.clients[0].call_within(path, body, REQUEST_TIMEOUT);
@@ -42,6 +52,7 @@ impl Controllers {
                 }
                 _ => self.clients.rotate_left(1),
             }
+            on_failure();
             std::thread::sleep(POLL);
         }
     }

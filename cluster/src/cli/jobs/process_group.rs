@@ -3,10 +3,14 @@
 use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
+use std::time::Duration;
 
 /// Leads the group. A line on its input lets the group live on; the end of its input ends the group.
 const WATCHDOG: &str =
     "trap '' HUP INT TERM TTIN TTOU; read -r line || { kill -TERM 0; kill -CONT 0; sleep 5; kill -KILL 0; }";
+
+/// From SIGTERM to SIGKILL, as in [`WATCHDOG`].
+pub(super) const GRACE: Duration = Duration::from_secs(5);
 
 pub(super) struct ProcessGroup {
     command: Child,

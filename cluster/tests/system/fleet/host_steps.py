@@ -1,6 +1,7 @@
 """A migration's steps: one for each host, counted by their effect, limited in time, and ended with their executor."""
 
 import json
+import os
 import shlex
 import subprocess
 import time
@@ -175,3 +176,21 @@ def test_a_command_ends_with_a_terminated_executor(fleet):
     pid = int(read(fleet, "pid"))
     executor.send_signal(SIGTERM)
     wait_for("the command to end with its executor", lambda: not is_running(pid))
+
+
+def test_a_command_ends_within_its_lease_when_no_controller_answers(fleet):
+    executor = in_background(fleet, *START, "--roles=server", shell(HUNG))
+    pid = int(read(fleet, "pid"))
+    fleet.manage("stop", "controller-1")
+    wait_for("the command to end", lambda: not is_running(pid), 60)
+    assert executor.poll() is None and "no controller renews the lease" in read(fleet, "executor.log")
+
+
+def test_a_node_that_a_command_has_started_outlives_an_outage_of_the_controllers(fleet):
+    in_background(fleet, *START, "--roles=server", shell("sleep 90 & echo $! >pid; until [ -e go ]; do sleep 1; done"))
+    pid = int(read(fleet, "pid"))
+    fleet.manage("stop", "controller-1")
+    (fleet.folder / "go").touch()
+    time.sleep(42)  # The executor gives up on a running command after 38 s.
+    assert is_running(pid) and "no controller renews the lease" not in read(fleet, "executor.log")
+    os.kill(pid, SIGKILL)
