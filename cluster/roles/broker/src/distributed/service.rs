@@ -26,6 +26,9 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// The same on a controller of a fleet with subscriptions, which has few queries and the routes of all tenants.
 const CONTROLLER_REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 
+/// Tracking visits every server, so each round is followed by a pause this many times as long.
+const TRACKING_PAUSE: u32 = 100;
+
 /// How long after a segment became visible queries wait for its first replica.
 const LOADING_MS: i64 = 10_000;
 const NOT_LOADED: &str = "no live server has loaded it";
@@ -76,7 +79,11 @@ impl ClusterLeaves {
         let mut refreshed = Instant::now();
         loop {
             tokio::select! {
-                Ok(()) = observed.changed() => self.cluster.track_servers(),
+                Ok(()) = observed.changed() => {
+                    let started = Instant::now();
+                    self.cluster.track_servers();
+                    tokio::time::sleep((started.elapsed() * TRACKING_PAUSE).min(REFRESH_INTERVAL)).await;
+                }
                 _ = refresh.tick() => {
                     if !self.only_controls_fleet() || refreshed.elapsed() > CONTROLLER_REFRESH_INTERVAL {
                         drop(self.view());
