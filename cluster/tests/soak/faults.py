@@ -272,7 +272,7 @@ class Faults:
             raise NotApplicable
         node = self.pick("server")
         self.taken.add(self.join_like(node))
-        with fleet.outside_tenant(self.cluster, node):
+        with fleet.outside_tenant(self.cluster, node, self.checks.timeline.count):
             yield Fault(f"move {node} to another tenant")
         self.leave(node)
         self.await_removal(node)

@@ -1,7 +1,9 @@
 """An operator's work on the fleet, in the form of faults: each starts it, yields, and checks its outcome."""
 
+import collections
 import contextlib
 import json
+import re
 import shlex
 import signal
 import threading
@@ -42,13 +44,26 @@ def set_tags(cluster, node, tags):
 
 
 @contextlib.contextmanager
-def outside_tenant(cluster, node):
+def outside_tenant(cluster, node, count):
     """Moves a server to another tenant. Afterwards rebalances until none of the replicas is on it."""
+    refusals = collections.deque(maxlen=5)
 
-    def start_rebalance():
-        # A table that a writer is rebalancing is refused.
-        with contextlib.suppress(*REQUEST_ERRORS):
-            cluster.administer("rebalance", "--tenant=DefaultTenant")
+    def start_rebalance(*busy):
+        # One table that a writer is rebalancing gets the whole tenant refused. The next attempt includes it again.
+        excluded = ["-o", f"excludeTables={','.join(busy)}"] if busy else []
+        try:
+            cluster.administer("rebalance", "--tenant=DefaultTenant", *excluded)
+            count(f"tenant rebalance accepted{' without the tables of other jobs' * bool(busy)}")
+        except REQUEST_ERRORS as error:
+            refusals.append(str(error))
+            table = re.search(r"job rebalance-\d+ is moving table `(\w+)`", str(error))
+            if table and table[1] not in busy:
+                start_rebalance(*busy, table[1])
+
+    def describe():
+        jobs = cluster.administer("jobs", "list").splitlines()
+        running = [job for job in jobs if "RUNNING" in job.upper()]
+        return f"the replicas to leave {node}, with the jobs {running} and the last refusals {list(refusals)}"
 
     def is_empty():
         if cluster.registration(node)["assignedReplicas"]:
@@ -59,7 +74,7 @@ def outside_tenant(cluster, node):
     set_tags(cluster, node, "spare_OFFLINE")
     start_rebalance()
     yield
-    wait_for(f"the replicas to leave {node}", is_empty, JOB_SECONDS, REQUEST_ERRORS, pause=3)
+    wait_for(describe, is_empty, JOB_SECONDS, REQUEST_ERRORS, pause=3)
     set_tags(cluster, node, SERVER_TAGS)
 
 
