@@ -1,6 +1,6 @@
 //! Plans and counts that look beyond one table.
 
-use cluster_placement::rebalance::{Auditor, Evacuation, Goal, Request, TenantLoad, audit, plan, plan_in_tenant};
+use cluster_placement::rebalance::{Auditor, Evacuation, Goal, Request, TenantLoad, plan, plan_in_tenant};
 
 use super::rebalance::{apply, copies, rebalance};
 use super::*;
