@@ -15,6 +15,8 @@ use crate::boot::Boot;
 const SILENCE: Duration = Duration::from_millis(2_500);
 /// A port is blocked once it has failed for this long while heartbeats were answered.
 const BLOCKED_AFTER: Duration = Duration::from_secs(5);
+/// Longer than the slowest pace of heartbeats.
+const LATELY: Duration = Duration::from_secs(15);
 
 /// The planes that heartbeats do not use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -90,6 +92,10 @@ impl Peer {
 
     pub fn is_heard(&self, now: Instant) -> bool {
         self.heard.is_some_and(|heard| now < heard + SILENCE)
+    }
+
+    pub fn was_heard_lately(&self, now: Instant) -> bool {
+        self.heard.is_some_and(|heard| now < heard + LATELY)
     }
 
     pub fn recent(&self, now: Instant) -> Option<&Heartbeat> {

@@ -121,6 +121,7 @@ impl Health {
         let (state, mut findings) = (self.catalog.snapshot(), lock(&self.findings));
         let known = findings.position.filter(|position| position.progress() == state.progress());
         let position = *findings.position.insert(known.unwrap_or_else(|| state.position_at(state.applied_index())));
+        let failing_max = if state.has_subscriptions() { SUSPECTS_MAX } else { 0 };
         Heartbeat {
             position,
             clock_ms: now_ms(),
@@ -129,7 +130,7 @@ impl Health {
             halted: self.catalog.status().halted,
             problems: self.problems.borrow().clone(),
             blocked: findings.blocked.clone(),
-            failing: findings.failing().take(if state.has_subscriptions() { SUSPECTS_MAX } else { 0 }).collect(),
+            failing: findings.failing(Instant::now()).take(failing_max).collect(),
             boot: lock(&self.boot).current,
             caller_boot: findings.peers.get(&caller).and_then(|peer| peer.highest_boot),
         }

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::assess::LEADER_CONTACT;
 use crate::freshness::Progress;
-use crate::peers::Port;
+use crate::peers::{Peer, Port};
 use crate::probes::{FAST, NORMAL, Pace, Probe, TICK};
 use crate::subscriber::ControllerHeartbeat;
 use crate::{Findings, Health, Witnesses};
@@ -98,15 +98,10 @@ impl Health {
         let relayed = lock(&self.relayed);
         let heard = findings.peers.values().filter_map(|peer| peer.recent(now));
         let reported = relayed.troubled().flat_map(|(_, presence)| &presence.blocked).map(|(node, _)| *node);
-        let all = findings.failing().chain(heard.flat_map(|of| of.failing.iter().copied())).chain(reported);
+        let all = findings.failing(now).chain(heard.flat_map(|of| of.failing.iter().copied())).chain(reported);
         let mut suspects: BTreeSet<_> = all.filter(|node| relayed.get(*node).is_some()).collect();
         suspects.retain(is_server);
-        for node in suspects.into_iter().take(SUSPECTS_MAX) {
-            wanted.extend([None, Some(Port::Query), Some(Port::Bulk)].map(|port| ((node, port), NORMAL)));
-        }
-        for node in &findings.port_checks.servers {
-            wanted.extend([Port::Query, Port::Bulk].map(|port| ((*node, Some(port)), (ROUND, NORMAL.1))));
-        }
+        wanted.extend(findings.port_probes(suspects, now));
         // One that does not poll may have changes that a restored controller lacks.
         let pace = |node| if relayed.get(node).is_some() { CLOCK_SAMPLE } else { NORMAL };
         wanted
@@ -114,15 +109,64 @@ impl Health {
 
         let probed: BTreeSet<_> = wanted.iter().map(|((node, _), _)| *node).collect();
         let is_subscriber = |id| state.topology().node(id).is_none_or(|node| state.is_subscriber(node.roles));
-        findings.peers.retain(|node, _| probed.contains(node) || !is_subscriber(*node));
+        findings
+            .peers
+            .retain(|node, peer| probed.contains(node) || peer.was_heard_lately(now) || !is_subscriber(*node));
         wanted
     }
 }
 
 impl Findings {
-    /// The nodes whose last ping has failed.
-    pub(crate) fn failing(&self) -> impl Iterator<Item = NodeId> {
-        let failing = self.peers.iter().filter(|(_, peer)| peer.is_failing(Port::Query) || peer.is_failing(Port::Bulk));
-        failing.map(|(node, _)| *node)
+    /// The nodes that answer heartbeats, and whose last ping has failed.
+    pub(crate) fn failing(&self, now: Instant) -> impl Iterator<Item = NodeId> {
+        let has_failed = |peer: &Peer| peer.is_failing(Port::Query) || peer.is_failing(Port::Bulk);
+        self.peers.iter().filter(move |(_, peer)| has_failed(peer) && peer.was_heard_lately(now)).map(|(node, _)| *node)
+    }
+
+    /// A server's ports are pinged only while it answers heartbeats. Otherwise a fleet that is slow to answer would make
+    /// every controller open hundreds of connections a second, which slows it further.
+    fn port_probes(&self, suspects: BTreeSet<NodeId>, now: Instant) -> Vec<(Probe, Pace)> {
+        let suspects = suspects.into_iter().take(SUSPECTS_MAX);
+        let suspects = suspects.map(|node| (node, NORMAL, self.peers.get(&node).is_some_and(|of| of.is_heard(now))));
+        let checked =
+            self.port_checks.servers.iter().map(|node| {
+                (*node, (ROUND, NORMAL.1), self.peers.get(node).is_some_and(|of| of.was_heard_lately(now)))
+            });
+        let mut probes = Vec::new();
+        for (node, pace, answers) in suspects.chain(checked) {
+            probes.push(((node, None), pace));
+            probes.extend(
+                [Port::Query, Port::Bulk].map(|port| ((node, Some(port)), pace)).into_iter().filter(|_| answers),
+            );
+        }
+        probes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NODE: NodeId = NodeId(7);
+
+    fn pings(findings: &Findings, now: Instant) -> usize {
+        let probes = findings.port_probes(findings.failing(now).collect(), now);
+        probes.iter().filter(|((_, port), _)| port.is_some()).count()
+    }
+
+    #[test]
+    fn a_server_that_answers_no_heartbeat_gets_no_pings_and_is_no_suspect() {
+        let (now, mut findings) = (Instant::now(), Findings::default());
+        findings.port_checks.servers.push(NODE);
+        assert_eq!(findings.port_probes(BTreeSet::new(), now), [((NODE, None), (ROUND, NORMAL.1))]);
+
+        findings.peers.entry(NODE).or_default().record_heartbeat(now, None);
+        assert_eq!(pings(&findings, now), 2);
+
+        findings.port_checks.servers.clear();
+        findings.peers.entry(NODE).or_default().record_ping(Port::Bulk, now, false);
+        let after = |seconds| now + Duration::from_secs(seconds);
+        assert_eq!([1, 5].map(|seconds| pings(&findings, after(seconds))), [2, 0]);
+        assert_eq!([5, 20].map(|seconds| findings.failing(after(seconds)).count()), [1, 0]);
     }
 }
