@@ -8,6 +8,7 @@ use cluster_base::rpc::Method;
 use cluster_catalog::{CatalogClient, State};
 use cluster_routing::frames::ReportEncoder;
 use cluster_routing::observed::ServerReport;
+use cluster_types::retry::RetryPolicy;
 use cluster_types::sync::lock;
 use cluster_types::{NodeId, NodeRole, Plane, Roles};
 use serde::{Deserialize, Serialize};
@@ -27,6 +28,8 @@ const BUSY: Duration = Duration::from_secs(30);
 /// How long after the last word of a leader a broker asks the witnesses. An idle one sits an election out.
 const WITNESSES_AFTER: Duration = Duration::from_secs(1);
 const IDLE_WITNESSES_AFTER: Duration = Duration::from_secs(8);
+/// How often an idle broker asks them from then on. After failures it backs off, up to half a lease.
+const IDLE_WITNESS_INTERVAL_MS: u64 = 2_000;
 /// Changes of a report that follow each other faster are sent together.
 const REPORT_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -135,14 +138,15 @@ impl Health {
 
     /// On a broker: asks the witnesses while it hears of no leader. Runs until it is dropped.
     pub(crate) async fn watch_witnesses(&self) {
-        let mut busy = self.busy.subscribe();
+        let (mut busy, mut failures) = (self.busy.subscribe(), 0u32);
         loop {
-            let patience = if *busy.borrow_and_update() { WITNESSES_AFTER } else { IDLE_WITNESSES_AFTER };
+            let is_busy = *busy.borrow_and_update();
+            let patience = if is_busy { WITNESSES_AFTER } else { IDLE_WITNESSES_AFTER };
             let (started, contact) = (Instant::now(), lock(&self.findings).contact.leader);
             let due = contact.map_or(self.started + WITNESSES_AFTER, |contact| contact + patience);
             let mut next = due.max(started + FAST.0);
             if started < due {
-                next = due;
+                (next, failures) = (due, 0);
             } else if self.is_subscribed_broker() {
                 // Without a copy, it does not know who they are.
                 let has_majority = !self.catalog.status().recovering && self.poll_witnesses().await;
@@ -152,6 +156,12 @@ impl Health {
                     (Some(Instant::now()), !has_majority);
                 drop(findings);
                 self.assess();
+                failures = if has_majority { 0 } else { failures.saturating_add(1) };
+                if !is_busy {
+                    let cap_ms = IDLE_WITNESS_INTERVAL_MS.max(self.catalog.snapshot().lease().as_millis() as u64 / 2);
+                    next = started
+                        + RetryPolicy::from_millis(IDLE_WITNESS_INTERVAL_MS, cap_ms).delay(failures, self.process);
+                }
             }
             _ = tokio::time::timeout_at(next.into(), busy.changed()).await;
         }
