@@ -172,6 +172,12 @@ impl Subscriber {
             lock(&self.wanted).response = true;
             self.publish_status(None);
             sleep(RETRY_PAUSE).await;
+            // All subscribers of a controller lose it together. One that has something to propose does not wait.
+            let spread = Pace::of(self.roles, self.state().lease()).spread;
+            let share = RandomState::new().hash_one(self.session) as f64 / u64::MAX as f64;
+            if !spread.is_zero() {
+                _ = timeout(spread.mul_f64(share), self.interrupt.notified()).await;
+            }
         }
     }
 

@@ -58,6 +58,9 @@ pub(super) struct LastChanges {
     pub by_broker: BTreeMap<NodeId, u64>,
 }
 
+/// A lease up to this leaves no time to spare, and suits only a fleet that can reconnect all at once.
+const SMALL_FLEET_LEASE: Duration = Duration::from_secs(5);
+
 /// A broker's pace is fixed, because a change waits only so long for it to notice that it is behind.
 #[derive(Clone, Copy)]
 pub(super) struct Pace {
@@ -65,13 +68,17 @@ pub(super) struct Pace {
     pub hold: Duration,
     /// How long a subscriber waits for a frame.
     pub silence: Duration,
+    /// A subscriber whose poll has failed waits for a random part of this.
+    pub spread: Duration,
 }
 
 impl Pace {
     pub fn of(roles: Roles, lease: Duration) -> Pace {
         match roles.contains(NodeRole::Broker) {
-            true => Pace { hold: Duration::from_millis(500), silence: Duration::from_millis(1_500) },
-            false => Pace { hold: lease / 5, silence: lease / 2 },
+            true => {
+                Pace { hold: Duration::from_millis(500), silence: Duration::from_millis(1_500), spread: Duration::ZERO }
+            }
+            false => Pace { hold: lease / 5, silence: lease / 2, spread: lease.saturating_sub(SMALL_FLEET_LEASE) / 4 },
         }
     }
 }

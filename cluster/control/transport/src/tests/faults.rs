@@ -7,6 +7,7 @@ use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::TestRunner;
 use quinn::Connection;
 use std::io::{BufRead, BufReader, Read};
+use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
 
 async fn connect(authority: &Authority, to: &QuicLink, plane: Plane, credentials: Option<&Credentials>) -> Connection {
@@ -72,6 +73,34 @@ async fn another_node_at_the_address_does_not_get_the_call() {
     let (_, broker, controller) = pair();
     broker.set_addresses([(NodeId(3), controller.address())]);
     assert_refused(broker.call(NodeId(3), &QUERY, Bytes::new(), None).try_next().await, "not valid for name");
+}
+
+/// Forwards datagrams between `server` and one client, and delays those of the server.
+async fn slow_proxy(server: SocketAddr, delay: Duration) -> u16 {
+    let socket = Arc::new(tokio::net::UdpSocket::bind((FREE_PORTS.ip, 0)).await.unwrap());
+    let port = socket.local_addr().unwrap().port();
+    tokio::spawn(async move {
+        let (mut buffer, mut client) = (vec![0; 1 << 16], server);
+        while let Ok((length, from)) = socket.recv_from(&mut buffer).await {
+            client = if from == server { client } else { from };
+            let (to, delay) = if from == server { (client, delay) } else { (server, Duration::ZERO) };
+            let (socket, datagram) = (socket.clone(), buffer[..length].to_vec());
+            tokio::spawn(async move {
+                tokio::time::sleep(delay).await;
+                socket.send_to(&datagram, to).await
+            });
+        }
+    });
+    port
+}
+
+#[tokio::test]
+async fn a_quiet_node_gives_a_slow_peer_more_time_to_connect() {
+    let (_, broker, controller) = pair();
+    let control = slow_proxy(controller.address().socket(Plane::Control), Duration::from_millis(1_200)).await;
+    broker.set_addresses([(CONTROLLER, NodeAddress { control, ..controller.address() })]);
+    broker.set_quiet(Some(Duration::from_secs(20)));
+    assert_eq!(call(&*broker, &CONTROL, "a").await.unwrap(), ["a"]);
 }
 
 #[tokio::test]
