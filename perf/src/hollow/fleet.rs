@@ -1,6 +1,6 @@
 //! The hollow nodes of one process, by tenant.
 
-use super::node::{Environment, Node};
+use super::node::{Environment, Node, Runtimes};
 use super::tables;
 use anyhow::{Context, Result, ensure};
 use cluster_catalog::CatalogClient;
@@ -51,7 +51,7 @@ pub struct Fleet {
     /// Those that have no tables yet.
     empty_tenants: Mutex<Range<usize>>,
     _folder: tempfile::TempDir,
-    runtime: Runtime,
+    runtimes: Runtimes<Runtime>,
 }
 
 impl Fleet {
@@ -59,17 +59,27 @@ impl Fleet {
         let Identity { cluster, seeds } = serde_json::from_slice(&std::fs::read(controller_dir.join("identity"))?)?;
         ensure!(!seeds.is_empty(), "the cluster needs at least two controllers");
         let authority = Authority::load(&controller_dir.join("tls"))?.context("the directory has no CA")?;
-        let runtime = tokio::runtime::Builder::new_multi_thread().max_blocking_threads(2).enable_all().build()?;
+        let cores = std::thread::available_parallelism()?.get();
+        let runtimes = Runtimes {
+            servers: runtime("servers", cores)?,
+            brokers: runtime("brokers", cores.div_ceil(4))?,
+            data_planes: runtime("data-planes", cores.div_ceil(4))?,
+        };
+        let handles = Runtimes {
+            servers: runtimes.servers.handle().clone(),
+            brokers: runtimes.brokers.handle().clone(),
+            data_planes: runtimes.data_planes.handle().clone(),
+        };
         let (folder, lease, delays) = (tempfile::tempdir()?, Mutex::default(), Mutex::new((i64::MAX, Vec::new())));
-        let (handle, path) = (runtime.handle().clone(), folder.path().to_owned());
-        let environment = Arc::new(Environment { cluster, seeds, runtime: handle, folder: path, lease, delays });
+        let path = folder.path().to_owned();
+        let environment = Arc::new(Environment { cluster, seeds, runtimes: handles, folder: path, lease, delays });
         let credentials = sign(&authority, CLIENT, Roles::CONTROLLER)?;
         let client = Node::start(&environment, &credentials, any_ports(Ipv4Addr::LOCALHOST))?;
         client.catalog.barrier().context("is controller.catalog.subscriptions on?")?;
         *lock(&environment.lease) = Some(client.catalog.snapshot().lease());
         let hosts = Hosts::default();
-        runtime.spawn(close_unused_connections(hosts.clone()));
-        Ok(Fleet { environment, authority, client, hosts, empty_tenants: Mutex::new(0..0), _folder: folder, runtime })
+        runtimes.servers.spawn(close_unused_connections(hosts.clone()));
+        Ok(Fleet { environment, authority, client, hosts, empty_tenants: Mutex::new(0..0), _folder: folder, runtimes })
     }
 
     /// The nodes of zone number N, from 1, have addresses in 127.N.0.0/16.
@@ -116,10 +126,10 @@ impl Fleet {
             let node = lock(&self.hosts).get_mut(&id)?.node.take()?;
             node.catalog.stop();
             let link = node.link.clone();
-            Some(self.runtime.spawn(async move { link.close().await }))
+            Some(self.runtimes.servers.spawn(async move { link.close().await }))
         };
         let closing: Vec<_> = self.named(name)?.into_iter().filter_map(stop).collect();
-        closing.into_iter().try_for_each(|closed| Ok(self.runtime.block_on(closed)?))
+        closing.into_iter().try_for_each(|closed| Ok(self.runtimes.servers.block_on(closed)?))
     }
 
     pub fn start(&self, name: &str) -> Result<()> {
@@ -172,6 +182,11 @@ impl Fleet {
     pub fn take_delays(&self) -> Vec<i64> {
         std::mem::replace(&mut *lock(&self.environment.delays), (now_ms(), Vec::new())).1
     }
+}
+
+fn runtime(name: &str, threads: usize) -> std::io::Result<Runtime> {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.thread_name(name).worker_threads(threads).max_blocking_threads(threads).enable_all().build()
 }
 
 fn running(hosts: &Hosts) -> Vec<(Roles, Arc<Node>)> {

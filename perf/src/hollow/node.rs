@@ -16,7 +16,7 @@ use cluster_server::replica::plan::{Action, Reconciler};
 use cluster_transport::{Credentials, QuicLink};
 use cluster_types::clock::now_ms;
 use cluster_types::sync::lock;
-use cluster_types::{ClusterId, NodeAddress, NodeId, NodeRole, Roles};
+use cluster_types::{ClusterId, NodeAddress, NodeId, NodeRole, Plane, Roles};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
@@ -28,11 +28,20 @@ use tokio::task::JoinSet;
 /// As long as a real node waits to join.
 const PATIENCE: Duration = Duration::from_secs(60);
 
+/// Real nodes share no run queue, and each has threads for each plane. Here a broker, which has to poll every second,
+/// at least does not wait behind thousands of servers, nor a poll behind pings.
+pub struct Runtimes<R> {
+    pub servers: R,
+    pub brokers: R,
+    /// The query and bulk planes of all nodes.
+    pub data_planes: R,
+}
+
 /// What all nodes of the process share.
 pub struct Environment {
     pub cluster: ClusterId,
     pub seeds: Vec<(NodeId, NodeAddress)>,
-    pub runtime: Handle,
+    pub runtimes: Runtimes<Handle>,
     /// For the boot counts.
     pub folder: PathBuf,
     /// The cluster's, once it is known.
@@ -53,9 +62,12 @@ pub struct Node {
 impl Node {
     /// With a controller's credentials, it is a client that may propose anything.
     pub fn start(environment: &Arc<Environment>, credentials: &Credentials, address: NodeAddress) -> Result<Node> {
-        let Environment { cluster, seeds, runtime, folder, lease, .. } = &**environment;
-        let (id, roles, _entered) = (credentials.identity().node, credentials.identity().roles, runtime.enter());
-        let quic = QuicLink::bind_on(credentials, address, |_| Some(runtime.clone()))?;
+        let Environment { cluster, seeds, runtimes, folder, lease, .. } = &**environment;
+        let (id, roles) = (credentials.identity().node, credentials.identity().roles);
+        let runtime = if roles.contains(NodeRole::Server) { &runtimes.servers } else { &runtimes.brokers };
+        let _entered = runtime.enter();
+        let runtime_of = |plane| Some(if plane == Plane::Control { runtime } else { &runtimes.data_planes }.clone());
+        let quic = QuicLink::bind_on(credentials, address, runtime_of)?;
         quic.set_addresses(seeds.clone());
         quic.set_quiet(*lock(lease));
         let link: Arc<dyn Link> = quic.clone();
