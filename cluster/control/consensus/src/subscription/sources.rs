@@ -27,7 +27,10 @@ impl Sources {
     /// The controller to poll, and a better one to probe meanwhile. Leaving without a probe could end in a gap in the
     /// heartbeats.
     pub fn choose(&mut self, state: &State, observers: &[NodeId], now: Instant) -> Option<(NodeId, Option<NodeId>)> {
-        self.failed.retain(|_, failed| now < *failed + state.lease());
+        // Forgetting failures in the middle of a search could make it circle among dead controllers.
+        if self.current.is_some() {
+            self.failed.retain(|_, failed| now < *failed + state.lease());
+        }
         let topology = state.topology();
         let registered = topology.nodes_with(NodeRole::Controller).map(|node| node.id);
         let known: BTreeSet<_> =

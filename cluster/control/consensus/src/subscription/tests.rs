@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Instant;
 
 use cluster_catalog::log::{Disk, FileDisk};
 use cluster_catalog::partial::SUBSCRIPTIONS;
@@ -16,6 +17,7 @@ use serde_json::{Value, json};
 
 use super::file::CopyFile;
 use super::index::ScopeIndex;
+use super::sources::Sources;
 
 const CLUSTER: ClusterId = ClusterId([3; 16]);
 const CONTROLLER: u64 = 1;
@@ -359,4 +361,18 @@ fn a_saved_copy_is_read_up_to_its_first_damaged_update() {
             );
         }
     }
+}
+
+#[test]
+fn a_subscriber_tries_every_controller_however_long_each_takes_to_fail() {
+    let (state, controllers) = (State::new(CLUSTER), Vec::from_iter((1..=5).map(NodeId)));
+    let (mut sources, mut now) = (Sources::new(NodeId(9), controllers.clone()), Instant::now());
+    let mut tried = BTreeSet::new();
+    for _ in &controllers {
+        let (controller, _) = sources.choose(&state, &controllers[..3], now).unwrap();
+        now += state.lease();
+        sources.record_failure(controller, now);
+        tried.insert(controller);
+    }
+    assert_eq!(tried.len(), controllers.len());
 }
