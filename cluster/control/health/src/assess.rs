@@ -69,10 +69,11 @@ impl Health {
     fn clock_problem(&self, state: &State, findings: &Findings, now: Instant) -> Option<Problem> {
         let seconds = Some(self.clock.error_ms() / 1000).filter(|seconds| *seconds != 0)?;
         // Only a controller knows which hosts have voted. An older version does not.
+        let may_vote = clock_voters(state);
         let votes = |node: &&Node| {
             !self.roles.contains(NodeRole::Controller)
                 || node.id == self.link.local()
-                || clock_sample(findings, node, now).is_some()
+                || (may_vote(node) && clock_sample(findings, node, now).is_some())
         };
         let hosts: BTreeSet<_> = state.topology().nodes().filter(votes).map(|node| &node.host_id).collect();
         let cause = if hosts.len() > 2 { Cause::Clock } else { Cause::ClockConflict };
@@ -103,10 +104,9 @@ impl Health {
             let times = sample.filter(|(age, _)| *age < CLOCK_LIFETIME).map(|(age, ms)| ms + age.as_millis() as i64);
             return Bounds::without_own_vote(Vec::from_iter(times));
         }
-        let samples =
-            findings.peers.keys().filter_map(|id| state.topology().node(*id)).filter_map(|node| {
-                clock_sample(findings, node, now).map(|(heartbeat, age_ms)| (node, heartbeat, age_ms))
-            });
+        let voters = findings.peers.keys().filter_map(|id| state.topology().node(*id)).filter(clock_voters(state));
+        let samples = voters
+            .filter_map(|node| clock_sample(findings, node, now).map(|(heartbeat, age_ms)| (node, heartbeat, age_ms)));
         if !self.roles.contains(NodeRole::Controller) {
             let controllers = samples.filter(|(node, ..)| node.roles.contains(NodeRole::Controller));
             let times = controllers.map(|(_, heartbeat, age_ms)| heartbeat.cluster_time_ms.saturating_add(age_ms));
@@ -191,6 +191,13 @@ impl Health {
         });
         sources.min_by_key(|(node, heartbeat)| (!is_controller(node), !heartbeat.has_leader)).map(|(node, _)| node.id)
     }
+}
+
+/// Of the subscribers, only the witnesses vote. The servers whose ports are being checked may all be of one rack.
+fn clock_voters(state: &State) -> impl Fn(&&Node) -> bool {
+    let witnesses: BTreeSet<_> =
+        if state.has_subscriptions() { Witnesses::of(state).all().collect() } else { BTreeSet::new() };
+    move |node| !state.is_subscriber(node.roles) || witnesses.contains(&node.id)
 }
 
 /// A node's last heartbeat and its age in milliseconds, while its clock votes.
