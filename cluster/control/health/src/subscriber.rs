@@ -28,8 +28,8 @@ const BUSY: Duration = Duration::from_secs(30);
 /// How long after the last word of a leader a broker asks the witnesses. An idle one sits an election out.
 const WITNESSES_AFTER: Duration = Duration::from_secs(1);
 const IDLE_WITNESSES_AFTER: Duration = Duration::from_secs(8);
-/// How often an idle broker asks them from then on. After failures it backs off, up to half a lease.
-const IDLE_WITNESS_INTERVAL_MS: u64 = 2_000;
+/// How often an idle broker asks them from then on, with jitter.
+const IDLE_WITNESS_INTERVAL: RetryPolicy = RetryPolicy::constant_millis(2_000);
 /// Changes of a report that follow each other faster are sent together.
 const REPORT_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -138,15 +138,15 @@ impl Health {
 
     /// On a broker: asks the witnesses while it hears of no leader. Runs until it is dropped.
     pub(crate) async fn watch_witnesses(&self) {
-        let (mut busy, mut failures) = (self.busy.subscribe(), 0u32);
+        let (mut busy, mut idle_interval) = (self.busy.subscribe(), IDLE_WITNESS_INTERVAL.backoff());
         loop {
             let is_busy = *busy.borrow_and_update();
             let patience = if is_busy { WITNESSES_AFTER } else { IDLE_WITNESSES_AFTER };
             let (started, contact) = (Instant::now(), lock(&self.findings).contact.leader);
             let due = contact.map_or(self.started + WITNESSES_AFTER, |contact| contact + patience);
-            let mut next = due.max(started + FAST.0);
+            let mut next = started + if is_busy { FAST.0 } else { idle_interval.next_delay() };
             if started < due {
-                (next, failures) = (due, 0);
+                next = due;
             } else if self.is_subscribed_broker() {
                 // Without a copy, it does not know who they are.
                 let has_majority = !self.catalog.status().recovering && self.poll_witnesses().await;
@@ -156,12 +156,6 @@ impl Health {
                     (Some(Instant::now()), !has_majority);
                 drop(findings);
                 self.assess();
-                failures = if has_majority { 0 } else { failures.saturating_add(1) };
-                if !is_busy {
-                    let cap_ms = IDLE_WITNESS_INTERVAL_MS.max(self.catalog.snapshot().lease().as_millis() as u64 / 2);
-                    next = started
-                        + RetryPolicy::from_millis(IDLE_WITNESS_INTERVAL_MS, cap_ms).delay(failures, self.process);
-                }
             }
             _ = tokio::time::timeout_at(next.into(), busy.changed()).await;
         }

@@ -13,12 +13,12 @@ use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::time::timeout;
 
 /// Several short attempts find a restarted peer sooner than one with exponential backoff.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
-const ATTEMPTS: usize = 3;
+const ATTEMPTS: u32 = 3;
 /// As long as the other side waits for a handshake.
 const ATTEMPT_TIMEOUT_MAX: Duration = Duration::from_secs(5);
 /// How long the registered address is tried alone.
@@ -190,9 +190,10 @@ impl Outbound {
     }
 
     pub(crate) async fn connection(&self, node: NodeId) -> Result<Connection, RpcError> {
+        let last_start = Instant::now() + ATTEMPT_TIMEOUT * ATTEMPTS;
         for _ in 1..ATTEMPTS {
             match self.attempt(node)?.await {
-                Err(RpcError::Unreachable(_)) => {}
+                Err(RpcError::Unreachable(_)) if Instant::now() < last_start => {}
                 outcome => return outcome,
             }
         }
