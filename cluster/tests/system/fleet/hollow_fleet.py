@@ -8,13 +8,16 @@ import contextlib
 import json
 import os
 import random
+import re
 import shlex
+import signal
 import socket
 import subprocess
 import sys
 import tempfile
 import threading
 import time
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -23,6 +26,7 @@ from harness import Cluster, Process, wait_for
 # The fourth becomes an observer.
 CONTROLLER_ZONES = "abca"
 PORTS = {"controller": 9000, "broker": 8099, "server": 8097}
+BULK_PORT = 8096
 PUSH = "/ingestFromFile?batchConfigMapStr=%7B%22inputFormat%22:%22csv%22%7D&tableNameWithType="
 REPLICATION, REAL_ROWS = 3, 1000
 # A tenant needs two brokers to be migrated. The later ones have one, because brokers poll far more often than servers.
@@ -115,6 +119,11 @@ class HollowFleet(Cluster):
     def record(self, what, **values):
         self.results[what] = values
         print(f"{time.monotonic() - self.started:5.0f} s  {what}: {json.dumps(values)}", flush=True)
+
+    def recorded_down(self):
+        """How often each node has been recorded as down."""
+        logs = [log.read_text() for log in self.folder.glob("controller-*.log")]
+        return Counter(node for log in logs for node in re.findall(r"node=(\S+) up=false", log))
 
     def timed_wait(self, what, condition, pause=1):
         started = time.monotonic()
@@ -255,6 +264,43 @@ def percentiles(ordered):
     return {name: ordered[int(share * (len(ordered) - 1))] for name, share in (("p50", 0.5), ("p99", 0.99), ("max", 1))}
 
 
+def lose_observer(fleet):
+    """It stalls, and later restarts. Each time all nodes connect to the voters, and none may miss its lease."""
+    observer, lease = fleet.controllers()[-1], fleet.options.lease
+    before = fleet.recorded_down()
+    fleet.processes[observer].process.send_signal(signal.SIGSTOP)
+    time.sleep(lease * 0.55)
+    fleet.processes[observer].process.send_signal(signal.SIGCONT)
+    time.sleep(lease * 1.5)
+    assert fleet.recorded_down() == before, f"{len(fleet.recorded_down() - before)} nodes were recorded as down"
+
+    stopped = time.monotonic()
+    fleet.processes[observer].terminate()
+    fleet.launch(observer)
+    restart = time.monotonic() - stopped
+    time.sleep(max(0, lease * 1.25 - restart))
+    down = len(fleet.recorded_down() - before)
+    # The observer itself may take longer than its lease.
+    assert down <= (restart > lease * 0.9), f"{down} nodes were recorded as down"
+    fleet.await_healthy()
+    fleet.record("observer stalled and restarted", recordedDown=down, restartSeconds=round(restart, 1))
+
+
+def block_port(fleet):
+    """The server keeps polling, so only a controller's check of its ports can find this."""
+    node = fleet.nodes[MEASURED_SERVER]
+    rule = f"ip daddr {node['address']} udp dport {BULK_PORT} drop"
+    nft(f"table ip port {{ chain input {{ type filter hook input priority 0; {rule}; }}; }}")
+
+    def is_reported():
+        (found,) = (of for of in fleet.call("/cluster/status")["nodes"] if of["instance"] == node["instance"])
+        return "bulk port" in json.dumps(found["problems"])
+
+    fleet.record("bulk port blocked", reportedSeconds=fleet.timed_wait("the blocked port", is_reported))
+    nft("delete table ip port")
+    fleet.await_healthy()
+
+
 def replace_leader(fleet):
     leader = fleet.leader(fleet.controllers()[-1])
     fleet.processes[leader].kill()
@@ -299,6 +345,7 @@ def lose_zone(fleet, zone, tenants):
 
     fleet.timed_wait("exactly the zone to be down", is_noticed, pause=2)
     noticed = round(time.monotonic() - started, 1)
+    assert len(fleet.recorded_down()) >= fleet.nodes_total // 3
     assert not any(table["unavailableSegments"] for table in fleet.call("/cluster/status")["tables"])
     pushed = push(fleet, fleet.options.pushes // 10, tenants)
 
@@ -343,6 +390,12 @@ def run(options):
                 measure_idle(fleet)
         with real.queried():
             fleet.record("pushes", **push(fleet, options.pushes, options.tenants))
+            # A shorter lease leaves a busy machine no time to spare.
+            if options.lease >= 20:
+                lose_observer(fleet)
+            # The checks take ten minutes to come round in the full fleet.
+            if options.servers <= 100:
+                block_port(fleet)
             replace_leader(fleet)
             lose_zone(fleet, "c", tenth)
             migrate(fleet, "tenant0")
@@ -382,7 +435,8 @@ def main():
 def test_a_small_hollow_fleet(args):
     if subprocess.run([*isolated([])[:-4], "true"], capture_output=True, check=False).returncode:
         return "it needs root or user namespaces"
-    sizes = ["--servers=12", "--tenants=2", "--tables=6", "--segments=300", "--pushes=10", "--idle-seconds=0"]
+    # More servers than one round of port checks takes.
+    sizes = ["--servers=36", "--tenants=4", "--tables=8", "--segments=300", "--pushes=10", "--idle-seconds=0"]
     binaries = [f"--gamay={args.gamay}", f"--hollow={Path(args.gamay).with_name('gamay-hollow')}"]
     command = [sys.executable, "-m", "system.fleet.hollow_fleet", *binaries, *sizes, "--lease=5", "--patience=90"]
     done = subprocess.run(command, cwd=TESTS, capture_output=True, text=True, check=False)
