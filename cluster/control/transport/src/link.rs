@@ -118,7 +118,7 @@ impl QuicLink {
     pub fn set_quiet(&self, silence: Option<Duration>) {
         for (plane, outbound) in &self.planes {
             outbound.set_transport(silence.map(|silence| Limits::of(*plane).quiet_transport(silence)));
-            outbound.set_backoff(silence);
+            outbound.set_attempt_timeout(silence);
         }
     }
 

@@ -20,7 +20,7 @@ use tokio::time::timeout;
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 const ATTEMPTS: u32 = 3;
 /// As long as the other side waits for a handshake.
-const ATTEMPT_TIMEOUT_MAX: Duration = Duration::from_secs(5);
+const LONG_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the registered address is tried alone.
 const HEAD_START: Duration = Duration::from_millis(200);
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -41,8 +41,7 @@ struct Pool {
     usage: HashMap<NodeId, Usage>,
     /// Replaces the default for new connections.
     transport: Option<Arc<TransportConfig>>,
-    /// Whether attempts to connect get more time after a failure.
-    backs_off: bool,
+    attempt_timeout: Duration,
 }
 
 #[derive(Default)]
@@ -51,8 +50,6 @@ struct Usage {
     calls: Arc<()>,
     /// Whether a call has started since the last sweep.
     is_recent: bool,
-    /// Attempts to connect that have failed in a row.
-    failures: u32,
 }
 
 impl Outbound {
@@ -66,7 +63,7 @@ impl Outbound {
             connections,
             usage,
             transport,
-            backs_off: false,
+            attempt_timeout: ATTEMPT_TIMEOUT,
         }))
     }
 
@@ -124,10 +121,11 @@ impl Outbound {
         pool.apply_transport();
     }
 
-    /// Backs off if the node may stay silent for that long. Thousands of nodes that connect at once queue for over a
-    /// second, and if each then starts over, none ever gets through.
-    pub(crate) fn set_backoff(&self, silence: Option<Duration>) {
-        self.pool().backs_off = silence > Some(ATTEMPT_TIMEOUT_MAX);
+    /// Makes one long attempt to connect if nodes may stay silent for longer than that. Thousands of nodes that connect at
+    /// once queue for over a second, and if each then starts over, none ever gets through.
+    pub(crate) fn set_attempt_timeout(&self, silence: Option<Duration>) {
+        let is_long = silence > Some(LONG_ATTEMPT_TIMEOUT);
+        self.pool().attempt_timeout = if is_long { LONG_ATTEMPT_TIMEOUT } else { ATTEMPT_TIMEOUT };
     }
 
     /// Keeps the connection to `node` from being swept while the result lives.
@@ -207,12 +205,7 @@ impl Outbound {
         {
             return Ok(attempt.clone());
         }
-        let has_failed = pool.connections.get(&node).and_then(Shared::peek).is_some_and(Result::is_err);
-        let backs_off = pool.backs_off;
-        let usage = pool.usage.entry(node).or_default();
-        usage.failures = if has_failed && backs_off { usage.failures.saturating_add(1) } else { 0 };
-        let limit = attempt_timeout(usage.failures);
-        let attempt = pool.dial(node, limit)?;
+        let attempt = pool.dial(node, pool.attempt_timeout)?;
         pool.connections.insert(node, attempt.clone());
         Ok(attempt)
     }
@@ -244,10 +237,6 @@ impl Pool {
         plane.runtime.spawn(attempt.clone());
         Ok(attempt)
     }
-}
-
-fn attempt_timeout(failures: u32) -> Duration {
-    ATTEMPT_TIMEOUT.saturating_mul(3u32.saturating_pow(failures)).min(ATTEMPT_TIMEOUT_MAX)
 }
 
 fn is_usable(attempt: &Attempt) -> bool {

@@ -1,7 +1,7 @@
 //! Chooses the controller that a subscriber polls. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use cluster_catalog::State;
 use cluster_types::{NodeId, NodeRole};
@@ -15,13 +15,15 @@ pub(super) struct Sources {
     seeds: Vec<NodeId>,
     current: Option<NodeId>,
     leaderless: u32,
+    /// Until then it stays even without a leader.
+    stay_until: Option<Instant>,
     /// When each controller last failed a poll or a probe.
     failed: BTreeMap<NodeId, Instant>,
 }
 
 impl Sources {
     pub fn new(node: NodeId, seeds: Vec<NodeId>) -> Sources {
-        Sources { node, seeds, current: None, leaderless: 0, failed: BTreeMap::new() }
+        Sources { node, seeds, current: None, leaderless: 0, stay_until: None, failed: BTreeMap::new() }
     }
 
     /// The controller to poll, and a better one to probe meanwhile. Leaving without a probe could end in a gap in the
@@ -44,15 +46,18 @@ impl Sources {
         };
         let current = self.current.or_else(|| known.iter().copied().min_by_key(rank))?;
         let best = known.iter().copied().filter(|id| *id != current).min_by_key(rank);
-        let is_better = |id: &NodeId| {
-            self.leaderless >= LEADERLESS_MAX || (!self.failed.contains_key(id) && rank(id) < rank(&current))
-        };
+        let needs_leader = self.leaderless >= LEADERLESS_MAX && self.stay_until.is_none_or(|until| now >= until);
+        let is_better = |id: &NodeId| needs_leader || (!self.failed.contains_key(id) && rank(id) < rank(&current));
         let better = best.filter(is_better);
         self.current = Some(current);
         Some((current, better))
     }
 
-    pub fn record_response(&mut self, has_leader: bool) {
+    /// `stay_until` counts if this is the first response without a leader.
+    pub fn record_response(&mut self, has_leader: bool, stay_until: Instant) {
+        if self.leaderless == 0 {
+            self.stay_until = Some(stay_until);
+        }
         self.leaderless = if has_leader { 0 } else { self.leaderless.saturating_add(1) };
         if let Some(current) = self.current.filter(|_| has_leader) {
             self.failed.remove(&current);
@@ -64,6 +69,16 @@ impl Sources {
         if self.current.take_if(|current| *current == controller).is_some() {
             self.leaderless = 0;
         }
+    }
+
+    pub fn record_failed_probe(&mut self, controller: NodeId, now: Instant, pause: Duration) {
+        self.record_failure(controller, now);
+        self.stay_until = self.stay_until.max(Some(now + pause));
+    }
+
+    /// Ends the wait for the current controller to find a leader.
+    pub fn hurry(&mut self) {
+        self.stay_until = None;
     }
 
     pub fn move_to(&mut self, controller: NodeId) {

@@ -146,16 +146,27 @@ impl Subscriber {
         self.published.state.borrow().clone()
     }
 
+    fn pace(&self) -> Pace {
+        Pace::of(self.roles, self.state().lease())
+    }
+
     async fn follow(self: &Arc<Self>, heartbeats: &dyn Heartbeats) {
+        let mut failures = 0u32;
         loop {
             let (state, observers) = (self.state(), self.published.status.borrow().learners.clone());
+            if lock(&self.wanted).index > state.applied_index() {
+                lock(&self.sources).hurry();
+            }
             let chosen = lock(&self.sources).choose(&state, &observers, Instant::now());
             let Some((controller, better)) = chosen else {
                 sleep(RETRY_PAUSE).await;
                 continue;
             };
             match tokio::join!(self.poll(controller, state, heartbeats), self.probe(better)).0 {
-                Ok(None | Some(Outcome::Served)) => continue,
+                Ok(None | Some(Outcome::Served)) => {
+                    failures = 0;
+                    continue;
+                }
                 Ok(Some(Outcome::Disabled)) => return,
                 Ok(Some(Outcome::Unavailable)) => {}
                 Ok(Some(Outcome::Removed)) => {
@@ -172,12 +183,9 @@ impl Subscriber {
             lock(&self.wanted).response = true;
             self.publish_status(None);
             sleep(RETRY_PAUSE).await;
-            // All subscribers of a controller lose it together. One that has something to propose does not wait.
-            let spread = Pace::of(self.roles, self.state().lease()).spread;
-            let share = RandomState::new().hash_one(self.session) as f64 / u64::MAX as f64;
-            if !spread.is_zero() {
-                _ = timeout(spread.mul_f64(share), self.interrupt.notified()).await;
-            }
+            failures = failures.saturating_add(1);
+            // A proposal, or a request for a newer copy, ends the wait.
+            _ = timeout(self.pace().retry_delay(failures), self.interrupt.notified()).await;
         }
     }
 
@@ -188,10 +196,11 @@ impl Subscriber {
 
     async fn probe(&self, better: Option<NodeId>) {
         let Some(controller) = better else { return };
-        if self.link.call_json(controller, &PROBE, &(), PROBE_TIMEOUT).await == Ok(true) {
+        let pace = self.pace();
+        if self.link.call_json(controller, &PROBE, &(), PROBE_TIMEOUT + pace.spread / 2).await == Ok(true) {
             self.move_to(controller);
         } else {
-            lock(&self.sources).record_failure(controller, Instant::now());
+            lock(&self.sources).record_failed_probe(controller, Instant::now(), pace.leaderless_patience() / 2);
         }
     }
 
@@ -211,7 +220,7 @@ impl Subscriber {
             has_last_changes: lock(&self.last_changes).is_some(),
             heartbeat: heartbeats.request(),
         };
-        let (sent, silence) = (Instant::now(), Pace::of(self.roles, state.lease()).silence);
+        let (sent, silence) = (Instant::now(), self.pace().silence);
         let mut frames = self.link.call(controller, &POLL, rpc::to_json(&poll), None);
         // Only a held poll is interrupted, or a series of requests could keep a large update from ever arriving.
         let mut frame = tokio::select! {
@@ -240,7 +249,8 @@ impl Subscriber {
             })?;
         }
         self.record_last_changes(header.last_changes.take());
-        lock(&self.sources).record_response(header.leader.is_some());
+        let stay_until = Instant::now() + self.pace().leaderless_patience();
+        lock(&self.sources).record_response(header.leader.is_some(), stay_until);
         let (written, heartbeat) = (sent + Duration::from_millis(header.held_ms), header.heartbeat.take());
         self.publish_status(Some(header));
         heartbeats.on_response(controller, written.min(Instant::now()), heartbeat);
@@ -345,6 +355,7 @@ impl Subscriber {
                 }
             }
             // The leader may have changed since the last poll.
+            lock(&self.sources).hurry();
             self.request_response();
             sleep(2 * RETRY_PAUSE).await;
         }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use cluster_catalog::log::{Disk, FileDisk};
 use cluster_catalog::partial::SUBSCRIPTIONS;
@@ -375,4 +375,21 @@ fn a_subscriber_tries_every_controller_however_long_each_takes_to_fail() {
         tried.insert(controller);
     }
     assert_eq!(tried.len(), controllers.len());
+}
+
+#[test]
+fn a_subscriber_sits_out_a_short_time_without_a_leader_unless_it_proposes() {
+    let (state, observer, now) = (State::new(CLUSTER), [NodeId(1)], Instant::now());
+    let mut sources = Sources::new(NodeId(9), vec![NodeId(1), NodeId(2)]);
+    let probed = |sources: &mut Sources, at| sources.choose(&state, &observer, at).unwrap().1;
+    let later = now + Duration::from_secs(20);
+    for responses in 0..10 {
+        assert_eq!(probed(&mut sources, now), None);
+        sources.record_response(false, later + Duration::from_secs(responses));
+    }
+    assert_eq!(probed(&mut sources, later), Some(NodeId(2)));
+    sources.record_failed_probe(NodeId(2), later, Duration::from_secs(5));
+    assert_eq!(probed(&mut sources, later), None);
+    sources.hurry();
+    assert_eq!(probed(&mut sources, later), Some(NodeId(2)));
 }

@@ -1,6 +1,7 @@
 //! The poll and its response: any number of empty frames, a [`Header`], then the chunks of an update.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 use cluster_base::rpc::Method;
@@ -68,7 +69,7 @@ pub(super) struct Pace {
     pub hold: Duration,
     /// How long a subscriber waits for a frame.
     pub silence: Duration,
-    /// A subscriber whose poll has failed waits for a random part of this.
+    /// All subscribers of a controller lose it together. They spread their moves over multiples of this.
     pub spread: Duration,
 }
 
@@ -81,4 +82,19 @@ impl Pace {
             false => Pace { hold: lease / 5, silence: lease / 2, spread: lease.saturating_sub(SMALL_FLEET_LEASE) / 4 },
         }
     }
+
+    /// The pause after so many polls have failed in a row. It grows only from the third, because two controllers may
+    /// well be dead together, and stays under the lease.
+    pub fn retry_delay(self, failures: u32) -> Duration {
+        self.spread.mul_f64(random_share()) * failures.saturating_sub(1).clamp(1, 3)
+    }
+
+    /// How long a subscriber stays with a controller that has no leader. Mostly that is an election or a busy moment.
+    pub fn leaderless_patience(self) -> Duration {
+        self.spread.mul_f64(1.5 + 2.0 * random_share())
+    }
+}
+
+fn random_share() -> f64 {
+    RandomState::new().hash_one(0) as f64 / u64::MAX as f64
 }
