@@ -8,7 +8,7 @@ use cluster_catalog::topology::NodeSpec;
 use cluster_transport::{Authority, Credentials, NodeKey};
 use cluster_types::clock::now_ms;
 use cluster_types::sync::lock;
-use cluster_types::{ClusterId, NodeAddress, NodeId, NodeRole, Roles};
+use cluster_types::{ClusterId, NodeAddress, NodeId, NodeRole, Roles, TableIncarnation};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -16,13 +16,16 @@ use std::net::Ipv4Addr;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
 const ZONES: [&str; 3] = ["a", "b", "c"];
-/// Nodes that register at once, and tables that are created at once.
+/// Nodes that register at once.
 const STARTERS: usize = 16;
-const LOADERS: usize = 2;
+/// Tables that are created and not yet loaded. Without a limit, thousands of servers would queue for this machine's cores
+/// until they miss their leases.
+const LOADERS: usize = 16;
+const LOAD_TIMEOUT: Duration = Duration::from_secs(300);
 /// As on a real node.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 const CLIENT: NodeId = NodeId(1);
@@ -110,8 +113,22 @@ impl Fleet {
         in_parallel((0..tables).collect(), LOADERS, |number| {
             let tenant = format!("tenant{}", tenants.start + number % tenants.len());
             let name = format!("{tenant}_table{}", number / tenants.len());
-            tables::create(&self.client, &name, &tenant, (segments + number) / tables)
+            let segments = (segments + number) / tables;
+            let table = tables::create(&self.client, &name, &tenant, segments)?;
+            self.await_loaded(&tenant, table, segments).with_context(|| format!("load {name}"))
         })
+    }
+
+    fn await_loaded(&self, tenant: &str, table: TableIncarnation, segments: usize) -> Result<()> {
+        let (tag, started) = (format!("{tenant}_OFFLINE"), Instant::now());
+        let is_server = |host: &&Host| host.spec.initial_tags.contains(&tag);
+        let servers: Vec<_> = lock(&self.hosts).values().filter(is_server).flat_map(|host| host.node.clone()).collect();
+        let loaded = |node: &Arc<Node>| node.report.borrow().tables.get(&table).map_or(0, |of| of.loaded.len());
+        while servers.iter().map(loaded).sum::<u64>() < (segments * tables::REPLICATION) as u64 {
+            ensure!(started.elapsed() < LOAD_TIMEOUT, "its replicas are not loaded after {LOAD_TIMEOUT:?}");
+            std::thread::sleep(Duration::from_millis(50));
+        }
+        Ok(())
     }
 
     fn named(&self, name: &str) -> Result<Vec<NodeId>> {

@@ -6,11 +6,13 @@ use cluster_catalog::command::{CreateTable, PushSegments, PutSchema, ROWS_MAX};
 use cluster_catalog::state::deep_store_key;
 use cluster_catalog::{Body, CatalogClient, NewSegment, Outcome, PushMode};
 use cluster_types::clock::now_ms;
-use cluster_types::{Generation, SegmentOrdinal};
+use cluster_types::{Generation, SegmentOrdinal, TableIncarnation};
 use serde_json::json;
 
+pub const REPLICATION: usize = 3;
+
 /// The controllers assign the segments, as they do those of a table that has lost its assignment. Blocks.
-pub fn create(client: &Node, name: &str, tenant: &str, segments: usize) -> Result<()> {
+pub fn create(client: &Node, name: &str, tenant: &str, segments: usize) -> Result<TableIncarnation> {
     let schema = json!({"schemaName": name, "dimensionFieldSpecs": [{"name": "id", "dataType": "LONG"}]});
     client.propose(Body::PutSchema(PutSchema {
         name: name.to_owned(),
@@ -18,7 +20,7 @@ pub fn create(client: &Node, name: &str, tenant: &str, segments: usize) -> Resul
         if_version: None,
     }))?;
     let (full_name, tenants) = (format!("{name}_OFFLINE"), json!({"broker": tenant, "server": tenant}));
-    let config = json!({"tableName": full_name, "tableType": "OFFLINE", "tenants": tenants, "segmentsConfig": {"replication": "3"}});
+    let config = json!({"tableName": full_name, "tableType": "OFFLINE", "tenants": tenants, "segmentsConfig": {"replication": REPLICATION.to_string()}});
     let create = CreateTable { name: full_name, schema: name.to_owned(), document: config.to_string() };
     let Outcome::Table { table, .. } = client.propose(Body::CreateTable(create))? else {
         bail!("no table was created")
@@ -46,5 +48,5 @@ pub fn create(client: &Node, name: &str, tenant: &str, segments: usize) -> Resul
         let push = PushSegments { table, push, part: 0, last: true, mode: PushMode::Append, segments, window_ms: 0 };
         client.propose(Body::PushSegments(push))?;
     }
-    Ok(())
+    Ok(table)
 }
