@@ -28,6 +28,7 @@ mod seen_offsets;
 mod segment_scan;
 mod service;
 mod table;
+mod table_reports;
 mod threshold;
 mod top_n;
 #[cfg(test)]

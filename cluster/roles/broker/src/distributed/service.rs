@@ -3,6 +3,7 @@
 use super::changes::{Inputs, ServerChanges};
 use super::cluster::Cluster;
 use super::table::{ClusterView, RoutedTable};
+use super::table_reports::TableReports;
 use crate::LeafService;
 use crate::view::View;
 use arc_swap::ArcSwap;
@@ -137,8 +138,10 @@ impl ClusterLeaves {
         let (state, changes) = (&inputs.state, ServerChanges::between(&before.inputs, &inputs));
         let mut routed_tables = before.view.cluster().map(|old| old.tables.clone()).unwrap_or_default();
         let (mut served_tables, mut loading_until) = (Vec::new(), before.loading_until);
-        for id in candidates(&before, state, epoch, &changes) {
-            let updated = state.table(id).map(|table| self.update_table(table, &before, &inputs, &changes));
+        let candidates = candidates(&before, state, epoch, &changes);
+        let reports = TableReports::new(&inputs.observed, candidates.len());
+        for id in candidates {
+            let updated = state.table(id).map(|table| self.update_table(table, &before, &inputs, &changes, &reports));
             let (served, routed) = updated.unzip();
             loading_until = loading_until.max(routed.as_ref().and_then(|routed| routed.loading_until));
             match routed {
@@ -163,6 +166,7 @@ impl ClusterLeaves {
         before: &Built,
         Inputs { state, observed }: &Inputs,
         changes: &ServerChanges,
+        reports: &TableReports,
     ) -> (Arc<ServedTable>, Arc<RoutedTable>) {
         let id = table.incarnation;
         let old = before.view.table(id).zip(before.view.cluster().and_then(|view| view.tables.get(&id)));
@@ -180,7 +184,7 @@ impl ClusterLeaves {
             let is_same = Arc::ptr_eq(served.table(), table);
             return (if is_same { served.clone() } else { Arc::new(served.with_table(table.clone())) }, routed.clone());
         }
-        let (served, offline) = self.serve(table, old.map(|(served, _)| &**served), state, observed);
+        let (served, offline) = self.serve(table, old.map(|(served, _)| &**served), state, observed, &reports.of(id));
         let history = old.map(|(_, routed)| routed.history.clone()).unwrap_or_default();
         let is_local = is_local(&served, self.cluster.link.local(), state, observed);
         let mut routed = RoutedTable::new(self.cluster.clone(), table.clone(), offline, is_local, history);
@@ -197,9 +201,9 @@ impl ClusterLeaves {
         before: Option<&ServedTable>,
         state: &State,
         observed: &Observed,
+        reports: &[(NodeId, &TableReport)],
     ) -> (ServedTable, SegmentSet) {
         let (id, local) = (table.incarnation, self.cluster.link.local());
-        let reports: Vec<_> = reports(observed, id).collect();
         let failures = reports.iter().flat_map(|(_, report)| &report.failed);
         let failures: HashMap<_, _> = failures.map(|(ordinal, at, reason)| ((*ordinal, *at), &**reason)).collect();
         let (mut open, mut unavailable, mut offline) = (Vec::new(), Vec::new(), SegmentSet::default());
@@ -280,10 +284,6 @@ fn loading_until(served: &ServedTable, state: &State, observed: &Observed) -> Op
     });
     let age_ms = cluster_types::clock::now_ms() - expected.map(|segment| segment.pushed_ms).max()?;
     Some(Instant::now() + Duration::from_millis(u64::try_from(LOADING_MS - age_ms.max(0)).ok()?))
-}
-
-fn reports(observed: &Observed, table: TableIncarnation) -> impl Iterator<Item = (NodeId, &TableReport)> {
-    observed.servers.iter().filter_map(move |(node, report)| Some((*node, report.tables.get(&table)?)))
 }
 
 impl LeafService for ClusterLeaves {
