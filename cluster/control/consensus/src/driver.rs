@@ -20,6 +20,7 @@ use crate::protocol::{Core, Input, Output, Response, Status, TICK};
 
 /// Events that share one log sync.
 const GROUP_MAX: usize = 256;
+const JOB_NICE: i32 = 5;
 const HANDOVER_TIMEOUT: Duration = Duration::from_millis(1_500);
 const REOPEN: RetryPolicy = RetryPolicy::from_millis(1_000, 8_000);
 /// The delays start over once the disk has worked for this long.
@@ -258,8 +259,20 @@ impl Driver {
             Output::Job(job) => {
                 self.running_jobs += 1;
                 let inbox = self.inbox.clone();
-                self.runtime.spawn_blocking(move || inbox.send(Event::Input(Input::JobDone(job.run()))).ok());
+                self.runtime.spawn_blocking(move || {
+                    lower_priority();
+                    inbox.send(Event::Input(Input::JobDone(job.run()))).ok()
+                });
             }
         }
+    }
+}
+
+/// A large snapshot takes seconds of CPU time, which heartbeats and polls need first. Affects only the calling thread.
+fn lower_priority() {
+    if rustix::process::getpriority_process(None).is_ok_and(|nice| nice < JOB_NICE)
+        && let Err(error) = rustix::process::setpriority_process(None, JOB_NICE)
+    {
+        tracing::debug!(%error, "catalog snapshots keep normal priority");
     }
 }
