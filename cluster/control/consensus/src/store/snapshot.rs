@@ -12,6 +12,8 @@ use raft::eraftpb::ConfState;
 use super::{ChainHash, files, frame};
 
 const NEW_FILE: &str = "new-raft-snapshot";
+/// One sync of a large snapshot would hold up those of the log for seconds.
+const SYNC_BYTES: u64 = 8 << 20;
 
 /// The result of applying the log up to an entry. `index` counts Raft's own entries too, while the state's
 /// `applied_index` counts only commands.
@@ -62,11 +64,15 @@ impl Snapshot {
             chain: self.chain.0.clone(),
         };
         let mut file = files::create_empty(disk, NEW_FILE)?;
-        let mut offset = 0;
+        let (mut offset, mut synced) = (0, 0);
         for payload in [head.encode_to_vec()].into_iter().chain(self.state.encode()).chain([Vec::new()]) {
             let bytes = frame::encode(&location(cluster, offset), &payload);
             file.write_at(offset, &bytes).map_err(|e| Error::io("write", NEW_FILE, e))?;
             offset += bytes.len() as u64;
+            if offset - synced >= SYNC_BYTES {
+                file.sync().map_err(|e| Error::io("sync", NEW_FILE, e))?;
+                synced = offset;
+            }
         }
         file.sync().map_err(|e| Error::io("sync", NEW_FILE, e))?;
         // Older files are deleted on the strength of this one.
