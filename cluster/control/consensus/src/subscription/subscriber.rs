@@ -250,7 +250,9 @@ impl Subscriber {
         }
         self.record_last_changes(header.last_changes.take());
         let stay_until = Instant::now() + self.pace().leaderless_patience();
-        lock(&self.sources).record_response(header.leader.is_some(), stay_until);
+        // A controller that lags behind the leader is no better than one without a leader.
+        let lags = wanted > Some(self.state().applied_index()) && sent.elapsed() >= self.pace().hold;
+        lock(&self.sources).record_response(header.leader.is_some() && !lags, stay_until);
         let (written, heartbeat) = (sent + Duration::from_millis(header.held_ms), header.heartbeat.take());
         self.publish_status(Some(header));
         heartbeats.on_response(controller, written.min(Instant::now()), heartbeat);
