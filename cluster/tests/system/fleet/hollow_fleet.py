@@ -288,12 +288,12 @@ def lose_observer(fleet):
 
 def block_port(fleet):
     """The server keeps polling, so only a controller's check of its ports can find this."""
-    node = fleet.nodes[MEASURED_SERVER]
-    rule = f"ip daddr {node['address']} udp dport {BULK_PORT} drop"
+    address = fleet.nodes[MEASURED_SERVER]["address"]
+    rule = f"ip daddr {address} udp dport {BULK_PORT} drop"
     nft(f"table ip port {{ chain input {{ type filter hook input priority 0; {rule}; }}; }}")
 
     def is_reported():
-        (found,) = (of for of in fleet.call("/cluster/status")["nodes"] if of["instance"] == node["instance"])
+        (found,) = (of for of in fleet.call("/cluster/status")["nodes"] if f"_{address}_" in of["instance"])
         return "bulk port" in json.dumps(found["problems"])
 
     fleet.record("bulk port blocked", reportedSeconds=fleet.timed_wait("the blocked port", is_reported))
