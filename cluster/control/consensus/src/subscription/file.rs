@@ -5,14 +5,17 @@
 
 use std::sync::Arc;
 
+use cluster_base::rpc::to_json;
 use cluster_catalog::log::{Disk, DiskFile};
 use cluster_catalog::{Error, Result, State};
 use cluster_types::ClusterId;
 
+use super::wire::LastChanges;
 use crate::store::{files, frame};
 
 const FILE: &str = "subscription-1";
 const NEW_FILE: &str = "next-subscription";
+const LAST_CHANGES_FILE: &str = "witness-1";
 /// The file is rewritten once the later updates are as large as the first, plus this.
 const GROWTH_BYTES: u64 = 1 << 20;
 
@@ -43,11 +46,7 @@ impl CopyFile {
         if !exists(&*self.disk)? {
             return Ok((state, None));
         }
-        let read = |file: Box<dyn DiskFile>| {
-            let mut bytes = vec![0; file.size()? as usize];
-            file.read_at(0, &mut bytes).map(|()| bytes)
-        };
-        let bytes = self.disk.open(FILE, false).and_then(read).map_err(|error| Error::io("read", FILE, error))?;
+        let bytes = self.read_whole(FILE).map_err(|error| Error::io("read", FILE, error))?;
         let (mut offset, mut intact, mut chunks) = (0, 0, Vec::new());
         while let Some(payload) = frame::decode(&location(cluster, offset as u64), &bytes[offset..]) {
             offset += frame::HEADER_BYTES + payload.len();
@@ -60,6 +59,27 @@ impl CopyFile {
         }
         let note = format!("the catalog's `{FILE}` cannot be read from byte {intact} on; the rest is fetched again");
         Ok((state, (intact < bytes.len()).then_some(note)))
+    }
+
+    fn read_whole(&self, name: &str) -> std::io::Result<Vec<u8>> {
+        let file = self.disk.open(name, false)?;
+        let mut bytes = vec![0; file.size()? as usize];
+        file.read_at(0, &mut bytes).map(|()| bytes)
+    }
+
+    /// Not synced. A witness that has lost them only takes more brokers to be behind.
+    pub fn save_last_changes(&self, state: &State, changes: &LastChanges) -> Result<()> {
+        let bytes = frame::encode(&location(state.cluster(), 0), &to_json(&(state.progress(), changes)));
+        let mut file = files::create_empty(&*self.disk, LAST_CHANGES_FILE)?;
+        file.write_at(0, &bytes).map_err(|error| Error::io("write", LAST_CHANGES_FILE, error))
+    }
+
+    /// `None` unless they were saved with this very state.
+    pub fn read_last_changes(&self, state: &State) -> Option<LastChanges> {
+        let bytes = self.read_whole(LAST_CHANGES_FILE).ok()?;
+        let payload = frame::decode(&location(state.cluster(), 0), &bytes)?;
+        let (progress, changes): ((u64, u64), LastChanges) = serde_json::from_slice(payload).ok()?;
+        (progress == state.progress()).then_some(changes)
     }
 
     /// Makes `state` durable. `chunks` are the update that led to it. With `rewrite`, nothing of earlier states stays.
@@ -83,6 +103,9 @@ impl CopyFile {
     pub fn discard(self) -> Result<Arc<dyn Disk>> {
         if exists(&*self.disk)? {
             self.remove_whole_catalog()?;
+            if files::list(&*self.disk)?.iter().any(|name| name == LAST_CHANGES_FILE) {
+                self.disk.remove(LAST_CHANGES_FILE).map_err(|error| Error::io("remove", LAST_CHANGES_FILE, error))?;
+            }
             self.disk.remove(FILE).map_err(|error| Error::io("remove", FILE, error))?;
             files::sync_dir(&*self.disk)?;
         }

@@ -68,15 +68,17 @@ impl Subscriber {
     /// Continues from the published state, which it replaces unless that is a partial copy.
     pub fn new(disk: Arc<dyn Disk>, link: Arc<dyn Link>, config: &Config, published: Published) -> Arc<Subscriber> {
         let (submit, submitted) = mpsc::unbounded_channel();
+        let (file, state) = (CopyFile::new(disk), published.state.borrow().clone());
+        let last_changes = file.read_last_changes(&state).map(|changes| (state.applied_index(), changes));
         Arc::new(Subscriber {
             sources: Mutex::new(Sources::new(config.node, config.mode.seeds().to_vec())),
             link,
             roles: config.roles,
             published,
-            file: Mutex::new(Some(CopyFile::new(disk))),
+            file: Mutex::new(Some(file)),
             wanted: Mutex::new(Wanted { index: 0, response: true }),
             interrupt: Notify::new(),
-            last_changes: Mutex::default(),
+            last_changes: Mutex::new(last_changes),
             faults: Mutex::default(),
             submit,
             submitted: submitted.into(),
@@ -248,7 +250,10 @@ impl Subscriber {
                 RpcError::Failed(reason)
             })?;
         }
-        self.record_last_changes(header.last_changes.take());
+        if self.record_last_changes(header.last_changes.take()) {
+            let this = self.clone();
+            report_join("catalog-update", tokio::task::spawn_blocking(move || this.save_last_changes()).await);
+        }
         let stay_until = Instant::now() + self.pace().leaderless_patience();
         // A controller that lags behind the leader is no better than one without a leader.
         let lags = wanted > Some(self.state().applied_index()) && sent.elapsed() >= self.pace().hold;
@@ -288,13 +293,26 @@ impl Subscriber {
         Ok(())
     }
 
-    fn record_last_changes(&self, newer: Option<LastChanges>) {
+    /// Returns whether they are now known up to another index.
+    fn record_last_changes(&self, newer: Option<LastChanges>) -> bool {
         let (index, mut known) = (self.state().applied_index(), lock(&self.last_changes));
+        let is_new = newer.is_some() && known.as_ref().is_none_or(|(complete, _)| *complete != index);
         let mut by_broker = known.take().map(|(_, changes)| changes.by_broker).unwrap_or_default();
         *known = newer.map(|newer| {
             by_broker.extend(newer.by_broker);
             (index, LastChanges { of_all: newer.of_all, by_broker })
         });
+        is_new
+    }
+
+    /// Without them, a witness that restarts while the controllers are down would make other tenants' brokers flag
+    /// their answers. Blocks.
+    fn save_last_changes(&self) {
+        let Some((_, changes)) = lock(&self.last_changes).clone() else { return };
+        if let Some(Err(error)) = lock(&self.file).as_ref().map(|file| file.save_last_changes(&self.state(), &changes))
+        {
+            tracing::debug!(error = error.chain(), "cannot save when each broker's tables last changed");
+        }
     }
 
     fn publish_status(&self, header: Option<Header>) {

@@ -393,3 +393,15 @@ fn a_subscriber_sits_out_a_short_time_without_a_leader_unless_it_proposes() {
     sources.hurry();
     assert_eq!(probed(&mut sources, later), Some(NodeId(2)));
 }
+
+#[test]
+fn a_witness_reads_its_last_changes_only_with_the_state_that_they_were_saved_with() {
+    let (mut world, folder) = (World::new(1), tempfile::tempdir().unwrap());
+    let file = CopyFile::new(Arc::new(FileDisk::open(folder.path()).unwrap()));
+    assert!(file.read_last_changes(&world.state).is_none());
+    let changes = Source::new(&world.state).0.last_changes(None);
+    file.save_last_changes(&world.state, &changes).unwrap();
+    assert_eq!(json!(file.read_last_changes(&world.state)), json!(changes));
+    assert!(world.apply(json!({"setConfig": {"key": "a", "value": "b"}})));
+    assert!(file.read_last_changes(&world.state).is_none());
+}
