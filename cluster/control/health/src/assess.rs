@@ -165,7 +165,9 @@ impl Health {
         let mut until = freshness.current_until(state.progress()).filter(|_| !self.is_not_awaited());
         if is_subscribed {
             until = until.min(findings.contact.confirmed_until());
-            self.catalog.request_index(freshness.required_index());
+            if freshness.is_behind(state.progress()) {
+                self.catalog.request_index(freshness.required_index());
+            }
         }
         let until_ms = until.map_or(0, |until| until.saturating_duration_since(self.started).as_millis() as u64);
         self.current_until_ms.store(until_ms, Ordering::Release);

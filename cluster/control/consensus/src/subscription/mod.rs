@@ -13,6 +13,8 @@ mod index;
 mod sources;
 mod subscriber;
 #[cfg(test)]
+mod subscriber_tests;
+#[cfg(test)]
 mod tests;
 mod wire;
 

@@ -14,7 +14,7 @@ use cluster_catalog::{Applied, Command, Error, Rejection, Result, State};
 use cluster_types::sync::lock;
 use cluster_types::{NodeId, OperationId, Roles};
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{sleep, timeout};
 
 use super::Heartbeats;
@@ -94,8 +94,10 @@ impl Subscriber {
 
     /// Polls and proposes until the cluster turns subscriptions off.
     pub async fn run(self: &Arc<Self>, heartbeats: &dyn Heartbeats) {
+        let (better, candidates) = watch::channel(None);
         tokio::select! {
-            () = self.follow(heartbeats) => {}
+            () = self.follow(heartbeats, &better) => {}
+            () = self.probe_all(candidates) => {}
             () = self.submit_all() => {}
         }
     }
@@ -124,7 +126,7 @@ impl Subscriber {
     }
 
     pub fn move_to(&self, controller: NodeId) {
-        lock(&self.sources).move_to(controller);
+        lock(&self.sources).move_to(controller, Instant::now());
         self.request_response();
     }
 
@@ -152,23 +154,21 @@ impl Subscriber {
         Pace::of(self.roles, self.state().lease())
     }
 
-    async fn follow(self: &Arc<Self>, heartbeats: &dyn Heartbeats) {
-        let mut failures = 0u32;
+    async fn follow(self: &Arc<Self>, heartbeats: &dyn Heartbeats, to_probe: &watch::Sender<Option<NodeId>>) {
         loop {
             let (state, observers) = (self.state(), self.published.status.borrow().learners.clone());
             if lock(&self.wanted).index > state.applied_index() {
-                lock(&self.sources).hurry();
+                lock(&self.sources).stop_waiting();
             }
             let chosen = lock(&self.sources).choose(&state, &observers, Instant::now());
             let Some((controller, better)) = chosen else {
                 sleep(RETRY_PAUSE).await;
                 continue;
             };
-            match tokio::join!(self.poll(controller, state, heartbeats), self.probe(better)).0 {
-                Ok(None | Some(Outcome::Served)) => {
-                    failures = 0;
-                    continue;
-                }
+            to_probe.send_replace(better);
+            self.update_lag();
+            match self.poll(controller, state, heartbeats).await {
+                Ok(None | Some(Outcome::Served)) => continue,
                 Ok(Some(Outcome::Disabled)) => return,
                 Ok(Some(Outcome::Unavailable)) => {}
                 Ok(Some(Outcome::Removed)) => {
@@ -185,9 +185,8 @@ impl Subscriber {
             lock(&self.wanted).response = true;
             self.publish_status(None);
             sleep(RETRY_PAUSE).await;
-            failures = failures.saturating_add(1);
             // A proposal, or a request for a newer copy, ends the wait.
-            _ = timeout(self.pace().retry_delay(failures), self.interrupt.notified()).await;
+            _ = timeout(self.pace().retry_delay(), self.interrupt.notified()).await;
         }
     }
 
@@ -196,14 +195,24 @@ impl Subscriber {
         lock(&self.faults).refusal.replace((Instant::now(), reason)).is_none()
     }
 
-    async fn probe(&self, better: Option<NodeId>) {
-        let Some(controller) = better else { return };
-        let pace = self.pace();
-        if self.link.call_json(controller, &PROBE, &(), PROBE_TIMEOUT + pace.spread / 2).await == Ok(true) {
-            self.move_to(controller);
-        } else {
-            lock(&self.sources).record_failed_probe(controller, Instant::now(), pace.leaderless_patience() / 2);
+    /// Runs beside the polls, because a dead controller takes seconds to fail a probe.
+    async fn probe_all(&self, mut candidates: watch::Receiver<Option<NodeId>>) {
+        while candidates.changed().await.is_ok() {
+            let Some(controller) = *candidates.borrow_and_update() else { continue };
+            let pace = self.pace();
+            if self.link.call_json(controller, &PROBE, &(), PROBE_TIMEOUT + pace.spread / 2).await == Ok(true) {
+                self.move_to(controller);
+            } else {
+                lock(&self.sources).record_failed_probe(controller, Instant::now(), pace.patience() / 2);
+            }
+            // A choice made meanwhile did not know the outcome.
+            candidates.mark_unchanged();
         }
+    }
+
+    fn update_lag(&self) -> Duration {
+        let (applied, wanted) = (self.state().applied_index(), lock(&self.wanted).index);
+        lock(&self.sources).update_lag(applied, wanted, Instant::now())
     }
 
     /// `None` if the poll was given up for a more urgent one.
@@ -254,10 +263,9 @@ impl Subscriber {
             let this = self.clone();
             report_join("catalog-update", tokio::task::spawn_blocking(move || this.save_last_changes()).await);
         }
-        let stay_until = Instant::now() + self.pace().leaderless_patience();
-        // A controller that lags behind the leader is no better than one without a leader.
-        let lags = wanted > Some(self.state().applied_index()) && sent.elapsed() >= self.pace().hold;
-        lock(&self.sources).record_response(header.leader.is_some() && !lags, stay_until);
+        let (pace, lag) = (self.pace(), self.update_lag());
+        let is_stale = header.leader.is_none() || lag >= pace.hold;
+        lock(&self.sources).record_response(controller, is_stale, Instant::now() + pace.patience());
         let (written, heartbeat) = (sent + Duration::from_millis(header.held_ms), header.heartbeat.take());
         self.publish_status(Some(header));
         heartbeats.on_response(controller, written.min(Instant::now()), heartbeat);
@@ -289,7 +297,11 @@ impl Subscriber {
         let mut faults = lock(&self.faults);
         (faults.saving_since, faults.disk) = (None, error);
         drop(faults);
-        self.published.state.send_replace(state);
+        let epoch = state.recovery_epoch();
+        if self.published.state.send_replace(state).recovery_epoch() < epoch {
+            // A recovered log may end before it.
+            lock(&self.wanted).index = 0;
+        }
         Ok(())
     }
 
@@ -308,9 +320,9 @@ impl Subscriber {
     /// Without them, a witness that restarts while the controllers are down would make other tenants' brokers flag
     /// their answers. Blocks.
     fn save_last_changes(&self) {
-        let Some((_, changes)) = lock(&self.last_changes).clone() else { return };
-        if let Some(Err(error)) = lock(&self.file).as_ref().map(|file| file.save_last_changes(&self.state(), &changes))
-        {
+        let (state, known) = (self.state(), lock(&self.last_changes).clone());
+        let Some((_, changes)) = known.filter(|(complete, _)| *complete == state.applied_index()) else { return };
+        if let Some(Err(error)) = lock(&self.file).as_ref().map(|file| file.save_last_changes(&state, &changes)) {
             tracing::debug!(error = error.chain(), "cannot save when each broker's tables last changed");
         }
     }
@@ -375,7 +387,7 @@ impl Subscriber {
                 }
             }
             // The leader may have changed since the last poll.
-            lock(&self.sources).hurry();
+            lock(&self.sources).stop_waiting();
             self.request_response();
             sleep(2 * RETRY_PAUSE).await;
         }

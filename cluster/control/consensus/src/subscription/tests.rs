@@ -19,9 +19,9 @@ use super::file::CopyFile;
 use super::index::ScopeIndex;
 use super::sources::Sources;
 
-const CLUSTER: ClusterId = ClusterId([3; 16]);
-const CONTROLLER: u64 = 1;
-const BROKERS: [u64; 2] = [2, 3];
+pub(super) const CLUSTER: ClusterId = ClusterId([3; 16]);
+pub(super) const CONTROLLER: u64 = 1;
+pub(super) const BROKERS: [u64; 2] = [2, 3];
 const SERVERS: [u64; 5] = [4, 5, 6, 7, 8];
 const TENANTS: [&str; 3] = ["red", "green", "DefaultTenant"];
 
@@ -33,15 +33,15 @@ fn roles(id: u64) -> Roles {
     }
 }
 
-struct World {
-    state: State,
+pub(super) struct World {
+    pub state: State,
     rng: Rng,
     /// The kinds of command that were accepted.
     accepted: BTreeSet<u8>,
 }
 
 impl World {
-    fn new(seed: u64) -> World {
+    pub fn new(seed: u64) -> World {
         let mut world = World { state: State::new(CLUSTER), rng: Rng::with_seed(seed), accepted: BTreeSet::new() };
         assert!(world.apply(json!({"finalize": {"level": 5}})));
         assert!(world.apply(json!({"setConfig": {"key": SUBSCRIPTIONS, "value": "true"}})));
@@ -54,7 +54,7 @@ impl World {
     }
 
     /// As in the log, a rejected command leaves no trace.
-    fn apply(&mut self, body: Value) -> bool {
+    pub fn apply(&mut self, body: Value) -> bool {
         let (mut next, index) = (self.state.clone(), self.state.applied_index() + 1);
         let command = Command::new(OperationId { session: 1, sequence: index }, serde_json::from_value(body).unwrap());
         let is_accepted = next.apply(index, index as i64, &command).is_ok();
@@ -199,14 +199,14 @@ fn witnesses(state: &State) -> BTreeSet<NodeId> {
 }
 
 /// A controller, and the states that it has served.
-struct Source(ScopeIndex, BTreeMap<u64, Arc<State>>);
+pub(super) struct Source(pub ScopeIndex, BTreeMap<u64, Arc<State>>);
 
 impl Source {
-    fn new(state: &State) -> Source {
+    pub fn new(state: &State) -> Source {
         Source(ScopeIndex::new(Arc::new(state.clone()), witnesses(state)), BTreeMap::new())
     }
 
-    fn update(&mut self, id: u64, copy: &State) -> Vec<Vec<u8>> {
+    pub fn update(&mut self, id: u64, copy: &State) -> Vec<Vec<u8>> {
         let after = copy.is_partial().then(|| copy.applied_index());
         self.1.insert(self.0.state.applied_index(), self.0.state.clone());
         self.0.update(NodeId(id), roles(id), after, after.and_then(|after| self.1.get(&after)).map(|base| &**base))
@@ -385,12 +385,12 @@ fn a_subscriber_sits_out_a_short_time_without_a_leader_unless_it_proposes() {
     let later = now + Duration::from_secs(20);
     for responses in 0..10 {
         assert_eq!(probed(&mut sources, now), None);
-        sources.record_response(false, later + Duration::from_secs(responses));
+        sources.record_response(NodeId(1), true, later + Duration::from_secs(responses));
     }
     assert_eq!(probed(&mut sources, later), Some(NodeId(2)));
     sources.record_failed_probe(NodeId(2), later, Duration::from_secs(5));
     assert_eq!(probed(&mut sources, later), None);
-    sources.hurry();
+    sources.stop_waiting();
     assert_eq!(probed(&mut sources, later), Some(NodeId(2)));
 }
 

@@ -1,7 +1,6 @@
 //! The poll and its response: any number of empty frames, a [`Header`], then the chunks of an update.
 
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 use cluster_base::rpc::Method;
@@ -83,18 +82,13 @@ impl Pace {
         }
     }
 
-    /// The pause after so many polls have failed in a row. It grows only from the third, because two controllers may
-    /// well be dead together, and stays under the lease.
-    pub fn retry_delay(self, failures: u32) -> Duration {
-        self.spread.mul_f64(random_share()) * failures.saturating_sub(1).clamp(1, 3)
+    /// The pause after a failed poll. It does not grow: a server may have to pass several dead controllers in a lease.
+    pub fn retry_delay(self) -> Duration {
+        self.spread.mul_f64(fastrand::f64())
     }
 
     /// How long a subscriber stays with a controller that has no leader. Mostly that is an election or a busy moment.
-    pub fn leaderless_patience(self) -> Duration {
-        self.spread.mul_f64(1.5 + 2.0 * random_share())
+    pub fn patience(self) -> Duration {
+        self.spread.mul_f64(1.5 + 2.0 * fastrand::f64())
     }
-}
-
-fn random_share() -> f64 {
-    RandomState::new().hash_one(0) as f64 / u64::MAX as f64
 }
