@@ -86,8 +86,11 @@ impl Sources {
     }
 
     pub fn record_failed_probe(&mut self, controller: NodeId, now: Instant, pause: Duration) {
-        self.failed.insert(controller, now);
-        self.stay_until = self.stay_until.max(Some(now + pause));
+        // Meanwhile the node may have moved there after a failed poll.
+        if self.current != Some(controller) {
+            self.failed.insert(controller, now);
+            self.stay_until = self.stay_until.max(Some(now + pause));
+        }
     }
 
     /// Ends the wait for a stale controller to recover.

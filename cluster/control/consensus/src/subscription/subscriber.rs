@@ -53,6 +53,8 @@ pub(crate) struct Subscriber {
 #[derive(Default)]
 struct Wanted {
     index: u64,
+    /// When the index is forgotten unless it is requested again. After a recovery, the log may end before it.
+    expires: Option<Instant>,
     /// The next poll is not held, whatever its index.
     response: bool,
 }
@@ -76,7 +78,7 @@ impl Subscriber {
             roles: config.roles,
             published,
             file: Mutex::new(Some(file)),
-            wanted: Mutex::new(Wanted { index: 0, response: true }),
+            wanted: Mutex::new(Wanted { response: true, ..Wanted::default() }),
             interrupt: Notify::new(),
             last_changes: Mutex::new(last_changes),
             faults: Mutex::default(),
@@ -118,8 +120,11 @@ impl Subscriber {
     }
 
     pub fn request_index(&self, index: u64) {
-        let mut wanted = lock(&self.wanted);
-        if index > wanted.index.max(self.state().applied_index()) {
+        let (state, mut wanted) = (self.state(), lock(&self.wanted));
+        if index >= wanted.index {
+            wanted.expires = Some(Instant::now() + state.lease());
+        }
+        if index > wanted.index.max(state.applied_index()) {
             wanted.index = index;
             self.interrupt.notify_one();
         }
@@ -157,7 +162,7 @@ impl Subscriber {
     async fn follow(self: &Arc<Self>, heartbeats: &dyn Heartbeats, to_probe: &watch::Sender<Option<NodeId>>) {
         loop {
             let (state, observers) = (self.state(), self.published.status.borrow().learners.clone());
-            if lock(&self.wanted).index > state.applied_index() {
+            if self.wanted_index() > state.applied_index() {
                 lock(&self.sources).stop_waiting();
             }
             let chosen = lock(&self.sources).choose(&state, &observers, Instant::now());
@@ -200,18 +205,26 @@ impl Subscriber {
         while candidates.changed().await.is_ok() {
             let Some(controller) = *candidates.borrow_and_update() else { continue };
             let pace = self.pace();
-            if self.link.call_json(controller, &PROBE, &(), PROBE_TIMEOUT + pace.spread / 2).await == Ok(true) {
-                self.move_to(controller);
-            } else {
+            if self.link.call_json(controller, &PROBE, &(), PROBE_TIMEOUT + pace.spread / 2).await != Ok(true) {
                 lock(&self.sources).record_failed_probe(controller, Instant::now(), pace.patience() / 2);
+            } else if *candidates.borrow() == Some(controller) {
+                self.move_to(controller);
             }
             // A choice made meanwhile did not know the outcome.
             candidates.mark_unchanged();
         }
     }
 
+    fn wanted_index(&self) -> u64 {
+        let mut wanted = lock(&self.wanted);
+        if wanted.expires.take_if(|expires| *expires <= Instant::now()).is_some() {
+            wanted.index = 0;
+        }
+        wanted.index
+    }
+
     fn update_lag(&self) -> Duration {
-        let (applied, wanted) = (self.state().applied_index(), lock(&self.wanted).index);
+        let (applied, wanted) = (self.state().applied_index(), self.wanted_index());
         lock(&self.sources).update_lag(applied, wanted, Instant::now())
     }
 
@@ -297,11 +310,7 @@ impl Subscriber {
         let mut faults = lock(&self.faults);
         (faults.saving_since, faults.disk) = (None, error);
         drop(faults);
-        let epoch = state.recovery_epoch();
-        if self.published.state.send_replace(state).recovery_epoch() < epoch {
-            // A recovered log may end before it.
-            lock(&self.wanted).index = 0;
-        }
+        self.published.state.send_replace(state);
         Ok(())
     }
 

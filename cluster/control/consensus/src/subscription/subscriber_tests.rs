@@ -53,9 +53,9 @@ impl Heartbeats for NoHeartbeats {
 struct Fixture {
     network: LocalNetwork,
     disk: Arc<dyn Disk>,
-    /// The controller of each poll, and the index that the poll named.
-    polled: mpsc::UnboundedSender<(NodeId, u64)>,
-    polls: mpsc::UnboundedReceiver<(NodeId, u64)>,
+    /// Each poll, with its controller.
+    polled: mpsc::UnboundedSender<(NodeId, Poll)>,
+    polls: mpsc::UnboundedReceiver<(NodeId, Poll)>,
     _folder: tempfile::TempDir,
 }
 
@@ -72,7 +72,6 @@ impl Fixture {
         let (source, index) = (Mutex::new(Source::new(state)), state.applied_index());
         let respond = move |request: Request| {
             let (poll, mut source): (Poll, _) = (rpc::from_json(&request.body).unwrap(), source.lock().unwrap());
-            _ = polled.send((id, poll.position.index));
             let header = Header {
                 outcome: Outcome::Served,
                 leader: leader.map(|leader| (leader, 1)),
@@ -83,6 +82,7 @@ impl Fixture {
                 last_changes: Some(source.0.last_changes(None)),
             };
             let update = (poll.position.index < index).then(|| source.update(BROKER.0, &State::new(CLUSTER)));
+            _ = polled.send((id, poll));
             let frames = [rpc::to_json(&header)].into_iter().chain(update.into_iter().flatten().map(Bytes::from));
             let delayed = stream::once(async {
                 sleep(Duration::from_millis(20)).await;
@@ -110,7 +110,7 @@ impl Fixture {
     /// Waits for a poll that names this index, and returns its controller.
     async fn poll_at(&mut self, index: u64) -> NodeId {
         loop {
-            if let Some((controller, _)) = self.polls.recv().await.filter(|(_, named)| *named == index) {
+            if let Some((controller, _)) = self.polls.recv().await.filter(|(_, poll)| poll.position.index == index) {
                 return controller;
             }
         }
@@ -136,6 +136,20 @@ async fn a_broker_leaves_a_lagging_controller_that_answers_quickly_and_stays_awa
         subscriber.request_index(index);
         for _ in 0..5 {
             assert_eq!(fixture.poll_at(index).await, VOTER);
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn an_index_that_the_log_never_reaches_is_forgotten() {
+    let (world, mut fixture) = (World::new(0), Fixture::new());
+    fixture.add_controller(OBSERVER, &world.state, Some(VOTER));
+    let subscriber = fixture.open();
+    subscriber.request_index(1_000);
+    while_running(&subscriber, async {
+        for wanted in [Some(1_000), None] {
+            while fixture.polls.recv().await.unwrap().1.wanted != wanted {}
         }
     })
     .await;
