@@ -40,12 +40,15 @@ pub(crate) struct Feed {
     polls: Mutex<HashMap<NodeId, Arc<Notify>>>,
     encoders: Semaphore,
     heartbeats: Mutex<Option<Weak<dyn Heartbeats>>>,
+    /// When a response last named a leader.
+    leader_reached: Mutex<Option<Instant>>,
 }
 
 impl Feed {
     pub fn new(published: Published) -> Arc<Feed> {
-        let (index, advancing, bases, polls, heartbeats) = Default::default();
-        Arc::new(Feed { published, index, advancing, bases, polls, encoders: Semaphore::new(ENCODERS_MAX), heartbeats })
+        let (index, advancing, bases, polls, heartbeats, leader_reached) = Default::default();
+        let encoders = Semaphore::new(ENCODERS_MAX);
+        Arc::new(Feed { published, index, advancing, bases, polls, encoders, heartbeats, leader_reached })
     }
 
     /// Answers polls and follows the catalog until it is dropped.
@@ -185,7 +188,12 @@ impl Feed {
         let heartbeat = heartbeats.map_or(Value::Null, |heartbeats| heartbeats.response(node));
         let (leader, status) = (self.leader(), self.published.status.borrow().clone());
         let (voters, learners) = (status.voters, status.learners);
-        let header = Header { outcome, leader, voters, learners, held_ms, heartbeat, last_changes };
+        let had_leader = {
+            let mut reached = lock(&self.leader_reached);
+            *reached = leader.map(|_| Instant::now()).or(*reached);
+            reached.is_some_and(|reached| reached.elapsed() < pace.hold)
+        };
+        let header = Header { outcome, leader, had_leader, voters, learners, held_ms, heartbeat, last_changes };
         Ok(std::iter::once(rpc::to_json(&header)).chain(chunks.into_iter().map(Bytes::from)).collect())
     }
 

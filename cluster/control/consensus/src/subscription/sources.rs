@@ -7,17 +7,17 @@ use cluster_catalog::State;
 use cluster_types::{NodeId, NodeRole};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// After this many responses from a controller that lags or has no leader, the subscriber looks for another.
-const STALE_RESPONSES_MAX: u32 = 2;
+/// After this many responses without a leader, the subscriber looks for a controller that has one.
+const RESPONSES_WITHOUT_LEADER_MAX: u32 = 2;
 
 pub(super) struct Sources {
     node: NodeId,
     seeds: Vec<NodeId>,
     current: Option<NodeId>,
-    stale_responses: u32,
-    /// Until then it stays even with a stale controller.
+    responses_without_leader: u32,
+    /// Until then it stays even without a leader.
     stay_until: Option<Instant>,
-    /// The oldest index that the node awaits from the current controller, and since when.
+    /// The oldest index that the node awaits from the current controller, and when that is overdue.
     awaited: Option<(u64, Instant)>,
     /// When each controller last failed a poll or a probe, or was left as stale.
     failed: BTreeMap<NodeId, Instant>,
@@ -25,17 +25,13 @@ pub(super) struct Sources {
 
 impl Sources {
     pub fn new(node: NodeId, seeds: Vec<NodeId>) -> Sources {
-        let (current, stale_responses, stay_until, awaited, failed) = Default::default();
-        Sources { node, seeds, current, stale_responses, stay_until, awaited, failed }
+        let (current, responses_without_leader, stay_until, awaited, failed) = Default::default();
+        Sources { node, seeds, current, responses_without_leader, stay_until, awaited, failed }
     }
 
     /// The controller to poll, and a better one to probe meanwhile. Leaving without a probe could end in a gap in the
     /// heartbeats.
     pub fn choose(&mut self, state: &State, observers: &[NodeId], now: Instant) -> Option<(NodeId, Option<NodeId>)> {
-        // Forgetting failures in the middle of a search could make it circle among dead controllers.
-        if self.current.is_some() {
-            self.failed.retain(|_, failed| now < *failed + state.lease());
-        }
         let topology = state.topology();
         let registered = topology.nodes_with(NodeRole::Controller).map(|node| node.id);
         let known: BTreeSet<_> =
@@ -49,33 +45,52 @@ impl Sources {
         };
         let current = self.current.or_else(|| known.iter().copied().min_by_key(rank))?;
         let best = known.iter().copied().filter(|id| *id != current).min_by_key(rank);
-        let must_leave =
-            self.stale_responses >= STALE_RESPONSES_MAX && self.stay_until.is_none_or(|until| now >= until);
+        let must_leave = self.is_stale(now) && self.stay_until.is_none_or(|until| now >= until);
         let is_better = |id: &NodeId| must_leave || (!self.failed.contains_key(id) && rank(id) < rank(&current));
         let better = best.filter(is_better);
         self.current = Some(current);
         Some((current, better))
     }
 
-    /// How long the current controller has lacked an index that the node wants.
-    pub fn update_lag(&mut self, applied: u64, wanted: u64, now: Instant) -> Duration {
-        let still_awaited = self.awaited.filter(|(index, _)| (applied + 1..=wanted).contains(index));
-        self.awaited = still_awaited.or((wanted > applied).then_some((wanted, now)));
-        self.awaited.map_or(Duration::ZERO, |(_, since)| now.saturating_duration_since(since))
+    pub fn current(&self) -> Option<NodeId> {
+        self.current
     }
 
-    /// `stay_until` counts if this is the first stale response.
-    pub fn record_response(&mut self, controller: NodeId, is_stale: bool, stay_until: Instant) {
+    fn is_stale(&self, now: Instant) -> bool {
+        self.responses_without_leader >= RESPONSES_WITHOUT_LEADER_MAX || self.overdue_at().is_some_and(|at| now >= at)
+    }
+
+    /// A `wanted` index beyond `applied` is overdue at `due`, unless an older one is still awaited.
+    pub fn await_index(&mut self, applied: u64, wanted: u64, due: Instant) {
+        let still_awaited = self.awaited.filter(|(index, _)| (applied + 1..=wanted).contains(index));
+        self.awaited = still_awaited.or((wanted > applied).then_some((wanted, due)));
+        if self.awaited.is_some() {
+            self.stop_waiting();
+        }
+    }
+
+    pub fn overdue_at(&self) -> Option<Instant> {
+        self.awaited.map(|(_, due)| due)
+    }
+
+    /// `stay_until` counts for the first response without a leader, and whenever the controller had one shortly before.
+    /// An overloaded controller keeps losing its leader for moments, and thousands of moves would overload the others too.
+    pub fn record_response(&mut self, controller: NodeId, has_leader: bool, had_leader: bool, stay_until: Instant) {
         if self.current != Some(controller) {
             return;
         }
-        if self.stale_responses == 0 {
+        if self.responses_without_leader == 0 || had_leader {
             self.stay_until = Some(stay_until);
         }
-        self.stale_responses = if is_stale { self.stale_responses.saturating_add(1) } else { 0 };
-        if !is_stale {
+        self.responses_without_leader = if has_leader { 0 } else { self.responses_without_leader.saturating_add(1) };
+        if has_leader {
             self.failed.remove(&controller);
         }
+    }
+
+    /// Call it only after a response. In the middle of a search, the node could circle among dead controllers.
+    pub fn forget_failures(&mut self, older_than: Duration, now: Instant) {
+        self.failed.retain(|_, failed| now < *failed + older_than);
     }
 
     pub fn record_failure(&mut self, controller: NodeId, now: Instant) {
@@ -93,20 +108,20 @@ impl Sources {
         }
     }
 
-    /// Ends the wait for a stale controller to recover.
+    /// Ends the wait for the current controller to find a leader.
     pub fn stop_waiting(&mut self) {
         self.stay_until = None;
     }
 
     pub fn move_to(&mut self, controller: NodeId, now: Instant) {
         // It would pass a probe if it only lags, and the node would go straight back.
-        if let Some(left) = self.current.filter(|left| *left != controller && self.stale_responses > 0) {
+        if let Some(left) = self.current.filter(|left| *left != controller && self.is_stale(now)) {
             self.failed.insert(left, now);
         }
         self.set_current(Some(controller));
     }
 
     fn set_current(&mut self, controller: Option<NodeId>) {
-        (self.current, self.stale_responses, self.awaited) = (controller, 0, None);
+        (self.current, self.responses_without_leader, self.awaited) = (controller, 0, None);
     }
 }

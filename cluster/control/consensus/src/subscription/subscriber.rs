@@ -1,7 +1,7 @@
 //! A broker's or server's side of subscriptions. It needs no thread of its own.
 
 use std::hash::{BuildHasher, RandomState};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,7 @@ use cluster_catalog::{Applied, Command, Error, Rejection, Result, State};
 use cluster_types::sync::lock;
 use cluster_types::{NodeId, OperationId, Roles};
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{Notify, mpsc};
 use tokio::time::{sleep, timeout};
 
 use super::Heartbeats;
@@ -41,6 +41,11 @@ pub(crate) struct Subscriber {
     sources: Mutex<Sources>,
     wanted: Mutex<Wanted>,
     interrupt: Notify,
+    moved: Notify,
+    /// Another controller may have become better than the current one.
+    reconsider: Notify,
+    /// Meanwhile a missing index is not the controller's fault.
+    is_applying: AtomicBool,
     /// Only on a witness, with the index up to which they are complete.
     last_changes: Mutex<Option<(u64, LastChanges)>>,
     faults: Mutex<Faults>,
@@ -50,10 +55,16 @@ pub(crate) struct Subscriber {
     sequence: AtomicU64,
 }
 
+struct Response {
+    sent: Instant,
+    header: Header,
+    chunks: Vec<Bytes>,
+}
+
 #[derive(Default)]
 struct Wanted {
     index: u64,
-    /// When the index is forgotten unless it is requested again. After a recovery, the log may end before it.
+    /// When the index is forgotten unless it is requested again. It may be from before a recovery, and never come.
     expires: Option<Instant>,
     /// The next poll is not held, whatever its index.
     response: bool,
@@ -80,6 +91,9 @@ impl Subscriber {
             file: Mutex::new(Some(file)),
             wanted: Mutex::new(Wanted { response: true, ..Wanted::default() }),
             interrupt: Notify::new(),
+            moved: Notify::new(),
+            reconsider: Notify::new(),
+            is_applying: AtomicBool::new(false),
             last_changes: Mutex::new(last_changes),
             faults: Mutex::default(),
             submit,
@@ -96,10 +110,9 @@ impl Subscriber {
 
     /// Polls and proposes until the cluster turns subscriptions off.
     pub async fn run(self: &Arc<Self>, heartbeats: &dyn Heartbeats) {
-        let (better, candidates) = watch::channel(None);
         tokio::select! {
-            () = self.follow(heartbeats, &better) => {}
-            () = self.probe_all(candidates) => {}
+            () = self.follow(heartbeats) => {}
+            () = self.probe_all() => {}
             () = self.submit_all() => {}
         }
     }
@@ -127,11 +140,13 @@ impl Subscriber {
         if index > wanted.index.max(state.applied_index()) {
             wanted.index = index;
             self.interrupt.notify_one();
+            self.reconsider.notify_one();
         }
     }
 
     pub fn move_to(&self, controller: NodeId) {
         lock(&self.sources).move_to(controller, Instant::now());
+        self.moved.notify_one();
         self.request_response();
     }
 
@@ -159,27 +174,37 @@ impl Subscriber {
         Pace::of(self.roles, self.state().lease())
     }
 
-    async fn follow(self: &Arc<Self>, heartbeats: &dyn Heartbeats, to_probe: &watch::Sender<Option<NodeId>>) {
+    /// The controller to poll, and a better one to probe.
+    fn choose(&self) -> Option<(NodeId, Option<NodeId>)> {
+        let (state, observers) = (self.state(), self.published.status.borrow().learners.clone());
+        let (wanted, hold, now) = (self.wanted_index(), self.pace().hold, Instant::now());
+        let mut sources = lock(&self.sources);
+        sources.await_index(state.applied_index(), wanted, now + hold);
+        sources.choose(&state, &observers, now)
+    }
+
+    async fn follow(self: &Arc<Self>, heartbeats: &dyn Heartbeats) {
+        // Never two polls in a row, or moves could keep a large update from ever arriving.
+        let mut may_abandon = true;
         loop {
-            let (state, observers) = (self.state(), self.published.status.borrow().learners.clone());
-            if self.wanted_index() > state.applied_index() {
-                lock(&self.sources).stop_waiting();
-            }
-            let chosen = lock(&self.sources).choose(&state, &observers, Instant::now());
-            let Some((controller, better)) = chosen else {
+            self.is_applying.store(false, Ordering::Relaxed);
+            let Some((controller, _)) = self.choose() else {
                 sleep(RETRY_PAUSE).await;
                 continue;
             };
-            to_probe.send_replace(better);
-            self.update_lag();
-            match self.poll(controller, state, heartbeats).await {
-                Ok(None | Some(Outcome::Served)) => continue,
-                Ok(Some(Outcome::Disabled)) => return,
-                Ok(Some(Outcome::Unavailable)) => {}
-                Ok(Some(Outcome::Removed)) => {
-                    _ = self.refuse(Rejection::NodeRemoved { node: self.link.local() }.to_string())
-                }
-                Ok(Some(Outcome::Forked)) => {
+            self.reconsider.notify_one();
+            let outcome = match self.poll(controller, heartbeats, &mut may_abandon).await {
+                Ok(None) => continue,
+                Ok(Some(response)) => self.accept(controller, response, heartbeats).await,
+                Err(error) => Err(error),
+            };
+            may_abandon = true;
+            match outcome {
+                Ok(Outcome::Served) => continue,
+                Ok(Outcome::Disabled) => return,
+                Ok(Outcome::Unavailable) => {}
+                Ok(Outcome::Removed) => _ = self.refuse(Rejection::NodeRemoved { node: self.link.local() }.to_string()),
+                Ok(Outcome::Forked) => {
                     if self.refuse(FORKED.to_owned()) {
                         Invariant::History.violated(FORKED);
                     }
@@ -200,18 +225,38 @@ impl Subscriber {
         lock(&self.faults).refusal.replace((Instant::now(), reason)).is_none()
     }
 
-    /// Runs beside the polls, because a dead controller takes seconds to fail a probe.
-    async fn probe_all(&self, mut candidates: watch::Receiver<Option<NodeId>>) {
-        while candidates.changed().await.is_ok() {
-            let Some(controller) = *candidates.borrow_and_update() else { continue };
-            let pace = self.pace();
-            if self.link.call_json(controller, &PROBE, &(), PROBE_TIMEOUT + pace.spread / 2).await != Ok(true) {
-                lock(&self.sources).record_failed_probe(controller, Instant::now(), pace.patience() / 2);
-            } else if *candidates.borrow() == Some(controller) {
-                self.move_to(controller);
+    /// Runs beside the polls: a dead controller takes seconds to fail a probe, and an overloaded one to answer a poll.
+    async fn probe_all(&self) {
+        loop {
+            let (overdue_at, now) = (lock(&self.sources).overdue_at(), Instant::now());
+            match overdue_at {
+                Some(at) if at > now => _ = timeout(at - now, self.reconsider.notified()).await,
+                Some(_) => _ = timeout(self.pace().hold, self.reconsider.notified()).await,
+                None => self.reconsider.notified().await,
             }
-            // A choice made meanwhile did not know the outcome.
-            candidates.mark_unchanged();
+            if let Some(better) = self.better() {
+                self.probe(better).await;
+            }
+        }
+    }
+
+    fn better(&self) -> Option<NodeId> {
+        if self.is_applying.load(Ordering::Relaxed) { None } else { self.choose()?.1 }
+    }
+
+    async fn probe(&self, better: NodeId) {
+        let pace = self.pace();
+        if self.link.call_json(better, &PROBE, &(), PROBE_TIMEOUT + pace.spread / 2).await != Ok(true) {
+            lock(&self.sources).record_failed_probe(better, Instant::now(), pace.patience() / 2);
+        } else if self.better() == Some(better) {
+            tracing::info!(controller = %better, "this node now polls another controller");
+            self.move_to(better);
+        }
+    }
+
+    async fn await_move(&self, from: NodeId) {
+        while lock(&self.sources).current() == Some(from) {
+            self.moved.notified().await;
         }
     }
 
@@ -223,18 +268,14 @@ impl Subscriber {
         wanted.index
     }
 
-    fn update_lag(&self) -> Duration {
-        let (applied, wanted) = (self.state().applied_index(), self.wanted_index());
-        lock(&self.sources).update_lag(applied, wanted, Instant::now())
-    }
-
     /// `None` if the poll was given up for a more urgent one.
     async fn poll(
-        self: &Arc<Self>,
+        &self,
         controller: NodeId,
-        state: Arc<State>,
         heartbeats: &dyn Heartbeats,
-    ) -> Result<Option<Outcome>, RpcError> {
+        may_abandon: &mut bool,
+    ) -> Result<Option<Response>, RpcError> {
+        let state = self.state();
         let wanted = self.wanted_after(&state);
         lock(&self.wanted).response = false;
         let poll = Poll {
@@ -247,22 +288,39 @@ impl Subscriber {
         let (sent, silence) = (Instant::now(), self.pace().silence);
         let mut frames = self.link.call(controller, &POLL, rpc::to_json(&poll), None);
         // Only a held poll is interrupted, or a series of requests could keep a large update from ever arriving.
-        let mut frame = tokio::select! {
-            biased;
-            frame = next_frame(&mut frames, silence) => frame?,
-            () = self.await_request(&state), if wanted.is_none() => return Ok(None),
+        let mut is_held = wanted.is_none();
+        let frame = loop {
+            tokio::select! {
+                biased;
+                frame = next_frame(&mut frames, silence) => match frame? {
+                    Some(frame) if frame.is_empty() => is_held = false,
+                    frame => break frame,
+                },
+                () = self.await_request(&state), if is_held => return Ok(None),
+                () = self.await_move(controller), if *may_abandon => {
+                    *may_abandon = false;
+                    return Ok(None);
+                }
+            }
         };
-        while frame.as_ref().is_some_and(Bytes::is_empty) {
-            frame = next_frame(&mut frames, silence).await?;
-        }
-        let mut header: Header = rpc::from_json(&frame.unwrap_or_default())?;
+        let header = rpc::from_json(&frame.unwrap_or_default())?;
         let mut chunks = Vec::new();
         while let Some(chunk) = next_frame(&mut frames, silence).await? {
             chunks.push(chunk);
         }
+        Ok(Some(Response { sent, header, chunks }))
+    }
+
+    async fn accept(
+        self: &Arc<Self>,
+        controller: NodeId,
+        Response { sent, mut header, chunks }: Response,
+        heartbeats: &dyn Heartbeats,
+    ) -> Result<Outcome, RpcError> {
         if header.outcome != Outcome::Served {
-            return Ok(Some(header.outcome));
+            return Ok(header.outcome);
         }
+        self.is_applying.store(true, Ordering::Relaxed);
         if !chunks.is_empty() || lock(&self.faults).disk.is_some() {
             let this = self.clone();
             let applied = report_join("catalog-update", tokio::task::spawn_blocking(move || this.apply(&chunks)).await);
@@ -276,13 +334,13 @@ impl Subscriber {
             let this = self.clone();
             report_join("catalog-update", tokio::task::spawn_blocking(move || this.save_last_changes()).await);
         }
-        let (pace, lag) = (self.pace(), self.update_lag());
-        let is_stale = header.leader.is_none() || lag >= pace.hold;
-        lock(&self.sources).record_response(controller, is_stale, Instant::now() + pace.patience());
+        let (lease, patience, now) = (self.state().lease(), self.pace().patience(), Instant::now());
+        lock(&self.sources).record_response(controller, header.leader.is_some(), header.had_leader, now + patience);
+        lock(&self.sources).forget_failures(lease, now);
         let (written, heartbeat) = (sent + Duration::from_millis(header.held_ms), header.heartbeat.take());
         self.publish_status(Some(header));
         heartbeats.on_response(controller, written.min(Instant::now()), heartbeat);
-        Ok(Some(Outcome::Served))
+        Ok(Outcome::Served)
     }
 
     fn wanted_after(&self, state: &State) -> Option<u64> {
@@ -310,7 +368,10 @@ impl Subscriber {
         let mut faults = lock(&self.faults);
         (faults.saving_since, faults.disk) = (None, error);
         drop(faults);
-        self.published.state.send_replace(state);
+        let epoch = state.recovery_epoch();
+        if self.published.state.send_replace(state).recovery_epoch() < epoch {
+            lock(&self.wanted).index = 0;
+        }
         Ok(())
     }
 

@@ -75,6 +75,7 @@ impl Fixture {
             let header = Header {
                 outcome: Outcome::Served,
                 leader: leader.map(|leader| (leader, 1)),
+                had_leader: leader.is_some(),
                 voters: vec![VOTER],
                 learners: vec![OBSERVER],
                 held_ms: 0,
@@ -139,6 +140,18 @@ async fn a_broker_leaves_a_lagging_controller_that_answers_quickly_and_stays_awa
         }
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_broker_that_lacks_changes_does_not_wait_for_a_slow_response() {
+    let (world, mut fixture) = (World::new(0), Fixture::new());
+    let keep_alives =
+        |_| stream::repeat(()).then(|()| sleep(Duration::from_millis(100))).map(|()| Ok(Bytes::new())).boxed();
+    fixture.network.attach(OBSERVER, Roles::CONTROLLER).serve(&POLL, Arc::new(keep_alives));
+    fixture.add_controller(VOTER, &world.state, Some(VOTER));
+    let (subscriber, index) = (fixture.open(), world.state.applied_index());
+    subscriber.request_index(index);
+    while_running(&subscriber, async { assert_eq!(fixture.poll_at(index).await, VOTER) }).await;
 }
 
 #[tokio::test]

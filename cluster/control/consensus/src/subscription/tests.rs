@@ -385,13 +385,25 @@ fn a_subscriber_sits_out_a_short_time_without_a_leader_unless_it_proposes() {
     let later = now + Duration::from_secs(20);
     for responses in 0..10 {
         assert_eq!(probed(&mut sources, now), None);
-        sources.record_response(NodeId(1), true, later + Duration::from_secs(responses));
+        sources.record_response(NodeId(1), false, false, later + Duration::from_secs(responses));
     }
     assert_eq!(probed(&mut sources, later), Some(NodeId(2)));
     sources.record_failed_probe(NodeId(2), later, Duration::from_secs(5));
     assert_eq!(probed(&mut sources, later), None);
     sources.stop_waiting();
     assert_eq!(probed(&mut sources, later), Some(NodeId(2)));
+}
+
+#[test]
+fn a_subscriber_stays_with_a_controller_that_has_a_leader_between_its_responses() {
+    let (state, observer, mut now) = (State::new(CLUSTER), [NodeId(1)], Instant::now());
+    let mut sources = Sources::new(NodeId(9), vec![NodeId(1), NodeId(2)]);
+    for had_leader in [true, true, false, true, true, true, false, false] {
+        assert_eq!(sources.choose(&state, &observer, now), Some((NodeId(1), None)));
+        sources.record_response(NodeId(1), false, had_leader, now + Duration::from_secs(20));
+        now += Duration::from_secs(8);
+    }
+    assert_eq!(sources.choose(&state, &observer, now), Some((NodeId(1), Some(NodeId(2)))));
 }
 
 #[test]

@@ -41,6 +41,9 @@ pub(super) struct Header {
     pub outcome: Outcome,
     /// With its term. Set only if the controller reaches it.
     pub leader: Option<(NodeId, u64)>,
+    /// The controller has reached a leader within the time for which it holds a poll.
+    #[serde(default)]
+    pub had_leader: bool,
     pub voters: Vec<NodeId>,
     pub learners: Vec<NodeId>,
     pub held_ms: u64,
