@@ -13,6 +13,7 @@ mod peers;
 mod polled;
 mod probes;
 mod problem;
+mod reconnecting;
 mod relayed;
 mod subscriber;
 mod subscriptions;

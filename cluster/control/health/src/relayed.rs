@@ -20,6 +20,7 @@ use tokio::time::{sleep, timeout};
 use crate::Health;
 use crate::polled::{Presence, RELAY, Update};
 use crate::probes::TICK;
+use crate::reconnecting::Reconnecting;
 
 /// Reports that follow each other faster are merged together.
 const MERGE_INTERVAL: Duration = Duration::from_millis(5);
@@ -33,6 +34,7 @@ pub(crate) struct Relayed {
     troubled: BTreeSet<NodeId>,
     /// Those that have changed since the last merge.
     unmerged: BTreeSet<NodeId>,
+    reconnecting: Reconnecting,
 }
 
 impl Relayed {
@@ -55,6 +57,9 @@ impl Relayed {
 
     fn apply(&mut self, controller: NodeId, Update { node, presence, report }: Update) -> Result<(), RpcError> {
         let members = self.by_controller.entry(controller).or_default();
+        if presence.is_some() && !members.contains_key(&node) {
+            self.reconnecting.record_arrival(node, Instant::now());
+        }
         let previous = members.get(&node).and_then(|presence| presence.report.as_deref());
         let report = report.map(|frame| decode_report(&frame, previous)).transpose()?.map(Arc::new);
         match presence {
@@ -65,10 +70,10 @@ impl Relayed {
         Ok(())
     }
 
-    fn forget(&mut self, controller: NodeId) {
-        for node in self.by_controller.remove(&controller).unwrap_or_default().into_keys() {
-            self.note_change(node);
-        }
+    fn forget(&mut self, controller: NodeId, lease: Duration) {
+        let members = self.by_controller.remove(&controller).unwrap_or_default();
+        members.keys().for_each(|node| self.note_change(*node));
+        self.reconnecting.record_loss(members.into_keys().collect(), lease, Instant::now());
     }
 
     fn note_change(&mut self, node: NodeId) {
@@ -81,9 +86,12 @@ impl Relayed {
 }
 
 impl Health {
-    /// The subscribers that poll a controller which this node hears.
+    /// The subscribers that poll a controller which this node hears, or are moving from a lost one. Some may be repeated.
     pub fn subscribers(&self) -> Vec<NodeId> {
-        lock(&self.relayed).by_controller.values().flat_map(HashMap::keys).copied().collect()
+        let lease = self.catalog.snapshot().lease();
+        let Relayed { by_controller, reconnecting, .. } = &mut *lock(&self.relayed);
+        let polling = by_controller.values().flat_map(HashMap::keys).copied();
+        polling.chain(reconnecting.nodes(lease, Instant::now())).collect()
     }
 
     /// Reads the relay stream of every controller while subscriptions are on. Runs until it is dropped.
@@ -111,7 +119,8 @@ impl Health {
     async fn follow_relay(self: Arc<Self>, controller: NodeId) -> NodeId {
         let error = self.read_relay(controller).await.err();
         tracing::debug!(%controller, ?error, "a relay stream ended");
-        lock(&self.relayed).forget(controller);
+        let lease = self.catalog.snapshot().lease();
+        lock(&self.relayed).forget(controller, lease);
         self.relayed_changed.notify_one();
         sleep(TICK).await;
         controller

@@ -390,15 +390,15 @@ def run(options):
                 measure_idle(fleet)
         with real.queried():
             fleet.record("pushes", **push(fleet, options.pushes, options.tenants))
-            # A shorter lease leaves a busy machine no time to spare.
-            if options.lease >= 20:
-                lose_observer(fleet)
             # The checks take ten minutes to come round in the full fleet.
             if options.servers <= 100:
                 block_port(fleet)
             replace_leader(fleet)
             lose_zone(fleet, "c", tenth)
             migrate(fleet, "tenant0")
+            # A shorter lease leaves a busy machine no time to spare.
+            if options.lease >= 20:
+                lose_observer(fleet)
         started = time.monotonic()
         fleet.call("/cluster/status")
         fleet.record("end", realQueries=real.queries, failed=0, statusSeconds=round(time.monotonic() - started, 1))

@@ -334,9 +334,14 @@ impl Subscriber {
             let this = self.clone();
             report_join("catalog-update", tokio::task::spawn_blocking(move || this.save_last_changes()).await);
         }
-        let (lease, patience, now) = (self.state().lease(), self.pace().patience(), Instant::now());
-        lock(&self.sources).record_response(controller, header.leader.is_some(), header.had_leader, now + patience);
-        lock(&self.sources).forget_failures(lease, now);
+        let (lease, pace, now) = (self.state().lease(), self.pace(), Instant::now());
+        lock(&self.sources).record_response(
+            controller,
+            header.leader.is_some(),
+            header.had_leader,
+            now + pace.patience(),
+        );
+        lock(&self.sources).forget_failures(lease + pace.return_delay(self.session), now);
         let (written, heartbeat) = (sent + Duration::from_millis(header.held_ms), header.heartbeat.take());
         self.publish_status(Some(header));
         heartbeats.on_response(controller, written.min(Instant::now()), heartbeat);

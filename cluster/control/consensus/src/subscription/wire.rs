@@ -90,6 +90,11 @@ impl Pace {
         self.spread.mul_f64(fastrand::f64())
     }
 
+    /// How much longer than a lease a subscriber avoids a controller that failed. `seed` is fixed for each subscriber.
+    pub fn return_delay(self, seed: u64) -> Duration {
+        self.spread.mul_f64(8.0 * fastrand::Rng::with_seed(seed).f64())
+    }
+
     /// How long a subscriber stays with a controller that has no leader. Mostly that is an election or a busy moment.
     pub fn patience(self) -> Duration {
         self.spread.mul_f64(1.5 + 2.0 * fastrand::f64())
