@@ -1,4 +1,4 @@
-//! Keeps the subscribers of a lost controller from being recorded as down while they move to others. Pure.
+//! Keeps the servers of a lost controller from being recorded as down while they move to others. Pure.
 //!
 //! Thousands of handshakes can take longer than a lease. Recording the late ones as down would change the catalog and the
 //! witnesses, which adds to the load that delays them.
@@ -6,9 +6,10 @@
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
-use cluster_types::NodeId;
+use cluster_catalog::State;
+use cluster_types::{NodeId, NodeRole};
 
-/// A subscriber that is really dead is recorded as down at most so many leases late.
+/// A server that is really dead is recorded as down at most so many leases late.
 const LEASES_MAX: u32 = 3;
 
 #[derive(Default)]
@@ -34,10 +35,12 @@ impl Reconnecting {
         self.0.iter_mut().filter(|group| group.nodes.contains(&node)).for_each(|group| group.last_arrival = now);
     }
 
-    /// The nodes of the groups whose members are still arriving.
-    pub fn nodes(&mut self, lease: Duration, now: Instant) -> impl Iterator<Item = NodeId> {
-        self.expire(lease, now);
-        self.0.iter().flat_map(|group| group.nodes.iter().copied())
+    /// The servers of the groups whose members are still arriving. A sick one must stay down. Brokers move within
+    /// seconds, and maintenance relies on knowing which of them are up.
+    pub fn servers(&mut self, state: &State, now: Instant) -> impl Iterator<Item = NodeId> {
+        self.expire(state.lease(), now);
+        let nodes = self.0.iter().flat_map(|group| &group.nodes).filter_map(|id| state.topology().node(*id));
+        nodes.filter(|node| node.up && !node.roles.contains(NodeRole::Broker)).map(|node| node.id)
     }
 
     fn expire(&mut self, lease: Duration, now: Instant) {
@@ -47,26 +50,50 @@ impl Reconnecting {
 
 #[cfg(test)]
 mod tests {
+    use cluster_catalog::topology::{NodeSpec, TopologyChange};
+    use cluster_catalog::{Body, Command};
+    use cluster_types::{ClusterId, NodeAddress, OperationId, Roles};
+
     use super::*;
 
-    /// The second at which the group ends, if `arriving` comes to a controller in each of the first `seconds`.
-    fn end_of_grace(arriving: u64, seconds: u64) -> Option<u64> {
-        let (mut reconnecting, lost, lease) = (Reconnecting::default(), Instant::now(), Duration::from_secs(40));
-        reconnecting.record_loss([NodeId(1), NodeId(2)].into(), lease, lost);
-        (1..1_000).find(|second| {
+    const SERVER: NodeId = NodeId(1);
+    const DOWN_SERVER: NodeId = NodeId(2);
+    const BROKER: NodeId = NodeId(3);
+
+    /// With a lease of 5 s.
+    fn state() -> State {
+        let mut state = State::new(ClusterId([1; 16]));
+        let joins =
+            [(SERVER, Roles::SERVER), (DOWN_SERVER, Roles::SERVER), (BROKER, Roles::BROKER)].map(|(id, roles)| {
+                let address = NodeAddress { ip: [127, 0, 0, 1].into(), query: id.0 as u16, control: 0, bulk: 0 };
+                TopologyChange::RegisterNode(NodeSpec::new(id, roles, "a", address))
+            });
+        for (change, index) in joins.into_iter().chain([TopologyChange::SetUp(vec![(DOWN_SERVER, false)])]).zip(1..) {
+            let command = Command::new(OperationId { session: 1, sequence: index }, Body::Topology(change));
+            state.apply(index, 0, &command).unwrap();
+        }
+        state
+    }
+
+    /// The second at which the grace ends, if `arriving` comes to a controller in each of the first `seconds`.
+    fn end_of_grace(arriving: NodeId, seconds: u64) -> Option<u64> {
+        let (mut reconnecting, lost, state) = (Reconnecting::default(), Instant::now(), state());
+        reconnecting.record_loss([SERVER, DOWN_SERVER, BROKER].into(), state.lease(), lost);
+        assert_eq!(Vec::from_iter(reconnecting.servers(&state, lost)), [SERVER]);
+        (1..100).find(|second| {
             let now = lost + Duration::from_secs(*second);
             if *second <= seconds {
-                reconnecting.record_arrival(NodeId(arriving), now);
+                reconnecting.record_arrival(arriving, now);
             }
-            !reconnecting.nodes(lease, now).any(|node| node == NodeId(2))
+            reconnecting.servers(&state, now).next().is_none()
         })
     }
 
     #[test]
-    fn the_grace_lasts_while_others_of_the_group_arrive_and_is_bounded() {
-        assert_eq!(end_of_grace(1, 0), Some(20));
-        assert_eq!(end_of_grace(1, 70), Some(90));
-        assert_eq!(end_of_grace(1, 999), Some(120));
-        assert_eq!(end_of_grace(3, 999), Some(20));
+    fn a_server_that_is_up_has_a_bounded_grace_while_others_of_its_group_arrive() {
+        assert_eq!(end_of_grace(BROKER, 0), Some(3));
+        assert_eq!(end_of_grace(BROKER, 7), Some(10));
+        assert_eq!(end_of_grace(BROKER, 99), Some(15));
+        assert_eq!(end_of_grace(NodeId(4), 99), Some(3));
     }
 }

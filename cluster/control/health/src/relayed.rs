@@ -73,7 +73,8 @@ impl Relayed {
     fn forget(&mut self, controller: NodeId, lease: Duration) {
         let members = self.by_controller.remove(&controller).unwrap_or_default();
         members.keys().for_each(|node| self.note_change(*node));
-        self.reconnecting.record_loss(members.into_keys().collect(), lease, Instant::now());
+        let healthy = members.into_iter().filter(|(_, presence)| presence.problems.is_empty()).map(|(node, _)| node);
+        self.reconnecting.record_loss(healthy.collect(), lease, Instant::now());
     }
 
     fn note_change(&mut self, node: NodeId) {
@@ -88,10 +89,10 @@ impl Relayed {
 impl Health {
     /// The subscribers that poll a controller which this node hears, or are moving from a lost one. Some may be repeated.
     pub fn subscribers(&self) -> Vec<NodeId> {
-        let lease = self.catalog.snapshot().lease();
+        let state = self.catalog.snapshot();
         let Relayed { by_controller, reconnecting, .. } = &mut *lock(&self.relayed);
         let polling = by_controller.values().flat_map(HashMap::keys).copied();
-        polling.chain(reconnecting.nodes(lease, Instant::now())).collect()
+        polling.chain(reconnecting.servers(&state, Instant::now())).collect()
     }
 
     /// Reads the relay stream of every controller while subscriptions are on. Runs until it is dropped.

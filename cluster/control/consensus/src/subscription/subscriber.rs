@@ -44,8 +44,8 @@ pub(crate) struct Subscriber {
     moved: Notify,
     /// Another controller may have become better than the current one.
     reconsider: Notify,
-    /// Meanwhile a missing index is not the controller's fault.
-    is_applying: AtomicBool,
+    /// An update is being transferred or applied, so a missing index is no reason to move.
+    is_receiving: AtomicBool,
     /// Only on a witness, with the index up to which they are complete.
     last_changes: Mutex<Option<(u64, LastChanges)>>,
     faults: Mutex<Faults>,
@@ -93,7 +93,7 @@ impl Subscriber {
             interrupt: Notify::new(),
             moved: Notify::new(),
             reconsider: Notify::new(),
-            is_applying: AtomicBool::new(false),
+            is_receiving: AtomicBool::new(false),
             last_changes: Mutex::new(last_changes),
             faults: Mutex::default(),
             submit,
@@ -187,7 +187,8 @@ impl Subscriber {
         // Never two polls in a row, or moves could keep a large update from ever arriving.
         let mut may_abandon = true;
         loop {
-            self.is_applying.store(false, Ordering::Relaxed);
+            // After an abandoned poll, the update may simply be large.
+            self.is_receiving.store(!may_abandon, Ordering::Relaxed);
             let Some((controller, _)) = self.choose() else {
                 sleep(RETRY_PAUSE).await;
                 continue;
@@ -241,7 +242,7 @@ impl Subscriber {
     }
 
     fn better(&self) -> Option<NodeId> {
-        if self.is_applying.load(Ordering::Relaxed) { None } else { self.choose()?.1 }
+        if self.is_receiving.load(Ordering::Relaxed) { None } else { self.choose()?.1 }
     }
 
     async fn probe(&self, better: NodeId) {
@@ -303,6 +304,7 @@ impl Subscriber {
                 }
             }
         };
+        self.is_receiving.store(true, Ordering::Relaxed);
         let header = rpc::from_json(&frame.unwrap_or_default())?;
         let mut chunks = Vec::new();
         while let Some(chunk) = next_frame(&mut frames, silence).await? {
@@ -320,7 +322,6 @@ impl Subscriber {
         if header.outcome != Outcome::Served {
             return Ok(header.outcome);
         }
-        self.is_applying.store(true, Ordering::Relaxed);
         if !chunks.is_empty() || lock(&self.faults).disk.is_some() {
             let this = self.clone();
             let applied = report_join("catalog-update", tokio::task::spawn_blocking(move || this.apply(&chunks)).await);
