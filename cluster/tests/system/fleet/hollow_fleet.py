@@ -44,6 +44,22 @@ def ask_hollow(path, request):
     return response
 
 
+def restart_hollow(path, host):
+    """No process exits, so the ports are free only once the old connections have drained."""
+
+    def has_started():
+        try:
+            return ask_hollow(path, {"start": host})
+        except AssertionError as error:
+            if "Address already in use" not in str(error):
+                raise
+            print(error, file=sys.stderr)
+            return False
+
+    ask_hollow(path, {"stop": host})
+    wait_for(f"the ports of {host}", has_started, 60, (), 1)
+
+
 def nft(rules):
     return subprocess.run(["nft", "-j", rules], check=True, capture_output=True, text=True).stdout
 
@@ -412,9 +428,7 @@ def isolated(arguments):
 
 def main():
     if sys.argv[1:2] == ["--restart"]:
-        path, host = sys.argv[2:]
-        ask_hollow(path, {"stop": host})
-        ask_hollow(path, {"start": host})
+        restart_hollow(*sys.argv[2:])
         return
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--gamay", required=True, type=os.path.abspath)
