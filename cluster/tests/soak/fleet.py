@@ -3,10 +3,12 @@
 import collections
 import contextlib
 import json
+import math
 import re
 import shlex
 import signal
 import threading
+import time
 
 from harness import request, wait_for
 
@@ -46,7 +48,7 @@ def set_tags(cluster, node, tags):
 @contextlib.contextmanager
 def outside_tenant(cluster, node, count):
     """Moves a server to another tenant. Afterwards rebalances until none of the replicas is on it."""
-    refusals = collections.deque(maxlen=5)
+    refusals, fewest = collections.deque(maxlen=5), math.inf
 
     def start_rebalance(*busy):
         # One table that a writer is rebalancing gets the whole tenant refused. The next attempt includes it again.
@@ -65,16 +67,21 @@ def outside_tenant(cluster, node, count):
         running = [job for job in jobs if "RUNNING" in job.upper()]
         return f"the replicas to leave {node}, with the jobs {running} and the last refusals {list(refusals)}"
 
-    def is_empty():
-        if cluster.registration(node)["assignedReplicas"]:
+    def has_fewer():
+        nonlocal fewest
+        replicas = cluster.registration(node)["assignedReplicas"]
+        if replicas:
             start_rebalance()
-            return False
-        return True
+        before, fewest = fewest, min(fewest, replicas)
+        return fewest < before
 
     set_tags(cluster, node, "spare_OFFLINE")
     start_rebalance()
     yield
-    wait_for(describe, is_empty, JOB_SECONDS, REQUEST_ERRORS, pause=3)
+    # The tables grow, and moves back off on a busy machine, so the deadline is for each step of progress.
+    while fewest:
+        time.sleep(1)
+        wait_for(describe, has_fewer, JOB_SECONDS, REQUEST_ERRORS, pause=3)
     set_tags(cluster, node, SERVER_TAGS)
 
 
