@@ -1,6 +1,6 @@
 # make quickstart   build, start one node with sample data, run three queries, keep serving; GAMAY=PATH skips the build
 # make build        target/release/gamay (honours CARGO_TARGET_DIR)
-# make dist         target/dist: a Debian package, a tarball and checksums, with profile-guided optimisation
+# make dist         target/dist: a Debian package, an RPM, a tarball and checksums, with profile-guided optimisation
 # make dev          target/debug/gamay: incremental, with debug assertions
 # make opt          target/opt/gamay and gamay-perf: optimised and incremental, for long tests and benchmarks
 # make test         everything that CI runs
@@ -84,13 +84,15 @@ $(CONSOLE)/dist/index.html.gz: $(shell find $(CONSOLE) -name node_modules -prune
 	@sh $(CONSOLE)/build.sh $(TARGET)/console
 
 # $(call package,BINARY,DIR) writes a package of BINARY to DIR/debian. cargo-deb looks for its files in DIR/release.
+# Two more arguments are options of cargo-deb, and the emulator that runs BINARY.
 define package
 	@sh .ci/packages deb
 	rm -rf $2/release $2/debian/*.deb
 	mkdir -p $2/release
 	cp $1 $2/release/gamay
-	$1 man --out $2/release/package/man
-	for shell in bash zsh fish; do $1 completions $$shell >$2/release/package/gamay.$$shell || exit 1; done
+	$4 $1 man --out $2/release/package/man
+	for shell in bash zsh fish; do $4 $1 completions $$shell >$2/release/package/gamay.$$shell || exit 1; done
+	python3 cluster/package/notices.py >$2/release/package/third-party-notices
 	CARGO_TARGET_DIR=$(abspath $2) \
 	    $(CARGO_DEB)/bin/cargo-deb --package cluster --no-build --locked --compress-type gz --compress-system $3
 endef
@@ -101,12 +103,41 @@ deb-ready: $(CONSOLE)/dist/index.html.gz
 	@sh .ci/packages console && sh .ci/packages deb
 	@[ -e $< ] || { echo "gamay: a package needs the web console: install Node.js 20" >&2; exit 1; }
 
+# PORTABLE=no accepts a package that needs the libraries of the system that built it.
+check_libraries = $(if $(filter no,$(PORTABLE)),,python3 cluster/package/check_libraries.py $1/debian/gamay_*.deb)
+
 deb: deb-ready $(CARGO_DEB)/bin/cargo-deb pgo
 	$(call package,$(PGO)/gamay,$(PGO)/package)
+	$(call check_libraries,$(PGO)/package)
 	rm -rf $(TARGET)/debian && mkdir -p $(TARGET)/debian && cp $(PGO)/package/debian/*.deb $(TARGET)/debian
 
 dist: deb
 	sh cluster/package/dist.sh $(TARGET)/debian/gamay_*.deb $(TARGET)/dist
+
+ARM := $(abspath $(TARGET))/arm64
+ARM_TRIPLE := aarch64-unknown-linux-gnu
+WITH_ARM := sh cluster/package/arm64.sh $(ARM)
+.PHONY: dist-arm64 test-arm test-packages
+dist-arm64: deb-ready $(CARGO_DEB)/bin/cargo-deb
+	@sh .ci/packages cross
+	$(if $(GIVEN),,$(WITH_ARM) $(RELEASE_BUILD) --bin gamay)
+	mkdir -p $(ARM)/package && ln -sfn . $(ARM)/package/$(ARM_TRIPLE)
+	aarch64-linux-gnu-strip -o $(ARM)/gamay $(if $(GIVEN),$(GAMAY),$(ARM)/target/$(ARM_TRIPLE)/release/gamay)
+	$(call package,$(ARM)/gamay,$(ARM)/package,--target $(ARM_TRIPLE) --variant cross --no-strip,$(WITH_ARM) qemu-aarch64)
+	python3 cluster/package/check_libraries.py $(ARM)/package/debian/gamay_*.deb
+	sh cluster/package/dist.sh $(ARM)/package/debian/gamay_*.deb $(TARGET)/dist-arm64
+
+# QUICK=1 builds with little optimisation. GAMAY is the x86-64 build that exchanges data with the arm64 one.
+test-arm: $(VENV)/ready $(if $(GIVEN),,$(if $(QUICK),dev,$(BUILD)))
+	@sh .ci/packages cross && sh .ci/packages arm
+	$(TESTS_PATH) $(WITH_ARM) $(VENV)/bin/python -m arm --cache $(ARM) $(if $(QUICK),--quick) \
+	    --gamay $(if $(GIVEN),$(GAMAY),$(if $(QUICK),$(GAMAY_DEV),$(GAMAY))) $(ARGS)
+
+test-packages: $(OPTIMISED) $(VENV)/ready $(CARGO_DEB)/bin/cargo-deb
+	@sh .ci/packages test
+	$(call package,$(GAMAY),$(TARGET)/deb-systems,--fast)
+	$(call check_libraries,$(TARGET)/deb-systems)
+	$(TESTS_PATH) $(VENV)/bin/python -m system.packaging.other_systems $(TARGET)/deb-systems/debian/gamay_*.deb $(ARGS)
 
 # The same package around the development binary, for the system tests.
 deb-dev: dev $(CARGO_DEB)/bin/cargo-deb
@@ -135,6 +166,11 @@ test-ansible: $(ANSIBLE)/ready $(VENV)/ready $(OLD_GAMAY) $(OPTIMISED) $(CARGO_D
 	$(call package,$(GAMAY),$(TARGET)/deb-opt,--fast)
 	$(TESTS_PATH) $(ANSIBLE)/bin/python ansible/tests/proof.py --gamay $(GAMAY) --old-gamay $(OLD_GAMAY) \
 	    --package $(TARGET)/deb-opt/debian/gamay_*.deb --bench-python $(VENV)/bin/python --cache $(TARGET)/ansible-test $(ARGS)
+
+.PHONY: test-numa
+test-numa: $(ANSIBLE)/ready $(OPTIMISED)
+	@sh .ci/packages numa
+	$(TESTS_PATH) $(ANSIBLE)/bin/python -m numa --gamay $(GAMAY) --cache $(TARGET)/numa
 
 $(ANSIBLE)/ready: ansible/requirements.txt
 	@sh .ci/packages lint

@@ -14,8 +14,10 @@ RUN CARGO_TARGET_DIR=/target make deb && mv /target/debian/gamay_*.deb /gamay.de
 FROM debian:bookworm-slim
 RUN --mount=type=bind,from=build,source=/gamay.deb,target=/mnt/gamay.deb \
     apt-get update && apt-get install -y --no-install-recommends /mnt/gamay.deb ca-certificates && rm -rf /var/lib/apt/lists/* && \
-    useradd --system --create-home --home-dir /var/lib/gamay gamay
-USER gamay
+    groupadd --system --non-unique --gid 999 gamay && \
+    useradd --system --non-unique --uid 999 --gid 999 --create-home --home-dir /var/lib/gamay gamay
+# Kubernetes can verify runAsNonRoot only for a number. Existing volumes belong to this one.
+USER 999
 VOLUME /var/lib/gamay
 STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s CMD ["gamay", "health", "--data-dir", "/var/lib/gamay"]

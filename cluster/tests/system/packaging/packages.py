@@ -24,17 +24,17 @@ def run(*command, **options):
     return done.stdout
 
 
-def small_debian(folder, include="systemd,libhwloc15"):
-    """This machine's release, from the mirror that its apt uses, with what the package depends on."""
+def small_debian(folder, include="systemd", suite=None):
+    """This machine's release or `suite`, from the mirror that its apt uses, with what the package depends on."""
     release = re.search(r"^VERSION_CODENAME=(\S+)", Path("/etc/os-release").read_text(), re.M).group(1)
-    root = folder / f"root-{release}"
+    root = folder / f"root-{suite or release}"
     if not root.exists():
         run("apt-get", "update", "--quiet")                        # names no target before it has seen them
         targets = run("apt-get", "indextargets", "--format", "$(RELEASE) $(COMPONENT) $(REPO_URI)", "Created-By: Packages")
         mirror = re.search(rf"^{release} main (\S+)", targets, re.M).group(1)
         started = root.with_suffix(".started")
         shutil.rmtree(started, ignore_errors=True)
-        run("debootstrap", "--variant=minbase", f"--include={include}", release, str(started), mirror)
+        run("debootstrap", "--variant=minbase", f"--include={include}", suite or release, str(started), mirror)
         started.rename(root)
     return root
 
@@ -129,10 +129,14 @@ def test_tarball(args, tmp_path):
     dist, prefix = tmp_path / "dist", tmp_path / "local"
     run("sh", DOCKERFILE.with_name("dist.sh"), package, dist)
     (tarball,) = dist.glob("gamay-*-linux-*.tar.gz")
-    assert run("sha256sum", "--check", "SHA256SUMS", cwd=dist) == f"{package.name}: OK\n{tarball.name}: OK\n"
+    (rpm,) = dist.glob("gamay-*.rpm")
+    assert "libssl.so.3" in run("rpm", "--query", "--package", "--requires", rpm)
+    assert run("sha256sum", "--check", "SHA256SUMS", cwd=dist) == f"{package.name}: OK\n{rpm.name}: OK\n{tarball.name}: OK\n"
     prefix.mkdir()
     run("tar", "--extract", "--file", tarball, "--directory", prefix, "--strip-components", "1", "--no-overwrite-dir")
     assert (prefix / "share/man/man1/gamay.1").stat().st_size > 0
+    notices = (prefix / "share/doc/gamay/third-party-notices").read_text()
+    assert all(owner in notices for owner in ("Brice Goglin", "Jason Evans", "Magnus Edenhill")), "hwloc, jemalloc, librdkafka"
     query = "SELECT name FROM 'airlines.parquet' WHERE carrier = 'B6'"
     assert "JetBlue" in run(prefix / "bin/gamay", "sql", query, cwd=args.sample_data)
 
@@ -149,6 +153,7 @@ def test_container_image(args):
     if reason := cannot(args):
         return reason
     stage = last_stage()
+    assert int(stage["USER"]) > 0
     mount, command = re.match(r"--mount=\S*,target=(\S+)\s+(.*)", stage["RUN"]).groups()
     controller, broker = free_ports(2)
     addresses = {"GAMAY_CONTROLLER": f"http://127.0.0.1:{controller}", "GAMAY_BROKER": f"http://127.0.0.1:{broker}"}

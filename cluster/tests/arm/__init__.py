@@ -1,0 +1,1 @@
+"""`make test-arm`: the arm64 build under emulation."""
