@@ -223,6 +223,17 @@ test-hollow: $(OPTIMISED)
 	@sh .ci/packages cluster
 	$(TESTS_PATH) python3 -m system.fleet.hollow_fleet --gamay $(GAMAY) --hollow $(dir $(GAMAY))gamay-hollow $(ARGS)
 
+KUBERNETES ?= $(TARGET)/kubernetes/bin
+.PHONY: test-kubernetes
+test-kubernetes: $(KUBERNETES)/kube-apiserver $(OPTIMISED)
+	@sh .ci/packages kubernetes
+	$(TESTS_PATH) python3 -m kubernetes --gamay $(GAMAY) --tools $(KUBERNETES) $(ARGS)
+
+$(TARGET)/kubernetes/bin/kube-apiserver:
+	@command -v micromamba >/dev/null || { echo "gamay: install micromamba, or Kubernetes, etcd and Helm 4 and set KUBERNETES=DIR" >&2; exit 1; }
+	micromamba create --quiet --yes --prefix $(abspath $(TARGET))/kubernetes --channel conda-forge \
+	    kubernetes-server=1.34 kubernetes-client=1.34 kubernetes-helm=4.2 etcd=3.4
+
 $(TARGET)/seaweedfs/bin/weed:
 	@command -v micromamba >/dev/null || { echo "gamay: install micromamba, or SeaweedFS and set WEED=/path/to/weed" >&2; exit 1; }
 	micromamba create --quiet --yes --prefix $(abspath $(TARGET))/seaweedfs --channel conda-forge seaweedfs
