@@ -159,10 +159,12 @@ test-tools: $(LINT)/ready $(ANSIBLE)/ready $(VENV)/ready $(NODE)/ready $(PROMETH
 
 .PHONY: lint-ansible test-ansible
 lint-ansible: $(ANSIBLE)/ready dev
+	$(ANSIBLE)/bin/python ansible/tests/unit
 	$(ANSIBLE)/bin/python ansible/tests/static.py $(GAMAY_DEV)
 
 test-ansible: $(ANSIBLE)/ready $(VENV)/ready $(OLD_GAMAY) $(OPTIMISED) $(CARGO_DEB)/bin/cargo-deb
 	@sh .ci/packages ansible
+	$(ANSIBLE)/bin/python ansible/tests/unit
 	$(call package,$(GAMAY),$(TARGET)/deb-opt,--fast)
 	$(TESTS_PATH) $(ANSIBLE)/bin/python ansible/tests/proof.py --gamay $(GAMAY) --old-gamay $(OLD_GAMAY) \
 	    --package $(TARGET)/deb-opt/debian/gamay_*.deb --bench-python $(VENV)/bin/python --cache $(TARGET)/ansible-test $(ARGS)

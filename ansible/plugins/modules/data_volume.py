@@ -1,3 +1,5 @@
+from __future__ import annotations
+
 import os
 from pathlib import Path
 
@@ -7,10 +9,11 @@ DOCUMENTATION = """
 module: data_volume
 short_description: Format empty disks with XFS and mount them
 description:
-  - Several disks become one RAID 0 array. A volume that this module made is mounted as it is.
+  - Several disks become one RAID 0 array. A volume that this module made is mounted as it is, and its
+    array is assembled first if the system does not know it.
   - A disk is empty if it is not in use, has no signature or partition table, and its first MiB is zero.
     Any other disk is refused, and there is no option to force it.
-  - Check mode returns the C(missing_packages) that formatting needs.
+  - Check mode returns the C(missing_packages) that the volume needs, and whether a change is C(pending).
 author: The Gamay authors
 options:
   disks: {description: Block devices., type: list, elements: path, required: true}
@@ -20,6 +23,7 @@ options:
 LABEL = "gamay"
 ARRAY = f"/dev/md/{LABEL}"
 FSTAB = Path("/etc/fstab")
+BLOCK_DEVICES = Path("/sys/block")
 
 
 def probe(module: AnsibleModule, device: str) -> dict[str, str]:
@@ -30,7 +34,7 @@ def probe(module: AnsibleModule, device: str) -> dict[str, str]:
     return dict(line.split("=", 1) for line in output.splitlines())
 
 
-def require_empty(module: AnsibleModule, disk: str) -> None:
+def require_empty(module: AnsibleModule, disk: str, advice: str) -> None:
     found = probe(module, disk)
     content = found.get("TYPE") or ("a partition table" if "PTTYPE" in found else None)
     try:
@@ -40,19 +44,90 @@ def require_empty(module: AnsibleModule, disk: str) -> None:
     except OSError as error:
         module.fail_json(f"{disk} was not formatted: {error.strerror}. Name an unused disk.")
     if content:
-        module.fail_json(f"{disk} is not empty: it holds {content}. Name another disk, or erase this one yourself.")
+        module.fail_json(f"{disk} is not empty: it holds {content}. {advice}")
+
+
+def is_volume(found: dict[str, str]) -> bool:
+    return (found.get("TYPE"), found.get("LABEL")) == ("xfs", LABEL)
+
+
+def is_array_member(found: dict[str, str]) -> bool:
+    # A member's label is the name of its array, as HOMEHOST:NAME.
+    return found.get("TYPE") == "linux_raid_member" and found.get("LABEL", "").split(":")[-1] == LABEL
+
+
+def refuse_other_disks(module: AnsibleModule, problem: str) -> None:
+    module.fail_json(f"{problem}. Nothing was erased. Name exactly the disks from which the volume was made.")
+
+
+def holds_array(module: AnsibleModule, disks: list[str]) -> bool:
+    """Whether the disks are members of one Gamay array. Otherwise they must be empty."""
+    found = {disk: probe(module, disk) for disk in disks}
+    if len(disks) > 1 and all(map(is_array_member, found.values())):
+        if len({member["UUID"] for member in found.values()}) > 1:
+            refuse_other_disks(module, "The disks belong to different Gamay volumes")
+        return True
+    if own := [disk for disk in disks if is_volume(found[disk]) or is_array_member(found[disk])]:
+        refuse_other_disks(module, f"There is a Gamay volume with another set of disks on {', '.join(own)}")
+    for disk in disks:
+        require_empty(module, disk, advice="Name another disk, or erase this one yourself.")
+    return False
+
+
+def arrays(disks: list[str], active: bool) -> dict[str, set[str]]:
+    """The arrays that hold any of the disks, with the names of their members."""
+    found = {}
+    for array in BLOCK_DEVICES.glob("md*"):
+        members = set(os.listdir(array / "slaves"))
+        if members & {Path(disk).name for disk in disks}:
+            if ((array / "md/array_state").read_text().strip() != "inactive") == active:
+                found[f"/dev/{array.name}"] = members
+    return found
+
+
+def running_array(module: AnsibleModule, disks: list[str]) -> str | None:
+    for array, members in arrays(disks, active=True).items():
+        if members != {Path(disk).name for disk in disks}:
+            refuse_other_disks(module, f"The array {array} consists of {', '.join(sorted(members))}")
+        return array
+    return None
+
+
+def assemble(module: AnsibleModule, disks: list[str]) -> str:
+    # udev may have begun an array with some of the disks, which keeps them busy.
+    for partial in arrays(disks, active=False):
+        module.run_command(["mdadm", "--stop", partial], check_rc=True)
+    error = module.run_command(["mdadm", "--assemble", ARRAY, *disks])[2]
+    if not (array := running_array(module, disks)):
+        refuse_other_disks(module, f"The disks hold a Gamay volume, but its array does not start: {error.strip()}")
+    return str(array)
 
 
 def existing_volume(module: AnsibleModule, disks: list[str]) -> str | None:
-    device = disks[0]
-    if len(disks) > 1:
-        names = {Path(disk).name for disk in disks}
-        arrays = [path for path in Path("/sys/block").glob("md*") if set(os.listdir(path / "slaves")) == names]
-        if not arrays:
-            return None
-        device = f"/dev/{arrays[0].name}"
-    found = probe(module, device)
-    return device if (found.get("TYPE"), found.get("LABEL")) == ("xfs", LABEL) else None
+    names = {Path(disk).name for disk in disks}
+    whole = [array for array, members in arrays(disks, active=True).items() if members == names]
+    devices = disks if len(disks) == 1 else whole
+    return next((device for device in devices if is_volume(probe(module, device))), None)
+
+
+def provide_volume(module: AnsibleModule, disks: list[str]) -> str:
+    """Assembles or creates the volume. In check mode it exits instead."""
+    is_array = holds_array(module, disks)
+    array = running_array(module, disks) if is_array else None
+    tools = {"xfsprogs": "mkfs.xfs"} | ({"mdadm": "mdadm"} if len(disks) > 1 else {})
+    missing = [package for package, tool in tools.items() if not module.get_bin_path(tool)]
+    if module.check_mode:
+        module.exit_json(changed=True, pending=True, missing_packages=missing)
+    if missing:
+        module.fail_json(f"Install {' and '.join(missing)} first. The disks were not changed.")
+    if not is_array:
+        return create_volume(module, disks)
+    array = array or assemble(module, disks)
+    if is_volume(probe(module, array)):
+        return array
+    # A run that was interrupted before mkfs leaves an empty array.
+    require_empty(module, array, advice="If it held a Gamay volume, examine it with xfs_repair -n.")
+    return create_volume(module, [array])
 
 
 def create_volume(module: AnsibleModule, disks: list[str]) -> str:
@@ -78,14 +153,7 @@ def main() -> None:
     mounted = volume is not None and path.is_mount() and path.stat().st_dev == os.stat(volume).st_rdev
     if not mounted and path.exists() and (path.is_mount() or any(path.iterdir())):
         module.fail_json(f"{path} is in use, and mounting the disks would hide its content. Choose another path.")
-    if not volume:
-        for disk in disks:
-            require_empty(module, disk)
-        if module.check_mode:
-            tools = {"xfsprogs": "mkfs.xfs"} | ({"mdadm": "mdadm"} if len(disks) > 1 else {})
-            missing = [package for package, tool in tools.items() if not module.get_bin_path(tool)]
-            module.exit_json(changed=True, missing_packages=missing)
-        volume = create_volume(module, disks)
+    volume = volume or provide_volume(module, disks)
     # With nofail a host whose disk has died still boots. The service requires the mount.
     entry = f"UUID={probe(module, volume)['UUID']} {path} xfs noatime,nodev,nosuid,nofail 0 0"
     lines = FSTAB.read_text().splitlines() if FSTAB.exists() else []
@@ -101,7 +169,8 @@ def main() -> None:
         if not path.is_mount():
             module.fail_json(f"mount did not find {volume} by its UUID. Run the playbook again once udev has settled.")
     diff = {"before": {"fstab": own, "mounted": mounted}, "after": {"fstab": [entry], "mounted": True}}
-    module.exit_json(changed=diff["before"] != diff["after"], diff=diff, missing_packages=[])
+    changed = diff["before"] != diff["after"]
+    module.exit_json(changed=changed, pending=changed and module.check_mode, diff=diff, missing_packages=[])
 
 
 if __name__ == "__main__":
