@@ -22,12 +22,22 @@ use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Longer pages are verified by a helper thread: a shard would take too long for one step.
 const VERIFIED_AT_ONCE: usize = 512 << 10;
 /// The most that a shard verifies when a read completes.
 const VERIFIED_ON_SHARD: usize = 64 << 10;
+
+/// The pages in an aligned range of this size belong to one partition. Reads are split at its ends.
+const PARTITION_RANGE_BYTES: u64 = 4 << 20;
+/// A partition evicts on its own, so it must be far larger than any page.
+const PARTITION_BYTES_MIN: u64 = 1 << 30;
+
+/// Each page that a scan takes needs its partition's lock, so a large machine has one for every two shards.
+pub(crate) fn partition_count(shards: usize, pool_bytes: u64) -> usize {
+    (shards / 2).min((pool_bytes / PARTITION_BYTES_MIN) as usize).max(1)
+}
 
 /// What a page is of its column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -241,10 +251,15 @@ fn sectors(run: &[PageRequest]) -> Range<u64> {
     first.offset / SECTOR * SECTOR..end.min(last.file.len())
 }
 
+/// Aligned, so that two locks never share a cache line.
+#[derive(Debug, Default)]
+#[repr(align(128))]
+struct Partition(Mutex<State>);
+
 /// The pool of one process.
 #[derive(Debug)]
 pub struct PagePool {
-    state: Mutex<State>,
+    partitions: Box<[Partition]>,
     room: Arc<Room>,
     pub(crate) reads: ReadLimits,
     /// Also the clock: the age of an extent is how much has come since it was last used.
@@ -266,13 +281,27 @@ pub(crate) enum Arrival {
 }
 
 impl PagePool {
-    pub(crate) fn new(room: Arc<Room>, reads: ReadLimits) -> Arc<PagePool> {
-        Arc::new(PagePool { state: Mutex::default(), room, reads, bytes_read: AtomicU64::new(0) })
+    pub(crate) fn new(room: Arc<Room>, reads: ReadLimits, partitions: usize) -> Arc<PagePool> {
+        let partitions = (0..partitions).map(|_| Partition::default()).collect();
+        Arc::new(PagePool { partitions, room, reads, bytes_read: AtomicU64::new(0) })
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn partition_of(&self, page: &PageRequest) -> usize {
+        let first = page.file.id().wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32;
+        ((first + page.offset / PARTITION_RANGE_BYTES) % self.partitions.len() as u64) as usize
+    }
+
+    fn lock(&self, page: &PageRequest) -> MutexGuard<'_, State> {
         // The state is changed in single steps that do not panic, so it is whole even after a panic elsewhere.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        crate::lock(&self.partitions[self.partition_of(page)].0)
+    }
+
+    fn lock_each(&self) -> impl Iterator<Item = MutexGuard<'_, State>> {
+        self.partitions.iter().map(|partition| crate::lock(&partition.0))
+    }
+
+    fn partition_limit(&self) -> u64 {
+        self.limit() / self.partitions.len() as u64
     }
 
     /// Bytes that it may hold now.
@@ -283,7 +312,9 @@ impl PagePool {
     /// Takes room for a segment that is held as a whole; see [`Room::take`].
     pub(crate) fn make_room(&self, bytes: u64, insists: bool) -> Option<RoomTaken> {
         let taken = self.room.take(bytes, insists)?;
-        self.lock().shrink(self.limit());
+        for mut state in self.lock_each() {
+            state.shrink(self.partition_limit());
+        }
         Some(taken)
     }
 
@@ -294,7 +325,7 @@ impl PagePool {
 
     /// Bytes held.
     pub fn bytes(&self) -> u64 {
-        self.lock().bytes
+        self.lock_each().map(|state| state.bytes).sum()
     }
 
     /// Bytes read from disk since the start.
@@ -305,7 +336,7 @@ impl PagePool {
     /// The page, or a promise to wake the running work.
     pub(crate) fn get(self: &Arc<Self>, request: &PageRequest, slice: &Slice<'_>) -> Arrival {
         let now = self.bytes_read();
-        let mut state = self.lock();
+        let mut state = self.lock(request);
         match state.find(request.key(), now, slice) {
             Some(Found::Verified(page)) => Arrival::Here(page),
             Some(Found::Read(page)) => {
@@ -315,7 +346,7 @@ impl PagePool {
             Some(Found::Later) => Arrival::Later,
             Some(Found::Failed(error)) => Arrival::Failed(error),
             None => {
-                let reading = state.begin(vec![request.clone()], None, self.limit());
+                let reading = state.begin(vec![request.clone()], None, self.partition_limit());
                 // Now it is on its way.
                 let _later = state.find(request.key(), now, slice);
                 drop(state);
@@ -328,7 +359,7 @@ impl PagePool {
     /// Compares the checksum of a page for whoever needs it, who then finds the bytes in the cache.
     fn verify(&self, request: &PageRequest, page: PageBytes) -> Arrival {
         let outcome = request.verify(&page);
-        let mut state = self.lock();
+        let mut state = self.lock(request);
         // The page may have left meanwhile, or come anew.
         let slot = state.slots.get_mut(&request.key()).map(|(_, slot)| slot);
         let verified = slot.and_then(|slot| match slot {
@@ -355,15 +386,18 @@ impl PagePool {
     /// `since`, which is a value of [`PagePool::bytes_read`]. False when too much is on its way already.
     pub(crate) fn ahead(self: &Arc<Self>, pages: Vec<PageRequest>, since: u64, slice: &Slice<'_>) -> bool {
         let mut runs: Vec<Reading> = Vec::new();
-        {
-            let limit = self.limit();
-            let stamp = self.bytes_read() + limit / 2;
-            let mut state = self.lock();
-            if state.loading > limit / 2 {
-                return false;
-            }
+        let limit = self.partition_limit();
+        let stamp = self.bytes_read() + self.limit() / 2;
+        let mut groups = pages.chunk_by(|a, b| self.partition_of(a) == self.partition_of(b));
+        if groups.any(|group| self.lock(&group[0]).loading > limit / 2) {
+            return false;
+        }
+        let mut pages = pages.into_iter().peekable();
+        while let Some(first) = pages.peek() {
+            let partition = self.partition_of(first);
+            let mut state = self.lock(first);
             let mut run: Vec<PageRequest> = Vec::new();
-            for page in pages {
+            while let Some(page) = pages.next_if(|page| self.partition_of(page) == partition) {
                 let is_next = run.last().is_none_or(|last| follows(last, &page));
                 let is_known = state.await_again(&page.key(), since, stamp);
                 if !run.is_empty() && (is_known || !is_next) {
@@ -409,7 +443,7 @@ impl PagePool {
         };
         let all_failed = pages.iter().all(Result::is_err);
         let mut waiting = Vec::new();
-        let mut state = self.lock();
+        let mut state = self.lock(&run[0]);
         for (request, page) in run.iter().zip(pages) {
             // Nobody drops a page that is on its way.
             let Some((_, slot)) = state.slots.get_mut(&request.key()) else { continue };
@@ -434,16 +468,16 @@ impl PagePool {
 
     /// Drops the pages of a file that is no longer served.
     pub(crate) fn forget(&self, file: u64) {
-        let mut state = self.lock();
-        let state = &mut *state;
         let of_file = |(id, extent): (&u64, &Extent)| {
             let stamp = extent.stamp.filter(|_| extent.keys.iter().all(|key| key.0 == file))?;
             Some((stamp, *id))
         };
-        let gone: Vec<(u64, u64)> = state.extents.iter().filter_map(of_file).collect();
-        for entry in gone {
-            state.by_age.remove(&(entry.0, Reverse(entry.1)));
-            state.remove(entry.1);
+        for mut state in self.lock_each() {
+            let gone: Vec<(u64, u64)> = state.extents.iter().filter_map(of_file).collect();
+            for entry in gone {
+                state.by_age.remove(&(entry.0, Reverse(entry.1)));
+                state.remove(entry.1);
+            }
         }
     }
 }
@@ -524,7 +558,7 @@ mod tests {
         let (inbox, _receiver) = inbox();
         let reads = Later::default();
         let slice = Slice { shard: 0, until: Instant::now(), task: 0, inbox: &inbox, reads: &reads };
-        test(&PagePool::new(Room::new(None, limit as u64), ReadLimits::default()), &requests, &reads, &slice);
+        test(&PagePool::new(Room::new(None, limit as u64), ReadLimits::default(), 1), &requests, &reads, &slice);
     }
 
     fn is_here(pool: &Arc<PagePool>, page: &PageRequest, slice: &Slice<'_>) -> bool {
@@ -615,6 +649,26 @@ mod tests {
             assert!(matches!(pool.get(&pages[1], slice), Arrival::Later));
             reads.carry_out();
             assert!(is_here(pool, &pages[1], slice));
+        });
+    }
+
+    #[test]
+    fn partitions_split_reads_and_share_the_limit() {
+        const RANGE: usize = PARTITION_RANGE_BYTES as usize / PAGE;
+        with_pool(0, 4 * RANGE, |_, pages, reads, slice| {
+            let pool = PagePool::new(Room::new(None, 60 * PAGE as u64), ReadLimits::default(), 3);
+            let mut count = 0;
+            for run in pages.chunks(5) {
+                assert!(pool.ahead(run.to_vec(), pool.bytes_read(), slice));
+                count += reads.carry_out().len();
+                // Each page's checksum is verified.
+                assert!(run.iter().all(|page| matches!(pool.get(page, slice), Arrival::Here(_))));
+                assert!(pool.bytes() <= pool.limit());
+            }
+            assert_eq!(count, pages.len().div_ceil(5) + 3);
+            assert!(pool.lock_each().all(|state| state.bytes > 0 && state.loading == 0));
+            pool.forget(pages[0].file.id());
+            assert_eq!(pool.bytes(), 0);
         });
     }
 

@@ -25,7 +25,8 @@ mod threads;
 mod tuning;
 
 use crate::error::{Error, Result};
-use crate::io::numa::Balancer;
+use crate::io::numa::{self, Balancer};
+use crate::io::pool::partition_count;
 use crate::io::reads::PreadPool;
 use crate::io::room::Room;
 use crate::io::{NumaNode, PagePool};
@@ -307,8 +308,12 @@ impl Shards {
                 dictionary_bytes: options.resident_bytes.map_or(DICTIONARY_BYTES, |resident| resident / 8),
                 running,
                 registry,
-                pool: PagePool::new(Room::new(options.resident_bytes, options.pool_bytes), tuning.reads),
-                numa: Balancer::new(&tuning.shard_nodes),
+                pool: PagePool::new(
+                    Room::new(options.resident_bytes, options.pool_bytes),
+                    tuning.reads,
+                    partition_count(count, options.pool_bytes),
+                ),
+                numa: Balancer::new(&tuning.shard_nodes, &tuning.node_memory),
                 tuning,
                 caller_time: options.caller_time,
                 callers,
@@ -387,18 +392,16 @@ impl Shards {
         running.inboxes[shard].send(Message::Submit(class, work, Instant::now()));
     }
 
-    /// The shard to start at for the next query: round robin.
-    pub(crate) fn next_shard(&self) -> usize {
-        self.inner.next.fetch_add(1, Ordering::Relaxed) % self.count()
-    }
-
-    /// The next shard whose NUMA node holds one of `segments`, if there is one.
+    /// The next shard in turn if its NUMA node holds one of `segments`, and otherwise one beside the first of them.
     pub(crate) fn next_shard_near<'a>(&self, segments: impl Iterator<Item = &'a SegmentHandle> + Clone) -> usize {
         let nodes = &self.inner.tuning.shard_nodes;
-        let is_near = |shard: &usize| {
-            segments.clone().any(|segment| segment.numa_node().is_none_or(|node| Some(&node) == nodes.get(*shard)))
-        };
-        nodes.iter().map(|_| self.next_shard()).find(is_near).unwrap_or_else(|| self.next_shard())
+        let ticket = self.inner.next.fetch_add(1, Ordering::Relaxed);
+        let next = ticket % self.count();
+        let mut homes = segments.map(|segment| segment.numa_node());
+        if homes.clone().any(|home| home.is_none_or(|node| Some(&node) == nodes.get(next))) {
+            return next;
+        }
+        homes.next().flatten().and_then(|node| numa::shard_on(node, nodes, ticket)).unwrap_or(next)
     }
 
     /// The shard that has the CPU of the calling thread. It gets none of a query that the thread works on: it would wait for the
@@ -488,7 +491,7 @@ fn await_ready(readies: &flume::Receiver<Ready>, count: usize) -> Result<Vec<Str
 
 /// Threads for reads that take long, as many as a fast disk wants at once.
 fn readers(options: &ShardOptions, tuning: &Tuning, shards: usize) -> Result<PreadPool, String> {
-    PreadPool::start((shards * 4).clamp(8, 32).min(shards * tuning.reads.queue_depth), niceness(options))
+    PreadPool::start((shards * 4).clamp(8, 32).max(shards * 2).min(shards * tuning.reads.queue_depth), niceness(options))
 }
 
 fn start_threads(

@@ -11,6 +11,8 @@ pub struct Tuning {
     pub cpus: Vec<usize>,
     /// The NUMA node of each shard; empty leaves memory placement to the kernel.
     pub shard_nodes: Vec<NumaNode>,
+    /// The memory of each NUMA node in bytes, by its id. A node that is not listed is taken to have enough.
+    pub node_memory: Vec<(u32, u64)>,
     /// Keeps resident segments off huge pages.
     pub small_pages: bool,
     pub advice: MapAdvice,

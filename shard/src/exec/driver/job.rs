@@ -273,7 +273,8 @@ impl Job {
     }
 
     /// Rows of the blocks that nobody has taken and that may pass, as far as is known.
-    pub fn rows_left(&self) -> u64 {
+    /// Stops counting once it has more than `enough`.
+    pub fn rows_left(&self, enough: u64) -> u64 {
         let left = |shared: &SegmentSlot| match &*lock(&shared.slot) {
             Slot::New | Slot::Binding => {
                 let source = self.request.snapshot.source(shared.number);
@@ -287,7 +288,14 @@ impl Job {
             }
             Slot::Done => 0,
         };
-        self.segments.all().iter().map(left).sum()
+        let mut rows = 0;
+        for shared in self.segments.all() {
+            rows += left(shared);
+            if rows > enough {
+                break;
+            }
+        }
+        rows
     }
 
     /// Restates the segment counts so that the chunks of a consuming segment count as one.

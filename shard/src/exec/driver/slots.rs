@@ -18,6 +18,8 @@ pub(crate) struct SegmentSlot {
     /// The segment's number in the snapshot.
     pub number: usize,
     pub slot: Mutex<Slot>,
+    /// A worker has seen [`Slot::Done`], so the others need not take the lock.
+    pub done: AtomicBool,
     /// Index of the next block to be taken.
     pub next: AtomicUsize,
     /// It was not pruned.
@@ -38,6 +40,7 @@ impl Slots {
         let slot = |number: &u32| SegmentSlot {
             number: *number as usize,
             slot: Mutex::new(Slot::New),
+            done: AtomicBool::new(false),
             next: AtomicUsize::new(0),
             processed: AtomicBool::new(false),
             matched: AtomicBool::new(false),

@@ -23,6 +23,8 @@ use std::time::{Duration, Instant};
 const SETUP_WORK_MAX: usize = 16 << 20;
 /// Rows below which one shard does the whole query: waking a second one costs more than it saves.
 const ONE_SHARD_ROWS: u64 = 200_000;
+/// One thread wakes all workers in turn, so a large machine uses only as many as the rows can keep busy.
+const WORKER_ROWS_MIN: u64 = 32_768;
 /// Times in a row that a caller works on a query while others work on theirs, at the most.
 const CALLER_TURNS: u32 = 8;
 /// How long a caller works on its query while queries come one at a time: a shard in its place, and the caller itself at the end,
@@ -211,10 +213,12 @@ impl Shards {
 
     /// Gives the job a worker on each shard but `first`, if there is enough to do for them.
     fn enlist(&self, job: &Arc<Job>, first: usize) -> Result<bool> {
-        let shards = self.count();
-        if shards == 1 || job.rows_left() <= ONE_SHARD_ROWS {
+        let enough = ONE_SHARD_ROWS.max(self.count() as u64 * WORKER_ROWS_MIN);
+        let rows = if self.count() == 1 { 0 } else { job.rows_left(enough) };
+        if rows <= ONE_SHARD_ROWS {
             return Ok(false);
         }
+        let shards = self.count().min((rows / WORKER_ROWS_MIN) as usize);
         let workers = (1..shards).map(|n| Worker::new(job.clone(), n, shards)).collect::<Result<Vec<_>>>()?;
         for (worker, shard) in workers.into_iter().zip(first + 1..) {
             self.submit_beside(shard, Class::Query, job.work(Box::new(worker)));

@@ -579,6 +579,10 @@ impl Worker {
                 continue;
             }
             let shared = &segments[at];
+            if shared.done.load(Ordering::Acquire) {
+                self.done[at] = true;
+                continue;
+            }
             let home = || self.job.request.snapshot.segments[shared.number].numa_node();
             if node.is_some_and(|node| home().is_some_and(|home| home != node)) {
                 continue;
@@ -605,6 +609,9 @@ impl Worker {
                     *slot = Slot::Done;
                     self.done[at] = true;
                 }
+            }
+            if matches!(*slot, Slot::Done) {
+                shared.done.store(true, Ordering::Release);
             }
         }
         Ok(Taken::Nothing)
