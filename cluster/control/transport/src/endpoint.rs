@@ -1,13 +1,14 @@
-//! The socket, threads and limits of one plane.
+//! The sockets, threads and limits of one plane.
 
 use crate::credentials::Credentials;
 use crate::error::Error;
 use crate::tls;
 use bytes::Buf;
+use cluster_base::net::udp;
 use cluster_types::{NodeRole, Plane};
 use quinn::{AsyncUdpSocket, Endpoint, EndpointConfig, Runtime as _, TokioRuntime, TransportConfig, VarInt};
 use ring::hmac;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::runtime::{Handle, Runtime};
@@ -93,14 +94,16 @@ impl Drop for Threads {
     }
 }
 
+#[derive(Clone)]
 pub(crate) struct PlaneEndpoint {
-    pub endpoint: Endpoint,
+    /// One for each socket on the port.
+    pub endpoints: Vec<Endpoint>,
     pub client: quinn::ClientConfig,
     pub port: u16,
     pub runtime: Handle,
     /// Gone once the port is free.
-    pub socket: Weak<dyn AsyncUdpSocket>,
-    _threads: Threads,
+    pub sockets: Vec<Weak<dyn AsyncUdpSocket>>,
+    _threads: Arc<Threads>,
 }
 
 impl PlaneEndpoint {
@@ -110,16 +113,14 @@ impl PlaneEndpoint {
         address: SocketAddr,
         credentials: &Credentials,
         shared: Option<Handle>,
+        socket_count: usize,
     ) -> Result<PlaneEndpoint, Error> {
         let limits = Limits::of(plane);
         let failed = |source| Error::Bind { plane: limits.name, address, source };
         let (server, client) = quic_configs(plane, credentials)?;
 
-        let socket = UdpSocket::bind(address).map_err(failed)?;
-        let port = socket.local_addr().map_err(failed)?.port();
-        let options = socket2::SockRef::from(&socket);
-        options.set_recv_buffer_size(SOCKET_BUFFER_BYTES).map_err(failed)?;
-        options.set_send_buffer_size(SOCKET_BUFFER_BYTES).map_err(failed)?;
+        let bound = udp::bind(address, socket_count).map_err(failed)?;
+        let port = bound[0].local_addr().map_err(failed)?.port();
 
         let (runtime, threads) = match shared {
             Some(runtime) => (runtime, Threads(None)),
@@ -136,15 +137,28 @@ impl PlaneEndpoint {
             }
         };
         let _entered = runtime.enter();
-        let socket = TokioRuntime.wrap_udp_socket(socket).map_err(failed)?;
-        let config = endpoint_config(credentials, limits.name);
-        let mut endpoint =
-            Endpoint::new_with_abstract_socket(config, Some(server), socket.clone(), Arc::new(TokioRuntime))
-                .map_err(failed)?;
-        endpoint.set_default_client_config(client.clone());
-        let socket = Arc::downgrade(&socket);
-        Ok(PlaneEndpoint { endpoint, client, port, runtime: runtime.clone(), socket, _threads: threads })
+        let mut endpoints = Vec::new();
+        let mut sockets = Vec::new();
+        for socket in bound {
+            let options = socket2::SockRef::from(&socket);
+            options.set_recv_buffer_size(SOCKET_BUFFER_BYTES).map_err(failed)?;
+            options.set_send_buffer_size(SOCKET_BUFFER_BYTES).map_err(failed)?;
+            let socket = TokioRuntime.wrap_udp_socket(socket).map_err(failed)?;
+            sockets.push(Arc::downgrade(&socket));
+            let config = endpoint_config(credentials, limits.name);
+            let mut endpoint =
+                Endpoint::new_with_abstract_socket(config, Some(server.clone()), socket, Arc::new(TokioRuntime))
+                    .map_err(failed)?;
+            endpoint.set_default_client_config(client.clone());
+            endpoints.push(endpoint);
+        }
+        Ok(PlaneEndpoint { endpoints, client, port, runtime: runtime.clone(), sockets, _threads: Arc::new(threads) })
     }
+}
+
+/// The endpoint that receives the packets of `peer`.
+pub(crate) fn endpoint_for(endpoints: &[Endpoint], peer: SocketAddr) -> Endpoint {
+    endpoints[udp::socket_for(peer.ip(), endpoints.len())].clone()
 }
 
 pub(crate) fn quic_configs(

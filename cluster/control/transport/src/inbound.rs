@@ -20,7 +20,7 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::timeout;
 
-// All per plane.
+// Connections and handshakes are counted per socket, and the rest per plane.
 /// In both directions together. A controller has two with each of up to 20,000 nodes, and four while certificates
 /// are replaced.
 const CONNECTIONS_MAX: usize = 131_072;

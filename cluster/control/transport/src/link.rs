@@ -20,6 +20,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
@@ -35,7 +36,8 @@ pub struct QuicLink {
     /// Tells this process from another with the same identity.
     boot_id: Bytes,
     control_inbound: Arc<Inbound>,
-    planes: BTreeMap<Plane, Arc<Outbound>>,
+    /// A plane has as many connection pools as sockets, because one task encrypts everything on a connection.
+    planes: BTreeMap<Plane, Arc<[Arc<Outbound>]>>,
     handlers: Arc<RwLock<Handlers>>,
     removed: watch::Sender<BTreeSet<NodeId>>,
     verifier: watch::Sender<ClientVerifier>,
@@ -59,7 +61,20 @@ impl QuicLink {
         listen: NodeAddress,
         runtime: impl Fn(Plane) -> Option<Handle>,
     ) -> Result<Arc<QuicLink>, Error> {
-        let bind = |plane| PlaneEndpoint::bind(plane, listen.socket(plane), credentials, runtime(plane));
+        QuicLink::bind_sharded(credentials, listen, runtime, 1)
+    }
+
+    /// Like [`QuicLink::bind_on`], with several sockets on the query port and as many connections to each node.
+    pub fn bind_sharded(
+        credentials: &Credentials,
+        listen: NodeAddress,
+        runtime: impl Fn(Plane) -> Option<Handle>,
+        query_sockets: usize,
+    ) -> Result<Arc<QuicLink>, Error> {
+        let bind = |plane: Plane| {
+            let sockets = if plane == Plane::Query { query_sockets } else { 1 };
+            PlaneEndpoint::bind(plane, listen.socket(plane), credentials, runtime(plane), sockets)
+        };
         let (query, control, bulk) = (bind(Plane::Query)?, bind(Plane::Control)?, bind(Plane::Bulk)?);
         let address = NodeAddress { ip: listen.ip, query: query.port, control: control.port, bulk: bulk.port };
         let handlers = Arc::new(RwLock::new(Handlers::default()));
@@ -69,13 +84,16 @@ impl QuicLink {
         let control_inbound = new_inbound(Plane::Control);
         let planes = [(Plane::Query, query), (Plane::Control, control), (Plane::Bulk, bulk)].map(|(plane, bound)| {
             let inbound = if plane == Plane::Control { control_inbound.clone() } else { new_inbound(plane) };
-            let (runtime, accepting) = (bound.runtime.clone(), inbound.accept(bound.endpoint.clone()));
-            let outbound = Arc::new(Outbound::new(bound));
-            let weak = Arc::downgrade(&outbound);
-            let is_closed = move || weak.upgrade().is_none_or(|outbound| outbound.runtime().is_none());
-            // An endpoint that has stopped accepting cannot be reopened.
-            runtime.spawn(Task::new("cluster-listener").until(is_closed).exit_on_failure(accepting));
-            (plane, outbound)
+            let pools: Arc<[_]> = bound.endpoints.iter().map(|_| Arc::new(Outbound::new(bound.clone()))).collect();
+            for endpoint in bound.endpoints {
+                // The first pool is closed first, and closes every endpoint.
+                let weak = Arc::downgrade(&pools[0]);
+                let is_closed = move || weak.upgrade().is_none_or(|outbound| outbound.runtime().is_none());
+                // An endpoint that has stopped accepting cannot be reopened.
+                let task = Task::new("cluster-listener").until(is_closed);
+                bound.runtime.spawn(task.exit_on_failure(inbound.clone().accept(endpoint)));
+            }
+            (plane, pools)
         });
         let identity = credentials.identity();
         let in_process = LocalNetwork::default();
@@ -95,20 +113,20 @@ impl QuicLink {
 
     /// The control plane's thread, for tasks that must not wait behind queries. `None` once closed.
     pub fn control_runtime(&self) -> Option<Handle> {
-        self.planes[&Plane::Control].runtime()
+        self.pool(Plane::Control).runtime()
     }
 
     /// Replaces the address book. Calls from a node need no entry.
     pub fn set_addresses(&self, nodes: impl IntoIterator<Item = (NodeId, NodeAddress)>) {
         let nodes: Vec<_> = nodes.into_iter().collect();
-        for (plane, outbound) in &self.planes {
+        for (plane, outbound) in self.pools() {
             outbound.set_addresses(nodes.iter().map(|(node, address)| (*node, address.socket(*plane))).collect());
         }
     }
 
     /// Replaces the further addresses that are tried when a node does not respond at the one in the address book.
     pub fn set_alternatives(&self, nodes: &BTreeMap<NodeId, Vec<NodeAddress>>) {
-        for (plane, outbound) in &self.planes {
+        for (plane, outbound) in self.pools() {
             let sockets = |addresses: &[NodeAddress]| addresses.iter().map(|address| address.socket(*plane)).collect();
             outbound.set_alternatives(nodes.iter().map(|(node, addresses)| (*node, sockets(addresses))).collect());
         }
@@ -116,7 +134,7 @@ impl QuicLink {
 
     /// Makes new connections send as few keep-alives as possible, and outlast at least `silence`. `None` undoes that.
     pub fn set_quiet(&self, silence: Option<Duration>) {
-        for (plane, outbound) in &self.planes {
+        for (plane, outbound) in self.pools() {
             outbound.set_transport(silence.map(|silence| Limits::of(*plane).quiet_transport(silence)));
             outbound.set_attempt_timeout(silence);
         }
@@ -124,13 +142,13 @@ impl QuicLink {
 
     /// Closes this node's connections that have had no call since the last time.
     pub fn close_unused(&self) {
-        self.planes.values().for_each(|outbound| outbound.sweep());
+        self.pools().for_each(|(_, outbound)| outbound.sweep());
     }
 
     /// The control-plane address at which each node was last authenticated.
     pub fn seen_addresses(&self) -> BTreeMap<NodeId, SocketAddr> {
         let mut seen = lock(&self.control_inbound.callers).clone();
-        seen.extend(self.planes[&Plane::Control].connected());
+        seen.extend(self.pool(Plane::Control).connected());
         seen.remove(&self.local());
         seen
     }
@@ -138,7 +156,7 @@ impl QuicLink {
     /// Whether another process with this node's identity runs at a control-plane address.
     pub async fn has_duplicate_at(&self, address: SocketAddr) -> bool {
         let boot_id = async {
-            let connection = self.planes[&Plane::Control].connect_at(self.local(), address).await?;
+            let connection = self.pool(Plane::Control).connect_at(self.local(), address).await?;
             wire::read_response(&mut wire::send_request(&connection, BOOT_ID.name, Bytes::new(), None).await?).await
         };
         match tokio::time::timeout(DUPLICATE_TIMEOUT, boot_id).await {
@@ -156,14 +174,14 @@ impl QuicLink {
         }
         let before = self.removed.send_replace(nodes.clone());
         for node in nodes.difference(&before) {
-            self.planes.values().for_each(|outbound| outbound.disconnect(*node));
+            self.pools().for_each(|(_, outbound)| outbound.disconnect(*node));
         }
     }
 
     /// Changes what this node presents and trusts, without failing a call in progress.
     pub(crate) fn use_credentials(&self, credentials: &Credentials) -> Result<(), Error> {
         self.verifier.send_replace(client_verifier(credentials, false)?);
-        for (plane, outbound) in &self.planes {
+        for (plane, outbound) in self.pools() {
             outbound.reconfigure(quic_configs(*plane, credentials)?);
         }
         Ok(())
@@ -171,8 +189,9 @@ impl QuicLink {
 
     /// Moves later calls to connections with the present credentials.
     pub(crate) async fn reconnect(&self) {
-        for outbound in self.planes.values() {
-            outbound.reconnect().await;
+        for pools in self.planes.values() {
+            let reconnecting: Vec<_> = pools.iter().map(|pool| pool.reconnect()).collect();
+            join_all(reconnecting).await;
         }
     }
 
@@ -192,11 +211,25 @@ impl QuicLink {
 
     /// Drops the handlers, notifies peers and frees the ports. Drop response streams first: each holds its socket.
     pub async fn close(&self) {
-        let planes: Vec<_> = self.planes.values().filter_map(|outbound| outbound.close()).collect();
+        let planes: Vec<_> = self.pools().filter_map(|(_, outbound)| outbound.close()).collect();
         let handlers = std::mem::take(&mut *self.handlers());
         drop(handlers);
         self.in_process.detach(self.local());
         join_all(planes.into_iter().map(release)).await;
+    }
+
+    fn pools(&self) -> impl Iterator<Item = (&Plane, &Arc<Outbound>)> {
+        self.planes.iter().flat_map(|(plane, pools)| pools.iter().map(move |pool| (plane, pool)))
+    }
+
+    /// A thread always gets the same pool, so that few threads share its locks.
+    fn pool(&self, plane: Plane) -> &Arc<Outbound> {
+        static THREADS: AtomicUsize = AtomicUsize::new(0);
+        thread_local!(static THREAD: usize = THREADS.fetch_add(1, Ordering::Relaxed));
+        match &*self.planes[&plane] {
+            [only] => only,
+            pools => &pools[THREAD.with(|number| number % pools.len())],
+        }
     }
 
     fn handlers(&self) -> RwLockWriteGuard<'_, Handlers> {
@@ -205,11 +238,11 @@ impl QuicLink {
 }
 
 async fn release(plane: PlaneEndpoint) {
-    let _ = tokio::time::timeout(CLOSE_TIMEOUT, plane.endpoint.wait_idle()).await;
-    let (socket, port) = (plane.socket.clone(), plane.port);
+    let _ = tokio::time::timeout(CLOSE_TIMEOUT, join_all(plane.endpoints.iter().map(quinn::Endpoint::wait_idle))).await;
+    let (sockets, port) = (plane.sockets.clone(), plane.port);
     drop(plane);
     let started = Instant::now();
-    while socket.strong_count() > 0 {
+    while sockets.iter().any(|socket| socket.strong_count() > 0) {
         if started.elapsed() > CLOSE_TIMEOUT {
             return tracing::warn!(port, "an unfinished call keeps a UDP port open");
         }
@@ -219,7 +252,7 @@ async fn release(plane: PlaneEndpoint) {
 
 impl Drop for QuicLink {
     fn drop(&mut self) {
-        self.planes.values().for_each(|outbound| drop(outbound.close()));
+        self.pools().for_each(|(_, outbound)| drop(outbound.close()));
     }
 }
 
@@ -236,19 +269,31 @@ impl Link for QuicLink {
             return stream::iter([Err(RpcError::Unreachable(removal_message(to)))]).boxed();
         }
         let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
-        let outbound = self.planes[&method.plane].clone();
+        let outbound = self.pool(method.plane).clone();
+        let siblings = Some(&self.planes[&method.plane]).filter(|pools| pools.len() > 1).cloned();
         let start = async move {
             let (call, connection) = (outbound.start_call(to), outbound.connection(to).await?);
-            let response = wire::send_request(&connection, method.name, body, deadline).await?;
-            Ok::<_, RpcError>(stream::try_unfold((response, call), |(mut response, call)| async move {
+            let sent = wire::send_request(&connection, method.name, body, deadline).await;
+            // A node that was killed has lost all connections. The caller's retry must not meet another dead one.
+            let siblings = siblings.map(|pools| (pools, connection));
+            let on_error = move |_: &RpcError| {
+                if let Some((pools, connection)) = &siblings
+                    && connection.close_reason().is_some()
+                {
+                    pools.iter().for_each(|pool| pool.forget(to));
+                }
+            };
+            let response = sent.inspect_err(&on_error)?;
+            let frames = stream::try_unfold((response, call), |(mut response, call)| async move {
                 Ok::<_, RpcError>(wire::read_response(&mut response).await?.map(|frame| (frame, (response, call))))
-            }))
+            });
+            Ok::<_, RpcError>(frames.map(move |frame| frame.inspect_err(&on_error)))
         };
         with_deadline(stream::once(start).try_flatten().boxed(), deadline)
     }
 
     fn introduce(&self, node: NodeId, address: NodeAddress) {
-        self.planes.iter().for_each(|(plane, outbound)| outbound.introduce(node, address.socket(*plane)));
+        self.pools().for_each(|(plane, outbound)| outbound.introduce(node, address.socket(*plane)));
     }
 
     fn serve(&self, method: &'static Method, handler: Handler) {

@@ -1,7 +1,7 @@
-//! One plane's connections to other nodes: opened on first use and shared by all calls.
+//! A pool with one connection to each node, opened on first use and shared by all calls.
 
 use crate::authority::server_name;
-use crate::endpoint::PlaneEndpoint;
+use crate::endpoint::{PlaneEndpoint, endpoint_for};
 use crate::wire::{CLOSED, connection_error};
 use cluster_base::rpc::RpcError;
 use cluster_types::NodeId;
@@ -101,7 +101,7 @@ impl Outbound {
 
     /// A connection outside the pool.
     pub(crate) async fn connect_at(&self, node: NodeId, address: SocketAddr) -> Result<Connection, RpcError> {
-        let endpoint = self.pool().plane.as_ref().ok_or_else(stopping)?.endpoint.clone();
+        let endpoint = endpoint_for(&self.pool().plane.as_ref().ok_or_else(stopping)?.endpoints, address);
         connect(endpoint, node, address, ATTEMPT_TIMEOUT).await
     }
 
@@ -109,7 +109,9 @@ impl Outbound {
     pub(crate) fn reconfigure(&self, (server, client): (quinn::ServerConfig, quinn::ClientConfig)) {
         let mut pool = self.pool();
         if let Some(plane) = &mut pool.plane {
-            plane.endpoint.set_server_config(Some(server));
+            for endpoint in &plane.endpoints {
+                endpoint.set_server_config(Some(server.clone()));
+            }
             plane.client = client;
         }
         pool.apply_transport();
@@ -170,6 +172,14 @@ impl Outbound {
         }
     }
 
+    /// Makes the next call to `node` connect again, unless a handshake is under way. Calls in progress go on.
+    pub(crate) fn forget(&self, node: NodeId) {
+        let mut pool = self.pool();
+        if pool.connections.get(&node).is_some_and(|attempt| attempt.peek().is_some()) {
+            pool.connections.remove(&node);
+        }
+    }
+
     /// Fails the calls to `node` that are in progress.
     pub(crate) fn disconnect(&self, node: NodeId) {
         let attempt = self.pool().connections.remove(&node);
@@ -182,7 +192,9 @@ impl Outbound {
     pub(crate) fn close(&self) -> Option<PlaneEndpoint> {
         let mut pool = self.pool();
         let plane = pool.plane.take()?;
-        plane.endpoint.close(CLOSED, b"the node is stopping");
+        for endpoint in &plane.endpoints {
+            endpoint.close(CLOSED, b"the node is stopping");
+        }
         pool.connections.clear();
         Some(plane)
     }
@@ -220,7 +232,9 @@ impl Pool {
         if let Some(plane) = &mut self.plane {
             let mut client = plane.client.clone();
             self.transport.iter().for_each(|transport| _ = client.transport_config(transport.clone()));
-            plane.endpoint.set_default_client_config(client);
+            for endpoint in &mut plane.endpoints {
+                endpoint.set_default_client_config(client.clone());
+            }
         }
     }
 
@@ -231,7 +245,7 @@ impl Pool {
         let mut alternatives = self.alternatives.get(&node).cloned().unwrap_or_default();
         alternatives.retain(|other| *other != address);
         // A task, so that the connection runs on the plane's threads and outlives a caller with a short deadline.
-        let task = plane.runtime.spawn(connect_any(plane.endpoint.clone(), node, address, alternatives, limit));
+        let task = plane.runtime.spawn(connect_any(plane.endpoints.clone(), node, address, alternatives, limit));
         let attempt = task.map(|joined| joined.unwrap_or_else(|_| Err(stopping()))).boxed().shared();
         // Records the outcome for `peek` even if every caller has left.
         plane.runtime.spawn(attempt.clone());
@@ -249,20 +263,20 @@ fn stopping() -> RpcError {
 
 /// The handshake proves the node's identity, so a wrong alternative does no harm. Fails with the error of `address`.
 async fn connect_any(
-    endpoint: Endpoint,
+    endpoints: Vec<Endpoint>,
     node: NodeId,
     address: SocketAddr,
     alternatives: Vec<SocketAddr>,
     limit: Duration,
 ) -> Result<Connection, RpcError> {
-    let mut registered = pin!(connect(endpoint.clone(), node, address, limit));
+    let mut registered = pin!(connect(endpoint_for(&endpoints, address), node, address, limit));
     if alternatives.is_empty() {
         return registered.await;
     }
     let mut others = pin!(async {
         tokio::time::sleep(HEAD_START).await;
         let attempts: Vec<_> =
-            alternatives.iter().map(|at| connect(endpoint.clone(), node, *at, limit).boxed()).collect();
+            alternatives.iter().map(|at| connect(endpoint_for(&endpoints, *at), node, *at, limit).boxed()).collect();
         select_ok(attempts).await.ok().map(|(connection, _)| connection)
     });
     tokio::select! {

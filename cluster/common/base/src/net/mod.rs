@@ -5,5 +5,6 @@ pub mod holder;
 pub mod listener;
 pub mod serve;
 pub mod tls;
+pub mod udp;
 
 pub use activity::{shed_stalled_clients, stall_deadline};

@@ -195,3 +195,27 @@ async fn a_killed_peer_resets_old_connections_after_its_restart() {
     }
     peer.wait().unwrap();
 }
+
+#[test]
+fn only_one_call_meets_the_dead_connections_of_a_killed_peer() {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let authority = Authority::generate("test").unwrap();
+    let broker = QuicLink::bind_sharded(&issue(&authority, BROKER, Roles::BROKER), FREE_PORTS, |_| None, 4).unwrap();
+    // No keep-alive finds them first.
+    broker.set_quiet(Some(PATIENCE));
+    let dir = tempfile::tempdir().unwrap();
+    issue(&authority, CONTROLLER, Roles::CONTROLLER).save(dir.path()).unwrap();
+    let (mut peer, address) = spawn_peer(dir.path(), FREE_PORTS);
+    broker.set_addresses([(CONTROLLER, address)]);
+    let fails =
+        || runtime.block_on(async { broker.call(CONTROLLER, &QUERY, "a".into(), None).try_next().await.is_err() });
+    let failures = || std::thread::scope(|scope| (0..16).filter(|_| scope.spawn(fails).join().unwrap()).count());
+    assert_eq!(failures(), 0);
+    // Nor does a repeated packet.
+    std::thread::sleep(Duration::from_millis(200));
+    peer.kill().unwrap();
+    peer.wait().unwrap();
+    peer = spawn_peer(dir.path(), address).0;
+    assert!(failures() <= 1);
+    peer.wait().unwrap();
+}

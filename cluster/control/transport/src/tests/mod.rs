@@ -3,6 +3,7 @@
 mod certificates;
 mod contract;
 mod faults;
+mod sharded;
 
 use crate::{Authority, Credentials, NodeKey, QuicLink};
 use bytes::Bytes;

@@ -35,7 +35,11 @@ pub fn transport(requests: u32) -> TransportConfig {
 
 /// Must be called inside a Tokio runtime.
 pub fn bind(address: SocketAddr, server: Option<quinn::ServerConfig>) -> io::Result<Endpoint> {
-    let socket = UdpSocket::bind(address)?;
+    over(UdpSocket::bind(address)?, server)
+}
+
+/// [`bind`] with a socket that is already bound.
+pub fn over(socket: UdpSocket, server: Option<quinn::ServerConfig>) -> io::Result<Endpoint> {
     let options = socket2::SockRef::from(&socket);
     options.set_recv_buffer_size(SOCKET_BUFFER_BYTES)?;
     options.set_send_buffer_size(SOCKET_BUFFER_BYTES)?;
