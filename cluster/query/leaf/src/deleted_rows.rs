@@ -3,11 +3,10 @@
 use cluster_base::rpc::Method;
 use cluster_catalog::State;
 use cluster_types::clock::now_ms;
-use cluster_types::sync::lock;
 use cluster_types::{Generation, NodeRole, Plane, Roles, SegmentOrdinal, TableIncarnation};
+use dashmap::DashMap;
 use shard::{SegmentHandle, SegmentKey, TableSnapshot, Validity};
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 /// Takes a table and its cutoffs. Returns whether the server reads all rows before them from files.
 pub static READS_FILES: Method =
@@ -18,7 +17,7 @@ const PROPAGATION_MS: i64 = 15_000;
 
 /// Decoded bitmaps, with the number of parts that each was made of.
 #[derive(Default)]
-pub struct DeletedRows(Mutex<HashMap<SegmentKey, (usize, Validity)>>);
+pub struct DeletedRows(DashMap<SegmentKey, (usize, Validity)>);
 
 impl DeletedRows {
     pub fn hide(&self, state: &State, handle: Arc<SegmentHandle>) -> Arc<SegmentHandle> {
@@ -27,8 +26,10 @@ impl DeletedRows {
         if parts == 0 {
             return handle;
         }
-        let mut cache = lock(&self.0);
-        let cached = cache.entry(handle.key()).or_default();
+        if let Some(cached) = self.0.get(&handle.key()).filter(|cached| cached.0 == parts) {
+            return handle.without_rows(&cached.1);
+        }
+        let mut cached = self.0.entry(handle.key()).or_default();
         if cached.0 != parts {
             *cached = (parts, state.deleted_rows(table, ordinal, generation).into_iter().collect());
         }
@@ -64,7 +65,7 @@ impl DeletedRows {
 
     /// Frees the bitmaps of erased files.
     pub fn sweep(&self, state: &State) {
-        lock(&self.0).retain(|key, _| {
+        self.0.retain(|key, _| {
             let (table, ordinal, generation) = ids(*key);
             state.deleted_parts(table, ordinal, generation) > 0
         });

@@ -81,7 +81,7 @@ pub struct BrokerOptions {
     pub loopback_codec: bool,
 }
 
-/// Queries that are planned at once. Each has a thread, so that slow ones do not hold up the others.
+/// Queries that are planned at once, or one per CPU if that is more. Each has a thread, so that slow ones do not hold up the others.
 const PLANNING_MAX: usize = 64;
 
 /// Any thread; the edge runtime calls it.
@@ -130,13 +130,14 @@ impl Broker {
         let base = base + server.view().cluster().map_or(0, |view| view.cluster.link.local().0 % (1 << 52));
         let running = RunningQueries::new(options.queries_max, base);
         let planner = Arc::new(Planner::new(registry.clone()));
-        let planning = Arc::new(Semaphore::new(PLANNING_MAX));
         let cursors = Arc::new(Cursors::new(options.address, options.cursor_bytes_max));
         let quotas = Arc::new(quota::Quotas::new());
         let node = Arc::new(Node { facts, running });
         let (turns, cpus) = (Turns::new(), Arc::<[usize]>::from(shard::usable_cpus()));
+        let planning_max = PLANNING_MAX.max(cpus.len());
+        let planning = Arc::new(Semaphore::new(planning_max));
         Broker {
-            users: users::Users::new(&options, PLANNING_MAX, cpus.len()),
+            users: users::Users::new(&options, planning_max, cpus.len()),
             caller: None,
             named_quotas: Arc::new(named_quotas::NamedQuotas::new()),
             options,

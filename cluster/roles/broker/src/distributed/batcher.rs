@@ -8,10 +8,9 @@ use cluster_base::rpc::Link;
 use cluster_leaf::counters::Counter;
 use cluster_leaf::protocol::{BATCH_REQUESTS_MAX, BatchedResponse, EXECUTE_BATCH};
 use cluster_types::NodeId;
-use cluster_types::sync::lock;
+use dashmap::DashMap;
 use futures_util::StreamExt;
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
@@ -24,7 +23,7 @@ const UNSUPPORTED_DELAY: Duration = Duration::from_secs(30);
 pub(crate) struct Batcher {
     link: Arc<dyn Link>,
     runtime: tokio::runtime::Handle,
-    queues: Mutex<HashMap<NodeId, Queue>>,
+    queues: DashMap<NodeId, Queue>,
     batches: Counter,
 }
 
@@ -52,15 +51,14 @@ impl Queue {
 
 impl Batcher {
     pub fn new(link: Arc<dyn Link>, runtime: tokio::runtime::Handle, batches: Counter) -> Arc<Batcher> {
-        Arc::new(Batcher { link, runtime, queues: Mutex::default(), batches })
+        Arc::new(Batcher { link, runtime, queues: DashMap::new(), batches })
     }
 
     /// Whatever goes wrong declines the request.
     pub async fn send(self: &Arc<Self>, node: NodeId, request: Vec<u8>, patience: Duration) -> BatchedResponse {
         let (reply, response) = oneshot::channel();
         {
-            let mut queues = lock(&self.queues);
-            let queue = queues.entry(node).or_default();
+            let mut queue = self.queues.entry(node).or_default();
             if queue.unsupported_until.is_some_and(|until| Instant::now() < until) {
                 return BatchedResponse::Declined;
             }
@@ -78,11 +76,11 @@ impl Batcher {
     }
 
     pub fn retain(&self, is_known: impl Fn(&NodeId) -> bool) {
-        lock(&self.queues).retain(|node, queue| is_known(node) || queue.in_flight > 0 || queue.has_timer);
+        self.queues.retain(|node, queue| is_known(node) || queue.in_flight > 0 || queue.has_timer);
     }
 
     fn with_queue<T>(&self, node: NodeId, change: impl FnOnce(&mut Queue) -> T) -> T {
-        change(lock(&self.queues).entry(node).or_default())
+        change(&mut self.queues.entry(node).or_default())
     }
 
     async fn send_later(self: Arc<Self>, node: NodeId) {

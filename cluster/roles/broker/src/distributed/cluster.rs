@@ -12,7 +12,9 @@ use cluster_routing::{RetryBudget, ServerLoad};
 use cluster_sql::distributed::Sessions;
 use cluster_types::sync::lock;
 use cluster_types::{NodeId, NodeRole, TableIncarnation};
+use dashmap::DashMap;
 use std::collections::{BTreeSet, HashMap};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
@@ -43,9 +45,10 @@ pub(crate) struct Cluster {
     pub pruned_calls: Counter,
     pub started: Instant,
     viewed: Mutex<Inputs>,
-    loads: Mutex<HashMap<NodeId, ServerLoad>>,
-    silent_since: Mutex<HashMap<NodeId, Instant>>,
-    plans: Mutex<HashMap<u128, PlanHistory>>,
+    // Sharded, because every call to a server uses them.
+    loads: DashMap<NodeId, ServerLoad>,
+    silent_since: DashMap<NodeId, Instant>,
+    plans: DashMap<u128, PlanHistory>,
     /// By server tenant.
     budgets: Mutex<HashMap<Arc<str>, RetryBudget>>,
 }
@@ -53,8 +56,16 @@ pub(crate) struct Cluster {
 #[derive(Default)]
 struct PlanHistory {
     cached_on: BTreeSet<NodeId>,
-    /// A moving average over all servers.
-    latency: Option<Duration>,
+    /// A moving average over all servers. Concurrent updates may lose a sample.
+    latency_nanos: AtomicU64,
+}
+
+impl PlanHistory {
+    fn record(&self, elapsed: Duration) {
+        let nanos = elapsed.as_nanos() as u64;
+        let usual = self.latency_nanos.load(Relaxed);
+        self.latency_nanos.store(if usual == 0 { nanos } else { (usual * 7 + nanos) / 8 }, Relaxed);
+    }
 }
 
 /// Counts a call as in flight until it is dropped. An abandoned call counts with the time it took so far.
@@ -93,9 +104,9 @@ impl Cluster {
             pruned_calls: counters.add("leaf_calls_pruned", "Leaf requests saved because the server lacks the key"),
             counters,
             started: Instant::now(),
-            loads: Mutex::default(),
-            silent_since: Mutex::default(),
-            plans: Mutex::default(),
+            loads: DashMap::new(),
+            silent_since: DashMap::new(),
+            plans: DashMap::new(),
             budgets: Mutex::default(),
         }
     }
@@ -144,7 +155,7 @@ impl Cluster {
     pub async fn presumed_dead(&self, node: NodeId, deadline: Instant) {
         loop {
             self.wait_for_liveness(node, false).await;
-            let silent_for = lock(&self.silent_since).entry(node).or_insert_with(Instant::now).elapsed();
+            let silent_for = self.silent_since.entry(node).or_insert_with(Instant::now).elapsed();
             let patience = SILENCE_GRACE.saturating_sub(silent_for).max(LAST_RESORT_WAIT);
             let patience = patience.min(deadline.saturating_duration_since(Instant::now()) / 2);
             if tokio::time::timeout(patience, self.wait_for_liveness(node, true)).await.is_err() {
@@ -157,12 +168,11 @@ impl Cluster {
     pub fn track_servers(&self) {
         let (state, observed) = self.newest();
         let is_known = |node: &NodeId| state.topology().node(*node).is_some();
-        lock(&self.loads).retain(|node, _| is_known(node));
+        self.loads.retain(|node, _| is_known(node));
         self.batcher.retain(is_known);
-        let mut silent_since = lock(&self.silent_since);
-        silent_since.retain(|node, _| is_known(node) && !observed.servers.contains_key(node));
+        self.silent_since.retain(|node, _| is_known(node) && !observed.servers.contains_key(node));
         for node in observed.silent.keys() {
-            silent_since.entry(*node).or_insert_with(Instant::now);
+            self.silent_since.entry(*node).or_insert_with(Instant::now);
         }
     }
 
@@ -186,26 +196,26 @@ impl Cluster {
     }
 
     pub fn load(&self, node: NodeId) -> ServerLoad {
-        lock(&self.loads).get(&node).copied().unwrap_or_default()
+        self.loads.get(&node).map(|load| *load).unwrap_or_default()
     }
 
     /// The adaptive-routing cost of each server at this moment.
     pub fn costs(&self) -> HashMap<NodeId, u64> {
         let now = self.started.elapsed();
-        lock(&self.loads).iter().map(|(node, load)| (*node, load.cost(now))).collect()
+        self.loads.iter().map(|load| (*load.key(), load.cost(now))).collect()
     }
 
     pub(super) fn start_call(&self, node: NodeId) -> CallTimer<'_> {
-        lock(&self.loads).entry(node).or_default().start();
+        self.loads.entry(node).or_default().start();
         CallTimer { cluster: self, node, started: Instant::now() }
     }
 
     pub fn has_plan(&self, node: NodeId, hash: u128) -> bool {
-        lock(&self.plans).get(&hash).is_some_and(|plan| plan.cached_on.contains(&node))
+        self.plans.get(&hash).is_some_and(|plan| plan.cached_on.contains(&node))
     }
 
     pub fn usual_latency(&self, hash: u128) -> Option<Duration> {
-        lock(&self.plans).get(&hash)?.latency
+        self.plans.get(&hash).map(|plan| Duration::from_nanos(plan.latency_nanos.load(Relaxed)))
     }
 
     pub fn count_requests(&self, tenant: &Arc<str>, requests: usize) {
@@ -226,21 +236,25 @@ impl Cluster {
 impl CallTimer<'_> {
     pub fn succeeded(self, plan_hash: u128) {
         cluster_base::vitals::record_call(self.node, plan_hash, self.started);
-        lock(&self.cluster.silent_since).remove(&self.node);
-        let mut plans = lock(&self.cluster.plans);
-        if plans.len() >= PLANS_MAX {
+        self.cluster.silent_since.remove(&self.node);
+        let plans = &self.cluster.plans;
+        if let Some(plan) = plans.get(&plan_hash).filter(|plan| plan.cached_on.contains(&self.node)) {
+            return plan.record(self.started.elapsed());
+        }
+        // Counting takes every shard's lock, so only one new plan in 64 does.
+        if plan_hash.is_multiple_of(64) && plans.len() >= PLANS_MAX {
             // Forgetting only costs sending each plan once more.
             plans.clear();
         }
-        let (plan, elapsed) = (plans.entry(plan_hash).or_default(), self.started.elapsed());
+        let mut plan = plans.entry(plan_hash).or_default();
         plan.cached_on.insert(self.node);
-        plan.latency = Some(plan.latency.map_or(elapsed, |usual| (usual * 7 + elapsed) / 8));
+        plan.record(self.started.elapsed());
     }
 }
 
 impl Drop for CallTimer<'_> {
     fn drop(&mut self) {
-        if let Some(load) = lock(&self.cluster.loads).get_mut(&self.node) {
+        if let Some(mut load) = self.cluster.loads.get_mut(&self.node) {
             load.finish(self.started.elapsed(), self.cluster.started.elapsed());
         }
     }

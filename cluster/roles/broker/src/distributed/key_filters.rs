@@ -78,11 +78,13 @@ pub(super) struct ColumnFilters {
     state: Mutex<Built>,
 }
 
+type Cover = Arc<[Arc<Filter>]>;
+
 #[derive(Default)]
 struct Built {
     filters: Vec<Arc<Filter>>,
     /// By the hash of a set of segments: the filters that cover it, if they do.
-    covers: HashMap<u128, Option<Vec<Arc<Filter>>>>,
+    covers: HashMap<u128, Option<Cover>>,
     is_building: bool,
     failed_at: Option<Instant>,
 }
@@ -101,6 +103,11 @@ impl ColumnFilters {
         if !reads.partitions.is_empty() {
             return false;
         }
+        let lacks = |filter: &Arc<Filter>| keys.iter().all(|key| filter.hashes.binary_search(key).is_err());
+        self.cover(&reads).is_some_and(|cover| cover.iter().all(lacks))
+    }
+
+    fn cover(&self, reads: &Reads) -> Option<Cover> {
         let Built { filters, covers, .. } = &mut *lock(&self.state);
         if covers.len() >= CACHED_SETS_MAX {
             covers.clear();
@@ -112,8 +119,7 @@ impl ColumnFilters {
             }
             Some(filters.iter().zip(used).filter(|(_, used)| *used).map(|(filter, _)| filter.clone()).collect())
         });
-        let lacks = |filter: &Arc<Filter>| keys.iter().all(|key| filter.hashes.binary_search(key).is_err());
-        cover.as_ref().is_some_and(|cover| cover.iter().all(lacks))
+        cover.clone()
     }
 
     /// Counts a call that found no row. If this returns true, the caller builds and then calls [`Self::end_build`].

@@ -2,16 +2,15 @@
 
 use bytes::Bytes;
 use cluster_leaf::protocol::{EncodedPlan, Failure};
-use cluster_types::sync::lock;
 use shard_plan::LeafPlan;
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, PoisonError, RwLock};
 
 const PLANS_MAX: usize = 4096;
 const ENCODED_BYTES_MAX: usize = 8 << 20;
 
 #[derive(Default)]
-pub(super) struct PlanCache(Mutex<Plans>);
+pub(super) struct PlanCache(RwLock<Plans>);
 
 #[derive(Default)]
 struct Plans {
@@ -24,7 +23,7 @@ struct Plans {
 impl PlanCache {
     /// `bytes` is empty if the broker expects a hit.
     pub fn resolve(&self, hash: u128, bytes: Bytes) -> Result<Arc<LeafPlan>, Failure> {
-        if let Some(plan) = lock(&self.0).by_hash.get(&hash) {
+        if let Some(plan) = self.0.read().unwrap_or_else(PoisonError::into_inner).by_hash.get(&hash) {
             return Ok(plan.clone());
         }
         if bytes.is_empty() {
@@ -32,7 +31,7 @@ impl PlanCache {
         }
         let size = bytes.len();
         let plan = Arc::new(EncodedPlan { hash, bytes }.decode()?);
-        let mut plans = lock(&self.0);
+        let mut plans = self.0.write().unwrap_or_else(PoisonError::into_inner);
         if size <= ENCODED_BYTES_MAX && plans.by_hash.insert(hash, plan.clone()).is_none() {
             plans.queue.push_back((hash, size));
             plans.bytes += size;

@@ -3,18 +3,17 @@
 use cluster_leaf::SegmentSource;
 use cluster_leaf::protocol::{Failure, segments_hash};
 use cluster_routing::observed::SegmentSet;
-use cluster_types::sync::lock;
 use cluster_types::{Generation, SegmentOrdinal, TableIncarnation, TableVersion};
+use dashmap::DashMap;
 use shard::{SegmentHandle, TableSnapshot};
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 const SETS_PER_TABLE_MAX: usize = 64;
 
 pub(super) struct SnapshotCache {
     source: Arc<dyn SegmentSource>,
-    /// Most recently used last.
-    tables: Mutex<HashMap<TableIncarnation, Vec<Entry>>>,
+    /// The first is evicted first. An entry that is used moves to the end before it gets near that.
+    tables: DashMap<TableIncarnation, Vec<Entry>>,
 }
 
 struct Entry {
@@ -29,7 +28,7 @@ struct Entry {
 
 impl SnapshotCache {
     pub fn new(source: Arc<dyn SegmentSource>) -> SnapshotCache {
-        SnapshotCache { source, tables: Mutex::default() }
+        SnapshotCache { source, tables: DashMap::new() }
     }
 
     pub fn get(
@@ -40,8 +39,10 @@ impl SnapshotCache {
     ) -> Result<Arc<TableSnapshot>, Failure> {
         let open = || handles(&*self.source, table, segments).map(TableSnapshot::new);
         let Some(version) = version else { return open() };
-        let mut tables = lock(&self.tables);
-        let entries = tables.entry(table).or_default();
+        if let Some(snapshot) = self.peek(table, version, |entry| entry.segments == *segments) {
+            return Ok(snapshot);
+        }
+        let entries = &mut *self.tables.entry(table).or_default();
         let cached = entries.iter().rposition(|entry| entry.segments == *segments).map(|at| entries.remove(at));
         let entry = match cached.and_then(|mut entry| self.revalidate(table, &mut entry).then_some(entry)) {
             Some(entry) => Entry { version: version.max(entry.version), ..entry },
@@ -63,18 +64,32 @@ impl SnapshotCache {
 
     /// A set that an earlier request has named in full.
     pub fn find(&self, table: TableIncarnation, version: TableVersion, hash: u128) -> Option<Arc<TableSnapshot>> {
-        let mut tables = lock(&self.tables);
-        let entries = tables.get_mut(&table)?;
+        if let Some(snapshot) = self.peek(table, version, |entry| entry.hash == hash) {
+            return Some(snapshot);
+        }
+        let entries = &mut *self.tables.get_mut(&table)?;
         let mut entry = entries.remove(entries.iter().rposition(|entry| entry.hash == hash)?);
         let snapshot = self.revalidate(table, &mut entry).then(|| entry.snapshot.clone())?;
         entries.push(Entry { version: version.max(entry.version), ..entry });
         Some(snapshot)
     }
 
+    /// Finds an entry that needs no update, under a shared lock.
+    fn peek(
+        &self,
+        table: TableIncarnation,
+        version: TableVersion,
+        matches: impl Fn(&Entry) -> bool,
+    ) -> Option<Arc<TableSnapshot>> {
+        let entries = self.tables.get(&table)?;
+        let entry = entries.iter().rev().take(SETS_PER_TABLE_MAX / 2).find(|entry| matches(entry))?;
+        (entry.version >= version && entry.epoch == self.source.epoch()).then(|| entry.snapshot.clone())
+    }
+
     pub fn sweep(&self) {
         // Closing segments is slow, so they are dropped after the lock.
         let mut stale = Vec::new();
-        lock(&self.tables).retain(|table, entries| {
+        self.tables.retain(|table, entries| {
             stale.extend(entries.extract_if(.., |entry| !self.revalidate(*table, entry)));
             !entries.is_empty()
         });
@@ -88,7 +103,8 @@ impl SnapshotCache {
             loaded.is_some_and(|loaded| Arc::ptr_eq(&loaded, handle))
         };
         let epoch = self.source.epoch();
-        std::mem::replace(&mut entry.epoch, epoch) == epoch || entry.snapshot.segments.iter().all(is_loaded)
+        let checked = std::mem::replace(&mut entry.epoch, epoch);
+        checked == epoch || self.source.table_epoch(table) <= checked || entry.snapshot.segments.iter().all(is_loaded)
     }
 }
 
@@ -117,6 +133,7 @@ mod tests {
     use super::*;
     use arrow_array::{ArrayRef, Int32Array};
     use shard::{BatchSource, SegmentKey};
+    use std::sync::Mutex;
 
     struct OneSegment(Mutex<Option<Arc<SegmentHandle>>>);
 
