@@ -1,5 +1,7 @@
 //! What a node may use, and what is less than it could be.
 
+use crate::layout::{Cores, LayoutSettings};
+use crate::{Machine, SkuProfile, Topology, Workload};
 use crate::{Count, CpuSet, Error, Executor, Facts, Madvise, Pin, Profile, Residency, Result, When};
 
 /// What the node is started with. Shards, caches and budgets read this and nothing else.
@@ -29,6 +31,12 @@ pub struct NodeLimits {
     pub queue_depth: u32,
     pub read_ahead_bytes: u64,
     pub avx2: bool,
+    /// Threads that serve requests and run small queries.
+    pub network_threads: usize,
+    /// Sockets on each UDP port for queries.
+    pub network_sockets: usize,
+    /// The default limit on concurrent queries.
+    pub queries_max: usize,
     lines: Vec<String>,
 }
 
@@ -45,9 +53,6 @@ pub const MEMLOCK_PER_SHARD: u64 = 512 * 1024;
 /// What is planned with where the machine does not say how much memory it has.
 const MEMORY_UNKNOWN: u64 = 1 << 30;
 
-/// Above so many usable CPUs edge and bulk may have CPUs of their own (E-15).
-const SHARED_CPUS_MAX: usize = 4;
-
 impl NodeLimits {
     /// What a profile makes of a machine.
     pub fn new(facts: &Facts, profile: &Profile) -> Result<NodeLimits> {
@@ -56,6 +61,27 @@ impl NodeLimits {
 
     /// `memory_bytes` replaces the profile's share of the memory.
     pub fn with_memory(facts: &Facts, profile: &Profile, memory_bytes: Option<u64>) -> Result<NodeLimits> {
+        NodeLimits::derive(facts, &[], profile, LayoutSettings::default(), Workload::default(), memory_bytes)
+    }
+
+    /// [`NodeLimits::with_memory`] that also knows the machine's cores and the node's roles.
+    pub fn for_node(
+        machine: &Machine,
+        profile: &SkuProfile,
+        workload: Workload,
+        memory_bytes: Option<u64>,
+    ) -> Result<NodeLimits> {
+        NodeLimits::derive(&machine.facts, &machine.cores, &profile.base, profile.layout, workload, memory_bytes)
+    }
+
+    fn derive(
+        facts: &Facts,
+        siblings: &[CpuSet],
+        profile: &Profile,
+        layout: LayoutSettings,
+        workload: Workload,
+        memory_bytes: Option<u64>,
+    ) -> Result<NodeLimits> {
         let mut lines = Vec::new();
         let usable = facts.usable_cpus();
         let allowed = match &profile.cpus {
@@ -77,15 +103,33 @@ impl NodeLimits {
                 allowed
             }
         };
-        let (cpus, edge_cpus) = split(&allowed, profile.edge_cpus);
-        let shards = shard_count(facts, profile, &cpus, &mut lines);
+        let cores = |cpus: &CpuSet| Cores::new(cpus, &facts.topology, siblings);
+        // Under a smaller quota, other processes share the CPUs.
+        let quota = facts.cgroup.cpu_quota.map(|cpus| cpus.ceil().max(1.0) as usize).filter(|cpus| *cpus < allowed.len());
+        let owns_cores = layout.is_derived && quota.is_none() && workload.scans();
         let pinned = match profile.pin {
             Pin::Always => true,
             Pin::Never => false,
-            Pin::Auto => facts.cgroup.exclusive_cpus,
+            Pin::Auto => facts.cgroup.exclusive_cpus || owns_cores,
         };
+        let edge_cpus = match profile.edge_cpus as usize {
+            0 if owns_cores => cores(&allowed).reserve_for(workload),
+            // Without known siblings, neighbouring CPUs are the best guess at a core.
+            count if siblings.is_empty() => Cores::new(&allowed, &Topology::default(), &[]).reserve(count),
+            count => cores(&allowed).reserve(count),
+        };
+        let cpus: CpuSet = allowed.iter().filter(|cpu| !edge_cpus.contains(*cpu)).collect();
+        let shards = shard_count(facts, profile, &cpus, &mut lines);
+        let (threads, threads_max) = match edge_cpus.len() {
+            0 => (workload.shared_threads(shards as usize), usable.len()),
+            reserved => (reserved, reserved),
+        };
+        let network_threads = layout.threads.unwrap_or(threads).min(threads_max);
+        if layout.threads > Some(network_threads) {
+            lines.push(format!("network.threads: lowered to {network_threads}, one for each CPU that they may use"));
+        }
         // Unpinned shards may run anywhere in the set; a pinned one has its own CPU.
-        let cpus: CpuSet = if pinned { spread(facts, &cpus, shards) } else { cpus };
+        let cpus: CpuSet = if pinned { cores(&cpus).spread(shards as usize) } else { cpus };
         let shard_nodes = match pinned {
             true => cpus.iter().map(|cpu| facts.topology.node_of(cpu)).collect(),
             false => vec![None; shards as usize],
@@ -95,9 +139,9 @@ impl NodeLimits {
                 "NUMA: the layout cannot be read; memory of all nodes is used as one, scans may cross nodes".to_owned(),
             );
         }
-        if !pinned && facts.topology.nodes.len() > 1 {
+        if !pinned && workload.scans() && facts.topology.nodes.len() > 1 {
             lines.push(format!(
-                "NUMA: {} nodes, and shards are not pinned; scans cross nodes, set shards.pin = \"always\" where the machine is the node's alone",
+                "NUMA: {} nodes, and shards are not pinned; scans cross nodes, use --profile dedicated without a CPU quota where the machine is the node's alone",
                 facts.topology.nodes.len()
             ));
         }
@@ -128,6 +172,9 @@ impl NodeLimits {
             queue_depth: profile.queue_depth,
             read_ahead_bytes: profile.read_ahead_bytes,
             avx2: facts.process.simd.avx2,
+            network_threads,
+            network_sockets: layout.sockets_for(network_threads),
+            queries_max: layout.queries_for(network_threads),
             lines,
         })
     }
@@ -149,25 +196,6 @@ impl NodeLimits {
             show_bytes(self.memory_bytes),
         )
     }
-}
-
-/// The last CPUs of the set go to edge and bulk, if enough are left.
-fn split(allowed: &CpuSet, edge: u32) -> (CpuSet, CpuSet) {
-    let edge = edge as usize;
-    if edge == 0 || allowed.len() <= SHARED_CPUS_MAX || allowed.len() <= edge {
-        return (allowed.clone(), CpuSet::default());
-    }
-    let shards = allowed.len() - edge;
-    (allowed.iter().take(shards).collect(), allowed.iter().skip(shards).collect())
-}
-
-/// Takes CPUs from each NUMA node in turn, so that the shards use the memory of all.
-fn spread(facts: &Facts, cpus: &CpuSet, count: u32) -> CpuSet {
-    let mut taken = std::collections::BTreeMap::new();
-    let rank = |cpu| (*taken.entry(facts.topology.node_of(cpu)).and_modify(|n| *n += 1).or_insert(0), cpu);
-    let mut ranked: Vec<(u32, u32)> = cpus.iter().map(rank).collect();
-    ranked.sort_unstable();
-    ranked.into_iter().take(count as usize).map(|(_, cpu)| cpu).collect()
 }
 
 fn shard_count(facts: &Facts, profile: &Profile, cpus: &CpuSet, lines: &mut Vec<String>) -> u32 {

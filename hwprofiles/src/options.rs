@@ -110,6 +110,13 @@ pub const OPTIONS: &[OptionDoc] = &[
         doc: "fits machines whose local SSDs total at most this",
     },
     OptionDoc {
+        key: "shards.layout",
+        kind: Kind::Word(&["fixed", "derived"]),
+        default: "\"fixed\"",
+        unit: "",
+        doc: "derived assumes a dedicated host, and sizes pinning, network cores and sockets from its topology and the node's roles",
+    },
+    OptionDoc {
         key: "shards.count",
         kind: Kind::AutoOr { min: 1, max: 4_096 },
         default: "\"auto\"",
@@ -135,7 +142,21 @@ pub const OPTIONS: &[OptionDoc] = &[
         kind: Kind::Number { min: 0, max: 1_024 },
         default: "0",
         unit: "CPUs",
-        doc: "CPUs left to network threads where the process may use more than 4",
+        doc: "CPUs left to network threads, rounded up to whole cores, where the process may use more than 4; 0 follows the layout",
+    },
+    OptionDoc {
+        key: "network.threads",
+        kind: Kind::AutoOr { min: 1, max: 1_024 },
+        default: "\"auto\"",
+        unit: "threads",
+        doc: "threads that serve requests and run small queries, at most one per CPU that they may use",
+    },
+    OptionDoc {
+        key: "network.sockets",
+        kind: Kind::AutoOr { min: 1, max: 64 },
+        default: "\"auto\"",
+        unit: "sockets",
+        doc: "sockets on each UDP port for queries, and connections to each server",
     },
     OptionDoc {
         key: "memory.limit_percent",

@@ -288,7 +288,7 @@ impl<'a> Reader<'a> {
         self.values.get(key).and_then(Value::as_str).map(str::to_owned)
     }
 
-    fn number(&self, key: &str) -> Option<u64> {
+    pub fn number(&self, key: &str) -> Option<u64> {
         self.values.get(key).and_then(Value::as_integer).and_then(|n| u64::try_from(n).ok())
     }
 

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use toml::Value;
 
+use crate::layout::LayoutSettings;
 use crate::profile::{BUILT_IN, Reader};
 use crate::{Error, Machine, Madvise, OPTIONS, Profile, Result};
 
@@ -17,6 +18,7 @@ macro_rules! profiles {
 
 /// These take over the whole host, so a node uses one only when it is named.
 const DEDICATED: &[(&str, &str)] = profiles![
+    "dedicated",
     "server-64gb-ssd",
     "server-128gb-ssd",
     "server-128gb-6p4t-ssd",
@@ -41,6 +43,7 @@ pub struct SkuProfile {
     pub download_bytes_per_second: u64,
     pub downloads: usize,
     pub index_builds: usize,
+    pub(crate) layout: LayoutSettings,
     values: BTreeMap<String, Value>,
 }
 
@@ -85,6 +88,11 @@ impl SkuProfile {
             download_bytes_per_second: read.number_or_default("throttle.download_bytes_per_second"),
             downloads: read.number_or_default("throttle.downloads") as usize,
             index_builds: read.number_or_default("throttle.index_builds") as usize,
+            layout: LayoutSettings {
+                is_derived: read.word("shards.layout") == "derived",
+                threads: read.number("network.threads").map(|count| count as usize),
+                sockets: read.number("network.sockets").map(|count| count as usize),
+            },
             values: read.values,
         })
     }

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use hwprofiles::{CpuSet, Facts, HugePageUse, NodeLimits, OPTIONS, ProcessFacts, Profile, Residency, Simd, SkuProfile};
+use hwprofiles::Workload;
 
 const GIB: u64 = 1 << 30;
 
@@ -413,4 +414,79 @@ fn the_doctor_finds_each_bad_setting() {
     }
     machine.file("proc/self/mounts", "a / xfs rw\nb /my\\040data tmpfs ro\n");
     assert_eq!([check("file system").status, check("mount options").status], [Status::Fail; 2]);
+}
+
+/// Two threads per core. Linux usually numbers all first threads before the second ones; some machines are `adjacent`.
+fn numa_host(nodes: u32, cores_per_node: u32, adjacent: bool) -> hwprofiles::Machine {
+    let cores = nodes * cores_per_node;
+    let machine = Machine::new(2 * cores);
+    let threads = |core: u32| if adjacent { [2 * core, 2 * core + 1] } else { [core, core + cores] };
+    for node in 0..nodes {
+        let cpus: CpuSet = (node * cores_per_node..(node + 1) * cores_per_node).flat_map(threads).collect();
+        machine.file(&format!("sys/devices/system/node/node{node}/cpulist"), &cpus.to_string());
+    }
+    for [first, second] in (0..cores).map(threads) {
+        for cpu in [first, second] {
+            let file = format!("sys/devices/system/cpu/cpu{cpu}/topology/thread_siblings_list");
+            machine.file(&file, &format!("{first},{second}"));
+        }
+    }
+    hwprofiles::Machine::read(machine.root.path(), machine.facts())
+}
+
+fn layout(machine: &hwprofiles::Machine, settings: &str, workload: Workload) -> NodeLimits {
+    let profile = SkuProfile::parse("p", &format!("name = 'p'\n{settings}")).unwrap();
+    NodeLimits::for_node(machine, &profile, workload, None).unwrap()
+}
+
+#[test]
+fn the_dedicated_profile_follows_the_roles_on_two_sockets() {
+    let mut machine = numa_host(2, 32, false);
+    let dedicated = SkuProfile::load(Path::new("dedicated")).unwrap();
+    let sizes = |machine: &hwprofiles::Machine, workload| {
+        let limits = NodeLimits::for_node(machine, &dedicated, workload, None).unwrap();
+        (limits.pinned, limits.shards, limits.network_threads, limits.network_sockets, limits.queries_max)
+    };
+    assert_eq!(sizes(&machine, Workload::Server), (true, 96, 32, 8, 256));
+    assert_eq!(sizes(&machine, Workload::BrokerAndServer), (true, 88, 40, 10, 320));
+    assert_eq!(sizes(&machine, Workload::Broker), (false, 128, 128, 16, 1024));
+    assert_eq!(sizes(&machine, Workload::Control), (false, 128, 16, 4, 128));
+    assert_eq!(layout(&machine, "", Workload::Broker).network_threads, 128);
+    assert_eq!(sizes(&numa_host(1, 2, false), Workload::Server), (true, 4, 4, 1, 64));
+    machine.facts.cgroup.cpu_quota = Some(8.0);
+    assert_eq!(sizes(&machine, Workload::Server), (false, 8, 4, 1, 64));
+}
+
+#[test]
+fn cores_are_reserved_and_filled_whole_on_every_node() {
+    for (nodes, per_node) in [(1, 3), (1, 16), (2, 2), (2, 32), (3, 5), (8, 6)] {
+        for adjacent in [false, true] {
+            let machine = numa_host(nodes, per_node, adjacent);
+            let cores_of = |cpus: &CpuSet| machine.cores.iter().filter(|core| !core.intersection(cpus).is_empty()).count();
+            let assert_even = |cpus: &CpuSet| {
+                let counts = machine.facts.topology.nodes.iter().map(|node| cores_of(&node.cpus.intersection(cpus)));
+                assert!(counts.clone().max().unwrap() - counts.min().unwrap() <= 1, "{cpus}");
+            };
+            for setting in ["layout = 'derived'", "edge_cpus = 1", "edge_cpus = 2", "edge_cpus = 3"] {
+                let limits = layout(&machine, &format!("[shards]\npin = 'always'\n{setting}"), Workload::Server);
+                assert_eq!(cores_of(&limits.cpus) + cores_of(&limits.edge_cpus), machine.cores.len());
+                assert_eq!(limits.shards as usize + limits.network_threads, 2 * machine.cores.len());
+                assert_even(&limits.edge_cpus);
+            }
+            for count in 1..=machine.cores.len() {
+                let limits = layout(&machine, &format!("[shards]\npin = 'always'\ncount = {count}"), Workload::Server);
+                assert_eq!(cores_of(&limits.cpus), count);
+                assert_even(&limits.cpus);
+            }
+        }
+    }
+}
+
+#[test]
+fn given_network_settings_replace_the_derived_ones() {
+    let settings = "shards.layout = 'derived'\nshards.edge_cpus = 8\nnetwork.threads = 9\nnetwork.sockets = 3";
+    let limits = layout(&numa_host(2, 32, false), settings, Workload::Server);
+    assert_eq!(limits.edge_cpus.to_string(), "30-31,62-63,94-95,126-127");
+    assert_eq!(limits.network_sockets, 3);
+    assert!(line(&limits, "network.threads").contains("lowered to 8"));
 }
