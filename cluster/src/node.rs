@@ -119,22 +119,31 @@ impl Node {
         listener::check_specific(options.listen)?;
         // Started here, so that its thread has normal priority.
         cluster_base::blocking::runtime();
-        let hardware = Hardware::of_node(&options).map_err(|error| profile_error(error, &options))?;
-        let limits = &hardware.limits;
+        // A bad profile is refused before the data directory is touched. The roles may come from a join token.
+        let hardware_for = |roles| Hardware::of_node(&options, roles).map_err(|error| profile_error(error, &options));
+        let hardware = hardware_for(Roles::ALL)?;
         allow_descriptors();
-        shard::memory::MemoryPool::global().set_limit(limits.memory_bytes);
         let data_dir = DataDir::open(&options.data_dir)?;
+        let names = extra.allowed_hosts.iter().map(|name| name.host().to_owned());
+        let names: Vec<_> = [options.listen.to_string(), "localhost".to_owned()].into_iter().chain(names).collect();
+        let identified = Member::identify(&data_dir, names.clone(), &extra.cluster).map_err(cluster_error)?;
+        let hardware = if identified.roles() == Roles::ALL { hardware } else { hardware_for(identified.roles())? };
+        hardware.log();
+        let limits = &hardware.limits;
+        if extra.queries_max_from_profile {
+            options.queries_max = limits.queries_max;
+        }
+        shard::memory::MemoryPool::global().set_limit(limits.memory_bytes);
         let registry = Arc::new(functions());
         let shards = Shards::start_tuned(shard_options(&options, &hardware), hardware.tuning(), registry.clone())?;
         shards.report().iter().for_each(|line| tracing::info!("{line}"));
         let edge_cpus: Vec<usize> = limits.edge_cpus.iter().map(|cpu| cpu as usize).collect();
         let join_nice = extra.join_nice.map_or(crate::runtimes::BULK_NICE, i32::from);
-        let runtimes = Runtimes::start_with(shards.count(), options.queries_max, &edge_cpus, join_nice)
+        let runtimes = Runtimes::start_with(shards.count(), limits.network_threads, options.queries_max, &edge_cpus, join_nice)
             .map_err(io_error("start the runtimes"))?;
 
-        let names = extra.allowed_hosts.iter().map(|name| name.host().to_owned());
-        let names: Vec<_> = [options.listen.to_string(), "localhost".to_owned()].into_iter().chain(names).collect();
-        let member = Member::open(&data_dir, (bound, options.listen), names.clone(), &extra.cluster, runtimes.edge())
+        let sockets = limits.network_sockets;
+        let member = Member::open(identified, &data_dir, (bound, options.listen), &extra.cluster, runtimes.edge(), sockets)
             .map_err(cluster_error)?;
         if member.has_cluster_ports() {
             // A broker stores nothing but its catalog.
@@ -149,7 +158,7 @@ impl Node {
         let postgres_socket = open(NodeRole::Broker, "postgres", options.postgres_port)?;
         let flight_socket = open(NodeRole::Broker, "flight", options.flight_port)?;
         let certificates = security::ClientCertificates::load(&extra.cluster, member.address.ip).map_err(cluster_error)?;
-        let quic = quic::bind(&member, extra.quic_port, &data_dir, &names, &certificates, runtimes.edge());
+        let quic = quic::bind(&member, extra.quic_port, &data_dir, &names, &certificates, runtimes.edge(), sockets);
         let (quic_listener, quic_address) = quic.map_err(cluster_error)?.unzip();
         let worker = if member.roles().contains(NodeRole::Minion) { NodeRole::Minion } else { NodeRole::Server };
         let open_server = |port| open(worker, "server", DoorPort::At(port));

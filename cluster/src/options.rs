@@ -113,6 +113,8 @@ pub struct ExtraOptions {
     pub(crate) quic_port: Option<u16>,
     pub(crate) dialect: cluster_types::Dialect,
     pub(crate) join_nice: Option<u8>,
+    /// Replaces [`NodeOptions::queries_max`] with the hardware profile's default.
+    pub(crate) queries_max_from_profile: bool,
     pub(crate) query_log: Option<PathBuf>,
     pub(crate) cluster: crate::roles::ClusterOptions,
 }

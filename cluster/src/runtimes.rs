@@ -31,30 +31,33 @@ impl Runtimes {
     /// Each edge thread has a part of the CPUs for itself. Beside a long scan Linux leaves two of them waiting for each other
     /// on one CPU, since it moves a thread that waits only to a CPU that is idle.
     pub fn start(cores: usize, queries: usize, edge_cpus: &[usize]) -> io::Result<Runtimes> {
-        Runtimes::start_with(cores, queries, edge_cpus, BULK_NICE)
+        Runtimes::start_with(cores, cores.clamp(1, 4), queries, edge_cpus, BULK_NICE)
     }
 
     /// `join_nice` is the nice value of the threads that run joins, windows and subqueries.
     pub(crate) fn start_with(
         cores: usize,
+        edge_threads: usize,
         queries: usize,
         edge_cpus: &[usize],
         join_nice: i32,
     ) -> io::Result<Runtimes> {
         let all: Arc<[usize]> = shard::usable_cpus().into();
         let own = if edge_cpus.is_empty() { all.to_vec() } else { edge_cpus.to_vec() };
-        let workers = cores.clamp(1, 4).min(own.len().max(1));
+        let workers = edge_threads.min(own.len().max(1));
+        // On CPUs that others use too, a thread must be able to leave a busy one.
+        let parts = if edge_cpus.is_empty() { workers.min(4) } else { workers };
         let (settled, settling) = mpsc::channel();
         let (started, everywhere) = (AtomicUsize::new(0), all.clone());
         let edge = Builder::new_multi_thread()
             .worker_threads(workers)
-            .max_blocking_threads(16)
+            .max_blocking_threads(workers.max(16))
             .thread_name("edge")
             .thread_stack_size(STACK_BYTES)
             .on_thread_start(move || {
                 // The workers come first; what starts later runs blocking calls.
                 let number = started.fetch_add(1, Ordering::Relaxed);
-                settle(if number < workers { part(&own, number, workers) } else { &everywhere });
+                settle(if number < workers { part(&own, number % parts, parts) } else { &everywhere });
                 let _ = settled.send(());
             })
             .enable_all()

@@ -21,6 +21,12 @@ pub struct StartArgs {
     /// TOML file with flags of this command, such as zone = "a"; the command line overrides it
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
+    /// Check the flags, profile, files and ports on this host, and exit; safe beside the running node
+    #[arg(long, visible_alias = "dry-run")]
+    check: bool,
+    /// Print the result of --check as JSON
+    #[arg(long, requires = "check")]
+    json: bool,
     #[command(flatten)]
     node: NodeArgs,
     #[command(flatten)]
@@ -79,9 +85,9 @@ pub struct NodeArgs {
     /// Nice value, 0 to 19, of the threads that run joins, windows and subqueries; lower it on a shared host
     #[arg(long, default_value_t = 15, value_name = "N", value_parser = clap::value_parser!(u8).range(..20))]
     join_nice: u8,
-    /// Maximum number of concurrent queries; further queries wait
-    #[arg(long, default_value_t = 64, value_name = "N")]
-    queries_max: usize,
+    /// Maximum number of concurrent queries; further queries wait (default: 64, or more with a derived profile)
+    #[arg(long, value_name = "N")]
+    queries_max: Option<usize>,
     /// Append a JSON line for each query, without its literals; at 256 MiB the file is renamed to FILE.1
     #[arg(long, value_name = "FILE")]
     query_log: Option<PathBuf>,
@@ -105,15 +111,20 @@ impl NodeArgs {
     }
 
     fn start_member(self, data_dir: PathBuf, cluster: ClusterOptions) -> Result<Node> {
-        let extra = ExtraOptions {
+        let extra = self.extra(cluster);
+        Node::start_with(self.options(data_dir), extra).context("the node does not start")
+    }
+
+    fn extra(&self, cluster: ClusterOptions) -> ExtraOptions {
+        ExtraOptions {
             allowed_hosts: self.allowed_host.clone(),
             quic_port: self.quic_port,
             dialect: self.dialect,
             join_nice: Some(self.join_nice),
             query_log: self.query_log.clone(),
+            queries_max_from_profile: self.queries_max.is_none(),
             cluster,
-        };
-        Node::start_with(self.options(data_dir), extra).context("the node does not start")
+        }
     }
 
     pub fn options(self, data_dir: PathBuf) -> NodeOptions {
@@ -132,7 +143,7 @@ impl NodeArgs {
             spill_bytes: self.spill_mib.map(|mib| mib << 20),
             disk_reserve_bytes: self.disk_reserve_mib << 20,
             query_timeout: Duration::from_millis(self.query_timeout_ms),
-            queries_max: self.queries_max.max(1),
+            queries_max: self.queries_max.unwrap_or(64).max(1),
             caller_time: self.caller_micros.map(Duration::from_micros),
             profile: self.profile,
             loopback_codec: self.loopback_codec,
@@ -147,6 +158,9 @@ pub fn run(args: StartArgs) -> Result<()> {
 
 /// A cluster member saves `flags` for its next start.
 pub(super) fn run_with_flags(args: StartArgs, flags: toml::Table) -> Result<()> {
+    if args.check {
+        return check(args);
+    }
     let node = args.node.start_member(args.data_dir.clone(), args.cluster)?;
     if let Some(ports) = node.cluster_ports() {
         super::start_flags::save(&args.data_dir, flags, &ports)?;
@@ -158,6 +172,19 @@ pub(super) fn run_with_flags(args: StartArgs, flags: toml::Table) -> Result<()> 
     println!("ready");
     tell_service_manager("READY=1");
     serve(node, signals)
+}
+
+fn check(args: StartArgs) -> Result<()> {
+    let extra = args.node.extra(args.cluster);
+    let checked = super::start_flags::check_deep_store(&args.data_dir, extra.cluster.deep_store.as_deref())
+        .and_then(|()| crate::preflight::check(&args.node.options(args.data_dir), &extra));
+    match &checked {
+        Ok(notes) if args.json => println!("{:#}", serde_json::json!({"ok": true, "notes": notes})),
+        Ok(notes) => println!("{}\nok", notes.join("\n")),
+        Err(error) if args.json => println!("{:#}", serde_json::json!({"ok": false, "error": super::chain(error)})),
+        Err(_) => {}
+    }
+    checked.map(drop).context("the node would not start")
 }
 
 /// The doors beside HTTP that are open.

@@ -10,6 +10,7 @@ use toml::{Table, Value};
 /// In the data directory of a cluster member, so that later starts need only `--data-dir`.
 const SAVED: &str = "saved-flags.toml";
 const NEVER_SAVED: [&str; 4] = ["config", "data-dir", "join", "reset-admin"];
+pub(super) const COMMAND_LINE_ONLY: [&str; 3] = ["check", "config", "json"];
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Appends the flags from files to the arguments of `gamay start`, and returns all flags in effect.
@@ -58,6 +59,17 @@ pub(super) fn saved(data_dir: &Path) -> Result<Option<Table>> {
     exists.then(|| read(&path).with_context(|| format!("read {}", path.display()))).transpose()
 }
 
+/// A start compares the deep store with the catalog, which only the running node can read.
+pub(super) fn check_deep_store(data_dir: &Path, url: Option<&str>) -> Result<()> {
+    if let Some(url) = url
+        && let Some(Value::String(present)) = saved(data_dir)?.unwrap_or_default().get("deep-store")
+        && present != url
+    {
+        bail!("the cluster's deep store is {present}, and cannot change; correct --deep-store");
+    }
+    Ok(())
+}
+
 fn given(start: &Command, matches: &ArgMatches) -> Table {
     let flag = |flag: &clap::Arg| {
         let id = flag.get_id().as_str();
@@ -71,7 +83,8 @@ fn given(start: &Command, matches: &ArgMatches) -> Table {
 
 fn add_file(start: &Command, path: &Path, flags: &mut Table, arguments: &mut Vec<OsString>) -> Result<()> {
     let shown = path.display();
-    let known = || start.get_arguments().filter_map(clap::Arg::get_long).filter(|name| *name != "config");
+    let known =
+        || start.get_arguments().filter_map(clap::Arg::get_long).filter(|name| !COMMAND_LINE_ONLY.contains(name));
     for (key, value) in read(path).with_context(|| format!("read {shown}"))? {
         let name = key.replace('_', "-");
         if !known().any(|known| known == name) {

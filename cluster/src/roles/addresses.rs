@@ -21,7 +21,7 @@ use tokio::sync::watch;
 static SEEN: Method = Method { name: "node.seenControllers", plane: Plane::Control, callers: Roles::ANY };
 
 pub(super) const CONTROL_PORT: u16 = 8095;
-pub(super) const SEEDS_MAX: usize = 16;
+const SEEDS_MAX: usize = 16;
 const INTERVAL: Duration = Duration::from_millis(500);
 /// With subscriptions and a leader, where a controller has thousands of peers.
 const SETTLED_INTERVAL: Duration = Duration::from_secs(2);
@@ -42,6 +42,11 @@ pub(super) fn parse_seed(seed: &str) -> Result<String, String> {
     let name: cluster_api::allowed_hosts::HostName = seed.parse()?;
     let has_port = seed.trim_matches(['[', ']']) != name.host();
     Ok(if has_port { seed.to_owned() } else { format!("{seed}:{CONTROL_PORT}") })
+}
+
+pub(crate) fn check_seeds(seeds: &[String]) -> Result<()> {
+    anyhow::ensure!(seeds.len() <= SEEDS_MAX, "--seeds takes at most {SEEDS_MAX}");
+    Ok(())
 }
 
 /// The address at which others reach this node. A name that has both kinds resolves to that of `listen`.

@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 
 const FILE: &str = "identity";
+const ALREADY_JOINED: &str = "already belongs to a cluster; leave out --join, or use an empty --data-dir";
 pub(super) const DEFAULT_ZONE: &str = "default";
 pub(crate) const TLS_DIR: &str = "tls";
 pub(super) const JOIN_PATIENCE: Duration = Duration::from_secs(60);
@@ -52,27 +53,32 @@ impl Identity {
 
     pub fn establish(dir: &DataDir, options: &ClusterOptions, hosts: &[String], runtime: &Handle) -> Result<Identity> {
         let identity = match (Identity::load(dir.root())?, &options.join) {
-            (Some(saved), None) => saved,
-            (Some(saved), Some(token)) if saved.joined_with == Some(token.secret().digest()) => saved,
-            (None, Some(token)) if !has_catalog(dir)? => runtime.block_on(join(dir, token, options, hosts))?,
-            (_, Some(_)) => bail!(
-                "{} already belongs to a cluster; leave out --join, or use an empty --data-dir",
-                dir.root().display()
-            ),
+            (Some(saved), _) => saved,
+            (None, Some(_)) if has_catalog(dir)? => bail!("{} {ALREADY_JOINED}", dir.root().display()),
+            (None, Some(token)) => runtime.block_on(join(dir, token, options, hosts))?,
             (None, None) => found(dir, options)?,
         };
+        identity.check_flags(dir.root(), options)?;
+        Ok(identity)
+    }
+
+    /// Refuses flags that contradict what the first start has fixed.
+    pub fn check_flags(&self, root: &Path, options: &ClusterOptions) -> Result<()> {
+        if let Some(token) = &options.join {
+            ensure!(self.joined_with == Some(token.secret().digest()), "{} {ALREADY_JOINED}", root.display());
+        }
         ensure!(
-            options.roles.is_none_or(|roles| roles == identity.roles),
+            options.roles.is_none_or(|roles| roles == self.roles),
             "this node has the roles {}, which cannot change; add a new node with other roles",
-            identity.roles
+            self.roles
         );
-        if let (Some(asked), Some(zone), Some(_)) = (&options.zone, &identity.zone, &identity.joined_with) {
+        if let (Some(asked), Some(zone), Some(_)) = (&options.zone, &self.zone, &self.joined_with) {
             ensure!(
                 asked == zone,
                 "this node joined in zone {zone}, which cannot change; add a new node in zone {asked}"
             );
         }
-        Ok(identity)
+        Ok(())
     }
 
     pub fn save(&self, root: &Path) -> Result<()> {

@@ -20,7 +20,7 @@ use cluster_deepstore::{SHARED_STORE_RECORD, SharedStore, shared_store_url};
 use cluster_health::{ClusterClock, Health};
 use cluster_transport::{Authority, Credentials, NodeKey, QuicLink, Signer, renewal};
 use cluster_types::retry::RetryPolicy;
-use cluster_types::{NodeAddress, NodeRole, Roles};
+use cluster_types::{NodeAddress, NodeRole, Plane, Roles};
 use std::hash::{BuildHasher, RandomState};
 use std::net::{IpAddr, UdpSocket};
 use std::sync::Arc;
@@ -59,21 +59,40 @@ pub(crate) struct Member {
     stopping: Arc<AtomicBool>,
 }
 
+/// A node that knows its roles, by which its threads are sized, but has opened no port yet.
+pub(crate) struct Identified {
+    identity: Identity,
+    hosts: Vec<String>,
+    control: Runtime,
+}
+
+impl Identified {
+    pub fn roles(&self) -> Roles {
+        self.identity.roles
+    }
+}
+
 impl Member {
-    /// The addresses are the bound and the advertised one. `hosts` are the names and addresses for the node's certificate.
+    /// Loads the node's identity, or joins or founds a cluster. `hosts` are the names and addresses for its certificate.
+    pub fn identify(dir: &DataDir, hosts: Vec<String>, options: &ClusterOptions) -> Result<Identified> {
+        addresses::check_seeds(&options.seeds)?;
+        let control = one_thread("control")?;
+        let identity = Identity::establish(dir, options, &hosts, control.handle())?;
+        Ok(Identified { identity, hosts, control })
+    }
+
+    /// The addresses are the bound and the advertised one.
     pub fn open(
+        Identified { mut identity, hosts, control }: Identified,
         dir: &DataDir,
         (listen, ip): (IpAddr, IpAddr),
-        hosts: Vec<String>,
         options: &ClusterOptions,
         queries: &Handle,
+        query_sockets: usize,
     ) -> Result<Member> {
-        let runtime = |name: &str| Builder::new_multi_thread().worker_threads(1).thread_name(name).enable_all().build();
-        let runtimes = vec![runtime("storage")?, runtime("control")?];
+        let runtimes = vec![one_thread("storage")?, control];
         let (storage, control) = (runtimes[0].handle().clone(), runtimes[1].handle().clone());
         let (stopping, clock) = (Arc::<AtomicBool>::default(), Arc::<ClusterClock>::default());
-        ensure!(options.seeds.len() <= addresses::SEEDS_MAX, "--seeds takes at most {}", addresses::SEEDS_MAX);
-        let mut identity = Identity::establish(dir, options, &hosts, &control)?;
         if identity.seeds.is_empty() && !has_catalog(dir)? {
             dir.check_has_no_segments()?;
         }
@@ -132,7 +151,8 @@ impl Member {
         address.query = port(options.query_port, address.query);
         address.control = port(options.control_port, address.control);
         address.bulk = port(options.bulk_port, address.bulk);
-        let quic = QuicLink::bind(&credentials, NodeAddress { ip: listen, ..address }, Some(queries.clone()))?;
+        let runtime = |plane: Plane| (plane == Plane::Query).then(|| queries.clone());
+        let quic = QuicLink::bind_sharded(&credentials, NodeAddress { ip: listen, ..address }, runtime, query_sockets)?;
         let address = NodeAddress { ip, ..quic.address() };
         let link: Arc<dyn Link> = quic.clone();
         quic.set_addresses(identity.seeds.clone());
@@ -336,6 +356,10 @@ impl Drop for Member {
             },
         }
     }
+}
+
+fn one_thread(name: &str) -> std::io::Result<Runtime> {
+    Builder::new_multi_thread().worker_threads(1).thread_name(name).enable_all().build()
 }
 
 fn task(name: &'static str, stopping: &Arc<AtomicBool>) -> Task {

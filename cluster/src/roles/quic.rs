@@ -17,12 +17,13 @@ pub(crate) fn bind(
     hosts: &[String],
     certificates: &ClientCertificates,
     runtime: &Handle,
+    sockets: usize,
 ) -> Result<Option<(Listener, SocketAddr)>> {
     let Some(port) = port.filter(|_| member.roles().contains(NodeRole::Broker)) else { return Ok(None) };
     let tls = certificates.tls(&member.ensure_credentials(dir, hosts)?.clone());
     let address = SocketAddr::new(member.listen, port);
     let _entered = runtime.enter();
-    let listener = Listener::bind(address, &tls)
+    let listener = Listener::bind_sharded(address, &tls, sockets)
         .with_context(|| format!("cannot listen on UDP {address}; choose another port with --quic-port"))?;
     let advertised = SocketAddr::new(member.address.ip, listener.address()?.port());
     Ok(Some((listener, advertised)))

@@ -15,6 +15,7 @@ use crate::net::holder;
 use crate::ownership;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Seek, Write};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// The newest edition of the folder that this program reads. From 3 on, the edition is the cluster's feature level.
@@ -64,10 +65,7 @@ impl DataDir {
     pub fn open(root: &Path) -> Result<DataDir, Error> {
         fs::create_dir_all(root).map_err(io_error("create data directory", root))?;
         let root = root.canonicalize().map_err(io_error("find data directory", root))?;
-        if let Some(path) = ownership::conflict(&root).map_err(io_error("inspect data directory", &root))? {
-            let source = io::Error::other("Gamay did not create it; move it, or start with another --data-dir");
-            return Err(Error::Io { action: "cannot take over", path, source });
-        }
+        check_ownership(&root)?;
         let lock = lock(&root)?;
         take_over(&root, EDITION_AT_START)?;
         for part in ["catalog", "deepstore", "pushes", "segments", "work"] {
@@ -78,6 +76,19 @@ impl DataDir {
         ownership::remove_scratch(&work).map_err(io_error("remove scratch files from", &work))?;
         sync_dir(&root).map_err(io_error("sync", &root))?;
         Ok(DataDir { root, _lock: lock })
+    }
+
+    /// The checks of [`DataDir::open`] on an existing directory, without taking its lock or changing it.
+    pub fn check(root: &Path) -> Result<(), Error> {
+        check_ownership(root)?;
+        read_version(root).map(drop)
+    }
+
+    /// The process that runs in `root`. Trying the lock instead could fail a node's start.
+    pub fn owner(root: &Path) -> Option<u32> {
+        let path = root.join("lock");
+        let pid = fs::read_to_string(&path).ok()?.trim().parse().ok()?;
+        holder::has_lock(pid, fs::metadata(&path).ok()?.ino()).then_some(pid)
     }
 
     /// Refuses to start a new cluster over the segments of one whose catalog is lost.
@@ -129,6 +140,18 @@ impl DataDir {
 fn take_over(root: &Path, mut at_least: u32) -> Result<(), Error> {
     let path = root.join("version");
     let own = |edition: u32| format!("{edition} {}\n", env!("CARGO_PKG_VERSION"));
+    if let Some((edition, text)) = read_version(root)? {
+        at_least = at_least.max(edition);
+        if text == own(at_least) {
+            return Ok(());
+        }
+    }
+    durable::replace(&path, own(at_least).as_bytes(), durable::SHARED).map_err(io_error("write", &path))
+}
+
+/// The edition and the whole content of the version file. Refuses a newer edition.
+fn read_version(root: &Path) -> Result<Option<(u32, String)>, Error> {
+    let path = root.join("version");
     match fs::read_to_string(&path) {
         Ok(text) => {
             let (edition, writer) = text.trim().split_once(' ').unwrap_or((text.trim(), "of an unknown version"));
@@ -136,15 +159,19 @@ fn take_over(root: &Path, mut at_least: u32) -> Result<(), Error> {
             if edition > EDITION {
                 return Err(Error::Newer { path: root.to_owned(), edition, writer: writer.to_owned() });
             }
-            at_least = at_least.max(edition);
-            if text == own(at_least) {
-                return Ok(());
-            }
+            Ok(Some((edition, text)))
         }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(source) => return Err(Error::Io { action: "read", path, source }),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(source) => Err(Error::Io { action: "read", path, source }),
     }
-    durable::replace(&path, own(at_least).as_bytes(), durable::SHARED).map_err(io_error("write", &path))
+}
+
+fn check_ownership(root: &Path) -> Result<(), Error> {
+    if let Some(path) = ownership::conflict(root).map_err(io_error("inspect data directory", root))? {
+        let source = io::Error::other("Gamay did not create it; move it, or start with another --data-dir");
+        return Err(Error::Io { action: "cannot take over", path, source });
+    }
+    Ok(())
 }
 
 fn lock(root: &Path) -> Result<File, Error> {

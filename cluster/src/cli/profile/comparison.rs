@@ -1,4 +1,4 @@
-//! Decides from interleaved runs whether a candidate beats the generic profile.
+//! Decides from interleaved runs whether a candidate beats the base profile.
 
 const ROUNDS_MIN: usize = 5;
 const GAIN_MIN: f64 = 1.05;
@@ -7,6 +7,7 @@ const LOSS_MAX: f64 = 0.97;
 /// Bytes per second in each round of one workload.
 #[derive(Debug, Default, serde::Serialize)]
 pub(super) struct Comparison {
+    /// The base profile's, whichever that is.
     pub generic: Vec<f64>,
     pub candidate: Vec<f64>,
 }

@@ -3,6 +3,7 @@
 use super::scratch::{Scratch, scan_plan};
 use crate::hardware::Hardware;
 use anyhow::{Result, anyhow, ensure};
+use cluster_types::Roles;
 use hwprofiles::{Machine, SkuProfile};
 use shard::io::direct::DataFile;
 use shard::io::map::FileMap;
@@ -124,7 +125,7 @@ impl Bench {
     }
 
     fn shards(&self, profile: &SkuProfile) -> Result<Shards> {
-        let hardware = Hardware::new(&self.machine, profile.clone(), None)?;
+        let hardware = Hardware::new(&self.machine, profile.clone(), Roles::SERVER, None)?;
         let options =
             ShardOptions { pool_bytes: self.memory_bytes(), resident_bytes: None, ..hardware.shard_options() };
         Ok(Shards::start_tuned(options, hardware.tuning(), self.registry.clone())?)

@@ -5,7 +5,9 @@ mod measure;
 mod scratch;
 mod tune;
 
+use crate::hardware::Hardware;
 use anyhow::Result;
+use cluster_types::Roles;
 use hwprofiles::{Criterion, Machine, NodeLimits, SkuProfile, show_bytes};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -32,6 +34,9 @@ enum Command {
         /// A file or the name of a built-in profile (default: the one that `gamay start` uses here)
         #[arg(value_name = "PROFILE")]
         profile: Option<PathBuf>,
+        /// Show the use of the CPUs for a node with these roles (default: all)
+        #[arg(long, value_name = "ROLE,...")]
+        roles: Option<Roles>,
     },
     Tune(tune::TuneArgs),
 }
@@ -41,7 +46,7 @@ pub(super) fn run(ProfileArgs { command, json }: ProfileArgs) -> Result<()> {
         Command::List => list(json),
         Command::Detect if json => println!("{:#}", detect_json(&Machine::detect())),
         Command::Detect => detect(&Machine::detect()),
-        Command::Show { profile } => show(profile.as_deref(), json)?,
+        Command::Show { profile, roles } => show(profile.as_deref(), roles.unwrap_or(Roles::ALL), json)?,
         Command::Tune(args) => tune::run(&args, json)?,
     }
     Ok(())
@@ -56,22 +61,37 @@ fn list(json: bool) {
     }
 }
 
-fn show(source: Option<&Path>, json: bool) -> Result<()> {
+fn show(source: Option<&Path>, roles: Roles, json: bool) -> Result<()> {
     let machine = Machine::detect();
     let profile = source.map(SkuProfile::load).transpose()?.unwrap_or_else(|| SkuProfile::default_for(&machine));
     // A profile for other CPUs is still valid, so that it can be checked on any machine.
-    let notes = match NodeLimits::new(&machine.facts, &profile.base) {
-        Ok(limits) => [&[limits.summary()][..], limits.lines()].concat(),
+    let hardware = Hardware::new(&machine, profile.clone(), roles, None);
+    let notes = match &hardware {
+        Ok(hardware) => [hardware.summary(), hardware.warnings.clone()].concat(),
         Err(error) => vec![error.to_string()],
     };
     if json {
         let settings = BTreeMap::from_iter(profile.settings());
-        println!("{:#}", json!({"name": profile.base.name, "settings": settings, "notes": notes}));
+        let layout = hardware.ok().map(|hardware| layout_json(&hardware.limits));
+        println!("{:#}", json!({"name": profile.base.name, "settings": settings, "notes": notes, "layout": layout}));
     } else {
         println!("{}\n# On this machine:", profile.to_toml());
         notes.iter().flat_map(|note| note.lines()).for_each(|line| println!("# {line}"));
     }
     Ok(())
+}
+
+fn layout_json(limits: &NodeLimits) -> Value {
+    json!({
+        "shards": limits.shards,
+        "shardCpus": limits.cpus.to_string(),
+        "pinned": limits.pinned,
+        "networkThreads": limits.network_threads,
+        "networkCpus": limits.edge_cpus.to_string(),
+        "networkSockets": limits.network_sockets,
+        "queriesMax": limits.queries_max,
+        "memoryBytes": limits.memory_bytes,
+    })
 }
 
 fn detect(machine: &Machine) {
@@ -104,6 +124,8 @@ fn detect(machine: &Machine) {
     println!("\nThe most specific match is {best}.");
     if best != default {
         println!("It takes over the host, so `gamay start` uses {default} unless you pass --profile {best}.");
+    } else if best == "generic" {
+        println!("If the host runs nothing else, pass --profile dedicated.");
     }
 }
 

@@ -26,6 +26,9 @@ pub(super) struct TuneArgs {
     /// A directory on the data disk; nothing in it is read or left behind
     #[arg(long, value_name = "DIR", default_value = ".")]
     dir: PathBuf,
+    /// The profile to improve on; use `dedicated` for a host that runs only Gamay
+    #[arg(long, value_name = "PROFILE", default_value = "generic")]
+    base: PathBuf,
     /// Where to write the profile
     #[arg(long, value_name = "FILE", default_value = "tuned.toml")]
     output: PathBuf,
@@ -58,12 +61,13 @@ struct DiskRate {
 #[serde(rename_all = "camelCase")]
 struct Evidence {
     machine: String,
+    base: String,
     scratch_bytes: u64,
     memory_bytes_per_second: f64,
     mmap_bytes_per_second: f64,
     direct_bytes_per_second: f64,
     disk: Vec<DiskRate>,
-    /// Its differences from the generic profile.
+    /// Its differences from the base profile.
     candidate: BTreeMap<&'static str, toml::Value>,
     cold_scan: Comparison,
     warm_scan: Comparison,
@@ -73,7 +77,7 @@ struct Evidence {
 
 struct Tuner {
     bench: Bench,
-    generic: SkuProfile,
+    base: SkuProfile,
     bar: ProgressBar,
     evidence: Evidence,
 }
@@ -117,6 +121,7 @@ fn temporary_output(args: &TuneArgs) -> Result<tempfile::NamedTempFile> {
 
 fn tune(args: &TuneArgs) -> Result<(SkuProfile, Evidence)> {
     let (started, budget) = (Instant::now(), Duration::from_secs(args.seconds));
+    let base = SkuProfile::load(&args.base)?;
     crate::node::allow_descriptors();
     let style = ProgressStyle::with_template("{msg:24} [{bar:30}] {percent:>3}% {elapsed}")?.progress_chars("=> ");
     let bar = ProgressBar::new(STEPS as u64).with_style(style).with_finish(ProgressFinish::AndClear);
@@ -131,16 +136,16 @@ fn tune(args: &TuneArgs) -> Result<(SkuProfile, Evidence)> {
         registry: Arc::new(crate::broker::functions()),
         time: budget / 240,
     };
-    let generic = SkuProfile::built_in().swap_remove(0);
-    let mut tuner = Tuner { bench, generic, bar, evidence: Evidence::default() };
+    let mut tuner = Tuner { bench, base, bar, evidence: Evidence::default() };
     tuner.measure_hardware()?;
     let candidate = tuner.choose()?;
     tuner.compare(&candidate, started + budget)?;
-    let Tuner { bench, generic, mut evidence, .. } = tuner;
+    let Tuner { bench, base, mut evidence, .. } = tuner;
     let facts = &bench.machine.facts;
     evidence.machine = format!("{} x {}, Linux {}", facts.usable_cpus().len(), facts.cpu_model, facts.kernel);
+    evidence.base = base.base.name.clone();
     evidence.seconds = started.elapsed().as_secs_f64();
-    let profile = (if evidence.accepted { candidate } else { generic })
+    let profile = (if evidence.accepted { candidate } else { base })
         .with("name", args.name.as_str())?
         .with("description", format!("tuned on {}", evidence.machine))?
         .with("match.cpu_model", facts.cpu_model.as_str())?;
@@ -155,7 +160,7 @@ impl Tuner {
     }
 
     fn reading(&self, block_bytes: u32, depth: u32) -> Result<SkuProfile> {
-        Ok(self.generic.with("io.read_ahead_bytes", block_bytes)?.with("io.queue_depth", depth)?)
+        Ok(self.base.with("io.read_ahead_bytes", block_bytes)?.with("io.queue_depth", depth)?)
     }
 
     fn measure_hardware(&mut self) -> Result<()> {
@@ -182,9 +187,9 @@ impl Tuner {
             }
         }
         if evidence.mmap_bytes_per_second > 1.25 * evidence.direct_bytes_per_second {
-            candidates.push(self.generic.with("memory.residency", "mapped")?);
+            candidates.push(self.base.with("memory.residency", "mapped")?);
         }
-        let (mut best, mut best_rate) = (self.generic.clone(), 0.0);
+        let (mut best, mut best_rate) = (self.base.clone(), 0.0);
         for candidate in candidates {
             let rate = self.step("trying candidates").cold_scan(&candidate)?;
             if rate > best_rate {
@@ -205,8 +210,8 @@ impl Tuner {
                 break;
             }
         }
-        let (evidence, generic) = (&mut self.evidence, self.generic.settings());
-        evidence.candidate = candidate.settings().into_iter().filter(|setting| !generic.contains(setting)).collect();
+        let (evidence, base) = (&mut self.evidence, self.base.settings());
+        evidence.candidate = candidate.settings().into_iter().filter(|setting| !base.contains(setting)).collect();
         evidence.accepted = !evidence.candidate.is_empty() && is_better([&cold, &warm]);
         (evidence.cold_scan, evidence.warm_scan) = (cold, warm);
         Ok(())
@@ -220,10 +225,10 @@ impl Tuner {
         runs: &mut Comparison,
         scan: fn(&Bench, &SkuProfile) -> Result<f64>,
     ) -> Result<()> {
-        let mut sides = [(&self.generic, &mut runs.generic), (candidate, &mut runs.candidate)];
+        let mut sides = [(&self.base, &mut runs.generic), (candidate, &mut runs.candidate)];
         sides.rotate_left(round % 2);
         for (profile, rates) in sides {
-            rates.push(scan(self.step("comparing with generic"), profile)?);
+            rates.push(scan(self.step("comparing with the base"), profile)?);
         }
         Ok(())
     }
@@ -242,21 +247,22 @@ impl fmt::Display for Evidence {
         let [memory, direct, mmap] =
             [self.memory_bytes_per_second, self.direct_bytes_per_second, self.mmap_bytes_per_second].map(|r| r / 1e9);
         writeln!(f, "\nMemory {memory:.1} GB/s; disk {direct:.2} GB/s with direct reads, {mmap:.2} GB/s with mmap")?;
+        let base = &self.base;
         let changes: Vec<_> = self.candidate.iter().map(|(key, value)| format!("{key} = {value}")).collect();
         writeln!(
             f,
             "Candidate: {}",
-            if changes.is_empty() { "the same as generic".to_owned() } else { changes.join(", ") }
+            if changes.is_empty() { format!("the same as {base}") } else { changes.join(", ") }
         )?;
         for (name, runs) in [("Cold", &self.cold_scan), ("Warm", &self.warm_scan)] {
-            let (generic, candidate) = (median(&runs.generic) / 1e9, median(&runs.candidate) / 1e9);
-            write!(f, "{name} scan: generic {generic:.2} GB/s, candidate {candidate:.2} GB/s; ")?;
+            let (before, candidate) = (median(&runs.generic) / 1e9, median(&runs.candidate) / 1e9);
+            write!(f, "{name} scan: {base} {before:.2} GB/s, candidate {candidate:.2} GB/s; ")?;
             writeln!(f, "{:.2}x, faster in {} of {} interleaved rounds", runs.gain(), runs.wins(), runs.generic.len())?;
         }
         f.write_str(match (self.accepted, is_conclusive(&self.cold_scan)) {
             (true, _) => "The candidate is faster, so the profile has its settings.",
-            (false, true) => "The generic settings are right for this machine: the candidate is not clearly faster.",
-            (false, false) => "There were too few rounds to decide, so the generic settings stay; raise --seconds.",
+            (false, true) => "The base settings are right for this machine: the candidate is not clearly faster.",
+            (false, false) => "There were too few rounds to decide, so the base settings stay; raise --seconds.",
         })
     }
 }

@@ -3,6 +3,7 @@
 //! Flags and profile keys come from their parsers. The other settings are read by name where they apply, so they are
 //! listed here, and the system tests in `packaging/references.py` compare the lists with the sources.
 
+use crate::cli::start_flags::COMMAND_LINE_ONLY;
 use anyhow::{Context, Result, bail};
 use clap::{Arg, CommandFactory};
 use hwprofiles::{OPTIONS, OptionDoc, Profile};
@@ -240,7 +241,9 @@ Names ignore case, and unknown ones have no effect. [SQL](sql.md#query-options) 
 pub(super) fn page() -> Result<String> {
     let cli = crate::cli::Cli::command();
     let start = cli.find_subcommand("start").context("no start command")?;
-    let flags = start.get_arguments().filter(|flag| !flag.is_hide_set() && flag.get_id() != "config");
+    let flags = start
+        .get_arguments()
+        .filter(|flag| !flag.is_hide_set() && !COMMAND_LINE_ONLY.contains(&flag.get_id().as_str()));
     let profile_keys = OPTIONS.iter().map(profile_row).collect::<Result<Vec<_>>>()?;
     let configs = [CONTROLLER_CONFIGS, SERVER_CONFIGS, OTHER_CONFIGS].concat();
 

@@ -161,9 +161,17 @@ def test_network_threads_get_cpus_of_their_own(args):
     if len(CPUS) <= 4:
         return "needs more than 4 CPUs"
     with started(args, {"shards.edge_cpus": 1}) as node:
-        assert affinities(node, "edge") == [{CPUS[-1]}]
-        assert all(CPUS[-1] not in cpus for cpus in affinities(node, "shard-"))
+        ((cpu,),) = affinities(node, "edge")
+        assert all(cpu not in cpus for cpus in affinities(node, "shard-"))
     return None
+
+
+def test_the_dedicated_profile_keeps_the_sku_and_network_threads_can_be_set(args):
+    best = json.loads(run(args.gamay, "profile", "detect", "--json"))["profile"]
+    with Node(args.gamay, "start", ["--profile", "dedicated", "--zone", "a"]) as node:
+        assert request("GET", node.controller + "/cluster/status").ok()["nodes"][0]["sku"] == best
+    with started(args, {"network.threads": 1}) as node:
+        assert affinities(node, "edge") == [set(CPUS)]
 
 
 def test_advice_by_region(args):

@@ -1,6 +1,10 @@
 //! Which process holds a port or a lock, from `/proc`, so that an error can name it.
 
 use std::fs;
+use std::path::PathBuf;
+
+const LISTEN: &str = "0A";
+const UNCONNECTED: &str = "07";
 
 /// The process that listens on `port`, as text; `None` where `/proc` does not tell (another user's process).
 pub fn of_port(port: u16) -> Option<String> {
@@ -10,6 +14,26 @@ pub fn of_port(port: u16) -> Option<String> {
         .flat_map(|table| listening_inodes(&table, port))
         .collect();
     process_with_socket(&inodes).map(describe_process)
+}
+
+/// Whether a process listens on a port; `protocol` is `tcp` or `udp`. A sandbox can hide a process's descriptors even
+/// from its own user. Any socket of the calling user then counts.
+pub fn has_port(pid: u32, protocol: &str, port: u16) -> bool {
+    let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+    let targets: Vec<PathBuf> = descriptors.filter_map(|entry| fs::read_link(entry.path()).ok()).collect();
+    let user = rustix::process::geteuid().as_raw().to_string();
+    let tables = ["", "6"].map(|version| fs::read_to_string(format!("/proc/net/{protocol}{version}")).unwrap_or_default());
+    let state = if protocol == "udp" { UNCONNECTED } else { LISTEN };
+    tables.iter().flat_map(|table| sockets(table, port, state)).any(|(owner, inode)| {
+        if targets.is_empty() { owner == user } else { targets.contains(&format!("socket:[{inode}]").into()) }
+    })
+}
+
+/// Whether a process holds a lock on a file.
+pub(crate) fn has_lock(pid: u32, inode: u64) -> bool {
+    // 1: FLOCK  ADVISORY  WRITE 123 fe:00:456 0 EOF
+    let locks = fs::read_to_string("/proc/locks").unwrap_or_default();
+    locks.lines().any(|line| line.contains(&format!(" WRITE {pid} ")) && line.contains(&format!(":{inode} ")))
 }
 
 /// `process 123 (gamay start --data-dir x)`.
@@ -30,12 +54,16 @@ pub fn describe_process(pid: u32) -> String {
 
 /// Inodes of the sockets in state LISTEN on `port`, from the text of `/proc/net/tcp`.
 fn listening_inodes(table: &str, port: u16) -> Vec<String> {
-    const LISTEN: &str = "0A";
+    sockets(table, port, LISTEN).into_iter().map(|(_, inode)| inode.to_owned()).collect()
+}
+
+/// The user id and inode of each socket on `port` in `state`.
+fn sockets<'a>(table: &'a str, port: u16, state: &str) -> Vec<(&'a str, &'a str)> {
     let suffix = format!(":{port:04X}");
     let lines = table.lines().skip(1).map(|line| line.split_whitespace().collect::<Vec<_>>());
     lines
-        .filter(|fields| fields.len() > 9 && fields[1].ends_with(&suffix) && fields[3] == LISTEN)
-        .map(|fields| fields[9].to_owned())
+        .filter(|fields| fields.len() > 9 && fields[1].ends_with(&suffix) && fields[3] == state)
+        .map(|fields| (fields[7], fields[9]))
         .collect()
 }
 
