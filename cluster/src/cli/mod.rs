@@ -18,6 +18,7 @@ mod import_pinot;
 pub mod ingest;
 mod jobs;
 mod join_token;
+mod kubernetes;
 mod live_sample;
 pub mod local_files;
 mod local_member;
@@ -44,6 +45,7 @@ mod start_flags;
 pub mod status;
 mod status_hybrid;
 mod stream;
+mod support_bundle;
 pub mod table;
 mod undelete;
 mod unused_settings;
@@ -80,10 +82,12 @@ enum Command {
     Cluster(cluster::ClusterArgs),
     Catalog(cluster::CatalogArgs),
     Playground(playground::PlaygroundArgs),
+    Kubernetes(kubernetes::KubernetesArgs),
     Rebalance(rebalance::RebalanceArgs),
     Reload(reload::ReloadArgs),
     Profile(profile::ProfileArgs),
     Doctor(doctor::DoctorArgs),
+    SupportBundle(support_bundle::BundleArgs),
     Simulate(simulate::SimulateArgs),
     Health(health::HealthArgs),
     #[command(flatten)]
@@ -140,10 +144,12 @@ pub fn main() -> ExitCode {
         Command::Cluster(args) => cluster::run(args),
         Command::Catalog(args) => cluster::run_catalog(args),
         Command::Playground(args) => playground::run(args),
+        Command::Kubernetes(args) => kubernetes::run(args),
         Command::Rebalance(args) => rebalance::run(args),
         Command::Reload(args) => reload::run(args),
         Command::Profile(args) => profile::run(args),
         Command::Doctor(args) => doctor::run(args),
+        Command::SupportBundle(args) => support_bundle::run(args),
         Command::Simulate(args) => simulate::run(args),
         Command::Health(args) => health::run(args),
         Command::Jobs(command) => jobs::run(command),

@@ -33,7 +33,8 @@ const SECRET_KEYS: &[&str] = &[
 /// Its keys are column names.
 const COLUMN_MAP: &str = "noDictionaryConfig";
 
-fn is_secret_key(key: &str) -> bool {
+/// Whether the value of a setting with this name is a secret.
+pub fn is_secret_key(key: &str) -> bool {
     let key: String = key.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).collect();
     SECRET_KEYS.iter().any(|ending| key.ends_with(ending))
 }
