@@ -1,0 +1,106 @@
+//! The operator's calls to the Gamay controllers, and how pods map to their nodes and claims.
+
+use super::api_server::ApiServer;
+use super::https::Https;
+use super::objects::{Pod, string};
+use super::operator::OperatorArgs;
+use crate::cli::cluster::items;
+use anyhow::{Context, Result, bail, ensure};
+use serde_json::{Value, json};
+
+pub(super) const CLAIMS: &str = "/maintenance/claims";
+
+pub(super) struct Controller {
+    client: Https,
+    /// As they were at the time of connecting.
+    pub claims: Vec<Claim>,
+}
+
+impl Controller {
+    /// Connects to the first controller that has a quorum and accepts the credentials.
+    pub fn connect(api: &ApiServer<'_>) -> Result<Controller> {
+        let (credentials, _) = api.credentials()?;
+        let credentials = credentials.with_context(|| format!("the Secret {} is empty", api.args.secret))?;
+        let mut failures = Vec::new();
+        for url in &api.args.controllers {
+            let client = Https::new(url, &credentials.ca, &credentials.token)?
+                .with_header(cluster_api::CONSISTENT_READ_HEADER, "true");
+            match client.call("GET", CLAIMS, None).and_then(|response| response.success()) {
+                Ok(list) => {
+                    let claims = items(&list["claims"]).cloned().map(Claim).collect();
+                    return Ok(Controller { client, claims });
+                }
+                Err(error) => failures.push(format!("{error:#}")),
+            }
+        }
+        bail!("no controller with a quorum accepts the operator's calls ({})", failures.join("; "))
+    }
+
+    pub fn post(&self, path: &str, body: &Value) -> Result<Value> {
+        self.client.call("POST", path, Some(body))?.success()
+    }
+
+    pub fn status(&self) -> Result<Status> {
+        self.client.call("GET", "/cluster/status", None)?.success().map(Status)
+    }
+
+    pub fn renew(&self, claim: &Claim, seconds: i64) -> Result<Claim> {
+        let path = format!("{CLAIMS}/{}", claim.id());
+        self.client.call("PUT", &path, Some(&json!({"ttlSeconds": seconds})))?.success().map(Claim)
+    }
+
+    /// Succeeds too if another replica of the operator was first.
+    pub fn release(&self, claim: &Claim) -> Result<()> {
+        let response = self.client.call("DELETE", &format!("{CLAIMS}/{}", claim.id()), None)?;
+        if response.status == 404 { Ok(()) } else { response.success().map(drop) }
+    }
+}
+
+pub(super) struct Status(Value);
+
+impl Status {
+    /// The node that runs in the pod. Those that are down do not count, because addresses are reused.
+    pub fn node_in(&self, pod: &Pod) -> Result<Option<&Value>> {
+        let address = format!("_{}_", pod.address());
+        let nodes: Vec<&Value> = items(&self.0["nodes"])
+            .filter(|node| node["state"] != "down" && node["hostId"] == pod.host())
+            .filter(|node| string(&node["instance"]).contains(&address))
+            .collect();
+        ensure!(nodes.len() <= 1, "several nodes are still registered at {}", pod.address());
+        Ok(nodes.first().copied())
+    }
+}
+
+/// The reason of a claim names its pod, so the operator keeps no state of its own.
+#[derive(Clone)]
+pub(super) struct Claim(pub Value);
+
+impl Claim {
+    pub fn reason_for(args: &OperatorArgs, pod: &Pod) -> String {
+        format!("{}{} {}", Claim::prefix(args), pod.name(), pod.uid())
+    }
+
+    /// The name and uid of the pod, if this release's operator took the claim.
+    pub fn pod(&self, args: &OperatorArgs) -> Option<(&str, &str)> {
+        string(&self.0["reason"]).strip_prefix(Claim::prefix(args).as_str())?.split_once(' ')
+    }
+
+    pub fn id(&self) -> &str {
+        string(&self.0["claimId"])
+    }
+
+    /// The claim's entry for a node of the cluster's status.
+    pub fn entry(&self, node: &Value) -> Option<&Value> {
+        items(&self.0["instances"]).find(|entry| entry["nodeId"] == node["id"])
+    }
+
+    /// Whether the pod serves again with all its replicas. After the loss of its volume it is another node, and the
+    /// claim must end too, so that the old node's replicas are rebuilt.
+    pub fn has_recovered(&self, pod: &Pod, node: &Value) -> bool {
+        pod.is_ready() && node["state"] == "up" && self.entry(node).is_none_or(|entry| entry["healthy"] == true)
+    }
+
+    fn prefix(args: &OperatorArgs) -> String {
+        format!("kubernetes {}/{}: ", args.namespace, args.release)
+    }
+}
