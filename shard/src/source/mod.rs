@@ -120,6 +120,14 @@ pub const PARTITION_ID: &str = "$partitionId";
 /// The catalog numbers a table's segments in the order of their creation.
 pub(crate) const SEGMENT_ORDINAL: &str = "$segmentOrdinal";
 
+/// The stream partition of a segment, or else the only partition of its partition column.
+fn partition_of(segment: &segfmt::Segment) -> Option<u32> {
+    segment.info().identity.partition.or_else(|| {
+        let ids = &segment.columns().iter().find_map(|column| column.partition())?.partitions;
+        ids.first().copied().filter(|_| ids.len() == 1)
+    })
+}
+
 /// A virtual column of a source. Names are case-insensitive, as in Pinot.
 pub fn virtual_column(name: &str, source: &dyn RowSource, host: &str) -> Option<ColumnHandle> {
     let constant =
@@ -131,7 +139,7 @@ pub fn virtual_column(name: &str, source: &dyn RowSource, host: &str) -> Option<
     } else if name.eq_ignore_ascii_case(HOST_NAME) {
         Some(constant(Scalar::String(host.into())))
     } else if name.eq_ignore_ascii_case(PARTITION_ID) {
-        let partition = source.host_segment().and_then(|s| s.info().identity.partition);
+        let partition = source.host_segment().and_then(partition_of);
         let text = partition.map_or_else(String::new, |p| p.to_string());
         Some(constant(Scalar::String(text.into())))
     } else {

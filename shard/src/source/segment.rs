@@ -15,7 +15,7 @@ use crate::memory;
 use crate::rt::{Executor, Shards};
 use segfmt::checksum::verify_crc;
 use segfmt::{Page, Segment};
-use shard_plan::Type;
+use shard_plan::{Scalar, Type};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
@@ -49,6 +49,8 @@ enum Held {
     Streamed(Arc<DataFile>, Arc<PagePool>),
     /// The valid rows of another handle.
     View(Arc<SegmentHandle>, Validity),
+    /// Another handle with more columns.
+    Constants(Arc<SegmentHandle>, Box<[(&'static str, Scalar)]>),
 }
 
 impl SegmentHandle {
@@ -105,6 +107,7 @@ impl SegmentHandle {
     pub fn with_validity(self: &Arc<Self>, validity: &Validity) -> Arc<SegmentHandle> {
         match &self.held {
             Held::View(whole, _) => whole.with_validity(validity),
+            Held::Constants(inner, columns) => inner.with_validity(validity).with_constants(columns),
             _ if validity.invalid_count() == 0 => self.clone(),
             _ => {
                 let held = Held::View(self.clone(), validity.clone());
@@ -118,10 +121,30 @@ impl SegmentHandle {
         self.with_validity(&self.validity().map_or_else(|| deleted.clone(), |valid| valid.intersection(deleted)))
     }
 
+    /// A view with more columns, each with one value that is not null. It shares the segment's data and caches.
+    pub fn with_constants(self: &Arc<Self>, columns: &[(&'static str, Scalar)]) -> Arc<SegmentHandle> {
+        let held = Held::Constants(self.clone(), columns.into());
+        Arc::new(SegmentHandle { path: PathBuf::new(), source: self.source.clone(), held, ..**self })
+    }
+
+    /// A column that the handle knows and its source may not.
+    pub(crate) fn constant(&self, name: &str) -> Option<ColumnHandle> {
+        let value = match &self.held {
+            Held::Constants(inner, columns) => match columns.iter().find(|column| column.0 == name) {
+                Some((_, value)) => value.clone(),
+                None => return inner.constant(name),
+            },
+            _ if name == super::SEGMENT_ORDINAL => Scalar::Long(self.key.ordinal.into()),
+            _ => return None,
+        };
+        Some(ColumnHandle { ty: value.ty(), kind: ColumnKind::Constant(value), has_nulls: false })
+    }
+
     /// `None` if all rows are valid.
     pub(crate) fn validity(&self) -> Option<&Validity> {
         match &self.held {
             Held::View(_, validity) => Some(validity),
+            Held::Constants(inner, _) => inner.validity(),
             _ => None,
         }
     }
@@ -133,7 +156,7 @@ impl SegmentHandle {
     /// The node whose memory holds a resident segment.
     pub(crate) fn numa_node(&self) -> Option<NumaNode> {
         match &self.held {
-            Held::View(whole, _) => whole.numa_node(),
+            Held::View(whole, _) | Held::Constants(whole, _) => whole.numa_node(),
             Held::Resident { numa, .. } => numa.as_ref().map(|numa| numa.node),
             _ => None,
         }
@@ -154,7 +177,7 @@ impl SegmentHandle {
     /// Path of the file; empty for sources in memory.
     pub fn path(&self) -> &Path {
         match &self.held {
-            Held::View(whole, _) => whole.path(),
+            Held::View(whole, _) | Held::Constants(whole, _) => whole.path(),
             _ => &self.path,
         }
     }
@@ -175,7 +198,7 @@ impl SegmentHandle {
     /// `resident`, `streamed`, or `mapped` (also for sources in memory: nothing is held for them).
     pub fn residency(&self) -> &'static str {
         match &self.held {
-            Held::View(whole, _) => whole.residency(),
+            Held::View(whole, _) | Held::Constants(whole, _) => whole.residency(),
             Held::Nothing => "mapped",
             Held::Resident { .. } => "resident",
             Held::Streamed(..) => "streamed",
@@ -354,7 +377,7 @@ impl RowSource for SegmentSource {
 
     fn column(&self, name: &str) -> Option<ColumnHandle> {
         if name == super::SEGMENT_ORDINAL {
-            let kind = ColumnKind::Constant(shard_plan::Scalar::Long(self.ordinal.into()));
+            let kind = ColumnKind::Constant(Scalar::Long(self.ordinal.into()));
             return Some(ColumnHandle { ty: Type::LONG, kind, has_nulls: false });
         }
         self.segment.column(name).map(|column| self.column_at(column.index() as usize)).or_else(|| self.hidden.column(name))

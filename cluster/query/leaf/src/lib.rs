@@ -12,6 +12,7 @@ pub mod ranking;
 mod served;
 mod source;
 pub mod user_memory;
+pub mod virtual_columns;
 
 pub use legacy::{ServedTables, Suspects};
 pub use served::{ServedTable, Unavailable};

@@ -1,6 +1,7 @@
 //! How the leaf service finds a server's segments.
 
 use crate::protocol::{ConsumingStats, MinOffsets, PartitionOffsets, PartitionRead};
+use crate::virtual_columns::SegmentTimes;
 use cluster_catalog::Table;
 use cluster_routing::observed::SegmentSet;
 use cluster_types::{Generation, SegmentOrdinal, TableIncarnation};
@@ -22,6 +23,11 @@ pub trait SegmentSource: Send + Sync {
     /// No segment of the table was loaded or unloaded after this epoch.
     fn table_epoch(&self, _table: TableIncarnation) -> u64 {
         self.epoch()
+    }
+
+    /// Also for a segment that has left the catalog and is still loaded for older queries.
+    fn segment_times(&self, _handle: &SegmentHandle) -> Option<SegmentTimes> {
+        None
     }
 
     /// Takes a scan's error; if it names a damaged copy, that copy is unloaded and downloaded again.

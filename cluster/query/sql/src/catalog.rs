@@ -119,9 +119,9 @@ const VIRTUAL: [(&str, Type, Scalar); 9] = [
     ("$partitionId", Type::STRING, Scalar::Null(Type::STRING)),
     ("$hostName", Type::STRING, Scalar::Null(Type::STRING)),
     ("$segmentName", Type::STRING, Scalar::Null(Type::STRING)),
-    ("$creationTime", Type::LONG, Scalar::Long(0)),
-    ("$startTime", Type::LONG, Scalar::Long(0)),
-    ("$endTime", Type::LONG, Scalar::Long(0)),
+    ("$creationTime", Type::TIMESTAMP, Scalar::Timestamp(0)),
+    ("$startTime", Type::TIMESTAMP, Scalar::Timestamp(0)),
+    ("$endTime", Type::TIMESTAMP, Scalar::Timestamp(0)),
     ("$totalDocs", Type::INT, Scalar::Int(0)),
     ("$segmentOrdinal", Type::LONG, Scalar::Long(0)),
 ];
@@ -132,7 +132,8 @@ impl TableInfo {
         let mut columns: Vec<ColumnInfo> = schema.columns().iter().map(ColumnInfo::from).collect();
         for (name, ty, default) in VIRTUAL {
             if !columns.iter().any(|c| c.name.eq_ignore_ascii_case(name)) {
-                columns.push(ColumnInfo { name: name.to_owned(), ty, not_null: true, default });
+                let not_null = !matches!(name, "$startTime" | "$endTime");
+                columns.push(ColumnInfo { name: name.to_owned(), ty, not_null, default });
             }
         }
         let column_based_nulls = schema.column_based_null_handling();

@@ -7,10 +7,11 @@ use arrow_array::RecordBatch;
 use cluster_catalog::Table;
 use cluster_leaf::ServedTable;
 use cluster_leaf::protocol::ConsumingStats;
+use cluster_leaf::virtual_columns::{self, SegmentTimes};
 use cluster_sql::{LeafAnswer, Portion, SqlError};
 use cluster_types::sync::lock;
 use cluster_types::{ErrorCode, SegmentOrdinal, TableIncarnation};
-use shard::{LeafRequest, TableSnapshot};
+use shard::{LeafRequest, SegmentHandle, TableSnapshot};
 use shard_plan::{LeafPlan, Output, Scalar, wire};
 use std::ops::Range;
 use std::sync::Arc;
@@ -89,7 +90,9 @@ impl LocalScan {
     }
 
     /// Runs the scan. A damaged segment fails it with [`ErrorCode::BrokerSegmentUnavailable`].
-    pub async fn run(self, query: &QueryLeaves, params: Arc<[Scalar]>) -> Result<LeafAnswer, SqlError> {
+    pub async fn run(mut self, query: &QueryLeaves, params: Arc<[Scalar]>) -> Result<LeafAnswer, SqlError> {
+        virtual_columns::attach(&self.plan, &mut self.parts, |handle| segment_times(query, handle))
+            .map_err(|reason| SqlError::new(ErrorCode::BrokerSegmentUnavailable, reason))?;
         let (plan, params) =
             if query.loopback_codec { round_trip_plan(&self.plan, &params)? } else { (self.plan, params) };
         let request = LeafRequest {
@@ -116,6 +119,12 @@ impl LocalScan {
         stats.num_consuming_segments_matched = matched;
         Ok(LeafAnswer { batches, spilled, merged: true, finished, stats })
     }
+}
+
+/// The server knows the segments that a stream has added since the query took its view.
+fn segment_times(query: &QueryLeaves, handle: &SegmentHandle) -> Option<SegmentTimes> {
+    SegmentTimes::find(query.view.state(), handle)
+        .or_else(|| query.view.cluster()?.cluster.source.as_ref()?.segment_times(handle))
 }
 
 /// The portions of a table, as ranges of its segments in the catalog. A remote scan gets the same ones, so a portion can

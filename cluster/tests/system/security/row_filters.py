@@ -152,6 +152,15 @@ def test_nothing_else_shows_hidden_rows(args):
         user = users["equal"]
         for sql in ("EXPLAIN SELECT * FROM t", 'SELECT "$totalDocs" FROM t', "DELETE FROM t WHERE id = 1"):
             assert error_code(node.sql(user, sql)) == 180, sql
+        for sql in (
+            "SELECT count(*) FROM t WHERE $TOTALDOCS > 999",
+            "SELECT id FROM t_OFFLINE ORDER BY $starttime",
+            "SELECT count(*) FROM t GROUP BY $endTime",
+            "SELECT count(*) FROM t a JOIN t b ON a.id = b.$totalDocs",
+            "SELECT id FROM t WHERE id < (SELECT max($totalDocs) FROM t)",
+        ):
+            assert error_code(node.sql(user, sql)) == 180, sql
+        assert rows(node, node.admin, "SELECT DISTINCT $totalDocs, $startTime FROM t") == [[1000, None]]
         assert rows(node, user, "SELECT rows, segments FROM system.tables WHERE name = 't'") == [[None, None]]
         for table in ("segments", "columns"):
             assert rows(node, user, f"SELECT count(*) FROM system.{table} WHERE table_name = 't'") == [[0]]

@@ -136,7 +136,9 @@ impl<'a> ColumnReader<'a> {
 
     pub(super) fn resolve(&self, segment: usize) -> Result<BoundColumn> {
         let (reference, source) = (&self.directory.reference, self.segments[segment].source());
-        BoundColumn::resolve(reference, source.column_for_rows(&reference.name), &**source, self.host)
+        let found =
+            source.column_for_rows(&reference.name).or_else(|| self.segments[segment].constant(&reference.name));
+        BoundColumn::resolve(reference, found, &**source, self.host)
     }
 
     #[cold]

@@ -157,6 +157,7 @@ impl Binder {
             {
                 *stored = copy;
             }
+            let found = found.or_else(|| request.snapshot.segments[index].constant(&reference.name));
             columns.push(BoundColumn::resolve(reference, found, &*source, &job.host)?);
         }
         let key_rows = job.scope.key.zip(Some(job.scope.rows_of(index))).filter(|(_, rows)| !rows.is_empty());

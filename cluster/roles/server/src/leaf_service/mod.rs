@@ -21,7 +21,7 @@ use cluster_leaf::protocol::{
     self, AggregateMode, ConsumingStats, ExecuteHeader, ExecuteRequest, Failure, MetadataRequest, MinOffsets,
     PartitionOffsets, PartitionRead,
 };
-use cluster_leaf::{SegmentSource, StreamSource, user_memory};
+use cluster_leaf::{SegmentSource, StreamSource, user_memory, virtual_columns};
 use cluster_routing::observed::SegmentSet;
 use cluster_types::{ErrorCode, Generation, SegmentOrdinal};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -39,6 +39,9 @@ use std::time::{Duration, Instant};
 /// The longest time that the snapshot cache keeps an unloaded segment open.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 const METADATA_SEGMENTS_PER_FRAME: usize = 16;
+/// How long a scan waits for this server's catalog to list a segment that the broker already sees.
+const CATALOG_TIMEOUT: Duration = Duration::from_millis(500);
+const CATALOG_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Clone)]
 pub struct LeafLimits {
@@ -210,9 +213,17 @@ impl LeafServer {
         header: &ExecuteHeader,
         plan: Arc<LeafPlan>,
         params: Bytes,
-        Pinned { parts, consuming, offsets, permit, budget }: Pinned,
+        Pinned { mut parts, consuming, offsets, permit, budget }: Pinned,
         started: Instant,
     ) -> Result<Response, Failure> {
+        let mut waited = Duration::ZERO;
+        while let Err(reason) = virtual_columns::attach(&plan, &mut parts, |handle| self.source.segment_times(handle)) {
+            if waited >= CATALOG_TIMEOUT {
+                return Err(Failure::Unavailable(reason));
+            }
+            tokio::time::sleep(CATALOG_POLL_INTERVAL).await;
+            waited += CATALOG_POLL_INTERVAL;
+        }
         let request = LeafRequest {
             whole: header.mode == AggregateMode::Final || plan.options.top.is_some(),
             plan,

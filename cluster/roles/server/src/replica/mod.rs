@@ -19,6 +19,7 @@ use cluster_catalog::state::Subject;
 use cluster_catalog::{State, Tombstone};
 use cluster_deepstore::{Expected, Objects, PreparedSegment};
 use cluster_leaf::SegmentSource;
+use cluster_leaf::virtual_columns::SegmentTimes;
 use cluster_routing::observed::{Observed, ServerReport};
 use cluster_routing::partitions::Freshness;
 use cluster_routing::reports;
@@ -363,6 +364,16 @@ impl SegmentSource for Replicas {
 
     fn table_epoch(&self, table: TableIncarnation) -> u64 {
         lock(&self.table_epochs).get(&table).copied().unwrap_or(0)
+    }
+
+    fn segment_times(&self, handle: &SegmentHandle) -> Option<SegmentTimes> {
+        let state = self.catalog.borrow().clone();
+        SegmentTimes::find(&state, handle).or_else(|| {
+            let key = handle.key();
+            let id = (TableIncarnation(key.table_incarnation), SegmentOrdinal(key.ordinal), Generation(key.generation));
+            let segment = lock(&self.reconciler).last_listed(id)?;
+            Some(SegmentTimes::of(&segment))
+        })
     }
 
     fn report_corrupt(&self, error: &shard::Error) {

@@ -2,7 +2,7 @@
 
 use super::Settings;
 use cluster_catalog::replacement::REWRITE_KEY_SUFFIX;
-use cluster_catalog::{State, Table};
+use cluster_catalog::{Segment, State, Table};
 use cluster_deepstore::shared_store_url;
 use cluster_routing::observed::ServerReport;
 use cluster_types::retry::RetryPolicy;
@@ -58,6 +58,12 @@ struct Entry {
     reason: Option<String>,
     /// It came with a push or commit rather than a move or repair.
     is_new: bool,
+    /// What the catalog said before the segment was replaced, dropped or moved.
+    retired: Option<Arc<Segment>>,
+}
+
+fn visible_segment(table: &Table, id: ReplicaId) -> Option<Arc<Segment>> {
+    table.segment_by_ordinal(id.1).filter(|segment| segment.generation == id.2).cloned()
 }
 
 /// Moves one server towards its assignment. Times are milliseconds on a monotonic clock.
@@ -108,7 +114,7 @@ impl Reconciler {
         let mut actions = Vec::new();
         for (id, name, key, bytes, digest) in state.table(table).into_iter().flat_map(|table| generations(table)) {
             let replica = || Replica { id, name: name.into(), key: key.into(), bytes, digest: digest.into() };
-            let absent = Entry { phase: Phase::Deleted, failures: 0, reason: None, is_new: false };
+            let absent = Entry { phase: Phase::Deleted, failures: 0, reason: None, is_new: false, retired: None };
             if topology.replicas(id.0, id.1).contains(&self.node) {
                 let mut entry = unassigned.remove(&id).unwrap_or(absent);
                 match &mut entry.phase {
@@ -117,8 +123,7 @@ impl Reconciler {
                     Phase::Failed { retry_at } if now < *retry_at => {}
                     Phase::Failed { .. } | Phase::Deleted => {
                         // By version, because a partial catalog also lacks the segments of other servers.
-                        let visible = state.table(table).and_then(|table| table.segment_by_ordinal(id.1));
-                        let visible = visible.filter(|segment| segment.generation == id.2);
+                        let visible = state.table(table).and_then(|table| visible_segment(table, id));
                         let lacks = |table: &Arc<Table>| visible.is_none_or(|of| of.visible_since > table.version);
                         entry.is_new |=
                             previous.or(state.table(table)).is_some_and(lacks) && !key.ends_with(REWRITE_KEY_SUFFIX);
@@ -143,6 +148,7 @@ impl Reconciler {
         // Brokers find a moved segment from the reports of its new servers, even with an old catalog.
         let release_delay = Settings::of(state.configs()).release_delay_ms;
         for (id, mut entry) in unassigned {
+            entry.retired = previous.and_then(|table| visible_segment(table, id)).or(entry.retired.take());
             let grace = if topology.released(id.0, id.1, self.node) { release_delay } else { grace };
             match &mut entry.phase {
                 Phase::Loaded { unload_at: Some(at) } if now >= *at => {
@@ -163,6 +169,12 @@ impl Reconciler {
         self.wakeups.remove(&table);
         self.wakeups.extend(self.entries.range(ids).filter_map(due).min().map(|at| (table, at)));
         actions
+    }
+
+    /// The catalog's entry as of the last step. It is kept until the segment is unloaded.
+    pub(super) fn last_listed(&self, id: ReplicaId) -> Option<Arc<Segment>> {
+        let visible = self.seen.get(&id.0).and_then(|(table, _)| visible_segment(table, id));
+        visible.or_else(|| self.entries.get(&id)?.retired.clone())
     }
 
     /// Records the outcome of a load, or that a scan found a loaded copy damaged.
