@@ -57,8 +57,10 @@ impl Relayed {
 
     fn apply(&mut self, controller: NodeId, Update { node, presence, report }: Update) -> Result<(), RpcError> {
         let members = self.by_controller.entry(controller).or_default();
-        if presence.is_some() && !members.contains_key(&node) {
-            self.reconnecting.record_arrival(node, Instant::now());
+        if let Some(presence) = &presence
+            && members.get(&node).is_none_or(|known| known.since_ms != presence.since_ms)
+        {
+            self.reconnecting.record_arrival(node, presence.since_ms, Instant::now());
         }
         let previous = members.get(&node).and_then(|presence| presence.report.as_deref());
         let report = report.map(|frame| decode_report(&frame, previous)).transpose()?.map(Arc::new);
@@ -73,8 +75,15 @@ impl Relayed {
     fn forget(&mut self, controller: NodeId, lease: Duration) {
         let members = self.by_controller.remove(&controller).unwrap_or_default();
         members.keys().for_each(|node| self.note_change(*node));
-        let healthy = members.into_iter().filter(|(_, presence)| presence.problems.is_empty()).map(|(node, _)| node);
-        self.reconnecting.record_loss(healthy.collect(), lease, Instant::now());
+        let mut moving = HashMap::new();
+        for (node, presence) in members {
+            let is_sick = presence.problems.iter().any(|problem| problem.cause.is_local());
+            let has_moved = self.get(node).is_some_and(|other| other.since_ms > presence.since_ms);
+            if !is_sick && !has_moved {
+                moving.insert(node, presence.since_ms);
+            }
+        }
+        self.reconnecting.record_loss(moving, lease, Instant::now());
     }
 
     fn note_change(&mut self, node: NodeId) {
@@ -196,4 +205,49 @@ fn merge(
         has_changed = true;
     }
     has_changed
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::reconnecting::tests::{SERVER, state};
+    use crate::{Cause, Problem};
+
+    const LOST: NodeId = NodeId(10);
+    const OTHER: NodeId = NodeId(11);
+
+    fn arrive(relayed: &mut Relayed, controller: NodeId, since_ms: i64, cause: Option<Cause>) {
+        let problems = Vec::from_iter(cause.map(|cause| Problem::new(cause, "")));
+        let presence = Some(Presence { since_ms, problems, blocked: Vec::new(), report: None });
+        relayed.apply(controller, Update { node: SERVER, presence, report: None }).unwrap();
+    }
+
+    /// Whether a server that came to the lost controller at time 5 has a grace, given its arrivals around the loss.
+    fn has_grace(cause: Option<Cause>, before: Option<i64>, after: Option<(NodeId, i64)>) -> bool {
+        let (mut relayed, state, now) = (Relayed::default(), state(), Instant::now());
+        arrive(&mut relayed, LOST, 5, cause);
+        if let Some(since_ms) = before {
+            arrive(&mut relayed, OTHER, since_ms, None);
+        }
+        relayed.forget(LOST, state.lease());
+        if let Some((controller, since_ms)) = after {
+            arrive(&mut relayed, controller, since_ms, None);
+        }
+        Vec::from_iter(relayed.reconnecting.servers(&state, now)) == [SERVER]
+    }
+
+    #[test]
+    fn only_a_sick_server_is_denied_the_grace() {
+        assert!(has_grace(None, None, None));
+        assert!(has_grace(Some(Cause::NoQuorum), None, None));
+        assert!(!has_grace(Some(Cause::DiskFull), None, None));
+    }
+
+    #[test]
+    fn a_move_ends_the_grace_and_an_old_presence_does_not() {
+        assert!(!has_grace(None, Some(6), None));
+        assert!(!has_grace(None, None, Some((OTHER, 6))));
+        assert!(has_grace(None, Some(4), None));
+        assert!(has_grace(None, None, Some((LOST, 5))));
+    }
 }
