@@ -11,8 +11,42 @@ use cluster_controller::allowed_sources::AllowedSources;
 use cluster_controller::ingest::allows_local_files;
 use cluster_controller::unused_settings::{TableReaders, UnusedSetting, find, of_schema};
 use cluster_sql::TableInfo;
-use cluster_types::{Dialect, Schema, TableConfig};
+use cluster_types::{Dialect, Schema, TableConfig, did_you_mean};
 use serde_json::{Value, json};
+
+/// Only for suggestions. A system test compares it with the reference page.
+const CLUSTER_CONFIGS: &[&str] = &[
+    "controller.lease.duration",
+    "controller.repair.delay",
+    "controller.repair.massFailureDelay",
+    "controller.tableChanges.requireMajority",
+    "controller.catalog.subscriptions",
+    "controller.lead.enabled",
+    "controller.lead.moveDelay",
+    "controller.retention.frequencyPeriod",
+    "controller.purge.frequencyPeriod",
+    "controller.statuschecker.frequencyPeriod",
+    "controller.segment.relocator.frequencyPeriod",
+    "controller.realtime.segment.validation.frequencyPeriod",
+    "controller.rebalance.disk.utilization.threshold",
+    "controller.maintenance.minAvailableReplicas",
+    "controller.maintenance.maxUnavailablePercent",
+    "controller.maintenance.brokerNotice",
+    "gamay.server.download.bytesPerSecond",
+    "pinot.server.max.segment.download.parallelism",
+    "pinot.server.max.segment.preprocess.parallelism",
+    "gamay.server.backoff.latencyRatio",
+    "gamay.server.releaseDelay",
+    "gamay.dialect",
+    "gamay.postgres.dialect",
+    "gamay.controller.push.allowedUriPrefixes",
+    "controller.ingestFromURI.allowLocalFileSystem",
+    "controller.task.scheduler.enabled",
+    "gamay.security.allowedSources",
+    "databaseMaxQueriesPerSecond",
+    "applicationMaxQueriesPerSecond",
+    "minion.allowNodeCredentials",
+];
 
 fn table_readers() -> TableReaders {
     TableReaders::default()
@@ -90,10 +124,16 @@ pub(crate) async fn of_cluster(app: &AppState) -> Result<Vec<UnusedSetting>, Api
     app.control(|controller| {
         let state = controller.state();
         let configs = Value::Object(state.configs().map(|(key, value)| (key.to_owned(), value.into())).collect());
-        Ok::<_, Error>(find("cluster config", &configs, |configs| {
+        let mut unused = find("cluster config", &configs, |configs| {
             let entries = configs.as_object().into_iter().flatten();
             read_cluster_configs(&entries.filter_map(|(k, v)| Some((k.as_str(), v.as_str()?))).collect::<Vec<_>>())
-        }))
+        });
+        for setting in unused.iter_mut().filter(|setting| !CLUSTER_CONFIGS.contains(&setting.key.as_str())) {
+            if let Some(known) = did_you_mean(&setting.key, CLUSTER_CONFIGS.iter().copied()) {
+                setting.message = format!("{}; did you mean `{known}`?", setting.message);
+            }
+        }
+        Ok::<_, Error>(unused)
     })
     .await
 }

@@ -213,6 +213,10 @@ fn path(claim: &str) -> String {
 }
 
 fn print_claims(claims: &Value) -> Result<()> {
+    if items(claims).next().is_none() {
+        println!("no maintenance claims");
+        return Ok(());
+    }
     let rows = items(claims).flat_map(|claim| {
         items(&claim["instances"]).map(|node| {
             json!([

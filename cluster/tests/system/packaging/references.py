@@ -57,6 +57,12 @@ def test_cluster_configs_are_listed():
     assert_same(in_sources(key, folders), listed_settings("Cluster configs"))
 
 
+def test_every_cluster_config_can_be_suggested():
+    [keys] = in_sources(r"const CLUSTER_CONFIGS: [^;]+", "cluster/frontend/api/src/unused_settings.rs")
+    differing = set(re.findall(r'"(.+?)"', keys)) ^ listed_settings("Cluster configs")
+    assert not differing, f"update CLUSTER_CONFIGS in unused_settings.rs: {differing}"
+
+
 def test_query_options_are_listed():
     folders = ("cluster/query", "cluster/roles/broker", "cluster/frontend")
     arguments = in_sources(r'\boptions(?:\(\))?\s*\.(?:get|boolean|number)\(("\w+"|[\w:]*[A-Z_]{3,})\)', folders)

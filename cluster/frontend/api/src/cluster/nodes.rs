@@ -8,7 +8,8 @@ use axum::Json;
 use axum::http::StatusCode;
 use cluster_controller::coordinator::ClusterStatus;
 use cluster_placement::pools::{parse_pool_tag, pool_tag};
-use cluster_types::{NodeRole, feature_level};
+use cluster_placement::tenants::parse_tag;
+use cluster_types::{NodeRole, did_you_mean, feature_level};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -116,13 +117,19 @@ pub(super) async fn retag(
     let instance = directory.instance(&name)?;
     let (id, mut tags) = (instance.node.id, instance.node.tags.clone());
     tags.retain(|tag| !instance.owns_tag(tag));
+    let mut warnings = Vec::new();
     for tag in list.split(',').map(str::trim).filter(|tag| !tag.is_empty()) {
         // Pinot's way to say "no tags".
         if tag == format!("{}_untagged", instance.role) {
             continue;
         }
+        let hint = intended_tag(tag).map(|intended| format!("; did you mean `{intended}`?"));
         if !instance.owns_tag(tag) {
-            return Err(ApiError::bad_request(format!("`{tag}` is not a tag for a {}", instance.role)));
+            let hint = hint.unwrap_or_default();
+            return Err(ApiError::bad_request(format!("`{tag}` is not a tag for a {}{hint}", instance.role)));
+        }
+        if matches!(instance.role, NodeRole::Server | NodeRole::Broker) {
+            warnings.extend(hint.map(|hint| format!("`{tag}` puts the instance in no tenant{hint}")));
         }
         tags.insert(tag.to_owned());
     }
@@ -139,5 +146,15 @@ pub(super) async fn retag(
     tags.retain(|tag| !is_server || parse_pool_tag(tag).is_none());
     tags.extend(pools.iter().map(|(tag, pool)| pool_tag(tag, *pool)));
     cluster.blocking(move |context| context.set_tags([(id, tags)].into())).await?;
-    Ok(Json(json!({"status": format!("Updated the tags of {name}")})))
+    let mut response = json!({"status": format!("Updated the tags of {name}")});
+    if !warnings.is_empty() {
+        response["warnings"] = json!(warnings);
+    }
+    Ok(Json(response))
+}
+
+/// The tenant's tag that a free-form tag resembles.
+fn intended_tag(tag: &str) -> Option<String> {
+    let (tenant, suffix) = tag.rsplit_once('_').filter(|_| parse_tag(tag).is_none())?;
+    did_you_mean(suffix, ["OFFLINE", "REALTIME", "BROKER"]).map(|suffix| format!("{tenant}_{suffix}"))
 }

@@ -115,7 +115,7 @@ pub fn resolve(topology: &Topology, names: &[String]) -> Result<BTreeMap<NodeId,
             (None, Some(nodes)) => found.extend(nodes.iter().map(|node| (node.id, instance(node)))),
             (None, None) => {
                 let hint = "; see `gamay cluster status`".to_owned();
-                return Err(Error::NotFound { what: "instance", name: name.clone(), hint });
+                return Err(Error::NotFound { what: "host or instance", name: name.clone(), hint });
             }
         }
     }

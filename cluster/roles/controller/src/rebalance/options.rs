@@ -1,5 +1,6 @@
 //! Pinot's rebalance options.
 
+use cluster_types::did_you_mean;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -106,8 +107,19 @@ impl Options {
     ];
 
     pub fn set(&mut self, name: &str, text: &str) -> Result<(), String> {
+        self.set_or_suggest(name, text, &[])
+    }
+
+    /// Like `set`. The error for an unknown name may also suggest one of the caller's own options.
+    pub fn set_or_suggest(&mut self, name: &str, text: &str, other_names: &[&str]) -> Result<(), String> {
         let mut all = json!(self);
-        let value = all.get_mut(name).ok_or_else(|| format!("`{name}` is not a rebalance option"))?;
+        if all.get(name).is_none() {
+            let own = all.as_object().into_iter().flatten().map(|(key, _)| key.as_str());
+            let nearest = did_you_mean(name, own.chain(other_names.iter().copied()));
+            let hint = nearest.map(|nearest| format!("; did you mean `{nearest}`?")).unwrap_or_default();
+            return Err(format!("`{name}` is not a rebalance option{hint}"));
+        }
+        let value = &mut all[name];
         *value = match value {
             Value::String(_) => json!(text.to_ascii_uppercase()),
             _ => serde_json::from_str(&text.to_ascii_lowercase()).unwrap_or_else(|_| json!(text)),

@@ -22,6 +22,8 @@ use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
 const PARALLELISM_MAX: usize = 64;
+const TENANT_OPTIONS: [&str; 6] =
+    ["includeTables", "excludeTables", "parallelWhitelist", "parallelBlacklist", "degreeOfParallelism", "tenantName"];
 
 #[derive(Default)]
 struct TenantRequest {
@@ -66,7 +68,7 @@ impl TenantRequest {
             "tenantName" => return Err(ApiError::bad_request("tenantName differs from the tenant in the path")),
             "planId" if !text.is_empty() => return Err(ApiError::bad_request("planId applies to a single table")),
             _ if Options::IGNORED.contains(&key) => self.ignored.push(key.to_owned()),
-            _ => self.options.set(key, text).map_err(ApiError::bad_request)?,
+            _ => self.options.set_or_suggest(key, text, &TENANT_OPTIONS).map_err(ApiError::bad_request)?,
         }
         Ok(())
     }
