@@ -1,8 +1,8 @@
 ---
 namespace: gamay
 name: cluster
-version: 0.1.0
-description: Deploys and operates Gamay clusters on Debian and Ubuntu hosts
+version: 0.2.0
+description: Deploys and operates Gamay clusters on Linux hosts
 readme: README.md
 authors: [The Gamay authors]
 license: [Apache-2.0]

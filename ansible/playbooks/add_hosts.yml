@@ -29,7 +29,7 @@
         path: /cluster/status
         fields: [nodes]
       delegate_to: "{{ gamay_inventory.api_host }}"
-      become: false
+      vars: {ansible_become: false}
       run_once: true
       register: cluster_status
 
@@ -45,5 +45,5 @@
         {{ cluster_status.json.nodes | selectattr('hostId', 'in', ansible_play_hosts) | map(attribute='tags') | flatten
            | map('regex_findall', '^(.+)_(?:OFFLINE|REALTIME)$') | flatten | unique }}
       delegate_to: "{{ gamay_inventory.api_host }}"
-      become: false
+      vars: {ansible_become: false}
       run_once: true

@@ -19,13 +19,14 @@
         path: /cluster/status
         fields: [nodes]
       delegate_to: "{{ gamay_inventory.api_host }}"
-      become: false
+      vars: {ansible_become: false}
       run_once: true
       register: cluster_status
 
     # The job obtains the claims, and the nodes then shut themselves down.
     - name: Move the data away and remove the nodes
       vars:
+        ansible_become: false
         members: "{{ cluster_status.json.nodes | map(attribute='hostId') | intersect(ansible_play_hosts) }}"
       gamay.cluster.request:
         api: "{{ gamay_api }}"
@@ -35,7 +36,6 @@
         dry_run: body
         timeout: "{{ gamay_inventory.job_timeout }}"
       delegate_to: "{{ gamay_inventory.api_host }}"
-      become: false
       run_once: true
       when: members | length > 0
 

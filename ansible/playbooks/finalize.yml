@@ -18,7 +18,7 @@
         path: /cluster/finalize
         dry_run: query
       delegate_to: "{{ gamay_inventory.api_host }}"
-      become: false
+      vars: {ansible_become: false}
       run_once: true
       register: finalized
       changed_when: finalized.json is defined and finalized.json.previousLevel != finalized.json.featureLevel

@@ -4,6 +4,11 @@
   vars:
     required_variables: [gamay_hosts]
     allow_new_hosts: true
+    allow_lost_cluster: true
+
+# Before the survivors are counted, because a reinstalled host may have a controller on its volume.
+- name: Prepare
+  ansible.builtin.import_playbook: common/prepare.yml
 
 - name: Confirm that the quorum is lost
   hosts: gamay
@@ -14,15 +19,28 @@
   become: true
   vars_files: [vars/api.yml]
   tasks:
-    - name: Require one surviving controller
+    - name: Require one controller
+      vars:
+        survivors: >-
+          {{ gamay_inventory.controllers | select('in', ansible_play_hosts) | map('extract', hostvars)
+             | selectattr('gamay_node.id') | map(attribute='inventory_hostname') }}
       ansible.builtin.assert:
         that:
           - gamay.hosts | length == 1
           - gamay.hosts[0] in gamay_inventory.controllers
-          - hostvars[gamay.hosts[0]].gamay_node.id | default('') != ''
-        fail_msg: gamay_hosts must name one controller that still has its data.
+          - gamay.hosts[0] in (survivors or ansible_play_hosts)
+        fail_msg: gamay_hosts must name one controller that still has its data, or any controller if none has.
         quiet: true
       run_once: true
+
+    - name: Require the deep store and the CA's key if no controller is left
+      ansible.builtin.fail:
+        msg: >-
+          No controller has its data, so the recovery needs gamay_deep_store and {{ gamay.secrets_dir }}/ca-key.pem.
+          Without that key, see --new-ca in gamay catalog recover --help.
+      when:
+        - inventory_hostname in gamay.hosts and not gamay_node.id
+        - not gamay.deep_store or (gamay.secrets_dir ~ '/ca-key.pem') is not exists
 
     - name: Ask each surviving controller
       when: inventory_hostname in gamay_inventory.controllers and gamay_node.id != ''
@@ -39,7 +57,7 @@
             path: /cluster/status
             fields: [leader]
           delegate_to: "{{ gamay_inventory.api_host }}"
-          become: false
+          vars: {ansible_become: false}
           loop: [1, 2, 3]
           loop_control:
             pause: 3
@@ -64,24 +82,50 @@
       ansible.builtin.systemd_service:
         name: gamay
         state: stopped
+      when: gamay_node.id != ''
+
+    - name: Provide the CA's key
+      ansible.builtin.copy:
+        src: "{{ gamay.secrets_dir }}/ca-key.pem"
+        dest: /run/gamay-ca-key.pem
+        owner: "{{ gamay.uid }}"
+        mode: "0400"
+      diff: false
+      no_log: true
+      when: not gamay_node.id
 
     - name: Rebuild the catalog
+      vars:
+        cluster_ids: "{{ groups.gamay | map('extract', hostvars) | map(attribute='gamay_node.cluster', default='') | select }}"
+        from_archive: >-
+          --deep-store {{ gamay.deep_store }} --ca-key /run/gamay-ca-key.pem --roles {{ gamay.roles | join(',') }}
+          {{ '--cluster-id ' ~ cluster_ids[0] | quote if cluster_ids else '' }}
       ansible.builtin.command: >-
         systemd-run --quiet --pipe --wait --collect --uid=gamay --property=UMask=0077
         --property=EnvironmentFile=/etc/gamay/environment gamay catalog recover --json --data-dir {{ gamay.data_dir }}
+        {{ '' if gamay_node.id else from_archive }}
       changed_when: true
       register: recovered
       ignore_errors: true
+
+    - name: Remove the copy of the key
+      ansible.builtin.file:
+        path: /run/gamay-ca-key.pem
+        state: absent
 
     - name: Start the controller
       ansible.builtin.systemd_service:
         name: gamay
         state: started
+      when: gamay_node.id != '' or (recovered is not failed and not ansible_check_mode)
 
     - name: Report a failed recovery
       ansible.builtin.fail:
         msg: "{{ recovered.stderr }}"
       when: recovered is failed
+
+    - name: Inspect the recovered node
+      ansible.builtin.import_tasks: tasks/inspect_node.yml
 
     - name: Show the result
       ansible.builtin.debug:
@@ -91,4 +135,4 @@
       when: not ansible_check_mode
 
 - name: Join the empty hosts
-  ansible.builtin.import_playbook: common/deploy.yml
+  ansible.builtin.import_playbook: common/start.yml

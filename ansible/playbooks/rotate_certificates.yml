@@ -17,7 +17,7 @@
         step: "{{ gamay_inventory.rotate }}"
         timeout: "{{ gamay_inventory.health_timeout }}"
       delegate_to: "{{ gamay_inventory.api_host }}"
-      become: false
+      vars: {ansible_become: false}
       run_once: true
       register: rotation
 
@@ -27,8 +27,15 @@
         dest: "{{ gamay_inventory.secrets_dir }}/ca.pem"
         mode: "0600"
       delegate_to: localhost
-      become: false
+      vars: {ansible_become: false}
       run_once: true
+
+    - name: Back up the CA's key
+      ansible.builtin.include_tasks: tasks/back_up_ca_key.yml
+      when:
+        - gamay_inventory.backup_ca_key and not ansible_check_mode
+        - inventory_hostname == gamay_inventory.controllers | select('in', ansible_play_hosts) | first | default('')
+        - gamay_inventory.rotate == 'finish-ca'
 
 - name: Give them to Prometheus
   ansible.builtin.import_playbook: common/monitoring.yml

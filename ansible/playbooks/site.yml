@@ -16,17 +16,20 @@
   become: true
   tasks:
     - name: Inspect the node again
-      ansible.builtin.import_tasks: tasks/inspect_node.yml
+      ansible.builtin.include_tasks: tasks/inspect_node.yml
+      when: not gamay_node.running
 
     - name: Report another package
       ansible.builtin.debug:
         msg: This host does not run {{ gamay.package }}. Use the playbook rolling_upgrade to install it.
       when: gamay_node.packages.current not in ['', gamay_inventory.packages[gamay.package]]
 
-- name: Restart them
+- name: Change them batch by batch
   ansible.builtin.import_playbook: common/roll.yml
   vars:
-    roll_selected: "{{ gamay_node.needs_restart }}"
+    roll_selected: "{{ change_pending or gamay_node.needs_restart }}"
+    roll_configures: true
+    roll_tunes: true
 
 - name: Monitor
   ansible.builtin.import_playbook: common/monitoring.yml

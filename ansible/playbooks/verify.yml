@@ -11,10 +11,14 @@
   become: true
   vars_files: [vars/api.yml]
   tasks:
+    - name: Check the clocks
+      ansible.builtin.import_tasks: tasks/check_clocks.yml
+
     - name: Check that the node runs its package and settings
       ansible.builtin.assert:
         that:
           - gamay_node.running
+          - not gamay_node.interrupted
           - not gamay_node.needs_restart
           - gamay_node.packages.current == gamay_inventory.packages[gamay.package]
         fail_msg: The node is stopped or out of date. Run site, or rolling_upgrade for another package.
@@ -22,6 +26,7 @@
 
     - name: Check the nodes and replicas, and query the tables
       vars:
+        ansible_become: false
         ids: "{{ ansible_play_hosts | map('extract', hostvars, ['gamay_node', 'id']) }}"
       gamay.cluster.health:
         api: "{{ gamay_api }}"
@@ -29,7 +34,6 @@
         whole_cluster: true
         timeout: 30
       delegate_to: "{{ gamay_inventory.api_host }}"
-      become: false
       run_once: true
 
     - name: Check that the unit's exposure is at most 3.0

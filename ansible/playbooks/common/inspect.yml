@@ -1,6 +1,6 @@
 ---
 - name: Validate the inventory
-  ansible.builtin.import_playbook: ../validate.yml
+  ansible.builtin.import_playbook: resolve.yml
 
 - name: Inspect the hosts
   hosts: "{{ target_hosts | default('gamay') }}"
@@ -30,12 +30,16 @@
           message: "The hosts belong to different clusters: {{ dict(ansible_play_hosts | zip(ids)) }}"
         - applies: "{{ '' in ids and not allow_new_hosts | default(false) }}"
           message: Some hosts have not joined. Run site first, or leave them out with --limit.
-        - applies: "{{ clusters == 0 and whole and known }}"
+        - applies: "{{ clusters == 0 and whole and known and not allow_lost_cluster | default(false) }}"
           message: >-
             No host has data, but {{ gamay.secrets_dir }} belongs to a cluster.
             To start a new one, set another gamay_secrets_dir.
-        - applies: "{{ clusters == 0 and not whole and not known }}"
-          message: "{{ gamay.secrets_dir }} has no admin.token. Run site on all hosts."
+        - applies: "{{ clusters == 0 and not whole and not known and not gamay.bootstrap }}"
+          message: >-
+            {{ gamay.secrets_dir }} has no admin.token. If the other hosts run a cluster, restore that directory or
+            run site on all hosts. To start a new cluster without them, pass -e gamay_bootstrap=true.
+        - applies: "{{ clusters == 0 and not known and not gamay_inventory.controllers | intersect(ansible_play_hosts) }}"
+          message: A new cluster needs a controller among its first hosts.
       loop_control:
         label: ""
       when: item.applies

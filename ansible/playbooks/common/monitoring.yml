@@ -12,9 +12,8 @@
       ansible.builtin.import_role:
         name: gamay.cluster.monitoring
       vars:
-        monitoring_hosts: "{{ groups.gamay | reject('in', removed_hosts | default([])) }}"
-        monitoring_urls: >-
-          {{ monitoring_hosts | map('extract', hostvars) | map('gamay.cluster.settings') | map(attribute='metrics_url') }}
+        monitoring_hosts: "{{ gamay_inventory.endpoints | reject('in', removed_hosts | default([])) }}"
+        monitoring_urls: "{{ monitoring_hosts | map('extract', gamay_inventory.endpoints, 'metrics_url') }}"
         # A host that this run has reached, if there is one.
         monitoring_source: >-
           {{ (monitoring_hosts | map('extract', hostvars) | selectattr('gamay_node', 'defined') | selectattr('gamay_node.id')

@@ -1,26 +1,32 @@
 """Checks the whole inventory on the control node."""
 
+import contextlib
 import functools
 import hashlib
+import re
 import subprocess
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from typing import Any
 
 # Ansible has no public way to ask for a value's file without printing the lines around it, which may hold secrets.
 from ansible._internal._datatag._tags import Origin
-from ansible_collections.gamay.cluster.plugins.plugin_utils import settings
+from ansible.errors import AnsibleUndefinedVariable
+from ansible_collections.gamay.cluster.plugins.plugin_utils import endpoints, settings
 from ansible_collections.gamay.cluster.plugins.plugin_utils.settings import Problem
 
 from ansible.plugins.action import ActionBase  # type: ignore[attr-defined]  # mypy finds this directory instead
 
 Host = Mapping[str, Any]
+# Needed before any host is contacted.
+WITHOUT_FACTS = {f"gamay_{name}" for name in ("roles", *settings.CLUSTER_WIDE)}
 
 
 @functools.cache
 def package_digest(path: str) -> str | None:
+    magic = b"\xed\xab\xee\xdb" if path.endswith(".rpm") else b"!<arch>\n"
     try:
         with open(path, "rb") as file:
-            return hashlib.file_digest(file, "sha256").hexdigest() if file.peek().startswith(b"!<arch>\n") else None
+            return hashlib.file_digest(file, "sha256").hexdigest() if file.peek().startswith(magic) else None
     except OSError:
         return None
 
@@ -34,12 +40,28 @@ def profile_error(cli: str, profile: str) -> str | None:
     return f"is invalid: {done.stderr.strip()}" if done.returncode else None
 
 
-def check_host(host: Host, variables: Host) -> Iterator[Problem]:
-    skus = variables.get("gamay_skus", {})
-    if host["sku"] and host["sku"] not in skus:
+def check_variables(variables: Host, undefined: Mapping[str, str], required: list[str]) -> Iterator[Problem]:
+    for key, message in undefined.items():
+        may_be_fact = re.search("'ansible_|has no attribute", message)
+        if not may_be_fact or variables.get("resolve_facts", {}).get("ansible_facts"):
+            yield Problem(key, f"cannot be evaluated: {message}")
+        elif key in WITHOUT_FACTS:
+            yield Problem(key, f"cannot be evaluated, and must not use facts: {message}")
+    given = {key: value for key, value in settings.given(variables, undefined).items() if key not in undefined}
+    yield from settings.LABEL("inventory_hostname", variables["inventory_hostname"])
+    yield from settings.record(settings.RULES)("", given)
+    for key in required:
+        if key not in given:
+            yield Problem(key, f"is required by this playbook; pass -e {key}=VALUE")
+
+
+def check_host(host: Host, variables: Host, deferred: Container[str]) -> Iterator[Problem]:
+    skus = {} if "gamay_skus" in deferred else variables.get("gamay_skus", {})
+    if host["sku"] and host["sku"] not in skus and "gamay_skus" not in deferred:
         yield Problem("gamay_sku", f"must be a key of gamay_skus: {', '.join(skus) or 'it has none'}")
-    if not package_digest(host["package"]):
-        yield Problem("gamay_package", f"must be a Debian package, but {host['package']} is missing or is none")
+    if host["package"] and not package_digest(host["package"]):
+        kind = "an RPM" if host["package"].endswith(".rpm") else "a Debian"
+        yield Problem("gamay_package", f"must be {kind} package, but {host['package']} is missing or is none")
     if host["profile"] and (error := profile_error(host["cli"], host["profile"])):
         if "gamay_profile" in variables:
             yield Problem("gamay_profile", error)
@@ -54,7 +76,7 @@ def check_cluster(hosts: Mapping[str, Host]) -> Iterator[tuple[str, Problem]]:
     first, shared = next(iter(hosts.items()))
     owners: dict[str, str] = {}
     for name, host in hosts.items():
-        if (owner := owners.setdefault(host["address"], name)) != name:
+        if host["resolved"] and (owner := owners.setdefault(host["address"], name)) != name:
             yield name, Problem("gamay_address", f"must differ from that of {owner}", host["address"])
         for key in settings.CLUSTER_WIDE:
             if host[key] != shared[key]:
@@ -64,8 +86,8 @@ def check_cluster(hosts: Mapping[str, Host]) -> Iterator[tuple[str, Problem]]:
             yield first, Problem("gamay_roles", f"must include {role} on at least one host")
     if unknown := set(shared["hosts"]) - set(hosts):
         yield first, Problem("gamay_hosts", f"must name hosts of the group gamay, not {', '.join(sorted(unknown))}")
-    zones = sorted({host["zone"] for host in hosts.values()})
-    if shared["maintenance_zone"] not in ("", *zones):
+    zones = sorted({host["zone"] for host in hosts.values() if host["zone"]})
+    if all(host["zone"] for host in hosts.values()) and shared["maintenance_zone"] not in ("", *zones):
         yield first, Problem("gamay_maintenance_zone", f"must be one of {', '.join(zones)}")
 
 
@@ -73,10 +95,21 @@ def refusal(problems: list[tuple[str, Problem]], hostvars: Mapping[str, Host]) -
     lines: dict[str, list[str]] = {}
     for name, problem in problems:
         variables = hostvars[name]
-        origin = Origin.get_tag(problem.source) or Origin.get_tag(variables.get(problem.key.split(".")[0]))
+        origin = Origin.get_tag(problem.source)
+        with contextlib.suppress(AnsibleUndefinedVariable):
+            origin = origin or Origin.get_tag(variables.get(problem.key.split(".")[0]))
         lines.setdefault(f"{origin or variables['inventory_file']}: {problem.key} {problem.message}", []).append(name)
     listed = [f"{line} (on {', '.join(names[:3])}{', ...' * (len(names) > 3)})" for line, names in lines.items()]
     return {"failed": True, "msg": "\n".join(["The inventory is invalid; nothing was changed.", *listed])}
+
+
+def known_endpoints(hosts: Mapping[str, Host], secrets_dir: str) -> dict[str, Any]:
+    cached = {} if all(host["resolved"] for host in hosts.values()) else endpoints.load(secrets_dir)
+    return {
+        name: endpoints.describe(name, host) if host["resolved"] else cached[name]
+        for name, host in hosts.items()
+        if host["resolved"] or name in cached
+    }
 
 
 class ActionModule(ActionBase):  # type: ignore[misc]
@@ -88,20 +121,27 @@ class ActionModule(ActionBase):  # type: ignore[misc]
         hostvars = {name: task_vars["hostvars"][name] for name in task_vars["groups"].get("gamay", [])}
         if not hostvars:
             return {"failed": True, "msg": "The inventory has no hosts in the group gamay."}
-        hosts, problems = {}, []
+        hosts, problems, need_facts = {}, [], []
         for name, variables in hostvars.items():
-            given = settings.given(variables)
-            found = [*settings.LABEL("inventory_hostname", name), *settings.record(settings.RULES)("", given)]
-            missing = [key for key in arguments["required"] if key not in given]
-            found += [Problem(key, f"is required by this playbook; pass -e {key}=VALUE") for key in missing]
+            undefined = settings.undefined(variables)
+            found = list(check_variables(variables, undefined, arguments["required"]))
             if not found:
-                hosts[name] = settings.resolve(variables)
-                found += check_host(hosts[name], variables)
+                hosts[name] = settings.resolve(variables, without=undefined)
+                found += check_host(hosts[name], variables, deferred=undefined)
+                if undefined:
+                    hosts[name]["resolved"] = False
+                    need_facts.append(name)
             problems += [(name, problem) for problem in found]
         if problems := problems or list(check_cluster(hosts)):
             return refusal(problems, hostvars)
         shared = next(iter(hosts.values()))
+        known = known_endpoints(hosts, shared["secrets_dir"])
+        if not self._task.check_mode and any("gamay_resolved" in variables for variables in hostvars.values()):
+            endpoints.save(shared["secrets_dir"], known)
         return {key: shared[key] for key in settings.CLUSTER_WIDE} | {
-            "controllers": {name: host["controller_url"] for name, host in hosts.items() if host["controller_url"]},
-            "packages": {host["package"]: package_digest(host["package"]) for host in hosts.values()},
+            "controllers": {name: host["controller_url"] for name, host in known.items() if host["controller_url"]},
+            "packages": {path: package_digest(path) for host in hosts.values() if (path := host["package"])},
+            "endpoints": known,
+            "need_facts": need_facts,
+            "unresolved": [name for name, host in hosts.items() if not host["resolved"]],
         }

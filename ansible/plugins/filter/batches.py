@@ -12,11 +12,15 @@ options:
 
 
 def batches(hosts: Iterable[Mapping[str, Any]], size: int) -> list[list[str]]:
-    groups: dict[tuple[bool, str], list[str]] = {}
-    for host in hosts:
+    groups: dict[tuple[bool, bool, str], list[str]] = {}
+    ordered = sorted(hosts, key=lambda host: not host["gamay_node"].get("interrupted"))
+    interrupted = {host["gamay"]["zone"] for host in ordered if host["gamay_node"].get("interrupted")}
+    for host in ordered:
         if host["gamay_selected"]:
-            # Stopped nodes go first, because the gate may let no other stop until they are back.
-            key = (host["gamay_node"]["running"], host["gamay"]["zone"])
+            # Stopped nodes go first, because the gate may let no other stop until they are back. Then comes the zone of
+            # an interrupted change, whose nodes may run without serving.
+            zone = host["gamay"]["zone"]
+            key = (host["gamay_node"]["running"], zone not in interrupted, zone)
             groups.setdefault(key, []).append(host["inventory_hostname"])
     return [names[start : start + size] for _, names in sorted(groups.items()) for start in range(0, len(names), size)]
 

@@ -54,6 +54,8 @@ class Api:
 
     def call(self, method: str, path: str, body: object = None) -> Any:
         """Stays with one controller while it responds, so that a module reads its own writes."""
+        if not self.controllers:
+            raise ApiError("The address of no controller is known yet. Run the playbook verify on all hosts first.")
         deadline = time.monotonic() + FAILOVER_SECONDS
         while True:
             errors = []

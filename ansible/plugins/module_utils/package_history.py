@@ -4,6 +4,8 @@ import json
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
+from ansible_collections.gamay.cluster.plugins.module_utils import files, node_files
+
 FILE = Path("/var/lib/gamay-packages.json")
 
 
@@ -16,8 +18,7 @@ class History:
     @staticmethod
     def load() -> "History":
         history = History(**json.loads(FILE.read_text())) if FILE.exists() else History()
-        return history if Path("/usr/bin/gamay").exists() else History("", history.replaced)
+        return history if node_files.BINARY.exists() else History("", history.replaced)
 
     def save(self) -> None:
-        FILE.with_suffix(".new").write_text(json.dumps(asdict(self)))
-        FILE.with_suffix(".new").replace(FILE)
+        files.write(FILE, json.dumps(asdict(self)))

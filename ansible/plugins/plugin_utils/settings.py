@@ -4,15 +4,18 @@ import difflib
 import ipaddress
 import os
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from ansible.errors import AnsibleUndefinedVariable
+from ansible_collections.gamay.cluster.plugins.plugin_utils import endpoints
+
 ROLES = ("controller", "broker", "server", "minion")
-PORTS = {"controller": 9000, "broker": 8099, "server": 8097, "postgres": 5432, "flight": 8815}
+PORTS = endpoints.HTTP_PORTS | {"postgres": 5432, "flight": 8815}
 UDP_PORTS = {"query": 8098, "control": 8095, "bulk": 8096}
 # The playbooks set these.
-INTERNAL = {"gamay_api", "gamay_inventory", "gamay_node", "gamay_selected"}
+INTERNAL = {"gamay_api", "gamay_inventory", "gamay_node", "gamay_resolved", "gamay_selected"}
 
 
 @dataclass(frozen=True)
@@ -89,15 +92,31 @@ def record(fields: Mapping[str, Rule]) -> Rule:
     return mapping(entry)
 
 
-def is_host_address(value: Any) -> bool:
+def is_ip_address(value: Any) -> bool:
     try:
-        address = ipaddress.ip_address(str(value))
+        ipaddress.ip_address(str(value))
     except ValueError:
         return False
+    return True
+
+
+def is_host_address(value: Any) -> bool:
+    try:
+        address = ipaddress.ip_interface(str(value)).ip
+    except ValueError:
+        # A DNS name or an interface. Digits and dots alone are a mistyped address.
+        return isinstance(value, str) and bool(re.fullmatch(r"(?!localhost$|[\d.]+$)\w[\w.-]{0,253}", value, re.ASCII))
     return not (address.is_loopback or address.is_unspecified or address.is_multicast)
 
 
+def is_local_file(value: Any) -> bool:
+    return isinstance(value, str) and os.path.isfile(os.path.expanduser(value))
+
+
 LABEL = text("a string of 1 to 128 letters, digits or -_.:", r"[\w.:-]{1,128}")
+ADDRESS = rule(
+    "an IP address, DNS name, interface or subnet that other hosts can reach (default: ansible_host)", is_host_address
+)
 LINE = text("one line of text", r"[^\n\r\0]+")
 PATH = r"(/\w[\w.:+-]*)+"
 BOOLEAN = rule("true or false", lambda value: str(value).lower() in ("true", "false"))
@@ -128,10 +147,10 @@ SKU = {"disks": list_of(text("an absolute path", PATH), 0, 64), "profile": LINE,
 
 # Each variable without its prefix, with its rule and default.
 PER_HOST: dict[str, tuple[Rule, Any]] = {
-    "address": (rule("an IP address that other hosts can reach (default: ansible_host)", is_host_address), None),
+    "address": (ADDRESS, None),
     "zone": (LABEL, None),
     "roles": (list_of(choice(*ROLES), 1, len(ROLES)), ["controller", "broker", "server"]),
-    "package": (text("the path of a .deb file on the control node", r".+\.deb"), None),
+    "package": (text("the path of a .deb or .rpm file on the control node", r".+\.(deb|rpm)"), None),
     "sku": (LABEL, ""),
     "skus": (map_of(LABEL, record(SKU)), {}),
     "disks": (SKU["disks"], []),
@@ -161,28 +180,52 @@ CLUSTER_WIDE: dict[str, tuple[Rule, Any]] = {
     "maintenance_zone": (LABEL, ""),
     "maintenance_seconds": (number(60, WEEK), 4 * 3600),
     "rotate": (choice("nodes", "prepare-ca", "finish-ca"), "nodes"),
+    "bootstrap": (BOOLEAN, False),
+    "check_ports": (BOOLEAN, True),
+    "clock_skew_seconds": (number(1, 1 << 31), 10),
+    "backup_ca_key": (BOOLEAN, True),
+    "os_upgrade": (BOOLEAN, False),
+    "host_tasks": (rule("the path of a file of tasks on the control node", is_local_file), ""),
+    "reboot": (BOOLEAN, False),
+    "reboot_timeout": (number(1, 86_400), 1800),
+    "bundle_dir": (LINE, "gamay-support"),
 }
 SETTINGS = PER_HOST | CLUSTER_WIDE
 RULES = {f"gamay_{name}": check for name, (check, _) in SETTINGS.items()} | {
+    "host_tuning_interrupts": BOOLEAN,
     "host_tuning_sysctl": map_of(text("a sysctl name", r"\w+(\.[\w-]+)+"), KERNEL_VALUE),
     "host_tuning_sysfs": map_of(text("an absolute path or pattern", r"(/[\w.:*?\[\]-]+)+"), KERNEL_VALUE),
 }
 
 
-def given(variables: Mapping[str, Any]) -> dict[str, Any]:
+def names(variables: Mapping[str, Any]) -> list[str]:
+    return [name for name in variables if name in RULES or (name.startswith("gamay_") and name not in INTERNAL)]
+
+
+def undefined(variables: Mapping[str, Any]) -> dict[str, str]:
+    """The variables whose templates use something that is not defined, with Ansible's message."""
+    found = {}
+    for name in names(variables):
+        try:
+            variables[name]
+        except AnsibleUndefinedVariable as error:
+            found[name] = error.message
+    return found
+
+
+def given(variables: Mapping[str, Any], without: Container[str] = ()) -> dict[str, Any]:
     """The variables that a host sets, and those that it must have."""
-    names = [name for name in variables if name in RULES or (name.startswith("gamay_") and name not in INTERNAL)]
     return {
         "gamay_address": variables.get("ansible_host", variables["inventory_hostname"]),
         "gamay_secrets_dir": os.path.expanduser("~/.config/gamay/") + os.path.basename(variables["inventory_dir"]),
         "gamay_zone": None,
         "gamay_package": None,
-    } | {name: variables[name] for name in names}
+    } | {name: variables[name] for name in names(variables) if name not in without}
 
 
-def resolve(variables: Mapping[str, Any]) -> dict[str, Any]:
+def resolve(variables: Mapping[str, Any], without: Container[str] = ()) -> dict[str, Any]:
     """A valid host's settings without its secrets. Its own variables override those of its SKU."""
-    own = {name.removeprefix("gamay_"): value for name, value in given(variables).items()}
+    own = {name.removeprefix("gamay_"): value for name, value in given(variables, without).items()}
     sku = own.get("skus", {}).get(own.get("sku"), {})
     host = {name: own.get(name, sku.get(name, default)) for name, (_, default) in SETTINGS.items()}
     del host["environment"], host["skus"]
@@ -190,8 +233,12 @@ def resolve(variables: Mapping[str, Any]) -> dict[str, Any]:
     for name, (_, default) in SETTINGS.items():
         if isinstance(default, int):
             host[name] = str(host[name]).lower() == "true" if isinstance(default, bool) else int(host[name])
-    for name in ("package", "secrets_dir", *(["profile"] if host["profile"].endswith(".toml") else [])):
-        host[name] = os.path.abspath(os.path.expanduser(host[name]))
+    paths = ["package", "secrets_dir", "host_tasks", "bundle_dir"]
+    for name in [*paths, "profile"] if host["profile"].endswith(".toml") else paths:
+        host[name] = host[name] and os.path.abspath(os.path.expanduser(host[name]))
+    resolved = variables.get("gamay_resolved", {})
+    host["address"] = resolved.get("address", host["address"])
+    host["resolved"] = is_ip_address(host["address"])
     host["roles"] = [role for role in ROLES if role in host["roles"]]
     host["hosts"] = [name.strip() for name in host["hosts"].split(",") if name]
     host["data_dir"] = f"{host['volume']}/data"
@@ -206,9 +253,9 @@ def resolve(variables: Mapping[str, Any]) -> dict[str, Any]:
     }
     options = {f"{name}-port": port for name, port in (PORTS | UDP_PORTS).items()} | dict(sku.get("options", {}))
     host["options"] = options | dict(host["options"]) | {name: value for name, value in flags.items() if value}
-    address = f"[{host['address']}]" if ":" in host["address"] else host["address"]
-    urls = {role: f"https://{address}:{host['options'][f'{role}-port']}" for role in ("controller", "broker", "server")}
-    host["metrics_url"] = urls.get(host["roles"][0], urls["server"])
-    host["url"] = next((urls[role] for role in ("broker", "controller") if role in host["roles"]), urls["server"])
-    host["controller_url"] = urls["controller"] if "controller" in host["roles"] else None
+    if resolved.get("dns_name"):
+        # This puts the name into the certificate.
+        allowed = [*host["options"].get("allowed-host", []), resolved["dns_name"]]
+        host["options"]["allowed-host"] = list(dict.fromkeys(allowed))
+    host |= endpoints.urls(host["options"], host["roles"]) | endpoints.ports(host["options"], host["roles"])
     return host

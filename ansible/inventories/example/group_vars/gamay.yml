@@ -18,6 +18,8 @@ gamay_skus:
     disks: [/dev/disk/by-path/pci-0000:41:00.0-nvme-1, /dev/disk/by-path/pci-0000:42:00.0-nvme-1]
     options: {weight: 200}
 
+host_tuning_interrupts: true
+
 # A shared deep store keeps the segments and the catalog when hosts are lost.
 # gamay_deep_store: s3://BUCKET/gamay
 # gamay_environment:

@@ -1,4 +1,5 @@
 ---
+host_tuning_interrupts: false
 host_tuning_sysctl:
   kernel.io_uring_disabled: 0
   # Gamay binds memory to NUMA nodes itself.

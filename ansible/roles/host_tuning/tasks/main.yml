@@ -3,3 +3,4 @@
   gamay.cluster.kernel_settings:
     sysctl: "{{ host_tuning_sysctl }}"
     sysfs: "{{ host_tuning_sysfs }}"
+    interrupts: "{{ gamay.address if host_tuning_interrupts | bool else '' }}"

@@ -4,8 +4,9 @@
   vars:
     join_environment: ""
   when:
-    - inventory_hostname == gamay_inventory.controllers | first
-    - ansible_play_hosts | length == groups.gamay | length
+    - inventory_hostname == gamay_inventory.controllers | select('in', ansible_play_hosts) | first | default('')
+    - ansible_play_hosts | length == groups.gamay | length or gamay.bootstrap
+    - (gamay.secrets_dir ~ '/admin.token') is not exists
     - ansible_play_hosts | map('extract', hostvars, ['gamay_node', 'id']) | select | length == 0
     - not ansible_check_mode
 
@@ -29,7 +30,7 @@
         api: "{{ gamay_api }}"
         path: /version
       delegate_to: "{{ gamay_inventory.api_host }}"
-      become: false
+      vars: {ansible_become: false}
 
     - name: Create a join token
       gamay.cluster.request:
@@ -38,7 +39,7 @@
         path: /cluster/joinTokens
         body: {roles: "{{ gamay.roles }}", zone: "{{ gamay.zone }}"}
       delegate_to: "{{ gamay_inventory.api_host }}"
-      become: false
+      vars: {ansible_become: false}
       no_log: true
       register: join_token
 
@@ -59,5 +60,5 @@
     nodes: "{{ {gamay_node.id: gamay.url} }}"
     timeout: "{{ gamay.health_timeout }}"
   delegate_to: "{{ gamay_inventory.api_host }}"
-  become: false
+  vars: {ansible_become: false}
   when: not ansible_check_mode and (join_start is defined or not gamay_node.running)

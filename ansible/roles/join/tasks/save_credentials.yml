@@ -12,7 +12,7 @@
     state: directory
     mode: "0700"
   delegate_to: localhost
-  become: false
+  vars: {ansible_become: false}
 
 - name: Save the files
   ansible.builtin.copy:
@@ -21,6 +21,6 @@
     mode: "0600"
   loop: "{{ join_contents.results }}"
   delegate_to: localhost
-  become: false
+  vars: {ansible_become: false}
   diff: false
   no_log: true

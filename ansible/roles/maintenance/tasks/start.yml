@@ -5,23 +5,8 @@
     state: started
     daemon_reload: true
 
-- name: Wait until the nodes serve
-  gamay.cluster.health:
-    api: "{{ gamay_api }}"
-    nodes: "{{ dict(maintenance_nodes | zip(maintenance_urls)) }}"
-    timeout: "{{ gamay.health_timeout }}"
-    settle: "{{ gamay.settle_seconds }}"
-  delegate_to: "{{ gamay_inventory.api_host }}"
-  become: false
-  run_once: true
-  when: not ansible_check_mode
+- name: Wait
+  ansible.builtin.import_tasks: wait.yml
 
-- name: End the claim
-  gamay.cluster.claim:
-    api: "{{ gamay_api }}"
-    nodes: "{{ maintenance_nodes }}"
-    reason: "{{ maintenance_reason }}"
-    state: absent
-  delegate_to: "{{ gamay_inventory.api_host }}"
-  become: false
-  run_once: true
+- name: Release
+  ansible.builtin.import_tasks: release.yml

@@ -1,3 +1,3 @@
 ---
-maintenance_nodes: "{{ ansible_play_batch | map('extract', hostvars, ['gamay_node', 'id']) }}"
-maintenance_urls: "{{ ansible_play_batch | map('extract', hostvars, ['gamay', 'url']) }}"
+maintenance_nodes: "{{ maintenance_hosts | map('extract', hostvars, ['gamay_node', 'id']) }}"
+maintenance_urls: "{{ maintenance_hosts | map('extract', hostvars, ['gamay', 'url']) }}"

@@ -21,7 +21,7 @@
     user: prometheus
     current: "{{ monitoring_saved.content | default('') | b64decode }}"
   delegate_to: "{{ gamay_inventory.api_host }}"
-  become: false
+  vars: {ansible_become: false}
   throttle: 1
   no_log: true
   register: monitoring_new

@@ -11,6 +11,7 @@ argument_specs:
     short_description: Copy the package to the host
     options:
       gamay: *settings
+      gamay_inventory: *inventory
   install:
     short_description: Install the uploaded package while the node is stopped
     options:

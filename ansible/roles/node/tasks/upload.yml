@@ -2,6 +2,6 @@
 - name: Upload the package
   ansible.builtin.copy:
     src: "{{ gamay.package }}"
-    dest: /var/cache/gamay.deb
+    dest: "{{ node_upload }}"
     mode: "0644"
   diff: false

@@ -1,0 +1,2 @@
+---
+maintenance_hosts: "{{ ansible_play_batch }}"
