@@ -1,5 +1,6 @@
 """The inventory of the test hosts, the playbooks, and clients of the cluster."""
 
+import base64
 import contextlib
 import functools
 import itertools
@@ -7,6 +8,7 @@ import json
 import os
 import re
 import shutil
+import signal
 import ssl
 import subprocess
 import sys
@@ -14,23 +16,32 @@ import threading
 import time
 from pathlib import Path
 
-from harness import request, wait_for
-from hosts import ADDRESSES
+from harness import Process, request, wait_for
+from hosts import ADDRESSES, BYTECODE_CACHE
 from system.packaging.packages import run
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 CONTROLLERS, SERVERS = ["a1", "b1", "c1"], ["a2", "b2", "c2"]
 MEMBERS = sorted(CONTROLLERS + SERVERS)
+DATA = "/srv/gamay/data"
+SNAPSHOT = "/var/lib/gamay-snapshot.json"
 SECRET = "not-for-logs \"quoted\" 'too' back\\slash $HOME %n"
+ENCODED_KEY = base64.b64encode(b"-----BEGIN PRIVATE").decode()
 FLIGHTS = "SELECT origin, count(*) FROM flights GROUP BY origin ORDER BY origin"
 BY_ORIGIN = [["EWR", 120835], ["JFK", 111279], ["LGA", 104662]]
 
 
 def repackage(package, binary, result):
-    """The same package around another binary."""
+    """The same package around another binary, or around the text of a script."""
     tree = result.with_suffix("")
     run("dpkg-deb", "--raw-extract", package, tree)
-    run("strip", "-o", tree / "usr/bin/gamay", binary)
+    if binary.startswith("#!"):
+        (tree / "usr/bin/gamay").write_text(binary)
+    else:
+        run("strip", "-o", tree / "usr/bin/gamay", binary)
+        control = tree / "DEBIAN/control"
+        if "libhwloc" in run("readelf", "--dynamic", binary):
+            control.write_text(control.read_text().replace("Depends: ", "Depends: libhwloc15, "))
     run("dpkg-deb", "-Zzstd", "-z1", "--build", tree, result)
     shutil.rmtree(tree)
 
@@ -52,6 +63,12 @@ class Deployment:
             repackage(self.args.package, self.args.old_gamay if age == "old" else self.args.gamay, path)
         return str(path)
 
+    def crashing_package(self):
+        """Its binary passes the checks, and fails only when the service starts it."""
+        script = '#!/bin/sh\ncase "$*" in profile*) echo [] ;; *--help | *--check) echo --check ;; *) exit 1 ;; esac\n'
+        repackage(self.args.package, script, self.folder / "crashing.deb")
+        return self.folder / "crashing.deb"
+
     def write_inventory(self):
         def host(name):
             if name in SERVERS:
@@ -59,7 +76,8 @@ class Deployment:
             return {"gamay_zone": name[0], "gamay_roles": ["controller", "broker"]}
 
         connection = {
-            "ansible_user": "root",
+            "ansible_user": "deploy",
+            "ansible_become": True,
             "ansible_pipelining": True,
             "ansible_ssh_private_key_file": f"{self.folder}/key",
             "ansible_ssh_common_args": f"-F none -o UserKnownHostsFile={self.folder}/known_hosts",
@@ -96,11 +114,30 @@ class Deployment:
         yield inventory["gamay"]
         self.inventory_file.write_text(json.dumps(inventory))
 
+    @contextlib.contextmanager
+    def variables(self, host=None, **variables):
+        """Sets variables of a host, or of the group gamay, during the body."""
+        before = self.inventory_file.read_text()
+        with self.inventory() as group:
+            (group["hosts"][host] if host else group["vars"]).update(variables)
+        try:
+            yield
+        finally:
+            self.inventory_file.write_text(before)
+
     @functools.cached_property
     def ansible(self):
         """Installs the collection as a user would, and returns Ansible's environment."""
+        # As on a workstation, sudo does not work on the control node.
+        sudo = self.folder / "bin/sudo"
+        sudo.parent.mkdir(exist_ok=True)
+        sudo.write_text("#!/bin/sh\necho 'sudo: a password is required' >&2\nexit 1\n")
+        sudo.chmod(0o755)
+        shutil.copy(BYTECODE_CACHE, sudo.parent)
         environment = {
-            "PATH": f"{sys.prefix}/bin:{os.environ['PATH']}",
+            "PYTHONPATH": str(sudo.parent),
+            "ANSIBLE_BECOME_ALLOW_SAME_USER": "true",
+            "PATH": f"{sudo.parent}:{sys.prefix}/bin:{os.environ['PATH']}",
             "LC_ALL": "C.UTF-8",
             "ANSIBLE_HOME": f"{self.folder}/ansible",
             "ANSIBLE_FORKS": "8",
@@ -110,10 +147,26 @@ class Deployment:
         run(*install, REPOSITORY / "ansible", env=environment, stdin=subprocess.DEVNULL)
         return environment
 
+    def command(self, name, *flags, **variables):
+        """The playbook gets an /etc/hosts of its own, in place of DNS."""
+        names = "".join(f"{address} {host}.gamay.test\n" for host, address in ADDRESSES.items())
+        (self.folder / "names").write_text(f"127.0.0.1 localhost\n{names}")
+        command = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', self.folder / "names"]
+        command += ["ansible-playbook", "-vvv", "--diff", "-i", self.inventory_file, f"gamay.cluster.{name}", *flags]
+        return [*map(str, command), *(f"--extra-vars=gamay_{key}={value}" for key, value in variables.items())]
+
+    def interrupt(self, name, *flags, at, **variables):
+        """Kills a playbook when it reaches a task."""
+        command = self.command(name, *flags, **variables)
+        with Process(self.folder / "interrupted.log").launch(command, env=self.ansible, start_new_session=True) as play:
+            play.wait_for_output(rf"TASK \[(\S+ : )?{at}\]", wait_s=300)
+            # Ansible passes SIGTERM on to its workers, which have sessions of their own.
+            os.killpg(play.process.pid, signal.SIGTERM)
+            play.process.wait(60)
+
     def play(self, name, *flags, fails_with=None, **variables):
         """Runs a playbook with its most revealing output, which must hold no secret."""
-        command = ["ansible-playbook", "-vvv", "--diff", "-i", self.inventory_file, f"gamay.cluster.{name}", *flags]
-        command += [f"--extra-vars=gamay_{key}={value}" for key, value in variables.items()]
+        command = self.command(name, *flags, **variables)
         path, started = self.folder / f"{time.strftime('%H%M%S')}-{name}.log", time.monotonic()
         with open(path, "w") as output:
             code = subprocess.call(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, env=self.ansible)
@@ -122,7 +175,7 @@ class Deployment:
         assert bool(code) == bool(fails_with) and (fails_with or "") in errors, f"see {path}\n{errors[:3000]}"
         credentials = [*self.secrets.glob("admin.*"), *self.hosts.root("spare").glob("etc/prometheus/*.token")]
         secrets = [file.read_text().strip() for file in credentials]
-        for secret in (SECRET.split()[0], "GAMAY_JOIN_TOKEN=", "PRIVATE KEY", *secrets):
+        for secret in (SECRET.split()[0], "GAMAY_JOIN_TOKEN=", "PRIVATE KEY", ENCODED_KEY, *secrets):
             assert secret not in log, f"{path} shows a secret that starts with {secret[:6]}"
         outcome = f"stopped by {fails_with!r}" if code else f"{len(changes(log))} changes"
         print(f"     {' '.join([name, *flags])}: {outcome}, {time.monotonic() - started:.0f} s", flush=True)
@@ -162,6 +215,24 @@ class Deployment:
 
     def nodes(self):
         return {node["hostId"]: node for node in self.get("/cluster/status")["nodes"]}
+
+    def claims(self):
+        return self.get("/maintenance/claims")["claims"]
+
+    def live_state(self, names=MEMBERS):
+        """Everything that a change may touch, by host."""
+        files = f"/etc/gamay/* /etc/systemd/system/gamay.service.d/* /etc/*.d/*gamay.conf {DATA}/saved-flags.toml"
+        files += " /proc/sys/net/core/somaxconn /etc/fstab /var/lib/gamay-*.json /usr/bin/gamay"
+        return {name: self.sh(name, f"cksum {files}; stat -c '%n %U %a' {files}") for name in names}
+
+    def await_scrapes(self, count):
+        def scraped():
+            query = "promtool query instant http://127.0.0.1:9090 'up == 1 and timestamp(up) > %d' || true"
+            time.sleep(2)
+            return self.sh("spare", query % started).count("=> 1") == count
+
+        started = time.time()
+        wait_for(f"Prometheus to scrape {count} nodes", scraped)
 
     def await_health(self):
         wait_for("a healthy cluster", lambda: self.get("/cluster/status")["healthy"])
