@@ -130,22 +130,24 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
         let others = dir.path().join("other");
-        std::fs::write(&path, vec![7u8; 40_000]).unwrap();
-        std::fs::write(&others, vec![9u8; 40_000]).unwrap();
+        std::fs::write(&path, vec![7u8; 400_000]).unwrap();
+        std::fs::write(&others, vec![9u8; 400_000]).unwrap();
         let (map, other) =
             (FileMap::open(&path, Advice::Normal).unwrap(), FileMap::open(&others, Advice::Normal).unwrap());
         map.intact().unwrap();
         File::options().write(true).open(&path).unwrap().set_len(10_000).unwrap();
         assert!(map.as_slice()[..10_000].iter().all(|b| *b == 7));
-        assert!(map.as_slice()[12_288..].iter().all(|b| *b == 0));
+        // SAFETY: `sysconf` has no preconditions.
+        let next_page = 10_000usize.next_multiple_of(unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as usize);
+        assert!(map.as_slice()[next_page..].iter().all(|b| *b == 0));
         let error = map.intact().unwrap_err().to_string();
-        assert!(error.contains("offset 12288"), "{error}");
+        assert!(error.contains(&format!("offset {next_page}")), "{error}");
         assert!(other.as_slice().iter().all(|b| *b == 9));
         other.intact().unwrap();
         // The place in the list is used again, without the old fault.
         drop(map);
         let again = FileMap::open(&others, Advice::Normal).unwrap();
-        assert_eq!(again.as_slice()[39_999], 9);
+        assert_eq!(again.as_slice()[399_999], 9);
         again.intact().unwrap();
     }
 }

@@ -11,7 +11,7 @@ use std::ptr::NonNull;
 use std::sync::atomic::Ordering;
 use std::sync::{Mutex, MutexGuard, Once, PoisonError};
 
-/// A huge page.
+/// A huge page where pages have 4 KiB, and whole pages everywhere. With 64 KiB pages a huge one has 512 MiB: too much for an arena.
 const HUGE: usize = 2 << 20;
 /// What parts of huge pages are multiples of: a bit each in [`Shared::used`].
 const UNIT: usize = HUGE / u128::BITS as usize;
@@ -112,7 +112,8 @@ struct Arena {
     by_room: BTreeSet<(u32, usize)>,
 }
 
-static SHARED: Mutex<BTreeMap<Placement, Arena>> = Mutex::new(BTreeMap::new());
+/// A lock for each NUMA node.
+static SHARED: [Mutex<BTreeMap<Placement, Arena>>; 16] = [const { Mutex::new(BTreeMap::new()) }; 16];
 
 impl Arena {
     fn update<T>(&mut self, address: usize, change: impl FnOnce(&mut Shared) -> T) -> Option<T> {
@@ -146,9 +147,9 @@ fn bits(first: u32, units: u32) -> u128 {
 }
 
 impl Shared {
-    fn lock() -> MutexGuard<'static, BTreeMap<Placement, Arena>> {
+    fn lock(placement: Placement) -> MutexGuard<'static, BTreeMap<Placement, Arena>> {
         // Nothing panics between two steps of a change.
-        SHARED.lock().unwrap_or_else(PoisonError::into_inner)
+        SHARED[placement.node.map_or(0, |node| node.id as usize) % SHARED.len()].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn take(&mut self, units: u32, placement: Placement) -> Option<Part> {
@@ -177,7 +178,7 @@ struct Part {
 impl Part {
     fn new(len: usize, placement: Placement) -> io::Result<Part> {
         let units = (mapped_len(len) / UNIT) as u32;
-        let mut shared = Shared::lock();
+        let mut shared = Shared::lock(placement);
         let arena = shared.entry(placement).or_default();
         let address = match arena.by_room.range((units, 0)..).next() {
             Some((_, address)) => *address,
@@ -193,7 +194,7 @@ impl Part {
     }
 
     fn give_back(&self) {
-        let mut shared = Shared::lock();
+        let mut shared = Shared::lock(self.placement);
         let Some(arena) = shared.get_mut(&self.placement) else { return };
         let (address, first) = (self.at.addr().get() / HUGE * HUGE, self.at.addr().get() % HUGE / UNIT);
         arena.update(address, |page| page.used &= !bits(first as u32, self.units));
@@ -336,7 +337,7 @@ mod tests {
             }));
         }
         drop(blocks);
-        let free = || Shared::lock()[&Placement::default()].pages.values().filter(|page| page.used == 0).count();
+        let free = || Shared::lock(Placement::default())[&Placement::default()].pages.values().filter(|page| page.used == 0).count();
         assert!(free() * HUGE <= SPARE_BYTES, "{} huge pages are kept", free());
     }
 }

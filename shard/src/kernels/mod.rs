@@ -4,6 +4,9 @@
 //! kernel has a portable form, one for AVX2 and where it pays one for AVX-512, and property tests prove them equal.
 //! [`Simd::get`] chooses once per process; `GAMAY_SIMD=avx512|avx2|portable` forces.
 
+// Only the x86-64 kernels use the choice of instructions and some helpers.
+#![cfg_attr(not(target_arch = "x86_64"), allow(dead_code, unused_imports, unused_variables))]
+
 pub mod arithmetic;
 #[cfg(target_arch = "x86_64")]
 mod avx2;

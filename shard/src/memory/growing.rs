@@ -12,7 +12,8 @@ use std::ptr::NonNull;
 const LARGE: usize = 4 << 20;
 /// Addresses of each, if it is not larger itself. There are 2^47.
 const ADDRESSES: usize = 4 << 30;
-const PAGE: usize = 4096;
+/// The architecture's largest page size: `madvise` refuses an address inside a page.
+const PAGE: usize = if cfg!(target_arch = "x86_64") { 4 << 10 } else { 64 << 10 };
 
 /// Zeroing a larger retained mapping would be a long step, and most of its pages may never be needed.
 const ZEROED_REUSE_MAX: usize = 32 << 20;
@@ -41,6 +42,11 @@ impl Mapping {
             // SAFETY: a fresh private anonymous mapping touches no memory that exists. No huge pages on purpose: where a virtual
             // machine has to get one from its host, the first byte takes 2 ms.
             let base = unsafe { libc::mmap(std::ptr::null_mut(), len, access, kind, -1, 0) };
+            if cfg!(target_arch = "aarch64") && base != libc::MAP_FAILED {
+                // With 64 KiB pages, a transparent huge page would take 512 MiB for the first byte.
+                // SAFETY: the range is the mapping just made. Only a kernel without huge pages refuses the advice.
+                unsafe { libc::madvise(base, len, libc::MADV_NOHUGEPAGE) };
+            }
             if base == libc::MAP_FAILED { None } else { Some(Mapping { base: NonNull::new(base.cast())?, len, written: size }) }
         })
     }
@@ -160,6 +166,35 @@ mod tests {
             }
             GamayAllocator.dealloc(ballast, layout(64 * LARGE));
         }
+    }
+
+    #[test]
+    fn shrinking_returns_pages_to_the_kernel() {
+        for size in [LARGE, LARGE + 1, LARGE + 5000] {
+            let at = alloc(2 * LARGE, false);
+            // SAFETY: the allocation is used within its size, and given back once.
+            unsafe {
+                at.write_bytes(1, 2 * LARGE);
+                assert!(resize(at, 2 * LARGE, size) && resize(at, size, 2 * LARGE));
+                assert_eq!((at.add(size - 1).read(), at.add(2 * LARGE - 1).read()), (1, 0), "{size}");
+                dealloc(at);
+            }
+        }
+    }
+
+    #[test]
+    fn one_written_byte_takes_little_memory() {
+        const LEN: usize = 1 << 30;
+        let mapping = Mapping::new(LEN).unwrap();
+        let mut resident = vec![0u8; LEN / 4096];
+        // SAFETY: the mapping has `LEN` bytes, and `resident` a byte for each of their pages.
+        let page = unsafe {
+            mapping.base.add(LEN / 2).write_volatile(1);
+            assert_eq!(libc::mincore(mapping.base.as_ptr().cast(), LEN, resident.as_mut_ptr()), 0);
+            libc::sysconf(libc::_SC_PAGESIZE) as usize
+        };
+        let bytes = resident.iter().filter(|state| **state & 1 == 1).count() * page;
+        assert!((1..=LARGE).contains(&bytes), "{bytes} bytes are resident");
     }
 
     #[test]
