@@ -16,6 +16,7 @@ LIBRARIES = {
     "libcrypto.so.3",
     "libgcc_s.so.1",
     "libm.so.6",
+    "libmvec.so.1",
     "libssl.so.3",
     "libstdc++.so.6",
     "libudev.so.1",
