@@ -103,22 +103,28 @@ deb-ready: $(CONSOLE)/dist/index.html.gz
 	@sh .ci/packages console && sh .ci/packages deb
 	@[ -e $< ] || { echo "gamay: a package needs the web console: install Node.js 20" >&2; exit 1; }
 
-# PORTABLE=no accepts a package that needs the libraries of the system that built it.
-check_libraries = $(if $(filter no,$(PORTABLE)),,python3 cluster/package/check_libraries.py $1/debian/gamay_*.deb)
+# Only Debian 12 and Ubuntu 22.04 have libraries old enough for packages that fit all supported systems.
+export PORTABLE ?= $(if $(filter 2.35 2.36,$(shell getconf GNU_LIBC_VERSION)),yes,no)
+NOT_PORTABLE := gamay: this package fits only hosts with this system or a later release; build on Debian 12 for others and for an RPM
+check_libraries = $(if $(filter no,$(PORTABLE)),@echo "$(NOT_PORTABLE)" >&2,python3 cluster/package/check_libraries.py $1/debian/gamay_*.deb)
 
 deb: deb-ready $(CARGO_DEB)/bin/cargo-deb pgo
 	$(call package,$(PGO)/gamay,$(PGO)/package)
 	$(call check_libraries,$(PGO)/package)
 	rm -rf $(TARGET)/debian && mkdir -p $(TARGET)/debian && cp $(PGO)/package/debian/*.deb $(TARGET)/debian
 
-dist: deb
+.PHONY: rpm-ready
+rpm-ready:
+	$(if $(filter no,$(PORTABLE)),,@sh .ci/packages rpm)
+
+dist: rpm-ready deb
 	sh cluster/package/dist.sh $(TARGET)/debian/gamay_*.deb $(TARGET)/dist
 
 ARM := $(abspath $(TARGET))/arm64
 ARM_TRIPLE := aarch64-unknown-linux-gnu
 WITH_ARM := sh cluster/package/arm64.sh $(ARM)
 .PHONY: dist-arm64 test-arm test-packages
-dist-arm64: deb-ready $(CARGO_DEB)/bin/cargo-deb
+dist-arm64: rpm-ready deb-ready $(CARGO_DEB)/bin/cargo-deb
 	@sh .ci/packages cross
 	$(if $(GIVEN),,$(WITH_ARM) $(RELEASE_BUILD) --bin gamay)
 	mkdir -p $(ARM)/package && ln -sfn . $(ARM)/package/$(ARM_TRIPLE)

@@ -127,7 +127,7 @@ def test_tarball(args, tmp_path):
         return "no --debian folder was given"
     (package,) = Path(args.debian).glob("gamay_*.deb")
     dist, prefix = tmp_path / "dist", tmp_path / "local"
-    run("sh", DOCKERFILE.with_name("dist.sh"), package, dist)
+    run("env", "PORTABLE=yes", "sh", DOCKERFILE.with_name("dist.sh"), package, dist)
     (tarball,) = dist.glob("gamay-*-linux-*.tar.gz")
     (rpm,) = dist.glob("gamay-*.rpm")
     assert "libssl.so.3" in run("rpm", "--query", "--package", "--requires", rpm)
