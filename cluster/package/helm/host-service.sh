@@ -1,11 +1,11 @@
 #!/bin/sh
 # The part of migrate-host.py that runs on the host, as root. Every action is safe to repeat.
-#   check|release|restore DATA_DIR UNIT NODE_ID POD_USER_ID
+#   check|check-restore|release|restore DATA_DIR UNIT NODE_ID POD_USER_ID
 set -eu
 action=$1 unit=$3 node=$4 user=$5
 # With DynamicUser, /var/lib/gamay is a link.
 dir=$(realpath -e -- "$2")
-# The owner and mode from before the migration.
+# The owner, mode and feature level from before the migration.
 record=$dir/host-owner
 
 fail() {
@@ -18,10 +18,18 @@ await_unused() {
 }
 
 grep -Eqs "\"node\": *$node," "$dir/identity" || fail "$dir is not the data directory of node $node; pass --data-dir"
+level=$(cut -d " " -f 1 "$dir/version")
 case $action in
 check)
     [ "$(systemctl show --property=LoadState --value -- "$unit")" != not-found ] || fail "there is no service $unit; pass --unit"
+    [ ! -f "/etc/systemd/system/${unit%.service}.service" ] ||
+        fail "a unit in /etc/systemd/system cannot be masked; move $unit to /usr/local/lib/systemd/system"
     echo "$dir"
+    ;;
+check-restore)
+    command -v gamay || fail "gamay is not on the host's PATH; install it, or pass --skip-version-check"
+    [ ! -s "$record" ] || [ "$(cut -d " " -f 3 "$record")" = "$level" ] ||
+        fail "the feature level has risen since the migration; upgrade the host's package and pass --skip-version-check"
     ;;
 release)
     systemctl stop -- "$unit"
@@ -30,7 +38,7 @@ release)
     await_unused
     if [ ! -s "$record" ]; then
         rm -f "$record"
-        stat --format='%u:%g %a' "$dir" >"$record"
+        printf '%s %s\n' "$(stat --format='%u:%g %a' "$dir")" "$level" >"$record"
         sync "$record" "$dir"
     fi
     chown -hR "$user:$user" "$dir"
@@ -43,7 +51,7 @@ restore)
     [ ! -e "$dir/saved-flags.host.toml" ] || mv -T "$dir/saved-flags.host.toml" "$dir/saved-flags.toml"
     rm -f "$dir/kubernetes-labels.json" "$dir/kubernetes-profile.toml"
     if [ -s "$record" ]; then
-        read -r owner mode <"$record"
+        read -r owner mode _ <"$record"
         chown -hR -- "$owner" "$dir"
         # Five digits also clear the setgid bit.
         chmod -- "00$mode" "$dir"

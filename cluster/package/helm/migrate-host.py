@@ -25,6 +25,7 @@ HOST_SCRIPT = Path(__file__).resolve().with_name("host-service.sh")
 STORAGE_CLASS = "gamay-migrated"
 NODE_LABEL = "gamay/node-id"
 ROLES = ("controller", "broker", "server", "minion")
+SCALES = {"": 1, "m": 1e-3, "k": 1e3, "M": 1e6, "G": 1e9, "T": 1e12, "Ki": 2**10, "Mi": 2**20, "Gi": 2**30, "Ti": 2**40}
 
 
 class Failure(Exception):
@@ -48,6 +49,21 @@ def pod_of(volume_claim: Json) -> str:
 
 def addresses(machine: Json) -> list[str]:
     return [entry["address"] for entry in machine["status"].get("addresses", []) if entry["type"] == "InternalIP"]
+
+
+def quantity(text: str) -> float:
+    number = text.rstrip("mkKMGTi")
+    return float(number) * SCALES[text.removeprefix(number)]
+
+
+def requested(pod: Json, resource: str) -> float:
+    given = [container.get("resources", {}) for container in pod["spec"]["containers"]]
+    return sum(quantity((one.get("limits", {}) | one.get("requests", {})).get(resource, "0")) for one in given)
+
+
+def tolerates(toleration: Json, taint: Json) -> bool:
+    applies = all(toleration.get(field) in (None, taint[field]) for field in ("key", "effect"))
+    return applies and (toleration.get("operator") == "Exists" or toleration.get("value") == taint.get("value"))
 
 
 class Step:
@@ -101,6 +117,22 @@ class Step:
             raise Failure(f"Kubernetes node {name} is cordoned or not ready")
         if host_id != name and sum(node["hostId"] == host_id for node in self.nodes.values()) > 1:
             raise Failure(f"the pod and the host's other nodes would count as two hosts; give all --host-id {name}")
+
+    def check_schedulable(self, template: Json) -> None:
+        name = name_of(self.machine)
+        for taint in self.machine["spec"].get("taints", []):
+            is_tolerated = any(tolerates(entry, taint) for entry in template["spec"].get("tolerations", []))
+            if taint["effect"] != "PreferNoSchedule" and not is_tolerated:
+                raise Failure(f"{name} has the taint {taint['key']}; add it to the pool's tolerations")
+
+        active = f"--field-selector=spec.nodeName={name},status.phase!=Succeeded,status.phase!=Failed"
+        pods = json.loads(self.kubectl("get", "pods", "--all-namespaces", active, "--output=json"))["items"]
+        for resource in ("cpu", "memory"):
+            needed = sum(requested(pod, resource) for pod in [template, *pods])
+            if round(needed, 3) > round(quantity(self.machine["status"]["allocatable"][resource]), 3):
+                raise Failure(f"{name} has too little {resource} left for the pod; lower the pool's resources")
+        if self.node["sku"] not in self.machine["metadata"]["labels"].values():
+            print(f"warning: any SKU label of {name} replaces the node's SKU, {self.node['sku']}", file=sys.stderr)
 
     def fits(self, template: Json) -> bool:
         labels = template["metadata"]["labels"]
@@ -165,6 +197,7 @@ class Step:
         pod, volume = pod_of(claim), json.dumps(self.volume(claim))
         is_repeated = bool(self.find("pv", self.selector))
         if not is_repeated:
+            self.check_schedulable(template)
             self.kubectl("create", "--filename=-", "--dry-run=server", stdin=volume)
         if self.args.dry_run:
             return pod
@@ -189,6 +222,8 @@ class Step:
     def rollback(self) -> str | None:
         claims = self.find("pvc", self.selector)
         pod = pod_of(claims[0]) if claims else None
+        if not self.args.skip_version_check:
+            self.on_host("check-restore")
         if self.args.dry_run:
             return pod
 
@@ -218,6 +253,7 @@ def parse_arguments() -> argparse.Namespace:
         parser.add_argument(flag, default=default, help=f"{meaning} (default: {default})")
     parser.add_argument("--pool", help="use only this pool (default: any that fits the host)")
     parser.add_argument("--timeout-seconds", type=int, default=900, help="for a pod to start or stop (default: 900)")
+    parser.add_argument("--skip-version-check", action="store_true", help="a rollback trusts the host's binary")
     parser.add_argument("--dry-run", action="store_true", help="run the checks and change nothing")
     parser.add_argument("--json", action="store_true", help="print JSON")
     args = parser.parse_args()

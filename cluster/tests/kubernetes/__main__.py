@@ -10,13 +10,13 @@ import threading
 import traceback
 from pathlib import Path
 
-from kubernetes import chart, lifecycle, migration
+from kubernetes import chart, lifecycle, migration, unreplicated
 from kubernetes.control_plane import ControlPlane
 from kubernetes.kubelet import Kubelet
 from kubernetes.network import Network, run
 from kubernetes.release import SKU_LABEL, ZONE_LABEL
 
-NAMES = ["values", *(step.__name__ for step in lifecycle.STEPS), "migrate"]
+NAMES = ["values", *(step.__name__ for step in lifecycle.STEPS), "migrate", "unreplicated"]
 
 
 def start_kubernetes(args, folder):
@@ -48,6 +48,8 @@ def prove(args, folder):
         lifecycle.prove(kubelet, steps)
     if "migrate" in args.steps:
         migration.prove(kubelet)
+    if "unreplicated" in args.steps:
+        unreplicated.prove(kubelet)
 
 
 def fail(folder, error):

@@ -16,7 +16,7 @@ from kubernetes.release import CHART, Release, is_ready, wait
 EXECUTOR = [sys.executable, str(CHART.parent / "migrate-host.py")]
 EXECUTOR += ["--namespace=metal", "--data-dir=/srv/gamay", "--ssh=ssh", "--sudo="]
 STEP = f"--exec={shlex.join(EXECUTOR)} {{action}} {{nodeId}}"
-START = ["migrate", "start", "--mode=in-place", "--roles=server", "--observe-seconds=1", STEP]
+START = ["migrate", "start", "--mode=in-place", "--roles=server", "--observe-seconds=1"]
 SERVICE_USER = 990
 
 
@@ -78,12 +78,44 @@ def roll_back(release, host):
         assert error in run(*command, *flags, env=release.env, check=False).stderr, flags
     assert host.setup() == setup and not release.kubectl("get", "pv,pvc", "--selector=gamay/node-id").stdout
 
-    halted = run(release.binary, *START, env=release.env, check=False, timeout=120)
+    halted = run(release.binary, *START, STEP, env=release.env, check=False, timeout=120)
     assert halted.returncode and "no pod waits for a server in zone b" in halted.stderr, halted
     assert release.node_in("gamay-server-a-0")["id"] == host.node
+
+    # A rolling update waits for the migration. The brokers' Service is empty while its only pod restarts.
+    service, broker = release.nodes["broker-pod"], release.uids("gamay/broker")
+    release.nodes["broker-pod"] = release.nodes["broker"]
+    release.values["pools"]["broker"]["flags"] = {"queries-max": 32}
+    release.apply()
+    release.await_event("a deploy")
+    assert release.uids("gamay/broker") == broker
     release.gamay("migrate", "rollback", STEP)
+    wait("the broker's update", lambda: release.uids("gamay/broker") != broker)
+    release.await_health()
+    release.nodes["broker-pod"] = service
     assert host.setup() == setup, (host.setup(), setup)
     assert release.members()[host.node]["hostId"] == host.address
+
+
+def check_migrated(release, servers, segments):
+    for zone, host in servers.items():
+        pod = f"gamay-server-{zone}-0"
+        node, worker = release.node_in(pod), release.worker(pod)
+        assert (node["id"], node["hostId"], node["weight"]) == (host.node, host.name, 150), node
+        assert node["onlineReplicas"] == node["assignedReplicas"] == 25, node
+        assert downloaded(release, worker.address) == 0 and worker.restarts == 0
+        assert host.segments() == segments[zone] and (host.srv / "masked").exists()
+    print("     3 servers run in pods with their 25 segments each, and downloaded 0 bytes", flush=True)
+
+
+def repeat_and_undo(release, host):
+    """A repeated step restarts the pod, and a finished migration is undone by another."""
+    pod, start = "gamay-server-c-0", [*START, f"--instances={host.node}"]
+    uid = release.uids()[pod]
+    release.gamay(*start, STEP)
+    assert release.uids()[pod] != uid and release.node_in(pod)["id"] == host.node
+    release.gamay(*start, STEP.replace("{action}", "rollback"))
+    assert downloaded(release, host.address) == 0
 
 
 def prove(kubelet):
@@ -104,6 +136,7 @@ def prove(kubelet):
             join_pods(release, first)
         segments = {zone: host.segments() for zone, host in servers.items()}
         assert all(segments[zone] and downloaded(release, host.address) for zone, host in servers.items())
+        setup = servers["c"].setup()
         with load.step("rollback"):
             roll_back(release, servers["a"])
         with load.step("migrate"):
@@ -111,14 +144,9 @@ def prove(kubelet):
             release.apply()
             claims = f"{release.path}/persistentvolumeclaims"
             wait("the volume claims", lambda: len(release.api.call("GET", claims)["items"]) == 4)
-            release.gamay(*START)
+            release.gamay(*START, STEP)
             release.await_pods()
-
-    for zone, host in servers.items():
-        pod = f"gamay-server-{zone}-0"
-        node, worker = release.node_in(pod), release.worker(pod)
-        assert (node["id"], node["hostId"], node["weight"]) == (host.node, host.name, 150), node
-        assert node["onlineReplicas"] == node["assignedReplicas"] == 25, node
-        assert downloaded(release, worker.address) == 0 and worker.restarts == 0
-        assert host.segments() == segments[zone] and (host.srv / "masked").exists()
-    print("     3 servers run in pods with their 25 segments each, and downloaded 0 bytes", flush=True)
+        check_migrated(release, servers, segments)
+        with load.step("repeat_and_undo"):
+            repeat_and_undo(release, servers["c"])
+        assert servers["c"].setup() == setup

@@ -2,8 +2,10 @@
 
 import json
 import re
+import runpy
 import subprocess
 from pathlib import Path
+from types import SimpleNamespace
 
 CHART = Path(__file__).resolve().parents[3] / "package/helm/gamay"
 
@@ -25,3 +27,27 @@ def test_the_chart_passes_only_flags_that_exist(args):
 
 def test_the_default_image_tag_is_this_version(args):
     assert f"\nappVersion: {output(args, '--version').split()[1]}\n" in (CHART / "Chart.yaml").read_text()
+
+
+def test_a_host_is_not_migrated_if_its_pod_could_not_be_scheduled():
+    executor = runpy.run_path(str(CHART.parent / "migrate-host.py"))
+    neighbour = {"spec": {"containers": [{"resources": {"requests": {"cpu": "500m"}}}, {}]}}
+    machine = {
+        "metadata": {"name": "host", "labels": {"sku": "large"}},
+        "spec": {"taints": [{"key": "only", "value": "gamay", "effect": "NoSchedule"}]},
+        "status": {"allocatable": {"cpu": "4", "memory": "16777216Ki"}},
+    }
+    step = SimpleNamespace(machine=machine, node={"sku": "large"})
+    step.kubectl = lambda *_: json.dumps({"items": [neighbour]})
+
+    def refusal(toleration, **limits):
+        template = {"spec": {"tolerations": [toleration], "containers": [{"resources": {"limits": limits}}]}}
+        try:
+            executor["Step"].check_schedulable(step, template)
+        except executor["Failure"] as error:
+            return str(error)
+
+    assert refusal({"key": "only", "value": "gamay"}, cpu="3500m", memory="16Gi") is None
+    assert "taint only" in refusal({"key": "only", "value": "other"})
+    assert "too little cpu" in refusal({"operator": "Exists"}, cpu="4")
+    assert "too little memory" in refusal({"operator": "Exists"}, memory="18G")

@@ -3,6 +3,8 @@
 {{- $controllers := include "gamay.controllers" . | fromJson }}
 {{- $urls := .Values.existingCluster.controllers | default list }}
 {{- if $controllers.count }}
+  {{- /* The Service is empty while all controllers are sick, as with full disks, although they may have a quorum. */}}
+  {{- $urls = append $urls (printf "https://%s.%s-nodes.%s.svc.%s:9000" $controllers.first .Release.Name .Release.Namespace .Values.clusterDomain) }}
   {{- $urls = prepend $urls (printf "https://%s-controller.%s.svc:9000" .Release.Name .Release.Namespace) }}
 {{- end }}
 apiVersion: v1
