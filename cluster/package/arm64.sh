@@ -45,6 +45,7 @@ if [ ! -d "$(rustc --print target-libdir --target $target)" ]; then
         [ -d "$folder/rust/lib/rustlib/$target" ] || micromamba create --quiet --yes --no-deps --prefix "$folder/rust" \
             --channel conda-forge "rust=$version" "rust-std-$target=$version" "rust-std-x86_64-unknown-linux-gnu=$version"
         PATH=$folder/rust/bin:$PATH
+        export RUSTC_WRAPPER="$PWD/cluster/package/rustc-1.94.sh"
     else
         rustup target add $target
     fi

@@ -33,7 +33,7 @@ def build(suite, quick):
         if message.get("executable"):
             (tests if message["profile"]["test"] else binaries).append(Path(message["executable"]))
     assert tests, f"cargo built no tests of {crate}"
-    return tests, binaries
+    return sorted(tests), binaries
 
 
 def run_in_guest(cache, page_kib, test, names, files):

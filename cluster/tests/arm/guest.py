@@ -1,5 +1,6 @@
 """Runs a command on an arm64 kernel in QEMU, with ext4 on emulated NVMe and only a loopback network."""
 
+import os
 import re
 import shlex
 import shutil
@@ -14,7 +15,7 @@ INIT = """#!/busybox sh
 /busybox mkdir -p /bin /proc /sys /dev /tmp
 /busybox mount -t proc proc /proc
 /busybox --install -s /bin
-export PATH=/bin PROPTEST_RNG_SEED=1
+export PATH=/bin PROPTEST_RNG_SEED=1 {variables}
 mount -t sysfs sysfs /sys
 mount -t devtmpfs devtmpfs /dev
 ip link set lo up
@@ -40,7 +41,9 @@ def make_disk(cache, folder, command, files):
     shutil.copytree(cache / "sysroot", root, symlinks=True, ignore=shutil.ignore_patterns("include", "share", "*.a"))
     shutil.copy(fetch(cache, "busybox"), root)
     subprocess.run(["cp", "--recursive", "--parents", *files, root], check=True)
-    (root / "init").write_text(INIT.format(now=int(time.time()), command=shlex.join(map(str, command))))
+    variables = [f"{name}={value}" for name, value in os.environ.items() if name.startswith(("PROPTEST_", "GAMAY_SLT"))]
+    init = INIT.format(now=int(time.time()), variables=shlex.join(variables), command=shlex.join(map(str, command)))
+    (root / "init").write_text(init)
     (root / "init").chmod(0o755)
     subprocess.run(["/sbin/mkfs.ext4", "-q", "-d", root, disk, "16G"], check=True, stdout=subprocess.DEVNULL)
     return disk

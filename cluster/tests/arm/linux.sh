@@ -32,6 +32,7 @@ case $name in
         result=$(echo boot/vmlinuz-*)
         ;;
     linux-64k)
+        echo "gamay: building a kernel with 64 KiB pages, once; this takes over ten minutes on two cores" >&2
         unpack "$(current linux-source)"
         tar --extract --file usr/src/linux-source-*.tar.xz --strip-components 1
         unset MAKEFLAGS
