@@ -6,9 +6,46 @@
     allow_new_hosts: true
     allow_lost_cluster: true
 
-# Before the survivors are counted, because a reinstalled host may have a controller on its volume.
-- name: Prepare
+- name: Find the controllers on reinstalled hosts
+  hosts: gamay
+  strategy: linear
+  gather_facts: false
+  any_errors_fatal: true
+  max_fail_percentage: 0
+  become: true
+  tasks:
+    - name: Look at the disks of hosts that seem empty
+      vars:
+        storage_disks: "{{ gamay.disks }}"
+        storage_path: "{{ gamay.volume }}"
+      when: "'controller' in gamay.roles and gamay.disks | length > 0 and not gamay_node.id"
+      block:
+        - name: Check them
+          ansible.builtin.import_role:
+            name: gamay.cluster.storage
+            tasks_from: check
+
+        - name: Mount an existing volume
+          ansible.builtin.import_role:
+            name: gamay.cluster.storage
+            tasks_from: mount
+          when: not storage_plan.empty
+
+        - name: Inspect the node again
+          ansible.builtin.include_tasks: tasks/inspect_node.yml
+
+    - name: Group the controllers that lack the service
+      ansible.builtin.group_by:
+        key: "{{ 'gamay_reinstalled' if gamay_node.id else 'gamay_empty_target' }}"
+      changed_when: false
+      when:
+        - "'controller' in gamay.roles"
+        - (not gamay_node.configured) if gamay_node.id else (inventory_hostname in gamay.hosts)
+
+- name: Prepare them, since they may have a quorum
   ansible.builtin.import_playbook: common/prepare.yml
+  vars:
+    target_hosts: "{{ groups.gamay_reinstalled | default('!all') }}"
 
 - name: Confirm that the quorum is lost
   hosts: gamay
@@ -67,6 +104,13 @@
           ansible.builtin.fail:
             msg: The cluster has a leader and needs no recovery. Run site to join hosts that are empty.
           when: leaders.results | map(attribute='json.leader') is any
+
+- name: Prepare an empty controller
+  ansible.builtin.import_playbook: common/prepare.yml
+  vars:
+    target_hosts: "{{ groups.gamay_empty_target | default('!all') }}"
+    # No controller could say which members run.
+    ports_ask_cluster: false
 
 - name: Recover the catalog
   hosts: "{{ gamay_hosts | default('!all') }}"
@@ -135,4 +179,4 @@
       when: not ansible_check_mode
 
 - name: Join the empty hosts
-  ansible.builtin.import_playbook: common/start.yml
+  ansible.builtin.import_playbook: common/deploy.yml

@@ -12,6 +12,11 @@
       ansible.builtin.import_role:
         name: gamay.cluster.join
 
+    - name: Report a member with other settings
+      ansible.builtin.debug:
+        msg: This host differs from the inventory. The playbook site changes it, under a claim.
+      when: change_pending
+
     - name: End the claim of an interrupted run
       gamay.cluster.claim:
         api: "{{ gamay_api }}"

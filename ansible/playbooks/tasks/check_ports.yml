@@ -10,7 +10,10 @@
   run_once: true
   # This run may be the one that brings the controllers back.
   ignore_errors: true
-  when: ansible_play_hosts | length < groups.gamay | length and (gamay.secrets_dir ~ '/admin.token') is exists
+  when:
+    - ports_ask_cluster | default(true)
+    - ansible_play_hosts | length < groups.gamay | length
+    - (gamay.secrets_dir ~ '/admin.token') is exists
   register: ports_status
 
 - name: List the peers

@@ -2,7 +2,7 @@
 # If that works, the member gets its new settings under a claim like any other, and can go back to these.
 - name: Start a stopped member with the settings that it has # noqa: command-instead-of-module It does not wait for a retry.
   ansible.builtin.command: systemctl start gamay
-  when: gamay_node.id != '' and gamay_node.configured and gamay_node.packages.current != ''
+  when: gamay_node.id != '' and gamay_node.configured and gamay_node.packages.current != '' and not gamay.offline
   register: previous_start
   changed_when: previous_start.rc == 0
   failed_when: false

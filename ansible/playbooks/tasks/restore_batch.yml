@@ -24,15 +24,28 @@
     maintenance_existing: renew
   when: roll_configures | default(false) and maintenance_hosts | length > 0
   block:
-    - name: Release them
+    - name: Release them # noqa: ignore-errors The next task fails too.
       ansible.builtin.import_role:
         name: gamay.cluster.maintenance
         tasks_from: release
+      ignore_errors: true
 
-    - name: Claim them again
+    - name: Claim them again # noqa: ignore-errors The role registers the result.
       ansible.builtin.import_role:
         name: gamay.cluster.maintenance
         tasks_from: claim
+      ignore_errors: true
+
+    # If the batch has all controllers, its change may have broken the gate itself.
+    - name: Leave nodes running that have no claim
+      ansible.builtin.fail:
+        msg: |-
+          The batch failed, and later batches were not changed: {{ restore_cause }}
+          Not restored: {{ maintenance_hosts | join(', ') }}. {{ maintenance_claim.msg }}
+          Repeat the playbook with -e gamay_resume=true. If these nodes are why no claim is granted,
+          run systemctl stop gamay on them, and then site with -e gamay_resume=true.
+      run_once: true
+      when: maintenance_claim is failed and gamay_inventory.controllers | difference(ansible_play_batch) | length > 0
 
     - name: Restore them
       ansible.builtin.include_tasks: restore_host.yml

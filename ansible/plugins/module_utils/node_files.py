@@ -33,12 +33,12 @@ def format_environment(environment: dict[str, str]) -> str:
     return "".join([files.HEADER, *lines])
 
 
-def endpoints(content: str | None) -> dict[str, Any]:
-    """The address and the ports in a file of flags. Hosts before Python 3.11 have no TOML parser."""
+def endpoints(content: str | None, *others: str) -> dict[str, Any]:
+    """The address and the ports in a file of flags, and the flags `others`. Python before 3.11 has no TOML parser."""
     found = {}
     for line in (content or "").splitlines():
         name, _, value = line.partition(" = ")
-        if name == "listen" or name.endswith("-port"):
+        if name in ("listen", *others) or name.endswith("-port"):
             with contextlib.suppress(ValueError):
                 found[name] = json.loads(value)
     return found

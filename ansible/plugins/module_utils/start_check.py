@@ -46,10 +46,11 @@ def as_user(uid: int) -> list[str]:
 
 
 def without_saved_flags(saved: Path, scratch: Path) -> list[object]:
-    """The real start will not see them. Only the ports remain, by which the check knows the running node's."""
+    """The real start will not see them. Only those remain by which the check knows the running node."""
     if not saved.exists():
         return []
-    files.write(scratch / saved.name, node_files.format_flags(node_files.endpoints(files.read(saved))))
+    kept = node_files.endpoints(files.read(saved), "deep-store")
+    files.write(scratch / saved.name, node_files.format_flags(kept))
     script = 'mount --bind "$0" "$1" && shift && exec "$@"'
     return ["unshare", "--mount", "sh", "-c", script, scratch / saved.name, saved]
 

@@ -13,7 +13,8 @@ description:
     array is assembled first if the system does not know it.
   - A disk is empty if it is not in use, has no signature or partition table, and its first MiB is zero.
     Any other disk is refused, and there is no option to force it.
-  - Check mode returns the C(missing_packages) that the volume needs, and whether a change is C(pending).
+  - Check mode returns the C(missing_packages) that the volume needs, whether a change is C(pending), and whether the
+    disks are C(empty).
 author: The Gamay authors
 options:
   disks: {description: Block devices., type: list, elements: path, required: true}
@@ -117,7 +118,7 @@ def provide_volume(module: AnsibleModule, disks: list[str]) -> str:
     tools = {"xfsprogs": "mkfs.xfs"} | ({"mdadm": "mdadm"} if len(disks) > 1 else {})
     missing = [package for package, tool in tools.items() if not module.get_bin_path(tool)]
     if module.check_mode:
-        module.exit_json(changed=True, pending=True, missing_packages=missing)
+        module.exit_json(changed=True, pending=True, empty=not is_array, missing_packages=missing)
     if missing:
         module.fail_json(f"Install {' and '.join(missing)} first. The disks were not changed.")
     if not is_array:
@@ -170,7 +171,9 @@ def main() -> None:
             module.fail_json(f"mount did not find {volume} by its UUID. Run the playbook again once udev has settled.")
     diff = {"before": {"fstab": own, "mounted": mounted}, "after": {"fstab": [entry], "mounted": True}}
     changed = diff["before"] != diff["after"]
-    module.exit_json(changed=changed, pending=changed and module.check_mode, diff=diff, missing_packages=[])
+    module.exit_json(
+        changed=changed, pending=changed and module.check_mode, empty=False, diff=diff, missing_packages=[]
+    )
 
 
 if __name__ == "__main__":

@@ -25,6 +25,8 @@ def main(module: AnsibleModule, api: Api) -> dict[str, Any]:
     if migration["options"]["mode"] != "in-place":
         raise ApiError("This playbook migrates in place. To replace hosts, use add_hosts and decommission.")
     step: dict[str, Any] = next((host for host in migration["hosts"] if str(host["nodeId"]) == task["node"]), {})
+    if step and "hostId" not in step:
+        raise ApiError("The controllers are too old for this playbook. Run rolling_upgrade first.")
     if step.get("hostId") != module.params["host"]:
         raise ApiError(f"The step is not for {module.params['host']}. Pass --limit {{hostId}} to the playbook.")
 

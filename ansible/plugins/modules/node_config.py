@@ -10,6 +10,7 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.gamay.cluster.plugins.module_utils import files, node_files, packages, ports, start_check
 from ansible_collections.gamay.cluster.plugins.module_utils.package_history import History
+from ansible_collections.gamay.cluster.plugins.module_utils.redaction import redact
 
 DOCUMENTATION = """
 module: node_config
@@ -89,7 +90,8 @@ def test(module: AnsibleModule) -> dict[str, Any]:
             return tested_flags(module, Path(scratch))
         except start_check.Refused as refusal:
             if not (module.params["package"] and isinstance(refusal, start_check.MissingLibrary)):
-                module.fail_json(f"The node would not start, so its settings were not changed: {refusal}")
+                reason = redact(str(refusal), json.loads(module.params["environment"]).values())
+                module.fail_json(f"The node would not start, so its settings were not changed: {reason}")
     module.warn("The package needs a library that the host lacks. The settings are tested once it is installed.")
     return wanted_flags(module, None)
 

@@ -4,6 +4,7 @@ from pathlib import Path
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.gamay.cluster.plugins.module_utils import node_files
 from ansible_collections.gamay.cluster.plugins.module_utils.api import API_OPTIONS
+from ansible_collections.gamay.cluster.plugins.module_utils.redaction import redact
 
 DOCUMENTATION = """
 module: support_bundle
@@ -22,16 +23,11 @@ REPORTS = {
     "kernel.log": "journalctl --dmesg --lines=2000 --output=short-iso-precise --no-pager",
     "service.txt": "systemctl status gamay --lines=0 --no-pager",
 }
-# Removing values such as `1` or `info` would make the logs unreadable.
-SECRET_LENGTH_MIN = 6
 
 
 def write_reports(module: AnsibleModule) -> list[Path]:
-    secrets = [value for value in json.loads(module.params["secrets"]) if len(value) >= SECRET_LENGTH_MIN]
     for name, command in REPORTS.items():
-        text = "".join(module.run_command(command)[1:])
-        for secret in sorted(secrets, key=len, reverse=True):
-            text = text.replace(secret, "[removed]")
+        text = redact("".join(module.run_command(command)[1:]), json.loads(module.params["secrets"]))
         Path(module.tmpdir, name).write_bytes(text.encode(errors="replace"))
     return [Path(module.tmpdir, name) for name in REPORTS]
 

@@ -181,6 +181,7 @@ CLUSTER_WIDE: dict[str, tuple[Rule, Any]] = {
     "maintenance_seconds": (number(60, WEEK), 4 * 3600),
     "rotate": (choice("nodes", "prepare-ca", "finish-ca"), "nodes"),
     "bootstrap": (BOOLEAN, False),
+    "offline": (BOOLEAN, False),
     "check_ports": (BOOLEAN, True),
     "clock_skew_seconds": (number(1, 1 << 31), 10),
     "backup_ca_key": (BOOLEAN, True),

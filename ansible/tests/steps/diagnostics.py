@@ -24,7 +24,7 @@ def support_bundle(cluster):
     cluster.sh("a2", f"systemctl reload gamay; rm {leak}; systemctl daemon-reload")
     assert SECRET in cluster.sh("a2", "journalctl -u gamay")
     with cluster.variables("b2", ansible_port=2222):
-        cluster.play("support_bundle", "--limit=a1,a2,b2", bundle_dir=folder, fails_with="Failed to connect")
+        cluster.play("support_bundle", "--limit=a1,a2,b2", bundle_dir=folder, fails_with="Connection refused")
     texts = {path.name: run("tar", "--extract", "--to-stdout", "--file", path) for path in folder.iterdir()}
     assert sorted(texts) == ["a1.tar.gz", "a2.tar.gz"]
     assert "underReplicatedTables" in texts["a1.tar.gz"]

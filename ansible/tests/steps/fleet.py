@@ -66,7 +66,7 @@ def reboot(cluster):
 def migrate(cluster):
     """`gamay migrate` has a server reinstalled. It comes back as the same node, with the data on its volume."""
     tasks, node = cluster.folder / "reinstall.yml", cluster.nodes()["c2"]["id"]
-    tasks.write_text(json.dumps([{"ansible.builtin.shell": REINSTALL}]))
+    tasks.write_text("[]")
 
     def execute(*arguments, limit):
         step = shlex.join(cluster.command("migrate", "--limit", limit, host_tasks=tasks))
@@ -82,6 +82,11 @@ def migrate(cluster):
         code, output = execute("start", *options, limit="b2")
         assert code and "The step is not for b2" in output, output[-3000:]
     with cluster.load(), cluster.stopping(["c2"]):
+        tasks.write_text(json.dumps([{"ansible.builtin.fail": {"msg": "no image"}}]))
+        code, output = execute("retry", limit="{hostId}")
+        assert code and "the step failed: no image" in output, output[-3000:]
+        cluster.sh("c2", "systemctl is-active gamay")
+        tasks.write_text(json.dumps([{"ansible.builtin.shell": REINSTALL}]))
         code, output = execute("retry", limit="{hostId}")
         assert code == 0, output[-3000:]
     assert cluster.sh("c2", "cat /opt/reinstalled") == "migrate" and cluster.nodes()["c2"]["id"] == node

@@ -114,4 +114,22 @@ def broken_files(cluster):
     assert cluster.live_state(["a1", "b1"]) == before
 
 
-STEPS = [drift, unmounted_volume, impossible_profile, failed_batch, unhealthy_batch, interrupted_run, broken_files]
+def offline_change(cluster):
+    """A stopped node gets its settings without a claim, although it could start with those that it has."""
+    before = cluster.live_state(["c1"])
+    cluster.sh("c1", "systemctl stop gamay; echo 'queries-max = 9' >>/etc/gamay/node.toml")
+    changed = changes(cluster.play("site", "--limit=c1", offline="true"))
+    assert changed == {("c1", "Write the node's settings"), ("c1", "Start the members")}, changed
+    assert cluster.live_state(["c1"]) == before
+
+
+STEPS = [
+    drift,
+    unmounted_volume,
+    impossible_profile,
+    failed_batch,
+    unhealthy_batch,
+    interrupted_run,
+    broken_files,
+    offline_change,
+]

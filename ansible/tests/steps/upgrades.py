@@ -93,6 +93,8 @@ def start_check(cluster):
     cluster.sh("b1", f"cp {DATA}/tls/node*.pem /root")
     with cluster.stopping([]), cluster.variables("b1", gamay_options=options):
         cluster.play("site", "--limit=b1", fails_with="Permission denied")
+    with cluster.stopping([]):
+        cluster.play("site", "--limit=b1", deep_store="file:///mnt", fails_with="deep store")
     impossible_profile(cluster)
 
 

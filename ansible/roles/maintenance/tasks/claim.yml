@@ -11,3 +11,4 @@
   delegate_to: "{{ gamay_inventory.api_host }}"
   vars: {ansible_become: false}
   run_once: true
+  register: maintenance_claim
