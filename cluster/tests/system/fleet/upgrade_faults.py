@@ -4,7 +4,7 @@
 import argparse
 import os
 
-from harness import SeaweedFS, supported_feature_level, wait_for
+from harness import SeaweedFS, request, supported_feature_level, wait_for
 
 from system.cluster import disaster_recovery as recovery
 from system.cluster.checked_load import CheckedLoad
@@ -48,6 +48,10 @@ def rolling_upgrade(args):
         else:
             finalized = cluster.json("cluster", "finalize")
             assert finalized["previousLevel"] == finalized["featureLevel"] == level, finalized
+        if level < 5:
+            delete = {"sql": "DELETE FROM events WHERE $totalDocs = 0"}
+            reply = request("POST", cluster.nodes["broker-1"]["url"] + "/query/sql", delete)
+            assert "finalize the upgrade" in reply.text, reply.text
         roll([last], args.gamay)
         roll(roles, args.previous)
         roll(reversed(roles), args.gamay)

@@ -20,6 +20,10 @@ use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::Notify;
 
+/// Servers below that feature level read these as NULL or 0, which could match every row.
+const SEGMENT_COLUMNS: [&str; 4] = ["$creationTime", "$startTime", "$endTime", "$totalDocs"];
+const SEGMENT_COLUMNS_LEVEL: u32 = 5;
+
 /// The `WHERE` clause of a query on one table.
 pub struct RowFilter {
     /// Both halves of a hybrid table, the offline one first.
@@ -85,6 +89,13 @@ impl Broker {
             Body::Above { leaves, .. } if leaves.is_empty() => None,
             _ => return Err(refused()),
         };
+        let mut columns = leaf.iter().flat_map(|leaf| &leaf.columns).map(|column| column.name.as_str());
+        if view.state().feature_level() < SEGMENT_COLUMNS_LEVEL
+            && let Some(name) = columns.find(|name| SEGMENT_COLUMNS.contains(name))
+        {
+            let message = format!("older servers have no values for {name}; finalize the upgrade before this DELETE");
+            return Err(SqlError::validation(message));
+        }
         Ok(RowFilter { tables, leaf, params: planned.params.clone() })
     }
 
