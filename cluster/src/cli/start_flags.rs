@@ -4,6 +4,7 @@ use anyhow::{Context, Result, bail};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command, CommandFactory};
 use std::ffi::OsString;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use toml::{Table, Value};
 
@@ -49,7 +50,15 @@ pub(super) fn save(data_dir: &Path, mut flags: Table, ports: &[(&str, u16)]) -> 
         }
     }
     let header = "# Defaults for the next `gamay start` in this directory. Delete a line to reset that flag.";
-    crate::roles::replace_file(&data_dir.join(SAVED), &format!("{header}\n{flags}"))
+    let is_full = |error: &io::Error| matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
+    match crate::roles::replace_file(&data_dir.join(SAVED), &format!("{header}\n{flags}")) {
+        // The node must run for its data to be deleted or moved.
+        Err(error) if error.downcast_ref().is_some_and(is_full) => {
+            tracing::warn!("{error:#}; the next start needs the same flags again");
+            Ok(())
+        }
+        saved => saved,
+    }
 }
 
 /// The flags of a cluster member's last start.

@@ -37,6 +37,17 @@ def test_the_catalog_has_a_reserve(args):
     assert '"one"' in done.stdout and '"two"' in done.stdout, done.stderr
 
 
+def test_a_member_starts_although_it_cannot_save_new_flags(args):
+    if os.geteuid():
+        return "mounting a small disk needs root"
+    script = SCRIPT.replace("-port=0", "-port=0 --{query,control,bulk}-port=0 --zone a")
+    with tempfile.TemporaryDirectory() as folder:
+        os.mkdir(f"{folder}/disk")
+        command = ["unshare", "--mount", "bash", "-ec", script, args.gamay]
+        done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=120)
+    assert done.returncode == 0 and "needs the same flags" in done.stderr, done.stderr
+
+
 def test_a_disk_fills_and_empties_again(args):
     if os.geteuid():
         return "mounting a small disk needs root"
