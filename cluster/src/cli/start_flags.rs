@@ -112,8 +112,10 @@ fn add_file(start: &Command, path: &Path, flags: &mut Table, arguments: &mut Vec
             Value::Array(list) => Some(format!("--{name}={}", list.iter().map(plain).collect::<Vec<_>>().join(","))),
             value => Some(format!("--{name}={}", plain(value))),
         };
+        // A flag may need another, which only the whole command line can show.
         if let Some(Err(error)) =
             argument.as_deref().map(|argument| start.clone().try_get_matches_from(["start", argument]))
+            && error.kind() != clap::error::ErrorKind::MissingRequiredArgument
         {
             bail!("{shown}: {}", error.to_string().lines().next().unwrap_or_default().trim_start_matches("error: "));
         }

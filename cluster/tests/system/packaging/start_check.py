@@ -40,6 +40,10 @@ def test_check_agrees_with_a_start(args):
             assert (data / "saved-flags.toml").read_text() == saved and node.is_ready()
         for flags in mistakes.values():
             run(*start, *flags, code=1)
+        profile.write_text("tls-cert = 'absent.pem'\ntls-key = 'absent.key'")
+        assert "read --tls-cert" in run(*start, "--check", "--config", profile, code=1)
+        profile.write_text("tls-cert = 'absent.pem'")
+        assert "--tls-key" in run(*start, "--check", "--config", profile, code=2)
         (data / "version").write_text("99 9.9.9\n")
         assert "gamay 9.9.9" in run(*start, "--check", code=1)
         profile.write_text("check = true")
