@@ -64,6 +64,7 @@ def render(values, check=True):
 def check_values():
     """Returns manifests that use the optional values."""
     run("helm", "lint", "--strict", CHART, "--values=-", stdin=json.dumps(base_values()))
+    assert "name: gamay-admin" not in render({}).stdout, "a tool that replaces objects would empty the Secret"
     for values, error in WRONG:
         done = render(values, check=False)
         assert done.returncode and error in done.stderr, (values, done.stderr)

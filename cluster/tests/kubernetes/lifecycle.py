@@ -81,6 +81,8 @@ def access(release, load):
         ("node", "get secret/gamay-admin"),
         ("node", "get pods"),
         ("operator", "list secrets"),
+        ("operator", "create secrets"),
+        ("operator", "create secret/other"),
         ("operator", "delete pods"),
         ("operator", "patch statefulsets"),
     ]:
@@ -211,6 +213,7 @@ def lost_volume(release, load):
 
 
 def lost_secret(release, load):
+    """Follows the steps of the manual, in their order."""
     release.request("controller", "/users", {"username": "ops", "password": "long enough", "role": "ADMIN"})
     token = release.gamay("token", "create", "ops").strip()
     # A broker learns of a token just after it is acknowledged.
@@ -219,13 +222,13 @@ def lost_secret(release, load):
     release.kubectl("delete", "secret", "gamay-admin")
     data = release.worker(FOUNDER).volumes["data"]
     release.apply("--set=resetAdmin=true")
-    release.kubectl("label", "pod", FOUNDER, "gamay/skip-gate=true")
+    release.delete_unchecked(FOUNDER)
     release.await_pods()
     files = {"ca.pem": "tls/ca.pem", "token": "admin.token", "password": "admin.password"}
-    restored = {key: (data / name).read_text() for key, name in files.items()}
-    release.api.call("PATCH", f"{release.path}/secrets/gamay-admin", {"stringData": restored})
+    copies = [f"--from-literal={key}={(data / name).read_text().strip()}" for key, name in files.items()]
     with release.gated() as stopped:
         release.apply()
+        release.kubectl("create", "secret", "generic", "gamay-admin", *copies)
         release.await_pods()
     assert stopped == [FOUNDER] and not (data / "admin.token").exists()
 

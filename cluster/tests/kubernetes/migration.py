@@ -1,16 +1,19 @@
 """Pods join a cluster on bare metal, and its three servers move into pods with their data directories."""
 
+import contextlib
 import json
 import os
 import re
 import shlex
+import socket
 import sys
+import time
 
 import tomllib
 from harness import request
 
 from kubernetes.load import Load
-from kubernetes.network import run
+from kubernetes.network import GATEWAY, run
 from kubernetes.release import CHART, Release, is_ready, wait
 
 EXECUTOR = [sys.executable, str(CHART.parent / "migrate-host.py")]
@@ -118,6 +121,20 @@ def repeat_and_undo(release, host):
     assert downloaded(release, host.address) == 0
 
 
+def silent_controllers(release):
+    """Asked one after another, the silent ones would take at least two seconds each."""
+    operators, existing = release.pods("gamay/operator").keys(), release.values["existingCluster"]
+    with contextlib.ExitStack() as stack:
+        silent = [stack.enter_context(socket.create_server((GATEWAY, 0))) for _ in range(4)]
+        existing["controllers"][:0] = [f"https://{GATEWAY}:{server.getsockname()[1]}" for server in silent]
+        release.apply()
+        wait("the new operator", lambda: not operators & release.pods("gamay/operator").keys())
+        release.await_health()
+        started = time.monotonic()
+        release.kubectl("delete", "pod", "gamay-server-a-0", "--dry-run=server")
+        assert time.monotonic() - started < 2 * len(silent)
+
+
 def prove(kubelet):
     release = Release(kubelet, "metal", {})
     first = Host(kubelet, "general-a", "--roles=controller,broker", "--zone=a")
@@ -150,3 +167,4 @@ def prove(kubelet):
         with load.step("repeat_and_undo"):
             repeat_and_undo(release, servers["c"])
         assert servers["c"].setup() == setup
+    silent_controllers(release)

@@ -48,6 +48,16 @@ def allow_downtime(release):
     assert has_all_rows(release)
 
 
+def force_replace(release, admin):
+    """Neither a forced upgrade nor a forced rollback to the time before the cluster touches its credentials."""
+    force, pods = ["--force-replace", "--server-side=false"], release.uids()
+    release.apply(*force)
+    assert release.secret("gamay-admin") == admin
+    release.helm("rollback", "gamay", "1", *force)
+    assert release.secret("gamay-admin") == admin
+    assert release.uids() == pods and has_all_rows(release)
+
+
 def prove(kubelet):
     release = Release(kubelet, "small", {"pools": POOLS})
     release.apply("--wait", "--timeout=90s")
@@ -58,4 +68,5 @@ def prove(kubelet):
     release.gamay("ingest", "t.csv", "--table=t", "--rows-per-segment=1")
     move_sole_replicas(release)
     allow_downtime(release)
+    force_replace(release, admin)
     print("     unreplicated: sole replicas moved first, and the only controller needed allowDowntime", flush=True)

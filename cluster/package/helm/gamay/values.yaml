@@ -64,7 +64,7 @@ defaults:
   volumeMounts: []
 
 securityContext:
-  # The user, group and fsGroup of all pods.
+  # The user, group and fsGroup of all pods. It overrides the image's user.
   userId: 10001
   # A file under the kubelet's seccomp directory, for the pools. Default: RuntimeDefault.
   seccompLocalhostProfile: ""

@@ -5,7 +5,7 @@ use super::objects::{Pod, RELEASE_LABEL, StatefulSet, string};
 use super::operator::OperatorArgs;
 use crate::cli::client::encode;
 use crate::cli::cluster::items;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -81,9 +81,9 @@ impl<'a> ApiServer<'a> {
         if is_valid { Ok(self.pod(name)?.filter(|pod| pod.uid() == uid)) } else { Ok(None) }
     }
 
-    /// The contents of the cluster's Secret, which is empty until the cluster exists, and its resource version.
+    /// The contents and resource version of the cluster's Secret, which is missing or empty until the cluster exists.
     pub fn credentials(&self) -> Result<(Option<Credentials>, String)> {
-        let secret = self.require("GET", &self.secret_path(), None)?;
+        let secret = self.call("GET", &self.secret_path(), None)?.unwrap_or_default();
         let version = string(&secret["metadata"]["resourceVersion"]).to_owned();
         if secret["data"].as_object().is_none_or(|data| data.is_empty()) {
             return Ok((None, version));
@@ -98,8 +98,20 @@ impl<'a> ApiServer<'a> {
         Ok((Some(credentials), version))
     }
 
-    /// Fails if the Secret has changed since `version`.
-    pub fn store_credentials(&self, credentials: &Credentials, version: &str) -> Result<()> {
+    /// Leaves existing data alone. It is an apply because RBAC cannot limit a POST to one name.
+    fn create_secret(&self) -> Result<()> {
+        let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": self.args.secret}});
+        let path = format!("{}?fieldManager=gamay-operator", self.secret_path());
+        let response = self.client.call_as("application/apply-patch+yaml", "PATCH", &path, Some(&secret))?;
+        ensure!(response.status < 300, "create the Secret {}: {}", self.args.secret, string(&response.body["message"]));
+        Ok(())
+    }
+
+    /// Fails unless the Secret is missing or empty.
+    pub fn store_credentials(&self, credentials: &Credentials) -> Result<()> {
+        self.create_secret()?;
+        let (stored, version) = self.credentials()?;
+        ensure!(stored.is_none() && !version.is_empty(), "the Secret {} has just changed", self.args.secret);
         let patch = json!({"metadata": {"resourceVersion": version}, "data": {
             "ca.pem": BASE64_STANDARD.encode(&credentials.ca),
             "token": BASE64_STANDARD.encode(&credentials.token),

@@ -79,21 +79,24 @@ fn join(api: &ApiServer<'_>, pod: &Pod, zone: &str) -> Result<Action> {
 }
 
 fn publish(api: &ApiServer<'_>, pod: &Pod, credentials: &Credentials) -> Result<()> {
-    match api.credentials()? {
-        (Some(stored), _) if stored == *credentials => Ok(()),
-        (Some(_), _) => bail!("the Secret {} is another cluster's; give this pod an empty volume", api.args.secret),
-        (None, version) => {
+    match api.credentials()?.0 {
+        Some(stored) if stored == *credentials => Ok(()),
+        Some(_) => bail!("the Secret {} is another cluster's; give this pod an empty volume", api.args.secret),
+        None => {
             check_may_found(api, pod)?;
-            api.store_credentials(credentials, &version)
+            api.store_credentials(credentials)
         }
     }
 }
 
-/// An empty Secret is not proof enough, since it may have been deleted and created again.
+/// A missing or empty Secret is not proof enough, since it may have been lost.
 fn check_may_found(api: &ApiServer<'_>, pod: &Pod) -> Result<()> {
     let secret = &api.args.secret;
-    let founder = api.args.founder.as_deref().with_context(|| format!("the Secret {secret} is empty"))?;
-    ensure!(pod.name() == founder, "the Secret {secret} is empty; waiting for {founder} to found the cluster");
+    let founder = api.args.founder.as_deref().with_context(|| format!("the Secret {secret} is missing or empty"))?;
+    ensure!(
+        pod.name() == founder,
+        "the Secret {secret} is missing or empty; waiting for {founder} to found the cluster"
+    );
     if let Some(member) = api.pods(SET_LABEL, PODS_MAX)?.iter().find(|other| other.has_started()) {
         bail!("{} belongs to a cluster, so no other is founded; restore the Secret {secret}", member.name());
     }

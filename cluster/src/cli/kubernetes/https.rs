@@ -57,12 +57,17 @@ impl Https {
     }
 
     pub fn call(&self, method: &str, path: &str, body: Option<&Value>) -> Result<Answer> {
+        let kind = if method == "PATCH" { "application/strategic-merge-patch+json" } else { "application/json" };
+        self.call_as(kind, method, path, body)
+    }
+
+    /// `kind` is the body's content type.
+    pub fn call_as(&self, kind: &str, method: &str, path: &str, body: Option<&Value>) -> Result<Answer> {
         let url = format!("{}{path}", self.base);
         let mut request = Request::builder().method(method).uri(url.as_str());
         for (name, value) in &self.headers {
             request = request.header(*name, value.as_str());
         }
-        let kind = if method == "PATCH" { "application/strategic-merge-patch+json" } else { "application/json" };
         let sent = match body {
             Some(body) => self.agent.run(request.header("content-type", kind).body(body.to_string())?),
             None => self.agent.run(request.body(())?),

@@ -17,10 +17,11 @@ rules:
   - {apiGroups: [""], resources: [pods], verbs: [get, list]}
   - {apiGroups: [""], resources: [pods/status], verbs: [patch]}
   - {apiGroups: [apps], resources: [statefulsets], verbs: [list]}
+  # The operator creates this Secret. As part of the chart, a forced upgrade or rollback would empty it.
   - apiGroups: [""]
     resources: [secrets]
     resourceNames: [{{ include "gamay.secret" . | quote }}]
-    verbs: [get{{ if not .Values.existingCluster }}, patch{{ end }}]
+    verbs: [get{{ if not .Values.existingCluster }}, create, patch{{ end }}]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
