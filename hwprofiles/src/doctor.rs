@@ -48,14 +48,7 @@ const SYSCTLS: [(&str, RangeInclusive<u64>, u64, &str); 9] = [
 /// `data_dir`, which must be a canonical path.
 pub fn examine(root: &Path, pid: Option<u32>, shards: u32, data_dir: Option<&Path>) -> Vec<Check> {
     let mut checks: Vec<Check> = SYSCTLS.iter().map(|sysctl| check_sysctl(root, sysctl)).collect();
-    let why = "scans and direct reads are slower on small pages";
-    checks.push(choice(
-        root,
-        "transparent huge pages",
-        "sys/kernel/mm/transparent_hugepage/enabled",
-        &["madvise", "always"],
-        why,
-    ));
+    checks.push(huge_pages(root));
     checks.push(governor(root));
     for disk in entries(&root.join("sys/block")).into_iter().filter(|disk| disk.starts_with("nvme")) {
         let (name, file) = (format!("{disk} scheduler"), format!("sys/block/{disk}/queue/scheduler"));
@@ -110,6 +103,18 @@ fn choice(root: &Path, name: &str, file: &str, good: &[&str], why: &'static str)
         why,
         fix: format!("echo {} > /{file}", good[0]),
     }
+}
+
+fn huge_pages(root: &Path) -> Check {
+    const FOLDER: &str = "sys/kernel/mm/transparent_hugepage";
+    let bytes = read(root.join(FOLDER).join("hpage_pmd_size")).and_then(|bytes| bytes.parse::<u64>().ok());
+    // With 64 KiB pages, a huge page has 512 MiB.
+    let (good, why) = if bytes.is_some_and(|bytes| bytes > 2 << 20) {
+        (["madvise", "never"], "this kernel's huge pages are so large that partly used ones waste much memory")
+    } else {
+        (["madvise", "always"], "scans and direct reads are slower on small pages")
+    };
+    choice(root, "transparent huge pages", &format!("{FOLDER}/enabled"), &good, why)
 }
 
 fn governor(root: &Path) -> Check {

@@ -490,3 +490,15 @@ fn given_network_settings_replace_the_derived_ones() {
     assert_eq!(limits.network_sockets, 3);
     assert!(line(&limits, "network.threads").contains("lowered to 8"));
 }
+
+#[test]
+fn doctor_accepts_always_only_for_small_huge_pages() {
+    use hwprofiles::doctor::{Status, examine};
+    let machine = Machine::new(2);
+    machine.file("sys/kernel/mm/transparent_hugepage/enabled", "[always] madvise never\n");
+    for (bytes, expected) in [("2097152\n", Status::Ok), ("536870912\n", Status::Warn)] {
+        machine.file("sys/kernel/mm/transparent_hugepage/hpage_pmd_size", bytes);
+        let checks = examine(machine.root.path(), None, 2, None);
+        assert_eq!(checks.iter().find(|check| check.name == "transparent huge pages").unwrap().status, expected);
+    }
+}
