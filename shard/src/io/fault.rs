@@ -137,6 +137,8 @@ fn replace(address: usize) -> bool {
     });
     let (Some((entry, start, len)), Some(before)) = (found, BEFORE.get()) else { return false };
     let from = address / before.page * before.page;
+    // Recorded before the zeros appear, so that no other thread takes them for data. The first fault is kept.
+    let _ = entry.fault.compare_exchange(0, from - start + 1, Ordering::AcqRel, Ordering::Relaxed);
     // SAFETY: points to this thread's own errno, which must be as it was when a handler returns.
     let errno = unsafe { &mut *libc::__errno_location() };
     let saved = *errno;
@@ -153,8 +155,6 @@ fn replace(address: usize) -> bool {
         )
     };
     *errno = saved;
-    // The first fault is the one to tell; a thread that meets the mapping later finds the zeros.
-    let _ = entry.fault.compare_exchange(0, from - start + 1, Ordering::AcqRel, Ordering::Relaxed);
     zeros != libc::MAP_FAILED
 }
 
