@@ -45,6 +45,8 @@ pub const POOLS: u32 = 5;
 pub const REPLICATED_JOINS: u32 = 5;
 /// Followers of the embedded stream's log.
 pub const REPLICATED_LOG: u32 = 5;
+/// Values in the virtual columns for a segment's times and row count.
+pub const SEGMENT_COLUMNS: u32 = 5;
 /// Stream settings that older servers would refuse or read differently.
 pub const STREAM_SETTINGS: u32 = 5;
 /// Upsert rules that every replica must apply alike, and loaded or merged segments in upsert tables.

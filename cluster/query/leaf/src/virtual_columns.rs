@@ -10,6 +10,11 @@ use std::sync::Arc;
 const TOTAL_DOCS: &str = "$totalDocs";
 const TIME_COLUMNS: [&str; 3] = ["$creationTime", "$startTime", "$endTime"];
 
+/// Whether [`attach`] supplies this column.
+pub fn is_attached(name: &str) -> bool {
+    name == TOTAL_DOCS || TIME_COLUMNS.contains(&name)
+}
+
 /// A segment's creation time and the range of its time column.
 #[derive(Debug, Clone, Copy)]
 pub struct SegmentTimes {
@@ -53,10 +58,10 @@ pub fn attach(
     parts: &mut Vec<Arc<TableSnapshot>>,
     times_of: impl Fn(&SegmentHandle) -> Option<SegmentTimes>,
 ) -> Result<(), String> {
-    let reads_times = plan.columns.iter().any(|column| TIME_COLUMNS.contains(&column.name.as_str()));
-    if !reads_times && !plan.columns.iter().any(|column| column.name == TOTAL_DOCS) {
+    if !plan.columns.iter().any(|column| is_attached(column.name.as_str())) {
         return Ok(());
     }
+    let reads_times = plan.columns.iter().any(|column| TIME_COLUMNS.contains(&column.name.as_str()));
     let mut attached = Vec::with_capacity(parts.len());
     for part in parts.iter() {
         let mut handles = Vec::with_capacity(part.segments.len());

@@ -12,17 +12,14 @@ use arrow_array::RecordBatch;
 use cluster_auth::Requester;
 use cluster_catalog::{Segment, Table};
 use cluster_leaf::protocol::encode_params;
+use cluster_leaf::virtual_columns;
 use cluster_sql::{Body, Profile, SqlError};
-use cluster_types::{ErrorCode, TableIncarnation};
+use cluster_types::{ErrorCode, TableIncarnation, feature_level};
 use shard_plan::memory::MemoryBudget;
 use shard_plan::{LeafPlan, Output, Scalar};
 use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::Notify;
-
-/// Servers below that feature level read these as NULL or 0, which could match every row.
-const SEGMENT_COLUMNS: [&str; 4] = ["$creationTime", "$startTime", "$endTime", "$totalDocs"];
-const SEGMENT_COLUMNS_LEVEL: u32 = 5;
 
 /// The `WHERE` clause of a query on one table.
 pub struct RowFilter {
@@ -90,8 +87,9 @@ impl Broker {
             _ => return Err(refused()),
         };
         let mut columns = leaf.iter().flat_map(|leaf| &leaf.columns).map(|column| column.name.as_str());
-        if view.state().feature_level() < SEGMENT_COLUMNS_LEVEL
-            && let Some(name) = columns.find(|name| SEGMENT_COLUMNS.contains(name))
+        // Older servers read these as NULL or 0, which could match every row.
+        if view.state().feature_level() < feature_level::SEGMENT_COLUMNS
+            && let Some(name) = columns.find(|name| virtual_columns::is_attached(name))
         {
             let message = format!("older servers have no values for {name}; finalize the upgrade before this DELETE");
             return Err(SqlError::validation(message));
