@@ -57,6 +57,9 @@ pub(crate) fn check(options: &NodeOptions, extra: &ExtraOptions) -> Result<Vec<S
     if identity.is_none() && cluster.join.is_none() && !roles.contains(NodeRole::Controller) {
         notes.push("this node has not joined a cluster yet, so its first start needs --join".to_owned());
     }
+    if cluster.deep_store.is_some() && !roles.contains(NodeRole::Controller) {
+        notes.push("this node starts only if a controller has set the same --deep-store".to_owned());
+    }
     Ok(notes)
 }
 

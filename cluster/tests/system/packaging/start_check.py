@@ -30,6 +30,8 @@ def test_check_agrees_with_a_start(args):
         start = [args.gamay, "start", "--data-dir", data]
         assert "needs --join" in run(*start, "--check", "--roles", "server") and not data.exists()
         Path(folder, "store").mkdir()
+        server = ["--roles", "server", "--deep-store", f"file://{folder}/store"]
+        assert "the same --deep-store" in run(*start, "--check", *server)
         with Node(args.gamay, "start", ["--zone", "a", "--deep-store", f"file://{folder}/store"], data) as node:
             node.wait_for_output(r"(?m)^ready")
             saved = (data / "saved-flags.toml").read_text()
