@@ -26,4 +26,8 @@ fn unknown_tenants_and_high_replication_work_and_are_reported() {
     for cause in ["ads_OFFLINE", "ads_BROKER", "numPartitions", "quota.storage", "replication 1000"] {
         assert!(status["tables"][0]["warnings"].to_string().contains(cause), "{status}");
     }
+    let brief = node.get("/cluster/status?nodesOnly=true").ok();
+    assert_eq!(brief["nodes"][0]["instance"], status["nodes"][0]["instance"]);
+    assert!(status["nodes"][0]["assignedReplicas"].is_number(), "{status}");
+    assert!(brief["nodes"][0]["assignedReplicas"].is_null() && brief["tables"].is_null(), "{brief}");
 }

@@ -1,7 +1,7 @@
 //! The admission webhook: a pod that serves is evicted or deleted only under a maintenance claim.
 
 use super::api_server::ApiServer;
-use super::controllers::{CLAIMS, Claim, Controller, Node};
+use super::controllers::{CLAIMS, Claim, Controller};
 use super::objects::{Pod, SKIP_GATE_LABEL, string};
 use super::operator::OperatorArgs;
 use crate::cli::cluster::items;
@@ -25,7 +25,8 @@ pub(super) fn admit(api: &ApiServer<'_>, request: &Value) -> Result<()> {
         Err(_) if !pod.has_started() => return Ok(()),
         Err(error) => bail!("{error:#}; to stop the pod unchecked, label it {SKIP_GATE_LABEL}=true"),
     };
-    let Some(node) = controller.node_in(&pod)? else {
+    let status = controller.status()?;
+    let Some(node) = status.node_in(&pod)? else {
         // A claim would keep a failed node's replicas from being rebuilt.
         ensure!(!pod.is_ready(), "the pod is ready, but its node has not registered its address yet");
         return Ok(());
@@ -33,12 +34,12 @@ pub(super) fn admit(api: &ApiServer<'_>, request: &Value) -> Result<()> {
 
     let sets = api.stateful_sets()?;
     let Some(set) = sets.iter().find(|set| set.recreates(pod.name())) else {
-        bail!("{} would not come back; run `gamay decommission {}`, or scale up again", pod.name(), node.id)
+        bail!("{} would not come back; run `gamay decommission {}`, or scale up again", pod.name(), node["id"])
     };
     // `kubectl drain --dry-run=server` says so only inside the Eviction.
     let dry_run = request["dryRun"] == true || request["object"]["deleteOptions"]["dryRun"][0].is_string();
-    let stop = Stop { args: api.args, controller: &controller, pod: &pod, node: &node, dry_run };
-    match controller.claims.iter().find(|claim| claim.entry(&node).is_some()) {
+    let stop = Stop { args: api.args, controller: &controller, pod: &pod, node, dry_run };
+    match controller.claims.iter().find(|claim| claim.entry(node).is_some()) {
         Some(claim) => stop.under(claim),
         None => stop.claim(request["operation"] == "DELETE" && set.may_be_updating(&pod)),
     }
@@ -57,7 +58,7 @@ struct Stop<'a> {
     args: &'a OperatorArgs,
     controller: &'a Controller,
     pod: &'a Pod,
-    node: &'a Node,
+    node: &'a Value,
     dry_run: bool,
 }
 
@@ -66,7 +67,7 @@ impl Stop<'_> {
     fn under(&self, claim: &Claim) -> Result<()> {
         let mut current = claim.clone();
         match claim.pod(self.args) {
-            Some((_, uid)) if uid != self.pod.uid() && claim.has_recovered(self.node) => {
+            Some((_, uid)) if uid != self.pod.uid() && claim.has_recovered(self.pod, self.node) => {
                 bail!("the pod has just come back, and claim {} is about to end", claim.id())
             }
             Some((_, uid)) if uid == self.pod.uid() && !self.dry_run => {
@@ -81,7 +82,7 @@ impl Stop<'_> {
 
     fn claim(&self, deploy: bool) -> Result<()> {
         let request = json!({
-            "instances": [self.node.id.to_string()],
+            "instances": [self.node["id"].to_string()],
             "reason": Claim::reason_for(self.args, self.pod),
             "ttlSeconds": UNUSED_CLAIM_SECONDS,
             "allowDowntime": self.args.allow_downtime,

@@ -4,7 +4,6 @@ use super::api_server::ApiServer;
 use super::https::Https;
 use super::objects::{Pod, string};
 use super::operator::OperatorArgs;
-use crate::cli::client::encode;
 use crate::cli::cluster::items;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
@@ -62,45 +61,12 @@ impl Controller {
         Ok(Controller { client, claims })
     }
 
-    fn get(&self, path: &str) -> Result<Value> {
-        self.client.call("GET", path, None)?.success()
-    }
-
     pub fn post(&self, path: &str, body: &Value) -> Result<Value> {
         self.client.call("POST", path, Some(body))?.success()
     }
 
-    /// The node that runs in the pod. Those that are down do not count, because addresses are reused.
-    pub fn node_in(&self, pod: &Pod) -> Result<Option<Node>> {
-        if let Some(node) = self.ready_node_in(pod)? {
-            return Ok(Some(node));
-        }
-        // A sick node is not live, but may serve the last replica. Only the status lists it, and visits every segment.
-        let status = self.get("/cluster/status")?;
-        let nodes: Vec<&Value> = items(&status["nodes"])
-            .filter(|node| node["state"] != "down" && node["hostId"] == pod.host())
-            .filter(|node| is_at(&node["instance"], pod))
-            .collect();
-        ensure!(nodes.len() <= 1, "several nodes are still registered at {}", pod.address());
-        Ok(nodes.first().map(|node| Node { id: node["id"].clone(), is_ready: false }))
-    }
-
-    /// The live node of a ready pod. The cost does not grow with the number of segments.
-    pub fn ready_node_in(&self, pod: &Pod) -> Result<Option<Node>> {
-        if !pod.is_ready() {
-            return Ok(None);
-        }
-        let live = self.get("/liveinstances")?;
-        let mut ids: Vec<Value> = Vec::new();
-        // A node is one instance for each of its roles.
-        for name in items(&live["instances"]).filter(|name| is_at(name, pod)) {
-            let instance = self.get(&format!("/instances/{}", encode(string(name))))?;
-            if instance["hostId"] == pod.host() && !ids.contains(&instance["nodeId"]) {
-                ids.push(instance["nodeId"].clone());
-            }
-        }
-        ensure!(ids.len() <= 1, "several nodes are still registered at {}", pod.address());
-        Ok(ids.pop().map(|id| Node { id, is_ready: true }))
+    pub fn status(&self) -> Result<Status> {
+        self.client.call("GET", "/cluster/status?nodesOnly=true", None)?.success().map(Status)
     }
 
     pub fn renew(&self, claim: &Claim, seconds: i64) -> Result<Claim> {
@@ -115,14 +81,19 @@ impl Controller {
     }
 }
 
-fn is_at(instance: &Value, pod: &Pod) -> bool {
-    string(instance).contains(&format!("_{}_", pod.address()))
-}
+pub(super) struct Status(Value);
 
-pub(super) struct Node {
-    pub id: Value,
-    /// It is live, and its pod is ready.
-    is_ready: bool,
+impl Status {
+    /// The node that runs in the pod. Those that are down do not count, because addresses are reused.
+    pub fn node_in(&self, pod: &Pod) -> Result<Option<&Value>> {
+        let address = format!("_{}_", pod.address());
+        let nodes: Vec<&Value> = items(&self.0["nodes"])
+            .filter(|node| node["state"] != "down" && node["hostId"] == pod.host())
+            .filter(|node| string(&node["instance"]).contains(&address))
+            .collect();
+        ensure!(nodes.len() <= 1, "several nodes are still registered at {}", pod.address());
+        Ok(nodes.first().copied())
+    }
 }
 
 /// The reason of a claim names its pod, so the operator keeps no state of its own.
@@ -143,15 +114,15 @@ impl Claim {
         string(&self.0["claimId"])
     }
 
-    /// The claim's entry for a node.
-    pub fn entry(&self, node: &Node) -> Option<&Value> {
-        items(&self.0["instances"]).find(|entry| entry["nodeId"] == node.id)
+    /// The claim's entry for a node of the cluster's status.
+    pub fn entry(&self, node: &Value) -> Option<&Value> {
+        items(&self.0["instances"]).find(|entry| entry["nodeId"] == node["id"])
     }
 
     /// Whether the pod serves again with all its replicas. After the loss of its volume it is another node, and the
     /// claim must end too, so that the old node's replicas are rebuilt.
-    pub fn has_recovered(&self, node: &Node) -> bool {
-        node.is_ready && self.entry(node).is_none_or(|entry| entry["healthy"] == true)
+    pub fn has_recovered(&self, pod: &Pod, node: &Value) -> bool {
+        pod.is_ready() && node["state"] == "up" && self.entry(node).is_none_or(|entry| entry["healthy"] == true)
     }
 
     fn prefix(args: &OperatorArgs) -> String {

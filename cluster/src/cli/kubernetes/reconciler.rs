@@ -2,7 +2,7 @@
 
 use super::admission::UNUSED_CLAIM_SECONDS;
 use super::api_server::ApiServer;
-use super::controllers::{Claim, Controller};
+use super::controllers::{Claim, Controller, Status};
 use super::objects::{REVISION_LABEL, SET_LABEL, StatefulSet};
 use super::operator::OperatorArgs;
 use anyhow::{Context, Result};
@@ -45,8 +45,9 @@ impl Reconciler {
         let api = ApiServer::new(args)?;
         let sets = api.stateful_sets()?;
         let controller = Controller::connect(&api)?;
+        let mut status = None;
         for claim in &controller.claims {
-            let outcome = match maintain(&api, &controller, &sets, claim) {
+            let outcome = match maintain(&api, &controller, &sets, &mut status, claim) {
                 Ok(true) => self.end_when_settled(&controller, claim, earlier.get(claim.id()).copied()),
                 other => other.map(drop),
             };
@@ -75,8 +76,14 @@ impl Reconciler {
     }
 }
 
-/// Extends the claim of a pod that has left, and returns whether it is no longer needed.
-fn maintain(api: &ApiServer<'_>, controller: &Controller, sets: &[StatefulSet], claim: &Claim) -> Result<bool> {
+/// Extends the claim of a pod that has left, and returns whether it is no longer needed. `status` is a cache.
+fn maintain(
+    api: &ApiServer<'_>,
+    controller: &Controller,
+    sets: &[StatefulSet],
+    status: &mut Option<Status>,
+    claim: &Claim,
+) -> Result<bool> {
     let Some((name, uid)) = claim.pod(api.args) else { return Ok(false) };
     let pod = api.pod(name)?;
     if pod.as_ref().is_some_and(|pod| pod.uid() == uid && !pod.is_terminating()) {
@@ -91,7 +98,11 @@ fn maintain(api: &ApiServer<'_>, controller: &Controller, sets: &[StatefulSet], 
     }
 
     let Some(pod) = pod else { return Ok(!sets.iter().any(|set| set.recreates(name))) };
-    Ok(controller.ready_node_in(&pod)?.is_some_and(|node| claim.has_recovered(&node)))
+    if !pod.is_ready() {
+        return Ok(false);
+    }
+    let fetched = status.take().map_or_else(|| controller.status(), Ok)?;
+    Ok(status.insert(fetched).node_in(&pod)?.is_some_and(|node| claim.has_recovered(&pod, node)))
 }
 
 /// After refusals the StatefulSet controller backs off for many minutes, but any change to a pod makes it try again.

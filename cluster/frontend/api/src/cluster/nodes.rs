@@ -6,7 +6,7 @@ use crate::ApiError;
 use crate::extract::{Path, Query};
 use axum::Json;
 use axum::http::StatusCode;
-use cluster_controller::coordinator::ClusterStatus;
+use axum::response::{IntoResponse, Response};
 use cluster_placement::pools::{parse_pool_tag, pool_tag};
 use cluster_placement::tenants::parse_tag;
 use cluster_types::{NodeRole, did_you_mean, feature_level};
@@ -15,13 +15,25 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use utoipa::IntoParams;
 
+#[derive(Deserialize, IntoParams)]
+#[serde(rename_all = "camelCase")]
+#[into_params(parameter_in = Query)]
+pub(super) struct StatusParameters {
+    /// Only `nodes`, without replica counts. The cost then does not grow with the number of segments
+    nodes_only: Option<bool>,
+}
+
 /// Nodes, leader, replication of each table and the cost of losing each zone
-#[utoipa::path(get, path = "/cluster/status", tag = "Cluster",
+#[utoipa::path(get, path = "/cluster/status", tag = "Cluster", params(StatusParameters),
     responses((status = 200, description = "`{\"healthy\", \"leader\", \"nodes\", \"zones\", \"tables\"}`")))]
-pub(super) async fn status(cluster: Cluster) -> Result<Json<ClusterStatus>, ApiError> {
+pub(super) async fn status(cluster: Cluster, Query(parameters): Query<StatusParameters>) -> Result<Response, ApiError> {
+    let read = move || match parameters.nodes_only {
+        Some(true) => Json(cluster.context.nodes_only_status()).into_response(),
+        _ => Json(cluster.context.status()).into_response(),
+    };
     // Not on the threads of loads, which may all be waiting for the node that the operator is looking for.
-    let status = tokio::task::spawn_blocking(move || cluster.context.status()).await;
-    status.map(Json).map_err(|error| ApiError::internal(format!("the call ended early: {error}")))
+    let status = tokio::task::spawn_blocking(read).await;
+    status.map_err(|error| ApiError::internal(format!("the call ended early: {error}")))
 }
 
 #[derive(Default, Deserialize, IntoParams)]

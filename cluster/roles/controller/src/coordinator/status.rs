@@ -65,7 +65,7 @@ struct NodeStatus {
     mode: Option<ControllerMode>,
     lead_partitions: usize,
     #[serde(flatten)]
-    replicas: ReplicaCounts,
+    replicas: Option<ReplicaCounts>,
 }
 
 #[derive(Debug, Default, Clone, Copy, Serialize)]
@@ -89,7 +89,7 @@ pub struct ZoneLoss {
 impl Coordinator {
     pub fn status(&self) -> ClusterStatus {
         let (state, raft) = (self.state(), self.catalog.status());
-        let nodes = self.node_statuses(&state, &raft);
+        let nodes = self.node_statuses(&state, &raft, Some(&self.replica_counts(&state)));
         let tables: Vec<_> = self.tables_health(&state).map(|(_, health)| health).collect();
         let under_replicated_tables: Vec<_> = tables
             .iter()
@@ -120,6 +120,11 @@ impl Coordinator {
             tables,
             under_replicated_tables,
         }
+    }
+
+    /// The `nodes` of the status without their replica counts, so that no segment is visited.
+    pub fn nodes_only_status(&self) -> serde_json::Value {
+        serde_json::json!({"nodes": self.node_statuses(&self.state(), &self.catalog.status(), None)})
     }
 
     pub fn zone_loss(&self, state: &State) -> BTreeMap<String, ZoneLoss> {
@@ -170,7 +175,7 @@ impl Coordinator {
         health
     }
 
-    fn node_statuses(&self, state: &State, raft: &cluster_consensus::Status) -> Vec<NodeStatus> {
+    fn replica_counts(&self, state: &State) -> BTreeMap<NodeId, ReplicaCounts> {
         let (topology, observed) = (state.topology(), self.observed());
         let mut counts: BTreeMap<NodeId, ReplicaCounts> = BTreeMap::new();
         for (table, segment) in health::all_segments(state) {
@@ -182,6 +187,16 @@ impl Coordinator {
                     u64::from(observed.has(*node, table.incarnation, segment.ordinal, segment.generation));
             }
         }
+        counts
+    }
+
+    fn node_statuses(
+        &self,
+        state: &State,
+        raft: &cluster_consensus::Status,
+        counts: Option<&BTreeMap<NodeId, ReplicaCounts>>,
+    ) -> Vec<NodeStatus> {
+        let (topology, observed) = (state.topology(), self.observed());
         let own_problems = self.problems();
         let mut problems = own_problems.clone();
         self.add_broken_links(topology, &mut problems);
@@ -218,7 +233,7 @@ impl Coordinator {
                 }),
                 mode: (role == NodeRole::Controller).then_some(node.mode),
                 lead_partitions: leads.filter(|lead| lead.node == node.id).count(),
-                replicas: counts.get(&node.id).copied().unwrap_or_default(),
+                replicas: counts.map(|counts| counts.get(&node.id).copied().unwrap_or_default()),
             }
         };
         let mut nodes: Vec<_> = topology.nodes().map(describe).collect();
