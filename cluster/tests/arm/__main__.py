@@ -37,7 +37,9 @@ def build(suite, quick):
 
 
 def run_in_guest(cache, page_kib, test, names, files):
-    output = guest.run(cache, page_kib, [test, "--test-threads=1", "--color=never", *names], [test, *files])
+    # Captured output would be lost if the guest ran out of time.
+    command = [test, "--test-threads=1", "--color=never", "--nocapture", *names]
+    output = guest.run(cache, page_kib, command, [test, *files])
     assert re.search(r"test result: ok\. [1-9]", output), "no test ran"
 
 
@@ -76,7 +78,7 @@ def main():
         try:
             check()
             passed += 1
-        except (AssertionError, OSError):
+        except (AssertionError, OSError, subprocess.SubprocessError):
             traceback.print_exc()
             failed.append(name)
     for name in failed:
