@@ -70,12 +70,17 @@ pgo: $(CONSOLE)/dist/index.html.gz
 
 released: $(RELEASES)/gamay-$(RELEASE)
 
-# In a target directory of its own, where cargo cannot confuse the crates of the two versions.
+# With this checkout's compiler settings, so that most dependencies are compiled once for both versions.
+# Cargo caches a workspace's crates separately for each wrapper, which keeps it from confusing the two.
 $(RELEASES)/gamay-$(RELEASE):
+	@sh .ci/packages build
 	mkdir -p $@.build
 	git archive $(RELEASE) | tar -x -C $@.build
-	cp rust-toolchain.toml $@.build
-	env -u CARGO_TARGET_DIR -u MAKEFLAGS make -C $@.build build
+	cp -r rust-toolchain.toml .cargo $@.build
+	sed -i '/^\[profile/,$$d' $@.build/Cargo.toml && sed -n '/^\[profile/,$$p' Cargo.toml >>$@.build/Cargo.toml
+	env -u CARGO_TARGET_DIR -u MAKEFLAGS make -C $@.build cluster/console/dist/index.html.gz
+	cd $@.build && CARGO_TARGET_DIR=target CARGO_BUILD_BUILD_DIR=$(abspath $(TARGET)) RUSTC_WORKSPACE_WRAPPER=nice \
+	    $(RELEASE_BUILD) --bin gamay $(CARGO_ARGS)
 	mv $@.build/target/release/gamay $@
 	rm -rf $@.build
 
@@ -404,6 +409,10 @@ $(BENCH)/ready: perf/requirements.txt
 .PHONY: bench-indexes
 bench-indexes: $(OPTIMISED) $(BENCH)/ready
 	$(BENCH)/bin/python perf/index_speedup.py --gamay $(GAMAY) $(ARGS)
+
+.PHONY: bench-cold
+bench-cold: $(OPTIMISED) $(BENCH)/ready
+	$(BENCH)/bin/python perf/cold_node.py --gamay $(GAMAY) --data $(BENCH)/cold --profile dedicated $(ARGS)
 
 .PHONY: bench-load
 bench-load: $(OPTIMISED) $(BENCH)/ready
