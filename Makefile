@@ -16,7 +16,7 @@ GAMAY_DEV := $(TARGET)/debug/gamay
 # GAMAY=PATH replaces the build.
 GIVEN := $(filter command,$(origin GAMAY))
 OPTIMISED := $(if $(GIVEN),,$(BUILD))
-# The last release. Its build is kept outside the checkout, because it takes long and never changes.
+# The last release. Its build is kept outside the checkout, because it takes long.
 RELEASE := 26a625b
 RELEASES := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/gamay/releases
 OLD_GAMAY ?= $(RELEASES)/gamay-$(RELEASE)
@@ -75,7 +75,7 @@ released: $(RELEASES)/gamay-$(RELEASE)
 $(RELEASES)/gamay-$(RELEASE):
 	@sh .ci/packages build
 	mkdir -p $@.build
-	git archive $(RELEASE) | tar -x -C $@.build
+	git archive $(RELEASE) | tar -x --touch -C $@.build
 	cp -r rust-toolchain.toml .cargo $@.build
 	sed -i '/^\[profile/,$$d' $@.build/Cargo.toml && sed -n '/^\[profile/,$$p' Cargo.toml >>$@.build/Cargo.toml
 	env -u CARGO_TARGET_DIR -u MAKEFLAGS make -C $@.build cluster/console/dist/index.html.gz
