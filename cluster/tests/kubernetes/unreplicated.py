@@ -53,7 +53,10 @@ def force_replace(release, admin):
     force, pods = ["--force-replace", "--server-side=false"], release.uids()
     release.apply(*force)
     assert release.secret("gamay-admin") == admin
+    operators = release.pods("gamay/operator").keys()
     release.helm("rollback", "gamay", "1", *force)
+    wait("the new operator", lambda: not operators & release.pods("gamay/operator").keys())
+    release.await_pods()
     assert release.secret("gamay-admin") == admin
     assert release.uids() == pods and has_all_rows(release)
 
