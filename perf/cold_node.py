@@ -21,7 +21,6 @@ from harness import Node
 
 MIB = 1 << 20
 DEPTH = 16
-RATE = 500
 
 
 @contextlib.contextmanager
@@ -73,11 +72,11 @@ def scans(args: argparse.Namespace) -> None:
               f"{'disk' if disk_ms > warm[name] else 'CPU'}-bound", flush=True)
 
 
-def small_queries(client: Http) -> list[float]:
+def small_queries(client: Http, rate: int) -> list[float]:
     """One second of latencies in ms. A query that is sent late because of the previous one counts that wait."""
     started, latencies = time.perf_counter(), []
-    for n in range(RATE):
-        early = started + n / RATE - time.perf_counter()
+    for n in range(rate):
+        early = started + n / rate - time.perf_counter()
         if early < -1:
             break
         time.sleep(max(0, early))
@@ -95,14 +94,14 @@ def beside(args: argparse.Namespace) -> None:
     with node(args, "--memory-mib", str(args.memory_mib)) as (pid, broker), ThreadPoolExecutor(1) as pool:
         client = Http(broker)
         held = client.ask(f"SELECT DISTINCT residency FROM system.segments WHERE table_name = '{cold.SMALL}'")[1][0][0]
-        small_queries(client)
+        small_queries(client, args.rate)
         alone, loaded, before = [], [], cold.from_disk(pid)
         for _ in range(args.runs):
-            alone += small_queries(client)
+            alone += small_queries(client, args.rate)
             stop = threading.Event()
             scanning = pool.submit(repeat_scans, Http(broker), stop)
             try:
-                loaded += small_queries(client)
+                loaded += small_queries(client, args.rate)
             finally:
                 stop.set()
             scanning.result()
@@ -120,6 +119,7 @@ def main() -> None:
     parser.add_argument("--rows", type=int, default=12_000_000)
     parser.add_argument("--memory-mib", type=int, default=160)
     parser.add_argument("--runs", type=int, default=15)
+    parser.add_argument("--rate", type=int, default=200, help="small queries per second, on one connection")
     parser.add_argument("--part", choices=("scans", "beside"), help="default: both")
     args = parser.parse_args()
     if not os.path.exists(args.data):
