@@ -50,7 +50,8 @@ def rolling_upgrade(args):
             assert finalized["previousLevel"] == finalized["featureLevel"] == level, finalized
         if level < 5:
             delete = {"sql": "DELETE FROM events WHERE $totalDocs = 0"}
-            reply = request("POST", cluster.nodes["broker-1"]["url"] + "/query/sql", delete)
+            url = cluster.nodes["broker-1"]["url"] + "/query/sql"
+            reply = request("POST", url, delete, cluster.headers, tls=cluster.tls)
             assert "finalize the upgrade" in reply.text, reply.text
         roll([last], args.gamay)
         roll(roles, args.previous)
