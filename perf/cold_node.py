@@ -119,7 +119,7 @@ def main() -> None:
     parser.add_argument("--rows", type=int, default=12_000_000)
     parser.add_argument("--memory-mib", type=int, default=160)
     parser.add_argument("--runs", type=int, default=15)
-    parser.add_argument("--rate", type=int, default=200, help="small queries per second, on one connection")
+    parser.add_argument("--rate", type=int, default=500, help="small queries per second, on one connection")
     parser.add_argument("--part", choices=("scans", "beside"), help="default: both")
     args = parser.parse_args()
     if not os.path.exists(args.data):
