@@ -16,6 +16,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import cold
+from bench import clients
 from bench.engines import Http
 from harness import Node
 
@@ -72,15 +73,22 @@ def scans(args: argparse.Namespace) -> None:
               f"{'disk' if disk_ms > warm[name] else 'CPU'}-bound", flush=True)
 
 
-def small_queries(client: Http, rate: int) -> list[float]:
-    """One second of latencies in ms. A query that is sent late because of the previous one counts that wait."""
-    started, latencies = time.perf_counter(), []
-    for n in range(rate):
-        early = started + n / rate - time.perf_counter()
-        if early < -1:
-            break
-        time.sleep(max(0, early))
-        latencies.append(client.ask(cold.SMALL_QUERY.format(n, n))[0] + max(0, -early) * 1000)
+def small_queries(broker: str, rate: int) -> list[float]:
+    """One second of latencies in ms. A query that is sent late because of the previous one counts that wait.
+
+    Requests are encoded before that second and responses parsed after it. Otherwise the client would use more CPU than
+    the node, and measure its own backlog.
+    """
+    with contextlib.closing(clients.Clients(broker, 1)) as client:
+        requests = [client.encode(cold.SMALL_QUERY.format(n, n)) for n in range(rate)]
+        started, latencies, responses = time.perf_counter(), [], []
+        for n, request in enumerate(requests):
+            early = started + n / rate - time.perf_counter()
+            time.sleep(max(0, early))
+            sent = time.perf_counter()
+            responses += client.exchange([request])
+            latencies.append((time.perf_counter() - sent + max(0, -early)) * 1000)
+    assert all(map(clients.rows, responses)), "a small query returned no rows"
     return latencies
 
 
@@ -94,14 +102,14 @@ def beside(args: argparse.Namespace) -> None:
     with node(args, "--memory-mib", str(args.memory_mib)) as (pid, broker), ThreadPoolExecutor(1) as pool:
         client = Http(broker)
         held = client.ask(f"SELECT DISTINCT residency FROM system.segments WHERE table_name = '{cold.SMALL}'")[1][0][0]
-        small_queries(client, args.rate)
+        small_queries(broker, args.rate)
         alone, loaded, before = [], [], cold.from_disk(pid)
         for _ in range(args.runs):
-            alone += small_queries(client, args.rate)
+            alone += small_queries(broker, args.rate)
             stop = threading.Event()
             scanning = pool.submit(repeat_scans, Http(broker), stop)
             try:
-                loaded += small_queries(client, args.rate)
+                loaded += small_queries(broker, args.rate)
             finally:
                 stop.set()
             scanning.result()
