@@ -36,9 +36,9 @@ def build(suite, quick):
     return sorted(tests), binaries
 
 
-def run_in_guest(cache, page_kib, test, names, files):
+def run_in_guest(cache, page_kib, test, arguments, files):
     # Captured output would be lost if the guest ran out of time.
-    command = [test, "--test-threads=1", "--color=never", "--nocapture", *names]
+    command = [test, "--color=never", "--nocapture", *arguments]
     output = guest.run(cache, page_kib, command, [test, *files])
     assert re.search(r"test result: ok\. [1-9]", output), "no test ran"
 
@@ -54,9 +54,11 @@ def checks(args):
         tests, binaries = build(step, args.quick)
         _, _, names, folders = SUITES[step]
         files = binaries + [REPOSITORY / folder for folder in folders]
+        # Nodes and the tests of memory use would disturb each other.
+        arguments = [f"--test-threads={2 if step == 'format' else 1}", *(args.test or names)]
         for page_kib in args.page_kib or [4, 64]:
             for test in tests:
-                check = partial(run_in_guest, args.cache.resolve(), page_kib, test, args.test or names, files)
+                check = partial(run_in_guest, args.cache.resolve(), page_kib, test, arguments, files)
                 yield f"{step} ({test.name}) on {page_kib} KiB pages", check
 
 

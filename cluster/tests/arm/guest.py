@@ -15,7 +15,7 @@ INIT = """#!/busybox sh
 /busybox mkdir -p /bin /proc /sys /dev /tmp
 /busybox mount -t proc proc /proc
 /busybox --install -s /bin
-export PATH=/bin PROPTEST_RNG_SEED=1 {variables}
+export PATH=/bin PROPTEST_RNG_SEED=1 GAMAY_TEST_SLOWDOWN=10 {variables}
 mount -t sysfs sysfs /sys
 mount -t devtmpfs devtmpfs /dev
 ip link set lo up

@@ -92,7 +92,7 @@ impl Node {
 
     /// Waits for the process to end by itself.
     pub fn wait(&mut self, at_most: Duration) -> ExitStatus {
-        let end = Instant::now() + at_most;
+        let end = Instant::now() + at_most * slowdown();
         loop {
             if let Some(status) = self.child.try_wait().unwrap() {
                 return status;
@@ -236,8 +236,8 @@ pub fn text(bytes: &[u8]) -> String {
 }
 
 fn agent() -> ureq::Agent {
-    let config =
-        ureq::Agent::config_builder().http_status_as_error(false).timeout_global(Some(Duration::from_secs(120)));
+    let timeout = Duration::from_secs(120) * slowdown();
+    let config = ureq::Agent::config_builder().http_status_as_error(false).timeout_global(Some(timeout));
     ureq::Agent::new_with_config(config.build())
 }
 
@@ -286,9 +286,14 @@ fn launch(dir: &Path, arguments: &[String], environment: &[(&str, &str)]) -> Res
     }
 }
 
-/// Waits 20 seconds at most.
+/// How many times longer than usual everything takes, as under an emulator.
+pub fn slowdown() -> u32 {
+    std::env::var("GAMAY_TEST_SLOWDOWN").map_or(1, |factor| factor.parse().unwrap())
+}
+
+/// Waits 20 seconds at most, times [`slowdown`].
 pub fn wait_for(what: &str, mut condition: impl FnMut() -> bool) {
-    let end = Instant::now() + Duration::from_secs(20);
+    let end = Instant::now() + Duration::from_secs(20) * slowdown();
     while !condition() {
         assert!(Instant::now() < end, "{what} did not happen");
         std::thread::sleep(Duration::from_millis(5));

@@ -7,13 +7,18 @@
 mod files;
 mod realtime;
 
-use crate::harness::Node;
+use crate::harness::{Node, slowdown};
 use files::{parquet_files, repository};
 use serde_json::{Value, json};
 
+fn start(arguments: &[&str]) -> Node {
+    let timeout = format!("--query-timeout-ms={}", 10_000 * slowdown());
+    Node::start_with(&[arguments, &[timeout.as_str()]].concat())
+}
+
 /// A node with nycflights13 and the edge tables, `rows_per_segment` rows a segment.
 fn loaded_node(arguments: &[&str], rows_per_segment: &str) -> Node {
-    load(Node::start_with(arguments), rows_per_segment, &[])
+    load(start(arguments), rows_per_segment, &[])
 }
 
 /// Loads the tables; some have a config.
@@ -89,7 +94,7 @@ fn two_shards_over_tables_with_star_trees() {
         config("groups", vec![tree(&["h", "g"], &["SUM__v", "MIN__v", "MAX__w", "AVG__w", "SUM__w", "SUM__x"], 5)]),
         config("weather", vec![tree(&["origin", "month"], &["AVG__temp", "MAX__wind_speed", "SUM__precip"], 5)]),
     ];
-    let node = load(Node::start_with(&["--shards", "2", "--executor", "threads"]), "100000", &configs);
+    let node = load(start(&["--shards", "2", "--executor", "threads"]), "100000", &configs);
     let scanned = |sql: &str| {
         let answer = node.ask(sql);
         assert_eq!(answer["exceptions"], json!([]), "{answer}");

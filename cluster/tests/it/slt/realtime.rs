@@ -9,7 +9,7 @@ const ROWS_PER_REQUEST: usize = 10_000;
 
 #[test]
 fn committed_and_consuming_segments() {
-    let node = Node::start_with(&["--shards", "2"]);
+    let node = super::start(&["--shards", "2"]);
     for folder in ["perf/data/nycflights13", "cluster/tests/slt/data"] {
         parquet_files(&repository().join(folder)).iter().for_each(|file| stream(&node, file));
     }
