@@ -214,6 +214,14 @@ test-import: $(OPTIMISED) $(VENV)/ready
 	@sh .ci/packages test && sh .ci/packages cluster
 	$(TESTS_PATH) $(VENV)/bin/python -m system.fleet.pinot_import --gamay $(GAMAY)
 
+PINOT_SEGMENTS := $(abspath $(TARGET))/pinot-segments
+.PHONY: test-pinot-segments
+test-pinot-segments: $(VENV)/ready
+	@sh .ci/packages test
+	rm -rf $(PINOT_SEGMENTS)
+	$(TESTS_PATH) $(VENV)/bin/python -m pinot_segments $(PINOT_SEGMENTS) --seed $(or $(SEED),$$(date +%s))
+	GAMAY_PINOT_SEGMENTS=$(PINOT_SEGMENTS) sh .ci/test-crate cluster-pinot "--test it $(CARGO_ARGS)" --nocapture
+
 KILLS ?= 100
 .PHONY: test-realtime
 test-realtime: $(OPTIMISED) $(VENV)/ready

@@ -7,6 +7,7 @@
 mod faulty_disk;
 mod files;
 mod mutate;
+mod pinot;
 mod raft_log;
 mod runner;
 mod sql;

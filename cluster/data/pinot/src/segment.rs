@@ -1,0 +1,61 @@
+use crate::error::{Error, Result};
+use crate::files::{Files, METADATA};
+use crate::indexes::Indexes;
+use crate::metadata::{self, Column};
+use crate::properties::Properties;
+use crate::reader::Reader;
+use std::io::Read;
+use std::path::Path;
+
+/// A Pinot segment whose metadata has been read.
+pub struct Segment {
+    files: Files,
+    properties: Properties,
+    name: String,
+    rows: usize,
+    columns: Vec<Column>,
+}
+
+impl Segment {
+    /// Opens a segment as a Pinot server stores it.
+    pub fn from_directory(path: &Path) -> Result<Segment> {
+        Segment::open(Files::directory(path)?)
+    }
+
+    /// Reads a decompressed archive of at most `bytes_max` to its end, into a temporary file in `scratch`.
+    pub fn from_tar(tar: &mut dyn Read, scratch: &Path, bytes_max: u64) -> Result<Segment> {
+        Segment::open(Files::unpack(tar, scratch, bytes_max)?)
+    }
+
+    fn open(files: Files) -> Result<Segment> {
+        let properties = Properties::parse(&files.text(METADATA)?)?;
+        let name = properties.require("segment.name")?;
+        let rows = properties.require::<u32>("segment.total.docs")? as usize;
+        // Some releases escape the character twice.
+        if !matches!(properties.get::<String>("segment.padding.character")?.as_deref(), Some("\0" | r"\u0000")) {
+            return Err(Error::Unsupported("padding strings with another character than NUL".into()));
+        }
+        let columns = metadata::columns(&properties, rows)?;
+        Ok(Segment { files, properties, name, rows, columns })
+    }
+
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Includes the rows of an upsert table that later ones have replaced.
+    pub fn rows(&self) -> usize {
+        self.rows
+    }
+
+    pub fn columns(&self) -> &[Column] {
+        &self.columns
+    }
+
+    /// Decodes some of [`Segment::columns`]. Their dictionaries, and a chunk and a batch of each, must fit in memory.
+    pub fn read(&self, columns: &[Column], memory_bytes: usize) -> Result<Reader> {
+        // An empty segment has no indexes.
+        let indexes = (self.rows > 0).then(|| Indexes::open(&self.files, &self.properties)).transpose()?;
+        Reader::new(indexes.as_ref(), columns, self.rows, memory_bytes)
+    }
+}
