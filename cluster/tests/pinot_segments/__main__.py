@@ -9,7 +9,7 @@ import tempfile
 from pathlib import Path
 from random import Random
 
-from system.fleet.pinot_import import FETCH
+from system.fleet.pinot_import import FETCH, OPENS
 from system.streams.kafka_fixture import JAVA, install, run
 
 from pinot_segments import cases
@@ -23,7 +23,6 @@ POM = """<project><modelVersion>4.0.0</modelVersion>
 <dependency><groupId>org.apache.commons</groupId><artifactId>commons-lang3</artifactId>
 <version>3.18.0</version></dependency>
 </dependencies></project>"""
-OPENS = [f"--add-opens=java.base/{name}=ALL-UNNAMED" for name in ("java.lang", "java.nio", "sun.nio.ch")]
 
 
 def schema(case):

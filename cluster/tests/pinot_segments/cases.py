@@ -97,6 +97,9 @@ def fill(random, column, rows, distinct):
     for _ in range(rows):
         items = random.choices(pool, k=random.randint(1, longest))
         column.values.append(None if random.random() < null_share else items if column.multi_value else items[0])
+    # Pinot's builder throws on a MAP column that has no key in any row.
+    if column.type == "MAP" and rows and not any(column.values):
+        column.values[0] = pool[0]
     return column
 
 

@@ -18,6 +18,7 @@ from system.streams.kafka_fixture import KAFKA_VERSION, JavaServer, Kafka, insta
 
 SOURCES = Path(__file__).resolve().parent / "pinot_controller"
 FETCH = "mvn -q -B dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory=lib"
+OPENS = [f"--add-opens=java.base/{name}=ALL-UNNAMED" for name in ("java.lang", "java.nio", "sun.nio.ch")]
 COLUMNS = {
     "dimensionFieldSpecs": [{"name": "id", "dataType": "LONG"}, {"name": "name", "dataType": "STRING"}],
     "dateTimeFieldSpecs": [
@@ -36,8 +37,7 @@ class Pinot(JavaServer):
         zookeeper, port = free_ports(2)
         self.url = f"http://127.0.0.1:{port}"
         (self.dir / "hosts").write_text(f"127.0.0.1 localhost {os.uname().nodename}\n")
-        opens = [f"--add-opens=java.base/{name}=ALL-UNNAMED" for name in ("java.lang", "java.nio", "sun.nio.ch")]
-        options = ["-Xmx512m", "-Djdk.net.hosts.file=hosts", *opens, "-cp", f"{install_pinot()}/lib/*"]
+        options = ["-Xmx512m", "-Djdk.net.hosts.file=hosts", *OPENS, "-cp", f"{install_pinot()}/lib/*"]
         self.serve([*options, SOURCES / "Controller.java", str(zookeeper), str(port)], port)
         retry(lambda: Node.text("GET", self.url + "/health"))
         # Tables need registered instances, which need not run.
