@@ -34,7 +34,7 @@ fn folders_and_patterns() {
     assert_eq!(node.rows("SELECT id, n FROM t ORDER BY id"), json!([[1, "a"], [2, "b"]]));
     assert_eq!(ingest(&node, "in/**/*.jsonl", "u", &[]).unwrap()["rows"], 1);
     assert!(ingest(&node, "in/*.orc", "v", &[]).unwrap_err().contains("in/*.orc"));
-    assert!(ingest(&node, "gs://bucket/x.csv", "v", &[]).unwrap_err().contains("gs://"));
+    assert!(ingest(&node, "hdfs://bucket/x.csv", "v", &[]).unwrap_err().contains("hdfs://"));
 }
 
 #[test]
