@@ -1,75 +1,24 @@
 #!/usr/bin/env python3
-"""`gamay import-pinot` against a real Pinot 0.11 controller and Kafka, for `make test-import`.
+"""`gamay import-pinot` against a real Pinot 0.11 and Kafka, for `make test-import`.
 
 Pinot listens on all addresses, so the test runs in a network namespace that has only loopback.
 """
 
 import argparse
-import hashlib
 import json
 import os
 import subprocess
-import sys
-from pathlib import Path
 
-from harness import Node, call, eventually, free_ports
+from harness import Node, call, eventually
 
-from system.streams.kafka_fixture import KAFKA_VERSION, JavaServer, Kafka, install, retry
-
-SOURCES = Path(__file__).resolve().parent / "pinot_controller"
-FETCH = "mvn -q -B dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory=lib"
-OPENS = [f"--add-opens=java.base/{name}=ALL-UNNAMED" for name in ("java.lang", "java.nio", "sun.nio.ch")]
-COLUMNS = {
-    "dimensionFieldSpecs": [{"name": "id", "dataType": "LONG"}, {"name": "name", "dataType": "STRING"}],
-    "dateTimeFieldSpecs": [
-        {"name": "ts", "dataType": "LONG", "format": "1:MILLISECONDS:EPOCH", "granularity": "1:DAYS"}
-    ],
-}
-
-
-def install_pinot():
-    pom = (SOURCES / "pom.xml").read_text()
-    return install("pinot-" + hashlib.sha256(pom.encode()).hexdigest()[:8], FETCH, pom=pom)
-
-
-class Pinot(JavaServer):
-    def start(self):
-        zookeeper, port = free_ports(2)
-        self.url = f"http://127.0.0.1:{port}"
-        (self.dir / "hosts").write_text(f"127.0.0.1 localhost {os.uname().nodename}\n")
-        options = ["-Xmx512m", "-Djdk.net.hosts.file=hosts", *OPENS, "-cp", f"{install_pinot()}/lib/*"]
-        self.serve([*options, SOURCES / "Controller.java", str(zookeeper), str(port)], port)
-        retry(lambda: Node.text("GET", self.url + "/health"))
-        # Tables need registered instances, which need not run.
-        for role, tags in (("BROKER", ["BROKER"]), ("SERVER", ["OFFLINE", "REALTIME"])):
-            tags = [f"DefaultTenant_{tag}" for tag in tags]
-            self.post("/instances", {"host": "localhost", "port": free_ports(1)[0], "type": role, "tags": tags})
-
-    def post(self, path, body):
-        status, answer = call("POST", self.url + path, body)
-        assert status == 200, answer
-
-    def table(self, name, kind="OFFLINE", schema=(), **sections):
-        schema = {"schemaName": name, **COLUMNS, **dict(schema)}
-        self.post("/schemas", schema)
-        segments = {"schemaName": schema["schemaName"], "timeColumnName": "ts", "replication": "1"}
-        segments.update({"replicasPerPartition": "1"} if kind == "REALTIME" else {})
-        empty = {"tenants": {}, "metadata": {}, "tableIndexConfig": {}}
-        self.post("/tables", {"tableName": name, "tableType": kind, "segmentsConfig": segments, **empty, **sections})
+from system.fleet.pinot_fixture import COLUMNS, Pinot, isolate
+from system.streams.kafka_fixture import Kafka
 
 
 def define_tables(pinot, kafka):
     topic = kafka.create_topic()
     kafka.produce(topic, [{"id": n % 3, "name": str(n), "ts": 1_700_000_000_000 + n} for n in range(9)])
-    stream = {
-        "streamType": "kafka",
-        "stream.kafka.consumer.type": "lowlevel",
-        "stream.kafka.topic.name": topic,
-        "stream.kafka.broker.list": kafka.address,
-        "stream.kafka.consumer.prop.auto.offset.reset": "smallest",
-        "stream.kafka.consumer.factory.class.name": "org.apache.pinot.plugin.stream.kafka20.KafkaConsumerFactory",
-        "stream.kafka.decoder.class.name": "org.apache.pinot.plugin.stream.kafka.KafkaJSONMessageDecoder",
-    }
+    stream = pinot.stream_configs(kafka, topic)
     realtime = {"kind": "REALTIME", "tableIndexConfig": {"streamConfigs": stream}}
     upsert = {"upsertConfig": {"mode": "FULL"}, "routing": {"instanceSelectorType": "strictReplicaGroup"}}
     script = {"columnName": "name", "transformFunction": "Groovy({a + b}, a, b)"}
@@ -136,15 +85,8 @@ def copy_between_clusters(binary, source, kafka):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--gamay", required=True, type=os.path.abspath)
-    parser.add_argument("--isolated", action="store_true", help=argparse.SUPPRESS)
     args = parser.parse_args()
-    if not args.isolated:
-        install_pinot()
-        install(KAFKA_VERSION, FETCH)
-        user = ["--map-root-user"] if os.geteuid() else []
-        os.execvp("unshare", ["unshare", "--net", *user, sys.executable, *sys.orig_argv[1:], "--isolated"])
-    assert not subprocess.check_output(["ip", "-o", "address"]), "this is not an empty network namespace"
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    isolate(["0.11.0"])
     with Pinot() as pinot, Kafka() as kafka, Node(args.gamay, "start") as node:
         define_tables(pinot, kafka)
         check(args.gamay, pinot, node)
