@@ -234,6 +234,19 @@ test-realtime: $(OPTIMISED) $(VENV)/ready
 test-tasks: $(OPTIMISED) $(VENV)/ready $(WEED)
 	$(TESTS_PATH) $(VENV)/bin/python -m system.files.minion_tasks $(GAMAY) $(WEED) $(ARGS)
 
+AZURITE_VERSION := 3.35.0
+AZURITE := $(TARGET)/azurite/$(AZURITE_VERSION)
+.PHONY: test-cloud-storage
+test-cloud-storage: $(OPTIMISED) $(VENV)/ready $(AZURITE)/ready
+	@sh .ci/packages test
+	$(TESTS_PATH) $(VENV)/bin/python -m cloud_storage --gamay $(GAMAY) --azurite $(AZURITE)/node_modules/.bin/azurite-blob
+
+$(AZURITE)/ready:
+	@sh .ci/packages test
+	mkdir -p $(AZURITE)
+	npm install --prefix $(AZURITE) --silent --no-audit --no-fund --ignore-scripts azurite@$(AZURITE_VERSION)
+	touch $@
+
 .PHONY: test-fleet
 test-fleet: $(OPTIMISED) $(VENV)/ready
 	@sh .ci/packages test

@@ -25,6 +25,7 @@ WRONG_HOSTS = {
     "gamay_host_tasks: missing.yml": "gamay_host_tasks must be the path of a file",
     "gamay_disks: [/dev/x, /dev/x]": "gamay_disks must be a list of 0 to 64 distinct items",
     "gamay_volume: /srv/..": "gamay_volume must be an absolute path",
+    "gamay_deep_store: abfss://a@b.example/c": "gamay_deep_store must be file:///PATH or",
     "gamay_sku: huge": "gamay_sku must be a key of gamay_skus: server-64gb-ssd",
     "gamay_package: missing.deb": "gamay_package must be a Debian package",
     'gamay_environment: {KEY: "hunter2\\n"}': "gamay_environment.KEY must be one line",
@@ -34,6 +35,8 @@ WRONG_HOSTS = {
 WRONG_TOGETHER = {
     "gamay_address: 192.0.2.11": "gamay_address must differ from that of a1",
     "gamay_deep_store: s3://other": "gamay_deep_store must be the same on all hosts",
+    "gamay_deep_store: gs://other/a": "gamay_deep_store must be the same on all hosts",
+    "gamay_deep_store: abfss://a@b.dfs.core.windows.net/c": "gamay_deep_store must be the same on all hosts",
 }
 VALID = [
     "ansible_host: x.example.com",

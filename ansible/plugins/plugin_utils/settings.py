@@ -119,6 +119,9 @@ ADDRESS = rule(
 )
 LINE = text("one line of text", r"[^\n\r\0]+")
 PATH = r"(/\w[\w.:+-]*)+"
+AZURE_HOST = r"[a-z0-9]+\.(dfs|blob)\.core\.(windows\.net|chinacloudapi\.cn|usgovcloudapi\.net)"
+BUCKET = rf"s3://[\w.-]+|gs://[a-z0-9_.-]+|(az|abfss?|adl2|wasbs?)://[a-z0-9-]+(@{AZURE_HOST})?"
+DEEP_STORE = rf"file://{PATH}/?|({BUCKET})(/[\w./=-]*)?"
 BOOLEAN = rule("true or false", lambda value: str(value).lower() in ("true", "false"))
 KERNEL_VALUE = rule("a number or words", lambda value: re.fullmatch(r"(?!(True|False|None)$)[\w +-]+", str(value)))
 MIB_MAX, WEEK = 1 << 30, 7 * 24 * 3600
@@ -163,7 +166,7 @@ PER_HOST: dict[str, tuple[Rule, Any]] = {
     "environment": (map_of(text("the name of an environment variable", r"[A-Za-z_]\w*"), LINE), {}),
 }
 CLUSTER_WIDE: dict[str, tuple[Rule, Any]] = {
-    "deep_store": (text("file:///PATH or s3://BUCKET/PREFIX", rf"file://{PATH}/?|s3://[\w.-]+(/[\w./=-]*)?"), ""),
+    "deep_store": (text("file:///PATH or an s3://, gs://, az:// or abfss:// prefix", DEEP_STORE), ""),
     "uid": (number(100, 60_000), 842),
     "secrets_dir": (LINE, None),
     "api_host": (LINE, "localhost"),

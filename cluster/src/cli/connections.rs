@@ -13,7 +13,7 @@ const SETTINGS_BYTES_MAX: u64 = 128 << 10;
 pub(super) enum Command {
     /// List connections and the tables that use them
     List(Target),
-    /// Create or replace a connection; reads its stream or S3 settings as a JSON object from standard input
+    /// Create or replace a connection; reads its stream or object store settings as a JSON object from standard input
     Set {
         name: String,
         /// The tables that may use it: comma-separated names, `DATABASE.*` or `*`

@@ -46,7 +46,7 @@ enum SegmentCommand {
 
 #[derive(Debug, clap::Args)]
 struct BuildArgs {
-    /// Input files: paths, directories, glob patterns, http(s):// or s3:// URLs
+    /// Input files: paths, directories, glob patterns, or http(s), s3, gs, az or abfss URLs
     #[arg(required = true, value_name = "FILE")]
     files: Vec<String>,
     /// Target table

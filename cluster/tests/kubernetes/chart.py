@@ -65,6 +65,8 @@ def check_values():
     """Returns manifests that use the optional values."""
     run("helm", "lint", "--strict", CHART, "--values=-", stdin=json.dumps(base_values()))
     assert "name: gamay-admin" not in render({}).stdout, "a tool that replaces objects would empty the Secret"
+    for store in ("gs://a/b", "az://a/b", "abfss://a@b.dfs.core.windows.net/c"):
+        assert f"--deep-store={store}" in render({"deepStore": store}).stdout
     for values, error in WRONG:
         done = render(values, check=False)
         assert done.returncode and error in done.stderr, (values, done.stderr)

@@ -18,7 +18,7 @@ pub enum KeyClass {
     Address,
     /// Becomes part of a host name.
     Region,
-    /// A file, folder or S3 prefix with data.
+    /// A file, folder or bucket prefix with data.
     Path,
     /// A file with keys or certificates.
     KeyFile,
@@ -29,23 +29,24 @@ pub enum KeyClass {
 const ENDINGS: &[(KeyClass, &str)] = &[
     (
         KeyClass::Address,
-        "broker.list bootstrap.servers schema.registry.rest.url sasl.oauthbearer.token.endpoint.url endpoint",
+        "broker.list bootstrap.servers schema.registry.rest.url sasl.oauthbearer.token.endpoint.url endpoint \
+         authorityHost",
     ),
-    (KeyClass::Region, "region"),
+    (KeyClass::Region, "region accountName"),
     (KeyClass::Path, "inputDirURI descriptorFile"),
-    (KeyClass::KeyFile, "ssl.keystore.location ssl.truststore.location"),
+    (KeyClass::KeyFile, "ssl.keystore.location ssl.truststore.location gcpKey"),
     (
         KeyClass::Secret,
         "sasl.jaas.config sasl.password client.credentials.client.secret ssl.client.key ssl.key.password \
          ssl.keystore.key ssl.keystore.password ssl.truststore.password basic.auth.user.info bearer.auth.token \
-         accessKey secretKey",
+         accessKey secretKey sasToken clientSecret jsonKey",
     ),
     (
         KeyClass::Protocol,
         "streamType security.protocol sasl.mechanism sasl.username sasl.login.callback.handler.class \
          client.credentials.client.id sasl.oauthbearer.header.urlencode sasl.oauthbearer.scope ssl.client.certificate \
          ssl.endpoint.identification.algorithm ssl.server.certificate ssl.keystore.certificate.chain \
-         ssl.truststore.certificates",
+         ssl.truststore.certificates authenticationType clientId managedIdentityClientId tenantId fileSystemName",
     ),
     (KeyClass::Resource, "topic.name includeFileNamePattern excludeFileNamePattern"),
     // Streams.

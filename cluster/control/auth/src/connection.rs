@@ -1,4 +1,4 @@
-//! Stream or S3 settings that an administrator defines once, so that users need not know their secrets.
+//! Stream or object store settings that an administrator defines once, so that users need not know their secrets.
 
 use crate::error::Error;
 use crate::records::Stored;

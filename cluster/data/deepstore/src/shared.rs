@@ -1,14 +1,15 @@
-//! A deep store that every node reaches: a shared directory or an S3 bucket.
+//! A deep store that every node reaches: a shared directory or an object store.
 
 use crate::throttling::{Connector, RETRY_TIMEOUT};
 use bytes::Bytes;
+use cluster_ingest::locate::{Access, CloudUri};
 use futures_util::stream::{BoxStream, FuturesUnordered, StreamExt, TryStreamExt};
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::buffered::BufWriter;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path as Key;
 use object_store::prefix::PrefixStore;
-use object_store::{ClientConfigKey, GetOptions, ObjectStore, ObjectStoreExt, RetryConfig};
+use object_store::{ClientConfigKey, ClientOptions, GetOptions, ObjectStore, ObjectStoreExt, RetryConfig};
 use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
@@ -27,30 +28,40 @@ const DELETIONS_AT_ONCE: usize = 32;
 pub struct SharedStore(Arc<dyn ObjectStore>);
 
 impl SharedStore {
-    /// Opens `file:///PATH` or `s3://BUCKET/PREFIX`. S3's endpoint and credentials come from the `AWS_*` variables.
+    /// Opens `file:///PATH` or a prefix in S3, Azure or Google Cloud Storage. Credentials come from the environment.
     pub fn open(url: &str) -> io::Result<SharedStore> {
         if let Some(path) = url.strip_prefix("file://").filter(|path| path.starts_with('/')) {
             // Never created here: a missing directory is most likely a missing mount.
             return Ok(SharedStore(Arc::new(LocalFileSystem::new_with_prefix(path)?.with_fsync(true))));
         }
-        let location = url.strip_prefix("s3://").map(|rest| rest.split_once('/').unwrap_or((rest, "")));
-        let Some((bucket, prefix)) = location.filter(|(bucket, _)| !bucket.is_empty() && !url.contains('@')) else {
-            return Err(io::Error::other(
-                "a deep store is file:///ABSOLUTE/PATH or s3://BUCKET/PREFIX, without credentials",
-            ));
-        };
         // Fails only if a provider is installed already.
         #[expect(deprecated, reason = "the other provider is built from C")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         // Few retries, so that a store that is down fails fast. The connector waits out throttling.
         let retry = RetryConfig { max_retries: 4, retry_timeout: RETRY_TIMEOUT, ..RetryConfig::default() };
+        if let Some(uri) = CloudUri::parse(url).map_err(io::Error::other)? {
+            let options = ClientOptions::new().with_allow_http(true);
+            let client = uri.client(&Access::default(), options, retry, Connector).map_err(io::Error::other)?;
+            return SharedStore::below(client, &uri.key);
+        }
+        let location = url.strip_prefix("s3://").map(|rest| rest.split_once('/').unwrap_or((rest, "")));
+        let Some((bucket, prefix)) = location.filter(|(bucket, _)| !bucket.is_empty() && !url.contains('@')) else {
+            return Err(io::Error::other(
+                "a deep store is file:///ABSOLUTE/PATH, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or \
+                 az://CONTAINER/PREFIX, without credentials",
+            ));
+        };
         let s3 = AmazonS3Builder::from_env()
             .with_bucket_name(bucket)
             .with_config(AmazonS3ConfigKey::Client(ClientConfigKey::AllowHttp), "true")
             .with_retry(retry)
             .with_http_connector(Connector)
             .build()?;
-        Ok(SharedStore(Arc::new(PrefixStore::new(s3, Key::parse(prefix).map_err(io::Error::other)?))))
+        SharedStore::below(Arc::new(s3), prefix)
+    }
+
+    fn below(bucket: Arc<dyn ObjectStore>, prefix: &str) -> io::Result<SharedStore> {
+        Ok(SharedStore(Arc::new(PrefixStore::new(bucket, Key::parse(prefix).map_err(io::Error::other)?))))
     }
 
     /// Copies a file to `key` and checks the stored length.

@@ -1,4 +1,4 @@
-//! An S3 transport that repeats an upload while the bucket throttles it.
+//! An HTTP transport that repeats an upload while the bucket throttles it.
 
 use cluster_types::retry::RetryPolicy;
 use object_store::ClientOptions;
@@ -43,5 +43,7 @@ impl HttpService for Transport {
 
 /// An upload ends with a HEAD. A download does better to try another copy, and nothing should wait for a deletion.
 fn is_part_of_upload(request: &HttpRequest) -> bool {
-    matches!(request.method().as_str(), "PUT" | "POST" | "HEAD") && request.uri().query() != Some("delete")
+    // S3 and Azure delete with a POST.
+    let is_deletion = request.uri().query().is_some_and(|query| query == "delete" || query.contains("comp=batch"));
+    matches!(request.method().as_str(), "PUT" | "POST" | "HEAD") && !is_deletion
 }

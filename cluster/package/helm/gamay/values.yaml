@@ -17,7 +17,8 @@ skuLabel: node.kubernetes.io/instance-type
 # Hardware profiles by the value of skuLabel, each a built-in name or the text of a TOML file. They override a pool's profile.
 skuProfiles: {}
 
-# s3://BUCKET/PREFIX, with the credentials in envFrom; or file:///PATH, with a shared volume. It cannot change later.
+# s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX, with the credentials in envFrom;
+# or file:///PATH, with a shared volume. It cannot change later.
 deepStore: ""
 
 # Names under which clients outside Kubernetes reach the Services. They go into the certificates.

@@ -1,8 +1,9 @@
-//! The folders, S3 prefixes and hosts that a node reads from on behalf of users who are not administrators.
+//! The folders, bucket prefixes and hosts that a node reads from on behalf of users who are not administrators.
 
 use crate::{Error, Result};
 use cluster_base::data_dir;
 use cluster_catalog::State;
+use cluster_ingest::locate::CloudUri;
 use std::path::{Component, Path, PathBuf};
 
 pub const ALLOWED_SOURCES: &str = "gamay.security.allowedSources";
@@ -10,8 +11,8 @@ pub const ALLOWED_SOURCES: &str = "gamay.security.allowedSources";
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Source {
     Folder(PathBuf),
-    /// A bucket and a prefix, with a trailing slash.
-    S3(String),
+    /// The canonical URI of a prefix in an object store, with a trailing slash.
+    Prefix(String),
     /// The name may start with `*.`. No port means any.
     Host(String, Option<u16>),
 }
@@ -38,7 +39,7 @@ impl AllowedSources {
     pub fn check_list(&self, list: &str, own_files: &Path) -> Result<()> {
         for entry in entries(list) {
             let problem = match parse_entry(entry) {
-                None => "is not an absolute folder, s3://BUCKET/PREFIX, HOST or HOST:PORT",
+                None => "is not an absolute folder, an s3://, gs://, az:// or abfss:// prefix, HOST or HOST:PORT",
                 Some(source) if self.is_internal(&source) || resolved(&source).contains(&folder(own_files)) => {
                     "overlaps a data directory or the deep store"
                 }
@@ -49,19 +50,19 @@ impl AllowedSources {
         Ok(())
     }
 
-    /// Whether a path or S3 URI is below a listed one as it is written.
+    /// Whether a path or object URI is below a listed one as it is written.
     pub fn lists(&self, uri: &str) -> bool {
         location(uri).is_some_and(|location| self.sources.iter().any(|source| source.contains(&location)))
     }
 
-    /// Whether a path or S3 URI may be read, wherever its links lead.
+    /// Whether a path or object URI may be read, wherever its links lead.
     pub fn allows_path(&self, uri: &str) -> bool {
         let Some(location) = location(uri).filter(|_| self.lists(uri)) else { return false };
         let target = resolved(&location);
         self.sources.iter().any(|source| resolved(source).contains(&target)) && !self.is_internal(&location)
     }
 
-    /// Whether a path or S3 URI overlaps the cluster's own files.
+    /// Whether a path or object URI overlaps the cluster's own files.
     pub fn is_internal_path(&self, uri: &str) -> bool {
         location(uri).is_some_and(|location| self.is_internal(&location))
     }
@@ -86,7 +87,7 @@ impl Source {
     fn contains(&self, other: &Source) -> bool {
         match (self, other) {
             (Source::Folder(folder), Source::Folder(path)) => path.starts_with(folder),
-            (Source::S3(prefix), Source::S3(key)) => key.starts_with(prefix),
+            (Source::Prefix(prefix), Source::Prefix(key)) => key.starts_with(prefix),
             (Source::Host(pattern, allowed), Source::Host(host, port)) => {
                 pattern.strip_prefix('*').map_or(pattern == host, |domain| host.ends_with(domain))
                     && allowed.is_none_or(|allowed| *port == Some(allowed))
@@ -115,9 +116,13 @@ fn location(uri: &str) -> Option<Source> {
     if uri.contains(char::is_control) || uri.trim() != uri {
         return None;
     }
+    if let Some(uri) = CloudUri::parse(uri).ok()? {
+        let uri = uri.with_default_account().to_string();
+        return Some(Source::Prefix(format!("{}/", uri.trim_end_matches('/'))));
+    }
     if let Some(key) = uri.strip_prefix("s3://").or(uri.strip_prefix("s3a://")) {
         let is_plain = !key.starts_with('/') && !key.is_empty() && key.split('/').all(|part| part != "..");
-        return is_plain.then(|| Source::S3(format!("{}/", key.trim_end_matches('/'))));
+        return is_plain.then(|| Source::Prefix(format!("s3://{}/", key.trim_end_matches('/'))));
     }
     let path = Path::new(uri.strip_prefix("file://").or(uri.strip_prefix("file:")).unwrap_or(uri));
     let is_plain = path.is_absolute() && path.components().all(|part| part != Component::ParentDir);

@@ -12,7 +12,7 @@ use crate::{file_push, segment_value, transforms};
 use anyhow::{Context, Result, anyhow, bail};
 use cluster_controller::unused_settings::{self, UnusedSetting};
 use cluster_ingest::job_spec::{JobSpec, SegmentFacts};
-use cluster_ingest::locate::{self, Place, S3Access};
+use cluster_ingest::locate::{self, Access, Place, S3Access};
 use cluster_ingest::table_settings::PushSettings;
 use cluster_ingest::{BuiltSegment, Cancel, IngestJob, IngestOptions, rename_segment};
 use cluster_types::{Role, Schema, TableConfig, TableName, TableType};
@@ -31,7 +31,7 @@ struct Job<'a> {
     spec: JobSpec,
     /// Keys of the spec that have no effect.
     unused: Vec<UnusedSetting>,
-    s3: S3Access,
+    access: Access,
     schema: Schema,
     config: TableConfig,
     bar: &'a Bar,
@@ -88,13 +88,13 @@ pub fn run(args: &IngestArgs, path: &Path, bar: &Bar, cancel: &Cancel) -> Result
     }
     let unused = unused_settings::find("job spec", &JobSpec::document(&text)?, JobSpec::effect);
     let controllers = controllers(args, &spec)?;
-    let s3 = spec.s3_access();
-    let (schema, config) = documents(&spec, &s3, controllers.first(), cancel)?;
+    let access = spec.access()?;
+    let (schema, config) = documents(&spec, &access, controllers.first(), cancel)?;
     config.validate(&schema)?;
     for setting in unused.iter().chain(&of_documents(&config, &schema)) {
         bar.print(&format!("warning: {setting}"));
     }
-    let job = Job { args, spec, unused, s3, schema, config, bar, cancel };
+    let job = Job { args, spec, unused, access, schema, config, bar, cancel };
     let folder = WorkFolder::create()?;
     let output = job.output()?;
     let mut made =
@@ -159,12 +159,12 @@ fn controllers(args: &IngestArgs, spec: &JobSpec) -> Result<Vec<Client>> {
 /// The table's schema and config: from where the spec says, else from the controller.
 fn documents(
     spec: &JobSpec,
-    s3: &S3Access,
+    access: &Access,
     controller: Option<&Client>,
     cancel: &Cancel,
 ) -> Result<(Schema, TableConfig)> {
     let name = TableName::parse(&spec.table_spec.table_name)?;
-    let read = |uri: &Option<String>| uri.as_deref().map(|uri| locate::read_text(uri, s3, cancel)).transpose();
+    let read = |uri: &Option<String>| uri.as_deref().map(|uri| locate::read_text_with(uri, access, cancel)).transpose();
     let (schema, config) = (read(&spec.table_spec.schema_uri)?, read(&spec.table_spec.table_config_uri)?);
     let known = match (&schema, &config, controller) {
         (Some(_), Some(_), _) | (_, _, None) => Value::Null,
@@ -206,7 +206,7 @@ impl Job<'_> {
         let (format, read) = self.spec.reading()?;
         let places = self.places()?;
         let on_progress = |progress: &cluster_ingest::Progress| self.bar.show(progress);
-        let sources = locate::open(&places, format, folder, &self.s3, &on_progress, self.cancel)?;
+        let sources = locate::open_with(&places, format, folder, &self.access, &on_progress, self.cancel)?;
         let functions = transforms::plan(&self.schema, &self.config, &sources, &read, &on_progress, self.cancel)?;
         let by_folder = self.spec.name_generator()?.by_folder;
         let mut numbers: HashMap<String, usize> = HashMap::new();
@@ -234,8 +234,9 @@ impl Job<'_> {
     /// The input files: those of the folder that the patterns take.
     fn places(&self) -> Result<Vec<Place>> {
         let uri = self.spec.input_dir_uri.as_deref().expect("a job that reads files has it");
-        let mut taken = Vec::new();
-        for place in locate::expand(uri, &self.s3, self.cancel)?.places {
+        let resolved = self.access.resolve(uri).map_err(|reason| anyhow!("inputDirURI: {reason}"))?;
+        let (uri, mut taken) = (resolved.as_str(), Vec::new());
+        for place in locate::expand_with(uri, &self.access, self.cancel)?.places {
             let name = place.name();
             let below = name.strip_prefix(uri.strip_prefix("file://").unwrap_or(uri)).unwrap_or(&name);
             let below = below.trim_start_matches('/');

@@ -39,6 +39,11 @@ const ENVIRONMENT: &[Setting] = &[
     ],
     ["GAMAY_CRASH_POINT", "", "For tests: injects a failure at the named point"],
     ["AWS_*", "", "S3 access, such as `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, `AWS_REGION` and `AWS_ENDPOINT`"],
+    ["AZURE_*", "", "[Azure Blob Storage access](../guides/cloud-storage.md#environment-variables)"],
+    ["AZURE_STORAGE_ACCOUNT", "", "Another name for `AZURE_STORAGE_ACCOUNT_NAME`"],
+    ["AZURE_STORAGE_KEY", "", "Another name for `AZURE_STORAGE_ACCOUNT_KEY`"],
+    ["IDENTITY_ENDPOINT", "The host's metadata service", "Where an Azure managed identity gets its tokens"],
+    ["GOOGLE_*", "", "[Google Cloud Storage access](../guides/cloud-storage.md#environment-variables)"],
     ["PINOT_AUTHORIZATION", "", "The `Authorization` header that `gamay import-pinot` sends to Pinot"],
     ["XDG_STATE_HOME", "`~/.local/state`", "The SQL prompt keeps its history in `gamay/sql_history` under it"],
     ["NOTIFY_SOCKET", "", "Set by systemd. The node reports there when it is ready and when it stops"],
@@ -156,11 +161,11 @@ const OTHER_CONFIGS: &[Setting] = &[
     [
         "gamay.security.allowedSources",
         "None",
-        "The [folders, S3 prefixes and hosts](../operate/security.md#what-a-config-may-do) that users' configs and pushes may name",
+        "The [folders, bucket prefixes and hosts](../operate/security.md#what-a-config-may-do) that users' configs and pushes may name",
     ],
     ["databaseMaxQueriesPerSecond", "None", "The default [quota](../operate/security.md#quotas) of a database"],
     ["applicationMaxQueriesPerSecond", "None", "The default [quota](../operate/security.md#quotas) of an application"],
-    ["minion.allowNodeCredentials", "`false`", "Lets tasks read S3 with the node's own credentials"],
+    ["minion.allowNodeCredentials", "`false`", "Lets tasks read object stores with the node's own credentials"],
 ];
 
 const QUERY_OPTIONS: &[Setting] = &[

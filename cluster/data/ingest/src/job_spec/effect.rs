@@ -26,7 +26,7 @@ impl JobSpec {
             (input, spec.name_generator(), spec.overwrite_output, spec.fail_on_empty_segment)
         });
         let push = spec.job_type.pushes().then(|| (spec.push_pattern(), spec.clean_up_output_dir));
-        let places = (&spec.output_dir_uri, spec.s3_access(), &spec.table_spec, &spec.pinot_cluster_specs);
+        let places = (&spec.output_dir_uri, spec.access(), &spec.table_spec, &spec.pinot_cluster_specs);
         format!("{:?}", (creation, push, places, &spec.auth_token))
     }
 

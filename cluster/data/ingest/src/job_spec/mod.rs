@@ -15,7 +15,7 @@ pub use pattern::FilePattern;
 
 use crate::batch::ReadOptions;
 use crate::error::{Error, Result};
-use crate::locate::S3Access;
+use crate::locate::{Access, S3Access};
 use crate::source::Format;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -91,7 +91,7 @@ pub struct ExecutionFrameworkSpec {
     pub extra_configs: Option<BTreeMap<String, serde_yaml_ng::Value>>,
 }
 
-/// How a file system is reached. Files of this machine, HTTP and S3 need none.
+/// How a file system is reached. Without one, credentials come from the environment.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct PinotFsSpec {
@@ -192,6 +192,22 @@ impl JobSpec {
             access_key: get("accessKey"),
             secret_key: get("secretKey"),
         }
+    }
+
+    /// What `pinotFSSpecs` says of the stores that the job reads.
+    pub fn access(&self) -> Result<Access> {
+        let mut access = Access::from(&self.s3_access());
+        // The input comes last, so that its entry wins among those for Azure.
+        let uris = [&self.table_spec.table_config_uri, &self.table_spec.schema_uri, &self.input_dir_uri];
+        let schemes = uris.into_iter().flatten().filter_map(|uri| Some(uri.split_once("://")?.0));
+        for scheme in schemes.filter(|scheme| !scheme.starts_with("s3")) {
+            let Some(spec) = self.pinot_fs_specs.iter().find(|spec| spec.scheme == scheme) else { continue };
+            let configs = texts(spec.configs.as_ref());
+            access = access
+                .with(scheme, |key| configs.get(key).cloned())
+                .map_err(|reason| Error::file("job spec", format!("pinotFSSpecs for {scheme}: {reason}")))?;
+        }
+        Ok(access)
     }
 
     /// Whether a file of the input folder is one of the job's; `below` is its path from there.

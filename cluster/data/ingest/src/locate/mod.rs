@@ -1,8 +1,10 @@
-//! Where files are: paths, folders, patterns, standard input, `http(s)://` and `s3://` addresses.
+//! Where files are: paths, folders, patterns, standard input, `http(s)://` URLs and object stores.
 //!
 //! What is not a file of this machine is copied to one first, since a file is read several times: for its types, its rows,
 //! and out of order where the format asks for it. The copy is complete or an error; nothing else here knows a network.
 
+mod access;
+mod cloud;
 mod local;
 mod remote;
 mod retry;
@@ -12,6 +14,9 @@ use std::collections::HashMap;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
+
+pub use access::Access;
+pub use cloud::CloudUri;
 
 use crate::error::{Error, Result};
 use crate::partition;
@@ -25,20 +30,30 @@ pub enum Place {
     Local(PathBuf),
     /// `http://` or `https://`.
     Web(String),
-    /// An object of S3, its name as it is and not as a URL writes it.
+    /// An object in S3, Azure or Google Cloud Storage. Its key is not percent-encoded.
     Object {
+        /// The name of an S3 bucket, or the URI of another store's bucket or container.
         bucket: String,
         key: String,
     },
 }
 
 impl Place {
+    /// The object that has this [`Place::name`].
+    pub fn object(name: &str) -> Option<Place> {
+        let (scheme, rest) = name.split_once("://").filter(|_| is_object_uri(name))?;
+        let (bucket, key) = rest.split_once('/')?;
+        let bucket = if scheme == "s3" { bucket.to_owned() } else { format!("{scheme}://{bucket}") };
+        Some(Place::Object { bucket, key: key.to_owned() })
+    }
+
     /// As messages call it: no query of a URL, which may hold a secret.
     pub fn name(&self) -> String {
         match self {
             Place::Stdin => "standard input".to_owned(),
             Place::Local(path) => path.display().to_string(),
             Place::Web(url) => redacted(url),
+            Place::Object { bucket, key } if bucket.contains("://") => format!("{bucket}/{key}"),
             Place::Object { bucket, key } => format!("s3://{bucket}/{key}"),
         }
     }
@@ -49,6 +64,11 @@ impl Place {
     }
 }
 
+/// Whether the text has the scheme of S3, Azure or Google Cloud Storage.
+pub fn is_object_uri(text: &str) -> bool {
+    text.starts_with("s3://") || text.starts_with("s3a://") || CloudUri::parse(text) != Ok(None)
+}
+
 /// A URL without its credentials and query, for messages. Other text is unchanged.
 pub fn redacted(text: &str) -> String {
     let Some((scheme, rest)) = text.split_once("://") else { return text.to_owned() };
@@ -56,9 +76,11 @@ pub fn redacted(text: &str) -> String {
     // A password with an unescaped `/`, `?` or `#` makes the authority end in what is not a port.
     let is_cut =
         authority.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_err() && !port.contains(['@', ']']));
+    // Azure puts the container where other URLs have a user.
+    let is_container = matches!(CloudUri::parse(&format!("{scheme}://{authority}")), Ok(Some(_)));
     let (mask, rest) = match if is_cut { rest } else { authority }.rfind('@') {
-        Some(at) => ("***", &rest[at..]),
-        None => ("", rest),
+        Some(at) if !is_container => ("***", &rest[at..]),
+        _ => ("", rest),
     };
     format!("{scheme}://{mask}{}", rest.split(['?', '#']).next().unwrap_or(rest))
 }
@@ -91,15 +113,26 @@ impl Found {
 /// The files that a text means, as it is written on a command line: all of those in a folder and below it, all that a pattern
 /// fits, or the one that it names. Files whose names begin with a dot or an underscore are passed over in a folder.
 pub fn expand(text: &str, s3: &S3Access, cancel: &Cancel) -> Result<Found> {
+    expand_with(text, &s3.into(), cancel)
+}
+
+/// [`expand`] with settings for any object store.
+pub fn expand_with(text: &str, access: &Access, cancel: &Cancel) -> Result<Found> {
     if text == "-" {
         return Ok(Found::one(Place::Stdin));
+    }
+    if let Some(uri) = CloudUri::resolve(text, &access.azure).map_err(|reason| Error::file(&redacted(text), reason))? {
+        return remote::expand(&uri.to_string(), &uri.root_uri(), &uri.key, access, cancel);
     }
     match text.split_once("://") {
         Some((scheme, rest)) => match scheme.to_ascii_lowercase().as_str() {
             "file" => local::expand(Path::new(rest.strip_prefix("localhost").unwrap_or(rest))),
             "http" | "https" => Ok(Found::one(Place::Web(text.to_owned()))),
-            "s3" | "s3a" => remote::expand(text, rest, s3, cancel),
-            _ => Err(Error::file(&redacted(text), format!("{scheme}:// is not read; file, http, https and s3 are"))),
+            "s3" | "s3a" => remote::expand_s3(text, rest, access, cancel),
+            _ => Err(Error::file(
+                &redacted(text),
+                format!("{scheme}:// is not read; file, http, https, s3, gs, az and abfss are"),
+            )),
         },
         // `file:/x` is how Java writes it.
         None => local::expand(Path::new(text.strip_prefix("file:").unwrap_or(text))),
@@ -113,6 +146,18 @@ pub fn open(
     format: Option<Format>,
     folder: &Path,
     s3: &S3Access,
+    on_progress: &OnProgress<'_>,
+    cancel: &Cancel,
+) -> Result<Vec<Source>> {
+    open_with(places, format, folder, &s3.into(), on_progress, cancel)
+}
+
+/// [`open`] with settings for any object store.
+pub fn open_with(
+    places: &[Place],
+    format: Option<Format>,
+    folder: &Path,
+    access: &Access,
     on_progress: &OnProgress<'_>,
     cancel: &Cancel,
 ) -> Result<Vec<Source>> {
@@ -170,7 +215,7 @@ pub fn open(
                 }
                 let client = match &mut remote {
                     Some(client) => client,
-                    none => none.insert(remote::Client::new(s3)?),
+                    none => none.insert(remote::Client::new(access)?),
                 };
                 client.copy(place, &copy, &on_bytes, cancel)?;
                 Source::named(copy, &name, format)?
@@ -193,9 +238,14 @@ fn common_folder(places: &[Place]) -> Option<&Path> {
 
 /// A small text: a schema, a config.
 pub fn read_text(text: &str, s3: &S3Access, cancel: &Cancel) -> Result<String> {
+    read_text_with(text, &s3.into(), cancel)
+}
+
+/// [`read_text`] with settings for any object store.
+pub fn read_text_with(text: &str, access: &Access, cancel: &Cancel) -> Result<String> {
     const BYTES_MAX: u64 = 16 << 20;
     let too_large = || Error::file(&redacted(text), format!("the document is larger than {BYTES_MAX} bytes"));
-    let place = match expand(text, s3, cancel)?.places.as_slice() {
+    let place = match expand_with(text, access, cancel)?.places.as_slice() {
         [place @ (Place::Web(_) | Place::Object { .. })] => place.clone(),
         [Place::Local(path)] => {
             let read = std::fs::metadata(path).and_then(|m| Ok((m.len(), crate::read_document(path)?)));
@@ -207,7 +257,7 @@ pub fn read_text(text: &str, s3: &S3Access, cancel: &Cancel) -> Result<String> {
     let folder = tempfile::tempdir().map_err(Error::io("cannot make a folder in", std::env::temp_dir()))?;
     let copy = folder.path().join("document");
     let on_bytes = |bytes: u64, _: Option<u64>| if bytes <= BYTES_MAX { Ok(()) } else { Err(too_large()) };
-    remote::Client::new(s3)?.copy(&place, &copy, &on_bytes, cancel)?;
+    remote::Client::new(access)?.copy(&place, &copy, &on_bytes, cancel)?;
     crate::read_document(&copy).map_err(|e| Error::file(&redacted(text), e.to_string()))
 }
 
@@ -218,15 +268,15 @@ pub fn copy_file(uri: &str, to: &Path, limit: u64) -> Result<()> {
 
 /// [`copy_file`]. Without `follows_redirects`, only the host of `uri` is contacted.
 pub fn copy_file_with(uri: &str, to: &Path, limit: u64, follows_redirects: bool) -> Result<()> {
-    let (s3, cancel) = (S3Access::default(), Cancel::new());
+    let (access, cancel) = (Access::default(), Cancel::new());
     let too_large =
         || Error::file(&redacted(uri), format!("it is larger than the {limit} bytes that there is room for"));
     let check =
         |bytes: u64, total: Option<u64>| if total.max(Some(bytes)) > Some(limit) { Err(too_large()) } else { Ok(()) };
-    let found = expand(uri, &s3, &cancel)?;
+    let found = expand_with(uri, &access, &cancel)?;
     match (found.places.as_slice(), found.listed) {
         ([place @ (Place::Web(_) | Place::Object { .. })], false) => {
-            let mut client = remote::Client::new(&s3)?;
+            let mut client = remote::Client::new(&access)?;
             client.follows_redirects = follows_redirects;
             client.copy(place, to, &check, &cancel)
         }

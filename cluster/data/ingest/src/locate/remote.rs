@@ -1,4 +1,4 @@
-//! Files behind HTTP and in S3. The usual `AWS_*` variables say where S3 is and who asks.
+//! Lists and downloads files behind HTTP and in object stores.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -9,14 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use object_store::aws::AmazonS3;
 use object_store::{ClientOptions, GetOptions, GetRange, ObjectStore};
 use reqwest::StatusCode;
 use reqwest::header::{CONTENT_RANGE, ETAG, IF_RANGE, LAST_MODIFIED, RANGE};
 use tokio::runtime::Runtime;
 
-use super::retry::Backoff;
-use super::{Found, OnBytes, Place, S3Access, local, redacted, s3};
+use super::retry::{self, Backoff};
+use super::{Access, CloudUri, Found, OnBytes, Place, local, redacted, s3};
 use crate::error::{Error, Result};
 use crate::progress::Cancel;
 
@@ -27,19 +26,19 @@ const CONNECT_MAX: Duration = Duration::from_secs(10);
 pub(super) struct Client {
     runtime: Runtime,
     web: Option<reqwest::Client>,
-    s3: S3Access,
-    buckets: HashMap<String, Arc<AmazonS3>>,
+    access: Access,
+    buckets: HashMap<String, Arc<dyn ObjectStore>>,
     pub follows_redirects: bool,
 }
 
 impl Client {
-    pub(super) fn new(s3: &S3Access) -> Result<Self> {
+    pub(super) fn new(access: &Access) -> Result<Self> {
         // Another part of the process may have chosen one; either will do.
         #[expect(deprecated, reason = "the other provider is built from C")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|e| Error::file("the network", format!("cannot be used: {e}")))?;
-        Ok(Self { runtime, web: None, s3: s3.clone(), buckets: HashMap::new(), follows_redirects: true })
+        Ok(Self { runtime, web: None, access: access.clone(), buckets: HashMap::new(), follows_redirects: true })
     }
 
     /// Copies all bytes of a place to a file.
@@ -55,7 +54,7 @@ impl Client {
             }
             Place::Object { bucket, key } => {
                 let store = self.bucket(bucket)?;
-                let download = out.download(async |out| copy_object(&store, key, out).await);
+                let download = out.download(async |out| copy_object(&*store, key, out).await);
                 self.runtime.block_on(unless_cancelled(download, cancel))??;
             }
             Place::Local(_) | Place::Stdin => unreachable!("these are not remote"),
@@ -66,14 +65,15 @@ impl Client {
     fn web(&mut self) -> Result<reqwest::Client> {
         if self.web.is_none() {
             let client = reqwest::Client::builder().connect_timeout(CONNECT_MAX).read_timeout(SILENCE_MAX);
-            let client = if self.follows_redirects { client } else { client.redirect(reqwest::redirect::Policy::none()) };
+            let client =
+                if self.follows_redirects { client } else { client.redirect(reqwest::redirect::Policy::none()) };
             let client = client.user_agent(concat!("gamay/", env!("CARGO_PKG_VERSION"))).build();
             self.web = Some(client.map_err(|e| Error::file("the network", reason(&e)))?);
         }
         Ok(self.web.clone().expect("it was just made"))
     }
 
-    fn bucket(&mut self, bucket: &str) -> Result<Arc<AmazonS3>> {
+    fn bucket(&mut self, bucket: &str) -> Result<Arc<dyn ObjectStore>> {
         if let Some(store) = self.buckets.get(bucket) {
             return Ok(Arc::clone(store));
         }
@@ -81,22 +81,31 @@ impl Client {
             .with_timeout_disabled()
             .with_connect_timeout(CONNECT_MAX)
             .with_read_timeout(SILENCE_MAX)
-            // Plain HTTP is what a server of one's own often speaks; AWS itself is asked by HTTPS.
+            // Plain HTTP is what a server of one's own often speaks; the default endpoints use HTTPS.
             .with_allow_http(true);
-        let store =
-            s3::store(bucket, &self.s3, options).map_err(|e| Error::file(&format!("s3://{bucket}"), reason(&e)))?;
-        let store = Arc::new(store);
+        let failed = |reason: String| Error::file(bucket, reason);
+        let store: Arc<dyn ObjectStore> = match CloudUri::parse(bucket).map_err(failed)? {
+            Some(uri) => uri.client(&self.access, options, retry::client_config(), retry::Connector).map_err(failed)?,
+            None => {
+                let store = s3::store(bucket, &self.access.s3, options);
+                Arc::new(store.map_err(|e| Error::file(&format!("s3://{bucket}"), reason(&e)))?)
+            }
+        };
         self.buckets.insert(bucket.to_owned(), Arc::clone(&store));
         Ok(store)
     }
 }
 
-/// The objects that `s3://bucket/key` means: below a key that ends with a slash, or fitting a pattern.
-pub(super) fn expand(text: &str, rest: &str, s3: &S3Access, cancel: &Cancel) -> Result<Found> {
+pub(super) fn expand_s3(text: &str, rest: &str, access: &Access, cancel: &Cancel) -> Result<Found> {
     let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
     if bucket.is_empty() || bucket.contains('@') || (bucket.contains(':') && key.contains('@')) {
         return Err(Error::file(&redacted(text), "an address of S3 is s3://BUCKET/KEY"));
     }
+    expand(text, bucket, key, access, cancel)
+}
+
+/// The objects that a key means: itself, those below it if it ends with a slash, or those that match it as a pattern.
+pub(super) fn expand(text: &str, bucket: &str, key: &str, access: &Access, cancel: &Cancel) -> Result<Found> {
     let is_pattern = key.contains(['*', '?', '[']);
     if !is_pattern && !key.is_empty() && !key.ends_with('/') {
         return Ok(Found::one(Place::Object { bucket: bucket.to_owned(), key: key.to_owned() }));
@@ -108,7 +117,7 @@ pub(super) fn expand(text: &str, rest: &str, s3: &S3Access, cancel: &Cancel) -> 
     };
     let fixed = key.find(['*', '?', '[']).unwrap_or(key.len());
     let folder = key[..fixed].rfind('/').map_or("", |slash| &key[..=slash]);
-    let mut client = Client::new(s3)?;
+    let mut client = Client::new(access)?;
     let store = client.bucket(bucket)?;
     let listed = client.runtime.block_on(async {
         let prefix = (!folder.is_empty()).then(|| s3::path(folder)).transpose();
@@ -196,7 +205,7 @@ async fn copy_web(client: &reqwest::Client, url: &str, out: &mut Copy<'_>) -> Re
     }
 }
 
-async fn copy_object(store: &AmazonS3, key: &str, out: &mut Copy<'_>) -> Result<Attempt> {
+async fn copy_object(store: &dyn ObjectStore, key: &str, out: &mut Copy<'_>) -> Result<Attempt> {
     let path = s3::path(key).map_err(|e| Error::file(out.name, reason(&e)))?;
     let if_match = out.resumable().map(str::to_owned);
     let range = if_match.is_some().then_some(GetRange::Offset(out.bytes));
@@ -292,6 +301,6 @@ async fn unless_cancelled<T>(answer: impl Future<Output = T>, cancel: &Cancel) -
 }
 
 /// An error and its causes on one line, each said once.
-fn reason(error: &dyn std::error::Error) -> String {
+pub(super) fn reason(error: &dyn std::error::Error) -> String {
     crate::guard::one_line(error).split(' ').map(redacted).collect::<Vec<_>>().join(" ")
 }

@@ -3,6 +3,10 @@
 use std::time::Duration;
 
 use cluster_types::retry::{self, RetryPolicy};
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService, ReqwestConnector,
+};
+use object_store::{ClientOptions, RetryConfig};
 use reqwest::StatusCode;
 use reqwest::header::{HeaderMap, RETRY_AFTER};
 
@@ -40,5 +44,36 @@ impl Backoff {
         let seconds = headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
         matches!(status.as_u16(), 408 | 429 | 500 | 502..=504)
             && self.wait(Duration::from_secs(seconds.unwrap_or(0))).await
+    }
+}
+
+/// Short, so that a wrong endpoint or missing credentials fail fast.
+pub(super) fn client_config() -> RetryConfig {
+    RetryConfig { max_retries: 3, retry_timeout: Duration::from_secs(30), ..RetryConfig::default() }
+}
+
+/// Makes an object store's client wait out throttling.
+#[derive(Debug)]
+pub(super) struct Connector;
+
+impl HttpConnector for Connector {
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(Transport(ReqwestConnector::default().connect(options)?)))
+    }
+}
+
+#[derive(Debug)]
+struct Transport(HttpClient);
+
+#[async_trait::async_trait]
+impl HttpService for Transport {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let mut backoff = Backoff::for_throttling();
+        loop {
+            let (head, body) = self.0.execute(request.clone()).await?.into_parts();
+            if !backoff.retries(head.status, &head.headers).await {
+                return Ok(HttpResponse::from_parts(head, body));
+            }
+        }
     }
 }

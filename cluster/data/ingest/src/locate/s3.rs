@@ -1,22 +1,20 @@
-//! Configures the S3 client, and adapts its transport for throttling and for keys with empty path segments.
+//! Configures the S3 client, and adapts its transport for keys with empty path segments.
 //!
 //! `object_store` cannot represent a key such as `a//b`. Its empty segments are filled with a Unicode noncharacter in
 //! listings, and the filler is removed again from each request.
 
 use std::sync::{Arc, LazyLock, OnceLock, Weak};
-use std::time::Duration;
 
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Setting, AwsAuthorizer, AwsCredential};
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService, ReqwestConnector,
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 use object_store::path::Path;
-use object_store::{ClientOptions, CredentialProvider, RetryConfig};
+use object_store::{ClientOptions, CredentialProvider};
 use regex::{Captures, Regex};
 use reqwest::header::AUTHORIZATION;
 
-use super::S3Access;
-use super::retry::Backoff;
+use super::{S3Access, retry};
 
 const FILLER: &str = "\u{FDD0}";
 const FILLER_IN_URL: &str = "%EF%B7%90";
@@ -52,8 +50,7 @@ pub(super) fn store(bucket: &str, access: &S3Access, defaults: ClientOptions) ->
     }
     let region = builder.get_config_value(&Setting::Region).unwrap_or_else(|| "us-east-1".to_owned());
     let connector = Connector { region, credentials: Arc::default() };
-    // Short, so that a wrong endpoint or missing credentials fail fast. The transport waits out throttling.
-    let retry = RetryConfig { max_retries: 3, retry_timeout: Duration::from_secs(30), ..RetryConfig::default() };
+    let retry = retry::client_config();
     let store = builder.with_bucket_name(bucket).with_retry(retry).with_http_connector(connector.clone()).build()?;
     connector.credentials.get_or_init(|| Arc::downgrade(store.credentials()));
     Ok(store)
@@ -81,7 +78,7 @@ struct Connector {
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(Transport { inner: ReqwestConnector::default().connect(options)?, connector: self.clone() }))
+        Ok(HttpClient::new(Transport { inner: retry::Connector.connect(options)?, connector: self.clone() }))
     }
 }
 
@@ -112,13 +109,7 @@ impl HttpService for Transport {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         static KEY: LazyLock<Regex> = LazyLock::new(|| Regex::new("<Key>([^<]*)").expect("the pattern is valid"));
         self.remove_filler(&mut request).await.map_err(|e| HttpError::new_boxed(HttpErrorKind::Unknown, e))?;
-        let mut backoff = Backoff::for_throttling();
-        let (head, body) = loop {
-            let (head, body) = self.inner.execute(request.clone()).await?.into_parts();
-            if !backoff.retries(head.status, &head.headers).await {
-                break (head, body);
-            }
-        };
+        let (head, body) = self.inner.execute(request.clone()).await?.into_parts();
         if !head.status.is_success() || !request.uri().query().is_some_and(|query| query.contains("list-type=2")) {
             return Ok(HttpResponse::from_parts(head, body));
         }

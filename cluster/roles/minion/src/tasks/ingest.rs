@@ -6,13 +6,13 @@ use crate::config::{NODE_CREDENTIALS, Settings, TaskConfig};
 use crate::counted;
 use crate::metadata::Metadata;
 use crate::subtask::Work;
-use anyhow::{Context, Error, Result, ensure};
+use anyhow::{Context, Error, Result, anyhow, ensure};
 use cluster_catalog::State;
 use cluster_controller::allowed_sources::{ALLOWED_SOURCES, AllowedSources};
 use cluster_controller::ingest::{ALLOW_LOCAL_FILES, allows_local_files};
 use cluster_controller::push::SegmentFile;
 use cluster_ingest::job_spec::FilePattern;
-use cluster_ingest::locate::{self, Place, S3Access};
+use cluster_ingest::locate::{self, Access, Place};
 use cluster_ingest::{Cancel, Format, IngestJob, IngestOptions, ParseOptions, ReadOptions, file_push};
 use cluster_types::TableConfig;
 use std::collections::BTreeSet;
@@ -29,61 +29,70 @@ struct Folder {
     format: Option<Format>,
     read: ReadOptions,
     parse: ParseOptions,
-    s3: S3Access,
+    access: Access,
 }
 
 impl Folder {
     fn new(config: &TaskConfig) -> Result<Folder> {
-        let uri = config.get("inputDirURI").context("set inputDirURI")?.to_owned();
-        let is_known = ["s3://", "s3a://", "file:/"].iter().any(|start| uri.starts_with(start));
+        let uri = config.get("inputDirURI").context("set inputDirURI")?;
+        let is_known = locate::is_object_uri(uri) || uri.starts_with("file:/");
         ensure!(
             is_known || (uri.starts_with('/') && !uri.contains("://")),
-            "inputDirURI must be an absolute path, file:// or s3://"
+            "inputDirURI must be an absolute path, file://, s3://, gs://, az:// or abfss://"
         );
         let pattern = |key| config.get(key).map(FilePattern::new).transpose().map_err(Error::msg);
         let format = |name| Format::from_name(name).with_context(|| format!("inputFormat `{name}` is not supported"));
         let (reader, store) = (config.under("recordReader.prop.").0, config.under("input.fs.prop."));
-        let [region, endpoint, access_key, secret_key] =
-            ["region", "endpoint", "accessKey", "secretKey"].map(|key| store.get(key).map(str::to_owned));
+        let access = Access::for_uri(uri, |key| store.get(key).map(str::to_owned));
+        let access = access.map_err(|reason| anyhow!("input.fs.prop: {reason}"))?;
         Ok(Folder {
-            uri,
+            uri: access.resolve(uri).map_err(|reason| anyhow!("inputDirURI: {reason}"))?,
             include: pattern("includeFileNamePattern")?,
             exclude: pattern("excludeFileNamePattern")?,
             format: config.get("inputFormat").map(format).transpose()?,
             read: ReadOptions::from_properties(&reader).map_err(Error::msg)?,
             parse: ParseOptions::from_properties(&reader).map_err(Error::msg)?,
-            s3: S3Access { region, endpoint, access_key, secret_key },
+            access,
         })
     }
 
     /// Whoever may edit a table config would otherwise read with the rights of the node.
     fn check_allowed(&self, state: &State, uri: &str) -> Result<()> {
-        let sources = AllowedSources::of(state);
-        let is_listed = sources.lists(&self.uri);
-        // Whoever writes to a listed folder can put links there.
-        ensure!(!is_listed || sources.allows_path(uri), "{uri} leads out of {ALLOWED_SOURCES}; remove the link");
-        ensure!(
-            !sources.is_internal_path(uri) || sources.is_internal_path(&self.uri),
-            "{uri} leads into a data directory or the deep store; remove the link"
-        );
-        if !uri.starts_with("s3") {
-            ensure!(
-                is_listed || allows_local_files(state.configs()),
-                "to read local files, list their folder in the cluster config {ALLOWED_SOURCES}, or set \
-                 {ALLOW_LOCAL_FILES}=true"
-            );
-        } else if self.s3.access_key.is_none() || self.s3.secret_key.is_none() {
-            ensure!(
-                Settings::of(state.configs()).node_credentials,
-                "set input.fs.prop.accessKey and secretKey, or the cluster config {NODE_CREDENTIALS}=true"
-            );
+        check_readable(state, &self.uri, uri)?;
+        if let Some(file) = self.access.key_file() {
+            ensure!(file.starts_with('/'), "input.fs.prop.gcpKey must be an absolute path");
+            check_readable(state, file, file).map_err(|error| anyhow!("input.fs.prop.gcpKey: {error}"))?;
         }
+        ensure!(
+            !locate::is_object_uri(uri)
+                || self.access.has_credentials()
+                || Settings::of(state.configs()).node_credentials,
+            "set input.fs.prop.accessKey and secretKey (Azure: accessKey or sasToken; Google: jsonKey), or the cluster \
+             config {NODE_CREDENTIALS}=true"
+        );
         Ok(())
     }
 
     fn selects(&self, file: &str) -> bool {
         self.include.iter().all(|pattern| pattern.fits(file)) && !self.exclude.iter().any(|pattern| pattern.fits(file))
     }
+}
+
+/// Checks `uri`, which is the place that the config names or a file below it.
+fn check_readable(state: &State, configured: &str, uri: &str) -> Result<()> {
+    let sources = AllowedSources::of(state);
+    let is_listed = sources.lists(configured);
+    // Whoever writes to a listed folder can put links there.
+    ensure!(!is_listed || sources.allows_path(uri), "{uri} leads out of {ALLOWED_SOURCES}; remove the link");
+    ensure!(
+        !sources.is_internal_path(uri) || sources.is_internal_path(configured),
+        "{uri} leads into a data directory or the deep store; remove the link"
+    );
+    ensure!(
+        locate::is_object_uri(uri) || is_listed || allows_local_files(state.configs()),
+        "to read local files, list their folder in the cluster config {ALLOWED_SOURCES}, or set {ALLOW_LOCAL_FILES}=true"
+    );
+    Ok(())
 }
 
 impl Ingest {
@@ -106,7 +115,8 @@ impl Ingest {
         let (mut work, mut seen) = (Vec::new(), BTreeSet::new());
         for (source, folder) in self.0.iter().enumerate() {
             folder.check_allowed(planning.state, &folder.uri)?;
-            for file in locate::expand(&folder.uri, &folder.s3, &Cancel::new())?.places.iter().map(Place::name) {
+            for file in locate::expand_with(&folder.uri, &folder.access, &Cancel::new())?.places.iter().map(Place::name)
+            {
                 let is_new = planning.metadata.get::<String>(planning.state, &file_id(&file)).is_none();
                 if work.len() < planning.subtasks_max && is_new && folder.selects(&file) && seen.insert(file.clone()) {
                     work.push(Work::Ingest { source, file });
@@ -139,11 +149,8 @@ fn file_id(file: &str) -> String {
 
 fn build(attempt: &Attempt<'_>, folder: &Folder, file: &str, prefix: &str) -> Result<Vec<SegmentFile>> {
     let (scratch, cancel, table) = (attempt.scratch.path(), &attempt.claim.cancel, &attempt.table);
-    let place = match file.strip_prefix("s3://").and_then(|rest| rest.split_once('/')) {
-        Some((bucket, key)) => Place::Object { bucket: bucket.to_owned(), key: key.to_owned() },
-        None => Place::Local(file.into()),
-    };
-    let sources = locate::open(&[place], folder.format, scratch, &folder.s3, &|_| {}, cancel)?;
+    let place = Place::object(file).unwrap_or_else(|| Place::Local(file.into()));
+    let sources = locate::open_with(&[place], folder.format, scratch, &folder.access, &|_| {}, cancel)?;
     let (schema, table_config, memory) = (attempt.schema.clone(), attempt.config.clone(), attempt.reserve_memory()?);
     let mut options = IngestOptions::new(&table.raw_name(), scratch.join("segments"), scratch.join("spill"));
     prefix.clone_into(&mut options.names.prefix);

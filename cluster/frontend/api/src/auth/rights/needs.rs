@@ -28,7 +28,7 @@ const CONSISTENT_PUSH: &str = "/ingestionConfig/batchIngestionConfig/consistentD
 pub(super) enum Right {
     /// On the table itself.
     Permission(Permission),
-    /// A local path or an S3 URI.
+    /// A local path or an object URI.
     Path(String),
     Addresses(String),
     Connection(String),
@@ -64,7 +64,7 @@ pub(super) fn needs(config: &TableConfig, state: &State) -> Vec<Need> {
             // A digest, because needs are compared in pairs and the settings may be long.
             cluster_auth::digest(&json!(settings).to_string()).into()
         });
-        needs.extend(of_source(map, state, context));
+        needs.extend(of_source(map, &maps, state, context));
     }
     needs
 }
@@ -96,7 +96,7 @@ fn of_task(kind: TaskKind, task: &TaskConfig) -> Vec<Need> {
     permissions.iter().map(|permission| Need::new(kind.name(), Right::Permission(*permission), &context)).collect()
 }
 
-fn of_source(map: &SourceMap<'_>, state: &State, context: &Arc<str>) -> Vec<Need> {
+fn of_source(map: &SourceMap<'_>, maps: &[SourceMap<'_>], state: &State, context: &Arc<str>) -> Vec<Need> {
     let mut needs = Vec::new();
     let connection = map.connection().and_then(|name| Some((name, connections::find(state, name)?)));
     if let Some((name, _)) = connection {
@@ -116,6 +116,7 @@ fn of_source(map: &SourceMap<'_>, state: &State, context: &Arc<str>) -> Vec<Need
                 cluster_stream::jaas_key_files(&value).into_iter().map(Right::Path).collect()
             }
             KeyClass::Secret => Vec::new(),
+            KeyClass::Path if key == "inputDirURI" => vec![Right::Path(map.resolve_folder(value, maps))],
             KeyClass::Path | KeyClass::KeyFile => vec![Right::Path(value)],
             // Only an administrator may set what is not understood here.
             _ => vec![Right::Variable(value)],

@@ -1,5 +1,6 @@
 //! Finds the maps of a table config that name a stream or a folder of files.
 
+use cluster_ingest::locate::Access;
 use cluster_types::source_keys::{CONNECTION, KeyClass, classify};
 use serde_json::{Map, Value};
 
@@ -24,6 +25,18 @@ impl<'a> SourceMap<'a> {
 
     pub fn connection(&self) -> Option<&'a str> {
         self.map.get(CONNECTION)?.as_str()
+    }
+
+    /// The folder that the load task would read for `uri`, because properties can name another Azure container.
+    /// With invalid properties it reads nothing.
+    pub fn resolve_folder(&self, uri: String, maps: &[SourceMap<'_>]) -> String {
+        let task = maps.iter().find(|map| map.pointer == LOAD_TASK);
+        let get = |name: &str| task.and_then(|task| task.store_property(name)).or_else(|| self.store_property(name));
+        Access::for_uri(&uri, get).and_then(|access| access.resolve(&uri)).unwrap_or(uri)
+    }
+
+    fn store_property(&self, name: &str) -> Option<String> {
+        self.settings().find(|(key, _)| key.strip_prefix("input.fs.prop.") == Some(name)).map(|(_, value)| value)
     }
 
     /// Whether `key` decides where credentials go. Every stream has a type, and one without an address sends none.

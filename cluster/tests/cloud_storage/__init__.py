@@ -1,0 +1,1 @@
+"""Tests Azure Blob Storage and Google Cloud Storage as sources and deep stores."""
