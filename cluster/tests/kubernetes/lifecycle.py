@@ -142,7 +142,7 @@ def drain(release, load):
 def bad_upgrade(release, load):
     """A setting with which no server starts stops one pod, and `helm rollback` repairs it."""
     with release.gated() as stopped:
-        release.apply("--set=pools.server.profile=no-such-profile")
+        release.apply("--set=pools.server.profile=no_such_key=1")
         wait("a pod to fail", lambda: stopped and release.worker(stopped[0]).restarts)
         # Longer than the interval at which the operator makes the StatefulSets try again.
         time.sleep(18)

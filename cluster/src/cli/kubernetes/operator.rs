@@ -51,7 +51,7 @@ pub(super) struct OperatorArgs {
     /// Secret with the cluster's ca.pem and an administrator's token
     #[arg(long, value_name = "NAME")]
     pub secret: String,
-    /// The pod that may found a cluster while the Secret is empty (default: none)
+    /// The pod that may found a cluster while the Secret is missing or empty (default: none)
     #[arg(long, value_name = "POD")]
     pub founder: Option<String>,
     /// How many controller pods must have empty volumes before a cluster is founded

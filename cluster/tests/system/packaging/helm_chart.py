@@ -25,6 +25,15 @@ def test_the_chart_passes_only_flags_that_exist(args):
         assert passed and passed <= known, (command, passed - known)
 
 
+def test_the_chart_knows_the_built_in_profiles(args):
+    names = json.loads((CHART / "values.schema.json").read_text())["definitions"]["profile"]["else"]["enum"]
+    assert names == sorted(profile["name"] for profile in json.loads(output(args, "profile", "list", "--json")))
+
+
+def test_the_help_says_that_a_missing_secret_allows_founding(args):
+    assert "Secret is missing or empty" in output(args, "kubernetes", "operator", "--help")
+
+
 def test_the_default_image_tag_is_this_version(args):
     assert f"\nappVersion: {output(args, '--version').split()[1]}\n" in (CHART / "Chart.yaml").read_text()
 
