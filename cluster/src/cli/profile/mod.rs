@@ -6,7 +6,7 @@ mod scratch;
 mod tune;
 
 use crate::hardware::Hardware;
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use cluster_types::Roles;
 use hwprofiles::{Criterion, Machine, NodeLimits, SkuProfile, show_bytes};
 use serde_json::{Value, json};
@@ -37,6 +37,9 @@ enum Command {
         /// Show the use of the CPUs for a node with these roles (default: all)
         #[arg(long, value_name = "ROLE,...")]
         roles: Option<Roles>,
+        /// Fail if a node cannot start with the profile on this machine, instead of warning
+        #[arg(long)]
+        strict: bool,
     },
     Tune(tune::TuneArgs),
 }
@@ -46,7 +49,9 @@ pub(super) fn run(ProfileArgs { command, json }: ProfileArgs) -> Result<()> {
         Command::List => list(json),
         Command::Detect if json => println!("{:#}", detect_json(&Machine::detect())),
         Command::Detect => detect(&Machine::detect()),
-        Command::Show { profile, roles } => show(profile.as_deref(), roles.unwrap_or(Roles::ALL), json)?,
+        Command::Show { profile, roles, strict } => {
+            show(profile.as_deref(), roles.unwrap_or(Roles::ALL), strict, json)?
+        }
         Command::Tune(args) => tune::run(&args, json)?,
     }
     Ok(())
@@ -61,14 +66,19 @@ fn list(json: bool) {
     }
 }
 
-fn show(source: Option<&Path>, roles: Roles, json: bool) -> Result<()> {
+fn show(source: Option<&Path>, roles: Roles, strict: bool, json: bool) -> Result<()> {
     let machine = Machine::detect();
     let profile = source.map(SkuProfile::load).transpose()?.unwrap_or_else(|| SkuProfile::default_for(&machine));
     // A profile for other CPUs is still valid, so that it can be checked on any machine.
     let hardware = Hardware::new(&machine, profile.clone(), roles, None);
     let notes = match &hardware {
         Ok(hardware) => [hardware.summary(), hardware.warnings.clone()].concat(),
-        Err(error) => vec![error.to_string()],
+        Err(error) => {
+            let problem = format!("a node cannot start with this profile on this machine: {error}");
+            ensure!(!strict, "{problem}");
+            eprintln!("warning: {problem}");
+            vec![error.to_string()]
+        }
     };
     if json {
         let settings = BTreeMap::from_iter(profile.settings());

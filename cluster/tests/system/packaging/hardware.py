@@ -265,6 +265,16 @@ def test_an_invalid_profile_is_refused_before_anything_is_touched(args):
     assert "server-64gb-ssd" in run(args.gamay, "profile", "show", "server-64", code=1)
 
 
+def test_show_reports_cpus_that_this_machine_lacks(args, tmp_path):
+    file = tmp_path / "other.toml"
+    file.write_text(f"name = 'x'\nshards.cpus = '{max(os.sched_getaffinity(0)) + 1}'")
+    assert "cannot start" in run(args.gamay, "profile", "show", "--strict", file, code=1)
+    run(args.gamay, "profile", "show", "--strict", "generic")
+    # Ansible checks the profiles of other machines this way.
+    shown = subprocess.run([args.gamay, "profile", "show", file], capture_output=True, text=True, check=True)
+    assert "warning: a node cannot start" in shown.stderr
+
+
 def test_detect_and_the_manual_cover_every_profile(args):
     explained = run(args.gamay, "profile", "detect", env=TWO_SOCKETS)
     assert "NUMA node 1" in explained and ", found " in explained, explained
