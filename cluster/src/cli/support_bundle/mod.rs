@@ -6,8 +6,10 @@ mod scrub;
 use super::client::{self, Client, encode};
 use anyhow::{Context, Result, anyhow, ensure};
 use archive::Archive;
+use cluster_catalog::topology::Node;
 use indicatif::{ProgressBar, ProgressFinish};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -15,9 +17,8 @@ use std::time::{Duration, Instant};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 const FILE_BYTES_MAX: u64 = 16 << 20;
-const CLUSTER_ROUTES: [&str; 9] = [
+const CLUSTER_ROUTES: [&str; 8] = [
     "cluster/status",
-    "cluster/catalog",
     "cluster/configs",
     "cluster/versions",
     "cluster/certificates",
@@ -178,7 +179,14 @@ impl Collector {
             archive.add(&format!("cluster/{name}.json"), self.get(route))?;
         }
         archive.add("cluster/controller-metrics", self.get("metrics"))?;
-        for table in self.tables(archive)? {
+        let catalog = self.get("cluster/catalog");
+        let (tables, aliases) =
+            catalog.as_ref().map(|found| (table_names(found), instance_aliases(found))).unwrap_or_default();
+        if catalog.is_err() {
+            archive.add("tables", Err(anyhow!("the catalog, which lists them, could not be read")))?;
+        }
+        archive.add("cluster/catalog.json", catalog)?;
+        for table in tables {
             let routes = [("config", "tables/{}"), ("schema", "tables/{}/schema"), ("debug", "debug/tables/{}")];
             for (part, route) in routes {
                 let content = self.get(&route.replace("{}", &encode(&table)));
@@ -189,20 +197,22 @@ impl Collector {
             Ok(instances) => instances,
             failed => return archive.add("logs", failed),
         };
-        for (instance, _) in instances.as_object().into_iter().flatten() {
+        for (instance, _) in instances.as_object().into_iter().flatten().filter(|(name, _)| !aliases.contains(*name)) {
             let log = self.get(&format!("loggers/instances/{}/download?filePath=recent.log", encode(instance)));
             archive.add(&format!("logs/{}.log", file_name(instance)), log)?;
         }
         Ok(())
     }
+}
 
-    /// From the catalog, because `/tables` lists only one database.
-    fn tables(&self, archive: &mut Archive) -> Result<Vec<String>> {
-        let catalog = match self.get("cluster/catalog") {
-            Ok(catalog) => catalog,
-            failed => return archive.add("tables", failed).map(|()| Vec::new()),
-        };
-        let tables = catalog["tables"].as_array().into_iter().flatten();
-        Ok(tables.filter_map(|table| Some(table["name"].as_str()?.to_owned())).collect())
-    }
+/// From the catalog, because `/tables` lists only one database.
+fn table_names(catalog: &Value) -> Vec<String> {
+    let tables = catalog["tables"].as_array().into_iter().flatten();
+    tables.filter_map(|table| Some(table["name"].as_str()?.to_owned())).collect()
+}
+
+/// A node has one log, but an instance name for each of its roles. These are all names but the first.
+fn instance_aliases(catalog: &Value) -> BTreeSet<String> {
+    let nodes: Vec<Node> = serde_json::from_value(catalog["nodes"].clone()).unwrap_or_default();
+    nodes.iter().flat_map(|node| node.roles.iter().skip(1).map(move |role| node.instance_name(role))).collect()
 }

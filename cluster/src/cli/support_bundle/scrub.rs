@@ -22,6 +22,8 @@ static SECRET: LazyLock<Regex> = LazyLock::new(|| {
     ];
     compile(&forms.join("|"))
 });
+/// Part of the "login required" error. It has the form of a token.
+const LOGIN_HINT: &str = "Bearer credentials";
 static URL_USER: LazyLock<Regex> = LazyLock::new(|| compile(r"://\S+@"));
 /// `key=`, `"key":`, `<key>` or `--key `.
 static KEY: LazyLock<Regex> =
@@ -71,7 +73,8 @@ fn scrub_strings(value: &mut Value) {
 /// After the name of a secret the whole line is masked, because where its value ends depends on the file's format.
 pub(super) fn text(text: &str) -> String {
     let text = COLOR.replace_all(text, "");
-    let text = SECRET.replace_all(&text, MASK);
+    let text =
+        SECRET.replace_all(&text, |found: &Captures<'_>| if &found[0] == LOGIN_HINT { LOGIN_HINT } else { MASK });
     let text = URL_USER.replace_all(&text, format!("://{MASK}@"));
     // Gives the value its name as a key.
     let text = NAMED_VALUE.replace_all(&text, |found: &Captures<'_>| match found.extract() {

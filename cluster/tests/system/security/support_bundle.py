@@ -1,7 +1,10 @@
 """`gamay support-bundle` describes the cluster and holds none of its secrets."""
 
+import http.server
 import json
+import subprocess
 import tarfile
+import threading
 
 from system.security.secure_node import SecureNode
 
@@ -13,6 +16,10 @@ ExecStart=/usr/bin/tool --password hunter2
 pinot-admin.sh AddTable -authToken hunter2
 fetching https://ann:hunter2@files.example/a and https://files.example/b?X-Amz-Signature=hunter2
 Authorization: Basic hunter2
+sent Bearer credentialshunter2
+AZURE_STORAGE_ACCOUNT_KEY=hunter2
+AZURE_STORAGE_SAS_TOKEN=hunter2
+GOOGLE_SERVICE_ACCOUNT_KEY=hunter2
 - name: AWS_SECRET_ACCESS_KEY
   value: hunter2
 <password>hunter2</password>
@@ -58,9 +65,30 @@ def test_a_bundle_has_the_state_without_secrets(args):
         assert 'zone = "kept"' in files["files/unix.txt"] and 'zone = "kept"' in files["files/windows.txt"]
         assert json.loads(files["cluster/status.json"])["nodes"] and json.loads(files["host/doctor.json"])["checks"]
         assert "carrier" in files["tables/sales.u_OFFLINE.schema.json"]
-        assert any("ready" in content for name, content in files.items() if name.startswith("logs/"))
+        (log,) = (content for name, content in files.items() if name.startswith("logs/"))
+        assert "ready" in log
+        anonymous = json.loads(node.gamay(*command, "--output", "anonymous.tar.gz", GAMAY_TOKEN=""))
+        assert "Basic or Bearer credentials" in anonymous["missing"][-1]["reason"], anonymous
         assert "exists" in node.gamay(*command, fails=True)
 
         node.kill()
         assert json.loads(node.gamay(*command, "--output", "down.tar.gz"))["missing"][-1]["name"] == "cluster"
         assert "secure = true" in contents(node.folder / "down.tar.gz")["node/saved-flags.toml"]
+
+
+def test_no_route_is_fetched_twice(args, tmp_path):
+    paths = []
+
+    class Controller(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            paths.append(self.path)
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(b"{}")
+
+    with http.server.HTTPServer(("127.0.0.1", 0), Controller) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        command = [args.gamay, "support-bundle", f"--controller=http://127.0.0.1:{server.server_port}"]
+        subprocess.run(command, cwd=tmp_path, check=True, capture_output=True)
+        server.shutdown()
+    assert "/cluster/catalog" in paths and len(paths) == len(set(paths)), paths
