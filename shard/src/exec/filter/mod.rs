@@ -17,6 +17,7 @@
 //! | `nearest` | Nearest neighbours without an index |
 //! | `time` | `dateTrunc` comparisons and the timestamp index |
 //! | `spans` | Row ranges from the sorted index |
+//! | `row_range` | Ranges of `$docId` |
 //! | `valid_rows` | The validity bitmap of an upsert segment |
 //! | `sorted` | Binary search on a sorted column without a dictionary |
 //! | `estimate` | The rows that the cheap terms leave |
@@ -38,6 +39,7 @@ pub(crate) mod lookups;
 pub(crate) mod masks;
 mod nearest;
 pub(crate) mod predicate;
+mod row_range;
 pub(crate) mod second;
 mod sorted;
 pub(crate) mod spans;

@@ -15,6 +15,7 @@ use crate::exec::filter::dict_eval::DictEval;
 use crate::exec::filter::filter::Node;
 use crate::exec::filter::integers::{self, InSets};
 use crate::exec::filter::lookups::Found;
+use crate::exec::filter::row_range::RowRange;
 use crate::kernels::set::IdSet;
 use crate::source::ColumnKind;
 use segfmt::ScalarRef;
@@ -197,6 +198,9 @@ impl Builder<'_> {
     }
 
     fn compare(&self, index: usize, op: CompareOp, value: &Scalar) -> Result<Option<Node>> {
+        if matches!(self.columns[index].kind, ColumnKind::Sequence) {
+            return Ok(RowRange::of(op, value));
+        }
         compare(self.columns, index, op, value)
     }
 
