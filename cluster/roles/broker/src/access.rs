@@ -41,6 +41,9 @@ pub(crate) fn hide_statistics(response: &mut BrokerResponse) {
         tables_queried: std::mem::take(tables_queried),
         partial_result: response.partial_result,
         rls_filters_applied: true,
+        // Trino fails a result that no server has given.
+        num_servers_queried: 1,
+        num_servers_responded: 1,
         num_rows_result_set: response.num_rows_result_set,
         num_docs_scanned: response.num_docs_scanned,
         num_groups_limit_reached: response.num_groups_limit_reached,
