@@ -17,6 +17,7 @@ pub mod cli;
 mod hardware;
 pub mod node;
 pub mod options;
+mod ports;
 mod preflight;
 mod reexports;
 mod roles;

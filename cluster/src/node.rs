@@ -12,7 +12,8 @@ use crate::doors::{flight, postgres::Postgres};
 use crate::hardware::Hardware;
 use crate::metrics::Metrics;
 use crate::net::{listener, serve};
-use crate::options::{DoorPort, ExtraOptions, NodeOptions};
+use crate::options::{ExtraOptions, NodeOptions};
+use crate::ports::Ports;
 use crate::roles::removal::await_removal;
 use crate::roles::{ControlPlane, DataPlane, Member, addresses, quic, security};
 use crate::runtimes::Runtimes;
@@ -84,6 +85,7 @@ pub struct Node {
     postgres_address: Option<SocketAddr>,
     flight_address: Option<SocketAddr>,
     pub(crate) quic_address: Option<SocketAddr>,
+    pub(crate) grpc_address: Option<SocketAddr>,
     /// Whether clients need TLS and credentials.
     pub(crate) secure: bool,
     // Last, so that the lock is held until all else has ended.
@@ -150,25 +152,17 @@ impl Node {
             let reserve_bytes = if member.roles() == Roles::BROKER { 0 } else { options.disk_reserve_bytes };
             member.health.watch_disk(data_dir.work(), reserve_bytes.max(DISK_LOW_BYTES)).map_err(io_error("start a thread"))?;
         }
-        let open = |role, name, port| {
-            open_door(name, bound, if member.roles().contains(role) { port } else { DoorPort::Closed })
-        };
-        let controller_socket = open(NodeRole::Controller, "controller", DoorPort::At(options.controller_port))?;
-        let broker_socket = open(NodeRole::Broker, "broker", DoorPort::At(options.broker_port))?;
-        let postgres_socket = open(NodeRole::Broker, "postgres", options.postgres_port)?;
-        let flight_socket = open(NodeRole::Broker, "flight", options.flight_port)?;
+        let ports = Ports::of(&options, &extra, member.roles());
+        let controller_socket = ports.controller.bind_tcp(bound)?;
+        let broker_socket = ports.broker.bind_tcp(bound)?;
+        let postgres_socket = ports.postgres.bind_tcp(bound)?;
+        let flight_socket = ports.flight.bind_tcp(bound)?;
         let certificates = security::ClientCertificates::load(&extra.cluster, member.address.ip).map_err(cluster_error)?;
-        let quic = quic::bind(&member, extra.quic_port, &data_dir, &names, &certificates, runtimes.edge(), sockets);
+        let quic = quic::bind(&member, ports.quic.required(), &data_dir, &names, &certificates, runtimes.edge(), sockets);
         let (quic_listener, quic_address) = quic.map_err(cluster_error)?.unzip();
-        let worker = if member.roles().contains(NodeRole::Minion) { NodeRole::Minion } else { NodeRole::Server };
-        let open_server = |port| open(worker, "server", DoorPort::At(port));
-        let server_socket = match extra.cluster.server_port {
-            Some(port) => open_server(port)?,
-            None if !member.roles().intersects(Roles::CONTROLLER.with(NodeRole::Broker)) => {
-                open_server(8097).or_else(|_| open_server(0))?
-            }
-            None => None,
-        };
+        let server_socket = ports.server.bind_tcp(bound)?;
+        // Last, so that its default never takes a port that another flag names.
+        let grpc_socket = ports.grpc.bind_tcp(bound)?;
         let address = |socket: &Option<TcpListener>| {
             let advertised = |socket: &TcpListener| socket.local_addr().map(|local| SocketAddr::new(options.listen, local.port()));
             socket.as_ref().map(advertised).transpose().map_err(io_error("read the address of a listener"))
@@ -177,7 +171,7 @@ impl Node {
         let controller_address = address(&controller_socket)?.unwrap_or(closed);
         let broker_address = address(&broker_socket)?.unwrap_or(closed);
         let (postgres_address, flight_address) = (address(&postgres_socket)?, address(&flight_socket)?);
-        let server_address = address(&server_socket)?;
+        let (server_address, grpc_address) = (address(&server_socket)?, address(&grpc_socket)?);
         let mut described = extra.cluster.clone();
         described.sku.get_or_insert_with(|| hardware.sku.clone());
         member.register(&described, controller_address.port(), broker_address.port()).map_err(cluster_error)?;
@@ -290,6 +284,11 @@ impl Node {
             let serving = flight::serve_with(broker.clone(), socket, security.clone(), stopping.clone());
             listeners.push(("flight", runtimes.edge().spawn(listen("flight", &stopping, serving))));
         }
+        if let Some((socket, address)) = grpc_socket.zip(grpc_address) {
+            broker.serve_scans(address.port());
+            let serving = cluster_doors::pinot::serve(broker.clone(), socket, security.clone(), stopping.clone());
+            listeners.push(("grpc", runtimes.edge().spawn(listen("grpc", &stopping, serving))));
+        }
         if let Some(listener) = quic_listener {
             let login = security.as_ref().map(|security| security.authenticator.clone());
             let serving = listener.serve(broker.clone(), login, stopping.clone());
@@ -327,6 +326,7 @@ impl Node {
             postgres_address,
             flight_address,
             quic_address,
+            grpc_address,
             secure: security.is_some(),
             _data_dir: data_dir,
         })
@@ -460,21 +460,6 @@ fn listen<F: Future<Output = io::Result<()>>>(
 ) -> impl Future<Output = io::Result<()>> + use<F> {
     let logged = async move { serving.await.inspect_err(|error| tracing::error!(role, %error, "a listener failed")) };
     task(role, stop).exit_on_failure(logged)
-}
-
-/// A socket for a door beside HTTP. A taken port closes the door, unless it was asked for by name.
-fn open_door(role: &'static str, listen: IpAddr, port: DoorPort) -> Result<Option<TcpListener>, Error> {
-    match port {
-        DoorPort::Closed => Ok(None),
-        DoorPort::At(port) => Ok(Some(listener::bind(role, listen, port)?)),
-        DoorPort::IfFree(port) => match listener::bind(role, listen, port) {
-            Ok(socket) => Ok(Some(socket)),
-            Err(error) => {
-                tracing::warn!("{}; the node goes on without it", crate::error_chain(&error));
-                Ok(None)
-            }
-        },
-    }
 }
 
 fn cluster_error(error: anyhow::Error) -> Error {

@@ -52,7 +52,7 @@ pub struct NodeOptions {
     pub postgres_port: DoorPort,
     /// Arrow Flight SQL. Default closed; the command line opens 8815.
     pub flight_port: DoorPort,
-    /// Shards, 1 to 1,024. Default: one for each usable core.
+    /// Shards, 1 to 4,096. Default: one for each usable core.
     pub shards: Option<u32>,
     pub executor: ExecutorChoice,
     /// Default: as the hardware profile says.
@@ -111,6 +111,7 @@ pub struct ExtraOptions {
     /// Names that HTTP clients may use besides `localhost`, loopback addresses and the listen address.
     pub allowed_hosts: Vec<HostName>,
     pub(crate) quic_port: Option<u16>,
+    pub(crate) grpc_port: crate::ports::Rule,
     pub(crate) dialect: cluster_types::Dialect,
     pub(crate) join_nice: Option<u8>,
     /// Replaces [`NodeOptions::queries_max`] with the hardware profile's default.

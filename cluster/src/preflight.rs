@@ -1,7 +1,8 @@
 //! Checks whether a node would start, without changing anything or disturbing the one that runs.
 
 use crate::hardware::Hardware;
-use crate::options::{DoorPort, ExtraOptions, NodeOptions};
+use crate::options::{ExtraOptions, NodeOptions};
+use crate::ports::{Port, Ports, TCP};
 use crate::roles::addresses;
 use crate::roles::identity::Identity;
 use crate::roles::security::ClientCertificates;
@@ -17,9 +18,6 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, TcpListener, UdpSocket};
 use std::path::Path;
 use std::sync::Arc;
-
-const TCP: &str = "tcp";
-const UDP: &str = "udp";
 
 /// Returns what the node would use, and any warnings.
 pub(crate) fn check(options: &NodeOptions, extra: &ExtraOptions) -> Result<Vec<String>> {
@@ -48,7 +46,7 @@ pub(crate) fn check(options: &NodeOptions, extra: &ExtraOptions) -> Result<Vec<S
         identity.check_flags(&options.data_dir, cluster)?;
     }
     let roles = identity.as_ref().map(|identity| identity.roles).or(cluster.roles).unwrap_or(Roles::ALL);
-    check_ports(options.listen, &required_ports(options, extra, roles), &options.data_dir)?;
+    check_ports(options.listen, Ports::of(options, extra, roles), &options.data_dir)?;
 
     let hardware = Hardware::of_node(options, roles).context("hardware profile")?;
     let shards =
@@ -78,38 +76,12 @@ fn check_writable(path: &Path) -> Result<()> {
     access(path, Access::WRITE_OK).with_context(|| format!("cannot write to {}", path.display()))
 }
 
-struct Port {
-    /// As in `--NAME-port`.
-    name: &'static str,
-    protocol: &'static str,
-    number: u16,
-}
-
-/// The ports without which the node does not start. It replaces or leaves out the others if they are taken.
-fn required_ports(options: &NodeOptions, extra: &ExtraOptions, roles: Roles) -> Vec<Port> {
-    let given = |port| if let DoorPort::At(number) = port { Some(number) } else { None };
-    let cluster = &extra.cluster;
-    let all = [
-        ("controller", TCP, Roles::CONTROLLER, Some(options.controller_port)),
-        ("broker", TCP, Roles::BROKER, Some(options.broker_port)),
-        ("postgres", TCP, Roles::BROKER, given(options.postgres_port)),
-        ("flight", TCP, Roles::BROKER, given(options.flight_port)),
-        ("quic", UDP, Roles::BROKER, extra.quic_port),
-        ("server", TCP, Roles::SERVER.with(NodeRole::Minion), cluster.server_port),
-        ("query", UDP, Roles::ANY, cluster.query_port),
-        ("control", UDP, Roles::ANY, cluster.control_port),
-        ("bulk", UDP, Roles::ANY, cluster.bulk_port),
-    ];
-    let required = all.into_iter().filter_map(|(name, protocol, users, number)| {
-        Some(Port { name, protocol, number: number.filter(|number| *number != 0 && roles.intersects(users))? })
-    });
-    required.collect()
-}
-
-fn check_ports(listen: IpAddr, ports: &[Port], data_dir: &Path) -> Result<()> {
+/// Only those without which the node does not start.
+fn check_ports(listen: IpAddr, ports: Ports, data_dir: &Path) -> Result<()> {
     let running = DataDir::owner(data_dir);
     let mut names = BTreeMap::new();
-    for &Port { name, protocol, number } in ports {
+    for port @ Port { name, protocol, .. } in ports.all() {
+        let Some(number @ 1..) = port.required() else { continue };
         if let Some(other) = names.insert((protocol, number), name) {
             bail!("--{other}-port and --{name}-port are both {number}; change one");
         }

@@ -3,6 +3,7 @@
 use crate::api::allowed_hosts::HostName;
 use crate::node::{Node, StopSignals};
 use crate::options::{DoorPort, ExecutorChoice, ExtraOptions, NodeOptions, ResidencyChoice};
+use crate::ports::Rule;
 use crate::roles::ClusterOptions;
 use anyhow::{Context, Result};
 use std::net::IpAddr;
@@ -54,8 +55,11 @@ pub struct NodeArgs {
     /// UDP port of the QUIC query protocol, usually the same number as --broker-port; 0 picks a free port (default: off)
     #[arg(long, value_name = "PORT")]
     quic_port: Option<u16>,
+    /// A server's gRPC port for Trino and Spark; 0 picks a free port (default: 8090, or a free port if that is taken)
+    #[arg(long, value_name = "PORT")]
+    grpc_port: Option<u16>,
     /// Number of shards (default: one per usable core)
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1024))]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=4096))]
     shards: Option<u32>,
     /// Shard executor
     #[arg(long, value_enum, default_value_t)]
@@ -119,6 +123,7 @@ impl NodeArgs {
         ExtraOptions {
             allowed_hosts: self.allowed_host.clone(),
             quic_port: self.quic_port,
+            grpc_port: self.grpc_port.map_or(Rule::Preferred(8090), Rule::Required),
             dialect: self.dialect,
             join_nice: Some(self.join_nice),
             query_log: self.query_log.clone(),
@@ -198,6 +203,9 @@ pub fn print_doors(node: &Node) {
     }
     if let Some(address) = node.flight_address() {
         println!("flight sql {}://{address}", if node.secure { "grpc+tls" } else { "grpc" });
+    }
+    if let Some(address) = node.grpc_address {
+        println!("pinot grpc {address}");
     }
 }
 

@@ -5,11 +5,10 @@ use super::security::ClientCertificates;
 use anyhow::{Context, Result};
 use cluster_base::data_dir::DataDir;
 use cluster_doors::quic::Listener;
-use cluster_types::NodeRole;
 use std::net::SocketAddr;
 use tokio::runtime::Handle;
 
-/// `None` without a port and, as for the other client protocols, on a node that is not a broker.
+/// `None` without a port.
 pub(crate) fn bind(
     member: &Member,
     port: Option<u16>,
@@ -19,7 +18,7 @@ pub(crate) fn bind(
     runtime: &Handle,
     sockets: usize,
 ) -> Result<Option<(Listener, SocketAddr)>> {
-    let Some(port) = port.filter(|_| member.roles().contains(NodeRole::Broker)) else { return Ok(None) };
+    let Some(port) = port else { return Ok(None) };
     let tls = certificates.tls(&member.ensure_credentials(dir, hosts)?.clone());
     let address = SocketAddr::new(member.listen, port);
     let _entered = runtime.enter();

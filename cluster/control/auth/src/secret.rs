@@ -3,7 +3,7 @@
 use ring::rand::{SecureRandom, SystemRandom};
 
 /// 160 random bits in hexadecimal.
-pub(crate) fn random() -> String {
+pub fn random() -> String {
     let mut bytes = [0; 20];
     SystemRandom::new().fill(&mut bytes).expect("the kernel provides random bytes");
     hex(&bytes)

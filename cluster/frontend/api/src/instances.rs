@@ -41,6 +41,8 @@ pub async fn get(State(app): State<AppState>, Path(name): Path<String>) -> Resul
     let directory = Directory::of(&app);
     let instance = directory.instance(&name)?;
     let node = instance.node;
+    let serves_scans = instance.role == NodeRole::Server && node.up;
+    let grpc_port = if serves_scans { app.broker.scan_port(node.id).await } else { None };
     Ok(Json(json!({
         "instanceName": instance.name(),
         "hostName": node.address.ip.to_string(),
@@ -53,7 +55,7 @@ pub async fn get(State(app): State<AppState>, Path(name): Path<String>) -> Resul
         "sku": node.sku,
         "weight": node.weight,
         "pools": Some(instance.pools()).filter(|pools| !pools.is_empty()),
-        "grpcPort": -1,
+        "grpcPort": grpc_port.map_or(-1, i32::from),
         "adminPort": -1,
         "queryServicePort": -1,
         "queryMailboxPort": -1,

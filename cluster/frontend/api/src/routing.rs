@@ -5,12 +5,14 @@ use super::parameters::{database, in_database, pairs};
 use super::{ApiError, AppState};
 use axum::Json;
 use axum::extract::{RawQuery, State};
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, StatusCode};
+use cluster_broker::has_connector_routing;
 use cluster_broker::request::QueryRequest;
 use cluster_broker::time_boundary::TimeBoundary;
 use cluster_controller::tables::no_table;
-use cluster_types::TableName;
-use serde_json::{Map, Value, json};
+use cluster_sql::SqlError;
+use cluster_types::{ErrorCode, TableName};
+use serde_json::{Value, json};
 
 /// Which server a broker asks for which segments of a table
 #[utoipa::path(get, path = "/debug/routingTable/{tableName}", tag = "Routing", params(("tableName" = String, Path)),
@@ -25,25 +27,28 @@ pub(crate) async fn table_in_database(
 
 /// The same for a fully qualified table name.
 pub async fn table(State(app): State<AppState>, Path(name): Path<String>) -> Result<Json<Value>, ApiError> {
-    routes(&app, &name).map(Json)
+    let routes = crate::auth::broker(&app).connector_routes(&name).await.map_err(route_error)?;
+    if routes.is_empty() {
+        return Err(no_table(app.broker.view().state(), &name).into());
+    }
+    Ok(Json(json!(routes)))
 }
 
-fn routes(app: &AppState, name: &str) -> Result<Value, ApiError> {
-    let view = app.broker.view();
-    let tables = view.state().resolve(name);
-    if tables.is_empty() {
-        return Err(no_table(view.state(), name).into());
-    }
-    let mut answer = Map::new();
-    for table in tables {
-        answer.insert(table.name.clone(), json!(app.broker.table_route(&view, table)));
-    }
-    Ok(Value::Object(answer))
+fn route_error(error: SqlError) -> ApiError {
+    let status = match error.code {
+        ErrorCode::AccessDenied => StatusCode::FORBIDDEN,
+        ErrorCode::TableDoesNotExist => StatusCode::NOT_FOUND,
+        ErrorCode::TooManyRequests => StatusCode::TOO_MANY_REQUESTS,
+        ErrorCode::BrokerSegmentUnavailable => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::BAD_REQUEST,
+    };
+    ApiError::new(status, error.to_string())
 }
 
 /// Which server a broker asks for which segments for a query
 #[utoipa::path(get, path = "/debug/routingTable/sql", tag = "Routing", params(("query" = String, Query)),
-    responses((status = 200, description = "as for a table"), (status = 404, description = "no such table")))]
+    responses((status = 200, description = "as for a table; with gamay.routing.connectors, `{server: [split]}`"),
+        (status = 404, description = "no such table")))]
 pub(crate) async fn sql_in_database(
     State(app): State<AppState>,
     RawQuery(query): RawQuery,
@@ -52,10 +57,12 @@ pub(crate) async fn sql_in_database(
     let sql = pairs(query.as_deref()).into_iter().find(|(key, _)| key == "query").map(|(_, value)| value);
     let sql = sql.ok_or_else(|| ApiError::bad_request("the request has no parameter `query`"))?;
     let query = QueryRequest { sql: sql.into(), ..QueryRequest::default() };
-    let routes = crate::auth::broker(&app)
-        .query_routes(query, database(&headers).map(str::to_owned))
-        .await
-        .map_err(|e| ApiError::bad_request(e.to_string()))?;
+    let (broker, database) = (crate::auth::broker(&app), database(&headers).map(str::to_owned));
+    if has_connector_routing(app.controller.state().configs()) {
+        let route = broker.connector_query_route(query, database).await.map_err(route_error)?;
+        return Ok(Json(json!(route)));
+    }
+    let routes = broker.query_routes(query, database).await.map_err(|e| ApiError::bad_request(e.to_string()))?;
     Ok(Json(json!(routes)))
 }
 

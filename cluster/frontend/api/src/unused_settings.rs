@@ -39,6 +39,7 @@ const CLUSTER_CONFIGS: &[&str] = &[
     "gamay.server.releaseDelay",
     "gamay.dialect",
     "gamay.postgres.dialect",
+    "gamay.routing.connectors",
     "gamay.controller.push.allowedUriPrefixes",
     "controller.ingestFromURI.allowLocalFileSystem",
     "controller.task.scheduler.enabled",
@@ -66,7 +67,8 @@ fn read_cluster_configs(configs: &[(&str, &str)]) -> String {
     let of_port: Vec<_> = configs().filter(|(key, _)| Dialect::port_config_user(key).is_some()).collect();
     let dialect = (Dialect::of_cluster(configs()), of_port);
     let quotas = [QuotaKind::Database, QuotaKind::Application].map(|kind| kind.default_rate(configs()));
-    format!("{:?}", (controller, dialect, sources, quotas, cluster_server::replica::Settings::of(configs())))
+    let broker = (quotas, cluster_broker::has_connector_routing(configs()));
+    format!("{:?}", (controller, dialect, sources, broker, cluster_server::replica::Settings::of(configs())))
 }
 
 /// The unused keys of a table config and of its schema.

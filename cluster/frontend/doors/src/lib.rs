@@ -5,7 +5,9 @@
 
 mod batches;
 pub mod flight;
+mod grpc_connections;
 mod operand;
+pub mod pinot;
 pub mod postgres;
 pub mod quic;
 mod security;

@@ -39,6 +39,7 @@ mod users;
 pub mod view;
 
 pub use access::TableFilter;
+pub use distributed::{CONNECTOR_ROUTING, ScanBatch, has_connector_routing};
 pub use distributed::{ClusterLeaves, QueryId, RoutingSettings, RowFilter, ServerRoutingStats, TableRoute};
 pub use leaf_service::LeafService;
 pub use query_log::QueryLogFile;
@@ -100,6 +101,7 @@ pub struct Broker {
     node: Arc<Node>,
     cursors: Arc<Cursors>,
     unsent: Arc<results::UnsentResults>,
+    tickets: Arc<distributed::Tickets>,
     health_check: Option<Arc<dyn Fn() -> Option<String> + Send + Sync>>,
     health: Option<Arc<cluster_health::Health>>,
     quotas: Arc<quota::Quotas>,
@@ -150,6 +152,7 @@ impl Broker {
             node,
             cursors,
             unsent: Arc::default(),
+            tickets: Arc::default(),
             health_check: None,
             health: None,
             quotas,

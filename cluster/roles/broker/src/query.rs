@@ -53,18 +53,25 @@ const TOKEN_BYTES: u64 = 32;
 
 /// What is learnt of a query before it ends, also if it then fails.
 #[derive(Default)]
-struct Progress {
+pub(crate) struct Progress {
     client_id: Option<String>,
-    plan: Option<Arc<Plan>>,
+    pub plan: Option<Arc<Plan>>,
 }
 
 /// Logs a query when it is dropped, so also one whose client has gone.
-struct LogEntry<'a> {
+pub(crate) struct LogEntry<'a> {
     broker: &'a Broker,
-    record: Record,
+    pub record: Record,
     sql: Arc<str>,
     started: Instant,
-    progress: Progress,
+    pub progress: Progress,
+}
+
+impl<'a> LogEntry<'a> {
+    pub fn new(broker: &'a Broker, sql: Arc<str>) -> LogEntry<'a> {
+        let record = broker.cancelled_record(broker.running().next_id());
+        LogEntry { broker, record, sql, started: Instant::now(), progress: Progress::default() }
+    }
 }
 
 impl Drop for LogEntry<'_> {
@@ -103,10 +110,9 @@ impl Broker {
         correlation: Option<String>,
         description: Option<&mut Option<Arc<Description>>>,
     ) -> Answer {
-        let started = Instant::now();
-        let id = self.running().next_id();
-        let progress = Progress { client_id: query.options.get("clientQueryId").map(str::to_owned), plan: None };
-        let mut entry = LogEntry { broker: self, record: self.cancelled_record(id), sql: query.sql.clone(), started, progress };
+        let mut entry = LogEntry::new(self, query.sql.clone());
+        entry.progress.client_id = query.options.get("clientQueryId").map(str::to_owned);
+        let (id, started) = (entry.record.id, entry.started);
         self.health.iter().for_each(|health| health.note_query());
         let stale = match &self.health {
             Some(health) if !health.is_current() => Box::pin(health.catch_up()).await.err(),
@@ -251,7 +257,7 @@ impl Broker {
         }
     }
 
-    async fn run_plan(
+    pub(crate) async fn run_plan(
         &self,
         listing: &mut Listing,
         (sql, trace): (&Arc<str>, bool),
@@ -265,28 +271,7 @@ impl Broker {
         let _slot = self.admit(deadline, &cancel).await?;
 
         let analyze = planned.explain == Some(Explain::Analyze);
-        let budget = self.budget(deadline, &cancel);
-        cancel.budget.get_or_init(|| Arc::downgrade(&budget.shared()));
-        let leaves = Arc::new(QueryLeaves {
-            shards: self.server.shards().clone(),
-            view: view.clone(),
-            node: self.node.clone(),
-            deadline,
-            budget: budget.shared(),
-            cancel: cancel.shards.clone(),
-            profile: analyze || trace,
-            loopback_codec: self.options.loopback_codec,
-            unavailable: Default::default(),
-        });
-        let context = ExecuteContext {
-            registry: self.registry.clone(),
-            threads: self.threads.clone(),
-            budget: budget.clone(),
-            cancel: cancel.above.clone(),
-            deadline: Some(deadline),
-            disk: self.options.sort_spill.clone(),
-            measured: analyze || trace,
-        };
+        let (leaves, context, budget) = self.execution(view, deadline, &cancel, analyze || trace);
         let (runner, realtime) = distributed::runner(leaves.clone(), context.budget.clone(), planned, self.requester());
         // What executes looks at the deadline itself; a part that does not answer at all must not hold its client.
         let running = distributed::execute(planned, runner, &leaves, realtime.as_deref(), self.requester(), &context);
@@ -316,6 +301,39 @@ impl Broker {
         Ok(answer)
     }
 
+    /// What the leaves and the operators above them need for one phase of a query.
+    pub(crate) fn execution(
+        &self,
+        view: &Arc<View>,
+        deadline: Instant,
+        cancel: &QueryCancel,
+        measured: bool,
+    ) -> (Arc<QueryLeaves>, ExecuteContext, Arc<QueryBudget>) {
+        let budget = self.budget(deadline, cancel);
+        cancel.budget.get_or_init(|| Arc::downgrade(&budget.shared()));
+        let leaves = Arc::new(QueryLeaves {
+            shards: self.server.shards().clone(),
+            view: view.clone(),
+            node: self.node.clone(),
+            deadline,
+            budget: budget.shared(),
+            cancel: cancel.shards.clone(),
+            profile: measured,
+            loopback_codec: self.options.loopback_codec,
+            unavailable: Default::default(),
+        });
+        let context = ExecuteContext {
+            registry: self.registry.clone(),
+            threads: self.threads.clone(),
+            budget: budget.clone(),
+            cancel: cancel.above.clone(),
+            deadline: Some(deadline),
+            disk: self.options.sort_spill.clone(),
+            measured,
+        };
+        (leaves, context, budget)
+    }
+
     /// Finds or makes the plan. The time that it takes is the query's: `started` is when that began.
     pub(crate) async fn plan(
         &self,
@@ -328,7 +346,7 @@ impl Broker {
         self.plan_as(&mut Listing::default(), query, door, database, view, started).await
     }
 
-    async fn plan_as(
+    pub(crate) async fn plan_as(
         &self,
         listing: &mut Listing,
         query: QueryRequest,
@@ -435,7 +453,7 @@ impl Broker {
     }
 
     /// The query's own time, else the shortest of its tables, else the node's.
-    fn timeout(&self, planned: &Planned) -> Result<Duration, SqlError> {
+    pub(crate) fn timeout(&self, planned: &Planned) -> Result<Duration, SqlError> {
         let asked = planned.options.timeout_ms()?;
         let of_tables = planned.plan.tables.iter().filter_map(|table| table.timeout_ms).min();
         let timeout = asked.or(of_tables).map_or(self.options.timeout, Duration::from_millis);
@@ -443,7 +461,7 @@ impl Broker {
     }
 
     /// [`Broker::wait_for_room`], unless the query is cancelled first.
-    async fn admit(&self, deadline: Instant, cancel: &QueryCancel) -> Result<(Slot, Share), SqlError> {
+    pub(crate) async fn admit(&self, deadline: Instant, cancel: &QueryCancel) -> Result<(Slot, Share), SqlError> {
         tokio::select! {
             biased;
             admitted = self.wait_for_room(deadline) => admitted,

@@ -309,7 +309,7 @@ fn join(mut terms: Vec<Expr>, all: bool) -> Expr {
 }
 
 /// Adds the column to the plan if it is missing.
-fn column(plan: &mut LeafPlan, column: &ColumnRef) -> Expr {
+pub(crate) fn column(plan: &mut LeafPlan, column: &ColumnRef) -> Expr {
     let index = plan.columns.iter().position(|other| other == column).unwrap_or_else(|| {
         plan.columns.push(column.clone());
         plan.columns.len() - 1
@@ -322,11 +322,11 @@ fn segment_name(plan: &mut LeafPlan) -> Expr {
     column(plan, &ColumnRef { name: SEGMENT_NAME.to_owned(), ty: Type::STRING, nulls: false, default })
 }
 
-fn compare(column: &Expr, op: CompareOp, value: &Scalar) -> Expr {
+pub(crate) fn compare(column: &Expr, op: CompareOp, value: &Scalar) -> Expr {
     Expr::Compare { op, left: Box::new(column.clone()), right: Box::new(Expr::Literal(value.clone())) }
 }
 
-fn with_filter(mut plan: LeafPlan, term: Expr) -> LeafPlan {
+pub(crate) fn with_filter(mut plan: LeafPlan, term: Expr) -> LeafPlan {
     plan.filter = Some(match plan.filter.take() {
         None => term,
         Some(Expr::And(terms)) => Expr::And([term].into_iter().chain(terms).collect()),

@@ -144,6 +144,11 @@ const OTHER_CONFIGS: &[Setting] = &[
         "The dialect of the PostgreSQL port: [`postgres`](postgres.md), `gamay` or `pinot`. Append `.user.NAME` for one user",
     ],
     [
+        "gamay.routing.connectors",
+        "`false`",
+        "The routing endpoints answer in Pinot's shape, with [tickets for Trino and Spark](../guides/trino.md#tickets)",
+    ],
+    [
         "gamay.controller.push.allowedUriPrefixes",
         "None",
         "Directories from which segments may be [pushed by URI](../guides/segments.md#pushing-by-uri), separated by commas",

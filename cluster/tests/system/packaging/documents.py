@@ -89,7 +89,7 @@ def run_reference(gamay):
 def tidy(output):
     """Without what differs between two runs: the node's own lines, times, the types that a load finds."""
     lines = [line for line in output.splitlines()
-             if not re.match(r"(controller|broker|postgres\w*|bi tools|flight sql)\s+\S+://|ready$|columns of `|  \w+ +[A-Z_]+$|SIGTERM", line)]
+             if not re.match(r"(controller|broker|postgres\w*|bi tools|flight sql)\s+\S+://|pinot grpc |ready$|columns of `|  \w+ +[A-Z_]+$|SIGTERM", line)]
     text = "\n".join(lines)
     text = re.sub(r", \d+\.\d+ s \([\d,]+ rows/s\)", "", text)
     return text + "\n" if text else ""

@@ -13,6 +13,7 @@ use axum::http::request::Parts;
 use cluster_auth::Permission::{self, Create, Delete, Read, Update};
 use cluster_auth::audit::Entry;
 use cluster_auth::{Principal, Share};
+use cluster_broker::has_connector_routing;
 use cluster_catalog::{PushMode, State};
 use cluster_types::TableName;
 
@@ -133,7 +134,8 @@ async fn check_table(
     }
     let state = port.app.controller.state();
     names.iter().try_for_each(|name| require(user, permission, &state, name))?;
-    if let Some(name) = names.iter().find(|name| !route.ignores_rows() && has_row_filter(user, name)) {
+    let allows_filter = route.ignores_rows() || (route.is_for_connectors() && has_connector_routing(state.configs()));
+    if let Some(name) = names.iter().find(|name| !allows_filter && has_row_filter(user, name)) {
         return Err(denied(user, &format!("READ on table `{name}` without a row filter")));
     }
     let asks_reload = |(key, value): (String, String)| key == "reload" && !value.eq_ignore_ascii_case("false");

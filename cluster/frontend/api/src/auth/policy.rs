@@ -100,6 +100,11 @@ impl Route<'_> {
             || matches!(about_table, Some("/schema" | "/state" | "/instances" | "/livebrokers" | "/unusedSettings"))
     }
 
+    /// With connector routing, a user with a row filter may call these too.
+    pub(super) fn is_for_connectors(self) -> bool {
+        matches!(self.path, "/debug/routingTable/{tableName}" | "/debug/timeBoundary/{tableName}")
+    }
+
     pub(super) fn document(self) -> Option<Document> {
         document_at(self.path).filter(|_| matches!(self.method, "POST" | "PUT"))
     }

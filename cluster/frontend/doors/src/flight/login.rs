@@ -1,7 +1,7 @@
 //! Authenticates every gRPC call before the Flight service sees it.
 
-use super::limited::Peer;
 use super::service::FlightSql;
+use crate::grpc_connections::Peer;
 use crate::security::Security;
 use arrow_flight::flight_service_server::FlightServiceServer;
 use cluster_auth::{Component, Error};

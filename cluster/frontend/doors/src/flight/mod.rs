@@ -2,15 +2,16 @@
 
 mod answer;
 mod handle;
-mod limited;
 mod login;
 mod metadata;
 mod service;
 
+pub(crate) use answer::status;
+
 use crate::Security;
+use crate::grpc_connections::{Limits, accepted};
 use cluster_base::net::serve::stopped;
 use cluster_broker::Broker;
-use limited::accepted;
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +19,8 @@ use tokio::sync::watch;
 
 /// The longest message that is read: a statement with the values of its parameters.
 const MESSAGE_MAX: usize = 4 * 1024 * 1024;
+
+const CONNECTIONS: Limits = Limits { connections: 256, idle: None };
 
 /// Requests of one connection at once.
 const STREAMS_MAX: u32 = 128;
@@ -38,7 +41,7 @@ pub async fn serve_with(
     stop: watch::Receiver<bool>,
 ) -> std::io::Result<()> {
     let listener = tokio::net::TcpListener::from_std(listener)?;
-    let connections = accepted(listener, security.as_ref().map(|security| security.tls.clone()));
+    let connections = accepted(listener, security.as_ref().map(|security| security.tls.clone()), CONNECTIONS);
     let service = tower::service_fn(move |request| login::call(broker.clone(), security.clone(), MESSAGE_MAX, request));
     let (mut asked, mut drained) = (stop.clone(), stop);
     let serving = tonic::transport::Server::builder()

@@ -9,6 +9,7 @@ mod buffer;
 mod call;
 mod changes;
 mod cluster;
+mod connectors;
 mod dead_letters;
 mod gather;
 mod inspect;
@@ -34,6 +35,8 @@ mod top_n;
 #[cfg(test)]
 mod view_tests;
 
+pub(crate) use connectors::Tickets;
+pub use connectors::{CONNECTOR_ROUTING, ScanBatch, has_connector_routing};
 pub use inspect::{ServerRoutingStats, TableRoute};
 pub(crate) use joins::{execute, sessions_max as join_sessions_max};
 pub(crate) use metadata::RemoteRows;

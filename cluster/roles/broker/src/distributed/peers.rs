@@ -58,7 +58,11 @@ impl Broker {
         encoded.map(Bytes::from).map_err(|error| RpcError::Failed(error.to_string()))
     }
 
-    fn serve(self: &Arc<Self>, method: &'static Method, respond: fn(&Broker, &[u8]) -> Result<Bytes, RpcError>) {
+    pub(super) fn serve(
+        self: &Arc<Self>,
+        method: &'static Method,
+        respond: fn(&Broker, &[u8]) -> Result<Bytes, RpcError>,
+    ) {
         // The broker owns the link, which owns its handlers.
         let broker = Arc::downgrade(self);
         let handler = move |request: Request| {

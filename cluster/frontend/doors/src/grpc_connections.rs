@@ -7,6 +7,7 @@ use futures_util::{Stream, StreamExt};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -16,8 +17,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep};
 use tonic::transport::server::Connected;
 
-/// Connections at once; more are closed on arrival.
-const CONNECTIONS: usize = 256;
+#[derive(Clone, Copy)]
+pub struct Limits {
+    /// More are closed on arrival.
+    pub connections: usize,
+    /// A connection is closed after a whole period of this length without a [`Peer::begin_call`] in progress.
+    pub idle: Option<Duration>,
+}
 
 /// A connection that has no user is closed after this long. gRPC clients connect again by themselves.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -32,9 +38,30 @@ pub struct Peer {
     /// Set at the first login; `None` if the user has too many connections.
     share: OnceLock<Option<Share>>,
     latest_login: Mutex<Option<(Arc<Authenticator>, Principal)>>,
+    turn: tokio::sync::Mutex<()>,
+    /// Whether there was a call in this period. Each running call holds a reference.
+    activity: Arc<AtomicBool>,
 }
 
 impl Peer {
+    /// Before the first login, lets one call proceed at a time.
+    pub async fn await_turn(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
+        let turn = self.turn.lock().await;
+        self.share.get().is_none().then_some(turn)
+    }
+
+    /// The connection is not idle until the result is dropped.
+    pub fn begin_call(&self) -> impl Send + use<> {
+        self.activity.store(true, Ordering::Relaxed);
+        self.activity.clone()
+    }
+
+    /// Starts the next period, and returns whether the last one had a call.
+    fn take_activity(&self) -> bool {
+        let is_busy = Arc::strong_count(&self.activity) > 1;
+        self.activity.swap(is_busy, Ordering::Relaxed) || is_busy
+    }
+
     /// Counts the connection for its first user. If that is refused, the connection is closed soon.
     pub fn admit(&self, authenticator: &Arc<Authenticator>, user: &Principal) -> bool {
         *lock(&self.latest_login) = Some((authenticator.clone(), user.clone()));
@@ -54,13 +81,15 @@ pub struct Limited {
     peer: Arc<Peer>,
     /// With login: the connection is closed then, unless it has a valid user.
     expiry: Option<Pin<Box<Sleep>>>,
+    /// The length and the end of the current period of [`Limits::idle`].
+    idle: Option<(Duration, Pin<Box<Sleep>>)>,
     _permit: OwnedSemaphorePermit,
 }
 
 /// Handshakes run concurrently, so that a slow client delays nobody.
-pub fn accepted(listener: TcpListener, tls: Option<Tls>) -> impl Stream<Item = io::Result<Limited>> {
-    let handshakes = plain(listener).map(move |connection| encrypt(connection, tls.clone()));
-    handshakes.buffer_unordered(CONNECTIONS + 1).filter_map(|connection| std::future::ready(connection.map(Ok)))
+pub fn accepted(listener: TcpListener, tls: Option<Tls>, limits: Limits) -> impl Stream<Item = io::Result<Limited>> {
+    let handshakes = plain(listener, limits).map(move |connection| encrypt(connection, tls.clone()));
+    handshakes.buffer_unordered(limits.connections + 1).filter_map(|connection| std::future::ready(connection.map(Ok)))
 }
 
 async fn encrypt(mut connection: Limited, tls: Option<Tls>) -> Option<Limited> {
@@ -72,22 +101,30 @@ async fn encrypt(mut connection: Limited, tls: Option<Tls>) -> Option<Limited> {
     Some(connection)
 }
 
-fn plain(listener: TcpListener) -> impl Stream<Item = Limited> {
-    let (permits, shares) = (Arc::new(Semaphore::new(CONNECTIONS)), FairShare::new(CONNECTIONS as u64));
-    futures_util::stream::unfold((listener, permits, shares), |(listener, permits, shares)| async move {
+fn plain(listener: TcpListener, limits: Limits) -> impl Stream<Item = Limited> {
+    let (permits, shares) = (Arc::new(Semaphore::new(limits.connections)), FairShare::new(limits.connections as u64));
+    futures_util::stream::unfold((listener, permits, shares), move |(listener, permits, shares)| async move {
         loop {
             match listener.accept().await {
                 Ok((stream, address)) => {
                     let Ok(permit) = permits.clone().try_acquire_owned() else {
-                        tracing::debug!(limit = CONNECTIONS, "refused a Flight SQL connection");
+                        tracing::debug!(limit = limits.connections, "refused a gRPC connection");
                         continue;
                     };
                     if let Err(error) = stream.set_nodelay(true) {
                         tracing::debug!(%error, "set TCP_NODELAY");
                     }
-                    let peer = Arc::new(Peer { address, shares: shares.clone(), share: OnceLock::new(), latest_login: Mutex::default() });
+                    let peer = Arc::new(Peer {
+                        address,
+                        shares: shares.clone(),
+                        share: OnceLock::new(),
+                        latest_login: Mutex::default(),
+                        turn: Default::default(),
+                        activity: Arc::default(),
+                    });
+                    let idle = limits.idle.map(|period| (period, Box::pin(tokio::time::sleep(period))));
                     return Some((
-                        Limited { peer, stream: Box::new(stream), expiry: None, _permit: permit },
+                        Limited { peer, stream: Box::new(stream), expiry: None, idle, _permit: permit },
                         (listener, permits, shares),
                     ));
                 }
@@ -108,7 +145,15 @@ impl Connected for Limited {
 
 impl AsyncRead for Limited {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let Limited { peer, expiry, .. } = &mut *self;
+        let Limited { peer, expiry, idle, .. } = &mut *self;
+        if let Some((period, end)) = idle {
+            while end.as_mut().poll(context).is_ready() {
+                if !peer.take_activity() {
+                    return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+                }
+                end.as_mut().reset(Instant::now() + *period);
+            }
+        }
         if let Some(expiry) = expiry {
             let wait = peer.share.get().map(|share| if share.is_some() { REVOCATION_POLL } else { REFUSAL_GRACE });
             if let Some(sooner) = wait.map(|wait| Instant::now() + wait).filter(|at| *at < expiry.deadline()) {

@@ -1,0 +1,58 @@
+//! The messages of `PinotQueryServer.Submit`.
+
+use std::collections::BTreeMap;
+use tonic::Status;
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct ServerRequest {
+    #[prost(btree_map = "string, string", tag = "1")]
+    metadata: BTreeMap<String, String>,
+    #[prost(string, tag = "2")]
+    pub sql: String,
+    #[prost(string, repeated, tag = "3")]
+    pub segments: Vec<String>,
+}
+
+impl ServerRequest {
+    pub fn get(&self, key: &str) -> Option<&str> {
+        self.metadata.iter().find(|(name, _)| name.eq_ignore_ascii_case(key)).map(|(_, value)| value.as_str())
+    }
+
+    pub fn check(&self) -> Result<(), Status> {
+        let is = |key, value| self.get(key).map(|given| given.eq_ignore_ascii_case(value));
+        if is("payloadType", "sql") == Some(false) {
+            Err(Status::unimplemented("only SQL is supported; set payloadType=sql"))
+        } else if is("enableStreaming", "true") != Some(true) {
+            Err(Status::unimplemented("only streamed results are supported; set enableStreaming=true"))
+        } else if is("enableTrace", "true") == Some(true) {
+            Err(Status::unimplemented("a scan has no trace; set enableTrace=false"))
+        } else if self.segments.is_empty() {
+            Err(Status::invalid_argument("the request names no segments; get them from /debug/routingTable/TABLE"))
+        } else {
+            Ok(())
+        }
+    }
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct ServerResponse {
+    #[prost(btree_map = "string, string", tag = "1")]
+    metadata: BTreeMap<String, String>,
+    #[prost(bytes = "vec", tag = "2")]
+    payload: Vec<u8>,
+}
+
+impl ServerResponse {
+    pub fn data(block: Vec<u8>) -> ServerResponse {
+        ServerResponse::new("data", block)
+    }
+
+    /// Trino takes it for success without reading it, so an error must be a gRPC status instead.
+    pub fn end(block: Vec<u8>) -> ServerResponse {
+        ServerResponse::new("metadata", block)
+    }
+
+    fn new(kind: &str, payload: Vec<u8>) -> ServerResponse {
+        ServerResponse { metadata: [("responseType".to_owned(), kind.to_owned())].into(), payload }
+    }
+}

@@ -1,0 +1,1 @@
+"""Compares a real Trino, through its Pinot connector, with direct queries."""
