@@ -11,7 +11,7 @@ from pathlib import Path
 COLLECTION, GAMAY = Path(__file__).resolve().parents[1], os.path.abspath(sys.argv[1])
 # The variables of one host, and the message that must follow the name of their file.
 WRONG_HOSTS = {
-    "gamay_options: {shards: 0}": "gamay_options.shards must be an integer from 1 to 1024",
+    "gamay_options: {shards: 0}": "gamay_options.shards must be an integer from 1 to 4096",
     "gamay_options: {weight: true}": "gamay_options.weight must be an integer from 1 to 100000",
     "gamay_options: {shard: 2}": "gamay_options.shard is unknown; did you mean shards?",
     "gamay_options: {broker-port: 9000}": "gamay_options must have different ports",

@@ -67,7 +67,7 @@ def check_host(host: Host, variables: Host, deferred: Container[str]) -> Iterato
             yield Problem("gamay_profile", error)
         else:
             yield Problem(f"gamay_skus.{host['sku']}.profile", error, skus[host["sku"]]["profile"])
-    for names in (settings.PORTS, [*settings.UDP_PORTS, "quic"]):
+    for names in ([*settings.PORTS, "grpc"], [*settings.UDP_PORTS, "quic"]):
         if len({int(host["options"].get(f"{name}-port", 0)) for name in names}) < len(names):
             yield Problem("gamay_options", f"must have different ports for {', '.join(names)}")
 

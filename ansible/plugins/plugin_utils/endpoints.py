@@ -32,6 +32,7 @@ def ports(flags: Mapping[str, Any], roles: Sequence[str]) -> dict[str, list[str]
     http = [role for role in ("controller", "broker") if role in roles] or ["server"]
     for_peers = named("tcp", *http) + named("udp", "query", "control", "bulk")
     for_clients = named("tcp", "postgres", "flight") + named("udp", "quic") if "broker" in roles else []
+    for_clients += named("tcp", "grpc") if "server" in roles else []
     return {"peer_ports": for_peers, "ports": for_peers + for_clients}
 
 

@@ -126,7 +126,7 @@ BOOLEAN = rule("true or false", lambda value: str(value).lower() in ("true", "fa
 KERNEL_VALUE = rule("a number or words", lambda value: re.fullmatch(r"(?!(True|False|None)$)[\w +-]+", str(value)))
 MIB_MAX, WEEK = 1 << 30, 7 * 24 * 3600
 OPTIONS = {
-    **{f"{name}-port": number(1024, 65535) for name in (*PORTS, *UDP_PORTS, "quic")},
+    **{f"{name}-port": number(1024, 65535) for name in (*PORTS, *UDP_PORTS, "quic", "grpc")},
     "allowed-host": list_of(text("NAME or NAME:PORT", r"([\w.-]+|\[[0-9a-fA-F:]+\])(:\d{1,5})?"), 0, 64),
     "caller-micros": number(0, 10_000),
     "controller-mode": choice("dual", "pinot-only", "helix-only"),
@@ -139,7 +139,7 @@ OPTIONS = {
     "query-memory-mib": number(1, MIB_MAX),
     "query-timeout-ms": number(1, WEEK * 1000),
     "residency": choice("resident", "mapped", "streamed"),
-    "shards": number(1, 1024),
+    "shards": number(1, 4096),
     "spill-mib": number(0, MIB_MAX),
     "tags": list_of(LABEL, 0, 64),
     "tls-cert": text("an absolute path", PATH),

@@ -134,6 +134,9 @@ spec:
             - {name: postgres, containerPort: 5432}
             - {name: flight, containerPort: 8815}
             {{- end }}
+            {{- if has "server" $pool.roles }}
+            - {name: grpc, containerPort: 8090}
+            {{- end }}
             {{- if eq $probed "server" }}
             - {name: server, containerPort: 8097}
             {{- end }}
