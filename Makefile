@@ -222,6 +222,16 @@ test-pinot-segments: $(VENV)/ready
 	$(TESTS_PATH) $(VENV)/bin/python -m pinot_segments $(PINOT_SEGMENTS) --seed $(or $(SEED),$$(date +%s))
 	GAMAY_PINOT_SEGMENTS=$(PINOT_SEGMENTS) sh .ci/test-crate cluster-pinot "--test it $(CARGO_ARGS)" --nocapture
 
+TRINO ?= $(TARGET)/trino
+.PHONY: test-trino
+test-trino: $(TRINO)/bin/trino-server $(OPTIMISED) $(VENV)/ready
+	@sh .ci/packages test
+	$(TESTS_PATH) $(VENV)/bin/python -m trino --gamay $(GAMAY) --trino $(TRINO)
+
+$(TARGET)/trino/bin/trino-server:
+	@command -v micromamba >/dev/null || { echo "gamay: install micromamba, or conda-forge's trino-server and set TRINO=PREFIX" >&2; exit 1; }
+	micromamba create --quiet --yes --prefix $(abspath $(TARGET))/trino --channel conda-forge trino-server=434
+
 KILLS ?= 100
 .PHONY: test-realtime
 test-realtime: $(OPTIMISED) $(VENV)/ready
