@@ -1,4 +1,4 @@
-"""Runs on an open cluster with the default settings, and on one with TLS, login, tickets and partial catalogs."""
+"""Runs on an open cluster, first with the default settings, and on one with TLS, login and partial catalogs."""
 
 import argparse
 import base64
@@ -22,6 +22,7 @@ from trino.server import Trino
 COLUMNS = {name: kind for name, kind in ALL_TYPES.items() if kind not in ("BIG_DECIMAL", "BOOLEAN[]", "TIMESTAMP[]")}
 TABLES = ["pushed", "streamed", "hybrid", "upserts"]
 LARGE_ROWS = 400_000
+TICKETS = "gamay.routing.connectors"
 ROW_FILTER = "c_int = 7"
 FILTERS = [
     "c_int = 7 AND c_long <> 0",
@@ -90,6 +91,21 @@ def same(sql, found, expected):
         assert pair[0] == pair[1], f"{sql}: {len(found)} rows for {len(expected)}; first difference: {pair}"
 
 
+def without_tickets(trino, catalog, cluster):
+    for table, where in itertools.product(("pushed", "streamed"), FILTERS):
+        sql = f"SELECT id FROM {table} WHERE {where}"
+        same(sql, trino.rows(catalog, sql), cluster.rows(sql))
+    for table in ("hybrid", "upserts"):
+        fails(TICKETS, trino.rows, catalog, f"SELECT id FROM {table}")
+    set_tickets(cluster, True)
+
+
+def set_tickets(cluster, is_on):
+    cluster.post("/cluster/configs", {TICKETS: is_on})
+    route = "/debug/routingTable/pushed"
+    wait_for("the broker", lambda: ("@ticket_" in str(cluster.request("broker-1", route))) == is_on)
+
+
 def all_values(trino, catalog, cluster):
     """The connector shows a null as the column's default value."""
 
@@ -140,10 +156,8 @@ def during_commits(trino, catalog, cluster):
                 [[before]] = cluster.rows("SELECT count(*) FROM streamed")
                 found = trino.rows(catalog, "SELECT id FROM streamed")
                 same("streamed", found, grpc_scans.ids(len(found)))
-                # Only a ticket reads a partition as one snapshot.
-                if cluster.secure:
-                    assert len(found) >= before
-                    same("upserts", trino.rows(catalog, "SELECT id FROM upserts"), grpc_scans.ids(300))
+                assert len(found) >= before
+                same("upserts", trino.rows(catalog, "SELECT id FROM upserts"), grpc_scans.ids(300))
         finally:
             stop.set()
         producing.result()
@@ -161,7 +175,10 @@ def with_a_dead_server(trino, catalog, cluster):
     assert grpc_port() == -1
     for sql, rows in expected.items():
         same(sql, wait_for("the other replicas", lambda sql=sql: [trino.rows(catalog, sql)])[0], rows)
-    fails("503" if cluster.secure else "UNAVAILABLE", trino.rows, catalog, "SELECT id FROM sparse")
+    fails("503", trino.rows, catalog, "SELECT id FROM sparse")
+    if not cluster.secure:
+        set_tickets(cluster, False)
+        fails("UNAVAILABLE", trino.rows, catalog, "SELECT id FROM sparse")
 
 
 def main():
@@ -174,7 +191,7 @@ def main():
         Deployment(options.gamay, secure=True) as secure,
         Trino(options.trino.absolute(), plain.folder) as trino,
     ):
-        secure.post("/cluster/configs", {"gamay.routing.connectors": True, "controller.catalog.subscriptions": True})
+        secure.post("/cluster/configs", {TICKETS: True, "controller.catalog.subscriptions": True})
         filtered = {"tables": TABLES, "rlsFilters": {table: [ROW_FILTER] for table in TABLES}}
         for user, grants in {"reader": {"tables": ["*"]}, "filtered": filtered}.items():
             account = {"username": user, "password": PASSWORD, "role": "USER", "permissions": ["READ"]}
@@ -185,8 +202,8 @@ def main():
         with ThreadPoolExecutor() as pool:
             list(pool.map(fill, (plain, secure)))
         trino.start("plain", "large")
-        for catalog, cluster, more in (("plain", plain, []), ("reader", secure, [permissions])):
-            for check in (all_values, filters_joins_and_aggregates, *more, during_commits, with_a_dead_server):
+        for catalog, cluster, first in (("plain", plain, without_tickets), ("reader", secure, permissions)):
+            for check in (first, all_values, filters_joins_and_aggregates, during_commits, with_a_dead_server):
                 started = time.monotonic()
                 check(trino, catalog, cluster)
                 print(f"ok {catalog}: {check.__name__} ({time.monotonic() - started:.0f} s)", flush=True)

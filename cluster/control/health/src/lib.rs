@@ -243,6 +243,14 @@ impl Health {
         (self.started.elapsed().as_millis() as u64) < self.current_until_ms.load(Ordering::Acquire)
     }
 
+    /// Whether this is a subscribed server that has heard of no leader for a minute. It still counts as current, because
+    /// brokers vouch for their queries, but it may have missed a change of its own clients' permissions.
+    pub fn is_isolated_server(&self) -> bool {
+        self.catalog.is_subscribed()
+            && !self.roles.contains(NodeRole::Broker)
+            && lock(&self.findings).contact.leader.is_none_or(|heard| heard.elapsed() > Duration::from_secs(60))
+    }
+
     /// Waits briefly until the catalog is recent enough for a query, or says why it may not be.
     pub async fn catch_up(&self) -> Result<(), Problem> {
         self.await_confirmation().await;

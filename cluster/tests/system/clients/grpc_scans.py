@@ -104,6 +104,13 @@ def upserts_after_the_route(client, _):
     fails("no such segment of this table", client.scan, "SELECT id FROM t", splits)
 
 
+def a_first_boundary_after_the_route(client, _):
+    client.post("/tableConfigs", documents("h", {}, ["offline", "realtime"]))
+    splits = client.route("h")
+    for operator in (">", ">="):
+        fails("boundary has moved", client.scan, f"SELECT id FROM h_REALTIME WHERE ts {operator} 5 LIMIT 9", splits)
+
+
 def results_beyond_memory(client, _):
     client.load("large", ({"id": n} for n in range(LARGE_ROWS)))
     splits = client.route("large")
@@ -129,7 +136,13 @@ def check(gamay, pom):
         quiet = ["-Dslf4j.provider=org.slf4j.helpers.NOP_FallbackServiceProvider"]
         command = [*JAVA, *quiet, "-cp", f"{home}/lib/*", SOURCES / "Scans.java", f"127.0.0.1:{ports['S']}", node.ca]
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, encoding="utf-8") as java:
-            for step in (named_segments, tickets, upserts_after_the_route, results_beyond_memory):
+            for step in (
+                named_segments,
+                tickets,
+                upserts_after_the_route,
+                a_first_boundary_after_the_route,
+                results_beyond_memory,
+            ):
                 step(Client(node, java), node)
 
 

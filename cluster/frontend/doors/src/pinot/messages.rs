@@ -19,6 +19,7 @@ impl ServerRequest {
     }
 
     pub fn check(&self) -> Result<(), Status> {
+        const SEGMENTS_MAX: usize = 20_000;
         let is = |key, value| self.get(key).map(|given| given.eq_ignore_ascii_case(value));
         if is("payloadType", "sql") == Some(false) {
             Err(Status::unimplemented("only SQL is supported; set payloadType=sql"))
@@ -28,6 +29,8 @@ impl ServerRequest {
             Err(Status::unimplemented("a scan has no trace; set enableTrace=false"))
         } else if self.segments.is_empty() {
             Err(Status::invalid_argument("the request names no segments; get them from /debug/routingTable/TABLE"))
+        } else if self.segments.len() > SEGMENTS_MAX {
+            Err(Status::invalid_argument(format!("a scan may name {SEGMENTS_MAX} segments; use smaller splits")))
         } else {
             Ok(())
         }

@@ -23,6 +23,8 @@ use tonic_prost::ProstCodec;
 
 const SUBMIT: &str = "/org.apache.pinot.common.proto.PinotQueryServer/Submit";
 const REQUEST_BYTES_MAX: usize = 1 << 20;
+/// Requests of logged-in clients that are received at a time.
+const RECEIVING_MAX: usize = 128;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) const SCANS_MAX: usize = 1024;
 /// Long, because a join stops reading one side while it builds the other.
@@ -34,6 +36,7 @@ type Blocks = BoxStream<'static, Result<ServerResponse, Status>>;
 pub(super) struct Service {
     broker: Arc<Broker>,
     authenticator: Option<Arc<Authenticator>>,
+    receiving: Semaphore,
     scans: Arc<Semaphore>,
     shares: Arc<FairShare>,
 }
@@ -56,7 +59,7 @@ impl ServerStreamingService<ServerRequest> for Submit {
 impl Service {
     pub fn new(broker: Arc<Broker>, authenticator: Option<Arc<Authenticator>>) -> Arc<Service> {
         let (scans, shares) = (Arc::new(Semaphore::new(SCANS_MAX)), FairShare::new(SCANS_MAX as u64));
-        Arc::new(Service { broker, authenticator, scans, shares })
+        Arc::new(Service { broker, authenticator, receiving: Semaphore::new(RECEIVING_MAX), scans, shares })
     }
 
     pub async fn respond(self: Arc<Self>, request: http::Request<Body>) -> Result<http::Response<Body>, Infallible> {
@@ -65,10 +68,11 @@ impl Service {
         }
         let peer = request.extensions().get::<Arc<Peer>>().expect("every connection has a peer").clone();
         let needs_login = self.authenticator.is_some();
-        let submit = Submit { service: self, peer: peer.clone() };
+        let submit = Submit { service: self.clone(), peer: peer.clone() };
         let responding = async {
             // The login may be in the body, so a stranger gets to send only one at a time.
-            let _turn = if needs_login { peer.await_turn().await } else { None };
+            let turn = if needs_login { peer.await_turn().await } else { None };
+            let _receiving = if turn.is_none() { self.receiving.acquire().await.ok() } else { None };
             let codec = ProstCodec::<ServerResponse, ServerRequest>::default();
             Grpc::new(codec).max_decoding_message_size(REQUEST_BYTES_MAX).server_streaming(submit, request).await
         };

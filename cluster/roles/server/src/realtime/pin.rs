@@ -119,6 +119,7 @@ impl Consumers {
             return Err(Refusal::Behind { is_stalled: partition.is_stopped() || (is_stalled && is_at_head) });
         }
         if is_unchecked {
+            partition.compare_if_overdue();
             return Err(Refusal::Unchecked);
         }
         if !view.can_hide_deleted(&state, table, read) {

@@ -26,6 +26,7 @@ const ATTEMPTS_MAX: usize = 3;
 impl Broker {
     /// By table name with type. Empty if there is no such table.
     pub async fn connector_routes(&self, name: &str) -> Result<BTreeMap<String, TableRoute>, SqlError> {
+        self.health.iter().for_each(|health| health.note_query());
         let mut routes = BTreeMap::new();
         let view = self.view();
         if !has_connector_routing(view.state().configs()) {
@@ -38,7 +39,7 @@ impl Broker {
         let view = self.current_view().await?;
         let cluster = cluster_of(&view)?;
         let mut tables = view.state().resolve(name);
-        let mut boundary = None;
+        let (mut boundary, is_hybrid) = (None, tables.len() == 2);
         if let [offline, realtime] = tables[..] {
             boundary = cluster.boundary(view.state(), offline, realtime);
             if boundary.is_none() {
@@ -47,7 +48,7 @@ impl Broker {
         }
         for table in tables {
             let routed = &cluster.tables[&table.incarnation];
-            let route = self.route_by_ticket(&view, routed, routed.units(), boundary.as_ref()).await?;
+            let route = self.route_by_ticket(&view, routed, routed.units(), boundary.as_ref(), is_hybrid).await?;
             routes.insert(table.name.clone(), route);
         }
         Ok(routes)
@@ -59,6 +60,7 @@ impl Broker {
         query: QueryRequest,
         database: Option<String>,
     ) -> Result<TableRoute, SqlError> {
+        self.health.iter().for_each(|health| health.note_query());
         self.admit_rate()?;
         let view = self.current_view().await?;
         let planned = self.plan(query, Profile::Mse, database, &view, Instant::now()).await?;
@@ -70,11 +72,16 @@ impl Broker {
             [leaf] if may_prune => prune(routed, leaf, &planned.params).await,
             _ => None,
         };
-        self.route_by_ticket(&view, routed, units.unwrap_or_else(|| routed.units()), None).await
+        self.route_by_ticket(&view, routed, units.unwrap_or_else(|| routed.units()), None, false).await
     }
 
     /// A connector has no way to flag a result as stale.
     pub(super) async fn current_view(&self) -> Result<Arc<View>, SqlError> {
+        if self.health.as_ref().is_some_and(|health| health.is_isolated_server()) {
+            return Err(unavailable(
+                "this server has lost contact with the controllers; see `gamay status`".to_owned(),
+            ));
+        }
         if let Some(health) = self.health.as_ref().filter(|health| !health.is_current()) {
             let caught_up = Box::pin(health.catch_up()).await;
             caught_up.map_err(|problem| unavailable(format!("this node may be out of date: {}", problem.message)))?;
@@ -111,6 +118,7 @@ impl Broker {
         routed: &RoutedTable,
         units: SegmentSet,
         boundary: Option<&TimeBoundary>,
+        is_hybrid: bool,
     ) -> Result<TableRoute, SqlError> {
         let (cluster, rotation) = (&routed.cluster, routed.next_rotation(None));
         let mut failed = BTreeSet::new();
@@ -122,7 +130,7 @@ impl Broker {
             }
             let mut calls = Vec::new();
             for (server, part) in &route.servers {
-                let ticket = self.ticket(view, routed, part, boundary);
+                let ticket = Ticket { is_hybrid, ..self.ticket(view, routed, part, boundary) };
                 calls.push(cluster.link.call_json::<Ticket, String>(*server, &TICKET, &ticket, CALL_TIMEOUT));
             }
             let secrets = join_all(calls).await;
@@ -150,8 +158,7 @@ impl Broker {
         let Reads { segments, partitions, .. } = routed.reads(units);
         let table = &routed.table;
         // An upsert partition is read whole, so it has all rows whichever segments hold them.
-        let config = table.config().ok().zip(view.schema_of(&table.name));
-        let is_upsert = config.is_some_and(|(config, schema)| matches!(config.upsert(schema), Ok(Some(_))));
+        let is_upsert = is_upsert(view, table);
         let tail = |read: &PartitionRead| {
             let names = if is_upsert { Vec::new() } else { routed.names(partition_ordinal(read.partition)) };
             (*read, names.into_iter().map(str::to_owned).collect::<Vec<_>>())
@@ -165,6 +172,7 @@ impl Broker {
             min_offsets: routed.history.offsets.of(&partitions),
             last_delete: view.state().last_delete(table.incarnation),
             boundary: boundary.map(TimeBoundary::encode),
+            is_hybrid: false,
         }
     }
 }
@@ -177,6 +185,11 @@ pub(super) fn only_table<'a>(view: &'a View, plan: &cluster_sql::Plan) -> Result
             Err(SqlError::validation("a scan reads one table; add _OFFLINE or _REALTIME to the name of a hybrid table"))
         }
     }
+}
+
+pub(super) fn is_upsert(view: &View, table: &Table) -> bool {
+    let config = table.config().ok().zip(view.schema_of(&table.name));
+    config.is_some_and(|(config, schema)| matches!(config.upsert(schema), Ok(Some(_))))
 }
 
 pub(super) fn cluster_of(view: &View) -> Result<&Arc<ClusterView>, SqlError> {

@@ -1,7 +1,8 @@
 //! The server's side: plans a selection with the user's permissions, and sends its rows as fast as they are read.
 
+use super::CONNECTOR_ROUTING;
 use super::pin::{self, Handles};
-use super::route::{cluster_of, only_table};
+use super::route::{is_upsert, only_table};
 use super::slices::{self, Slice, SliceRows};
 use super::tickets::Splits;
 use super::time_predicate::TimePredicate;
@@ -120,6 +121,9 @@ impl Broker {
         let leaf = boundary.map_or_else(|| LeafPlan::clone(leaf), |of| of.restrict(leaf, table.table_type()));
 
         let skip_upsert = planned.options.boolean("skipUpsert").unwrap_or(false);
+        if splits.is_none() && !skip_upsert && is_upsert(&view, &table) {
+            return Err(needs_tickets("an upsert table"));
+        }
         let pinned = retry(|| self.pin_scan(table.incarnation, segments, splits.as_ref(), skip_upsert)).await;
         let (view, handles) = pinned.map_err(|reason| {
             let message = format!("{} cannot scan `{}`: {reason}; run the query again", self.facts().name, table.name);
@@ -223,24 +227,33 @@ fn take_boundary(
     sql: Arc<str>,
     splits: Option<&Splits>,
 ) -> Result<(Arc<str>, Option<TimeBoundary>), SqlError> {
-    let predicate = TimePredicate::find(&sql);
-    let boundary = match (splits, &predicate) {
-        (Some(splits), _) => splits.ticket.boundary.as_deref().map(TimeBoundary::decode).transpose()?,
-        // A partial catalog has only this server's segments.
-        (None, Some(predicate)) if !view.state().is_partial() => match view.state().resolve(predicate.table)[..] {
-            [offline, realtime] => cluster_of(view)?.boundary(view.state(), offline, realtime),
-            _ => None,
-        },
-        (None, _) => None,
+    let is_on_time_column = |predicate: &TimePredicate<'_>| {
+        let mut configs = view.state().resolve(predicate.table).into_iter().filter_map(|table| table.config().ok());
+        configs.any(|config| config.segments_config.time_column_name.as_deref() == Some(predicate.column))
     };
-    match predicate.zip(boundary.as_ref()).filter(|(predicate, of)| predicate.column == of.column()) {
-        Some((predicate, of)) if predicate.value == of.text() => Ok((predicate.removed().into(), boundary)),
+    let predicate = TimePredicate::find(&sql).filter(is_on_time_column);
+    let Some(Splits { ticket, .. }) = splits else {
+        // A partial catalog may lack the other half.
+        let divides =
+            predicate.is_some_and(|of| view.state().is_partial() || view.state().resolve(of.table).len() == 2);
+        return if divides { Err(needs_tickets("a hybrid table")) } else { Ok((sql.clone(), None)) };
+    };
+    let boundary = ticket.boundary.as_deref().map(TimeBoundary::decode).transpose()?;
+    match predicate.filter(|_| ticket.is_hybrid) {
+        Some(predicate) if boundary.as_ref().is_some_and(|of| predicate.value == of.text()) => {
+            Ok((predicate.removed().into(), boundary))
+        }
         Some(_) => {
             let message = "the time boundary has moved; run the query again, with your own conditions in parentheses";
             Err(SqlError::new(ErrorCode::ServerSegmentMissing, message))
         }
-        None => Ok((sql.clone(), boundary.filter(|_| splits.is_some()))),
+        None => Ok((sql.clone(), boundary)),
     }
+}
+
+/// Rows move between the segments of such a table, so scans by name could miss or repeat them.
+fn needs_tickets(table: &str) -> SqlError {
+    SqlError::validation(format!("to scan {table} consistently, set the cluster config {CONNECTOR_ROUTING}=true"))
 }
 
 async fn retry<T, E>(attempt: impl Fn() -> Result<T, E>) -> Result<T, E> {

@@ -28,7 +28,9 @@ pub(super) struct Ticket {
     pub tails: Vec<(PartitionRead, Vec<String>)>,
     pub min_offsets: PartitionOffsets,
     pub last_delete: Option<u64>,
-    /// Encoded. Set if the route is for a whole hybrid table.
+    /// The route is for a whole hybrid table.
+    pub is_hybrid: bool,
+    /// Encoded. `None` unless the OFFLINE half of such a table has rows.
     pub boundary: Option<Vec<u8>>,
 }
 
@@ -124,6 +126,7 @@ mod tests {
                 tails: Vec::new(),
                 min_offsets: Vec::new(),
                 last_delete: None,
+                is_hybrid: false,
                 boundary: None,
             };
             [split_name(SegmentOrdinal(3), &tickets.issue(ticket, 1 << 20, start + Duration::from_secs(second)))]

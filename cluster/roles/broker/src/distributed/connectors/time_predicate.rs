@@ -5,6 +5,14 @@ use cluster_statement::lexer::{Kind, Token, tokens};
 use cluster_types::TableType;
 use std::ops::Range;
 
+/// Trino's, then Presto's.
+const COMPARISONS: [(TableType, &str); 4] = [
+    (TableType::Offline, " <= "),
+    (TableType::Realtime, " > "),
+    (TableType::Offline, " < "),
+    (TableType::Realtime, " >= "),
+];
+
 /// `FROM t_OFFLINE WHERE time <= value` or `FROM t_REALTIME WHERE time > value`, followed by AND or LIMIT. Trino puts
 /// every other condition in parentheses.
 pub(super) struct TimePredicate<'a> {
@@ -23,10 +31,9 @@ impl<'a> TimePredicate<'a> {
         let table = sql.get(tokens[from].end..tokens[filter].start)?.trim();
         let (column, rest) = tokens[filter + 1..].split_first().filter(|(column, _)| column.kind == Kind::Word)?;
         let end = rest.iter().find(|token| token.is_word(sql, "AND") || token.is_word(sql, "LIMIT"))?.start;
-        let (table, value) =
-            [(TableType::Offline, " <= "), (TableType::Realtime, " > ")].into_iter().find_map(|(half, op)| {
-                Some((table.strip_suffix(half.name())?.strip_suffix('_')?, sql[column.end..end].strip_prefix(op)?))
-            })?;
+        let (table, value) = COMPARISONS.into_iter().find_map(|(half, op)| {
+            Some((table.strip_suffix(half.name())?.strip_suffix('_')?, sql[column.end..end].strip_prefix(op)?))
+        })?;
         let (column, span) = (column.text(sql), column.start..end);
         let value = value.trim().trim_matches('\'');
         (!has_outer_or(sql, rest)).then_some(TimePredicate { table, column, value, sql, span })
@@ -56,7 +63,7 @@ mod tests {
             TimePredicate::find("SELECT a FROM t_REALTIME  WHERE day > 2024-01-31 AND (a OR b) LIMIT 5").unwrap();
         assert_eq!((found.table, found.column, found.value), ("t", "day", "2024-01-31"));
         assert_eq!(found.removed(), "SELECT a FROM t_REALTIME  WHERE TRUE AND (a OR b) LIMIT 5");
-        for filter in ["(day > 1)", "\"day\" > 1", "day <= 1", "day >= 1", "day > 1 AND a OR b"] {
+        for filter in ["(day > 1)", "\"day\" > 1", "day <= 1", "day < 1", "day > 1 AND a OR b"] {
             assert!(
                 TimePredicate::find(&format!("SELECT a FROM t_REALTIME WHERE {filter} LIMIT 5")).is_none(),
                 "{filter}"
