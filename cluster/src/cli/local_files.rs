@@ -9,6 +9,7 @@ use super::work_folder::WorkFolder;
 use crate::node::Node;
 use crate::options::NodeOptions;
 use anyhow::{Context, Result, bail};
+use cluster_ingest::pinot;
 use cluster_statement::lexer::{Kind, Token, tokens};
 use std::path::Path;
 
@@ -97,14 +98,21 @@ fn file_of(sql: &str, before: &Token, token: &Token) -> Option<String> {
     let ending = Path::new(&file).extension().and_then(|ending| ending.to_str()).unwrap_or_default().to_lowercase();
     // The loader says what is wrong with a file of another format.
     let is_other_file = OTHER_ENDINGS.contains(&ending.as_str()) || !ending.is_empty() && Path::new(&file).is_file();
-    (ENDINGS.contains(&ending.as_str()) || is_other_file).then_some(file)
+    let is_pinot = pinot::is_archive_name(&file)
+        || file.ends_with(pinot::METADATA_FILE)
+        || ["", "v3"]
+            .iter()
+            .any(|format| !file.is_empty() && Path::new(&file).join(format).join(pinot::METADATA_FILE).is_file());
+    (ENDINGS.contains(&ending.as_str()) || is_other_file || is_pinot).then_some(file)
 }
 
 /// `data/trips.csv.gz` is the table `trips`.
 fn free_name(file: &str, taken: &[(String, String)]) -> String {
-    let name = file.rsplit('/').next().unwrap_or(file);
+    let name = file.trim_end_matches('/').rsplit('/').next().unwrap_or(file);
     let stem = name.split('.').find(|part| !part.is_empty()).unwrap_or("file");
     let stem: String = stem.chars().map(|c| if c.is_alphanumeric() || c == '_' { c } else { '_' }).collect();
+    // Pinot names real-time segments `table__0__7__time`, and a table's name cannot have two underscores in a row.
+    let stem = if stem.contains("__") { "segment".to_owned() } else { stem };
     let free = |name: &String| !taken.iter().any(|(taken, _)| taken.eq_ignore_ascii_case(name));
     let numbered = (2..).map(|n| format!("{stem}_{n}"));
     std::iter::once(stem.clone()).chain(numbered).find(free).unwrap_or(stem)

@@ -39,7 +39,8 @@ pub(crate) struct ClusterOptions {
     /// dual, pinot-only or helix-only (default: dual)
     #[arg(long, value_name = "MODE")]
     pub controller_mode: Option<ControllerMode>,
-    /// Shared deep store of the cluster, file:///PATH or s3://BUCKET/PREFIX; set it once, on a controller
+    /// Shared deep store of the cluster: file:///PATH, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX;
+    /// set it once, on a controller
     #[arg(long, value_name = "URL")]
     pub deep_store: Option<String>,
     /// Require TLS and login on a loopback address too; this cannot be undone

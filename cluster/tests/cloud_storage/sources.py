@@ -83,6 +83,10 @@ def tasks(site, store):
     assert_refused(inherited.execute(LOAD, task(folder, {"endpoint": store.url})), 400, "needs credentials")
     inherited.run(LOAD, task(folder, {}))
     inherited.expect("sum(id)", [[7]])
+    assert inherited.start(LOAD, task(folder, store.properties)) is None, "other credentials name the same files"
+    included = Events(site, "OFFLINE")
+    included.run(LOAD, task(folder, store.properties) | {"includeFileNamePattern": f"glob:{folder}a.csv"})
+    included.expect("sum(id)", [[1]])
 
 
 def permissions(site, store):

@@ -210,7 +210,7 @@ fn a_segment_that_is_none_says_what_it_is() {
     };
     let (status, said) =
         push(&[], b"\x1f\x8b\x08 and what follows in a segment of Pinot's, which is a tar.gz of its files......");
-    assert!(status == 501 && said.contains("gamay segment build"), "{status} {said}");
+    assert!(status == 400 && said.contains("gzip data is"), "{status} {said}");
     let (status, said) = push(&[], b"");
     assert!(status == 400 && said.contains("not a segment"), "{status} {said}");
     for upload_type in ["URI", "METADATA"] {

@@ -9,7 +9,7 @@ import tempfile
 from pathlib import Path
 from random import Random
 
-from system.fleet.pinot_import import FETCH, OPENS
+from system.fleet.pinot_fixture import FETCH, OPENS
 from system.streams.kafka_fixture import JAVA, install, run
 
 from pinot_segments import cases
@@ -23,25 +23,6 @@ POM = """<project><modelVersion>4.0.0</modelVersion>
 <dependency><groupId>org.apache.commons</groupId><artifactId>commons-lang3</artifactId>
 <version>3.18.0</version></dependency>
 </dependencies></project>"""
-
-
-def schema(case):
-    found = {"schemaName": "t"}
-    for n, column in enumerate(case.columns):
-        spec, role = {"name": column.name, "dataType": column.type}, "dimension"
-        if column.type == "MAP":
-            children = {
-                name: {"name": name, "dataType": "STRING", "fieldType": "DIMENSION"} for name in ("key", "value")
-            }
-            spec, role = spec | {"fieldType": "COMPLEX", "childFieldSpecs": children}, "complex"
-        elif column.type == "TIMESTAMP" and not column.multi_value:
-            spec, role = spec | {"format": "1:MILLISECONDS:TIMESTAMP", "granularity": "1:DAYS"}, "dateTime"
-        elif column.type == "BIG_DECIMAL" or (column.type == "DOUBLE" and not column.multi_value and n % 2):
-            role = "metric"
-        else:
-            spec |= {"singleValueField": not column.multi_value, "maxLength": 1 << 30}
-        found.setdefault(f"{role}FieldSpecs", []).append(spec)
-    return found
 
 
 def field_config(case, column, is_new):
@@ -111,7 +92,7 @@ def build(release, seed, out):
     named = {f"{release}-{case.name}": case for case in chosen}
     with tempfile.TemporaryDirectory() as folder:
         for name, case in named.items():
-            documents = {"schema": schema(case), "table": table(case, is_new)}
+            documents = {"schema": cases.schema(case), "table": table(case, is_new)}
             Path(folder, f"{name}.json").write_text(json.dumps(documents | contents(case)))
         source = Path(__file__).resolve().with_name("Build.java")
         run(["env", "LC_ALL=C.UTF-8", *JAVA, *OPENS, "-cp", f"{libraries}/*", source, *named], folder)

@@ -40,6 +40,25 @@ class Case:
             column.name = column.name or f"c{n:03}_{column.type}_{column.encoding}{column.version or ''}".lower()
 
 
+def schema(case):
+    found = {"schemaName": "t"}
+    for n, column in enumerate(case.columns):
+        spec, role = {"name": column.name, "dataType": column.type}, "dimension"
+        if column.type == "MAP":
+            children = {
+                name: {"name": name, "dataType": "STRING", "fieldType": "DIMENSION"} for name in ("key", "value")
+            }
+            spec, role = spec | {"fieldType": "COMPLEX", "childFieldSpecs": children}, "complex"
+        elif column.type == "TIMESTAMP" and not column.multi_value:
+            spec, role = spec | {"format": "1:MILLISECONDS:TIMESTAMP", "granularity": "1:DAYS"}, "dateTime"
+        elif column.type == "BIG_DECIMAL" or (column.type == "DOUBLE" and not column.multi_value and n % 2):
+            role = "metric"
+        else:
+            spec |= {"singleValueField": not column.multi_value, "maxLength": 1 << 30}
+        found.setdefault(f"{role}FieldSpecs", []).append(spec)
+    return found
+
+
 def encodings(is_new):
     """Every kind of column that Pinot 1.5, or else 0.11, can write."""
     shapes = [(kind, False) for kind in TYPES] + [(kind, True) for kind in [*FIXED_WIDTH, "STRING", "BYTES"]]

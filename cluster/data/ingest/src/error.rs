@@ -56,7 +56,7 @@ pub enum Error {
     #[error("{file}: {reason}")]
     File { file: String, reason: String },
     #[error(
-        "{file}: not supported yet: {format} (supported: .parquet, .avro, .orc, .csv, .tsv, .json, .jsonl, .ndjson, the text ones and .avro also as .gz and .zst; a file of another name with --format)"
+        "{file}: not supported yet: {format} (supported: .parquet, .avro, .orc, Pinot segments as .tar.gz, .csv, .tsv, .json, .jsonl, .ndjson, the text ones and .avro also as .gz and .zst; a file of another name with --format)"
     )]
     Format { file: String, format: String },
     /// The rows of this file are loaded already, or come from another file of the job.

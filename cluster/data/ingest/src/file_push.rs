@@ -71,7 +71,7 @@ pub fn segments_at_most(sources: &[Source], rows_per_segment: Option<u64>) -> us
         .iter()
         .map(|source| {
             let factor = match (source.format, source.compression) {
-                (Format::Parquet | Format::Avro | Format::Orc, _) => 16,
+                (Format::Parquet | Format::Avro | Format::Orc | Format::PINOT, _) => 16,
                 (_, Compression::None) => 1,
                 _ => 12,
             };

@@ -136,7 +136,34 @@ impl IngestJob {
         on_progress: &OnProgress<'_>,
         cancel: &Cancel,
     ) -> Result<(IngestReport, Vec<String>)> {
+        let transforms = &self.options.transforms;
+        let functions = self.table_config.transform_functions(&self.schema);
+        if functions.len() != transforms.columns.len()
+            || self.table_config.filter_function().is_some() != transforms.filter.is_some()
+        {
+            // Without them the columns that they make would be NULL, and rows that they drop would be there.
+            return Err(Error::Schema(
+                "the functions of the table config's ingestionConfig were not prepared".to_owned(),
+            ));
+        }
+        if self.sources.iter().any(|source| source.format == crate::Format::PINOT) {
+            crate::pinot::check_table_config(&self.table_config)?;
+        }
         let parsing = Parsing { options: parse.clone(), ..Parsing::default() };
+        self.run_parsing(feature_level, parsing, on_segment, on_progress, cancel)
+    }
+
+    pub(crate) fn run_parsing(
+        &self,
+        feature_level: u32,
+        mut parsing: Parsing,
+        on_segment: &OnSegment<'_>,
+        on_progress: &OnProgress<'_>,
+        cancel: &Cancel,
+    ) -> Result<(IngestReport, Vec<String>)> {
+        parsing.pinot.scratch = self.options.work_dir.clone();
+        parsing.pinot.memory_bytes = self.options.memory_bytes;
+        let parse = &parsing.options;
         let plan = self.plan(feature_level)?;
         let types: Arc<[DataType]> = plan.types.clone().into();
         let threads = self.options.threads.max(1);
@@ -161,6 +188,17 @@ impl IngestJob {
             let segments =
                 (store.largest_column_bytes() * 3).max(store.bytes()).div_ceil(self.options.memory_bytes.max(1));
             rows_per_segment = rows_per_segment.min(rows.div_ceil(segments.max(1)).max(1));
+        }
+        // A conversion cannot cut its rows into smaller segments.
+        let (needed, available) = (3 * store.largest_column_bytes().min(store.bytes()), 2 * self.options.memory_bytes);
+        if parsing.pinot.converted.is_some() && needed > available {
+            let reason = format!(
+                "its largest column needs {} MiB of memory, and the conversion has {}; `gamay ingest` loads it as \
+                 several segments",
+                needed >> 20,
+                available >> 20
+            );
+            return Err(Error::file(&self.sources[0].name, reason));
         }
         let reject_files = rejects.finish()?;
         let on_built = |rows_built: u64| {
@@ -200,16 +238,6 @@ impl IngestJob {
     fn plan(&self, feature_level: u32) -> Result<SegmentPlan> {
         if let Some((name, data_type)) = self.schema.unsupported().first() {
             return Err(Error::Schema(format!("column '{name}' has type {data_type}, which segments cannot hold yet")));
-        }
-        let transforms = &self.options.transforms;
-        let functions = self.table_config.transform_functions(&self.schema);
-        if functions.len() != transforms.columns.len()
-            || self.table_config.filter_function().is_some() != transforms.filter.is_some()
-        {
-            // Without them the columns that they make would be NULL, and rows that they drop would be there.
-            return Err(Error::Schema(
-                "the functions of the table config's ingestionConfig were not prepared".to_owned(),
-            ));
         }
         if let OnError::Reject { file } = &self.options.on_error {
             self.sources.iter().try_for_each(|source| reject::check_is_not(file, source))?;

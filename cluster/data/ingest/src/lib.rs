@@ -1,6 +1,6 @@
 //! Files become typed rows, rows become segments.
 //!
-//! The way of a row: a [`Source`] is opened as bytes; a reader (`csv`, `json`, `parquet`, `avro`, `orc`) yields [`batch::Batch`]es of raw
+//! The way of a row: a [`Source`] is opened as bytes; a reader (`csv`, `json`, `parquet`, `avro`, `orc`, `pinot`) yields [`batch::Batch`]es of raw
 //! columns; `convert` makes typed columns of them by the schema, strictly; `transform` derives columns and drops rows as the table's
 //! `ingestionConfig` says; `build` sorts them over the whole input, within a
 //! budget of memory, cuts them into segments and writes each with `segfmt`. Where there is no schema, `infer` makes one from
@@ -46,6 +46,7 @@ mod parallel;
 mod parquet;
 mod parse_options;
 mod partition;
+pub mod pinot;
 mod places;
 mod progress;
 mod read;

@@ -38,7 +38,11 @@ pub(crate) struct Normalizer<'a> {
 
 impl<'a> Normalizer<'a> {
     pub(crate) fn new(opening: &'a Opening<'a>, targets: &'a [Target], times: &'a [Option<TimeConversion>]) -> Self {
-        let unprofiled = if let Format::Csv { delimiter } = opening.source.format { Some(delimiter) } else { None };
+        let unprofiled = match opening.source.format {
+            Format::PINOT => None,
+            Format::Csv { delimiter } => Some(delimiter),
+            _ => None,
+        };
         Self { opening, targets, times, unprofiled, rules: Vec::new(), ambiguous_from: vec![None; targets.len()] }
     }
 

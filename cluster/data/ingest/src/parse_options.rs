@@ -126,4 +126,5 @@ impl Notes {
 pub(crate) struct Parsing {
     pub(crate) options: ParseOptions,
     pub(crate) notes: Notes,
+    pub(crate) pinot: crate::pinot::Settings,
 }

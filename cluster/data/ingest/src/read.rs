@@ -20,6 +20,7 @@ use crate::orc::OrcReader;
 use crate::parquet::ParquetReader;
 use crate::parse_options::Parsing;
 use crate::partition::PartitionReader;
+use crate::pinot::PinotReader;
 use crate::progress::{Cancel, OnProgress, Phase, Progress};
 use crate::reject::{OnError, Rejects};
 use crate::source::{Format, Source};
@@ -49,9 +50,22 @@ impl IngestJob {
         };
         let mut targets: Vec<Target> = fields.clone().map(target).collect();
         let times = fields.map(|field| TimeConversion::of(field, &self.schema, &parsing.options));
-        let times = times.collect::<Result<Vec<_>>>()?;
+        let mut times = times.collect::<Result<Vec<_>>>()?;
         let mut warnings: Vec<_> =
             self.schema.columns().iter().map(|field| Check::of(field, &parsing.options)).collect();
+        if parsing.pinot.converted.is_some() {
+            // Stored values stay as they are.
+            times.fill_with(|| None);
+            warnings.fill_with(|| None);
+            let is_derived = |name: &str| transforms.columns.iter().any(|(column, _)| column == name);
+            for target in targets.iter_mut().filter(|target| !is_derived(&target.name)) {
+                target.max_length = None;
+                // Pinot also stores JSON that is not valid, for example after cutting it to its maxLength.
+                if target.data_type == segfmt::DataType::Json && target.logical.is_none() {
+                    target.data_type = segfmt::DataType::String;
+                }
+            }
+        }
         if settings.has_inferred_schema {
             targets.iter_mut().zip(&mut warnings).for_each(|(target, check)| target.check = check.take());
         }
@@ -237,6 +251,7 @@ impl Opening<'_> {
         let (source, options) = (self.source, self.options);
         let text = || source.open(consumed);
         let reader: Box<dyn RowReader> = match source.format {
+            Format::PINOT => Box::new(PinotReader::open(source, wanted, consumed)?),
             Format::Csv { delimiter } => Box::new(CsvReader::open(text()?, delimiter, options, wanted)?),
             Format::Json => Box::new(JsonReader::open(text()?, false, options, wanted)?),
             Format::JsonLines => Box::new(JsonReader::open(text()?, true, options, wanted)?),

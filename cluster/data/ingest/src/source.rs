@@ -15,6 +15,7 @@ use xxhash_rust::xxh3::Xxh3;
 use crate::error::{Error, Result};
 use crate::gzip::Members;
 use crate::partition::Partition;
+use crate::pinot;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Format {
@@ -34,6 +35,9 @@ pub enum Format {
 impl Format {
     pub const CSV: Format = Format::Csv { delimiter: b',' };
     pub const TSV: Format = Format::Csv { delimiter: b'\t' };
+    /// A Pinot segment. A new variant would break callers' matches, so it takes a delimiter that UTF-8 text cannot have.
+    /// Match it before [`Format::Csv`].
+    pub const PINOT: Format = Format::Csv { delimiter: 0xFF };
 
     /// The format of that name, which is also the ending of its files: `csv`, `JSON`, `parquet`.
     pub fn from_name(name: &str) -> Option<Format> {
@@ -46,6 +50,7 @@ impl Format {
             "parquet" | "parq" | "pq" => Some(Format::Parquet),
             "avro" => Some(Format::Avro),
             "orc" => Some(Format::Orc),
+            "pinot" => Some(Format::PINOT),
             _ => None,
         }
     }
@@ -108,10 +113,17 @@ impl Source {
         let (stem, named) = split_compression(name);
         let format = match format {
             Some(format) => format,
+            None if pinot::is_archive_name(name) || path.ends_with(pinot::METADATA_FILE) => Format::PINOT,
             // Of a folder's files these are mostly notes, but one that is named is meant.
             None if stem.to_ascii_lowercase().ends_with(".txt") => Format::CSV,
             None => format_of(stem, name)?,
         };
+        if format == Format::PINOT {
+            // Pinot keeps the extension .tar.gz with other codecs too.
+            let compression = sniff(&path)?.unwrap_or(Compression::None);
+            let path = pinot::identifying_file(path);
+            return Ok(Self { path, name: name.to_owned(), format, compression, partition: Partition::new() });
+        }
         // pandas names a file `x.parquet.gzip` after the codec of its pages.
         let is_plain = format.is_seekable() && matches!(sniff(&path), Ok(Some(Compression::None)));
         let named = if is_plain { Compression::None } else { named };

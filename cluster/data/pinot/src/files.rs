@@ -10,12 +10,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub(crate) const METADATA: &str = "metadata.properties";
-const NEEDED_SUFFIXES: [&str; 6] = [METADATA, "index_map", "columns.psf", ".dict", ".fwd", ".bitmap.nullvalue"];
+pub(crate) const CREATION: &str = "creation.meta";
+const NEEDED_SUFFIXES: [&str; 7] =
+    [METADATA, CREATION, "index_map", "columns.psf", ".dict", ".fwd", ".bitmap.nullvalue"];
 const ENTRIES_MAX: usize = 100_000;
 const PATH_BYTES_MAX: usize = 1024;
 /// The tar library holds an entry's extended headers in memory.
 const HEADER_BYTES_MAX: u64 = 64 << 10;
 const TEXT_BYTES_MAX: usize = 64 << 20;
+const NOT_AN_ARCHIVE: &str = "it is not a tar archive, or it is encrypted or has an unsupported compression";
 
 pub(crate) enum Files {
     Directory(PathBuf),
@@ -87,7 +90,10 @@ fn copy_entries(tar: &mut dyn Read, file: Arc<File>) -> Result<HashMap<PathBuf, 
     let (mut output, mut written) = (BufWriter::with_capacity(256 << 10, &*file), 0);
     let mut entries = HashMap::new();
     for (number, entry) in archive.entries()?.enumerate() {
-        let mut entry = entry?;
+        let mut entry = entry.map_err(|error| match number {
+            0 if allowance.get() >= HEADER_BYTES_MAX - 512 => Error::NotASegment(NOT_AN_ARCHIVE.into()),
+            _ => error.into(),
+        })?;
         if number == ENTRIES_MAX || entry.path_bytes().len() > PATH_BYTES_MAX {
             let limits = format!("an archive may have {ENTRIES_MAX} entries with paths of {PATH_BYTES_MAX} bytes");
             return Err(Error::TooLarge(limits));

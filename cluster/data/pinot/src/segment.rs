@@ -1,5 +1,5 @@
-use crate::error::{Error, Result};
-use crate::files::{Files, METADATA};
+use crate::error::{Error, Result, ensure};
+use crate::files::{CREATION, Files, METADATA};
 use crate::indexes::Indexes;
 use crate::metadata::{self, Column};
 use crate::properties::Properties;
@@ -12,8 +12,15 @@ pub struct Segment {
     files: Files,
     properties: Properties,
     name: String,
+    table: Option<String>,
     rows: usize,
     columns: Vec<Column>,
+}
+
+impl std::fmt::Debug for Segment {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Segment").field("name", &self.name).finish_non_exhaustive()
+    }
 }
 
 impl Segment {
@@ -36,11 +43,24 @@ impl Segment {
             return Err(Error::Unsupported("padding strings with another character than NUL".into()));
         }
         let columns = metadata::columns(&properties, rows)?;
-        Ok(Segment { files, properties, name, rows, columns })
+        let table = properties.get("segment.table.name")?;
+        Ok(Segment { files, properties, name, table, rows, columns })
     }
 
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// The table that it was built for.
+    pub fn table(&self) -> Option<&str> {
+        self.table.as_deref()
+    }
+
+    /// The CRC that Pinot recorded when it built the segment. It identifies a build, and is not compared with the files.
+    pub fn crc(&self) -> Result<i64> {
+        let file = self.files.require(CREATION)?;
+        ensure((8..=1024).contains(&file.len()), "creation.meta has the wrong size")?;
+        Ok(i64::from_be_bytes(*file.read()?.first_chunk().expect("the size is checked")))
     }
 
     /// Includes the rows of an upsert table that later ones have replaced.

@@ -3,9 +3,11 @@
 use super::parameters::{TypeParameter, flag, in_database};
 use super::{ApiError, AppState};
 use axum::extract::{FromRequestParts, RawPathParams};
+use axum::http::Uri;
 use axum::http::request::Parts;
 use cluster_catalog::Table;
 use serde::de::DeserializeOwned;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 /// The parameters in the path.
@@ -28,8 +30,16 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Query<T> {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
         let query = axum::extract::Query::<T>::from_request_parts(parts, state).await;
+        let query = query.or_else(|_| axum::extract::Query::try_from_uri(&without_repeats(&parts.uri)));
         query.map(|query| Query(query.0)).map_err(|e| ApiError::new(e.status(), e.body_text()))
     }
+}
+
+/// Pinot's push jobs send `tableName` twice. Two different values stay an error.
+fn without_repeats(uri: &Uri) -> Uri {
+    let mut seen = HashSet::new();
+    let pairs: Vec<_> = uri.query().unwrap_or_default().split('&').filter(|pair| seen.insert(*pair)).collect();
+    format!("/?{}", pairs.join("&")).parse().unwrap_or_else(|_| uri.clone())
 }
 
 /// The tables that the path's `tableName` means in the database of the request, of the type that `type` asks for: the
@@ -67,7 +77,7 @@ impl Parameters {
     pub(crate) fn one(&self, name: &str) -> Result<Option<&str>, ApiError> {
         match self.all(name)[..] {
             [] => Ok(None),
-            [value] => Ok(Some(value)),
+            [value, ref others @ ..] if others.iter().all(|other| *other == value) => Ok(Some(value)),
             _ => Err(ApiError::bad_request(format!("{name} may be given only once"))),
         }
     }

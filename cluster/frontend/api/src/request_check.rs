@@ -52,6 +52,8 @@ const HARMLESS: &[(&str, &[&str])] = &[
     ("validationTypesToSkip", &["/tables/{tableName}", "/tableConfigs", "/tableConfigs/{tableName}"]),
     // Broker lists always follow the tags.
     ("updateBrokerResource", &["/instances/{instanceName}", "/instances/{instanceName}/updateTags"]),
+    // Replaced segments are always kept for a revert, and deleted later.
+    ("cleanup", &["/segments/{tableName}/endReplaceSegments"]),
     // Replaced segments are never listed.
     ("excludeReplacedSegments", &["/segments/{tableName}/choose"]),
 ];

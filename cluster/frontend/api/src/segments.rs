@@ -2,6 +2,7 @@
 
 use super::extract::{Parameters, Path, Query, Tables};
 use super::parameters::{DropParameters, TypeParameter, flag, in_database, parse_type};
+use super::segment_admin::pinot_push::convert_if_pinot;
 use super::staging::Staging;
 use super::{ApiError, AppState, receive, uploads};
 use axum::Json;
@@ -91,7 +92,7 @@ const SENT: &str = "0.seg";
 
 /// Push one segment file
 ///
-/// The body is a segment as `gamay segment build` writes it, plain or as a part of a form. Every byte is verified before it
+/// The body is a Pinot segment or one that `gamay segment build` wrote, plain or as a part of a form. Every byte is verified before it
 /// becomes visible. A segment of the same name is replaced. With the header `UPLOAD_TYPE: URI` or `METADATA`, the controller
 /// fetches the file from the header `DOWNLOAD_URI` instead.
 #[utoipa::path(post, path = "/v2/segments", tag = "Segment", params(PushParameters),
@@ -126,12 +127,16 @@ async fn push_file(
     let headers = headers.clone();
     let refresh = flag("allowRefresh", parameters.allow_refresh.as_deref(), true)?;
     let mode = if refresh { PushMode::ReplaceByName } else { PushMode::Append };
+    let find_table = move |controller: &cluster_controller::Controller, built_for: &str| {
+        let name = in_database(parameters.table_name.as_deref().unwrap_or(built_for), &headers)?;
+        Ok::<_, ApiError>(controller.push_target(&name, table_type)?)
+    };
+    convert_if_pinot(app, staging.path().join(SENT), None, find_table.clone()).await?;
     app.control(move |controller| {
         let path = staging.path().join(SENT);
         let (segment, _) = push::open(&path, "of the request")?;
         let info = segment.info();
-        let name = in_database(parameters.table_name.as_deref().unwrap_or(&info.table), &headers)?;
-        let table = controller.push_target(&name, table_type)?;
+        let table = find_table(controller, &info.table)?;
         let file = SegmentFile { name: info.name.clone(), path, checked: false };
         let pushed = controller.push(&table, vec![file], Vec::new(), mode)?;
         Ok::<_, ApiError>((info.name.clone(), table.name.clone(), pushed))

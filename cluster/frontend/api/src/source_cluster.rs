@@ -8,6 +8,7 @@ use std::time::Duration;
 use ureq::tls::{RootCerts, TlsConfig};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(3600);
 const RESPONSE_BYTES_MAX: u64 = 16 << 20;
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
@@ -32,23 +33,35 @@ impl SourceCluster {
 
     /// A 404 is [`Error::NotFound`].
     pub fn get(&self, path: &[&str]) -> Result<Value> {
-        let url =
-            path.iter().fold(self.url.clone(), |url, part| format!("{url}/{}", utf8_percent_encode(part, ESCAPED)));
-        let failed = |reason: String| Error::Invalid(format!("cannot read {url}: {reason}"));
-        let request =
-            self.headers.iter().fold(self.agent.get(&url), |request, (name, value)| request.header(name, value));
-        let mut response = request.call().map_err(|error| failed(error.to_string()))?;
-        match response.status().as_u16() {
-            200 => response
-                .body_mut()
-                .with_config()
-                .limit(RESPONSE_BYTES_MAX)
-                .read_json()
-                .map_err(|e| failed(e.to_string())),
-            404 => Err(Error::not_found("the source's", &url, None)),
-            401 | 403 => Err(failed("access is denied; check the credentials for the source".to_owned())),
-            status => Err(failed(format!("HTTP status {status}"))),
-        }
+        self.get_with(path, &[])
+    }
+
+    /// [`SourceCluster::get`] with query parameters.
+    pub fn get_with(&self, path: &[&str], query: &[(&str, &str)]) -> Result<Value> {
+        let url = self.url_of(path);
+        read_json(&url, self.with_headers(self.agent.get(&url)).query_pairs(query.iter().copied()).call())
+    }
+
+    /// The body as it arrives.
+    pub fn download(&self, path: &[&str]) -> Result<impl std::io::Read + use<>> {
+        let url = self.url_of(path);
+        let request = self.with_headers(self.agent.get(&url)).config().timeout_global(Some(DOWNLOAD_TIMEOUT));
+        Ok(body_of(&url, request.build().call())?.into_reader())
+    }
+
+    /// Posts to a query route.
+    pub fn query(&self, path: &[&str], request: &Value, timeout: Duration) -> Result<Value> {
+        let url = self.url_of(path);
+        let post = self.with_headers(self.agent.post(&url)).config().timeout_global(Some(timeout));
+        read_json(&url, post.build().send_json(request))
+    }
+
+    fn url_of(&self, path: &[&str]) -> String {
+        path.iter().fold(self.url.clone(), |url, part| format!("{url}/{}", utf8_percent_encode(part, ESCAPED)))
+    }
+
+    fn with_headers<B>(&self, request: ureq::RequestBuilder<B>) -> ureq::RequestBuilder<B> {
+        self.headers.iter().fold(request, |request, (name, value)| request.header(name, value))
     }
 
     /// A table as `POST /tableConfigs` takes it. Its schema gets the table's name, since older Pinot let them differ.
@@ -72,6 +85,27 @@ impl SourceCluster {
         }
         Ok(document)
     }
+}
+
+type Sent = std::result::Result<ureq::http::Response<ureq::Body>, ureq::Error>;
+
+fn unreadable(url: &str, reason: impl std::fmt::Display) -> Error {
+    Error::Invalid(format!("cannot read {url}: {reason}"))
+}
+
+fn body_of(url: &str, sent: Sent) -> Result<ureq::Body> {
+    let response = sent.map_err(|error| unreadable(url, error))?;
+    match response.status().as_u16() {
+        200 => Ok(response.into_body()),
+        404 => Err(Error::not_found("the source's", url, None)),
+        401 | 403 => Err(unreadable(url, "access is denied; check the credentials for the source")),
+        status => Err(unreadable(url, format!("HTTP status {status}"))),
+    }
+}
+
+fn read_json(url: &str, sent: Sent) -> Result<Value> {
+    let bytes = body_of(url, sent)?.with_config().limit(RESPONSE_BYTES_MAX).read_to_vec();
+    serde_json::from_slice(&bytes.map_err(|error| unreadable(url, error))?).map_err(|error| unreadable(url, error))
 }
 
 /// Whether the source has hidden a secret in the document.

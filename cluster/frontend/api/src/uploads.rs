@@ -10,6 +10,7 @@
 
 use super::extract::{Path, Query};
 use super::parameters::in_database;
+use super::segment_admin::pinot_push::convert_if_pinot;
 use super::{ApiError, AppState, receive};
 use axum::Json;
 use axum::extract::{Request, State};
@@ -137,6 +138,12 @@ pub async fn send(
 ) -> Result<Json<Value>, ApiError> {
     let path = app.controller.uploads().receive(&id)?;
     receive::file(request, &path, &app.limits).await?;
+    let push_id = id.clone();
+    let converted = convert_if_pinot(&app, path.clone(), Some(name.clone()), move |controller, _| {
+        let table = controller.uploads().get(&push_id)?.table;
+        Ok(controller.state().table(table).cloned().ok_or_else(|| dropped(&push_id))?)
+    });
+    converted.await.inspect_err(|_| drop(std::fs::remove_file(&path)))?;
     // Its sender builds the next one meanwhile, and the commit has little left to do.
     app.control(move |controller| {
         if let Err(error) = push::check(&name, &path) {

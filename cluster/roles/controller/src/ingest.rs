@@ -92,7 +92,7 @@ impl BatchConfig {
     fn format(&self) -> Result<Option<Format>> {
         let Some(name) = self.get(FORMAT) else { return Ok(None) };
         Format::from_name(name).map(Some).ok_or_else(|| {
-            Error::Unsupported(format!("inputFormat `{name}` is none of csv, tsv, json, jsonl, parquet, avro, orc"))
+            Error::Unsupported(format!("inputFormat `{name}` is none of csv, tsv, json, jsonl, parquet, avro, orc, pinot"))
         })
     }
 

@@ -24,6 +24,7 @@ pub mod join;
 pub mod leads;
 mod legacy;
 pub mod lineage;
+mod pinot_push;
 mod postfix_names;
 pub mod purge;
 pub mod push;

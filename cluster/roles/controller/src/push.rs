@@ -291,8 +291,8 @@ pub fn open(path: &Path, name: &str) -> Result<(Segment, u64)> {
     let last = read(bytes - last, usize::try_from(last).expect("at most 4,096"))?;
     let tail_len = Segment::tail_len(&last).map_err(|source| match read(0, 2.min(last.len())) {
         Ok(head) if head == GZIP_MAGIC => Error::Unsupported(format!(
-            "segment `{name}` is a gzip archive, as Pinot packs its segments; this version reads its own format: build it from \
-             the rows with `gamay segment build`, or send the rows to /ingestFromFile"
+            "segment `{name}` is a gzip archive, as Pinot packs its segments; convert it with `gamay segment build`, or \
+             push it to /v2/segments"
         )),
         _ => failed(source),
     })?;

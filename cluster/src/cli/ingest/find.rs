@@ -2,7 +2,9 @@
 
 use anyhow::{Result, bail};
 use cluster_ingest::locate::{self, Found, Place, S3Access};
-use cluster_ingest::{Cancel, Format};
+use cluster_ingest::{Cancel, Format, pinot};
+use std::collections::BTreeSet;
+use std::path::Path;
 
 /// Names of each kind that are said, at most.
 const SHOWN: usize = 5;
@@ -13,7 +15,13 @@ pub fn find(texts: &[String], format: Option<Format>, say: &dyn Fn(&str), cancel
     let mut places = Vec::new();
     for text in texts {
         let Found { places: mut found, listed, hidden } = locate::expand(text, &S3Access::default(), cancel)?;
-        if listed && format.is_none() {
+        let may_be_pinot = format.map_or(!found.iter().any(Place::has_known_format), |format| format == Format::PINOT);
+        if listed
+            && may_be_pinot
+            && let Some(segments) = pinot_segments(&found, format.is_some(), say)
+        {
+            found = segments;
+        } else if listed && format.is_none() {
             let other: Vec<String> = found.iter().filter(|p| !p.has_known_format()).map(Place::name).collect();
             found.retain(Place::has_known_format);
             if found.is_empty() {
@@ -25,6 +33,30 @@ pub fn find(texts: &[String], format: Option<Format>, say: &dyn Fn(&str), cancel
         places.extend(found);
     }
     Ok(places)
+}
+
+/// The unpacked segments among a folder's files or else its archives, because a folder may have each segment in both
+/// forms. With `any_name` every file is an archive, as in Pinot's deep store.
+fn pinot_segments(files: &[Place], any_name: bool, say: &dyn Fn(&str)) -> Option<Vec<Place>> {
+    let directories = files.iter().filter_map(|place| match place {
+        Place::Local(path) if path.ends_with(pinot::METADATA_FILE) => path.parent(),
+        _ => None,
+    });
+    let directories: BTreeSet<&Path> = directories.collect();
+    if directories.is_empty() {
+        let (archives, other): (Vec<_>, Vec<_>) =
+            files.iter().cloned().partition(|place| any_name || pinot::is_archive_name(&place.name()));
+        archives.first()?;
+        left_out(&other.iter().map(Place::name).collect::<Vec<_>>(), "names tell no known format", say);
+        return Some(archives);
+    }
+
+    let is_outside = |name: &String| !Path::new(name).ancestors().any(|parent| directories.contains(parent));
+    let other: Vec<_> = files.iter().map(Place::name).filter(is_outside).collect();
+    left_out(&other, "folder also has unpacked Pinot segments", say);
+    // A conversion to v3 can leave the older files behind.
+    let current = directories.iter().filter(|directory| !directories.contains(&*directory.join("v3")));
+    Some(current.map(|directory| Place::Local(directory.join(pinot::METADATA_FILE))).collect())
 }
 
 pub fn left_out(names: &[String], why: &str, say: &dyn Fn(&str)) {

@@ -235,13 +235,13 @@ impl Job<'_> {
     fn places(&self) -> Result<Vec<Place>> {
         let uri = self.spec.input_dir_uri.as_deref().expect("a job that reads files has it");
         let resolved = self.access.resolve(uri).map_err(|reason| anyhow!("inputDirURI: {reason}"))?;
-        let (uri, mut taken) = (resolved.as_str(), Vec::new());
+        let (written, uri, mut taken) = (uri, resolved.as_str(), Vec::new());
         for place in locate::expand_with(uri, &self.access, self.cancel)?.places {
             let name = place.name();
             let below = name.strip_prefix(uri.strip_prefix("file://").unwrap_or(uri)).unwrap_or(&name);
             let below = below.trim_start_matches('/');
             let deep = below.contains('/');
-            if self.spec.takes(&name, below)? && (self.spec.search_recursively || !deep) {
+            if self.spec.takes(&place.name_under(written), below)? && (self.spec.search_recursively || !deep) {
                 taken.push(place);
             }
         }
@@ -399,7 +399,7 @@ pub fn segments_in(folder: &Path) -> Result<BTreeMap<String, PathBuf>> {
     for place in locate::expand(&folder.display().to_string(), &S3Access::default(), &Cancel::new())?.places {
         let Place::Local(path) = place else { continue };
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        // An archive of Pinot is sent as well, so that the controller can say what it is.
+        // An archive of Pinot is sent as well, and the controller converts it.
         let stem = [ENDING, "tar.gz"].iter().find_map(|ending| name.strip_suffix(&format!(".{ending}")));
         if let Some(stem) = stem
             && let Some(other) = files.insert(stem.to_owned(), path.clone())

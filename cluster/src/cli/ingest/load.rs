@@ -177,23 +177,7 @@ impl Load<'_> {
     fn build_and_send(&self, begun: &Value, id: &str) -> Result<IngestReport> {
         let names = self.names(id);
         let wanted = file_push::names(&names, file_push::segments_at_most(&self.sources, self.args.rows_per_segment));
-        let reserved = self.controller.post(&format!("/pushes/{id}/reserve"), &json!(wanted))?.success()?;
-        let number = |value: &Value| {
-            value.as_u64().and_then(|n| u32::try_from(n).ok()).context("a number of the controller is damaged")
-        };
-        let cluster_id: cluster_types::ClusterId =
-            begun["clusterId"].as_str().unwrap_or_default().parse().context("read the cluster id")?;
-        let identity = Identity {
-            cluster_id: cluster_id.0,
-            table_incarnation: begun["tableIncarnation"].as_u64().context("read the table's incarnation")?,
-            ordinal: number(&reserved["slots"][0]["ordinal"])?,
-            generation: number(&reserved["slots"][0]["generation"])?,
-            schema_version: number(&begun["schemaVersion"])?,
-            index_version: number(&begun["indexVersion"])?,
-            ..Identity::default()
-        };
-        // An older controller does not report its level.
-        let level = number(&begun["featureLevel"]).unwrap_or(cluster_types::feature_level::INITIAL);
+        let (identity, level) = reserve(self.controller, begun, id, &wanted)?;
         // Each segment goes as soon as it is built: the node verifies and stores it while the next ones are made.
         let report =
             self.build(self.folder, &self.args.sort, names, identity, level, &|segment| Ok(self.send(id, segment)?))?;
@@ -212,4 +196,26 @@ impl Load<'_> {
             .with_context(|| format!("send segment {}", segment.name))?;
         Ok(())
     }
+}
+
+/// Reserves names in an open push. Returns the identity of the first segment, and the cluster's feature level.
+pub(in crate::cli) fn reserve(controller: &Client, begun: &Value, id: &str, wanted: &[String]) -> Result<(Identity, u32)> {
+    let reserved = controller.post(&format!("/pushes/{id}/reserve"), &json!(wanted))?.success()?;
+    let number = |value: &Value| {
+        value.as_u64().and_then(|n| u32::try_from(n).ok()).context("a number of the controller is damaged")
+    };
+    let cluster_id: cluster_types::ClusterId =
+        begun["clusterId"].as_str().unwrap_or_default().parse().context("read the cluster id")?;
+    let identity = Identity {
+        cluster_id: cluster_id.0,
+        table_incarnation: begun["tableIncarnation"].as_u64().context("read the table's incarnation")?,
+        ordinal: number(&reserved["slots"][0]["ordinal"])?,
+        generation: number(&reserved["slots"][0]["generation"])?,
+        schema_version: number(&begun["schemaVersion"])?,
+        index_version: number(&begun["indexVersion"])?,
+        ..Identity::default()
+    };
+    // An older controller does not report its level.
+    let level = number(&begun["featureLevel"]).unwrap_or(cluster_types::feature_level::INITIAL);
+    Ok((identity, level))
 }

@@ -30,13 +30,13 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-/// Load CSV, JSON, Parquet, Avro or ORC files into a table; text formats may be compressed with gzip or zstd
+/// Load CSV, JSON, Parquet, Avro or ORC files or Pinot segments into a table; text formats may be compressed with gzip or zstd
 ///
 /// Without --schema, column types are inferred from all input. The table is created if missing. By default a bad row
 /// fails the whole load, and no rows become visible.
 #[derive(Debug, Clone, clap::Args)]
 pub struct IngestArgs {
-    /// Files to load atomically: paths, directories, glob patterns, http(s):// or s3:// URLs, or - for standard input
+    /// Files to load atomically: paths, directories, glob patterns, http(s)://, s3://, gs:// or abfs:// URLs, or - for standard input
     #[arg(required_unless_present = "job", value_name = "FILE")]
     files: Vec<String>,
     /// Pinot batch job spec (YAML) that specifies the input files, table and segment names
@@ -49,7 +49,7 @@ pub struct IngestArgs {
     #[arg(long, value_name = "START..END", requires = "job", conflicts_with = "files", value_parser = backfill::Backfill::parse)]
     backfill: Option<backfill::Backfill>,
     /// Input format (default: from the file extension)
-    #[arg(long, value_name = "csv|tsv|json|jsonl|parquet|avro|orc", value_parser = parse_format)]
+    #[arg(long, value_name = "csv|tsv|json|jsonl|parquet|avro|orc|pinot", value_parser = parse_format)]
     format: Option<Format>,
     /// Send JSON lines from standard input to a real-time table as they arrive; a missing table is created
     #[arg(long, conflicts_with_all = ["job", "replication", "sort", "rows_per_segment", "append", "replace", "on_error", "ReadArgs"])]
@@ -147,6 +147,7 @@ impl IngestArgs {
 /// `trips.csv.gz` has its rejected rows in `trips.rejected.csv`.
 fn rejected_name(source: &Source) -> PathBuf {
     let ending = match source.format {
+        Format::PINOT => "json",
         Format::Csv { delimiter: b'\t' } => "tsv",
         Format::Csv { .. } => "csv",
         Format::JsonLines => "jsonl",
@@ -162,7 +163,7 @@ fn stem(name: &Path) -> &Path {
 }
 
 pub fn parse_format(text: &str) -> Result<Format, String> {
-    Format::from_name(text).ok_or_else(|| "it is none of csv, tsv, json, jsonl, parquet, avro, orc".to_owned())
+    Format::from_name(text).ok_or_else(|| "it is none of csv, tsv, json, jsonl, parquet, avro, orc, pinot".to_owned())
 }
 
 /// Arguments as the command line gives them, for loads that other commands begin.

@@ -43,6 +43,8 @@ pub(super) fn check_table(
     let mut replaced = Vec::new();
     for (name, path) in files {
         if let Some(digest) = digests[name].as_str()
+            // Pinot has named it, and its digest is known only after the controller has converted it.
+            && !cluster_ingest::pinot::is_archive(path)
             && digest != cluster_types::hex::encode(&push::open(path, name)?.0.digest())
         {
             check_naming_keys(unused, &format!("segment {name}"))?;

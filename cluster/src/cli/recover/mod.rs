@@ -207,7 +207,7 @@ fn record_changes(args: &RecoverArgs, state: &State) -> Vec<PutRecord> {
 fn is_other_store(args: &RecoverArgs, state: &State) -> bool {
     let location = |url: &str| match url.strip_prefix("file://") {
         Some(path) => std::fs::canonicalize(path).unwrap_or_else(|_| path.into()),
-        None => PathBuf::from(url),
+        None => PathBuf::from(cluster_ingest::locate::canonical_uri(url)),
     };
     args.deep_store.is_some() && args.deep_store.as_deref().map(location) != shared_store_url(state).map(location)
 }

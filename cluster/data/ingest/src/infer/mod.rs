@@ -356,6 +356,7 @@ fn infer_source(
     parsing: &Parsing,
 ) -> Result<Vec<Inferred>> {
     match source.format {
+        Format::PINOT => crate::pinot::infer(source, &parsing.pinot),
         Format::Parquet => values::check(source, parquet::infer(source)?, tick),
         Format::Avro => values::check(source, avro::infer(source)?, tick),
         Format::Orc => values::check(source, orc::infer(source)?, tick),

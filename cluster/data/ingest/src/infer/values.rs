@@ -47,7 +47,7 @@ pub(super) fn check(
 pub(super) fn any(name: &str, sources: &[Source], cancel: &Cancel, test: fn(&ArrayRef) -> bool) -> Result<bool> {
     let wanted = Wanted::new(vec![name.to_owned()], true);
     let (options, defaults) = (ReadOptions::default(), Defaults::default());
-    let has_types = |source: &&Source| matches!(source.format, Format::Parquet | Format::Avro | Format::Orc);
+    let has_types = |source: &&Source| matches!(source.format, Format::Parquet | Format::Avro | Format::Orc | Format::PINOT);
     for source in sources.iter().filter(has_types) {
         let opening =
             Opening { source, options: &options, wanted: &wanted, defaults: &defaults, shape: None, threads: 1 };

@@ -234,7 +234,7 @@ impl JobSpec {
         let format = match &spec.data_format {
             None => spec.class_name.as_ref().and_then(of_class),
             Some(name) => Some(Format::from_name(name).ok_or_else(|| {
-                bad(format!("dataFormat `{name}` is none of csv, tsv, json, jsonl, parquet, avro, orc"))
+                bad(format!("dataFormat `{name}` is none of csv, tsv, json, jsonl, parquet, avro, orc, pinot"))
             })?),
         };
         let options = ReadOptions::from_properties(&texts(spec.configs.as_ref())).map_err(bad)?;

@@ -58,6 +58,16 @@ impl Place {
         }
     }
 
+    /// [`Place::name`] in the spelling of the `uri` that it was found under, which is what file patterns are written for.
+    pub fn name_under(&self, uri: &str) -> String {
+        match (self, uri.split_once("://")) {
+            (Place::Object { bucket, key }, Some((scheme, rest))) if bucket.contains("://") => {
+                format!("{scheme}://{}/{key}", rest.split('/').next().unwrap_or(rest))
+            }
+            _ => self.name(),
+        }
+    }
+
     /// Whether its name tells a format that can be read.
     pub fn has_known_format(&self) -> bool {
         Format::of_file(&self.name()).is_some()
@@ -67,6 +77,11 @@ impl Place {
 /// Whether the text has the scheme of S3, Azure or Google Cloud Storage.
 pub fn is_object_uri(text: &str) -> bool {
     text.starts_with("s3://") || text.starts_with("s3a://") || CloudUri::parse(text) != Ok(None)
+}
+
+/// Equal for all spellings of a place in Azure. Other text is unchanged.
+pub fn canonical_uri(text: &str) -> String {
+    CloudUri::parse(text).ok().flatten().map_or_else(|| text.to_owned(), |uri| uri.with_default_account().to_string())
 }
 
 /// A URL without its credentials and query, for messages. Other text is unchanged.
@@ -207,7 +222,7 @@ pub fn open_with(
             }
             Place::Web(_) | Place::Object { .. } => {
                 // A wrong name is said before anything is copied.
-                if format.is_none() && Format::of_file(&name).is_none() {
+                if format.is_none() && Format::of_file(&name).is_none() && !crate::pinot::is_archive_name(&name) {
                     return Err(Error::file(
                         &name,
                         "its name tells no format; say it with --format csv, json, parquet, ...",

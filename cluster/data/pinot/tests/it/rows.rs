@@ -7,7 +7,7 @@ use arrow_array::types::{Float32Type, Float64Type, Int32Type, Int64Type, Timesta
 use bigdecimal::BigDecimal;
 use cluster_pinot::Segment;
 use serde_json::Value;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 fn equals(kind: &str, array: &dyn Array, row: usize, expected: &Value) -> bool {
     if array.is_null(row) || expected.is_null() {
@@ -73,7 +73,7 @@ fn check(segment: &Segment, folder: &Path, memory: usize) -> usize {
 
 #[test]
 fn archives_and_directories_have_the_rows_that_went_in() {
-    let folder = std::env::var_os("GAMAY_PINOT_SEGMENTS").map_or_else(fixtures, PathBuf::from);
+    let folder = fixtures();
     let (mut segments, mut cells) = (0, 0);
     for path in folder.read_dir().unwrap().map(|entry| entry.unwrap().path()) {
         let Some(name) = path.file_name().unwrap().to_str().unwrap().strip_suffix(".tar.gz") else { continue };

@@ -179,15 +179,22 @@ pub(super) async fn checkpoint(
 }
 
 /// Continue from a checkpoint, in a table that was created paused and has received its segments
-#[utoipa::path(put, path = "/tables/{tableName}/checkpoint", tag = "Table", params(("tableName" = String, Path)),
+#[utoipa::path(put, path = "/tables/{tableName}/checkpoint", tag = "Table", params(("tableName" = String, Path),
+    ("checkOffsets" = Option<bool>, Query, description = "Refuse offsets that the topics lack, and look up the topics' ids")),
     request_body = Value, responses((status = 200, description = "restored"), (status = 404, description = "no such table")))]
 pub(super) async fn restore_checkpoint(
     State(app): State<AppState>,
     RealtimeTable(table): RealtimeTable,
+    query: Parameters,
     request: Request,
 ) -> Response {
     let checkpoint: Checkpoint = receive::json(request, CHECKPOINT_BYTES_MAX).await?;
-    app.control(move |controller| controller.restore_checkpoint(&table, checkpoint)).await?;
+    let checks_offsets = query.flag("checkOffsets")?;
+    app.control(move |controller| match checks_offsets {
+        true => controller.import_checkpoint(&table, checkpoint),
+        false => controller.restore_checkpoint(&table, checkpoint),
+    })
+    .await?;
     Ok(Json(json!({"status": "Offsets restored"})))
 }
 

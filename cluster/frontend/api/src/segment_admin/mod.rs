@@ -3,6 +3,7 @@
 mod bulk_delete;
 mod inspect;
 mod lineage;
+pub(crate) mod pinot_push;
 pub(crate) mod reload;
 mod repair;
 pub(crate) mod uri_push;

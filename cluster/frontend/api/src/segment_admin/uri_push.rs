@@ -1,5 +1,6 @@
 //! Pushes that name their files by URI. The controller always copies and verifies the file, so it needs no metadata.
 
+use super::pinot_push::convert_if_pinot;
 use crate::extract::Parameters;
 use crate::memory::reserve_body;
 use crate::parameters::{flag, in_database, parse_type};
@@ -41,11 +42,14 @@ pub(crate) async fn receive_segment(app: &AppState, request: Request, path: &Pat
     }
 }
 
+pub(super) fn free_disk_bytes(app: &AppState) -> Result<u64, ApiError> {
+    let disk = rustix::fs::statvfs(app.controller.work()).map_err(|error| ApiError::internal(error.to_string()))?;
+    Ok(disk.f_bavail.saturating_mul(disk.f_frsize).saturating_sub(app.limits.disk_reserve))
+}
+
 async fn fetch(app: &AppState, uri: String, path: PathBuf) -> Result<(), ApiError> {
     crate::auth::check_push_source(&app.controller.state(), &uri)?;
-    let disk = rustix::fs::statvfs(app.controller.work()).map_err(|error| ApiError::internal(error.to_string()))?;
-    let free = disk.f_bavail.saturating_mul(disk.f_frsize).saturating_sub(app.limits.disk_reserve);
-    let limit = app.limits.file.min(free);
+    let limit = app.limits.file.min(free_disk_bytes(app)?);
     app.control(move |controller| controller.fetch_segment(&uri, &path, limit)).await
 }
 
@@ -80,6 +84,8 @@ pub(super) async fn batch(
     for (name, uri) in manifest {
         let path = staging.path().join(files.len().to_string());
         fetch(&app, uri, path.clone()).await?;
+        let table = table.clone();
+        convert_if_pinot(&app, path.clone(), Some(name.clone()), |_, _| Ok(table)).await?;
         files.push(SegmentFile { name, path, checked: false });
     }
     let pushed = app.control(move |controller| {
@@ -125,6 +131,8 @@ pub(super) async fn reingested(
     let staging = Staging::create(&app).await?;
     let path = staging.path().join("segment");
     receive_segment(&app, request, &path).await?;
+    let target = app.controller.table_named(&table, Some(TableType::Realtime))?;
+    convert_if_pinot(&app, path.clone(), None, |_, _| Ok(target)).await?;
     app.control(move |controller| {
         let (_in_use, table) = (staging, controller.table_named(&table, Some(TableType::Realtime))?);
         let name = push::open(&path, "of the request")?.0.info().name.clone();

@@ -87,6 +87,10 @@ impl Controller {
         }
         self.change_stream(RealtimeChange::SetTimeBoundary { table: id, time_ms: time_boundary_ms })?;
         self.change_stream(RealtimeChange::AddPartitions { table: id, partitions })?;
+        self.start_consumers(id, paused)
+    }
+
+    fn start_consumers(&self, id: TableIncarnation, paused: bool) -> Result<()> {
         crate::assign::assign_table(&*self.catalog, id)?;
         while let Some(assign) = self.next_move_to_consumers(id) {
             match propose(&*self.catalog, TopologyChange::Assign(assign)) {
@@ -98,6 +102,21 @@ impl Controller {
             cluster.await_consumers(id);
         }
         if paused { Ok(()) } else { self.change_stream(RealtimeChange::Resume { table: id }) }
+    }
+
+    /// [`Controller::restore_checkpoint`] for another consumer's offsets. It fails unless the topics still have them,
+    /// and looks up the topics' ids. Repeating it completes an interrupted call.
+    pub fn import_checkpoint(&self, table: &Table, mut checkpoint: Checkpoint) -> Result<()> {
+        for partition in &mut checkpoint.partitions {
+            let target = super::ResetTarget::Offset(partition.start.offset);
+            partition.start = self.plan_stream_reset(table, &[partition.id], target)?.remove(0).1;
+        }
+        // The table may have changed while the topics answered.
+        let table = self.table_named(&table.name, None)?;
+        if Checkpoint::of(&table) == (Checkpoint { paused: true, ..checkpoint.clone() }) {
+            return self.start_consumers(table.incarnation, checkpoint.paused);
+        }
+        self.restore_checkpoint(&table, checkpoint)
     }
 
     fn next_move_to_consumers(&self, id: TableIncarnation) -> Option<Assign> {

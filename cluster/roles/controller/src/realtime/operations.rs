@@ -72,7 +72,7 @@ impl Controller {
     }
 
     /// `partitions` are of one stream.
-    fn plan_stream_reset(
+    pub(super) fn plan_stream_reset(
         &self,
         table: &Table,
         partitions: &[u32],

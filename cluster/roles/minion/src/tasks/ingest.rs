@@ -24,6 +24,7 @@ pub(crate) struct Ingest(Vec<Folder>);
 #[derive(Debug)]
 struct Folder {
     uri: String,
+    written_uri: String,
     include: Option<FilePattern>,
     exclude: Option<FilePattern>,
     format: Option<Format>,
@@ -47,6 +48,7 @@ impl Folder {
         let access = access.map_err(|reason| anyhow!("input.fs.prop: {reason}"))?;
         Ok(Folder {
             uri: access.resolve(uri).map_err(|reason| anyhow!("inputDirURI: {reason}"))?,
+            written_uri: uri.to_owned(),
             include: pattern("includeFileNamePattern")?,
             exclude: pattern("excludeFileNamePattern")?,
             format: config.get("inputFormat").map(format).transpose()?,
@@ -115,10 +117,10 @@ impl Ingest {
         let (mut work, mut seen) = (Vec::new(), BTreeSet::new());
         for (source, folder) in self.0.iter().enumerate() {
             folder.check_allowed(planning.state, &folder.uri)?;
-            for file in locate::expand_with(&folder.uri, &folder.access, &Cancel::new())?.places.iter().map(Place::name)
-            {
+            for place in locate::expand_with(&folder.uri, &folder.access, &Cancel::new())?.places {
+                let (file, is_selected) = (place.name(), folder.selects(&place.name_under(&folder.written_uri)));
                 let is_new = planning.metadata.get::<String>(planning.state, &file_id(&file)).is_none();
-                if work.len() < planning.subtasks_max && is_new && folder.selects(&file) && seen.insert(file.clone()) {
+                if work.len() < planning.subtasks_max && is_new && is_selected && seen.insert(file_id(&file)) {
                     work.push(Work::Ingest { source, file });
                 }
             }
@@ -144,7 +146,7 @@ impl Ingest {
 }
 
 fn file_id(file: &str) -> String {
-    format!("{:032x}", xxh3_128(file.as_bytes()))
+    format!("{:032x}", xxh3_128(locate::canonical_uri(file).as_bytes()))
 }
 
 fn build(attempt: &Attempt<'_>, folder: &Folder, file: &str, prefix: &str) -> Result<Vec<SegmentFile>> {

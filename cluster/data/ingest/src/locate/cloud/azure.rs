@@ -78,6 +78,13 @@ impl Settings {
             Some(account) => account.clone(),
             None => Account::named(default_name.as_deref().ok_or(NO_ACCOUNT)?)?,
         };
+        let is_for_one_account =
+            |(setting, _): &(Setting, String)| matches!(setting, Setting::Endpoint | Setting::SasKey);
+        if default_name.is_none() && environment.iter().any(is_for_one_account) {
+            return Err(
+                "set AZURE_STORAGE_ACCOUNT_NAME to the account of the environment's endpoint or SAS token".to_owned()
+            );
+        }
         let is_same_account = default_name.is_none_or(|default| default == name);
         let inherited = environment.into_iter().filter(|(setting, _)| match setting {
             Setting::Client(_) | Setting::AuthorityHost => true,
