@@ -213,14 +213,15 @@ test-upgrade: $(OPTIMISED) $(WEED) $(OLD_GAMAY)
 test-import: $(OPTIMISED) $(VENV)/ready
 	@sh .ci/packages test && sh .ci/packages cluster
 	$(TESTS_PATH) $(VENV)/bin/python -m system.fleet.pinot_import --gamay $(GAMAY)
+	$(TESTS_PATH) $(VENV)/bin/python -m system.fleet.pinot_migration --gamay $(GAMAY) $(addprefix --seed=,$(SEED)) $(ARGS)
 
 PINOT_SEGMENTS := $(abspath $(TARGET))/pinot-segments
 .PHONY: test-pinot-segments
-test-pinot-segments: $(VENV)/ready
+test-pinot-segments: $(OPTIMISED) $(VENV)/ready
 	@sh .ci/packages test
 	rm -rf $(PINOT_SEGMENTS)
 	$(TESTS_PATH) $(VENV)/bin/python -m pinot_segments $(PINOT_SEGMENTS) --seed $(or $(SEED),$$(date +%s))
-	GAMAY_PINOT_SEGMENTS=$(PINOT_SEGMENTS) sh .ci/test-crate cluster-pinot "--test it $(CARGO_ARGS)" --nocapture
+	$(TESTS_PATH) $(VENV)/bin/python -m system.files.pinot_segment_loads --gamay $(GAMAY) $(PINOT_SEGMENTS)
 
 TRINO ?= $(TARGET)/trino
 .PHONY: test-trino
@@ -448,6 +449,11 @@ bench-cold: $(OPTIMISED) $(BENCH)/ready
 .PHONY: bench-load
 bench-load: $(OPTIMISED) $(BENCH)/ready
 	$(BENCH)/bin/python perf/sorted_load.py --gamay $(GAMAY) --cache $(BENCH)/data $(ARGS)
+
+.PHONY: bench-import
+bench-import: $(OPTIMISED) $(VENV)/ready
+	@sh .ci/packages test && sh .ci/packages cluster
+	$(TESTS_PATH) $(VENV)/bin/python perf/import_speed.py --gamay $(GAMAY) --cache $(BENCH)/data $(ARGS)
 
 .PHONY: bench-reload
 bench-reload: $(OPTIMISED)

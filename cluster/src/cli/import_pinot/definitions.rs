@@ -1,124 +1,36 @@
-//! `gamay import-pinot`: copies definitions from a running Pinot. Gamay's own validation decides what is supported.
+//! Copies schemas and table configs. Gamay's own validation decides what is supported.
 
-use super::client::{self, Client, encode};
-use super::cluster::{items, text};
+use super::args::ImportArgs;
+use super::present::Present;
+use super::report::Entry;
+use crate::cli::client::{Client, encode};
+use crate::cli::cluster::{items, text};
 use anyhow::{Context, Result, bail, ensure};
 use cluster_api::source_cluster::{SourceCluster, is_masked};
 use cluster_controller::Error;
-use serde::Serialize;
 use serde_json::{Value, json};
 
+/// Pinot runs these until the cutover, and their output is imported. Running them here too would double rows.
+const TASKS_THAT_ADD_SEGMENTS: [&str; 3] = ["MergeRollupTask", "RealtimeToOfflineSegmentsTask", FILE_TASK];
+/// It does not know which files Pinot has loaded.
+const FILE_TASK: &str = "SegmentGenerationAndPushTask";
 const HALVES: [&str; 2] = ["offline", "realtime"];
-/// What Pinot fills in by itself, beside `false` and empty values.
-const PINOT_DEFAULTS: [(&str, &str); 4] = [
+/// What Pinot fills in by itself, beside `false`, `DEFAULT` and empty values.
+const PINOT_DEFAULTS: &[(&str, &str)] = &[
     ("tableIndexConfig.rangeIndexVersion", "2"),
     ("tableIndexConfig.noDictionarySizeRatioThreshold", "0.85"),
     ("tableIndexConfig.columnMajorSegmentBuilderEnabled", "true"),
     ("upsertConfig.hashFunction", "NONE"),
+    ("upsertConfig.consistencyMode", "NONE"),
+    ("upsertConfig.newSegmentTrackingTimeMs", "10000"),
+    ("upsertConfig.upsertViewRefreshIntervalMs", "3000"),
+    ("dedupConfig.hashFunction", "NONE"),
+    ("ingestionConfig.ingestionExceptionLogRateLimitPerMin", "5"),
+    ("ingestionConfig.streamIngestionConfig.columnMajorSegmentBuilderEnabled", "true"),
 ];
 
-/// Copy schemas and table configs from a running Apache Pinot, and report what differs
-///
-/// It only reads from Pinot, and copies no rows. The exit code is 1 if something cannot be imported.
-#[derive(Debug, clap::Args)]
-pub(super) struct ImportArgs {
-    /// Address of Pinot's controller
-    #[arg(long, value_name = "URL")]
-    controller: String,
-    /// Address of Gamay's controller; GAMAY_CONTROLLER sets the default
-    #[arg(long, value_name = "URL", default_value_t = client::controller_address())]
-    to: String,
-    /// The Authorization header for Pinot, such as "Basic ..."
-    #[arg(long, value_name = "VALUE", env = "PINOT_AUTHORIZATION", hide_env_values = true)]
-    authorization: Option<String>,
-    /// Import only these tables
-    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
-    tables: Vec<String>,
-    /// Put all tables on this tenant instead of their own
-    #[arg(long, value_name = "NAME")]
-    tenant: Option<String>,
-    /// Let new real-time tables consume at once; otherwise they are paused
-    #[arg(long)]
-    consume: bool,
-    /// Update tables and schemas that exist with another definition
-    #[arg(long)]
-    overwrite: bool,
-    /// Report and change nothing
-    #[arg(long)]
-    dry_run: bool,
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
-}
-
-#[derive(Serialize)]
-struct Entry {
-    name: String,
-    kind: &'static str,
-    /// `works`, `differs`, `unsupported` or `failed`.
-    status: &'static str,
-    /// `create`, `update`, `unchanged` or `skip`.
-    action: &'static str,
-    findings: Vec<String>,
-    notes: Vec<String>,
-}
-
-impl Entry {
-    fn new(name: String, kind: &'static str) -> Entry {
-        Entry { name, kind, status: "works", action: "skip", findings: Vec::new(), notes: Vec::new() }
-    }
-
-    fn find(&mut self, status: &'static str, finding: String) {
-        self.status = status;
-        if !self.findings.contains(&finding) {
-            self.findings.push(finding);
-        }
-    }
-}
-
-pub(super) fn run(args: ImportArgs) -> Result<()> {
-    let gamay = Client::controller(&args.to)?;
-    // Both listen on port 9000 by default, and nothing may be written to Pinot.
-    let is_gamay = gamay.get("/cluster/info")?.success()?["clusterId"].is_string();
-    ensure!(is_gamay, "{} is not a Gamay controller; set --to", gamay.base());
-    let (import, mut entries) = (Import { args: &args, gamay }, Vec::new());
-    let listed = list(&args)?;
-    if let Some(unknown) = args.tables.iter().find(|name| listed.iter().all(|(_, entry)| entry.name != **name)) {
-        bail!("Pinot has no table `{unknown}`");
-    }
-    for (database, mut entry) in listed {
-        if !args.tables.is_empty() && !args.tables.contains(&entry.name) {
-            continue;
-        }
-        if let Err(error) = import.copy(&source(&args, &database)?, &mut entry) {
-            entry.find("failed", format!("{error:#}"));
-        }
-        if !args.json {
-            print(&entry);
-        }
-        entries.push(entry);
-    }
-    if args.json {
-        println!("{:#}", json!({"dryRun": args.dry_run, "entries": entries}));
-    } else {
-        let done = if args.dry_run { "This was a dry run" } else { "No rows were copied" };
-        eprintln!("\n{done}. For Pinot's handling of nulls and LIKE, start Gamay with --dialect pinot.");
-    }
-    let skipped = entries.iter().filter(|entry| entry.action == "skip").count();
-    ensure!(skipped == 0, "{skipped} of {} definitions cannot be imported", entries.len());
-    Ok(())
-}
-
-fn source(args: &ImportArgs, database: &str) -> Result<SourceCluster> {
-    let login = args.authorization.clone().map(|value| ("Authorization".to_owned(), value));
-    Ok(SourceCluster::new(
-        &args.controller,
-        login.into_iter().chain([("Database".to_owned(), database.to_owned())]).collect(),
-    )?)
-}
-
 /// Everything that Pinot defines, with its database.
-fn list(args: &ImportArgs) -> Result<Vec<(String, Entry)>> {
+pub(super) fn list(args: &ImportArgs) -> Result<Vec<(String, Entry)>> {
     // Older versions lack some of the lists.
     let names = |pinot: &SourceCluster, list: &str| match pinot.get(&[list]) {
         Err(Error::NotFound { .. }) if list != "tables" => Ok(Vec::new()),
@@ -131,9 +43,9 @@ fn list(args: &ImportArgs) -> Result<Vec<(String, Entry)>> {
         }
     };
     let mut found = std::collections::BTreeMap::new();
-    let databases = names(&source(args, "default")?, "databases")?;
+    let databases = names(&args.pinot(&args.controller, "default")?, "databases")?;
     for database in databases.into_iter().chain(["default".to_owned()]).collect::<std::collections::BTreeSet<_>>() {
-        let pinot = source(args, &database)?;
+        let pinot = args.pinot(&args.controller, &database)?;
         // A table's entry covers the schema of its name.
         for (list, kind) in [("schemas", "schema"), ("tables", "table"), ("logicalTables", "logical table")] {
             found.extend(
@@ -144,13 +56,13 @@ fn list(args: &ImportArgs) -> Result<Vec<(String, Entry)>> {
     Ok(found.into_values().collect())
 }
 
-struct Import<'a> {
-    args: &'a ImportArgs,
-    gamay: Client,
+pub(super) struct Definitions<'a> {
+    pub args: &'a ImportArgs,
+    pub gamay: &'a Client,
 }
 
-impl Import<'_> {
-    fn copy(&self, pinot: &SourceCluster, entry: &mut Entry) -> Result<()> {
+impl Definitions<'_> {
+    pub fn copy(&self, pinot: &SourceCluster, entry: &mut Entry) -> Result<()> {
         let (route, mut document) = match entry.kind {
             "table" => ("/tableConfigs", pinot.table(&entry.name)?),
             "schema" => ("/schemas", pinot.get(&["schemas", &entry.name])?),
@@ -166,10 +78,50 @@ impl Import<'_> {
                 config.insert("tenants".to_owned(), json!({"broker": tenant, "server": tenant}));
             }
         }
+        if self.args.data && HALVES.iter().any(|half| is_masked(&document[half])) {
+            return self.use_existing(entry);
+        }
+        let mut held = if self.args.data { &TASKS_THAT_ADD_SEGMENTS[..] } else { &[] };
+        if held.is_empty()
+            && !remove_schedules(&mut document.clone(), &[FILE_TASK]).is_empty()
+            && self.holds_files_of_pinot(&entry.name)?
+        {
+            held = &[FILE_TASK];
+        }
+        for task in remove_schedules(&mut document, held) {
+            entry.notes.push(match task {
+                FILE_TASK => {
+                    format!("{task} has no schedule; set it once the files that Pinot has loaded are moved away")
+                }
+                _ => format!("{task} has no schedule until you import with --overwrite and without --data"),
+            });
+        }
         match self.check(route, &document, entry)? {
             Ok(understood) => entry.action = self.store(route, &document, &understood, entry)?,
             Err(reason) => entry.find("unsupported", reason),
         }
+        Ok(())
+    }
+
+    /// Whether [`FILE_TASK`] is unscheduled in a table that has rows. Merges may have renamed the imported segments.
+    fn holds_files_of_pinot(&self, table: &str) -> Result<bool> {
+        let mut stored = self.gamay.get(&format!("/tableConfigs/{}", encode(table)))?.body;
+        Ok(remove_schedules(&mut stored, &[FILE_TASK]).is_empty()
+            && !Present::read(self.gamay, table)?.names.is_empty())
+    }
+
+    /// A config with masked secrets cannot be copied, but the rows can go to a table that the user has created.
+    fn use_existing(&self, entry: &mut Entry) -> Result<()> {
+        let stored = self.gamay.get(&format!("/tableConfigs/{}", encode(&entry.name)))?;
+        ensure!(
+            stored.status != 404,
+            "Pinot masks its secrets; create it from the original config with POST /tableConfigs?paused=true, and repeat"
+        );
+        if let Some(task) = remove_schedules(&mut stored.success()?, &TASKS_THAT_ADD_SEGMENTS).first() {
+            bail!("remove the schedule of its {task} until the cutover");
+        }
+        entry.action = "unchanged";
+        entry.notes.push("Pinot masks its secrets, so the existing definition is kept without a comparison".to_owned());
         Ok(())
     }
 
@@ -219,14 +171,27 @@ impl Import<'_> {
             self.gamay.put(&format!("{route}/{name}{options}"), document)?.success()?;
         }
         let is_new = |half: &str| document[half].is_object() && stored[half].is_null();
-        if is_new("offline") {
-            entry.notes.push(format!("load its files with `gamay ingest FILES --table {}`", entry.name));
+        if is_new("offline") && !self.args.data {
+            entry.notes.push(format!(
+                "--data copies its rows, or load its files with `gamay ingest FILES --table {}`",
+                entry.name
+            ));
         }
-        if is_new("realtime") && !self.args.consume {
+        if is_new("realtime") && !self.args.consume && !self.args.data {
             entry.notes.push(format!("starts paused; `gamay stream resume {}` connects to its stream", entry.name));
         }
         Ok(if stored.is_null() { "create" } else { "update" })
     }
+}
+
+/// Returns the tasks that had one.
+fn remove_schedules(document: &mut Value, tasks: &[&'static str]) -> Vec<&'static str> {
+    let tasks = HALVES.into_iter().flat_map(|half| tasks.iter().map(move |task| (half, *task)));
+    let removed = tasks.filter_map(|(half, task)| {
+        let settings = document.pointer_mut(&format!("/{half}/task/taskTypeConfigsMap/{task}"))?;
+        settings.as_object_mut()?.shift_remove("schedule").map(|_| task)
+    });
+    removed.collect()
 }
 
 /// Pinot returns every key of a config, also those that nobody set.
@@ -234,14 +199,11 @@ fn is_pinot_default(document: &Value, key: &str) -> bool {
     let pointer = format!("/{}", key.replace('.', "/"));
     let values: Vec<_> = HALVES.iter().filter_map(|half| document[half].pointer(&pointer)).collect();
     let is_default = |value: &&Value| {
-        **value == false || value.as_f64() == Some(0.0) || PINOT_DEFAULTS.contains(&(key, &text(value)))
+        **value == false
+            || **value == "DEFAULT"
+            || value.as_f64() == Some(0.0)
+            || PINOT_DEFAULTS.contains(&(key, &text(value)))
     };
-    !values.is_empty() && values.iter().all(is_default)
-}
-
-fn print(entry: &Entry) {
-    println!("{:<12}{:<10}{} {}", entry.status, entry.action, entry.kind, entry.name);
-    for line in entry.findings.iter().chain(&entry.notes) {
-        println!("{:<24}{}", "", line.replace(char::is_control, " "));
-    }
+    // It repeats the list that the field is in.
+    key.ends_with("FieldSpecs[].fieldType") || (!values.is_empty() && values.iter().all(is_default))
 }
