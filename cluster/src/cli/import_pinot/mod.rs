@@ -18,16 +18,22 @@ use anyhow::{Result, bail, ensure};
 use cluster_ingest::Cancel;
 use data::DataImport;
 use definitions::Definitions;
-use serde_json::json;
+use serde_json::{Value, json};
 
 pub(super) fn run(args: ImportArgs) -> Result<()> {
     let (args, gamay) = (&args, &Client::controller(&args.to)?);
     // Both listen on port 9000 by default, and nothing may be written to Pinot.
-    let is_gamay = gamay.get("/cluster/info")?.success()?["clusterId"].is_string();
-    ensure!(is_gamay, "{} is not a Gamay controller; set --to", gamay.base());
+    let response = gamay.get("/cluster/info")?;
+    let info = if response.status == 404 { Value::Null } else { response.success()? };
+    ensure!(info["clusterId"].is_string(), "{} is not a Gamay controller; set --to", gamay.base());
+    if args.data || args.verify {
+        let source = args.pinot(&args.controller, "")?.get(&["cluster", "info"]);
+        let is_same = source.is_ok_and(|source| source["clusterId"] == info["clusterId"]);
+        ensure!(!is_same, "--controller and --to are the same cluster; --controller must be Pinot's");
+    }
     let mut listed = definitions::list(args)?;
     if let Some(unknown) = args.tables.iter().find(|name| listed.iter().all(|(_, entry)| entry.name != **name)) {
-        bail!("Pinot has no table `{unknown}`");
+        bail!("Pinot has no table `{unknown}`; names are without _OFFLINE and _REALTIME");
     }
     listed.retain(|(_, entry)| args.tables.is_empty() || args.tables.contains(&entry.name));
     if args.verify {
@@ -57,11 +63,14 @@ pub(super) fn run(args: ImportArgs) -> Result<()> {
         println!("{:#}", json!({"dryRun": args.dry_run, "entries": entries}));
     } else {
         let done = match (args.dry_run, args.data) {
-            (true, _) => "This was a dry run",
+            (true, _) => "This was a dry run, and nothing was changed",
             (false, true) => "Repeat this command to catch up, and compare with --verify",
             (false, false) => "No rows were copied",
         };
-        eprintln!("\n{done}. For Pinot's handling of nulls and LIKE, start Gamay with --dialect pinot.");
+        eprintln!("\n{done}.");
+        if info["dialect"] != "pinot" {
+            eprintln!("For Pinot's handling of nulls and LIKE, start Gamay with --dialect pinot.");
+        }
     }
     let failed = entries.iter().filter(|entry| entry.action == "skip" || entry.status == "failed").count();
     let what = if args.data { "tables and schemas" } else { "definitions" };

@@ -77,7 +77,7 @@ pub(super) fn check_started(
         }
     }
     if !present.has_imported() && listed.iter().any(|segment| segment.rows > 0) {
-        let finding = "it has none of Pinot's REALTIME segments, and only the rows that it has consumed; use --verify";
+        let finding = "it has none of Pinot's REALTIME segments; if --verify differs, drop it and import it again";
         entry.find("differs", finding.to_owned());
     }
     if checkpoint.paused {

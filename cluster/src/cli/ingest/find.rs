@@ -28,6 +28,9 @@ pub fn find(texts: &[String], format: Option<Format>, say: &dyn Fn(&str), cancel
                 bail!("{text}: no file there has a format that can be read; --format says one");
             }
             left_out(&other, "names tell no known format", say);
+            if other.iter().any(|name| pinot::is_archive_name(name) || name.ends_with(pinot::METADATA_FILE)) {
+                say("to load the folder's Pinot segments instead, add --format pinot");
+            }
         }
         left_out(&hidden, "names begin with a dot or an underscore", say);
         places.extend(found);
@@ -36,7 +39,7 @@ pub fn find(texts: &[String], format: Option<Format>, say: &dyn Fn(&str), cancel
 }
 
 /// The unpacked segments among a folder's files or else its archives, because a folder may have each segment in both
-/// forms. With `any_name` every file is an archive, as in Pinot's deep store.
+/// forms. With `any_name` an archive needs no extension, as in Pinot's deep store.
 fn pinot_segments(files: &[Place], any_name: bool, say: &dyn Fn(&str)) -> Option<Vec<Place>> {
     let directories = files.iter().filter_map(|place| match place {
         Place::Local(path) if path.ends_with(pinot::METADATA_FILE) => path.parent(),
@@ -44,10 +47,12 @@ fn pinot_segments(files: &[Place], any_name: bool, say: &dyn Fn(&str)) -> Option
     });
     let directories: BTreeSet<&Path> = directories.collect();
     if directories.is_empty() {
-        let (archives, other): (Vec<_>, Vec<_>) =
-            files.iter().cloned().partition(|place| any_name || pinot::is_archive_name(&place.name()));
+        let (archives, other): (Vec<_>, Vec<_>) = files
+            .iter()
+            .cloned()
+            .partition(|place| (any_name && !place.has_known_format()) || pinot::is_archive_name(&place.name()));
         archives.first()?;
-        left_out(&other.iter().map(Place::name).collect::<Vec<_>>(), "names tell no known format", say);
+        left_out(&other.iter().map(Place::name).collect::<Vec<_>>(), "names are not those of Pinot segments", say);
         return Some(archives);
     }
 

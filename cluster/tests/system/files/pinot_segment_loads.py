@@ -113,6 +113,7 @@ def test_archives_directories_and_folders(args):
             site.check_rows(f"t{number}", case_of(SMALL))
             assert site.ingest(f"t{number}", *source, "--skip-loaded")["rows"] == 0
         assert site.ingest("csv", "mixed")["rows"] == 1
+        assert site.ingest("archives", "mixed", "--format=pinot")["rows"] == 2
         sql = "SELECT * FROM 't__0__1__2Z.tar.gz' UNION ALL SELECT * FROM 'server/1.5.1-small/'"
         rows = json.loads(site.gamay("sql", "--json", sql))["resultTable"]["rows"]
         assert sorted(rows, key=str) == sorted(SMALL_ROWS * 2, key=str)

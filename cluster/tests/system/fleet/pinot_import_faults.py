@@ -92,5 +92,7 @@ def test_a_failed_import_keeps_its_rows_and_resumes(args):
 
             routes["/tables/t"]["OFFLINE"]["upsertConfig"] = {"mode": "FULL"}
             assert "upsert on an OFFLINE" in run("--data", "--overwrite", code=1)
+            url = node.controller
+            assert run("--verify", code=1) == "", "a cluster is not compared with itself"
         finally:
             server.shutdown()

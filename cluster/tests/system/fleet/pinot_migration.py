@@ -172,6 +172,7 @@ class Migration:
         assert not any(table["copied"] or table["deleted"] for table in self.copy().values())
         until = datetime.fromtimestamp((START + 3 * DAY) / 1000, UTC).isoformat()
         self.run("--verify", "--tables=events,hybrid", "--until", until)
+        self.run("--verify", "--tables=events", "--until=1999-01-01T00:00:00Z", code=1)
         print("ok   caught up with a refresh, a deletion, two replacements and a metadata push")
 
     def rows(self, sql):

@@ -43,5 +43,7 @@ pub(super) fn run(args: &ImportArgs, controller: &Client, listed: &[(String, Ent
         false => "",
     };
     ensure!(unequal == 0, "{unequal} of {} tables and queries are not equal{advice}", statuses.len());
+    let has_rows = tables.iter().any(totals::TableReport::has_rows);
+    ensure!(has_rows || args.until.is_none(), "no table has rows before --until, so none were compared");
     Ok(())
 }

@@ -40,6 +40,10 @@ struct RangeReport {
 }
 
 impl TableReport {
+    pub fn has_rows(&self) -> bool {
+        self.ranges.iter().any(|range| range.pinot_rows > 0)
+    }
+
     pub fn print(&self) {
         let (name, count) = (&self.name, self.ranges.len());
         let rows = |side: fn(&RangeReport) -> u64| grouped(self.ranges.iter().map(side).sum());
@@ -196,7 +200,8 @@ fn numbers(rows: &[Value], count: usize) -> Result<Vec<f64>> {
 /// A dimension's default for null is the lowest value of its type, which would drown the others. It counts as -1.
 fn term(field: &FieldSpec) -> String {
     let value = format!("CAST({} AS DOUBLE)", quote(&field.name));
-    let lowest = if field.data_type == DataType::Int { i32::MIN.into() } else { -9_000_000_000_000_000_000_i64 };
+    // Pinot 0.11 throws if it compares an infinity with a LONG literal.
+    let lowest = if field.data_type == DataType::Int { "-2147483648" } else { "-9e18" };
     format!("CASE WHEN {value} > {lowest} THEN {value} ELSE -1 END")
 }
 
