@@ -100,7 +100,9 @@ def test_queued_reloads_are_shared(args):
         server.process.send_signal(signal.SIGSTOP)
         # Each request waits for it too. One in progress counts twice, so there are fewer near the limit.
         statuses = repeat(node, 640, "POST", "/segments/a.parts/reload", clients=64)
-        statuses += repeat(node, 160, "POST", "/segments/a.parts/reload")
+        statuses += repeat(node, 144, "POST", "/segments/a.parts/reload")
+        # Refusals are quick, and could use up the requests while the last accepted ones still count twice.
+        statuses += repeat(node, 16, "POST", "/segments/a.parts/reload", clients=1)
         assert statuses[200] >= 702 and statuses[200] + statuses[429] == 800 and statuses[429], statuses
         assert node.call(ALICE, "PUT", "/schemas/a.parts?reload=true", schema).status == 429
         node.call(BOB, "POST", "/segments/b.t/reload").ok()
