@@ -4,6 +4,7 @@
 # make dev          target/debug/gamay: incremental, with debug assertions
 # make opt          target/opt/gamay and gamay-perf: optimised and incremental, for long tests and benchmarks
 # make test         everything that CI runs
+# make release-check   every long test, on the packaged binary
 #
 # cluster/docs/internals/development.md describes the other targets.
 
@@ -16,6 +17,8 @@ GAMAY_DEV := $(TARGET)/debug/gamay
 # GAMAY=PATH replaces the build.
 GIVEN := $(filter command,$(origin GAMAY))
 OPTIMISED := $(if $(GIVEN),,$(BUILD))
+# The binary of `make compat` and `make system`.
+TESTED := $(if $(GIVEN),$(GAMAY),$(GAMAY_DEV))
 # The last release. Its build is kept outside the checkout, because it takes long.
 RELEASE := 26a625b
 RELEASES := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/gamay/releases
@@ -125,6 +128,20 @@ rpm-ready:
 dist: rpm-ready deb
 	sh cluster/package/dist.sh $(TARGET)/debian/gamay_*.deb $(TARGET)/dist
 
+PACKAGED := $(abspath $(TARGET))/packaged
+.PHONY: packaged release-check release-bench
+packaged: dist
+	rm -rf $(PACKAGED) && mkdir $(PACKAGED)
+	cp $(PGO)/gamay-perf $(PGO)/gamay-hollow $(PACKAGED)
+	dpkg-deb --fsys-tarfile $(TARGET)/dist/gamay_*.deb | tar -x -C $(PACKAGED) --strip-components=3 ./usr/bin/gamay
+	cd $(PACKAGED) && sha256sum gamay
+
+# STEPS selects by name or pattern.
+release-check release-bench:
+	$(if $(GIVEN),$(error $@ builds the package that it runs: leave out GAMAY))
+	@set -f; exec python3 .ci/release/run.py --steps .ci/release/$(if $(filter %check,$@),tests,benchmarks).toml \
+	    --gamay $(PACKAGED)/gamay --out $(TARGET)/release-check $(ARGS) $(STEPS)
+
 ARM := $(abspath $(TARGET))/arm64
 ARM_TRIPLE := aarch64-unknown-linux-gnu
 WITH_ARM := sh cluster/package/arm64.sh $(ARM)
@@ -151,8 +168,8 @@ test-packages: $(OPTIMISED) $(VENV)/ready $(CARGO_DEB)/bin/cargo-deb
 	$(TESTS_PATH) $(VENV)/bin/python -m system.packaging.other_systems $(TARGET)/deb-systems/debian/gamay_*.deb $(ARGS)
 
 # The same package around the development binary, for the system tests.
-deb-dev: dev $(CARGO_DEB)/bin/cargo-deb
-	$(call package,$(GAMAY_DEV),$(TARGET)/deb-dev,--fast)
+deb-dev: $(if $(GIVEN),,dev) $(CARGO_DEB)/bin/cargo-deb
+	$(call package,$(TESTED),$(TARGET)/deb-dev,--fast)
 
 # Unoptimised, because strip and gzip do its heavy work.
 $(CARGO_DEB)/bin/cargo-deb:
@@ -360,13 +377,13 @@ test-api: $(CONSOLE)/dist/index.html.gz
 	@sh .ci/packages build
 	python3 cluster/tests/api/check.py $(RELEASE)
 
-compat: dev
-	$(TESTS_PATH) python3 cluster/tests/compat/check.py --gamay $(GAMAY_DEV)
+compat: $(if $(GIVEN),,dev)
+	$(TESTS_PATH) python3 cluster/tests/compat/check.py --gamay $(TESTED)
 
 WORKERS ?= 3
 PYTHON_TESTS := cluster/tests/system perf/test_bench.py perf/test_analytics.py
 PYTEST = $(VENV)/bin/python -m pytest --config-file=cluster/tests/pytest.ini --rootdir=. $(PYTHON_TESTS) \
-    --gamay=$(GAMAY_DEV) --sample-data=perf/data/nycflights13 \
+    --gamay=$(TESTED) --sample-data=perf/data/nycflights13 \
     --node-modules=$(NODE) --debian=$(TARGET)/deb-dev/debian
 system system-parallel system-exclusive: $(PROMETHEUS)/usr/bin/promtool deb-dev $(VENV)/ready $(NODE)/ready
 system:
@@ -377,7 +394,7 @@ system-parallel:
 
 # The tests that need an otherwise idle machine.
 system-exclusive:
-	cargo build --locked --workspace --bin gamay-hollow
+	$(if $(GIVEN),,cargo build --locked --workspace --bin gamay-hollow)
 	$(PYTEST) -m exclusive
 
 $(LINT)/ready: .ci/lint/requirements.txt .ci/lint/package.json .ci/lint/eslint.config.mjs
