@@ -148,7 +148,7 @@ WITH_ARM := sh cluster/package/arm64.sh $(ARM)
 .PHONY: dist-arm64 test-arm test-packages
 dist-arm64: rpm-ready deb-ready $(CARGO_DEB)/bin/cargo-deb
 	@sh .ci/packages cross
-	$(if $(GIVEN),,$(WITH_ARM) $(RELEASE_BUILD) --bin gamay)
+	$(if $(GIVEN),,$(WITH_ARM) $(RELEASE_BUILD) --ignore-rust-version --bin gamay)
 	rm -rf $(ARM)/package && mkdir -p $(ARM)/package/$(ARM_TRIPLE) && ln -s ../release $(ARM)/package/$(ARM_TRIPLE)
 	aarch64-linux-gnu-strip -o $(ARM)/gamay $(if $(GIVEN),$(GAMAY),$(ARM)/target/$(ARM_TRIPLE)/release/gamay)
 	$(call package,$(ARM)/gamay,$(ARM)/package,--target $(ARM_TRIPLE) --variant cross --no-strip,$(WITH_ARM) qemu-aarch64)

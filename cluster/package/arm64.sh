@@ -40,7 +40,8 @@ fi
 
 if [ ! -d "$(rustc --print target-libdir --target $target)" ]; then
     if command -v micromamba >/dev/null; then
-        version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
+        # Older than the workspace's rust-version, so COMMAND must pass --ignore-rust-version.
+        version=1.94
         echo "gamay: using conda-forge's Rust $version; for your own compiler, run: rustup target add $target" >&2
         [ -d "$folder/rust/lib/rustlib/$target" ] || micromamba create --quiet --yes --no-deps --prefix "$folder/rust" \
             --channel conda-forge "rust=$version" "rust-std-$target=$version" "rust-std-x86_64-unknown-linux-gnu=$version"
