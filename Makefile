@@ -432,16 +432,12 @@ bench: $(OPTIMISED) $(BENCH)/ready
 	mkdir -p $(BENCH)/runs
 	$(BENCH)/bin/python perf/bench.py --target $(BINARIES) --cache $(BENCH)/data $(if $(filter pgo,$(BUILD)),--baselines perf/baselines) \
 	    --out $(BENCH)/runs/$$(date -u +%Y%m%dT%H%M%S).json --html $(BENCH)/report.html --history $(BENCH)/runs $(ARGS)
-	$(if $(ARGS),,$(BENCH_LIVE))
-	$(if $(ARGS),,$(BENCH_STREAM))
 
 CLICKHOUSE ?= $(BENCH)/clickhouse/usr/sbin/clickhouse-server
-BENCH_STREAM = $(BENCH)/bin/python perf/stream_bench.py --gamay $(GAMAY) --clickhouse $(CLICKHOUSE) --out $(BENCH)/stream.json
 .PHONY: bench-stream
-bench: $(CLICKHOUSE)
 bench-stream: $(OPTIMISED) $(BENCH)/ready $(CLICKHOUSE)
 	@sh .ci/packages bench
-	$(BENCH_STREAM) $(ARGS)
+	$(BENCH)/bin/python perf/stream_bench.py --gamay $(GAMAY) --clickhouse $(CLICKHOUSE) --out $(BENCH)/stream.json $(ARGS)
 
 # Unpacked rather than installed, which would start a service. The Kafka engine does not work in chdb.
 $(BENCH)/clickhouse/usr/sbin/clickhouse-server:
@@ -459,9 +455,25 @@ $(BENCH)/ready: perf/requirements.txt
 bench-indexes: $(OPTIMISED) $(BENCH)/ready
 	$(BENCH)/bin/python perf/index_speedup.py --gamay $(GAMAY) $(ARGS)
 
+.PHONY: bench-index-choice
+bench-index-choice: $(OPTIMISED) $(BENCH)/ready
+	$(BENCH)/bin/python perf/index_choice.py --target $(BINARIES) $(ARGS)
+
+.PHONY: bench-cluster bench-quic
+bench-cluster: $(OPTIMISED) $(BENCH)/ready
+	$(BENCH)/bin/python perf/cluster_cost.py --gamay $(GAMAY) --cache $(BENCH)/data $(ARGS)
+
+bench-quic: $(OPTIMISED)
+	$(BINARIES)gamay-perf quic-vs-https $(GAMAY) $(ARGS)
+
+.PHONY: bench-tune
+bench-tune: $(OPTIMISED)
+	mkdir -p $(BENCH)
+	$(GAMAY) profile tune --dir $(BENCH) --dry-run $(ARGS)
+
 .PHONY: bench-cold
 bench-cold: $(OPTIMISED) $(BENCH)/ready
-	$(BENCH)/bin/python perf/cold_node.py --gamay $(GAMAY) --data $(BENCH)/cold --profile dedicated $(ARGS)
+	$(BENCH)/bin/python perf/cold.py --gamay $(GAMAY) --cache $(BENCH)/data --profile dedicated $(ARGS)
 
 .PHONY: bench-load
 bench-load: $(OPTIMISED) $(BENCH)/ready
@@ -476,18 +488,19 @@ bench-import: $(OPTIMISED) $(VENV)/ready
 bench-reload: $(OPTIMISED)
 	python3 perf/reload_latency.py --gamay $(GAMAY) $(ARGS)
 
-.PHONY: bench-rebalance
-bench-rebalance: $(OPTIMISED)
+.PHONY: bench-simulations bench-rebalance
+bench-simulations: $(OPTIMISED)
 	$(GAMAY) simulate rebalance --servers 150 --add-servers 30 --segments 400000
 	$(GAMAY) simulate catalog --servers 10000 --zones 12 --tenants 200 --tables 4500 --segments 10000000
 	for what in migration verdict; do \
 	    $(GAMAY) simulate $$what --servers 14000 --zones 12 --tenants 215 --tables 4500 --segments 450000 || exit 1; done
+
+bench-rebalance: $(OPTIMISED)
 	python3 perf/rebalance_latency.py --gamay $(GAMAY) $(ARGS)
 
-BENCH_LIVE = $(BENCH)/bin/python perf/live_queries.py --gamay $(GAMAY) --cache $(BENCH)/data --out $(BENCH)/live.json
 .PHONY: bench-live
 bench-live: $(OPTIMISED) $(BENCH)/ready
-	$(BENCH_LIVE) $(ARGS)
+	$(BENCH)/bin/python perf/live_queries.py --gamay $(GAMAY) --cache $(BENCH)/data --out $(BENCH)/live.json $(ARGS)
 
 .PHONY: bench-serving
 bench-serving: $(OPTIMISED) $(BENCH)/ready
@@ -502,26 +515,41 @@ bench-applications: $(OPTIMISED) $(BENCH)/ready
 	$(BENCH)/bin/python perf/applications.py --gamay $(GAMAY) --cache $(BENCH)/data --seed $(or $(SEED),$$(date +%s)) $(ARGS)
 
 BENCH_ANALYTICS = $(BENCH)/bin/python perf/analytics.py --gamay $(GAMAY) --cache $(BENCH)/data
-.PHONY: bench-tpch bench-generated
+.PHONY: bench-http bench-tpch bench-generated
+bench-http: $(OPTIMISED) $(BENCH)/ready
+	for suite in $(or $(SUITES),hits ssb events); do $(BENCH_ANALYTICS) $$suite --no-hyper $(ARGS) || exit 1; done
+
 bench-tpch: $(OPTIMISED) $(BENCH)/ready
 	$(BENCH_ANALYTICS) tpch --seed $(or $(SEED),0) $(ARGS)
 
 bench-generated: $(OPTIMISED) $(BENCH)/ready
 	$(BENCH_ANALYTICS) generated --seed $(or $(SEED),$$(date +%s)) $(ARGS)
 
-figures: $(OPTIMISED)
-	sh perf/figures.sh $(BINARIES)
+figures: $(OPTIMISED) $(BENCH)/ready
+	$(BINARIES)gamay-perf limits --widths
+	$(BENCH)/bin/python perf/slow_queries.py --gamay $(GAMAY) --cache $(BENCH)/data $(ARGS)
 
-# Runs a small benchmark with instrumented binaries and keeps their branch and call counts.
-profile: $(BENCH)/ready $(CONSOLE)/dist/index.html.gz
-	[ -n "$$LLVM_PROFDATA" ] || rustup component add llvm-tools
+# Deletes the generated data and the other engines' copies of it.
+.PHONY: bench-clean
+bench-clean:
+	rm -rf $(BENCH)/data
+
+INSTRUMENTED := $(TARGET)/profile
+.PHONY: profile-build profile-train
+profile: $(BENCH)/ready $(if $(GIVEN),,profile-build)
+	$(MAKE) profile-train
+
+profile-build: $(CONSOLE)/dist/index.html.gz
+	@sh .ci/packages build
 	python3 perf/make_profile.py --check-tool --out $(PROFILE)
-	sh perf/with_pgo.sh --record $(TARGET)/profile $(RELEASE_BUILD) --bins
-	$(call keep,$(TARGET)/profile)
-	rm -rf $(TARGET)/profile/counts $(TARGET)/release/gamay $(TARGET)/release/gamay-perf
-	LLVM_PROFILE_FILE=$(abspath $(TARGET))/profile/counts/%m-%p.profraw $(BENCH)/bin/python perf/bench.py \
-	    --target $(TARGET)/profile --cache $(BENCH)/data --scale 0.3 --peers duckdb --no-limits --runs 5 --load-seconds 1
-	$(BENCH)/bin/python perf/make_profile.py --counts $(TARGET)/profile/counts --out $(PROFILE)
+	sh perf/with_pgo.sh --record $(INSTRUMENTED) $(RELEASE_BUILD) --bins $(CARGO_ARGS)
+	$(call keep,$(INSTRUMENTED))
+	rm -rf $(INSTRUMENTED)/counts $(addprefix $(TARGET)/release/,gamay gamay-perf gamay-hollow)
+
+profile-train: $(BENCH)/ready
+	@sh .ci/packages test
+	$(BENCH)/bin/python perf/train_profile.py --binaries $(if $(GIVEN),$(BINARIES),$(INSTRUMENTED)) \
+	    --cache $(BENCH)/data --counts $(INSTRUMENTED)/counts --out $(PROFILE) $(ARGS)
 
 docs: dev
 	env -u GAMAY_BROKER -u GAMAY_CONTROLLER $(GAMAY_DEV) reference --out cluster/docs/reference

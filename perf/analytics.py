@@ -26,7 +26,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from bench import cases, deployment, engines, generated, scorecard, suites, tpch, workload
+from bench import cases, deployment, engines, gate, generated, scorecard, suites, tpch, workload
 from bench.cases import DUCKDB, Result
 from bench.deployment import Deployment
 from bench.workload import Query, Table, Workload
@@ -64,7 +64,7 @@ def arguments() -> argparse.Namespace:
     add("--seconds", type=float, default=35, help="least duration of the ingestion")
     add("--commit-seconds", type=float, default=10)
     add("--clock", choices=["wall", "cpu"], default="wall", help="the time that is ranked and gated")
-    add("--no-gate", dest="gate", action="store_false", help="list missed targets without failing")
+    gate.add_flag(parser)
     add("--json", action="store_true", help="print JSON instead of tables")
     args = parser.parse_args()
     if min(args.scale, args.runs, args.rate, args.seconds, args.commit_seconds, *args.shards) <= 0:
@@ -155,8 +155,12 @@ def start_peers(args: argparse.Namespace, suite: Workload, threads: int) -> Iter
 def measure(args: argparse.Namespace, suite: Workload, loaded: Path, shards: int) -> tuple[list[Result], Any]:
     """The results, and the amount and rate of ingestion."""
     with tempfile.TemporaryDirectory(dir=args.cache) as scratch:
-        # Ingestion changes the tables, and a newer binary may upgrade the directory.
-        folder = shutil.copytree(loaded, Path(scratch, "nodes"))
+        folder = Path(scratch, "nodes")
+        if args.data_dir or shards != args.shards[-1]:
+            # Ingestion changes the tables, and a newer binary may upgrade the directory.
+            shutil.copytree(loaded, folder)
+        else:
+            loaded.rename(folder)
         with start(args, folder, shards) as node:
             for table in suite.tables:
                 node.await_rows(table.name, table.rows)

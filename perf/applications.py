@@ -22,7 +22,7 @@ import time
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from bench import answers, application_queries, cases, deployment, engines, usage
+from bench import answers, application_queries, cases, deployment, engines, gate, usage
 from bench import application_dialects as dialects
 from bench.application_data import TABLES
 from bench.application_queries import QUERIES, Draw
@@ -72,7 +72,7 @@ def arguments() -> argparse.Namespace:
         default=["duckdb", "chdb"],
         help="DuckDB only",
     )
-    add("--no-gate", dest="gate", action="store_false", help="list missed targets without failing")
+    gate.add_flag(parser)
     add("--json", action="store_true", help="print JSON instead of a table")
     args = parser.parse_args()
     if min(args.scale, args.runs) <= 0:

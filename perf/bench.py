@@ -19,7 +19,7 @@ import os
 import subprocess
 import sys
 
-from bench import engines, measure, report, show, suites
+from bench import engines, gate, measure, report, show, suites
 
 
 def arguments():
@@ -38,6 +38,7 @@ def arguments():
     parser.add_argument("--html", help="where the report goes")
     parser.add_argument("--history", metavar="FOLDER", help="earlier runs, for the report")
     parser.add_argument("--baselines", metavar="FOLDER", help="compare the run with this machine's baseline")
+    gate.add_flag(parser)
     args = parser.parse_args()
     args.gamay, args.perf = (os.path.join(args.target, name) for name in ("gamay", "gamay-perf"))
     for program in (args.gamay, args.perf):
@@ -106,7 +107,7 @@ def main():
     for line in wrong:
         say(line)
     slower = args.out and args.baselines and subprocess.run([args.perf, "gate", args.baselines, args.out]).returncode != 0
-    return 1 if wrong or slower else 0
+    return 1 if wrong or args.gate and slower else 0
 
 
 if __name__ == "__main__":

@@ -4,15 +4,18 @@
 import argparse
 import statistics
 import subprocess
+import sys
 import time
 from pathlib import Path
 from random import Random
 
 import pyarrow as pa
 import pyarrow.parquet as pq
+from bench import gate
 from harness import Node, wait_for
 from system.fleet.pinot_fixture import VERSIONS, Pinot, isolate
 
+TARGET = 0.5
 DIMENSIONS = {"user_id": "LONG", "country": "STRING", "device": "STRING", "url": "STRING", "status": "INT"}
 METRICS = {"bytes_sent": "LONG", "latency": "INT", "revenue": "DOUBLE"}
 TOTALS = "SELECT count(*), sum(bytes_sent), distinctcount(url) FROM page_views"
@@ -66,13 +69,14 @@ def load_seconds(gamay: str, pinot: Pinot, files: Path | None) -> float:
         return seconds
 
 
-def main() -> None:
+def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--gamay", required=True)
     parser.add_argument("--cache", required=True, type=Path)
     parser.add_argument("--segments", type=int, default=8)
     parser.add_argument("--rows", type=int, default=500_000, help="of each segment")
     parser.add_argument("--runs", type=int, default=5)
+    gate.add_flag(parser)
     args = parser.parse_args()
     isolate(VERSIONS[-1:])
     folder = args.cache.absolute() / f"pinot-{args.segments}x{args.rows}"
@@ -84,7 +88,9 @@ def main() -> None:
     for way, seconds in medians.items():
         speed, ratio = args.segments * args.rows / seconds, medians["ingest Parquet"] / seconds
         print(f"{way:16}{seconds:7.2f} s {speed:12,.0f} rows/s {ratio:6.2f}x the speed of Parquet")
+    is_slow = medians["ingest Parquet"] / medians["import-pinot"] < TARGET
+    return gate.exit_code(args, [f"an import at {TARGET}x the speed of Parquet"] if is_slow else [])
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(main())

@@ -18,7 +18,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from bench import engines
+from bench import engines, gate
 
 VALUES = 100_000
 # Times that differ by less are not told apart.
@@ -63,6 +63,7 @@ def main():
     parser.add_argument("--rows", type=int, default=4_000_000)
     parser.add_argument("--runs", type=int, default=15)
     parser.add_argument("--json", metavar="FILE")
+    gate.add_flag(parser)
     args = parser.parse_args()
     with tempfile.TemporaryDirectory() as folder:
         write(folder, args.rows)
@@ -85,7 +86,7 @@ def main():
     if args.json:
         with open(args.json, "w") as file:
             json.dump(found, file, indent=1)
-    sys.exit(any(entry["slow"] for entry in found))
+    sys.exit(gate.exit_code(args, [f"{entry['column']} at {entry['share']:.3%}" for entry in found if entry["slow"]]))
 
 
 if __name__ == "__main__":

@@ -23,7 +23,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
-from bench import engines
+from bench import engines, gate
 from bench.deployment import Deployment, single_node
 from harness import Node
 
@@ -124,13 +124,13 @@ def measure(args: argparse.Namespace, kind: str, folder: Path, node: Deployment)
         for skip in (kind, "none")
     )
     recall = len(expected & found) / len(expected)
-    passed = scan / index >= TARGET and (recall >= RECALL if kind == "vector" else found == expected)
+    is_fast, is_correct = scan / index >= TARGET, recall >= RECALL if kind == "vector" else found == expected
     print(
         f"{kind:9} {len(expected) // 2:7} {scan:9.2f} {unindexed:>9} {index:7.2f} {scan / index:7.1f} {recall:6.3f}"
-        f" {seconds:7.1f} {size / args.rows:9.1f}{'' if passed else '  MISSED'}",
+        f" {seconds:7.1f} {size / args.rows:9.1f}{'' if is_fast else '  MISSED'}{'' if is_correct else '  INCORRECT'}",
         flush=True,
     )
-    return passed
+    return is_correct and (is_fast or not args.gate)
 
 
 def main() -> None:
@@ -138,6 +138,7 @@ def main() -> None:
     parser.add_argument("--gamay", default="target/release/gamay")
     parser.add_argument("--rows", type=int, default=5_000_000)
     parser.add_argument("--kinds", nargs="+", choices=list(KINDS), default=list(KINDS))
+    gate.add_flag(parser)
     args = parser.parse_args()
     print("index     matches      scan unindexed   index speedup recall build s bytes/row")
     passed = True

@@ -27,7 +27,7 @@ from typing import Any
 import duckdb
 import pyarrow as pa
 import pyarrow.parquet as pq
-from bench import answers, figures, streaming, suites
+from bench import answers, figures, gate, streaming, suites
 from bench.deployment import Deployment, single_node
 from data import gen_hits
 
@@ -80,7 +80,10 @@ def differences(node: Deployment, duck: Any, phase: str) -> Iterator[str]:
             yield f"{phase}: {name} differs from DuckDB: {wrong}"
 
 
-def run_phases(args: argparse.Namespace, node: Deployment, folder: Path) -> tuple[dict[str, Times], list[str]]:
+def run_phases(
+    args: argparse.Namespace, node: Deployment, folder: Path
+) -> tuple[dict[str, Times], list[str], list[str]]:
+    """The times, the wrong answers and the missed targets."""
     history = Path(suites.parquet(SUITE.tables[0], args.scale, str(args.cache), say))
     rows, rest = pq.read_metadata(history).num_rows, args.seconds / 5
     later = later_views(rows, max(APPENDED_ROWS, int(args.rate * args.seconds)), args.rate)
@@ -108,7 +111,7 @@ def run_phases(args: argparse.Namespace, node: Deployment, folder: Path) -> tupl
     duck.from_arrow(later.slice(0, APPENDED_ROWS)).insert_into("hits")
     problems = list(differences(node, duck, "appended"))
     if args.offline_only:
-        return phases, problems
+        return phases, problems, []
 
     say("ingesting")
     duck.from_arrow(later.slice(APPENDED_ROWS)).insert_into("hits")
@@ -127,9 +130,8 @@ def run_phases(args: argparse.Namespace, node: Deployment, folder: Path) -> tupl
     phases["stopped"] = measure(node, rest, warm_up=0)
     commits = query(node, "SELECT COUNT(*) FROM system.segments")[0][0] - len(segments)
     print(f"{rows:,} rows, then {len(later):,} at {rate:,.0f} rows/s with {commits} commits")
-    if rate < 0.9 * args.rate or commits < args.seconds // args.commit_seconds - 1:
-        problems.append("ingestion fell behind")
-    return phases, [*problems, *differences(node, duck, "ingesting")]
+    is_behind = rate < 0.9 * args.rate or commits < args.seconds // args.commit_seconds - 1
+    return phases, [*problems, *differences(node, duck, "ingesting")], ["ingestion fell behind"] if is_behind else []
 
 
 def report(phases: dict[str, Times]) -> list[str]:
@@ -160,18 +162,17 @@ def main() -> int:
     parser.add_argument("--commit-seconds", type=float, default=10)
     parser.add_argument("--offline-only", action="store_true", help="stop after the append, to compare older binaries")
     parser.add_argument("--out", type=Path, help="also write the times as JSON")
+    gate.add_flag(parser)
     args = parser.parse_args()
     if min(args.scale, args.rate, args.seconds, args.commit_seconds) <= 0:
         parser.error("sizes, rates and times must be positive")
     args.cache.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=args.cache) as folder, single_node(args.gamay, Path(folder, "node")) as node:
-        phases, problems = run_phases(args, node, Path(folder))
-    problems += report(phases)
+        phases, wrong, missed = run_phases(args, node, Path(folder))
+    missed += report(phases)
     if args.out:
-        args.out.write_text(json.dumps({"phases": phases, "problems": problems}, indent=1) + "\n")
-    for problem in problems:
-        say(problem)
-    return 1 if problems else 0
+        args.out.write_text(json.dumps({"phases": phases, "problems": wrong + missed}, indent=1) + "\n")
+    return gate.exit_code(args, missed, wrong)
 
 
 if __name__ == "__main__":

@@ -1,49 +1,62 @@
 #!/usr/bin/env python3
-"""Makes the profile that `make pgo` compiles with (perf/profiles) from the counts of an instrumented run.
+"""Chooses the functions of the PGO profile that train_profile.py writes, and checks a profile against a binary.
 
-  python3 perf/make_profile.py --counts FOLDER --out perf/profiles/1.95.0.profdata.gz
   python3 perf/make_profile.py --check target/pgo/gamay --out perf/profiles/1.95.0.profdata.gz
 
-`make profile` does all of it. A profile tells the compiler which branches are taken and which calls happen often; that pays
-where code is branches and calls: HTTP, SQL, the way of a query through a shard. The loops over rows are left out. They were
-tuned by hand and get slower with it, and their counts are so large that everything else would pass for code that never runs.
+A profile pays where code is branches and calls: HTTP, SQL, parsers, the way of a query through a shard. A function that is left
+out is compiled as without a profile; with_pgo.sh has the flags for that.
 
 `--check` says whether the compiler still finds a profile's functions: their names contain hashes of their types, which change
 with the compiler and with the versions of dependencies.
 """
 import argparse
-import glob
 import gzip
 import os
 import re
+import shutil
 import subprocess
 import sys
 import tempfile
 
-# Modules with loops over rows.
-LOOPS = re.compile(r"\b(shard::kernels|segfmt::encoding|shard(_plan|::exec|::exec::\w+|_plan::\w+)::(%s))\b" % "|".join((
-    "id_tally", "pair_set", "group", "distinct",
-    "hash_index", "packed_keys", "partition_buffers", "totals", "decimals", "scaled", "in_set", "integers", "combinations",
-    "id_groups", "id_rows", "id_aggregates", "selection", "masked", "masks", "filter::+filter", "keys", "valid", "pairs", "pair_log", "loads",
-    "sums", "small_sums", "group_runs", "group_codes", "table_ids", "decode", "frames", "id_test", "nulls", "numbers", "runs")))
+# Modules of loops over rows, by parent. They were tuned without a profile, which would fit their branches to the training data.
+# The JSON scanner, key indexes, row fetches and joins are not listed: they parse, or run for a few rows of each small query.
+LOOP_MODULES = {
+    "segfmt": "encoding decimal::scaled",
+    "shard": "kernels",
+    "shard::exec::aggregate": "decimals id_aggregates id_rows id_tally masked pair_log pairs small_sums sums valid",
+    "shard::exec::column": "decimals decode frames loads nulls runs selection",
+    "shard::exec::filter": "combinations decimals filter integers masks",
+    "shard::exec::group_by": "group_codes group_runs id_groups keys partition_buffers",
+    "shard::exec::query": "decimals numbers table_ids",
+    "shard::exec::top_n": "per_key",
+    "shard_plan": "decimal_ops::scaled eval::in_set eval::key_set group hash_index packed_keys pair_set top_per_key",
+    "shard_plan::aggregate": "byte_set decimals distinct totals",
+    "cluster_sql::execution::window": "decimal_sums packed_sort running",
+}
+LOOPS = [f"{parent}::{module}" for parent, modules in LOOP_MODULES.items() for module in modules.split()]
+# Also the FSST library's loops, and the benchmark client, whose plain loops are the yardstick of the kernels.
+LEFT_OUT = re.compile(rf"\b({'|'.join([*LOOPS, 'fsst', 'gamay_perf'])})\b")
 # What ran less often than this tells nothing, and would make the file several times larger.
 LEAST = 1000
 # Of fewer functions of a crate all may have been inlined.
 MANY = 10
 
 
+def llvm_version(*command):
+    return re.search(r"LLVM version:? (\d+)", subprocess.check_output(command, text=True))[1]
+
+
 def profdata():
-    """The tool of the compiler's own LLVM: others do not read its files."""
-    library = subprocess.run(["rustc", "--print", "target-libdir"], capture_output=True, text=True, check=True).stdout.strip()
-    tool = os.path.join(os.path.dirname(library), "bin", "llvm-profdata")
-    tool = os.environ.get("LLVM_PROFDATA", tool)
-    if not os.access(tool, os.X_OK):
-        sys.exit(f"{tool} is not there: rustup component add llvm-tools, or set LLVM_PROFDATA to one of the version in rustc -vV")
-    outputs = (subprocess.check_output(command, text=True) for command in (["rustc", "-vV"], [tool, "merge", "--version"]))
-    needed, found = (re.search(r"LLVM version:? (\d+)", output)[1] for output in outputs)
-    if found != needed:
-        sys.exit(f"{tool} is from LLVM {found}, but the compiler's profiles need LLVM {needed}")
-    return tool
+    """An llvm-profdata of the compiler's LLVM version: others do not read its files."""
+    needed = llvm_version("rustc", "-vV")
+    library = subprocess.check_output(["rustc", "--print", "target-libdir"], text=True).strip()
+    usual = [os.path.join(os.path.dirname(library), "bin", "llvm-profdata"), f"llvm-profdata-{needed}", "llvm-profdata"]
+    candidates = [given] if (given := os.environ.get("LLVM_PROFDATA")) else usual
+    for tool in filter(None, map(shutil.which, candidates)):
+        if llvm_version(tool, "merge", "--version") == needed:
+            return tool
+    sys.exit(f"found no llvm-profdata of LLVM {needed} as {' or '.join(candidates)}: "
+             f"run `rustup component add llvm-tools` or `apt install llvm-{needed}`, or set LLVM_PROFDATA")
 
 
 def worth_keeping(record):
@@ -51,7 +64,7 @@ def worth_keeping(record):
     # Names have a number before each part, or dots between them.
     name = re.sub(r"\d+|\.\.", "::", record.split("\n", 1)[0])
     counters = re.findall(r"^\d+$", record.partition("# Counter Values:\n")[2].partition("#")[0], re.M)
-    return not LOOPS.search(name) and max(map(int, counters)) >= LEAST
+    return not LEFT_OUT.search(name) and max(map(int, counters)) >= LEAST
 
 
 def names(content):
@@ -72,25 +85,8 @@ def lost(counted, built):
     return sorted(crate for crate, of in counted.items() if len(of) >= MANY and not of & built.get(crate, set()))
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--counts", help="folder with what the instrumented programs wrote")
-    parser.add_argument("--check", metavar="PROGRAM", help="say which crates of a program the profile does not fit any more")
-    parser.add_argument("--check-tool", action="store_true", help="only check that llvm-profdata fits the compiler")
-    parser.add_argument("--out", required=True, metavar="PROFILE")
-    args = parser.parse_args()
-    if args.check_tool:
-        profdata()
-        return
-    if args.check:
-        with gzip.open(args.out) as profile, open(args.check, "rb") as program:
-            gone = lost(profile.read(), program.read())
-        if gone:
-            print(f"{args.out} does not fit {', '.join(gone)} any more, and small queries take more CPU time; to mend it: make profile")
-        return
-    tool, files = profdata(), glob.glob(os.path.join(args.counts, "*.profraw"))
-    if not files:
-        sys.exit(f"no counts in {args.counts}")
+def write(tool, files, path):
+    """Merges files of counts into a compressed profile."""
     with tempfile.TemporaryDirectory() as folder:
         text, profile = f"{folder}/text", f"{folder}/profile"
         subprocess.run([tool, "merge", "--text", "--sparse", "-o", text, *files], check=True)
@@ -101,9 +97,25 @@ def main():
         with open(text, "w") as file:
             file.write(head + "\n\n".join(kept) + "\n")
         subprocess.run([tool, "merge", "--sparse", "-o", profile, text], check=True)
-        with open(profile, "rb") as file, open(args.out, "wb") as out, gzip.GzipFile("", "wb", 9, out, 0) as packed:
+        with open(profile, "rb") as file, open(path, "wb") as out, gzip.GzipFile("", "wb", 9, out, 0) as packed:
             packed.write(file.read())
-    print(f"{args.out}: {len(kept)} of {len(records)} functions that ran, {os.path.getsize(args.out) / 1e6:.1f} MB")
+    print(f"{path}: {len(kept)} of {len(records)} functions that ran, {os.path.getsize(path) / 1e6:.1f} MB")
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    action = parser.add_mutually_exclusive_group(required=True)
+    action.add_argument("--check", metavar="PROGRAM", help="say which crates of a program the profile does not fit any more")
+    action.add_argument("--check-tool", action="store_true", help="check that an llvm-profdata fits the compiler")
+    parser.add_argument("--out", required=True, metavar="PROFILE")
+    args = parser.parse_args()
+    if args.check_tool:
+        profdata()
+        return
+    with gzip.open(args.out) as profile, open(args.check, "rb") as program:
+        gone = lost(profile.read(), program.read())
+    if gone:
+        print(f"{args.out} does not fit {', '.join(gone)} any more, and small queries take more CPU time; to mend it: make profile")
 
 
 if __name__ == "__main__":

@@ -12,19 +12,19 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from bench import engines
+from bench import engines, gate, numbered_rows
 from bench.deployment import Deployment, single_node
 from harness import request
 
 TARGET = 1.3
 SEGMENTS = 16
-KEYS = 20_000
+GROUPS = 50
 JANUARY_MS = 1_767_225_600_000
 SEGMENT_MS = 12 * 3_600_000
 PAUSE_SECONDS = 0.002
 QUERIES = {
-    "lookup": "SELECT count(*), sum(v) FROM events WHERE id = {key}",
-    "group by": "SELECT g, sum(v) FROM events WHERE id BETWEEN {key} AND {key} + 500 GROUP BY g",
+    "lookup": numbered_rows.LOOKUP,
+    "group by": "SELECT g, sum(v) FROM {table} WHERE id BETWEEN {key} AND {key} + 500 GROUP BY g",
 }
 MERGE = {"1day.bucketTimePeriod": "1d", "1day.bufferTimePeriod": "1d", "1day.maxNumParallelBuckets": str(SEGMENTS)}
 
@@ -32,8 +32,8 @@ Latencies = dict[str, list[float]]
 
 
 class Benchmark:
-    def __init__(self, node: Deployment) -> None:
-        self.node = node
+    def __init__(self, node: Deployment, rows: int) -> None:
+        self.node, self.rows = node, rows
         self.client = engines.Http(node.broker, options="")
 
     def command(self, *arguments: str) -> list[str]:
@@ -42,17 +42,28 @@ class Benchmark:
     def call(self, method: str, path: str, body: object = None) -> Any:
         return request(method, self.node.controller + path, body).ok()
 
-    def load(self, file: Path, rows: int) -> None:
-        flags = ["--table=events", "--replace", "--time-column=ts", f"--rows-per-segment={rows // SEGMENTS}"]
+    def load(self, file: Path) -> None:
+        flags = ["--table=events", "--replace", "--time-column=ts", f"--rows-per-segment={self.rows // SEGMENTS}"]
         subprocess.check_output(self.command("ingest", str(file), *flags))
         config = self.call("GET", "/tables/events")["OFFLINE"]
         config["task"] = {"taskTypeConfigsMap": {"MergeRollupTask": MERGE}}
         self.call("PUT", "/tables/events", config)
 
+    def is_correct(self, query: str, key: int, found: list[Any]) -> bool:
+        if query == "lookup":
+            return found == numbered_rows.lookup(key, self.rows)
+        rows = numbered_rows.rows_of(key, key + 500, self.rows)
+        sums = {f"g{row % GROUPS}": numbered_rows.total(rows[at::GROUPS]) for at, row in enumerate(rows[:GROUPS])}
+        # Without a LIMIT, any ten groups are returned.
+        return len(dict(found)) == min(10, len(sums)) and dict(found).items() <= sums.items()
+
     def query_while(self, busy: Callable[[], bool], latencies: Latencies) -> None:
         while busy():
             for name, sql in QUERIES.items():
-                milliseconds, _ = self.client.ask(sql.format(key=random.randrange(KEYS)))
+                key = random.randrange(numbered_rows.KEYS)
+                milliseconds, found = self.client.ask(sql.format(table="events", key=key))
+                if not self.is_correct(name, key, found):
+                    raise engines.Failed(f"INCORRECT {name} of {key}: {found}")
                 latencies.setdefault(name, []).append(milliseconds)
                 time.sleep(PAUSE_SECONDS)
 
@@ -80,7 +91,8 @@ def write_rows(file: Path, rows: int) -> None:
         out.write("ts,id,g,v,payload\n")
         for row in range(rows):
             time_ms = JANUARY_MS + row * SEGMENTS * SEGMENT_MS // rows
-            out.write(f"{time_ms},{row * KEYS // rows},g{row % 50},{row},x{random.randbytes(16).hex()}\n")
+            key = numbered_rows.key_of(row, rows)
+            out.write(f"{time_ms},{key},g{row % GROUPS},{row},x{random.randbytes(16).hex()}\n")
 
 
 def report(job: str, seconds: float, during: Latencies, idle: Latencies) -> bool:
@@ -95,25 +107,26 @@ def report(job: str, seconds: float, during: Latencies, idle: Latencies) -> bool
     return max(ratios) <= TARGET
 
 
-def main() -> None:
+def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--gamay", default="target/release/gamay")
     parser.add_argument("--rows", type=int, default=4_000_000)
     parser.add_argument("--rounds", type=int, default=3)
+    gate.add_flag(parser)
     args = parser.parse_args()
     jobs = {"reload": ["reload", "events", "--force"], "merge": ["task", "run", "MergeRollupTask", "events"]}
     results: dict[str, tuple[list[float], Latencies, Latencies]] = {name: ([], {}, {}) for name in jobs}
     with tempfile.TemporaryDirectory() as folder:
         write_rows(file := Path(folder, "events.csv"), args.rows)
         with single_node(args.gamay, Path(folder)) as node:
-            benchmark = Benchmark(node)
+            benchmark = Benchmark(node, args.rows)
             for _ in range(args.rounds):
-                benchmark.load(file, args.rows)
+                benchmark.load(file)
                 for name, (seconds, during, idle) in results.items():
                     seconds.append(benchmark.measure(jobs[name], during, idle))
-    met = [report(name, statistics.mean(seconds), *latencies) for name, (seconds, *latencies) in results.items()]
-    sys.exit(0 if all(met) else 1)
+    missed = [job for job, (seconds, *times) in results.items() if not report(job, statistics.mean(seconds), *times)]
+    return gate.exit_code(args, missed)
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(main())

@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
-"""Measures the CPU time of small queries on the layouts that production has, and checks every answer against DuckDB's.
+"""Measures small queries over HTTP beside DuckDB, and checks every answer.
 
   perf/serving.py                                  everything, gated against the targets
-  perf/serving.py layouts --data-dir DIR           one part; the next run reuses DIR
+  perf/serving.py production                       throughput and latency while a stream adds rows and segments
+  perf/serving.py layouts --data-dir DIR           CPU time on each table layout; the next run reuses DIR
   perf/serving.py forms --seed 7 --only 'join*'    some forms of the lookup
 
 Every statement has new literals. Times are those of all Gamay processes, as the median of the rounds, which the cases
@@ -25,12 +26,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import duckdb
-from bench import answers, clients, deployment, engines, serving_data, serving_queries, usage
+from bench import answers, clients, deployment, engines, gate, production, serving_data, serving_queries, usage
 from bench.deployment import Deployment
 from bench.serving_data import Data
 from bench.serving_queries import Draw, Part
 
-PARTS = ("layouts", "forms", "cluster")
+PARTS = ("production", "layouts", "forms", "cluster")
 BASE = "segments_4"
 # The most that the mix may cost, as a multiple of its cost on `BASE`.
 LAYOUTS = {BASE: 1, "segments_1000": 2, "segments_5000": 3, "realtime": 2, "consuming": 2, "upsert": 2, "hybrid": 2}
@@ -84,28 +85,38 @@ def say(text: str) -> None:
     print(text, file=sys.stderr, flush=True)
 
 
+def is_chosen(name: str, args: argparse.Namespace) -> bool:
+    return any(fnmatch.fnmatch(name, pattern) for pattern in args.only.split(","))
+
+
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
     add("parts", nargs="*", help=f"some of {', '.join(PARTS)} (default: all)")
     add("--gamay", type=Path, default="target/release/gamay", help="the binary to measure")
-    add("--data-dir", type=Path, help="keep the loaded tables here; later runs, of any binary, start from a copy")
+    add("--data-dir", type=Path, help="keep the tables of all parts but production here; later runs start from a copy")
     add("--rows", type=int, default=2_000_000)
     add("--seed", type=int, default=0, help="of the literals and of the combined forms")
     add("--queries", type=int, default=400, help="of the mix in each round; a form gets a tenth")
     add("--rounds", type=int, default=5)
+    add("--segments", type=int, default=500, help="production: how many the stream cuts the rows into")
+    add("--rate", type=int, default=1000, help="production: rows per second that arrive during the queries")
+    add("--seconds", type=float, default=8, help="production: of each round, for each number of clients")
     add("--combinations", type=int, default=8, help="forms that combine several features")
     add("--only", default="*", help="names or patterns of cases, such as upsert,having*")
-    add("--no-gate", dest="gate", action="store_false", help="list missed targets without failing")
+    gate.add_flag(parser)
     add("--json", action="store_true", help="print JSON instead of tables")
     args = parser.parse_args()
     if unknown := set(args.parts) - set(PARTS):
         parser.error(f"no part is called {', '.join(sorted(unknown))}")
     if min(args.rows, args.queries, args.rounds) < 1 or args.combinations < 0:
         parser.error("--rows, --queries and --rounds must be positive, and --combinations not negative")
+    if min(args.segments, args.rate, args.seconds) <= 0:
+        parser.error("--segments, --rate and --seconds must be positive")
     if not os.access(args.gamay, os.X_OK):
         parser.error(f"{args.gamay} is not there: run make build, or pass --gamay")
     args.parts = args.parts or PARTS
+    args.production = "production" in args.parts and is_chosen("production", args)
     return args
 
 
@@ -138,9 +149,9 @@ def choose(args: argparse.Namespace) -> list[Case]:
         base = f"node-{layout}"
         cases.append(Case(base, layout, mix, base, 1, CLIENTS))
         cases.append(Case(f"cluster-{layout}", layout, mix, base, CLUSTER_TARGET, CLIENTS, on_cluster=True))
-    chosen = [case for case in cases if any(fnmatch.fnmatch(case.name, one) for one in args.only.split(","))]
-    if not chosen:
-        raise SystemExit(f"--only matches none of {', '.join(case.name for case in cases)}")
+    chosen = [case for case in cases if is_chosen(case.name, args)]
+    if not chosen and not args.production:
+        raise SystemExit(f"--only matches none of {', '.join(case.name for case in cases) or 'production'}")
     return [case for case in cases if case in chosen or any(case.name == other.base for other in chosen)]
 
 
@@ -234,18 +245,21 @@ def measure(args: argparse.Namespace, cases: list[Case], nodes: list[Deployment]
 def main() -> int:
     args = arguments()
     cases, data = choose(args), Data.generate(args.rows)
+    served = production.measure(args, data, say) if args.production else {}
+    if not args.json:
+        print(f"seed {args.seed}, {args.rows:,} rows", production.text(served) if served else "", sep="\n", flush=True)
     with contextlib.ExitStack() as stack:
-        duckdb_micros = measure(args, cases, deploy(args, cases, data, stack), data)
+        duckdb_micros = measure(args, cases, deploy(args, cases, data, stack), data) if cases else {}
     micros = {case.name: statistics.median(case.micros) for case in cases}
     ratios = {case.name: micros[case.name] / micros[case.base] for case in cases}
     missed = [case.name for case in cases if ratios[case.name] > case.target]
     wrong = {case.name: case.wrong for case in cases if case.wrong}
     if args.json:
-        figures = {"cpu_micros": micros, "duckdb_cpu_micros": duckdb_micros, "ratios": ratios}
+        figures = {"production": served, "cpu_micros": micros, "duckdb_cpu_micros": duckdb_micros, "ratios": ratios}
         print(json.dumps({"rows": args.rows, "seed": args.seed, **figures, "missed": missed, "wrong": wrong}, indent=1))
-    else:
+    elif cases:
         width = max(len(case.name) for case in cases)
-        print(f"seed {args.seed}\n{'':{width}}  CPU µs  DuckDB's over it   ratio  target  to")
+        print(f"\n{'':{width}}  CPU µs  DuckDB's over it   ratio  target  to")
         for case in cases:
             name = case.name
             line = f"{name:{width}}  {micros[name]:6.0f}  {duckdb_micros[name] / micros[name]:16.1f}"

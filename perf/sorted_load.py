@@ -14,6 +14,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
+from bench import gate
 from harness import Node
 
 BATCH_ROWS = 500_000
@@ -82,11 +83,12 @@ def load(gamay: str, file: Path, rows: int) -> tuple[float, float]:
     return seconds, cpu
 
 
-def main() -> None:
+def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--gamay", default="target/release/gamay")
     parser.add_argument("--rows", type=int, default=10_000_000)
     parser.add_argument("--cache", type=Path, help="keeps the generated files for the next run")
+    gate.add_flag(parser)
     args = parser.parse_args()
     results = []
     with tempfile.TemporaryDirectory() as folder:
@@ -103,8 +105,9 @@ def main() -> None:
     speed, growth = args.rows / seconds, cpu / small_cpu
     print(f"{speed:,.0f} rows/s (target: at least {TARGET_ROWS_PER_SECOND:,} on two cores)")
     print(f"ten times the rows took {growth:.1f} times the CPU (target: at most {TARGET_CPU_GROWTH})")
-    sys.exit(speed < TARGET_ROWS_PER_SECOND or growth > TARGET_CPU_GROWTH)
+    missed = {"rows per second": speed < TARGET_ROWS_PER_SECOND, "growth of CPU time": growth > TARGET_CPU_GROWTH}
+    return gate.exit_code(args, [name for name in missed if missed[name]])
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(main())

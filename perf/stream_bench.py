@@ -20,6 +20,7 @@ from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "cluster/tests"))
 import duckdb
+from bench import gate
 from confluent_kafka import Consumer, TopicPartition
 from harness import Node, Process, free_ports, wait_for
 from system.streams.kafka_fixture import Kafka, shared_kafka
@@ -267,11 +268,16 @@ def idle(gamay: str, seconds: float) -> dict[str, float]:
         return {"core_share": (cpu_seconds(pid) - since) / (time.monotonic() - started), "threads": threads}
 
 
-def report(what: str, value: str, target: str, met: bool) -> None:
-    print(f"{what:<40}{value:<44}target {target}: {'met' if met else 'MISSED'}", flush=True)
+class Report:
+    def __init__(self) -> None:
+        self.missed: list[str] = []
+
+    def __call__(self, what: str, value: str, target: str, met: bool) -> None:
+        print(f"{what:<40}{value:<44}target {target}", flush=True)
+        self.missed += [] if met else [what]
 
 
-def report_growth(grown: dict[str, dict[str, list[float]]], rows: int) -> None:
+def report_growth(report: Report, grown: dict[str, dict[str, list[float]]], rows: int) -> None:
     per_key = (grown["upsert"]["heap_bytes"][-1] - grown["plain"]["heap_bytes"][-1]) / (STEPS * rows)
     report(f"memory per key, {STEPS * rows:,} keys", f"{per_key:.1f} bytes", "32 bytes", per_key <= 32)
     for kind, series in grown.items():
@@ -286,17 +292,18 @@ def report_growth(grown: dict[str, dict[str, list[float]]], rows: int) -> None:
     report("anonymous memory, 1x and 10x rows", f"{first:.0f} and {last:.0f} MiB", "within 1.25x", last <= 1.25 * first)
 
 
-def main() -> None:
+def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--gamay", required=True)
-    parser.add_argument("--clickhouse", required=True, help="path of clickhouse-server")
+    parser.add_argument("--clickhouse", help="path of clickhouse-server; without it the rates are not compared")
     parser.add_argument("--rows", type=int, default=1_000_000, help="events per run; a restart has five times as many")
     parser.add_argument("--runs", type=int, default=3, help="the best run counts")
     parser.add_argument("--seconds", type=float, default=12, help="of each freshness run and each wait for memory")
     parser.add_argument("--only", nargs="+", choices=PARTS, default=PARTS, help="what to measure")
     parser.add_argument("--out", type=Path, help="write the measurements as JSON")
+    gate.add_flag(parser)
     args = parser.parse_args()
-    rows = args.rows // 2 * 2
+    rows, report = args.rows // 2 * 2, Report()
     result: dict[str, Any] = {"rows": rows}
 
     if "idle" in args.only:
@@ -311,10 +318,14 @@ def main() -> None:
         topic = shared_kafka().create_topic()
         produce(topic, 0, rows)
     if "rate" in args.only:
-        version, peer = result["clickhouse"] = clickhouse_rate(args.clickhouse, topic, rows, args.runs)
-        print(f"ClickHouse {version}: {peer:,.0f} events per CPU-second", flush=True)
+        if args.clickhouse:
+            version, peer = result["clickhouse"] = clickhouse_rate(args.clickhouse, topic, rows, args.runs)
+            print(f"ClickHouse {version}: {peer:,.0f} events per CPU-second", flush=True)
         for kind, target in ("plain", 1.2), ("upsert", 0.7):
             rate = result[kind] = gamay_rate(args.gamay, topic, rows, args.runs, kind == "upsert")
+            if not args.clickhouse:
+                print(f"{rate:,.0f} events per CPU-second, {kind}", flush=True)
+                continue
             value = f"{rate:,.0f} ({rate / peer:.2f}x)"
             report(f"events per CPU-second, {kind}", value, f"{target}x", rate >= target * peer)
     if "freshness" in args.only:
@@ -326,12 +337,13 @@ def main() -> None:
             report(f"visible after, p99, {kind}", value, f"{target} ms", delay["p99"] <= target)
     if "growth" in args.only:
         result["growth"] = growth(args.gamay, topic, rows, args.seconds)
-        report_growth(result["growth"], rows)
+        report_growth(report, result["growth"], rows)
     if has_topic:
         shared_kafka().delete_topic(topic)
     if args.out:
         args.out.write_text(json.dumps(result, indent=2))
+    return gate.exit_code(args, report.missed)
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(main())

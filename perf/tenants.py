@@ -22,7 +22,7 @@ from typing import Any
 
 import numpy as np
 import pyarrow.parquet as pq
-from bench import clients, deployment, engines, usage
+from bench import clients, deployment, engines, gate, usage
 from bench.serving_data import Data
 from harness import Node, request, wait_for
 
@@ -162,6 +162,7 @@ def main() -> int:
     parser.add_argument("--queries", type=int, default=2000, help="of each case in each round")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--json", action="store_true", help="print JSON instead of tables")
+    gate.add_flag(parser)
     args = parser.parse_args()
     if args.rows < 1_000_000 or min(args.queries, args.rounds) < 1:
         parser.error("--queries and --rounds must be positive, and --rows at least a million, so that the joins last")
@@ -179,7 +180,7 @@ def main() -> int:
         for name, (idle, beside) in p99.items():
             print(f"{name:14}{idle:8.0f}{beside:23.0f}{beside / idle:7.2f}")
         print(f"\ntargets {OVERHEAD_TARGET} and {P99_TARGET}; missed: {', '.join(missed) or 'none'}")
-    return 1 if missed else 0
+    return 1 if args.gate and missed else 0
 
 
 if __name__ == "__main__":

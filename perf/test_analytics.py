@@ -12,7 +12,20 @@ from pathlib import Path
 import duckdb
 import pyarrow as pa
 import pyarrow.parquet as pq
-from bench import answers, cases, engines, generated, generated_data, scorecard, tpch, usage, workload
+import pytest
+from bench import (
+    answers,
+    cases,
+    engines,
+    generated,
+    generated_data,
+    production,
+    scorecard,
+    serving_data,
+    tpch,
+    usage,
+    workload,
+)
 from bench.cases import Result, Sample
 from bench.workload import Query, Table
 
@@ -25,6 +38,22 @@ def test_decimals_are_compared_digit_by_digit():
     assert answers.same_value(total, off, engines.TOLERANCES["hyper"])
     with workload.oracle([]) as peer:
         assert peer.ask(f"SELECT {off}")[1] == [[off]]
+
+
+@pytest.mark.parametrize("column", production.STATEMENTS)
+def test_an_answer_during_ingestion_must_be_that_of_a_recent_prefix(column):
+    events = serving_data.Data.generate(60_000).events
+    model, query = production.Model(events), production.Query(column, 7, serving_data.START_MS + 10**8)
+
+    def check(condition):
+        rows = duckdb.from_arrow(events).filter(condition).query("events", query.sql).fetchall()
+        model.check(query, answers.rows(rows), 20_000, 40_000)
+
+    for rows in (20_000, 30_000, 40_000):
+        check(f"id < {rows}")
+    for stale_early_or_with_gaps in ("false", "id < 10000", "true", "id < 40000 AND id % 4 > 0"):
+        with pytest.raises(engines.Failed):
+            check(stale_early_or_with_gaps)
 
 
 def test_tpch_literals_follow_the_seed():

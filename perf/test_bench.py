@@ -3,6 +3,7 @@ import datetime
 import decimal
 import html.parser
 import math
+import pathlib
 import types
 
 import make_profile
@@ -70,6 +71,14 @@ def test_a_profile_has_what_runs_often_and_no_loop_over_rows():
     assert keeps(record("_ZN5shard4exec6filter9predicate7Builder5build17he789cf82876ab9e6E", 5000))
     assert not keeps(record("_ZN5shard4exec6filter6filter6Filter5apply17he789cf82876ab9e6E", 5000))
     assert not keeps(record("_ZN97_$LT$shard..exec..aggregate..sums..Sums$u20$as$u20$core..clone..Clone$GT$5clone17he789cf82876ab9e6E", 5000))
+
+
+def test_the_modules_that_a_profile_leaves_out_exist():
+    folders = {"segfmt": "segfmt", "shard": "shard", "shard_plan": "shard/plan", "cluster_sql": "cluster/query/sql"}
+    for module in make_profile.LOOPS:
+        crate, *parts = module.split("::")
+        path = pathlib.Path(__file__).parents[1].joinpath(folders[crate], "src", *parts)
+        assert path.is_dir() or path.with_suffix(".rs").exists(), module
 
 
 def test_medians_and_ratios():

@@ -20,6 +20,14 @@ elif [ -e "$profile" ]; then
         mv "$counts.new" "$counts"
     fi
     flags="$flags '-Cprofile-use=$counts' -Cllvm-args=-no-pgo-warn-mismatch"
+    # What the training did not run may be hot for a user. LLVM would compile it for size, without SIMD or inlining, and with a
+    # large profile also every function that the profile lacks. 325 is the usual threshold of an #[inline] function.
+    untrained="pgso=false inline-cold-callsite-threshold=325 inlinecold-threshold=325"
+    untrained="$untrained profile-summary-huge-working-set-size-threshold=1000000"
+    # Hot and cold are otherwise shares of all counts, in which loops over rows would drown what runs once per query.
+    for option in $untrained profile-summary-hot-count=100000 profile-summary-cold-count=0; do
+        flags="$flags -Cllvm-args=-$option"
+    done
 else
     echo "gamay: $profile does not exist, so this build has no profile-guided optimisation; \`make profile\` creates it" >&2
 fi

@@ -5,8 +5,9 @@ import re
 import selectors
 import socket
 import ssl
+import time
 import urllib.parse
-from collections.abc import Sequence
+from collections.abc import Iterable
 from typing import Any
 
 from . import engines
@@ -36,15 +37,21 @@ class Clients:
         head = f"POST /query/sql HTTP/1.1\r\nHost: {self.address.netloc}\r\nContent-Type: application/json\r\n"
         return f"{head}{self.authorization}Content-Length: {len(body)}\r\n\r\n".encode() + body
 
-    def exchange(self, requests: Sequence[bytes]) -> list[bytes]:
+    def exchange(self, requests: Iterable[bytes]) -> list[bytes]:
         """The bodies of the responses, in the order of the requests."""
-        bodies, waiting = [b""] * len(requests), iter(enumerate(requests))
-        in_flight: dict[socket.socket, tuple[int, bytearray]] = {}
+        return self.timed(requests)[0]
+
+    def timed(self, requests: Iterable[bytes]) -> tuple[list[bytes], list[float]]:
+        """Also the latencies in milliseconds, in the order of the responses."""
+        bodies: list[bytes] = []
+        milliseconds, waiting = [], iter(requests)
+        in_flight: dict[socket.socket, tuple[int, bytearray, float]] = {}
 
         def send(connection: socket.socket) -> None:
-            if found := next(waiting, None):
-                in_flight[connection] = (found[0], bytearray())
-                connection.sendall(found[1])
+            if request := next(waiting, None):
+                in_flight[connection] = (len(bodies), bytearray(), time.perf_counter())
+                bodies.append(b"")
+                connection.sendall(request)
 
         for connection in self.sockets:
             send(connection)
@@ -55,7 +62,7 @@ class Clients:
             for key, _ in ready:
                 if not (part := key.data.recv(1 << 16)):
                     raise engines.Failed("the broker closed a connection")
-                number, received = in_flight[key.data]
+                number, received, sent = in_flight[key.data]
                 received += part
                 head, separator, body = received.partition(b"\r\n\r\n")
                 if not separator:
@@ -63,10 +70,11 @@ class Clients:
                 if not (length := CONTENT_LENGTH.search(head + b"\r\n")):
                     raise engines.Failed(f"a response without a length: {bytes(head)!r}")
                 if len(body) >= int(length[1]):
+                    milliseconds.append((time.perf_counter() - sent) * 1000)
                     bodies[number] = bytes(body)
                     del in_flight[key.data]
                     send(key.data)
-        return bodies
+        return bodies, milliseconds
 
     def close(self) -> None:
         self.selector.close()

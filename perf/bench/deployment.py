@@ -24,10 +24,14 @@ class Deployment:
     def client(self) -> "contextlib.closing[engines.Http]":
         return contextlib.closing(engines.Http(self.broker, f"{engines.OPTIONS};timeoutMs={engines.QUERY_TIMEOUT_MS}"))
 
-    def run(self, queries: list[str]) -> list[float]:
-        """Returns each query's latency in milliseconds."""
+    def run(self, queries: list[str], expected: Sequence[object] = ()) -> list[float]:
+        """Returns each query's latency in milliseconds. `expected` has the rows of each, if they are known."""
         with self.client() as client:
-            return [client.ask(sql)[0] for sql in queries]
+            found = [client.ask(sql) for sql in queries]
+        for sql, (_, rows), wanted in zip(queries, found, expected, strict=bool(expected)):
+            if rows != wanted:
+                raise engines.Failed(f"INCORRECT {sql}: expected {wanted}, got {rows}")
+        return [ms for ms, _ in found]
 
     def call(self, method: str, path: str, body: bytes | None = None, kind: str = "application/json") -> bytes:
         """A request to the controller."""
@@ -72,4 +76,8 @@ def playground(gamay: str | Path, folder: Path, servers: int, flags: Sequence[st
     """A cluster of processes on this machine. Every node gets the flags."""
     with Playground(gamay, flags, os.environ, {"server": servers}, folder) as cluster:
         pids = {name: node["pid"] for name, node in cluster.nodes.items()}
+        if counts := os.environ.get("LLVM_PROFILE_FILE"):
+            # train_profile.py knows a killed node by its empty file, which the child of an instrumented process lacks.
+            for pid in pids.values():
+                Path(counts.replace("%p", str(pid))).touch()
         yield Deployment(gamay, cluster.nodes["controller-1"]["url"], cluster.nodes["broker-1"]["url"], pids)

@@ -27,9 +27,16 @@ def run(lookup, args, running, say):
     if done.returncode != 0:
         raise SystemExit(f"gamay-perf load failed with exit code {done.returncode}")
     found = json.loads(done.stdout)
+    if failed := failures(found["runs"]):
+        raise SystemExit(f"load: {lookup.name}: {'; '.join(failed)}")
     # One client's statements back to back, in DuckDB without HTTP: what the closed loop is set beside.
     times = sorted(running["duckdb"].ask(fill(lookup.sql, row))[0] for row in rows[:200])
     return {"name": lookup.name, "duckdb_one_client_ms": times[len(times) // 2], **found}
+
+
+def failures(runs):
+    """Only of the closed loop, because the open one also counts requests that it was too late to send."""
+    return [f"{run['errors']} queries of {run['clients']} clients failed" for run in runs if run["errors"] and run["loop"] == "closed"]
 
 
 def fill(sql, row):

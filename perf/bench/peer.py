@@ -71,6 +71,7 @@ class DuckDbFiles(DuckDb):
 
     def load(self):
         self.connection = importlib.import_module("duckdb").connect(config={"threads": self.threads})
+        self.connection.execute("CREATE TEMP MACRO regexp_like(text, pattern) AS regexp_matches(text, pattern)")
         for name, files in self.tables.items():
             self.connection.read_parquet(files).create_view(name)
 

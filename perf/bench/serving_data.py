@@ -107,14 +107,23 @@ def lines(events: pa.Table) -> Iterator[bytes]:
 
 
 def stream(node: Deployment, table: str, events: pa.Table, commit_rows: int, *, upsert: bool = False) -> None:
-    realtime = config(table, "REALTIME")
+    create_stream(node, table, commit_rows, upsert=upsert)
+    send(node, table, lines(events))
+
+
+def create_stream(
+    node: Deployment, table: str, commit_rows: int, *, upsert: bool = False, replication: int = 1
+) -> None:
+    realtime = config(table, "REALTIME", replication)
     options = {"streamType": "http", "realtime.segment.flush.threshold.rows": str(commit_rows)}
     realtime["tableIndexConfig"]["streamConfigs"] = options
     if upsert:
         realtime["upsertConfig"] = {"mode": "FULL"}
     post(node, "/schemas", schema(table, primary_key=upsert))
     post(node, "/tables", realtime)
-    remaining = lines(events)
+
+
+def send(node: Deployment, table: str, remaining: Iterator[bytes]) -> None:
     while rows := list(islice(remaining, ROWS_PER_POST)):
         node.call("POST", f"/tables/{table}/rows", b"".join(rows), "application/x-ndjson")
 

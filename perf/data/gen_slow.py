@@ -7,6 +7,7 @@ id INT; text STRING, about 80 bytes, nearly all distinct (kept raw: no dictionar
 v INT. Same --rows and --seed: the same values.
 """
 import argparse
+import os
 
 import numpy as np
 import pyarrow as pa
@@ -23,7 +24,7 @@ random = np.random.default_rng(args.seed)
 words = np.array(["alder", "birch", "cedar", "dogwood", "elm", "fir", "ginkgo", "hazel", "iron", "juniper", "katsura", "larch",
                   "maple", "nutmeg", "oak", "pine"])
 schema = pa.schema([("id", pa.int32()), ("text", pa.string()), ("name", pa.string()), ("v", pa.int32())])
-with pq.ParquetWriter(args.out, schema, compression="zstd") as writer:
+with pq.ParquetWriter(args.out + ".part", schema, compression="zstd") as writer:
     for start in range(0, args.rows, 500_000):
         n = min(500_000, args.rows - start)
         ids = np.arange(start, start + n, dtype=np.int32)
@@ -33,3 +34,4 @@ with pq.ParquetWriter(args.out, schema, compression="zstd") as writer:
         name = np.char.add("name-", random.integers(0, args.names, n).astype(str))
         writer.write_table(pa.table([pa.array(ids), pa.array(text), pa.array(name),
                                      pa.array(random.integers(0, 1000, n, dtype=np.int32))], schema=schema))
+os.replace(args.out + ".part", args.out)
