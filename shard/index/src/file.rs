@@ -19,10 +19,13 @@ use std::ops::{Range, RangeInclusive};
 const MAGIC: [u8; 8] = *b"GAMAYIDX";
 /// Raise it when a layout, or the terms of a value, change.
 const FORMAT_VERSION: u32 = 1;
+/// Version 1 rounded long numbers.
+const JSON_FORMAT_VERSION: u32 = FORMAT_VERSION + 1;
 
 /// Identifies everything that the contents of an index depend on.
 pub fn fingerprint(spec: &SideIndexSpec, segment_digest: [u8; 16]) -> u64 {
-    let inputs = (FORMAT_VERSION, Analyzer::UNICODE_VERSIONS, spec, segment_digest);
+    let version = if matches!(spec.kind, IndexKind::Json(_)) { JSON_FORMAT_VERSION } else { FORMAT_VERSION };
+    let inputs = (version, Analyzer::UNICODE_VERSIONS, spec, segment_digest);
     xxhash_rust::xxh3::xxh3_64(format!("{inputs:?}").as_bytes())
 }
 

@@ -132,8 +132,9 @@ impl HyperLogLog {
         let sum: f64 = self.registers.iter().map(|r| f64::from_bits((1023 - u64::from(*r)) << 52)).sum();
         let zeros = self.registers.iter().filter(|r| **r == 0).count() as f64;
         let estimate = alpha_mm * (1.0 / sum);
-        let estimate = if estimate <= 2.5 * m { m * (m / zeros).ln() } else { estimate };
-        // Java's Math.round: half up. Linear counting without an empty register is infinite; Java saturates it.
+        // Linear counting without an empty register is infinite, and clearspring then returns Long.MAX_VALUE.
+        let estimate = if estimate <= 2.5 * m && zeros > 0.0 { m * (m / zeros).ln() } else { estimate };
+        // Java's Math.round: half up.
         (estimate + 0.5).floor() as i64
     }
 

@@ -3,12 +3,13 @@
 
 use super::define::{Function, Site, coerce, kernel, row_kernel};
 use super::json_path::Path;
-use super::json_path::scan::{Selector, needs_all_digits, plain_text};
+use super::json_path::scan::{Selector, plain_text};
 use super::shapes::build_texts;
 use crate::cast::{cast_array, shown};
 use crate::error::{Error, Result};
 use crate::eval::value::{Strings, into_array, list_of, nulls};
 use crate::function::{Datum, Kernel, Registry, Signature};
+use crate::json::{Value, number};
 use crate::limits;
 use crate::scalar::Scalar;
 use crate::settings::Settings;
@@ -17,7 +18,6 @@ use arrow_array::builder::StringBuilder;
 use arrow_array::{Array, ArrayRef, BooleanArray, StringArray};
 use arrow_buffer::{NullBuffer, OffsetBuffer};
 use segfmt::DataType;
-use serde_json::Value;
 use std::borrow::Cow;
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -73,7 +73,7 @@ pub(super) fn parse(text: &str) -> Result<Value> {
         };
         limits::reserve(text.len() + text.bytes().map(slots).sum::<usize>() * size_of::<Value>())?;
     }
-    serde_json::from_str(text).map_err(|e| Error::evaluation(format!("'{}' is not JSON: {e}", shown(text))))
+    Value::parse(text).map_err(|e| Error::evaluation(format!("'{}' is not JSON: {e}", shown(text))))
 }
 
 /// Invalid JSON is read as null.
@@ -83,10 +83,8 @@ pub(super) fn parse_or_null(text: &str) -> Result<Value> {
 
 /// The string that is cast to `ty`. An integer type drops the fraction.
 fn text_for(value: &Value, ty: Type) -> String {
-    match value.as_f64() {
-        Some(number) if value.is_f64() && ty.is_integer() => format!("{:.0}", number.trunc()),
-        _ => text_of(value),
-    }
+    let text = text_of(value);
+    if ty.is_integer() && value.is_number() && value.as_i64().is_none() { number::truncate(&text) } else { text }
 }
 
 /// A scalar as its text, an object or array as JSON.
@@ -182,7 +180,6 @@ fn scalar(path: Path, ty: Type, default: Option<usize>) -> Result<Arc<dyn Kernel
                 Some(None | Some("null")) => None,
                 Some(Some(raw)) => match plain_text(raw, ty == Type::DOUBLE) {
                     Some(plain) => Some(Cow::Borrowed(plain)),
-                    None if needs_all_digits(raw, ty) => Some(Cow::Borrowed(raw)),
                     None => Some(Cow::Owned(text_for(&parse(raw)?, ty))),
                 },
                 None => {
@@ -351,7 +348,7 @@ impl Keys {
             self.paths.push(Some(at.strip_prefix('.').unwrap_or(at).to_owned()));
         }
         let Some(depth) = depth.checked_sub(1) else { return Ok(()) };
-        for (key, child) in value.as_object().into_iter().flatten() {
+        for (key, child) in value.members() {
             self.visit(child, &if self.dotted { format!("{at}.{key}") } else { format!("{at}['{key}']") }, depth)?;
         }
         for (i, child) in value.as_array().into_iter().flatten().enumerate() {
@@ -367,7 +364,7 @@ mod tests {
 
     #[test]
     fn paths() {
-        let root: Value = serde_json::from_str(r#"{"a":{"b":[10,{"k":"v"}],"x y":1},"k":2}"#).unwrap();
+        let root = Value::parse(r#"{"a":{"b":[10,{"k":"v"}],"x y":1},"k":2}"#).unwrap();
         let find = |path: &str| {
             let texts: Vec<String> = Path::parse(path).unwrap().find(&root).unwrap().into_iter().map(text_of).collect();
             texts.join("|")

@@ -5,11 +5,11 @@ use super::json::{parse, parse_or_null, text_of};
 use crate::cast::{scalar_to_text, shown};
 use crate::error::{Error, Result};
 use crate::function::Registry;
+use crate::json::{Map, Value};
 use crate::row::{NULL, Row, array, string};
 use crate::scalar::Scalar;
 use crate::types::Type;
 use segfmt::DataType;
-use serde_json::{Map, Value};
 use std::sync::Arc;
 
 pub(super) fn register(registry: &mut Registry) {
@@ -36,10 +36,10 @@ fn pairs_to_map(row: &Row) -> Result<Scalar> {
     let (key, value) = (row.text_or(1, "key"), row.text_or(2, "value"));
     let malformed =
         || Error::evaluation(format!("expected an array of objects with '{}' and '{}'", shown(key), shown(value)));
-    let mut map = Map::new();
+    let mut map = Map::default();
     let mut insert = |pair: &Value| {
         let field = |name| pair.get(name).map(text_of).ok_or_else(malformed);
-        map.insert(field(key)?, field(value)?.into());
+        map.insert(field(key)?, Value::String(field(value)?));
         crate::limits::reserve(2 * size_of::<Value>())
     };
     if row.types[0].multi {

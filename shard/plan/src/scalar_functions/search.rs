@@ -49,8 +49,9 @@ fn extract_signature(site: &Site) -> Result<Signature> {
 }
 
 fn default_array(json: &str) -> Result<Vec<String>> {
-    let items: Vec<Value> = serde_json::from_str(json)
-        .map_err(|_| Error::Signature("the default for an array type must be a JSON array, such as '[]'".to_owned()))?;
+    let Value::Array(items) = parse_document(json)? else {
+        return Err(Error::Signature("the default for an array type must be a JSON array, such as '[]'".to_owned()));
+    };
     Ok(items.iter().filter_map(json::scalar_text).map(String::from).collect())
 }
 

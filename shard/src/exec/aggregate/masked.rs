@@ -239,8 +239,14 @@ fn masked_rows(ids: &mut Vec<u32>, mask: &Mask, entry: impl Fn(u32) -> i64) -> i
 fn masked_entries(ids: &[u32; GROUP], mask: &[u64; GROUP_WORDS], entry: impl Fn(u32) -> i64) -> i64 {
     let mut total = 0;
     for (ids, word) in ids.as_chunks::<64>().0.iter().zip(mask) {
-        if *word == u64::MAX {
-            total += ids.iter().map(|id| entry(*id)).sum::<i64>();
+        // Subtracting a few rows costs less than masking all.
+        if word.count_zeros() <= 8 {
+            let (mut sum, mut rest) = (ids.iter().fold(0_i64, |sum, id| sum.wrapping_add(entry(*id))), !word);
+            while rest != 0 {
+                sum = sum.wrapping_sub(entry(ids[rest.trailing_zeros() as usize]));
+                rest &= rest - 1;
+            }
+            total += sum;
         } else {
             total += ids.iter().enumerate().map(|(i, id)| entry(*id) & -((word >> i & 1) as i64)).sum::<i64>();
         }

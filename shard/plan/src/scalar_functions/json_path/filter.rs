@@ -3,8 +3,8 @@
 use super::super::regex_engine::Regex;
 use super::{Path, size};
 use crate::error::Result;
+use crate::json::{Value, number};
 use crate::limits;
-use serde_json::Value;
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
@@ -43,8 +43,8 @@ pub(super) const OPERATORS: [(&str, Operator); 16] = [
     ("anyof", |a, b| a.as_array().is_some_and(|items| items.iter().any(|item| contains(b, item)))),
     ("noneof", |a, b| a.as_array().is_some_and(|items| !items.iter().any(|item| contains(b, item)))),
     ("contains", |a, b| contains(a, b) || a.as_str().zip(b.as_str()).is_some_and(|(a, b)| a.contains(b))),
-    ("size", |a, b| length(a).is_some_and(|length| b.as_u64() == Some(length as u64))),
-    ("empty", |a, b| length(a).is_some_and(|length| b.as_bool() == Some(length == 0))),
+    ("size", |a, b| length(a).is_some_and(|length| b.as_i64() == Some(length as i64))),
+    ("empty", |a, b| length(a).is_some_and(|length| *b == Value::Bool(length == 0))),
 ];
 
 impl Filter {
@@ -65,7 +65,9 @@ impl Filter {
                 Ok(operand.read(current, root)?.is_some_and(|value| !many || length(&value) != Some(0)))
             }
             Filter::Matches(operand, regex) => match operand.read(current, root)?.as_deref() {
-                Some(Value::String(text)) => regex.tick(text).and_then(|()| regex.is_match(text)),
+                Some(Value::String(text) | Value::LongNumber(text)) => {
+                    regex.tick(text).and_then(|()| regex.is_match(text))
+                }
                 Some(value @ (Value::Number(_) | Value::Bool(_))) => regex.is_match(&value.to_string()),
                 _ => Ok(false),
             },
@@ -93,8 +95,8 @@ impl Operand {
 fn order(a: &Value, b: &Value) -> Option<Ordering> {
     match (a, b) {
         (Value::String(a), Value::String(b)) => Some(a.cmp(b)),
-        _ if a.is_i64() && b.is_i64() => Some(a.as_i64().cmp(&b.as_i64())),
-        _ => a.as_f64()?.partial_cmp(&b.as_f64()?),
+        _ if let (Some(a), Some(b)) = (a.as_i64(), b.as_i64()) => Some(a.cmp(&b)),
+        _ => Some(a.as_f64()?.partial_cmp(&b.as_f64()?)?.then_with(|| number::compare(&a.to_string(), &b.to_string()))),
     }
 }
 
@@ -105,8 +107,9 @@ fn identical(a: &Value, b: &Value) -> bool {
 /// A string equals the number that it spells.
 fn equal(a: &Value, b: &Value) -> bool {
     match (a, b) {
-        (Value::String(text), number @ Value::Number(_)) | (number @ Value::Number(_), Value::String(text)) => {
-            text.parse().is_ok_and(|parsed| identical(&Value::Number(parsed), number))
+        (Value::String(text), number) | (number, Value::String(text)) if number.is_number() => {
+            let is_bare = number::Numbers(text).next() == Some(text.as_str());
+            is_bare && Value::parse(text).is_ok_and(|parsed| identical(&parsed, number))
         }
         _ => identical(a, b),
     }

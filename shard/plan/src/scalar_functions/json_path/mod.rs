@@ -6,9 +6,9 @@ mod parse;
 pub(super) mod scan;
 
 use crate::error::Result;
+use crate::json::{Map, Value};
 use crate::limits;
 use filter::Filter;
-use serde_json::Value;
 use std::borrow::Cow;
 
 #[derive(Debug)]
@@ -122,7 +122,7 @@ fn select<'v>(steps: &[Step], start: &'v Value, root: &'v Value) -> Result<Vec<&
 }
 
 fn children(value: &Value) -> impl Iterator<Item = &Value> {
-    value.as_array().into_iter().flatten().chain(value.as_object().into_iter().flat_map(|object| object.values()))
+    value.as_array().into_iter().flatten().chain(value.members().iter().map(|(_, value)| value))
 }
 
 /// serde_json limits the recursion to 128 levels.
@@ -142,8 +142,9 @@ fn element(items: &[Value], index: i64) -> Option<&Value> {
 }
 
 fn size(value: &Value) -> usize {
-    let keys = value.as_object().map_or(0, |object| object.keys().map(|key| key.len() + size_of::<Value>()).sum());
-    size_of::<Value>() + keys + value.as_str().map_or(0, str::len) + children(value).map(size).sum::<usize>()
+    let keys: usize = value.members().iter().map(|(key, _)| key.len() + size_of::<Value>()).sum();
+    let text = if let Value::String(text) | Value::LongNumber(text) = value { text.len() } else { 0 };
+    size_of::<Value>() + keys + text + children(value).map(size).sum::<usize>()
 }
 
 /// Matches can overlap, so their copies can be far larger than the document.
@@ -153,17 +154,23 @@ fn copy(value: &Value) -> Result<Value> {
 
 fn project(object: &Value, keys: &[String]) -> Result<Value> {
     limits::tick(keys.len() + size_of::<Value>())?;
-    keys.iter().filter_map(|key| Some(copy(object.get(key)?).map(|value| (key.clone(), value)))).collect()
+    let mut members = Map::default();
+    for key in keys {
+        if let Some(value) = object.get(key) {
+            members.insert(key.clone(), copy(value)?);
+        }
+    }
+    Ok(Value::Object(members))
 }
 
 impl PathFunction {
     fn apply(self, value: &Value) -> Result<Value> {
         Ok(match (self, value) {
-            (PathFunction::Length, Value::Array(items)) => items.len().into(),
-            (PathFunction::Length, Value::Object(object)) => object.len().into(),
-            (PathFunction::Keys, Value::Object(object)) => {
+            (PathFunction::Length, Value::Array(items)) => Value::Number(items.len().into()),
+            (PathFunction::Length, Value::Object(_)) => Value::Number(value.members().len().into()),
+            (PathFunction::Keys, Value::Object(_)) => {
                 limits::reserve(size(value))?;
-                object.keys().cloned().collect()
+                Value::Array(value.members().iter().map(|(key, _)| Value::String(key.clone())).collect())
             }
             (PathFunction::Element(index), Value::Array(items)) => copy(element(items, index).unwrap_or(&Value::Null))?,
             (PathFunction::Statistic(statistic), Value::Array(items)) => {

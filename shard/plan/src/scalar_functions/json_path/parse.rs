@@ -5,7 +5,7 @@ use super::filter::{Filter, OPERATORS, Operand};
 use super::{Path, PathFunction, Step};
 use crate::cast::shown;
 use crate::error::{Error, Result};
-use serde_json::Value;
+use crate::json::Value;
 
 const MAX_BYTES: usize = 64 << 10;
 const MAX_DEPTH: usize = 16;
@@ -211,16 +211,15 @@ impl<'a> Parser<'a> {
             }
             items.push(self.literal()?);
         }
-        Ok(Operand::Literal(items.into()))
+        Ok(Operand::Literal(Value::Array(items)))
     }
 
     fn literal(&mut self) -> Result<Value> {
         if let Some(text) = self.quoted()? {
-            return Ok(text.into());
+            return Ok(Value::String(text));
         }
         self.rest = self.rest.trim_start();
-        serde_json::from_str(self.until(" ,)]<>=!&|"))
-            .map_err(|_| self.expected("a string, number, true, false or null"))
+        Value::parse(self.until(" ,)]<>=!&|")).map_err(|_| self.expected("a string, number, true, false or null"))
     }
 }
 

@@ -4,15 +4,13 @@
 //! and the caller then parses them.
 
 use super::{Path, Step};
-use crate::types::Type;
+use crate::json::number::EXACT_DIGITS;
 
 /// The parser allows 128 levels.
 const DEPTH_MAX: usize = 64;
 /// With at most two digits in its exponent, no shorter number is out of range.
 const NUMBER_BYTES_MAX: usize = 100;
 const PATHS_MAX: usize = 256;
-/// A double holds every decimal of this many digits.
-const EXACT_DIGITS: usize = 15;
 
 /// Paths as a tree of their steps.
 #[derive(Debug, Default)]
@@ -131,17 +129,11 @@ pub(in crate::scalar_functions) fn plain_text(json: &str, as_double: bool) -> Op
         [b't' | b'f', ..] => Some(json),
         [b'-', b'0', ..] => None,
         bytes => {
-            let is_plain = |byte: &u8| byte.is_ascii_digit() || *byte == b'-' || as_double && *byte == b'.';
-            (bytes.len() <= EXACT_DIGITS && bytes.iter().all(is_plain)).then_some(json)
+            let is_exact = as_double && bytes.len() <= EXACT_DIGITS;
+            let is_plain = |byte: &u8| byte.is_ascii_digit() || *byte == b'-' || is_exact && *byte == b'.';
+            bytes.iter().all(is_plain).then_some(json)
         }
     }
-}
-
-/// Whether it is a number that the parser would round to a double, although `ty` can hold more digits.
-pub(in crate::scalar_functions) fn needs_all_digits(json: &str, ty: Type) -> bool {
-    let is_exact = ty == Type::BIG_DECIMAL || ty.is_integer();
-    let is_kept = |byte: u8| byte.is_ascii_digit() || byte == b'-' || is_exact && byte == b'.';
-    (is_exact || matches!(ty, Type::STRING | Type::JSON)) && json.len() > EXACT_DIGITS && json.bytes().all(is_kept)
 }
 
 /// Each method takes a position, and returns the one after what it has read.
@@ -295,9 +287,9 @@ impl Scanner<'_, '_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::json::Value;
     use proptest::prelude::*;
     use proptest::sample::select;
-    use serde_json::Value;
 
     const PATHS: &[&str] = &["$", "$.a", "$.a.b", "$.b.a", "$.a[0]", "$.a[1].b", "$[0]", "$.é", "$.a.b.a", "$.a[*]"];
 
@@ -348,7 +340,7 @@ mod tests {
     }
 
     fn parsed(path: &Path, text: &str) -> Option<Option<Value>> {
-        let root: Value = serde_json::from_str(text).ok()?;
+        let root = Value::parse(text).ok()?;
         Some(path.read(&root).unwrap().map(|value| value.into_owned()))
     }
 
@@ -358,7 +350,7 @@ mod tests {
         fn finds_what_the_parser_finds(text in documents(), chosen in prop::collection::vec(select(PATHS), 1..4)) {
             let paths: Vec<Path> = chosen.iter().map(|path| Path::parse(path).unwrap()).collect();
             if let Some(found) = Selector::of_value(&paths[0]).and_then(|selector| selector.value(&text)) {
-                let value = found.map(|json| serde_json::from_str::<Value>(json).unwrap());
+                let value = found.map(|json| Value::parse(json).unwrap());
                 prop_assert_eq!(parsed(&paths[0], &text), Some(value.clone()));
                 if let Some(plain) = found.and_then(|json| plain_text(json, false)) {
                     prop_assert_eq!(plain, crate::scalar_functions::json::text_of(&value.unwrap()));

@@ -8,9 +8,11 @@ pub use parser::parse_path;
 
 use super::{AnchoredRegex, DEPTH_MAX, holds, try_any};
 use crate::error::{Error, Result};
+use crate::json::number::{self, Numbers};
 use crate::{CompareOp, limits};
 use serde_json::Value;
 use std::borrow::Cow;
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,7 +34,7 @@ pub enum Literal {
 pub enum ValueTest {
     Exists,
     In(BTreeSet<String>),
-    /// All bounds hold.
+    /// All bounds hold. A numeric bound that is too long for a double takes two entries: NaN, then its text.
     Range(Vec<(CompareOp, Literal)>),
     Regex(AnchoredRegex),
     Not(Box<ValueTest>),
@@ -43,17 +45,27 @@ impl ValueTest {
         Ok(match self {
             ValueTest::Exists => true,
             ValueTest::In(values) => values.contains(value),
-            ValueTest::Range(bounds) => bounds.iter().all(|(op, bound)| {
-                let order = match bound {
-                    Literal::Number(bound) => value.parse::<f64>().ok().and_then(|value| value.partial_cmp(bound)),
-                    Literal::String(bound) => Some(value.cmp(bound.as_str())),
-                };
-                order.is_some_and(|order| holds(*op, order))
-            }),
+            ValueTest::Range(bounds) => is_in_range(value, bounds),
             ValueTest::Regex(regex) => regex.is_match(value)?,
             ValueTest::Not(test) => !test.matches(value)?,
         })
     }
+}
+
+fn is_in_range(value: &str, bounds: &[(CompareOp, Literal)]) -> bool {
+    let (op, order, rest) = match bounds {
+        [] => return true,
+        [(op, Literal::Number(marker)), (_, Literal::String(text)), rest @ ..] if marker.is_nan() => {
+            (op, text.parse().ok().and_then(|rounded| compare_number(value, rounded, text)), rest)
+        }
+        [(op, Literal::Number(bound)), rest @ ..] => (op, compare_number(value, *bound, bound), rest),
+        [(op, Literal::String(bound)), rest @ ..] => (op, Some(value.cmp(bound.as_str())), rest),
+    };
+    order.is_some_and(|order| holds(*op, order)) && is_in_range(value, rest)
+}
+
+fn compare_number(value: &str, rounded: f64, exact: &impl ToString) -> Option<Ordering> {
+    Some(value.parse::<f64>().ok()?.partial_cmp(&rounded)?.then_with(|| number::compare(value, &exact.to_string())))
 }
 
 #[derive(Debug)]
@@ -215,8 +227,11 @@ pub fn document_bytes(text: &str) -> usize {
     text.len() + (5 * containers + 2 * memchr::memchr_iter(b',', text.as_bytes()).count()) * size_of::<Value>()
 }
 
-/// Invalid JSON is a document without values.
+/// Invalid JSON is a document without values. A number that a double would round becomes a string.
 pub fn parse_document(text: &str) -> Result<Value> {
     limits::reserve(document_bytes(text))?;
-    Ok(serde_json::from_str(text).unwrap_or_default())
+    if Numbers(text).all(|text| number::is_short(text) || text.parse::<i64>().is_ok()) {
+        return Ok(serde_json::from_str(text).unwrap_or_default());
+    }
+    Ok(crate::json::Value::parse(text).unwrap_or_default().into_serde())
 }

@@ -4,6 +4,7 @@ use super::{JsonFilter, Literal, Step, ValueTest};
 use crate::CompareOp;
 use crate::cast::shown;
 use crate::error::{Error, Result};
+use crate::json::{Value, number};
 use crate::search::{CLAUSES_MAX, DEPTH_MAX, QUERY_BYTES_MAX, anchored_regex};
 use std::collections::BTreeSet;
 
@@ -147,11 +148,11 @@ impl<'a> Parser<'a> {
         } else if self.accept("!=") || self.accept("<>") {
             ValueTest::Not(Box::new(ValueTest::In([self.value()?].into())))
         } else if let Some((_, op)) = RANGE_OPERATORS.into_iter().find(|(token, _)| self.accept(token)) {
-            ValueTest::Range(vec![(op, self.bound()?)])
+            ValueTest::Range(self.bound(op)?)
         } else if self.accept("BETWEEN") {
-            let low = self.bound()?;
+            let low = self.bound(CompareOp::GtEq)?;
             self.expect("AND")?;
-            ValueTest::Range(vec![(CompareOp::GtEq, low), (CompareOp::LtEq, self.bound()?)])
+            ValueTest::Range(low.into_iter().chain(self.bound(CompareOp::LtEq)?).collect())
         } else if self.accept("IN") {
             self.expect("(")?;
             let mut values = BTreeSet::new();
@@ -184,15 +185,21 @@ impl<'a> Parser<'a> {
             return Ok(string);
         }
         let word = self.peek_word();
-        match serde_json::from_str::<serde_json::Value>(&word.to_ascii_lowercase()) {
-            Ok(value) if value.is_number() || value.is_boolean() => self.expect(word).map(|()| value.to_string()),
+        match Value::parse(&word.to_ascii_lowercase()) {
+            Ok(value) if value.is_number() || matches!(value, Value::Bool(_)) => {
+                self.expect(word).map(|()| value.to_string())
+            }
             _ => Err(self.expected("a number, true, false or a string in single quotes")),
         }
     }
 
-    fn bound(&mut self) -> Result<Literal> {
+    fn bound(&mut self, op: CompareOp) -> Result<Vec<(CompareOp, Literal)>> {
         let is_quoted = self.peek_word().is_empty();
         let value = self.value()?;
-        Ok(value.parse().ok().filter(|_| !is_quoted).map_or(Literal::String(value), Literal::Number))
+        Ok(match value.parse::<f64>().ok().filter(|_| !is_quoted) {
+            Some(bound) if number::compare(&value, &bound.to_string()).is_eq() => vec![(op, Literal::Number(bound))],
+            Some(_) => vec![(op, Literal::Number(f64::NAN)), (op, Literal::String(value))],
+            None => vec![(op, Literal::String(value))],
+        })
     }
 }
