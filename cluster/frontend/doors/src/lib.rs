@@ -6,6 +6,7 @@
 mod batches;
 pub mod flight;
 mod grpc_connections;
+mod keys;
 mod operand;
 pub mod pinot;
 pub mod postgres;

@@ -35,6 +35,8 @@ struct Mark {
     end: usize,
     /// From 0.
     number: usize,
+    /// See [`crate::keys`].
+    is_key: bool,
 }
 
 impl Prepared {
@@ -64,7 +66,7 @@ impl Prepared {
                 if number >= PARAMETERS_MAX {
                     return Err(SqlError::validation(format!("a statement has at most {PARAMETERS_MAX} parameters")));
                 }
-                marks.push(Mark { start: token.start, end: token.end, number });
+                marks.push(Mark { start: token.start, end: token.end, number, is_key: false });
             }
         }
         let mut prepared =
@@ -77,7 +79,9 @@ impl Prepared {
                 Some(declared_ty(column.ty, stored_type(tables, &table.name, &column.name)))
             };
             let mut lead = Lead::default();
-            for mark in &prepared.marks {
+            let keys = crate::keys::whole_keys(sql, &found);
+            for mark in &mut prepared.marks {
+                mark.is_key = keys.binary_search(&mark.start).is_ok();
                 let at = found.partition_point(|token| token.start < mark.start);
                 let known = &mut prepared.types[mark.number];
                 *known = known.or_else(|| type_at(sql, &found, at, &column, &mut lead));
@@ -93,14 +97,14 @@ impl Prepared {
 
     /// [`Prepared::bind`] with a limit on the result, because a repeated placeholder multiplies its value.
     pub(crate) fn bind_within(&self, values: &[Scalar], bytes_max: usize) -> Result<Bound, SqlError> {
-        self.bind_with(values, bytes_max, write_literal)
+        self.bind_with(values, bytes_max, |value, _, out| write_literal(value, out))
     }
 
     /// [`Prepared::bind`], where a timestamp stands for a date if `types` says so.
     pub(crate) fn bind_typed(&self, values: &[Scalar], types: &[Ty]) -> Result<Bound, SqlError> {
         let typed: Vec<_> =
             values.iter().enumerate().map(|(n, value)| (value, types.get(n) == Some(&Ty::DATE))).collect();
-        self.bind_with(&typed, BOUND_BYTES_MAX, |typed, out| match typed {
+        self.bind_with(&typed, BOUND_BYTES_MAX, |typed, _, out| match typed {
             (Scalar::Timestamp(millis), true) => {
                 out.push_str(&format!("CAST(TIMESTAMP '{}' AS DATE)", format_timestamp(*millis)))
             }
@@ -110,10 +114,22 @@ impl Prepared {
 
     /// [`Prepared::bind`] with values that are SQL already.
     pub(crate) fn bind_literals(&self, literals: &[String]) -> Result<Bound, SqlError> {
-        self.bind_with(literals, BOUND_BYTES_MAX, |literal, out| out.push_str(literal))
+        self.bind_with(literals, BOUND_BYTES_MAX, |literal, mark, out| {
+            // To PostgreSQL a parameter is a constant, never a column's position or alias.
+            match literal.as_bytes().first().filter(|_| mark.is_key) {
+                Some(b'\'') => out.push_str(&format!("CAST({literal} AS text)")),
+                Some(b' ' | b'(' | b'0'..=b'9') => out.push_str(&format!("CAST({literal} AS integer)")),
+                _ => out.push_str(literal),
+            }
+        })
     }
 
-    fn bind_with<T>(&self, values: &[T], bytes_max: usize, write: fn(&T, &mut String)) -> Result<Bound, SqlError> {
+    fn bind_with<T>(
+        &self,
+        values: &[T],
+        bytes_max: usize,
+        write: fn(&T, &Mark, &mut String),
+    ) -> Result<Bound, SqlError> {
         if values.len() != self.types.len() {
             return Err(SqlError::validation(format!(
                 "the statement has {} parameters, and {} values came for them",
@@ -126,7 +142,7 @@ impl Prepared {
         for mark in &self.marks {
             bound.sql.push_str(&self.text[at..mark.start]);
             bound.shifts.push((bound.sql.len(), mark.start));
-            write(&values[mark.number], &mut bound.sql);
+            write(&values[mark.number], mark, &mut bound.sql);
             bound.shifts.push((bound.sql.len(), mark.end));
             at = mark.end;
             if bound.sql.len() + (self.text.len() - at) > bytes_max {
