@@ -67,7 +67,7 @@ impl Output {
         match self {
             Output::Print(Format::Csv) => Ok(answer::print::csv(out(), spreadsheet)),
             Output::Print(format) => Ok(format.printer(out())),
-            Output::File(path) => answer::file::create_for(path, spreadsheet),
+            Output::File(path) => answer::file::create_for(path, spreadsheet).map(answer::dates::restore),
         }
     }
 }
@@ -216,6 +216,7 @@ impl Asker {
     pub fn ask(&self, sql: &str, client_id: &str, to: &Output, stopped: &AtomicBool) -> Result<Answered> {
         let started = Instant::now();
         let mut options = vec!["useMultistageEngine=true".to_owned(), format!("clientQueryId={client_id}")];
+        options.extend(matches!(to, Output::File(_)).then(|| answer::dates::OPTION.to_owned()));
         options.extend(self.options.iter().cloned());
         let mut sink;
         let summary = if let Some(quic) = &self.quic {

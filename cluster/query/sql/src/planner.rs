@@ -55,6 +55,9 @@ pub const NOW_IS_TIMESTAMP: &str = "nowIsTimestamp";
 /// The query option that asks for [`Description::postgres_differences`]. Its value is the session's time zone.
 pub const COMPARE_WITH_POSTGRES: &str = "compareWithPostgres";
 
+/// The query option that tells dates from timestamps by their names, since Pinot's response format has one type for both.
+const MARK_DATE_COLUMNS: &str = "markDateColumns";
+
 /// The planner's stack is its own: a hostile query never reaches the end of a caller's. Only touched pages cost memory.
 const STACK_BYTES: usize = 256 << 20;
 
@@ -381,7 +384,11 @@ impl Planner {
         };
         let widened = page.filter(has_varied).and_then(|page| page.widen(&mut query, shape));
         marking.iter_mut().for_each(|is_marked| **is_marked = widened.is_some());
-        let names = rewriter.run(&mut query)?;
+        let mut names = rewriter.run(&mut query)?;
+        if options.boolean(MARK_DATE_COLUMNS) == Some(true) {
+            let is_date = |name: &&mut OutputName| name.ty.and_then(|ty| ty.result_type()) == Some(ResultType::Date);
+            names.iter_mut().filter(is_date).for_each(|name| name.visible.push_str(" [DATE]"));
+        }
         let mut ties = Vec::new();
         if let Some(is_marked) = &mut marking {
             let marked = rewriter.mark_parameters(&mut query, shape);
@@ -621,6 +628,7 @@ fn context(options: &QueryOptions, profile: Profile, row_filters: &str) -> Vec<u
         "database",
         Dialect::OPTION,
         COMPARE_WITH_POSTGRES,
+        MARK_DATE_COLUMNS,
     ];
     for (n, name) in names.iter().enumerate() {
         if let Some(value) = options.get(name) {

@@ -2,6 +2,7 @@
 //!
 //! Values stay the text that the broker wrote, so that no number loses a digit on its way to the reader.
 
+pub(super) mod dates;
 pub mod file;
 pub mod parquet;
 pub mod print;

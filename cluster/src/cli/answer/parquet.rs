@@ -3,8 +3,8 @@
 use super::{Columns, Sink};
 use anyhow::{Context, Result, bail};
 use arrow_array::builder::{
-    BinaryBuilder, BooleanBuilder, Float32Builder, Float64Builder, Int32Builder, Int64Builder, StringBuilder,
-    TimestampMillisecondBuilder,
+    BinaryBuilder, BooleanBuilder, Date32Builder, Float32Builder, Float64Builder, Int32Builder, Int64Builder,
+    StringBuilder, TimestampMillisecondBuilder,
 };
 use arrow_array::{ArrayRef, ListArray, RecordBatch};
 use arrow_buffer::{NullBuffer, OffsetBuffer};
@@ -109,6 +109,7 @@ enum Builder {
     Float(Float32Builder),
     Double(Float64Builder),
     Boolean(BooleanBuilder),
+    Date(Date32Builder),
     Time(TimestampMillisecondBuilder),
     Text(StringBuilder),
     Bytes(BinaryBuilder),
@@ -122,6 +123,7 @@ impl Values {
             "FLOAT" => Builder::Float(Float32Builder::new()),
             "DOUBLE" => Builder::Double(Float64Builder::new()),
             "BOOLEAN" => Builder::Boolean(BooleanBuilder::new()),
+            "DATE" => Builder::Date(Date32Builder::new()),
             "TIMESTAMP" => Builder::Time(TimestampMillisecondBuilder::new()),
             "BYTES" => Builder::Bytes(BinaryBuilder::new()),
             _ => Builder::Text(StringBuilder::new()),
@@ -164,6 +166,7 @@ impl Builder {
             Builder::Double(values) => values.append_option(value.map(|v| v.parse()).transpose()?),
             Builder::Boolean(values) => values.append_option(value.map(|v| v.parse()).transpose()?),
             Builder::Text(values) => values.append_option(value),
+            Builder::Date(values) => values.append_option(value.as_deref().map(epoch_day).transpose()?),
             Builder::Time(values) => {
                 match value.map(|v| shard_plan::datetime::parse_timestamp(&v).context("no time")) {
                     None => values.append_null(),
@@ -186,9 +189,15 @@ impl Builder {
             Builder::Float(values) => Arc::new(values.finish()),
             Builder::Double(values) => Arc::new(values.finish()),
             Builder::Boolean(values) => Arc::new(values.finish()),
+            Builder::Date(values) => Arc::new(values.finish()),
             Builder::Time(values) => Arc::new(values.finish()),
             Builder::Text(values) => Arc::new(values.finish()),
             Builder::Bytes(values) => Arc::new(values.finish()),
         }
     }
+}
+
+fn epoch_day(date: &str) -> Result<i32> {
+    let midnight = shard_plan::datetime::parse_timestamp(&format!("{date} 00:00:00")).context("not a date")?;
+    i32::try_from(shard_plan::datetime::calendar::day_of(midnight)).context("the date is out of Parquet's range")
 }

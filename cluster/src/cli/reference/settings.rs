@@ -191,6 +191,11 @@ const QUERY_OPTIONS: &[Setting] = &[
         "`now()` returns a TIMESTAMP instead of epoch milliseconds. The PostgreSQL port sets it",
     ],
     [
+        "markDateColumns",
+        "`false`",
+        "Appends ` [DATE]` to the names of DATE columns, which are sent as TIMESTAMP. `gamay sql --output` sets it",
+    ],
+    [
         "compareWithPostgres",
         "None",
         "A time zone. The PostgreSQL port sets it, to [warn](postgres.md) of results that differ in the `postgres` dialect",
