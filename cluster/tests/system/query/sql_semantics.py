@@ -317,6 +317,17 @@ def test_a_date_column_in_a_time_zone(args):
             ("listagg(d, ' '), listagg(d, ' ' ORDER BY d) FROM zoned", [[" ".join(days)] * 2]),
             ("max(d - '2024-01-01') FROM zoned", [[308]]),
             ("percentile_disc(0.5) WITHIN GROUP (ORDER BY d) - min(d) FROM zoned", [[307]]),
+            ("percentile(d, 50) - min(d), percentileEst(d, 50) - min(d), minMaxRange(d) FROM zoned", [[307, 307, 308]]),
+            ("median(d), avg(d) FROM zoned WHERE d > '2024-02-01'", [["2024-11-03 12:00:00.0"] * 2]),
+            ("CAST(median(d) AS DATE) - min(d), day(median(d)) FROM zoned", [[307, 3]]),
+            ("median(d) + INTERVAL '1' DAY FROM zoned", [["2024-11-04 00:00:00.0"]]),
+            ("max(m) + 1 FROM (SELECT median(d) AS m FROM zoned) q", "cast it to DATE"),
+            ("stddev_pop(d) FROM zoned", "not defined for a DATE"),
+            ("min(coalesce(d, 0) + 1) FROM zoned", [["2024-01-02 00:00:00.0"]]),
+            ("min(d - coalesce(nullif(d, d), 0)) FROM zoned", [[19723]]),
+            ("min(d - coalesce(nullif(d, d), 86400000)) FROM zoned", [[19722]]),
+            ("min(d - coalesce(nullif(d, d), 5)) FROM zoned", "no common type"),
+            ("d - lag(d, 1, 0) OVER (ORDER BY d) FROM zoned ORDER BY d", [[19723], [307], [1]]),
             ("min(x - DATE '2023-12-31') FROM (SELECT NULL x UNION ALL SELECT d FROM zoned) q", [[1]]),
             (frame.format(1), [[1], [1], [2]]),
             (frame.format("INTERVAL '1' DAY"), [[1], [1], [2]]),
@@ -325,6 +336,15 @@ def test_a_date_column_in_a_time_zone(args):
         ]
         for zone in ("UTC", "Asia/Tokyo", "America/New_York"):
             db.check(*((f"SET timeZone = '{zone}'; SELECT {sql}", rows) for sql, rows in cases))
+
+
+def test_exported_files_have_dates(args, tmp_path):
+    (tmp_path / "in.csv").write_text("id,d,t\n1,1969-12-31,2024-01-01 10:00:00\n2,,\n")
+    select = f"SELECT d, d + 1 AS next, t FROM '{tmp_path}/in.csv' ORDER BY id"
+    for name in ("out.csv", "out.jsonl", "out.parquet"):
+        subprocess.run([args.gamay, "sql", select, "--output", tmp_path / name], check=True)
+        found = duckdb.sql(f"SELECT d, next, t::TIMESTAMP FROM '{tmp_path / name}'").fetchall()
+        assert found == duckdb.sql(select).fetchall(), (name, found)
 
 
 def test_a_null_has_one_value_after_its_column_is_widened(args):

@@ -3,7 +3,7 @@
 use crate::error::{Result, SqlError};
 use crate::syntax::sql_type::SqlType;
 use cluster_types::{ErrorCode, LogicalType, did_you_mean};
-use datafusion::sql::sqlparser::ast::{Expr, Ident, WindowSpec};
+use datafusion::sql::sqlparser::ast::{Expr, Ident, OrderByExpr, WindowSpec};
 
 /// One relation of a FROM clause.
 #[derive(Debug, Clone)]
@@ -68,6 +68,10 @@ pub struct Scope {
     pub windows: Vec<(String, WindowSpec)>,
     /// `None` where a call cannot add a join, as in ON.
     pub lookups: Option<Vec<Lookup>>,
+    /// The sort keys of the subqueries in FROM. `None` for a key that its subquery does not select.
+    pub input_order: Vec<Option<OrderByExpr>>,
+    /// Whether those rows are aggregated, so that windows cannot read the keys.
+    pub is_grouped: bool,
 }
 
 /// Whether output aliases are in sight, and which wins.

@@ -30,6 +30,8 @@ pub enum Base {
     Date,
     /// A date from a cast or literal outside the PostgreSQL dialect. Clients see it as a TIMESTAMP.
     CastDate,
+    /// A mean or median of dates outside the PostgreSQL dialect: a TIMESTAMP that refuses arithmetic in milliseconds.
+    BetweenDates,
     Timestamp,
     TimestampTz,
     /// The BYTES of `Interval::to_bytes`.
@@ -97,7 +99,9 @@ impl SqlType {
             Base::Null | Base::Literal | Base::String => DataType::String,
             Base::Json | Base::Jsonb => DataType::Json,
             Base::Bytes | Base::Interval => DataType::Bytes,
-            Base::Date | Base::CastDate | Base::Timestamp | Base::TimestampTz => DataType::Timestamp,
+            Base::Date | Base::CastDate | Base::BetweenDates | Base::Timestamp | Base::TimestampTz => {
+                DataType::Timestamp
+            }
         };
         Type { data, multi: self.is_array }
     }
@@ -154,7 +158,7 @@ impl fmt::Display for SqlType {
             Base::Jsonb => "jsonb",
             Base::Bytes => "bytea",
             Base::Date | Base::CastDate => "date",
-            Base::Timestamp => "timestamp",
+            Base::BetweenDates | Base::Timestamp => "timestamp",
             Base::TimestampTz => "timestamptz",
             Base::Interval => "interval",
         };

@@ -38,6 +38,7 @@ pub(super) fn register(add: Add) {
     add(two("pgchecked", |_| binary(in_domain)));
     // A variance does not tell whether its input was infinite or its sum overflowed.
     add(one("pgfinite", |_| unary(|x| finite(if x.is_nan() { f64::INFINITY } else { x }, 0.0, 0.0))));
+    add(one("pgfloatsum", |_| unary(float_sum)));
     // Beside a finite covariance, NaN means that one side is constant, and 0 that a variance overflowed.
     add(Function::per_row("pgcorrelation", "DOUBLE, DOUBLE", Type::DOUBLE, |r| match r.double(0) {
         value if value.is_finite() => nonzero(value, r.double(1) != 0.0).map(double),
@@ -71,6 +72,12 @@ fn binary(f: impl Fn(f64, f64) -> Result<f64> + Send + Sync + 'static) -> Result
 pub(super) fn finite(result: f64, a: f64, b: f64) -> Result<f64> {
     let overflows = result.is_infinite() && !a.is_infinite() && !b.is_infinite();
     if overflows { Err(Error::evaluation("value out of range: overflow")) } else { Ok(result) }
+}
+
+/// Telling an overflow from an infinite input would take a second aggregate beside every sum.
+fn float_sum(sum: f64) -> Result<f64> {
+    let message = "value out of range: a sum of floats overflows or has an infinite input; filter such values out";
+    if sum.is_infinite() { Err(Error::evaluation(message)) } else { Ok(sum) }
 }
 
 pub(super) fn nonzero(result: f64, is_expected: bool) -> Result<f64> {

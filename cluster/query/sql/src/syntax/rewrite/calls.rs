@@ -259,7 +259,8 @@ impl Rewriter<'_> {
             }
         }
         function.name = super::name_of(Ident { value: name, quote_style: Some('"'), span: function.name.span() });
-        self.arguments(function, aliases)
+        self.arguments(function, aliases)?;
+        self.distinct_intervals(expr)
     }
 
     /// A function whose result differs in Pinot has a variant with the prefix `pinot`.
@@ -336,9 +337,11 @@ impl Rewriter<'_> {
         *spec = self.whole_window(spec.clone())?;
         for expr in &mut spec.partition_by {
             self.expr(expr, Aliases::None)?;
+            self.key_by_length(expr);
         }
         for key in &mut spec.order_by {
             self.expr(&mut key.expr, Aliases::None)?;
+            self.key_by_length(&mut key.expr);
         }
         self.frame_in_days(spec)
     }

@@ -73,7 +73,7 @@ impl Rewriter<'_> {
     }
 
     /// The columns of a query, for [`project`].
-    fn column_references(&mut self, outputs: &[OutputName]) -> Vec<Expr> {
+    pub(super) fn column_references(&mut self, outputs: &[OutputName]) -> Vec<Expr> {
         let reference = |output: &OutputName| {
             let column = side_column(output);
             if let Some(ty) = output.ty { self.typed(column, ty) } else { column }
@@ -116,7 +116,7 @@ fn project_query(query: &mut Query, outputs: &[OutputName], columns: Vec<Expr>) 
 }
 
 /// Selects `columns` from `body`, under the names of `outputs`.
-fn project(body: &mut SetExpr, outputs: &[OutputName], columns: Vec<Expr>) -> Result<()> {
+pub(super) fn project(body: &mut SetExpr, outputs: &[OutputName], columns: Vec<Expr>) -> Result<()> {
     let items: Vec<String> = outputs.iter().map(|output| format!("1 AS {}", quote(&output.internal))).collect();
     let mut query = parsed(&format!("SELECT {} FROM (SELECT 1) AS \"{SIDE}\"", items.join(", ")))?;
     let inner = derived(&mut query).ok_or_else(|| SqlError::planning("a projection could not be written"))?;

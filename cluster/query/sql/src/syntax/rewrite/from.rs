@@ -126,6 +126,7 @@ impl Rewriter<'_> {
                     .flatten();
                 self.stack_relation(cte.as_ref().map_or(0, |cte| cte.height))?;
                 self.grow(cte.as_ref().map_or(0, |cte| cte.size))?;
+                let order = cte.as_ref().map(|cte| cte.order.clone()).unwrap_or_default();
                 let mut sorts_by_name = false;
                 let (known, columns, also) = match cte {
                     Some(cte) => {
@@ -157,6 +158,7 @@ impl Rewriter<'_> {
                     }
                     None => Relation { name: known, also, columns },
                 };
+                scope.input_order.extend(super::row_order::keys(&order, &relation));
                 if sorts_by_name {
                     relation.columns.sort_by(|a, b| a.name.cmp(&b.name));
                 }
@@ -189,7 +191,9 @@ impl Rewriter<'_> {
                         name
                     }
                 };
-                add(scope, Relation { name, also, columns })?;
+                let relation = Relation { name, also, columns };
+                scope.input_order.extend(super::row_order::keys(&self.row_order, &relation));
+                add(scope, relation)?;
             }
             TableFactor::NestedJoin { table_with_joins, alias } => {
                 if alias.is_some() {

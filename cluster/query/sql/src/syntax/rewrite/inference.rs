@@ -234,6 +234,9 @@ pub(super) fn merge(a: SqlType, b: SqlType) -> Option<SqlType> {
             Some(if other.is_date() { Base::Timestamp.into() } else { other.into() })
         }
         (x, y) if x.is_date() && y.is_date() => Some(SqlType { base: Base::Date, ..a }),
+        (Base::BetweenDates, date) | (date, Base::BetweenDates) if date.is_date() => {
+            Some(SqlType { base: Base::BetweenDates, ..a })
+        }
         (Base::Interval, _) | (_, Base::Interval) => None,
         _ => unify(Some(a.representation()), Some(b.representation()))?.map(SqlType::from),
     }

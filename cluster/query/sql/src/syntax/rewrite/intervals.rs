@@ -15,7 +15,7 @@ use datafusion::sql::sqlparser::tokenizer::Span;
 use shard_plan::cast::{hex_text, parse_hex};
 use shard_plan::datetime::{Interval, Zone};
 
-fn constant(expr: &Expr) -> Option<Interval> {
+pub(super) fn constant(expr: &Expr) -> Option<Interval> {
     let expr = untyped(expr);
     match (call_name(expr), call_arguments(expr).as_slice()) {
         (CAST, [digits, _]) => Interval::from_bytes(&parse_hex(constant_text(digits)?)?).ok(),
@@ -135,6 +135,7 @@ impl Rewriter<'_> {
                 {
                     return Err(SqlError::validation("the offset of a RANGE over dates or times must be an INTERVAL"));
                 }
+                Some(Base::BetweenDates) if is_number => return Err(super::date_statistics::not_whole_days()),
                 Some(Base::Date | Base::CastDate) if is_number => {
                     **offset = Expr::Interval(ast::Interval {
                         value: Box::new(text(&format!("{offset} days"))),

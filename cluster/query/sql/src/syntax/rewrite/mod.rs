@@ -5,6 +5,7 @@
 
 mod calls;
 mod column_types;
+mod date_statistics;
 mod dates;
 mod expr;
 mod from;
@@ -12,6 +13,7 @@ mod gapfill;
 mod in_subquery;
 mod index_syntax;
 mod inference;
+mod interval_keys;
 mod intervals;
 mod joins;
 mod logical_types;
@@ -23,6 +25,7 @@ mod postgres;
 mod quantified;
 mod query;
 pub(crate) mod reading;
+mod row_order;
 pub(super) mod rows;
 mod set_all;
 mod sets;
@@ -86,6 +89,7 @@ pub(crate) struct Cte {
     pub size: usize,
     /// The number of enclosing queries, whose columns it may read.
     pub scopes: usize,
+    order: row_order::RowOrder,
 }
 
 /// What the pass knows and finds.
@@ -145,6 +149,8 @@ pub struct Rewriter<'a> {
     nested_calls: usize,
     /// Subqueries inside of expressions that are open now.
     pub(crate) subqueries: usize,
+    /// That of the query that was rewritten last.
+    row_order: row_order::RowOrder,
 }
 
 impl<'a> Rewriter<'a> {
@@ -187,6 +193,7 @@ impl<'a> Rewriter<'a> {
             size: 0,
             nested_calls: 0,
             subqueries: 0,
+            row_order: Vec::new(),
         }
     }
 

@@ -55,6 +55,10 @@ impl Rewriter<'_> {
         if joins {
             value = self.text_operand(value)?;
         }
+        if distinct && self.is_interval_key(&value) {
+            return Err(super::interval_keys::unsupported("array_agg(DISTINCT ...)"));
+        }
+        keys.iter_mut().for_each(|key| self.key_by_length(&mut key.expr));
         if let Some(ty) = if joins { Some("STRING") } else { option } {
             value = call(CAST, vec![value, text(&ty.to_ascii_uppercase())], span);
         }

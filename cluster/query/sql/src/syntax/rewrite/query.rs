@@ -1,9 +1,11 @@
 //! Queries, FROM clauses and output columns.
 
+use super::postgres::jsonb_keys;
 use super::set_all::{derived, parsed};
-use super::{Cte, MAX_SET_DEPTH, MAX_SUBQUERY_DEPTH, Rewriter, gapfill};
+use super::{Cte, MAX_SET_DEPTH, MAX_SUBQUERY_DEPTH, Rewriter, gapfill, row_order};
 use crate::checkpoint::{checkpoint, copy, too_large};
 use crate::error::{Result, SqlError};
+use crate::functions::internal::ORDERED_ARRAY_AGG;
 use crate::plan::Profile;
 use crate::syntax::name_template::NameTemplate;
 use crate::syntax::names::output_name;
@@ -73,7 +75,7 @@ impl Rewriter<'_> {
                 self.cte_uses.insert(internal.clone(), false);
                 cte.alias.name = quoted(&internal, &cte.alias.name);
                 let (height, scopes) = (std::mem::take(&mut self.height), self.scopes.len());
-                self.ctes.push(Cte { name, internal, columns, size, height, scopes });
+                self.ctes.push(Cte { name, internal, columns, size, height, scopes, order: self.row_order.clone() });
             }
         }
         if let Some(pipe) = query.pipe_operators.first() {
@@ -104,6 +106,18 @@ impl Rewriter<'_> {
                 outputs
             }
         };
+        if query.order_by.is_none()
+            && (outermost || query.limit_clause.is_some() || query.fetch.is_some())
+            && query.body.as_select().is_some()
+        {
+            query.order_by = self.inherited_order_by();
+        }
+        if let Some(OrderBy { kind: OrderByKind::Expressions(keys), .. }) = &mut query.order_by {
+            let items = query.body.as_select().map_or(&[][..], |select| &select.projection);
+            self.row_order = row_order::of_keys(keys.iter().map(Some), &outputs, items);
+            jsonb_keys::check_columns(self.row_order.iter().flatten().filter_map(|(at, _)| outputs.get(*at)))?;
+            super::interval_keys::sort_outputs(keys, &outputs, items);
+        }
         if let Some(fetch) = query.fetch.take() {
             super::syntax::fetch_as_limit(query, &fetch)?;
         }
@@ -142,7 +156,11 @@ impl Rewriter<'_> {
             SetExpr::SetOperation { op, set_quantifier, left, right } => {
                 let mut outputs = self.set_expr(left, depth + 1)?;
                 let left_height = std::mem::take(&mut self.height);
+                let is_left_sorted = !self.row_order.is_empty();
                 let others = self.set_expr(right, 0)?;
+                let keeps_order =
+                    *set_quantifier == SetQuantifier::All && (is_left_sorted || !self.row_order.is_empty());
+                self.row_order = if keeps_order { vec![None] } else { Vec::new() };
                 self.stack_relation(left_height)?;
                 for (output, other) in outputs.iter_mut().zip(&others) {
                     output.logical.take_if(|own| other.logical.is_none_or(|other| other.ty != own.ty));
@@ -164,7 +182,12 @@ impl Rewriter<'_> {
                 if *op == SetOperator::Minus {
                     *op = SetOperator::Except;
                 }
-                if *set_quantifier == SetQuantifier::All && *op != SetOperator::Union {
+                let compares_rows = *set_quantifier != SetQuantifier::All || *op != SetOperator::Union;
+                jsonb_keys::check_columns(outputs.iter().filter(|_| compares_rows))?;
+                if compares_rows && outputs.iter().any(super::interval_keys::is_interval) {
+                    let op = *op;
+                    self.merge_equal_intervals(op, body, &outputs)?;
+                } else if *set_quantifier == SetQuantifier::All && *op != SetOperator::Union {
                     let names = |outputs: &[OutputName]| outputs.iter().map(|o| o.internal.clone()).collect::<Vec<_>>();
                     let empty =
                         || SetExpr::Values(Values { explicit_row: false, value_keyword: false, rows: Vec::new() });
@@ -181,6 +204,7 @@ impl Rewriter<'_> {
                         self.expr(value, Aliases::None)?;
                     }
                 }
+                self.row_order.clear();
                 let output = |index: usize| {
                     let (name, ty) = (format!("column{}", index + 1), self.unify_rows(values, index)?);
                     Ok(OutputName { visible: name.clone(), internal: name, logical: None, ty })
@@ -195,7 +219,7 @@ impl Rewriter<'_> {
     pub(super) fn select(
         &mut self,
         select: &mut Select,
-        order_by: Option<&mut OrderBy>,
+        mut order_by: Option<&mut OrderBy>,
         outermost: bool,
     ) -> Result<Vec<OutputName>> {
         super::syntax::check_select(select)?;
@@ -204,6 +228,7 @@ impl Rewriter<'_> {
             self.table_with_joins(from, &mut scope)?;
         }
         select.from = super::unnest::attach(std::mem::take(&mut select.from))?;
+        scope.is_grouped = !scope.input_order.is_empty() && self.groups(select).is_some();
         scope.lookups = Some(Vec::new());
         self.scopes.push(scope);
         // Written out where they are used: the planner forgets the PARTITION BY of `(w ORDER BY x)`.
@@ -282,13 +307,19 @@ impl Rewriter<'_> {
         if let Some(qualify) = &mut select.qualify {
             self.expr(qualify, Aliases::AfterColumns)?;
         }
-        if let Some(order_by) = order_by {
+        if let Some(order_by) = order_by.as_deref_mut() {
             let groups = self.groups(select);
             self.order_by(order_by, groups.as_deref())?;
             if select.distinct.is_some() {
                 by_output(order_by, &select.projection);
             }
         }
+        jsonb_keys::check_select(self, select, order_by.as_deref(), &outputs)?;
+        self.interval_keys(select, order_by, &outputs)?;
+        let sorted = self.scopes.last().filter(|scope| !scope.input_order.is_empty());
+        let kept = sorted.filter(|_| select.distinct.is_none() && self.groups(select).is_none());
+        let keys = kept.into_iter().flat_map(|scope| &scope.input_order).map(Option::as_ref);
+        self.row_order = row_order::of_keys(keys, &outputs, &select.projection);
         let lookups = self.scopes.pop().and_then(|scope| scope.lookups);
         self.join_lookups(&mut select.from, lookups.unwrap_or_default())?;
         Ok(outputs)
@@ -430,7 +461,7 @@ impl Rewriter<'_> {
     }
 
     /// The keys of the groups that a SELECT makes, written out; `None` where it makes none.
-    fn groups(&self, select: &Select) -> Option<Vec<Expr>> {
+    pub(super) fn groups(&self, select: &Select) -> Option<Vec<Expr>> {
         let keys: Vec<&Expr> = match &select.group_by {
             GroupByExpr::Expressions(keys, _) => keys.iter().collect(),
             GroupByExpr::All(_) => Vec::new(),
@@ -451,9 +482,10 @@ impl Rewriter<'_> {
         has_outside_subqueries(node, &|expr| self.is_aggregate(expr))
     }
 
-    fn is_aggregate(&self, expr: &Expr) -> bool {
+    pub(super) fn is_aggregate(&self, expr: &Expr) -> bool {
         let Expr::Function(call) = expr else { return false };
-        call.over.is_none() && self.registry.aggregate(&last_part(&call.name)).is_some()
+        let name = last_part(&call.name);
+        call.over.is_none() && (name == ORDERED_ARRAY_AGG || self.registry.aggregate(&name).is_some())
     }
 
     /// Whether an expression reads nothing but aggregates and keys.
@@ -494,7 +526,7 @@ impl Rewriter<'_> {
 }
 
 /// Lets an ORDER BY name what the SELECT has already: of distinct rows nothing else is left.
-fn by_output(order_by: &mut OrderBy, items: &[SelectItem]) {
+pub(super) fn by_output(order_by: &mut OrderBy, items: &[SelectItem]) {
     let OrderByKind::Expressions(keys) = &mut order_by.kind else { return };
     // A number is a place in the list, also where the list has the same number.
     for key in keys.iter_mut().filter(|key| !matches!(key.expr, Expr::Value(_))) {

@@ -2,8 +2,10 @@
 //!
 //! The PostgreSQL dialect has its own operators, and comes here only for the functions that PostgreSQL lacks.
 
-use super::expr::{case, is_comparison, take, text};
-use super::inference::{call_arguments, call_arguments_mut, call_name, constant_text, is_typed, merge};
+use super::expr::{case, is_comparison, signed, take, text};
+use super::inference::{
+    call_arguments, call_arguments_mut, call_name, constant_number, constant_text, is_typed, merge,
+};
 use super::quantified::binary;
 use super::{CAST, DAY, Rewriter, TRY_CAST, intervals};
 use crate::error::{Result, SqlError};
@@ -12,7 +14,7 @@ use crate::functions::internal::ORDERED_ARRAY_AGG;
 use crate::syntax::sql_type::{Base, SqlType};
 use cluster_types::{Dialect, feature_level};
 use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments};
-use shard_plan::datetime::Zone;
+use shard_plan::datetime::{Zone, calendar};
 
 /// Functions of a time and an optional zone.
 const PARTS: &[&str] = &[
@@ -32,11 +34,13 @@ const PARTS: &[&str] = &[
 /// The positions of the arguments whose values a function returns, alone or in an array.
 fn passed_on(name: &str, count: usize) -> Option<Vec<usize>> {
     Some(match name {
-        "coalesce" | "nullif" | "greatest" | "least" | "array" | "arrayconcat" | "arrayunion" => (0..count).collect(),
+        "coalesce" | "nullif" | "greatest" | "least" | "array" | "arrayconcat" | "arrayunion" | "arraypushback"
+        | "arraypushfront" => (0..count).collect(),
         "lag" | "lead" => (0..count).step_by(2).collect(),
         "min" | "max" | "mode" | "anyvalue" | "firstwithtime" | "lastwithtime" | "exprmin" | "exprmax"
         | "first_value" | "last_value" | "nth_value" | "arrayagg" | ORDERED_ARRAY_AGG | "arraydistinct"
-        | "arraysort" | "arrayreverse" | "arrayslice" | "arraymin" | "arraymax" | "arrayelementat" | "item" => vec![0],
+        | "arraysort" | "arrayreverse" | "arrayslice" | "arraymin" | "arraymax" | "arrayelementat" | "arraytomv"
+        | "item" => vec![0],
         _ => return None,
     })
 }
@@ -61,10 +65,11 @@ fn refused(what: impl std::fmt::Display) -> SqlError {
 
 impl Rewriter<'_> {
     fn is_temporal(&self, expr: &Expr) -> bool {
-        self.declared_type(expr).is_some_and(|ty| ty.base.is_date() || ty.base == Base::Interval)
+        self.declared_type(expr)
+            .is_some_and(|ty| ty.base.is_date() || matches!(ty.base, Base::Interval | Base::BetweenDates))
     }
 
-    fn is_interval(&self, expr: &Expr) -> bool {
+    pub(super) fn is_interval(&self, expr: &Expr) -> bool {
         self.declared_type(expr).is_some_and(|ty| ty.base == Base::Interval)
     }
 
@@ -137,10 +142,15 @@ impl Rewriter<'_> {
     }
 
     /// Beside numbers, and in functions that know no zone, a DATE column is midnight in UTC again.
-    fn as_stored(&mut self, operands: Vec<&mut Expr>) -> Result<()> {
+    pub(super) fn as_stored(&mut self, operands: Vec<&mut Expr>) -> Result<()> {
         for operand in operands {
             let is_moved = self.zone != Zone::Utc && self.dialect != Dialect::Postgres;
-            if is_moved && self.declared_type(operand) == Some(Base::Date.into()) {
+            if is_moved
+                && matches!(
+                    self.declared_type(operand).and_then(SqlType::single),
+                    Some(Base::Date | Base::BetweenDates)
+                )
+            {
                 *operand = self.expand("tolocaltimestamp($1, zone)", [take(operand)])?;
             }
         }
@@ -157,9 +167,32 @@ impl Rewriter<'_> {
                 **value = self.interval_operand(take(value))?;
             }
         }
+        self.numbers_as_dates(&mut values)?;
         let is_date_literal = |value: &&&mut Expr| constant_text(value).is_some_and(|text| !text.contains(':'));
         let types = values.iter().filter(|value| !is_date_literal(value)).map(|value| self.type_of(value));
         Ok(types.reduce(|a, b| merge(a?, b?)).flatten())
+    }
+
+    /// Keeps `coalesce(date, 0)` a date.
+    fn numbers_as_dates(&mut self, values: &mut [&mut Expr]) -> Result<()> {
+        let has_column = values.iter().any(|value| {
+            self.declared_type(value).is_some_and(|ty| ty.base != Base::CastDate) && self.is_temporal(value)
+        });
+        for value in values {
+            match constant_number(value).and_then(|digits| digits.parse::<i64>().ok()) {
+                Some(millis) if millis % calendar::DAY == 0 && (has_column || self.zone == Zone::Utc) => {
+                    let date = self.stored_date(signed(millis))?;
+                    **value = self.typed(date, Base::CastDate);
+                }
+                _ if has_column && self.base_of(value).is_some_and(Base::is_number) => {
+                    return Err(SqlError::validation(
+                        "a DATE and a number have no common type; cast the number to DATE",
+                    ));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     fn temporal_operator(&mut self, left: &mut Expr, op: &BinaryOperator, right: &mut Expr) -> Result<Option<Expr>> {
@@ -195,7 +228,8 @@ impl Rewriter<'_> {
             (Interval, Multiply, factor) if factor.is_number() || factor == Null => ("intervaltimes($1, $2)", Interval),
             (Interval, Divide, factor) if factor.is_number() || factor == Null => ("intervaldivide($1, $2)", Interval),
             (date, Plus | Minus, Interval)
-                if date.is_date() && self.catalog.feature_level() >= feature_level::INTERVALS =>
+                if (date.is_date() || date == Base::BetweenDates)
+                    && self.catalog.feature_level() >= feature_level::INTERVALS =>
             {
                 ("add($1, $2, zone)", Timestamp)
             }
@@ -204,6 +238,9 @@ impl Rewriter<'_> {
                 ("add($1, $2, 'UTC')", if time.is_number() { Base::Long } else { Timestamp })
             }
             (Interval, ..) | (.., Interval) => return Err(refused(format_args!("this use of {op}"))),
+            (Base::BetweenDates, Plus | Minus, _) | (_, Plus | Minus, Base::BetweenDates) => {
+                return Err(super::date_statistics::not_whole_days());
+            }
             (a, Minus, b) if a.is_date() && b.is_date() && is_utc => ("timestampdiff('DAY', $2, $1)", Base::Long),
             (a, Minus, b) if a.is_date() && b.is_date() => {
                 ("minus(toepochdays(tolocaltimestamp($1, zone)), toepochdays(tolocaltimestamp($2, zone)))", Base::Long)
@@ -244,7 +281,7 @@ impl Rewriter<'_> {
 
     fn temporal_call(&mut self, expr: &mut Expr) -> Result<()> {
         let (name, count) = (call_name(expr).to_owned(), call_arguments(expr).len());
-        if !call_arguments(expr).into_iter().any(|arg| self.is_temporal(arg)) {
+        if !call_arguments(expr).into_iter().any(|arg| self.is_temporal(arg)) || self.date_statistic(&name, expr)? {
             return Ok(());
         }
         if let ("nullif", [value, other]) = (name.as_str(), call_arguments_mut(expr).as_mut_slice())
@@ -278,11 +315,6 @@ impl Rewriter<'_> {
                 args.iter_mut().try_for_each(|arg| self.text_operand(take(arg)).map(|t| **arg = t))
             }
             ("listagg", [value, ..]) => self.text_operand(take(value)).map(|text| **value = text),
-            ("percentiledisc", [value, _]) if self.declared_type(value) == Some(Base::Date.into()) => {
-                let date = self.expand("gamay_cast(long($1), 'TIMESTAMP')", [take(expr)])?;
-                *expr = self.typed(date, Base::Date);
-                Ok(())
-            }
             _ if has_interval => self.interval_call(&name, expr),
             _ => self.date_call(&name, expr),
         }

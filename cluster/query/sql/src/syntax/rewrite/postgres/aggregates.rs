@@ -63,6 +63,12 @@ impl Rewriter<'_> {
                 other => other,
             }));
         }
+        if matches!(name, "array_agg" | "string_agg") {
+            self.inherit_order(name, expr)?;
+        }
+        if matches!(name, "row_number" | "ntile" | "lag" | "lead") {
+            self.inherit_window_order(expr)?;
+        }
         // The common rules would convert any type.
         if let ("string_agg", [value, _]) = (name, call_arguments_mut(expr).as_mut_slice()) {
             let mut rewritten = self.repeat(value)?;
@@ -103,7 +109,9 @@ impl Rewriter<'_> {
             ("sum", Some(base @ Base::Decimal(Scale::Fixed(_)))) => ("decimal($1)", base.into()),
             ("sum", Some(Base::Decimal(_))) => ("decimal($1)", NUMERIC.into()),
             ("sum", Some(Base::Float)) => ("pgreal($1)", Base::Float.into()),
-            ("sum", Some(Base::Double)) | ("avg", Some(Base::Float | Base::Double)) => ("$1", Base::Double.into()),
+            ("sum", Some(Base::Double)) | ("avg", Some(Base::Float | Base::Double)) => {
+                ("pgfloatsum($1)", Base::Double.into())
+            }
             ("avg", Some(base)) if base.is_number() => return self.exact_average(&call, base),
             ("min" | "max" | "mode", Some(base))
                 if !matches!(base, Base::Boolean | Base::Json | Base::Jsonb | Base::Bytes) =>

@@ -6,6 +6,7 @@
 //! | `casts`, `coercion` | Conversions, and the common type of several values |
 //! | `calls`, `times`, `aggregates` | Calls that a signature cannot describe |
 //! | `arrays` | Array constructors, literals, ANY and ALL |
+//! | `jsonb_keys` | The clauses that refuse `jsonb` |
 //! | `names` | Default names of output columns |
 
 mod aggregates;
@@ -13,6 +14,7 @@ mod arrays;
 mod calls;
 mod casts;
 mod coercion;
+pub(super) mod jsonb_keys;
 pub(super) mod names;
 mod overloads;
 mod signatures;
