@@ -380,6 +380,12 @@ test-api: $(CONSOLE)/dist/index.html.gz
 compat: $(if $(GIVEN),,dev)
 	$(TESTS_PATH) python3 cluster/tests/compat/check.py --gamay $(TESTED)
 
+.PHONY: fixture
+fixture: $(if $(NAME),$(OPTIMISED) $(VENV)/ready)
+	$(if $(NAME),,$(error name the new folder, as in `make fixture NAME=format-3`))
+	@sh .ci/packages test
+	$(TESTS_PATH) $(VENV)/bin/python -m compat.record --gamay $(GAMAY) $(NAME)
+
 WORKERS ?= 3
 PYTHON_TESTS := cluster/tests/system perf/test_bench.py perf/test_analytics.py
 PYTEST = $(VENV)/bin/python -m pytest --config-file=cluster/tests/pytest.ini --rootdir=. $(PYTHON_TESTS) \
