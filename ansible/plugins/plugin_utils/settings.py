@@ -133,6 +133,7 @@ OPTIONS = {
     "dialect": choice("gamay", "pinot"),
     "disk-reserve-mib": number(0, MIB_MAX),
     "executor": choice("auto", "glommio", "threads"),
+    "join-nice": number(0, 19),
     "memory-mib": number(64, MIB_MAX),
     "queries-max": number(1, 1_000_000),
     "query-log": text("an absolute path", PATH),
