@@ -291,6 +291,30 @@ def history_with_a_ttl(site):
     yield table, "ts, n", [[1001, 2]], "WHERE id = 1"
 
 
+def retention_of_history(site):
+    """Key 1 has lost against an expired row, key 2 against a current one, and key 4 is replaced by the stream."""
+
+    def keep(days):
+        segments = site.get(f"/tables/{table}")["REALTIME"]["segmentsConfig"]
+        configure(table, segmentsConfig=segments | {"retentionTimeUnit": "DAYS", "retentionTimeValue": str(days)})
+        return expire(table)
+
+    table = Migrated(site, 1)
+    table.load([row(1, OLD), row(2, OLD)])
+    table.load([row(3, NOW - 5 * DAY)])
+    table.load([row(1, OLD - 1), row(3, OLD), row(2, NOW), row(4, NOW, n=1)])
+    site.call("POST", f"/tables/{table}/resumeConsumption").ok()
+    expect_everywhere(table, "count(*)", [[4]])
+    assert keep(7) == 1
+    table.send([row(4, NOW + 1, n=1)])
+    table.await_rows("n", [[2]], "WHERE id = 4")
+    site.controller.gamay("stream", "commit", table.name)
+    assert keep(3) == 1
+    yield table, "id, ts", [[2, NOW], [4, NOW + 1]], "ORDER BY 1"
+    # The history was rewritten only once.
+    yield table, "count(*)", [[3]], "OPTION(skipUpsert=true)"
+
+
 def ttls(site):
     check_across_a_restart(site, compaction_with_a_ttl, deletion_of_a_version_with_a_ttl, wrong_and_late_times)
 
@@ -312,7 +336,7 @@ def test_a_restart_changes_no_answer(args):
 def test_replicas_agree(args):
     with deployed(args.gamay, clustered=True) as site:
         scenarios = (compaction_with_a_ttl, retention_beside_updates, merged_segments, history, history_with_a_ttl)
-        check_across_a_restart(site, *scenarios)
+        check_across_a_restart(site, retention_of_history, *scenarios)
 
 
 def test_retention_does_not_wait_for_a_segment_that_is_gone(args):

@@ -26,9 +26,14 @@ impl Controller {
         let has_ttl = upsert.as_ref().is_some_and(UpsertConfig::has_ttl)
             || config.dedup(&schema)?.is_some_and(|dedup| dedup.ttl.is_some());
         let expired: BTreeSet<&str> = expired.iter().map(String::as_str).collect();
+        let compacted =
+            if upsert.is_some() { self.compact_expiring_history(table, &expired)? } else { BTreeSet::new() };
+        let state = self.state();
+        let Some(table) = state.table(table.incarnation) else { return Ok(0) };
         let (mut going, mut blockers) = (Vec::new(), Vec::new());
         for partition in table.stream().partitions() {
-            let (segments, blocker) = self.removable(table, partition.id, &expired, upsert.is_some());
+            let (segments, blocker) =
+                self.removable(table, partition.id, &expired, upsert.is_some(), compacted.contains(&partition.id));
             // One whose time has begun expires by itself.
             let blocker = blocker.filter(|blocker| blocker.max_time_ms.is_none_or(|last| last > now_ms));
             blockers.extend(blocker.map(RetentionBlocker::new));
@@ -79,6 +84,7 @@ impl Controller {
         partition: u32,
         expired: &BTreeSet<&str>,
         is_upsert: bool,
+        is_history_compacted: bool,
     ) -> (Vec<&'a Segment>, Option<&'a Segment>) {
         let committed = || {
             let listed = table.stream().committed(partition);
@@ -92,6 +98,10 @@ impl Controller {
         for (segment, is_loaded) in committed() {
             if !is_expired(segment) {
                 kept.extend((!is_loaded).then_some(segment));
+                continue;
+            }
+            if is_loaded && is_history_compacted {
+                going.push(segment);
                 continue;
             }
             // A replaced row would come back without the row that replaced it.
@@ -130,18 +140,27 @@ impl Controller {
         self.current_rows(table, segment).inspect_err(warn).map_or(true, |current| current.len() < segment.rows)
     }
 
-    /// Also removes the records of dropped tables.
     fn record_blockers(&self, table: TableIncarnation, blockers: &[RetentionBlocker]) -> Result<()> {
         // Fits a record.
         const BLOCKERS_MAX: usize = 1_000;
-        let state = self.state();
         let listed = &blockers[..blockers.len().min(BLOCKERS_MAX)];
         let value = (!listed.is_empty()).then(|| serde_json::json!(listed).to_string());
+        self.put_table_record(RETENTION_BLOCKERS, table, value)
+    }
+
+    /// Also removes the records of dropped tables.
+    pub(super) fn put_table_record(
+        &self,
+        namespace: &str,
+        table: TableIncarnation,
+        value: Option<String>,
+    ) -> Result<()> {
+        let state = self.state();
         let is_dropped = |key: &&str| key.parse().is_ok_and(|id| state.table(TableIncarnation(id)).is_none());
-        let dropped = state.records(RETENTION_BLOCKERS).map(|(key, _)| key).filter(is_dropped);
+        let dropped = state.records(namespace).map(|(key, _)| key).filter(is_dropped);
         for (key, value) in dropped.map(|key| (key.to_owned(), None)).chain([(table.to_string(), value)]) {
-            if state.record(RETENTION_BLOCKERS, &key).map(|record| &record.value) != value.as_ref() {
-                let namespace = RETENTION_BLOCKERS.to_owned();
+            if state.record(namespace, &key).map(|record| &record.value) != value.as_ref() {
+                let namespace = namespace.to_owned();
                 self.propose(Body::PutRecord(PutRecord { namespace, key, value, if_version: None }))?;
             }
         }

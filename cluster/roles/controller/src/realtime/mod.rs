@@ -3,6 +3,7 @@
 mod checkpoint;
 mod discovery;
 mod history;
+mod history_compaction;
 mod keyed_retention;
 mod operations;
 mod rebuild;
