@@ -4,6 +4,7 @@ import argparse
 import base64
 import datetime
 import itertools
+import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -23,6 +24,7 @@ COLUMNS = {name: kind for name, kind in ALL_TYPES.items() if kind not in ("BIG_D
 TABLES = ["pushed", "streamed", "hybrid", "upserts"]
 LARGE_ROWS = 400_000
 TICKETS = "gamay.routing.connectors"
+NULLS = "gamay.scans.nullsAsDefaults"
 ROW_FILTER = "c_int = 7"
 FILTERS = [
     "c_int = 7 AND c_long <> 0",
@@ -107,13 +109,17 @@ def set_tickets(cluster, is_on):
 
 
 def all_values(trino, catalog, cluster):
-    """The connector shows a null as the column's default value."""
+    """The connector shows a null as the column's default value, once that is allowed."""
 
     def parsed(rows, to_bytes):
         parsers = {"BYTES": to_bytes, "TIMESTAMP": datetime.datetime.fromisoformat}
         kinds = ["LONG", *COLUMNS.values()]
         return [[parsers[of](v) if of in parsers else v for of, v in zip(kinds, row, strict=True)] for row in rows]
 
+    nulls = "SELECT c_int FROM sparse"
+    fails(NULLS, trino.rows, catalog, nulls)
+    cluster.post("/cluster/configs", {NULLS: True})
+    wait_for("the servers", lambda: trino.rows(catalog, nulls))
     for table in (*TABLES, "sparse"):
         sql = f"SELECT id, {', '.join(COLUMNS)} FROM {table}"
         expected = parsed(cluster.rows("SET enableNullHandling = false; " + sql), bytes.fromhex)
@@ -181,6 +187,33 @@ def with_a_dead_server(trino, catalog, cluster):
         fails("UNAVAILABLE", trino.rows, catalog, "SELECT id FROM sparse")
 
 
+def scan_status(cluster, host_number):
+    """The response headers of a scan that needs no route."""
+
+    def field(number, value):
+        return bytes([number << 3 | 2, len(value)]) + value
+
+    message = field(1, field(1, b"enableStreaming") + field(2, b"true"))
+    message += field(2, b"SELECT id FROM pushed") + field(3, b"any")
+    url = f"https://127.0.0.{host_number}:{cluster.grpc_port}/org.apache.pinot.common.proto.PinotQueryServer/Submit"
+    headers = ["-H", "content-type: application/grpc", "-H", "authorization: " + cluster.headers["Authorization"]]
+    command = [
+        "curl",
+        "-s",
+        "-D-",
+        "--http2",
+        "--noproxy",
+        "*",
+        "--cacert",
+        cluster.ca,
+        *headers,
+        "--data-binary",
+        "@-",
+        url,
+    ]
+    return subprocess.run(command, input=len(message).to_bytes(5) + message, capture_output=True).stdout.decode()
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--gamay", required=True, type=lambda path: Path(path).absolute())
@@ -207,9 +240,13 @@ def main():
                 started = time.monotonic()
                 check(trino, catalog, cluster)
                 print(f"ok {catalog}: {check.__name__} ({time.monotonic() - started:.0f} s)", flush=True)
-            cluster.down()
-    grpc_scans.check(options.gamay, CLIENT_POM)
-    print("ok Pinot 1.5.1's client")
+            if not cluster.secure:
+                cluster.down()
+        # Its servers take a minute to give up.
+        secure.kill("controller-1")
+        grpc_scans.check(options.gamay, CLIENT_POM, grpc_scans.abandoned_scans)
+        wait_for("a refusal", lambda: any("lost%20contact" in scan_status(secure, n) for n in (3, 4)), 90, pause=1)
+    print("ok Pinot 1.5.1's client, and servers without a controller")
 
 
 if __name__ == "__main__":

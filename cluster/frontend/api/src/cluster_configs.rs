@@ -41,7 +41,9 @@ pub async fn set(State(app): State<AppState>, request: Request) -> Result<Json<V
         if [QuotaKind::Database, QuotaKind::Application].iter().any(|kind| key == kind.default_config()) {
             crate::cluster::quotas::check_rate(&key, &text)?;
         }
-        if key == cluster_broker::CONNECTOR_ROUTING && text.parse::<bool>().is_err() {
+        if (key == cluster_broker::CONNECTOR_ROUTING || key == cluster_broker::NULLS_AS_DEFAULTS)
+            && text.parse::<bool>().is_err()
+        {
             return Err(ApiError::bad_request(format!("{key} must be true or false")));
         }
         if key == ALLOWED_SOURCES {

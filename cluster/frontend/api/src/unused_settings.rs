@@ -40,6 +40,7 @@ const CLUSTER_CONFIGS: &[&str] = &[
     "gamay.dialect",
     "gamay.postgres.dialect",
     "gamay.routing.connectors",
+    "gamay.scans.nullsAsDefaults",
     "gamay.controller.push.allowedUriPrefixes",
     "controller.ingestFromURI.allowLocalFileSystem",
     "controller.task.scheduler.enabled",

@@ -1,8 +1,10 @@
 //! Connections of a gRPC server, no more than a number at once.
 
 use cluster_auth::{Authenticator, FairShare, Principal, Share};
+use cluster_base::net::serve::stopped;
 use cluster_base::net::tls::{Socket, Tls};
 use cluster_types::sync::lock;
+use futures_util::task::AtomicWaker;
 use futures_util::{Stream, StreamExt};
 use std::io;
 use std::net::SocketAddr;
@@ -13,7 +15,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, Sleep};
 use tonic::transport::server::Connected;
 
@@ -30,6 +32,26 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
 const REVOCATION_POLL: Duration = Duration::from_secs(5);
 /// Lets a refusal reach its client.
 const REFUSAL_GRACE: Duration = Duration::from_millis(200);
+/// Time that running calls get after a stop.
+const DRAIN: Duration = Duration::from_secs(10);
+
+pub async fn stop_requested(mut stop: watch::Receiver<bool>) {
+    stopped(&mut stop).await;
+}
+
+/// Runs a server until it ends, or for a limited time after `stop` has turned true.
+pub async fn drain(
+    serving: impl Future<Output = Result<(), tonic::transport::Error>>,
+    stop: watch::Receiver<bool>,
+) -> io::Result<()> {
+    tokio::select! {
+        ended = serving => ended.map_err(io::Error::other),
+        () = async {
+            stop_requested(stop).await;
+            tokio::time::sleep(DRAIN).await;
+        } => Ok(()),
+    }
+}
 
 /// What the calls of one connection know of it.
 pub struct Peer {
@@ -41,9 +63,22 @@ pub struct Peer {
     turn: tokio::sync::Mutex<()>,
     /// Whether there was a call in this period. Each running call holds a reference.
     activity: Arc<AtomicBool>,
+    is_closed: AtomicBool,
+    task: AtomicWaker,
 }
 
 impl Peer {
+    /// Ends the connection and all its calls.
+    pub fn close(&self) {
+        self.is_closed.store(true, Ordering::Release);
+        self.task.wake();
+    }
+
+    fn check_open(&self, context: &Context<'_>) -> io::Result<()> {
+        self.task.register(context.waker());
+        if self.is_closed.load(Ordering::Acquire) { Err(io::ErrorKind::TimedOut.into()) } else { Ok(()) }
+    }
+
     /// Before the first login, lets one call proceed at a time.
     pub async fn await_turn(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
         let turn = self.turn.lock().await;
@@ -121,6 +156,8 @@ fn plain(listener: TcpListener, limits: Limits) -> impl Stream<Item = Limited> {
                         latest_login: Mutex::default(),
                         turn: Default::default(),
                         activity: Arc::default(),
+                        is_closed: AtomicBool::new(false),
+                        task: AtomicWaker::new(),
                     });
                     let idle = limits.idle.map(|period| (period, Box::pin(tokio::time::sleep(period))));
                     return Some((
@@ -146,6 +183,7 @@ impl Connected for Limited {
 impl AsyncRead for Limited {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let Limited { peer, expiry, idle, .. } = &mut *self;
+        peer.check_open(context)?;
         if let Some((period, end)) = idle {
             while end.as_mut().poll(context).is_ready() {
                 if !peer.take_activity() {
@@ -172,10 +210,12 @@ impl AsyncRead for Limited {
 
 impl AsyncWrite for Limited {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.peer.check_open(context)?;
         Pin::new(&mut self.stream).poll_write(context, bytes)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.peer.check_open(context)?;
         Pin::new(&mut self.stream).poll_flush(context)
     }
 

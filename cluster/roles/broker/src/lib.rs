@@ -39,7 +39,7 @@ mod users;
 pub mod view;
 
 pub use access::TableFilter;
-pub use distributed::{CONNECTOR_ROUTING, ScanBatch, has_connector_routing};
+pub use distributed::{CONNECTOR_ROUTING, NULLS_AS_DEFAULTS, ScanBatch, has_connector_routing};
 pub use distributed::{ClusterLeaves, QueryId, RoutingSettings, RowFilter, ServerRoutingStats, TableRoute};
 pub use leaf_service::LeafService;
 pub use query_log::QueryLogFile;

@@ -29,6 +29,15 @@ pub(crate) struct UnsentResults {
     held: Mutex<Vec<(Weak<Schema>, Reservation)>>,
 }
 
+impl crate::Broker {
+    /// Counts encoded bytes as unsent results until the value is dropped.
+    pub fn count_unsent(bytes: usize) -> Box<dyn Send> {
+        let mut reservation = MemoryPool::global().reservation(Purpose::Results);
+        reservation.force_resize(bytes as u64);
+        Box::new(reservation)
+    }
+}
+
 impl UnsentResults {
     pub async fn admit(
         &self,

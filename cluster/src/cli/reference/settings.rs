@@ -149,6 +149,11 @@ const OTHER_CONFIGS: &[Setting] = &[
         "The routing endpoints answer in Pinot's shape, with [tickets for Trino and Spark](../guides/trino.md#tickets)",
     ],
     [
+        "gamay.scans.nullsAsDefaults",
+        "`false`",
+        "Lets Trino and Spark scan [nulls that they may show as default values](../guides/trino.md#nulls)",
+    ],
+    [
         "gamay.controller.push.allowedUriPrefixes",
         "None",
         "Directories from which segments may be [pushed by URI](../guides/segments.md#pushing-by-uri), separated by commas",

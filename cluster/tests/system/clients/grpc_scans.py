@@ -4,6 +4,7 @@ import hashlib
 import json
 import subprocess
 from pathlib import Path
+from urllib.parse import quote_plus
 
 from harness import eventually
 
@@ -54,7 +55,8 @@ def named_segments(client, node):
     client.post("/tableConfigs", documents("t", ALL_TYPES, ["offline"]))
     client.load("t", rows, "--rows-per-segment=30")
     names, admin = client.route("t"), {"login": node.admin}
-    found = client.scan(f"SELECT {', '.join(rows[0])} FROM t_OFFLINE", names, **admin)
+    fails("`c_int` has nulls", client.scan, "SELECT id, c_int FROM t", names, **admin)
+    found = client.scan(f"SET enableNullHandling=true;SELECT {', '.join(rows[0])} FROM t_OFFLINE", names, **admin)
     for values, row in zip(found, rows, strict=True):
         assert values == list(row.values()), (values, row)
     assert client.scan("SELECT id FROM t", names[1:2] * 2, metadata={"authorization": node.admin}) == ids(30, 60)
@@ -65,6 +67,9 @@ def named_segments(client, node):
     for sql in ("SELECT count(*) FROM t", "SELECT id FROM t ORDER BY id", "SELECT id FROM t LIMIT 5 OFFSET 2"):
         fails("send other queries to a broker", client.scan, sql, names, **admin)
     fails("enableStreaming", client.scan, "SELECT id FROM t", names, metadata={"enableStreaming": "false"}, **admin)
+    fails("20000 segments", client.scan, "SELECT id FROM t", ["s"] * 20_001, **admin)
+    fails("1048576", client.scan, "SELECT id FROM t" + " " * 2**20, names, **admin)
+    fails("names no segments", client.scan, "SELECT id FROM t", [], **admin)
     fails("gamay.routing.connectors", client.scan, "SELECT id FROM t", names)
     fails("UNAUTHENTICATED", client.scan, "SELECT id FROM t", names, login="Bearer wrong")
     outsider = node.user("outsider", tables=["other"], permissions=["READ"])
@@ -111,6 +116,31 @@ def a_first_boundary_after_the_route(client, _):
         fails("boundary has moved", client.scan, f"SELECT id FROM h_REALTIME WHERE ts {operator} 5 LIMIT 9", splits)
 
 
+def a_hybrid_table_as_spark_reads_it(client, node):
+    def get(path):
+        return node.call(node.admin, "GET", "/debug/" + path, port="broker")
+
+    def statement(half, condition):
+        return f'SELECT "id" FROM s_{half} WHERE {condition} LIMIT 2147483647'
+
+    def read(half, condition):
+        sql = statement(half, condition)
+        route = get("routingTable/sql?query=" + quote_plus(sql)).ok()
+        return [row for splits in route.values() for row in client.scan(sql, splits)]
+
+    client.post("/tableConfigs", documents("s", {}, ["offline", "realtime"]))
+    # The stream starts after the pushed rows, and no comparison selects its last row.
+    client.post("/tables/s/rows", json_lines([*generate({}, range(50, 80)), {"id": 80}]))
+    eventually(lambda: client.query("SELECT count(*) FROM s"), [[31]])
+    client.load("s", generate({}, range(50)))
+    eventually(lambda: client.query("SELECT count(*) FROM s"), [[81]])
+    value = get("timeBoundary/s").ok()["timeValue"]
+    for own, expected in (("", ids(81)), ('(("id" > 9) OR ("id" < 0)) AND ', ids(10, 81))):
+        assert read("OFFLINE", f'{own}"ts" < {value}') + read("REALTIME", f'{own}"ts" >= {value}') == expected
+    assert read("REALTIME", f'("id" > 0 AND "ts" >= {value})') == ids(50, 80)
+    assert "has moved" in get("routingTable/sql?query=" + quote_plus(statement("OFFLINE", '"ts" < 5'))).text
+
+
 def results_beyond_memory(client, _):
     client.load("large", ({"id": n} for n in range(LARGE_ROWS)))
     splits = client.route("large")
@@ -126,10 +156,17 @@ def results_beyond_memory(client, _):
     eventually(lambda: client.query(running), [[0]])
 
 
-def check(gamay, pom):
+def abandoned_scans(client, _):
+    """Each leaves its last blocks behind, until they fill the memory for results and the connection is closed."""
+    sql, splits = "SELECT id, rpad(cast(id AS varchar), 2000000, 'x') FROM t WHERE id < 4", client.route("t")
+    fails("UNAVAILABLE", lambda: [client.scan(sql, splits, blocks=1) for _ in range(150)])
+    assert len(client.scan(sql, splits)) == 4
+
+
+def check(gamay, pom, *slow_steps):
     fetch = "mvn -q -B dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory=lib"
     home = install("clients-" + hashlib.sha256(pom.encode()).hexdigest()[:8], fetch, pom=pom)
-    with SecureNode(gamay, "--secure", "--grpc-port=0", "--query-memory-mib=32") as node:
+    with SecureNode(gamay, "--secure", "--grpc-port=0", "--query-memory-mib=32", "--memory-mib=768") as node:
         instances = node.call(node.admin, "GET", "/instances").ok()["instances"]
         ports = {name[0]: node.call(node.admin, "GET", f"/instances/{name}").ok()["grpcPort"] for name in instances}
         assert ports["B"] == ports["C"] == -1, ports
@@ -141,7 +178,9 @@ def check(gamay, pom):
                 tickets,
                 upserts_after_the_route,
                 a_first_boundary_after_the_route,
+                a_hybrid_table_as_spark_reads_it,
                 results_beyond_memory,
+                *slow_steps,
             ):
                 step(Client(node, java), node)
 

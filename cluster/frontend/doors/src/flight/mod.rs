@@ -9,8 +9,7 @@ mod service;
 pub(crate) use answer::status;
 
 use crate::Security;
-use crate::grpc_connections::{Limits, accepted};
-use cluster_base::net::serve::stopped;
+use crate::grpc_connections::{Limits, accepted, drain, stop_requested};
 use cluster_broker::Broker;
 use std::net::TcpListener;
 use std::sync::Arc;
@@ -24,9 +23,6 @@ const CONNECTIONS: Limits = Limits { connections: 256, idle: None };
 
 /// Requests of one connection at once.
 const STREAMS_MAX: u32 = 128;
-
-/// Time that requests in flight get to end after a stop.
-const DRAIN: Duration = Duration::from_secs(10);
 
 /// Serves until `stop` turns true, then lets requests in flight end.
 pub async fn serve(broker: Arc<Broker>, listener: TcpListener, stop: watch::Receiver<bool>) -> std::io::Result<()> {
@@ -43,16 +39,9 @@ pub async fn serve_with(
     let listener = tokio::net::TcpListener::from_std(listener)?;
     let connections = accepted(listener, security.as_ref().map(|security| security.tls.clone()), CONNECTIONS);
     let service = tower::service_fn(move |request| login::call(broker.clone(), security.clone(), MESSAGE_MAX, request));
-    let (mut asked, mut drained) = (stop.clone(), stop);
     let serving = tonic::transport::Server::builder()
         .max_concurrent_streams(STREAMS_MAX)
         .http2_keepalive_interval(Some(Duration::from_secs(60)))
-        .serve_with_incoming_shutdown(service, connections, async move { stopped(&mut asked).await });
-    tokio::select! {
-        ended = serving => ended.map_err(std::io::Error::other),
-        () = async {
-            stopped(&mut drained).await;
-            tokio::time::sleep(DRAIN).await;
-        } => Ok(()),
-    }
+        .serve_with_incoming_shutdown(service, connections, stop_requested(stop.clone()));
+    drain(serving, stop).await
 }

@@ -1,5 +1,6 @@
 //! The messages of `PinotQueryServer.Submit`.
 
+use bytes::Bytes;
 use std::collections::BTreeMap;
 use tonic::Status;
 
@@ -41,21 +42,21 @@ impl ServerRequest {
 pub(super) struct ServerResponse {
     #[prost(btree_map = "string, string", tag = "1")]
     metadata: BTreeMap<String, String>,
-    #[prost(bytes = "vec", tag = "2")]
-    payload: Vec<u8>,
+    #[prost(bytes = "bytes", tag = "2")]
+    payload: Bytes,
 }
 
 impl ServerResponse {
-    pub fn data(block: Vec<u8>) -> ServerResponse {
+    pub fn data(block: Bytes) -> ServerResponse {
         ServerResponse::new("data", block)
     }
 
     /// Trino takes it for success without reading it, so an error must be a gRPC status instead.
     pub fn end(block: Vec<u8>) -> ServerResponse {
-        ServerResponse::new("metadata", block)
+        ServerResponse::new("metadata", block.into())
     }
 
-    fn new(kind: &str, payload: Vec<u8>) -> ServerResponse {
+    fn new(kind: &str, payload: Bytes) -> ServerResponse {
         ServerResponse { metadata: [("responseType".to_owned(), kind.to_owned())].into(), payload }
     }
 }

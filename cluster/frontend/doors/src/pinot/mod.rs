@@ -3,10 +3,10 @@
 mod data_table;
 mod messages;
 mod service;
+mod unread;
 
 use crate::Security;
-use crate::grpc_connections::{Limits, accepted};
-use cluster_base::net::serve::stopped;
+use crate::grpc_connections::{Limits, accepted, drain, stop_requested};
 use cluster_broker::Broker;
 use service::{SCANS_MAX, STALL_TIMEOUT, Service};
 use std::net::TcpListener;
@@ -19,8 +19,6 @@ const CONNECTIONS_MAX: usize = 1024;
 /// Trino abandons streams without cancelling them, and only closing their connection frees their buffers. At this age
 /// a client is told to use a new one, so that the old one becomes idle.
 const CONNECTION_AGE_MAX: Duration = Duration::from_secs(600);
-/// Time that running scans get after a stop.
-const DRAIN: Duration = Duration::from_secs(10);
 
 /// Serves until `stop` turns true, with TLS and login if `security` is given.
 pub async fn serve(
@@ -34,17 +32,10 @@ pub async fn serve(
     let connections = accepted(tokio::net::TcpListener::from_std(listener)?, tls, limits);
     let service = Service::new(broker, authenticator);
     let service = tower::service_fn(move |request| service.clone().respond(request));
-    let (mut asked, mut drained) = (stop.clone(), stop);
     let serving = tonic::transport::Server::builder()
         .max_concurrent_streams(SCANS_MAX as u32)
         .max_connection_age(CONNECTION_AGE_MAX)
         .http2_keepalive_interval(Some(Duration::from_secs(60)))
-        .serve_with_incoming_shutdown(service, connections, async move { stopped(&mut asked).await });
-    tokio::select! {
-        ended = serving => ended.map_err(std::io::Error::other),
-        () = async {
-            stopped(&mut drained).await;
-            tokio::time::sleep(DRAIN).await;
-        } => Ok(()),
-    }
+        .serve_with_incoming_shutdown(service, connections, stop_requested(stop.clone()));
+    drain(serving, stop).await
 }

@@ -2,6 +2,7 @@
 
 use super::data_table;
 use super::messages::{ServerRequest, ServerResponse};
+use super::unread::UnreadBlocks;
 use crate::grpc_connections::Peer;
 use cluster_auth::{Authenticator, Component, Error, FairShare, Principal};
 use cluster_base::net::stall_deadline;
@@ -44,6 +45,7 @@ pub(super) struct Service {
 struct Submit {
     service: Arc<Service>,
     peer: Arc<Peer>,
+    unread: UnreadBlocks,
 }
 
 impl ServerStreamingService<ServerRequest> for Submit {
@@ -52,7 +54,7 @@ impl ServerStreamingService<ServerRequest> for Submit {
     type Future = BoxFuture<'static, Result<Response<Blocks>, Status>>;
 
     fn call(&mut self, request: Request<ServerRequest>) -> Self::Future {
-        Box::pin(self.service.clone().submit(self.peer.clone(), request))
+        Box::pin(self.service.clone().submit(self.peer.clone(), self.unread.clone(), request))
     }
 }
 
@@ -68,7 +70,8 @@ impl Service {
         }
         let peer = request.extensions().get::<Arc<Peer>>().expect("every connection has a peer").clone();
         let needs_login = self.authenticator.is_some();
-        let submit = Submit { service: self.clone(), peer: peer.clone() };
+        let unread = UnreadBlocks::new();
+        let submit = Submit { service: self.clone(), peer: peer.clone(), unread: unread.clone() };
         let responding = async {
             // The login may be in the body, so a stranger gets to send only one at a time.
             let turn = if needs_login { peer.await_turn().await } else { None };
@@ -77,12 +80,14 @@ impl Service {
             Grpc::new(codec).max_decoding_message_size(REQUEST_BYTES_MAX).server_streaming(submit, request).await
         };
         let response = tokio::time::timeout(REQUEST_TIMEOUT, responding).await;
+        let response = response.map(|response| response.map(|body| unread.track_frames(body)));
         Ok(response.unwrap_or_else(|_| Status::deadline_exceeded("the request did not arrive in time").into_http()))
     }
 
     async fn submit(
         self: Arc<Self>,
         peer: Arc<Peer>,
+        unread: UnreadBlocks,
         request: Request<ServerRequest>,
     ) -> Result<Response<Blocks>, Status> {
         let user = self.log_in(&peer, &request).await?;
@@ -98,11 +103,13 @@ impl Service {
         let held = (admitted, peer.begin_call());
         let scan = tokio::spawn(async move {
             let _held = held;
-            let send = |batch| send_blocks(sender.clone(), batch);
-            tokio::select! {
+            let send = |batch| send_blocks(sender.clone(), unread.clone(), batch);
+            let rows = tokio::select! {
                 rows = broker.scan(request.sql.as_str().into(), &request.segments, send) => rows,
                 () = sender.closed() => Err(cancelled()),
-            }
+            };
+            tokio::spawn(unread.free_under_pressure(peer));
+            rows
         });
         let end = async move {
             let rows = scan.await.map_err(|error| Status::internal(format!("the scan failed: {error}")))?;
@@ -144,7 +151,11 @@ impl Service {
     }
 }
 
-async fn send_blocks(sender: mpsc::Sender<ServerResponse>, batch: ScanBatch) -> Result<(), SqlError> {
+async fn send_blocks(
+    sender: mpsc::Sender<ServerResponse>,
+    unread: UnreadBlocks,
+    batch: ScanBatch,
+) -> Result<(), SqlError> {
     let mut start = 0;
     while start < batch.rows.num_rows() {
         let slot = tokio::select! {
@@ -156,7 +167,7 @@ async fn send_blocks(sender: mpsc::Sender<ServerResponse>, batch: ScanBatch) -> 
             }
         };
         let (block, rows) = data_table::next_block(&batch, start)?;
-        slot.send(ServerResponse::data(block));
+        slot.send(ServerResponse::data(unread.track(block.into())));
         start += rows;
         tokio::task::yield_now().await;
     }

@@ -90,6 +90,7 @@ pub(super) struct TableHistory {
     pub statistics: Mutex<HashMap<String, Arc<SegmentStatistics>>>,
     pub offsets: SeenOffsets,
     pub key_filters: KeyFilters,
+    pub routed_boundaries: super::connectors::RoutedBoundaries,
 }
 
 pub(super) struct RoutedTable {

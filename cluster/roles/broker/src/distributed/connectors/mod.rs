@@ -3,6 +3,7 @@
 //! A route lists segment names, or with [`CONNECTOR_ROUTING`] the splits of a ticket. The ticket carries what the
 //! connectors do not send: the login, the table's version and the exact boundary of a hybrid table.
 
+mod halves;
 mod pin;
 mod route;
 mod scan;
@@ -10,6 +11,7 @@ mod slices;
 mod tickets;
 mod time_predicate;
 
+pub(super) use halves::RoutedBoundaries;
 pub use scan::ScanBatch;
 pub(crate) use tickets::Tickets;
 
@@ -22,6 +24,8 @@ use std::time::{Duration, Instant};
 
 /// The cluster config that makes the routing endpoints answer for connectors.
 pub const CONNECTOR_ROUTING: &str = "gamay.routing.connectors";
+/// The cluster config that lets scans send nulls to clients that may show them as default values.
+pub const NULLS_AS_DEFAULTS: &str = "gamay.scans.nullsAsDefaults";
 
 static PORT: Method = Method { name: "scan.port", plane: Plane::Control, callers: QUERY_ROLES };
 static TICKET: Method = Method { name: "scan.ticket", plane: Plane::Query, callers: QUERY_ROLES };

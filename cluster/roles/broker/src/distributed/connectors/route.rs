@@ -1,6 +1,8 @@
 //! The broker's side: routes that cover every row, because a connector cannot tell that a segment was left out.
 
+use super::halves::exact_boundary;
 use super::tickets::{Ticket, split_name};
+use super::time_predicate::TimePredicate;
 use super::{CALL_TIMEOUT, CONNECTOR_ROUTING, TICKET, has_connector_routing};
 use crate::distributed::prune::prune;
 use crate::distributed::table::{ClusterView, Reads, RoutedTable};
@@ -63,8 +65,20 @@ impl Broker {
         self.health.iter().for_each(|health| health.note_query());
         self.admit_rate()?;
         let view = self.current_view().await?;
-        let planned = self.plan(query, Profile::Mse, database, &view, Instant::now()).await?;
-        let routed = only_table(&view, &planned.plan)?;
+        let plan = |sql: Arc<str>| {
+            let query = QueryRequest { sql, options: query.options.clone(), trace: query.trace };
+            Box::pin(self.plan(query, Profile::Mse, database.clone(), &view, Instant::now()))
+        };
+        // Without the comparison, so that it prunes no late rows. The plan also checks the user's permissions.
+        let predicate = TimePredicate::trailing(&query.sql);
+        let mut planned = plan(predicate.as_ref().map_or_else(|| query.sql.clone(), |of| of.removed().into())).await?;
+        let (routed, mut boundary) = (only_table(&view, &planned.plan)?, None);
+        if let Some(predicate) = &predicate {
+            boundary = exact_boundary(&view, &routed.table.raw_name(), predicate)?;
+            if boundary.is_none() {
+                planned = plan(query.sql.clone()).await?;
+            }
+        }
         // Pruning would tell where the rows are that a row filter hides.
         let may_prune = planned.plan.first.is_empty() && !access::is_filtered(&view, &planned.plan);
         let leaves = planned.plan.leaves();
@@ -72,7 +86,14 @@ impl Broker {
             [leaf] if may_prune => prune(routed, leaf, &planned.params).await,
             _ => None,
         };
-        self.route_by_ticket(&view, routed, units.unwrap_or_else(|| routed.units()), None, false).await
+        self.route_by_ticket(
+            &view,
+            routed,
+            units.unwrap_or_else(|| routed.units()),
+            boundary.as_ref(),
+            boundary.is_some(),
+        )
+        .await
     }
 
     /// A connector has no way to flag a result as stale.
@@ -196,6 +217,6 @@ pub(super) fn cluster_of(view: &View) -> Result<&Arc<ClusterView>, SqlError> {
     view.cluster().ok_or_else(|| SqlError::planning("the one-node engine serves no scans"))
 }
 
-fn unavailable(message: String) -> SqlError {
+pub(super) fn unavailable(message: String) -> SqlError {
     SqlError::new(ErrorCode::BrokerSegmentUnavailable, message)
 }

@@ -1,11 +1,11 @@
 //! The server's side: plans a selection with the user's permissions, and sends its rows as fast as they are read.
 
-use super::CONNECTOR_ROUTING;
 use super::pin::{self, Handles};
 use super::route::{is_upsert, only_table};
 use super::slices::{self, Slice, SliceRows};
 use super::tickets::Splits;
 use super::time_predicate::TimePredicate;
+use super::{CONNECTOR_ROUTING, NULLS_AS_DEFAULTS};
 use crate::Broker;
 use crate::cancel::{Listing, QueryCancel};
 use crate::query::LogEntry;
@@ -156,6 +156,9 @@ impl Broker {
         send: impl Fn(ScanBatch) -> F,
     ) -> Result<(), SqlError> {
         let Planned { sql, options, plan, .. } = &scan.planned;
+        // In Pinot's protocol, only a client that sets the option expects null bitmaps.
+        let takes_nulls = options.boolean("enableNullHandling").is_some()
+            || scan.view.state().configs().any(|config| config == (NULLS_AS_DEFAULTS, "true"));
         let mut size = SliceRows::FIRST;
         for segment in by_segment(&scan.handles)? {
             let mut start = 0;
@@ -181,10 +184,14 @@ impl Broker {
                 self.unsent.admit(&mut result.batches, self.options.query_memory_bytes, deadline).await?;
                 for batch in result.batches {
                     let count = (scan.limit - record.rows_returned).min(batch.num_rows() as u64);
+                    let rows = batch.slice(0, count as usize);
+                    if !takes_nulls {
+                        check_no_nulls(&rows, &plan.columns)?;
+                    }
                     record.rows_returned += count;
                     let (columns, defaults) = (plan.columns.clone(), scan.defaults.clone());
                     tokio::select! {
-                        sent = send(ScanBatch { columns, defaults, rows: batch.slice(0, count as usize) }) => sent?,
+                        sent = send(ScanBatch { columns, defaults, rows }) => sent?,
                         () = cancel.told.notified() => {
                             return Err(SqlError::new(ErrorCode::QueryCancellation, "the query was cancelled"));
                         }
@@ -212,6 +219,16 @@ impl Broker {
     }
 }
 
+fn check_no_nulls(rows: &RecordBatch, columns: &[ResultColumn]) -> Result<(), SqlError> {
+    let Some(at) = rows.columns().iter().position(|array| array.null_count() > 0) else { return Ok(()) };
+    Err(SqlError::validation(format!(
+        "column `{}` has nulls, which this client may show as default values; set the query option \
+         enableNullHandling=true (Spark), use the PostgreSQL connector (Trino), or accept that with the cluster config \
+         {NULLS_AS_DEFAULTS}=true",
+        columns[at].name
+    )))
+}
+
 fn by_segment(handles: &Handles) -> Result<Vec<Arc<TableSnapshot>>, SqlError> {
     let snapshots = handles.chunk_by(|a, b| a.key() == b.key()).map(|chunks| TableSnapshot::new(chunks.to_vec()));
     let segments: Vec<_> = snapshots.collect();
@@ -227,11 +244,7 @@ fn take_boundary(
     sql: Arc<str>,
     splits: Option<&Splits>,
 ) -> Result<(Arc<str>, Option<TimeBoundary>), SqlError> {
-    let is_on_time_column = |predicate: &TimePredicate<'_>| {
-        let mut configs = view.state().resolve(predicate.table).into_iter().filter_map(|table| table.config().ok());
-        configs.any(|config| config.segments_config.time_column_name.as_deref() == Some(predicate.column))
-    };
-    let predicate = TimePredicate::find(&sql).filter(is_on_time_column);
+    let predicate = TimePredicate::find(&sql).filter(|of| of.is_on_time_column(view.state(), of.table));
     let Some(Splits { ticket, .. }) = splits else {
         // A partial catalog may lack the other half.
         let divides =

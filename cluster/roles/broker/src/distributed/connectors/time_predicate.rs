@@ -1,22 +1,24 @@
-//! Finds the comparison by which Trino divides a hybrid table. The exact boundary replaces it, because one comparison
-//! loses late rows and rows without a time.
+//! Finds the comparison by which a connector divides a hybrid table. The exact boundary replaces it, because one
+//! comparison loses late rows and rows without a time.
 
+use cluster_catalog::State;
 use cluster_statement::lexer::{Kind, Token, tokens};
 use cluster_types::TableType;
 use std::ops::Range;
 
-/// Trino's, then Presto's.
+/// Trino's, then Presto's and Spark's.
 const COMPARISONS: [(TableType, &str); 4] = [
     (TableType::Offline, " <= "),
     (TableType::Realtime, " > "),
     (TableType::Offline, " < "),
     (TableType::Realtime, " >= "),
 ];
+const SPARK_LIMIT: &str = " LIMIT 2147483647";
 
-/// `FROM t_OFFLINE WHERE time <= value` or `FROM t_REALTIME WHERE time > value`, followed by AND or LIMIT. Trino puts
-/// every other condition in parentheses.
+/// Such as `time <= value` on `t_OFFLINE`. The connectors put every other condition in parentheses.
 pub(super) struct TimePredicate<'a> {
     pub table: &'a str,
+    pub half: TableType,
     pub column: &'a str,
     pub value: &'a str,
     sql: &'a str,
@@ -25,18 +27,46 @@ pub(super) struct TimePredicate<'a> {
 
 impl<'a> TimePredicate<'a> {
     pub fn find(sql: &'a str) -> Option<TimePredicate<'a>> {
+        TimePredicate::leading(sql).or_else(|| TimePredicate::trailing(sql))
+    }
+
+    /// Trino's is the first condition, with an unquoted column.
+    fn leading(sql: &'a str) -> Option<TimePredicate<'a>> {
         let tokens = tokens(sql).ok()?;
+        let at = tokens.iter().position(|token| token.is_word(sql, "WHERE"))? + 1;
+        TimePredicate::parse(sql, &tokens, at, &COMPARISONS).filter(|_| tokens[at].kind == Kind::Word)
+    }
+
+    /// Spark's is the last condition.
+    pub fn trailing(sql: &'a str) -> Option<TimePredicate<'a>> {
+        let tokens = tokens(sql).ok().filter(|_| sql.ends_with(SPARK_LIMIT))?;
+        let at = tokens.iter().rposition(|token| token.is_word(sql, "WHERE") || token.is_word(sql, "AND"))? + 1;
+        TimePredicate::parse(sql, &tokens, at, &COMPARISONS[2..]).filter(|found| !found.value.contains(')'))
+    }
+
+    fn parse(
+        sql: &'a str,
+        tokens: &[Token],
+        at: usize,
+        comparisons: &[(TableType, &str)],
+    ) -> Option<TimePredicate<'a>> {
         let keyword = |word| tokens.iter().position(|token| token.is_word(sql, word));
         let (from, filter) = (keyword("FROM")?, keyword("WHERE")?);
         let table = sql.get(tokens[from].end..tokens[filter].start)?.trim();
-        let (column, rest) = tokens[filter + 1..].split_first().filter(|(column, _)| column.kind == Kind::Word)?;
+        let (column, rest) =
+            tokens[at..].split_first().filter(|(of, _)| matches!(of.kind, Kind::Word | Kind::Quoted))?;
         let end = rest.iter().find(|token| token.is_word(sql, "AND") || token.is_word(sql, "LIMIT"))?.start;
-        let (table, value) = COMPARISONS.into_iter().find_map(|(half, op)| {
-            Some((table.strip_suffix(half.name())?.strip_suffix('_')?, sql[column.end..end].strip_prefix(op)?))
+        let (table, half, value) = comparisons.iter().find_map(|&(half, op)| {
+            Some((table.strip_suffix(half.name())?.strip_suffix('_')?, half, sql[column.end..end].strip_prefix(op)?))
         })?;
-        let (column, span) = (column.text(sql), column.start..end);
+        let (column, span) = (column.text(sql).trim_matches('"'), column.start..end);
         let value = value.trim().trim_matches('\'');
-        (!has_outer_or(sql, rest)).then_some(TimePredicate { table, column, value, sql, span })
+        (!has_outer_or(sql, &tokens[filter..])).then_some(TimePredicate { table, half, column, value, sql, span })
+    }
+
+    pub fn is_on_time_column(&self, state: &State, table: &str) -> bool {
+        let mut configs = state.resolve(table).into_iter().filter_map(|table| table.config().ok());
+        configs.any(|config| config.segments_config.time_column_name.as_deref() == Some(self.column))
     }
 
     /// The statement without it.

@@ -1,0 +1,56 @@
+//! Spark gets a hybrid table's boundary, its OFFLINE route and its REALTIME route in three calls to one broker.
+//! All three must see the same boundary.
+
+use super::route::{cluster_of, unavailable};
+use super::time_predicate::TimePredicate;
+use crate::time_boundary::TimeBoundary;
+use crate::view::View;
+use cluster_sql::SqlError;
+use cluster_types::TableType;
+use cluster_types::sync::lock;
+use std::collections::HashMap;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+/// How long a client may take from one route to the other.
+const ROUTE_INTERVAL_MAX: Duration = Duration::from_secs(30);
+
+/// The text and the encoding of the boundaries of recent OFFLINE routes. Moving late rows changes only the encoding.
+#[derive(Default)]
+pub(crate) struct RoutedBoundaries(Mutex<HashMap<(String, Vec<u8>), Instant>>);
+
+impl RoutedBoundaries {
+    /// Notes a route, and returns whether it is sure to match that of the other half.
+    fn admit(&self, half: TableType, boundary: &TimeBoundary) -> bool {
+        let (mut recent, key) = (lock(&self.0), (boundary.text().to_owned(), boundary.encode()));
+        recent.retain(|_, routed| routed.elapsed() < ROUTE_INTERVAL_MAX);
+        if half == TableType::Offline {
+            recent.insert(key, Instant::now());
+            return true;
+        }
+        recent.keys().all(|other| other.0 != key.0 || other.1 == key.1)
+    }
+}
+
+/// The exact boundary that the comparison stands for, if `table` is hybrid and it is on the time column.
+pub(super) fn exact_boundary(
+    view: &View,
+    table: &str,
+    predicate: &TimePredicate<'_>,
+) -> Result<Option<TimeBoundary>, SqlError> {
+    let [offline, realtime] = view.state().resolve(table)[..] else { return Ok(None) };
+    if !predicate.is_on_time_column(view.state(), table) {
+        return Ok(None);
+    }
+    let cluster = cluster_of(view)?;
+    let recent = &cluster.tables[&offline.incarnation].history.routed_boundaries;
+    match cluster.boundary(view.state(), offline, realtime) {
+        Some(boundary) if boundary.text() == predicate.value && recent.admit(predicate.half, &boundary) => {
+            Ok(Some(boundary))
+        }
+        _ => Err(unavailable(format!(
+            "the time boundary has moved; run the query again in {} s, with your own conditions in parentheses",
+            ROUTE_INTERVAL_MAX.as_secs()
+        ))),
+    }
+}
