@@ -35,11 +35,15 @@ pub fn fingerprint(sources: &[Source], cancel: &Cancel) -> io::Result<String> {
 
 /// The digest that a load of these columns records for a file, computed without parsing it.
 pub fn content_digest(source: &Source, columns: Vec<String>, cancel: &Cancel) -> crate::Result<u64> {
+    let values = partition::wanted_values(&source.partition, &Wanted::new(columns, true));
+    if source.format == Format::PINOT {
+        cancel.check()?;
+        return Ok(partition::digest(&values, crate::pinot::content_digest(source)?));
+    }
     let (mut input, mut buffer) = (source.open(&Default::default())?, vec![0; 1 << 20]);
     while input.read(&mut buffer)? > 0 {
         cancel.check()?;
     }
-    let values = partition::wanted_values(&source.partition, &Wanted::new(columns, true));
     Ok(partition::digest(&values, input.digest()))
 }
 

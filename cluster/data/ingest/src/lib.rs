@@ -42,7 +42,7 @@ mod narrow;
 mod normalize;
 mod number;
 mod orc;
-mod parallel;
+pub mod parallel;
 mod parquet;
 mod parse_options;
 mod partition;

@@ -2,10 +2,32 @@
 
 use cluster_types::sync::lock;
 use std::cmp::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Mutex, PoisonError};
+use std::thread::Builder;
 
 /// Calls `f` for every item, on this thread and as many others as make `threads`; answers come in the order of the items.
-pub(crate) fn map<T: Send, R: Send>(threads: usize, items: Vec<T>, f: impl Fn(T) -> R + Sync) -> Vec<R> {
+pub fn map<T: Send, R: Send>(threads: usize, items: Vec<T>, f: impl Fn(T) -> R + Sync) -> Vec<R> {
+    map_on(Builder::new, threads, items, f)
+}
+
+/// Like [`map`], but no call starts after one has failed. The stacks are large enough to plan a derived column.
+pub fn try_map<T: Sync, R: Send, E: Send>(
+    threads: usize,
+    items: &[T],
+    f: impl Fn(&T) -> Result<R, E> + Sync,
+) -> Result<Vec<R>, E> {
+    let failed = AtomicBool::new(false);
+    let call = |item: &T| (!failed.load(Relaxed)).then(|| f(item).inspect_err(|_| failed.store(true, Relaxed)));
+    map_on(|| Builder::new().stack_size(8 << 20), threads, items.iter().collect(), call).into_iter().flatten().collect()
+}
+
+fn map_on<T: Send, R: Send>(
+    thread: fn() -> Builder,
+    threads: usize,
+    items: Vec<T>,
+    f: impl Fn(T) -> R + Sync,
+) -> Vec<R> {
     let others = threads.min(items.len()).saturating_sub(1);
     let answers = Mutex::new(Vec::with_capacity(items.len()));
     let rest = Mutex::new(items.into_iter().enumerate());
@@ -18,7 +40,8 @@ pub(crate) fn map<T: Send, R: Send>(threads: usize, items: Vec<T>, f: impl Fn(T)
         }
     };
     std::thread::scope(|scope| {
-        (0..others).for_each(|_| drop(scope.spawn(work)));
+        // If a thread cannot start, the others do its share.
+        (0..others).for_each(|_| drop(thread().spawn_scoped(scope, work)));
         work();
     });
     let mut answers = answers.into_inner().unwrap_or_else(PoisonError::into_inner);

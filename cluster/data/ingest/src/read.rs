@@ -59,7 +59,7 @@ impl IngestJob {
             warnings.fill_with(|| None);
             let is_derived = |name: &str| transforms.columns.iter().any(|(column, _)| column == name);
             for target in targets.iter_mut().filter(|target| !is_derived(&target.name)) {
-                target.max_length = None;
+                (target.max_length, target.coerces) = (None, false);
                 // Pinot also stores JSON that is not valid, for example after cutting it to its maxLength.
                 if target.data_type == segfmt::DataType::Json && target.logical.is_none() {
                     target.data_type = segfmt::DataType::String;

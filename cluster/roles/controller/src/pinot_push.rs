@@ -1,11 +1,20 @@
 //! Converts pushed Pinot segments.
 
-use crate::{Controller, Result};
+use crate::{Controller, Error, Result};
 use cluster_catalog::Table;
 use cluster_ingest::Cancel;
 use cluster_ingest::pinot::PinotSegment;
 use cluster_ingest::rewrite::SegmentBuilder;
 use std::path::Path;
+
+/// Of the file beside a converted segment that holds its input digest, which every push route thereby records.
+const DIGEST_EXTENSION: &str = "input";
+
+/// `None` unless the file was converted.
+pub(crate) fn input_digest(path: &Path) -> Result<Option<String>> {
+    let path = path.with_extension(DIGEST_EXTENSION);
+    path.exists().then(|| std::fs::read_to_string(&path).map_err(Error::io("read", &path))).transpose()
+}
 
 impl Controller {
     /// Writes `segment` to `path` as a file that can be pushed to `table` under `name`. Blocks.
@@ -25,6 +34,8 @@ impl Controller {
             cancel: &Cancel::new(),
             feature_level: self.state().feature_level(),
         };
+        let digest_path = path.with_extension(DIGEST_EXTENSION);
+        std::fs::write(&digest_path, segment.input_digest()).map_err(Error::io("write", &digest_path))?;
         Ok(segment.convert(&builder, &*self.transforms, memory_bytes, path)?)
     }
 }

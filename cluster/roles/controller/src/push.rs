@@ -148,6 +148,9 @@ impl Controller {
         if let Some(first) = verified.first_mut() {
             first.inputs = inputs;
         }
+        for segment in &mut verified {
+            segment.inputs.extend(crate::pinot_push::input_digest(&segment.file.path)?);
+        }
         crash_point::reached(crash_point::PUSH_RESERVED);
         let time_column = self.ranged_time_column(table, &schema)?;
         let rows = verified.iter().map(|s| new_segment(s, &schema, time_column)).collect::<Result<Vec<_>>>()?;

@@ -8,8 +8,7 @@ use cluster_routing::rewrites::RESET;
 use cluster_types::{NodeId, NodeRole, SegmentOrdinal};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 /// More than a server builds at once by default, so that its own throttle sets the pace.
 const CALLS_PER_SERVER: usize = 4;
@@ -68,20 +67,8 @@ impl Controller {
     }
 
     /// The results are in the order of `items`.
-    pub(crate) fn in_parallel<I: Sync, T: Send + Sync>(&self, items: &[I], call: impl Fn(&I) -> T + Sync) -> Vec<T> {
+    pub(crate) fn in_parallel<I: Sync, T: Send>(&self, items: &[I], call: impl Fn(&I) -> T + Sync) -> Vec<T> {
         let servers = self.state().topology().nodes_with(NodeRole::Server).count();
-        let (next, results): (_, Vec<_>) = (AtomicUsize::new(0), items.iter().map(|_| OnceLock::new()).collect());
-        let work = || {
-            let positions = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
-            for at in positions.take_while(|at| *at < items.len()) {
-                results[at].get_or_init(|| call(&items[at]));
-            }
-        };
-        std::thread::scope(|scope| {
-            for _ in 0..(servers * CALLS_PER_SERVER).clamp(1, CALLS_MAX).min(items.len()) {
-                scope.spawn(work);
-            }
-        });
-        results.into_iter().filter_map(OnceLock::into_inner).collect()
+        cluster_ingest::parallel::map((servers * CALLS_PER_SERVER).min(CALLS_MAX), items.iter().collect(), call)
     }
 }

@@ -3,7 +3,7 @@ use cluster_api::source_cluster::SourceCluster;
 use cluster_types::stream_config::StartOffset;
 use std::path::PathBuf;
 
-const COPY_FLAGS: [&str; 6] = ["data", "parallel", "consume", "overwrite", "tenant", "dry_run"];
+const COPY_FLAGS: [&str; 7] = ["data", "allow_removed_keys", "parallel", "consume", "overwrite", "tenant", "dry_run"];
 
 /// Copy table definitions and data from a running Apache Pinot, and compare the two
 ///
@@ -34,6 +34,9 @@ pub(in crate::cli) struct ImportArgs {
     /// Also copy the segments, then consume from the offsets where they end; repeat it to resume or catch up
     #[arg(long, conflicts_with = "consume")]
     pub data: bool,
+    /// Import an upsert table even if keys that Pinot has deleted or expired could return; --verify then counts them
+    #[arg(long, requires = "data")]
+    pub allow_removed_keys: bool,
     /// Segments to copy at a time; they share half of this host's memory
     #[arg(long, value_name = "N", default_value_t = 4, requires = "data", value_parser = clap::value_parser!(u8).range(1..=64))]
     pub parallel: u8,

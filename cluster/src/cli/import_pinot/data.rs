@@ -4,8 +4,8 @@
 
 use super::args::ImportArgs;
 use super::offsets::Handover;
-use super::parallel;
 use super::present::{Present, check_started};
+use super::removed_rows;
 use super::report::{Copied, Entry};
 use super::segments::{self, SourceSegment};
 use super::transfer::Transfer;
@@ -16,8 +16,8 @@ use anyhow::{Context, Result, bail, ensure};
 use cluster_api::source_cluster::SourceCluster;
 use cluster_catalog::command::ROWS_MAX;
 use cluster_controller::realtime::Checkpoint;
-use cluster_ingest::Cancel;
 use cluster_ingest::pinot::check_table_config;
+use cluster_ingest::{Cancel, parallel};
 use cluster_types::sync::lock;
 use cluster_types::{Schema, TableConfig, TableType, feature_level};
 use serde_json::{Value, json};
@@ -41,6 +41,7 @@ struct Table {
     name: String,
     schema: Schema,
     config: TableConfig,
+    pinot_config: Value,
 }
 
 impl DataImport<'_> {
@@ -73,7 +74,7 @@ impl DataImport<'_> {
                 "upsert on an OFFLINE table is not supported, and its segments hold replaced rows; export its rows instead"
             );
             let schema = Schema::from_json(&stored["schema"].to_string())?;
-            Ok(Table { name: config.name()?.to_string(), schema, config })
+            Ok(Table { name: config.name()?.to_string(), schema, config, pinot_config: source[half].clone() })
         };
         ["offline", "realtime"].into_iter().filter(|half| source[half].is_object()).map(table).collect()
     }
@@ -110,7 +111,7 @@ impl DataImport<'_> {
             return check_started(&listed, &present, &checkpoint, entry);
         }
         if table.config.has_primary_key_index() {
-            self.check_keyed(table, entry)?;
+            self.check_keyed(table, &listed, entry)?;
         }
         let Handover { segments, partitions } = Handover::plan(&listed, table.config.has_primary_key_index())?;
         self.mirror(table, listed.iter().filter(|of| segments.contains_key(&of.name)).collect(), &present, report)?;
@@ -133,7 +134,7 @@ impl DataImport<'_> {
         }
     }
 
-    fn check_keyed(&self, table: &Table, entry: &mut Entry) -> Result<()> {
+    fn check_keyed(&self, table: &Table, listed: &[SourceSegment], entry: &mut Entry) -> Result<()> {
         let level = self.read("/cluster/versions")?["featureLevel"].as_u64();
         let needed = feature_level::UPSERT_HISTORY;
         ensure!(
@@ -141,20 +142,22 @@ impl DataImport<'_> {
             "upsert and dedup tables need feature level {needed}; finalize the upgrade"
         );
         let (upsert, dedup) = (table.config.upsert(&table.schema)?, table.config.dedup(&table.schema)?);
+        if let Some(reason) = upsert.as_ref().and_then(|_| removed_rows::find(&table.pinot_config, listed)) {
+            let finding = format!("{reason}, so deleted or expired keys could return");
+            ensure!(
+                self.args.allow_removed_keys,
+                "{finding}; export its current rows and load them with `gamay ingest`, or add --allow-removed-keys and \
+                 check the result with --verify"
+            );
+            entry.find("differs", finding);
+        }
         let has_upsert_ttl = upsert.as_ref().is_some_and(|upsert| upsert.has_ttl());
         let differences = [
             (
                 has_upsert_ttl || dedup.is_some_and(|dedup| dedup.ttl.is_some()),
                 "the TTL applies only once the table consumes, so all imported keys must fit in memory, 50 bytes each",
             ),
-            (
-                has_upsert_ttl,
-                "each key keeps its latest stored row, also if Pinot has forgotten the key or its delete marker",
-            ),
-            (
-                upsert.is_some() && cluster_controller::retention::retention_ms(&table.config)?.is_some(),
-                "retention may keep a partition's imported segments until all of them have expired",
-            ),
+            (has_upsert_ttl, "each key keeps its latest stored row, also if Pinot has forgotten the key"),
         ];
         for (_, finding) in differences.into_iter().filter(|(applies, _)| *applies) {
             entry.find("differs", finding.to_owned());
@@ -193,7 +196,7 @@ impl DataImport<'_> {
     }
 
     fn copy_segments(&self, table: &Table, segments: &[&SourceSegment], report: &mut Copied) -> Result<()> {
-        let (DataImport { pinot, gamay, cancel, .. }, Table { name, schema, config }) = (self, table);
+        let (DataImport { pinot, gamay, cancel, .. }, Table { name, schema, config, .. }) = (self, table);
         let (folder, threads) = (WorkFolder::create()?, self.args.parallel);
         let memory_bytes = hwprofiles::Facts::detect().usable_memory_bytes() / 2 / u64::from(threads);
         let transfer = Transfer { pinot, gamay, schema, config, scratch: folder.path(), memory_bytes, cancel };
@@ -211,7 +214,7 @@ impl DataImport<'_> {
             }
             Ok(())
         };
-        parallel::try_map(segments, threads.into(), copy).map(drop)
+        parallel::try_map(threads.into(), segments, copy).map(drop)
     }
 
     /// Null for a table that a dry run has not created.

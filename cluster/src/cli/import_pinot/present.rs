@@ -38,7 +38,9 @@ impl Present {
     }
 
     pub fn has(&self, segment: &SourceSegment) -> bool {
-        self.names.contains(&segment.name) && self.digests.contains(&import_digest(&segment.name, Some(segment.crc)))
+        self.names.contains(&segment.name)
+            && self.is_imported(&segment.name)
+            && self.digests.contains(&import_digest(&segment.name, Some(segment.crc)))
     }
 }
 

@@ -1,10 +1,9 @@
 //! What Pinot's controller says about a table's segments.
 
-use super::parallel;
 use crate::cli::cluster::{items, text};
 use anyhow::{Context, Result, bail, ensure};
 use cluster_api::source_cluster::SourceCluster;
-use cluster_ingest::Cancel;
+use cluster_ingest::{Cancel, parallel};
 use cluster_types::TableType;
 use serde_json::Value;
 use std::str::FromStr;
@@ -43,6 +42,8 @@ pub(super) struct SourceSegment {
     pub crc: i64,
     pub created_ms: i64,
     pub download_url: String,
+    /// One of the upsert compaction tasks has written it.
+    pub is_compacted: bool,
 }
 
 /// The segments that Pinot's queries read.
@@ -51,7 +52,7 @@ pub(super) fn list(pinot: &SourceCluster, table: &str, kind: TableType, cancel: 
     let names =
         items(&lists).find_map(|list| list[kind.name()].as_array()).context("Pinot sent no list of segments")?;
     let table = format!("{table}_{}", kind.name());
-    parallel::try_map(names, CONCURRENT_REQUESTS, |name| {
+    parallel::try_map(CONCURRENT_REQUESTS, names, |name| {
         ensure!(!cancel.is_cancelled(), "cancelled");
         let name = name.as_str().context("Pinot's list of segments has no names")?;
         let metadata = pinot.get(&["segments", &table, name, "metadata"])?;
@@ -80,6 +81,7 @@ impl SourceSegment {
             rows,
             crc,
             created_ms: number(metadata, "segment.creation.time")?,
+            is_compacted: metadata["custom.map"].to_string().contains("UpsertCompact"),
             download_url: urls.iter().find_map(|key| metadata[key].as_str()).unwrap_or_default().to_owned(),
         })
     }

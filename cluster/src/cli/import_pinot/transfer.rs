@@ -12,6 +12,7 @@ use cluster_ingest::rewrite::SegmentBuilder;
 use cluster_ingest::{Cancel, locate};
 use cluster_types::{Schema, TableConfig, TableType};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Write};
 use std::path::Path;
@@ -40,13 +41,17 @@ impl Transfer<'_> {
             let (name, path) = (&listed.name, folder.path().join("segment"));
             let (identity, feature_level) = reserve(gamay, &begun, id, std::slice::from_ref(name))?;
             let builder = SegmentBuilder { name, schema, config, identity, cancel, feature_level };
+            let inputs = BTreeSet::from([
+                import_digest(name, None),
+                import_digest(name, Some(listed.crc)),
+                segment.input_digest(),
+            ]);
             segment.convert(&builder, &SqlTransformPlanner, self.memory_bytes, &path)?;
             gamay.put_file(&format!("/pushes/{id}/segments/{}", encode(name)), &path)?.success()?;
             if config.table_type == TableType::Realtime {
                 let consumers = gamay.get_latest(&format!("/tables/{table}/consumerWatermarks"))?.success()?;
                 ensure!(items(&consumers["watermarks"]).next().is_none(), "the table was started during the import");
             }
-            let inputs = [None, Some(listed.crc)].map(|crc| import_digest(name, crc));
             gamay.post(&format!("/pushes/{id}/commit"), &json!({"inputs": inputs}))?.success().map(drop)
         };
         // A push that cannot be cancelled expires.

@@ -1,6 +1,7 @@
 """Pinot's segments in loads, pushes and file queries. `make test-pinot-segments` runs this on newly built ones."""
 
 import argparse
+import dataclasses
 import gzip
 import json
 import shutil
@@ -151,6 +152,36 @@ def test_a_push_stores_the_rows_as_they_are(args):
         assert "noRawDataForTextIndex" in site.push("text", SMALL.read_bytes()).text
         with pytest.raises(ChildProcessError, match="noRawDataForTextIndex"):
             site.ingest("text", SMALL)
+
+
+def test_a_segment_is_loaded_once_in_any_form(args):
+    with Site(args.gamay) as site:
+        with tarfile.open(SMALL) as archive:
+            archive.extractall(site.folder / "server")
+        site.create("pushed", case_of(SMALL))
+        site.push("pushed", gzip.decompress(SMALL.read_bytes())).ok()
+        site.ingest("loaded", SMALL)
+        for table, source in (("pushed", SMALL), ("pushed", "server"), ("loaded", "server")):
+            with pytest.raises(ChildProcessError, match="--append"):
+                site.ingest(table, source)
+            assert site.ingest(table, source, "--skip-loaded")["rows"] == 0
+            site.check_rows(table, case_of(SMALL))
+        assert site.ingest("pushed", FIXTURES / "0.11.0-small.tar.gz")["rows"] == 2
+
+
+def test_a_push_casts_only_without_loss(args):
+    archive = FIXTURES / "1.5.1-types.tar.gz"
+    columns = case_of(archive).columns
+    lossy = ["LONG INT", "LONG DOUBLE", "DOUBLE LONG", "DOUBLE FLOAT", "INT BOOLEAN", "BIG_DECIMAL DOUBLE"]
+    with Site(args.gamay) as site:
+        # Its loads cast as Java does.
+        site.request("controller-1", "/cluster/configs", {"gamay.dialect": "pinot"})
+        for number, pair in enumerate([*lossy, "INT LONG"]):
+            stored, declared = pair.split()
+            column = next(column for column in columns if column.type == stored)
+            site.create(f"t{number}", cases.Case("", [dataclasses.replace(column, type=declared)]))
+            reply = site.push(f"t{number}", archive.read_bytes())
+            assert (reply.status, column.name in reply.text) == ((400, True) if pair in lossy else (200, False)), pair
 
 
 if __name__ == "__main__":

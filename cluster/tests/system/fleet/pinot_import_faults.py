@@ -9,6 +9,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from harness import Node, request
 from pinot_segments import cases
 
+from system.clients.scan_tables import documents
 from system.files.pinot_segment_loads import FIXTURES, SMALL, case_of
 
 OLD, NEW = "0.11.0-small", "1.5.1-small"
@@ -55,6 +56,34 @@ def routes_of(listed):
     return routes
 
 
+def check_removed_keys(routes, run):
+    deletes = {"deleteRecordColumn": "gone"}
+    consistent, in_order = deletes | {"enableDeletedKeysCompactionConsistency": True}, {"dropOutOfOrderRecord": True}
+    task = {"task": {"taskTypeConfigsMap": {"UpsertCompactionTask": {}}}}
+    compacted = {"custom.map": '{"UpsertCompactionTask.time":"1"}'}
+    table = documents("u", {"gone": "BOOLEAN"}, ["realtime"], upsert=True)
+    routes |= {"/tables": {"tables": ["u"]}, "/schemas/u": table["schema"]}
+    for upsert, config, metadata, sequences, is_safe in (
+        (deletes, {}, {}, [0, 1], True),
+        ({}, task, compacted, [0, 1], True),
+        (deletes, task, {}, [0, 1], False),
+        (deletes, {}, compacted, [0, 1], False),
+        (consistent, task, compacted, [0, 1], True),
+        (in_order, {}, {}, [1, 2], True),
+        (in_order, {}, {}, [0, 2], False),
+        ({}, {}, {}, [1, 2], False),
+    ):
+        routes["/tables/u"] = {"REALTIME": table["realtime"] | config | {"upsertConfig": {"mode": "FULL"} | upsert}}
+        routes["/segments/u"] = [{"REALTIME": [f"u__0__{n}__0Z" for n in sequences]}]
+        for n in sequences:
+            keys = {"realtime.status": "DONE", "realtime.startOffset": n, "realtime.endOffset": n + 1}
+            keys |= {"total.docs": 1, "crc": 1, "creation.time": 1}
+            listed = {f"segment.{key}": str(value) for key, value in keys.items()}
+            routes[f"/segments/u_REALTIME/u__0__{n}__0Z/metadata"] = listed | metadata
+        assert ("--allow-removed-keys" not in run("--data", "--dry-run", code=int(not is_safe))) == is_safe
+    assert "could return" in run("--data", "--dry-run", "--allow-removed-keys")
+
+
 def test_a_failed_import_keeps_its_rows_and_resumes(args):
     def run(*flags, code=0):
         command = [args.gamay, "import-pinot", "--controller", url, "--to", node.controller, *flags]
@@ -79,6 +108,9 @@ def test_a_failed_import_keeps_its_rows_and_resumes(args):
             routes[f"/segments/t_OFFLINE/{NEW}/metadata"]["segment.download.url"] = SMALL.as_uri()
             assert "1 copied (2 rows), 1 unchanged" in run("--data") and segments() == {OLD: 2, NEW: 2}
 
+            load = [args.gamay, "ingest", SMALL, "--table=t", "--controller", node.controller]
+            assert "--append" in subprocess.run(load, capture_output=True, text=True).stderr
+
             # A refreshed segment is deleted between the listing and its download.
             routes[f"/segments/t_OFFLINE/{OLD}/metadata"]["segment.crc"] = "7"
             routes[f"/segments/t/{OLD}"] = lambda: listed.remove(OLD)
@@ -92,6 +124,7 @@ def test_a_failed_import_keeps_its_rows_and_resumes(args):
 
             routes["/tables/t"]["OFFLINE"]["upsertConfig"] = {"mode": "FULL"}
             assert "upsert on an OFFLINE" in run("--data", "--overwrite", code=1)
+            check_removed_keys(routes, run)
             url = node.controller
             assert run("--verify", code=1) == "", "a cluster is not compared with itself"
         finally:

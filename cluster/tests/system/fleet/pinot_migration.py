@@ -254,6 +254,16 @@ class Migration:
         assert "partition 2 has offsets" in self.run("--data", "--tables=events", code=1)
         print("ok   refused a table that had started, and offsets that Kafka has deleted")
 
+    def refuse_removed_keys(self):
+        """Late rows that lost against those of the deleted segment stay hidden in Pinot."""
+        request("DELETE", self.controller + "/tables/latest?retention=0d").ok()
+        oldest = [name for name in self.pinot.segments("latest") if name.startswith(("latest__0__0", "latest__1__0"))]
+        self.pinot.post("/segments/latest_REALTIME/delete", oldest)
+        wait_for("the deletion", lambda: oldest[-1] not in str(self.pinot.get("/segments/latest")))
+        assert "--allow-removed-keys" in self.run("--data", "--tables=latest", code=1)
+        assert "could return" in self.run("--data", "--tables=latest", "--allow-removed-keys")
+        print("ok   refused an upsert table that has lost segments")
+
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
@@ -278,6 +288,7 @@ def main():
                 migration.compare()
                 migration.verify()
                 migration.push_with_pinots_jobs()
+                migration.refuse_removed_keys()
                 migration.refuse_gaps()
     print("ok   pinot_migration")
 

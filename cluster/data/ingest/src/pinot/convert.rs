@@ -1,27 +1,32 @@
 //! Converts one Pinot segment to one of ours, so that it can still be replaced and deleted by its name.
 
-use super::{LZ4_MAGIC, Opened, Settings, open};
+use super::{LZ4_MAGIC, Opened, Settings, build_digest, open};
 use crate::error::{Error, Result};
 use crate::parse_options::Parsing;
-use crate::rewrite::SegmentBuilder;
+use crate::rewrite::{SegmentBuilder, StoredSegment};
 use crate::stream_segment::StreamSegment;
 use crate::{Format, IngestJob, IngestOptions, Source, TransformPlanner, Transforms, rename_segment};
-use cluster_types::TableConfig;
+use cluster_pinot::DataType as PinotType;
+use cluster_types::{Schema, TableConfig};
+use segfmt::DataType;
 use serde_json::Value;
 use std::io::Read;
 use std::path::Path;
 
 /// Whether a pushed file begins as an archive does, and so is not in Gamay's own format.
 pub fn is_archive(path: &Path) -> bool {
-    let mut head = [0; 4];
-    let is_read = std::fs::File::open(path).and_then(|mut file| file.read_exact(&mut head)).is_ok();
-    is_read && matches!(head, [0x1F, 0x8B, ..] | [0x28, 0xB5, 0x2F, 0xFD] | LZ4_MAGIC)
+    const TAR_MAGIC_END: u64 = 262;
+    let mut head = Vec::new();
+    let is_read = std::fs::File::open(path).and_then(|file| file.take(TAR_MAGIC_END).read_to_end(&mut head)).is_ok();
+    let is_compressed =
+        matches!(head.first_chunk::<4>().copied(), Some([0x1F, 0x8B, ..] | [0x28, 0xB5, 0x2F, 0xFD] | LZ4_MAGIC));
+    // One of our segments begins with values, which may look like any of these.
+    is_read && (is_compressed || head.ends_with(b"ustar")) && StoredSegment::open(path).is_err()
 }
 
-/// What an import records among a segment's input digests: one without the CRC, and one with it. This is stored data.
+/// What an import records among a segment's input digests: one without the CRC, and one with it.
 pub fn import_digest(name: &str, crc: Option<i64>) -> String {
-    let crc = crc.map(|crc| crc.to_string()).unwrap_or_default();
-    format!("{:016x}", xxhash_rust::xxh3::xxh3_64(format!("pinot\0{name}\0{crc}").as_bytes()))
+    format!("{:016x}", build_digest(name, crc))
 }
 
 /// Fails if Pinot's segments of such a table do not hold their values, which the segments themselves do not show.
@@ -59,6 +64,11 @@ impl PinotSegment {
         &self.opened.segment
     }
 
+    /// By which a load recognises that the table has this segment.
+    pub fn input_digest(&self) -> String {
+        format!("{:016x}", self.opened.digest)
+    }
+
     /// Writes the stored rows to `path`, on the file system of `scratch`. Columns that the schema lacks are left out.
     pub fn convert(
         self,
@@ -77,6 +87,7 @@ impl PinotSegment {
         if !schema.columns().iter().any(|field| self.has_column(&field.name)) {
             return Err(Error::file(&self.source.name, format!("it has no column of schema `{}`", schema.name())));
         }
+        self.check_types(schema)?;
 
         let scratch = &self.settings.scratch;
         let folder = tempfile::tempdir_in(scratch).map_err(Error::io("cannot make a folder in", scratch))?;
@@ -107,6 +118,28 @@ impl PinotSegment {
         rename_segment(path, name)
             .map(drop)
             .map_err(|error| Error::file(name, format!("cannot name the segment: {error}")))
+    }
+
+    /// Refuses the casts that round, or that lose a spelling such as `007`. The others fail if a value does not fit.
+    fn check_types(&self, schema: &Schema) -> Result<()> {
+        use DataType::{BigDecimal, Double, Float, Int, Long, Timestamp};
+        for column in self.metadata().columns() {
+            let mut fields = schema.columns().iter();
+            let Some(field) = fields.find(|field| field.name.eq_ignore_ascii_case(&column.name)) else { continue };
+            let stored = match (column.data_type, field.data_type) {
+                (PinotType::Double, Float) => "DOUBLE",
+                (PinotType::BigDecimal, Float | Double) => "BIG_DECIMAL",
+                (PinotType::String | PinotType::Json, Int | Long | Float | Double | BigDecimal | Timestamp) => "text",
+                _ => continue,
+            };
+            let reason = format!(
+                "column `{}` is {stored} but {} in the schema, and a cast could change its values; rebuild the segment \
+                 with the table's schema, or convert it with `gamay ingest`",
+                field.name, field.data_type
+            );
+            return Err(Error::file(&self.source.name, reason));
+        }
+        Ok(())
     }
 
     fn has_column(&self, name: &str) -> bool {

@@ -55,6 +55,24 @@ pub(crate) struct Opened {
     digest: u64,
 }
 
+impl Opened {
+    /// A segment is known by its name and CRC however it is packed, or else by the bytes of its file.
+    fn new(segment: Segment, file_digest: u64) -> Opened {
+        let digest = segment.crc().map_or(file_digest, |crc| build_digest(segment.name(), Some(crc)));
+        Opened { segment: segment.into(), digest }
+    }
+}
+
+/// This is stored data.
+fn build_digest(name: &str, crc: Option<i64>) -> u64 {
+    let crc = crc.map(|crc| crc.to_string()).unwrap_or_default();
+    xxhash_rust::xxh3::xxh3_64(format!("pinot\0{name}\0{crc}").as_bytes())
+}
+
+pub(crate) fn content_digest(source: &Source) -> Result<u64> {
+    Ok(open(source, &Settings::default())?.digest)
+}
+
 fn open(source: &Source, settings: &Settings) -> Result<Opened> {
     if let Some(opened) = &settings.converted {
         return Ok(opened.clone());
@@ -62,14 +80,14 @@ fn open(source: &Source, settings: &Settings) -> Result<Opened> {
     if [METADATA_FILE, CHECKSUM_FILE].iter().any(|name| source.path.ends_with(name)) {
         let directory = Path::new(".").join(source.path.with_file_name(""));
         let segment = Segment::from_directory(&directory).map_err(in_file(&source.name))?;
-        return Ok(Opened { segment: segment.into(), digest: source.digest()? });
+        return Ok(Opened::new(segment, source.digest()?));
     }
 
     let mut input = Decompressed { input: source.open(&Arc::default())?, error: None };
     let segment = unpack(BufReader::with_capacity(256 << 10, &mut input), settings);
     match input.error {
         Some(error) => Err(error),
-        None => Ok(Opened { segment: segment.map_err(in_file(&source.name))?.into(), digest: input.input.digest() }),
+        None => Ok(Opened::new(segment.map_err(in_file(&source.name))?, input.input.digest())),
     }
 }
 
