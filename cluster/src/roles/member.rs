@@ -18,6 +18,7 @@ use cluster_controller::join::{JoinService, controllers};
 use cluster_controller::recovery::peers;
 use cluster_deepstore::{SHARED_STORE_RECORD, SharedStore, shared_store_url};
 use cluster_health::{ClusterClock, Health};
+use cluster_ingest::locate::CloudUri;
 use cluster_transport::{Authority, Credentials, NodeKey, QuicLink, Signer, renewal};
 use cluster_types::retry::RetryPolicy;
 use cluster_types::{NodeAddress, NodeRole, Plane, Roles};
@@ -30,6 +31,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 
 /// For each node in the address book.
 const ADDRESS_BOOK_PAUSE: Duration = Duration::from_micros(20);
+const CLOUD_STORE_LEVEL: u32 = 5;
 const REGISTER_RETRY: RetryPolicy = RetryPolicy::constant_millis(5_000);
 
 enum Network {
@@ -331,6 +333,7 @@ impl Member {
             return Ok(());
         }
         ensure!(self.roles().contains(NodeRole::Controller), "only a controller can set --deep-store");
+        check_store_level(&self.catalog.snapshot(), url)?;
         // The choice is permanent, so a typing error must not be recorded.
         let (store, probe) =
             (SharedStore::open(url).context("--deep-store")?, format!("probe-{}", self.catalog.operation()));
@@ -356,6 +359,14 @@ impl Drop for Member {
             },
         }
     }
+}
+
+/// Refuses a deep store that an older node could not open.
+pub(crate) fn check_store_level(state: &State, url: &str) -> Result<()> {
+    if matches!(CloudUri::parse(url), Ok(Some(_))) {
+        state.require_level(CLOUD_STORE_LEVEL, "a deep store in Azure or Google Cloud Storage")?;
+    }
+    Ok(())
 }
 
 fn one_thread(name: &str) -> std::io::Result<Runtime> {

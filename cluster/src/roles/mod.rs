@@ -15,5 +15,5 @@ pub(crate) mod vitals;
 pub(crate) use control_plane::ControlPlane;
 pub(crate) use data_plane::DataPlane;
 pub(crate) use identity::replace_file;
-pub(crate) use member::Member;
+pub(crate) use member::{Member, check_store_level};
 pub(crate) use options::ClusterOptions;

@@ -121,6 +121,11 @@ async fn recover(args: &RecoverArgs) -> Result<Report> {
         silent.partition(|node| args.new_ca || node.roles.contains(NodeRole::Controller));
     let lost_ids: BTreeSet<NodeId> = lost.iter().map(|node| node.id).collect();
     let recovered = state.recovered(epoch + 1, &lost_ids, &record_changes(args, &state))?;
+    if let Some(url) = args.deep_store.as_deref().filter(|_| is_other_store(args, &state))
+        && recovered.topology().nodes().any(|node| node.id != identity.node)
+    {
+        crate::roles::check_store_level(&state, url).context("recover from a copy in S3 or a directory instead")?;
+    }
     let missing_segments = match &store {
         Some(store) => check_files(store, &state, &mut warnings).await?,
         None => Vec::new(),

@@ -15,12 +15,13 @@ class Members(Cluster):
     def __init__(self, gamay, roles, store=None, env=()):
         super().__init__(gamay, env)
         self.roles, self.processes = roles, {}
-        self.store = store or f"file://{self.folder}/store"
+        self.store = f"file://{self.folder}/store" if store is None else store
 
     def up(self):
         (self.folder / "store").mkdir()
         (first, roles), *others = self.roles.items()
-        self.add(first, "--roles", roles, "--zone=z1", "--secure", "--deep-store", self.store)
+        store = ["--deep-store", self.store] if self.store else []
+        self.add(first, "--roles", roles, "--zone=z1", "--secure", *store)
         token = (self.folder / first / "admin.token").read_text().strip()
         self.env["GAMAY_TOKEN"], self.headers = token, {"Authorization": f"Bearer {token}"}
         self.use(first)

@@ -3,6 +3,8 @@
 
 import argparse
 import os
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from harness import SeaweedFS, request, supported_feature_level, wait_for
 
@@ -73,6 +75,28 @@ def rolling_upgrade(args):
         print(f"     {load.queries} correct queries, 0 failed")
 
 
+class RefusingStore(BaseHTTPRequestHandler):
+    def do_PUT(self):
+        self.send_error(403)
+
+    do_DELETE = do_POST = do_PUT
+
+
+def cloud_store_before_finalize(args):
+    """Nodes below feature level 5 could not open it."""
+    with ThreadingHTTPServer(("127.0.0.1", 0), RefusingStore) as store:
+        threading.Thread(target=store.serve_forever, daemon=True).start()
+        settings = {"ENDPOINT": f"http://127.0.0.1:{store.server_port}", "ACCOUNT_NAME": "test", "ACCOUNT_KEY": "a2V5"}
+        env = {f"AZURE_STORAGE_{name}": value for name, value in settings.items()}
+        with Members(args.previous, {"controller-1": "controller", "server-1": "server"}, "", env) as cluster:
+            level = cluster.json("catalog", "show")["featureLevel"]
+            cluster.stop("controller-1")
+            reason = "needs level 5" if level < 5 else "cannot write to the deep store"
+            fails(reason, cluster.start, "controller-1", "--deep-store=az://gamay/a", binary=args.gamay)
+            cluster.start("controller-1", binary=args.gamay)
+        store.shutdown()
+
+
 def recovery_from_s3(args):
     s3 = SeaweedFS(args.weed)
     try:
@@ -107,7 +131,8 @@ def two_survivors(args):
 
 
 if __name__ == "__main__":
-    tests = {test.__name__: test for test in (rolling_upgrade, recovery_from_s3, damaged_archive, two_survivors)}
+    listed = rolling_upgrade, cloud_store_before_finalize, recovery_from_s3, damaged_archive, two_survivors
+    tests = {test.__name__: test for test in listed}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--gamay", required=True, type=os.path.abspath)
     parser.add_argument("--previous", type=os.path.abspath, help="a binary of the same or a lower feature level")
