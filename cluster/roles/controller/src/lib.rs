@@ -82,6 +82,8 @@ pub struct Controller {
     unfinished: PathBuf,
     uploads: uploads::Uploads,
     reloads: reload::Reloads,
+    /// From the start, or from this controller's last retention run.
+    clocks: std::sync::Mutex<retention_hold::Clocks>,
 }
 
 impl Controller {
@@ -104,6 +106,7 @@ impl Controller {
             unfinished,
             uploads,
             reloads: reload::Reloads::default(),
+            clocks: retention_hold::Clocks::at(cluster_types::clock::now_ms()).into(),
         }
     }
 

@@ -1,6 +1,6 @@
 //! Retention: segments whose time is over are dropped, as `segmentsConfig` says (`retentionTimeUnit`, `retentionTimeValue`).
 //!
-//! After a time jump, a run that would delete over half of a table waits for approval; see `retention_hold`.
+//! After a time jump, a run may wait for approval; see `retention_hold`.
 
 use super::{Controller, Error, Result};
 use cluster_catalog::command::{ExpireSegments, ROWS_MAX};
