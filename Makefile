@@ -214,7 +214,7 @@ test-cluster: $(OPTIMISED) $(WEED)
 
 .PHONY: soak test-faults
 test-faults: $(OPTIMISED) $(VENV)/ready
-	@sh .ci/packages cluster
+	@sh .ci/packages test && sh .ci/packages cluster
 	$(TESTS_PATH) $(VENV)/bin/python -m soak --gamay $(GAMAY) --out $(TARGET)/soak --scenarios $(ARGS)
 
 soak: $(OPTIMISED) $(WEED) $(VENV)/ready

@@ -60,7 +60,7 @@ struct RemoveArgs {
     /// Run the checks and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Remove it even if it is running or has the last online replica of a segment
+    /// Remove it even if it is running, may run behind a partition, or has the last online replica of a segment
     #[arg(long)]
     force: bool,
     #[command(flatten)]

@@ -103,7 +103,7 @@ def passes(name, options):
 def main():
     options = parse_options()
     if not options.isolated:
-        if options.needs_kafka:
+        if options.needs_kafka or options.scenarios is not None:
             # The namespaces have no network.
             install_kafka()
         sys.exit(run_isolated())

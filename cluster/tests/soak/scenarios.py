@@ -16,12 +16,13 @@ from harness import Process, request, wait_for
 
 from soak.faults import DAY, Faults, copy_running, dropped, fill_disk, isolated, only_each_other
 from soak.nodes import PLANES, REQUEST_ERRORS, SoakCluster, run
-from soak.tables import Flagged, Table, select_ids
+from soak.tables import PUSH, RETENTION_DAYS, Flagged, Table, select_ids
 from soak.timeline import Timeline
 
 # By name: the shape of the cluster, and the test.
 SCENARIOS = {}
 UNDELETE_ALL = "/deleted/segments/t/undelete?all=true"
+OLD_ID = 10**9
 
 
 def scenario(shape):
@@ -254,6 +255,52 @@ def a_wrong_clock_expires_no_segment(lab):
     assert all(map(lab.is_whole, tables))
 
 
+def table_with_one_old_segment(lab, name, window):
+    """The oldest of its three segments expires in a day."""
+    table = lab.table(name)
+    table.push()
+    old_ms = int(time.time() - (RETENTION_DAYS - 1) * DAY) * 1000
+    table.call("POST", f"{PUSH}{name}_OFFLINE", f"id,ts\n{OLD_ID},{old_ms}\n".encode())
+    config = table.call("GET", f"/tables/{name}")["OFFLINE"]
+    config["segmentsConfig"]["deletedSegmentsRetentionPeriod"] = window
+    table.call("PUT", f"/tables/{name}", config)
+    return table
+
+
+def keeps_old_segment(lab, table):
+    for task in ("RetentionManager", "DeletedSegmentPurger") * 2:
+        table.call("POST", f"/periodictask/run?taskname={task}")
+    return OLD_ID in select_ids(lab.brokers[0], table.name)
+
+
+@scenario("combined")
+def a_jump_of_all_clocks_expires_no_segment(lab):
+    table = table_with_one_old_segment(lab, "t", "7d")
+    for days in (3, 12, 0):
+        for node in lab.controllers:
+            node.control.clock_offset_seconds = days * DAY
+        time.sleep(3)
+        lab.await_health()
+        assert keeps_old_segment(lab, table)
+        assert f"gamay_retention_held_tables {int(days > 0)}" in lab.metrics(lab.controllers[0])
+
+
+@scenario("combined")
+def a_start_with_wrong_clocks_expires_only_what_can_be_restored(lab):
+    table, final = table_with_one_old_segment(lab, "t", "7d"), table_with_one_old_segment(lab, "u", "0d")
+    for node in lab.controllers:
+        node.kill()
+    for node in lab.controllers:
+        node.control.clock_offset_seconds = 12 * DAY
+        node.start()
+    lab.await_health()
+    assert keeps_old_segment(lab, final) and not keeps_old_segment(lab, table)
+    table.call("POST", UNDELETE_ALL)
+    soon("the restored segment", lambda: OLD_ID in select_ids(lab.brokers[0], "t"))
+    final.call("POST", "/tables/u/retention?approve=true")
+    assert not keeps_old_segment(lab, final)
+
+
 @scenario("combined")
 def a_wrong_clock_signs_no_certificate(lab):
     node = lab.controllers[1]
@@ -436,6 +483,22 @@ def a_decommission_during_a_partition_outvotes_no_node(lab):
 
 
 @scenario("one-controller")
+def a_node_that_may_run_behind_a_partition_is_not_removed(lab):
+    table, leaving = lab.table("t"), [lab.cluster.join(role, "b") for role in ("broker", "server")]
+    time.sleep(2)
+    ids, cut_off = [lab.cluster.registration(node)["id"] for node in leaving], [*leaving, *lab.brokers, lab.servers[0]]
+    with only_each_other(cut_off):
+        soon("their leases to end", lambda: all(lab.cluster.registration(node)["state"] == "down" for node in cut_off))
+        for node in ids:
+            refusal = failure(lambda node=node: lab.cluster.administer("cluster", "remove", node))
+            assert "behind a partition" in refusal, refusal
+        lab.cluster.administer("decommission", *ids, "--no-wait")
+        soon("the job to wait", lambda: "remove --force" in lab.cluster.administer("jobs", "list", "--json"))
+        assert "cannot be changed" in failure(table.drop)
+    soon("their removal", lambda: not any(map(lab.cluster.registration, leaving)))
+
+
+@scenario("one-controller")
 def most_witnesses_can_be_replaced_once_they_are_down(lab):
     table, lost = lab.table("t"), lab.brokers + lab.servers[:2]
     for node in lost:
@@ -445,7 +508,8 @@ def most_witnesses_can_be_replaced_once_they_are_down(lab):
     for node in lost:
         lab.cluster.join(*node.roles, node.zone)
     ids = [lab.cluster.registration(node)["id"] for node in lost]
-    lab.cluster.command(lab.controllers, "decommission", *ids, timeout=90)
+    lab.cluster.administer("cluster", "remove", ids[0], "--force")
+    lab.cluster.command(lab.controllers, "decommission", *ids[1:], timeout=90)
     table.push()
     assert lab.is_whole(table)
 

@@ -1,4 +1,4 @@
-"""Fixed scenarios in which a replica of an embedded stream is sick, suspended, or has lost acknowledged rows."""
+"""Fixed scenarios in which a replica of a stream is sick, cut off, suspended, or has lost acknowledged rows."""
 
 import contextlib
 import itertools
@@ -8,8 +8,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from harness import request
+from system.streams.kafka_fixture import Kafka
 
-from soak.faults import Faults, copy_running, dropped, fill_disk
+from soak.faults import Faults, copy_running, dropped, fill_disk, isolated
 from soak.nodes import PLANES, run
 from soak.scenarios import scenario, soon
 from soak.tables import Flagged, select_ids
@@ -20,18 +21,19 @@ COMPACTION = {"taskType": "UpsertCompactionTask", "tableName": "s_REALTIME", "ta
 class Stream:
     """A table in which the row at each offset has that offset as its id."""
 
-    def __init__(self, lab, replication=2):
+    def __init__(self, lab, replication=2, source=None):
         self.lab, self.ids, self.url = lab, itertools.count(), lab.controllers[0].url("controller")
         schema = {"schemaName": "s", "dimensionFieldSpecs": [{"name": "id", "dataType": "LONG"}]}
         config = {
             "tableName": "s",
             "tableType": "REALTIME",
             "segmentsConfig": {"replication": replication},
-            "tableIndexConfig": {"streamConfigs": {"streamType": "http"}},
+            "tableIndexConfig": {"streamConfigs": source or {"streamType": "http"}},
         }
         for path, body in ("/schemas", schema), ("/tables", config):
             request("POST", self.url + path, body).checked()
-        self.append()
+        if not source:
+            self.append()
 
     def log(self):
         return request("GET", self.url + "/cluster/catalog").checked().ok()["tables"][0]["streamLog"]
@@ -66,6 +68,28 @@ def suspended(nodes):
     yield
     for node in nodes:
         node.signal(signal.SIGCONT)
+
+
+@scenario("combined")
+def a_pause_keeps_the_rows_that_a_cut_off_node_has_shown(lab):
+    leader, other, cut_off = lab.leader_first()
+    with Kafka() as kafka, ThreadPoolExecutor() as pool:
+        topic, shown = kafka.create_topic(1), set()
+        kafka.produce(topic, [{"id": 0}])
+        Stream(lab, 3, kafka.stream_configs(topic))
+        soon("the first row", lambda: all(select_ids(broker, "s") for broker in lab.brokers))
+        lab.await_health()
+        with isolated(cut_off, [leader, other]):
+            pause = pool.submit(request, "POST", leader.url("controller") + "/tables/s/pauseConsumption", timeout=30)
+            rows, deadline = itertools.count(1), time.monotonic() + 18
+            while time.monotonic() < deadline:
+                kafka.produce(topic, [{"id": next(rows)}])
+                with contextlib.suppress(Flagged):
+                    shown.update(select_ids(cut_off, "s"))
+                time.sleep(0.2)
+            pause.result().checked()
+            assert len(shown) > 1
+            soon("every row that was shown", lambda: shown <= set(select_ids(other, "s")), 5)
 
 
 @scenario("one-controller")

@@ -42,7 +42,7 @@ pub(super) async fn status(cluster: Cluster, Query(parameters): Query<StatusPara
 pub(super) struct RemoveParameters {
     /// Run the checks and change nothing
     dry_run: Option<bool>,
-    /// Remove it even if it is running or has the last online replica of a segment
+    /// Remove it even if it is running, may run behind a partition, or has the last online replica of a segment
     force: Option<bool>,
 }
 
@@ -59,13 +59,20 @@ pub(super) async fn remove(
     let node = Directory::of(&cluster.app).instance(&name)?.node.clone();
     let (id, instances) = (node.id, node.roles.iter().map(|role| node.instance_name(role)).collect::<Vec<_>>());
     let running = cluster.context.probe(id).await;
-    let risks = cluster.blocking(move |context| Ok(context.removal_risks(&context.state(), &node, running))).await?;
+    let checked = node.clone();
+    let mut risks =
+        cluster.blocking(move |context| Ok(context.removal_risks(&context.state(), &checked, running))).await?;
     if !risks.is_empty() && parameters.force != Some(true) {
         return Err(ApiError::new(StatusCode::CONFLICT, format!("cannot remove `{name}`: {}", risks.join(". Also, "))));
     }
     let dry_run = parameters.dry_run == Some(true);
     if !dry_run {
+        let before = cluster.context.state();
         cluster.blocking(move |context| context.remove_node(id)).await?;
+        // A partition may have begun since the check.
+        if risks.is_empty() {
+            risks.extend(cluster.blocking(move |context| Ok(context.partition_risk(&before, &node))).await?);
+        }
     }
     let status = format!("{} {}", if dry_run { "Would remove" } else { "Removed" }, instances.join(", "));
     Ok(Json(json!({"status": status, "nodeId": id, "instances": instances, "dryRun": dry_run, "warnings": risks})))

@@ -100,7 +100,14 @@ impl Coordinator {
         if running && node.roles.contains(NodeRole::Controller) && !majority_up {
             risks.push("the other controllers would have no quorum; add one, or remove those that are down".to_owned());
         }
+        risks.extend(self.partition_risk(state, node).map(|risk| format!("{risk} and use --force (force=true)")));
         risks
+    }
+
+    /// Why brokers may not learn that a node of `state` is removed. A silent node may be stopped or only cut off.
+    pub fn partition_risk(&self, state: &State, node: &Node) -> Option<String> {
+        let serves_queries = node.roles.contains(NodeRole::Broker) || node.roles.contains(NodeRole::Server);
+        self.controller.distribution().filter(|_| serves_queries)?.unconfirmed_removal(state)
     }
 
     /// The Raft membership, the lead partitions and the replicas follow without delay.

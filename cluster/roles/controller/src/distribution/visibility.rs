@@ -10,7 +10,7 @@ use cluster_base::blocking::block_on;
 use cluster_base::rpc::{Link, Method, RpcError};
 use cluster_catalog::partial::may_subscribe;
 use cluster_catalog::topology::Node;
-use cluster_catalog::{Body, CatalogClient, State, deletion::Deletion};
+use cluster_catalog::{Body, CatalogClient, State, Table, deletion::Deletion};
 use cluster_health::Witnesses;
 use cluster_types::sync::lock;
 use cluster_types::{NodeId, NodeRole, Plane, Roles, TableIncarnation};
@@ -29,7 +29,10 @@ static AWAIT_INDEX: Method =
 const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long after it was recorded as down a node may still not know that it is behind.
 const DOWN_NOTICE: Duration = Duration::from_millis(2_500);
+/// A broker that is cut off flags its answers after 12 s. The rest lets other replicas read what it has shown by then.
+const CUT_OFF_NOTICE: Duration = Duration::from_secs(15);
 const HEARTBEAT_POLL: Duration = Duration::from_millis(10);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// With subscriptions, the smaller of the two groups that can confirm a change gets this long alone.
 const HEAD_START: Duration = Duration::from_millis(100);
@@ -111,7 +114,7 @@ impl Distribution {
         if !Settings::of(state.configs()).require_majority {
             return Ok(());
         }
-        block_on(self.await_confirmations(state, brokers))
+        block_on(self.await_confirmations(state, Witnesses::of(state), brokers))
             .map_err(|missing| no_majority(consequence, state, &missing))?;
         // Nodes that are ahead of a restored controller confirm its index too. Only their heartbeats show that.
         let deadline = Instant::now() + SYNC_TIMEOUT;
@@ -217,11 +220,57 @@ impl Distribution {
 
     /// Waits until all brokers or half of the witnesses have applied `state`. Fails with the witnesses that have not.
     pub(crate) async fn await_majority(&self, state: &State) -> Result<(), BTreeSet<NodeId>> {
-        self.await_confirmations(state, brokers(state).collect()).await
+        self.await_confirmations(state, Witnesses::of(state), brokers(state).collect()).await
     }
 
-    async fn await_confirmations(&self, state: &State, mut brokers: BTreeSet<NodeId>) -> Result<(), BTreeSet<NodeId>> {
-        let (witnesses, local) = (Witnesses::of(state), self.link.local());
+    /// Why a broker may not learn of a removal. Counts the nodes of `before`, as a broker that has missed it does. Blocks.
+    pub(crate) fn unconfirmed_removal(&self, before: &State) -> Option<String> {
+        let state = self.catalog.snapshot();
+        let confirmations = self.await_confirmations(&state, Witnesses::of(before), brokers(before).collect());
+        let missing = block_on(confirmations).err()?;
+        Some(format!(
+            "a broker and most witnesses do not answer ({}). If this node still runs behind a partition, the brokers \
+             there would miss later changes without a flag. Reconnect them, or make sure that it is stopped",
+            names(before, &missing)
+        ))
+    }
+
+    /// Waits until no broker that is cut off together with a consumer can show new rows of the table without a flag.
+    /// `change` is called if there is one: a broker that still reaches some nodes flags only once it has missed a change.
+    pub(crate) fn await_cut_off_brokers(&self, table: &Table, change: impl FnOnce() -> Result<()>) -> Result<()> {
+        let (state, started, id) = (self.catalog.snapshot(), Instant::now(), table.incarnation);
+        let notice_left = |node: NodeId| {
+            let down = state.topology().node(node).filter(|node| !node.up);
+            let down_ms = down.map_or(0, |node| self.now_ms().saturating_sub(node.since_ms).max(0));
+            CUT_OFF_NOTICE.saturating_sub(started.elapsed().max(Duration::from_millis(down_ms as u64)))
+        };
+        let mut brokers = self.readers(Readers::OfTables(&[id]));
+        brokers.retain(|node| !notice_left(*node).is_zero());
+        let brokers = self.silent_nodes(brokers, |_| PROBE_TIMEOUT);
+        let consumers = table.stream().partitions().flat_map(|of| state.consumers(id, of.id)).copied();
+        if !brokers.is_empty() && !self.silent_nodes(consumers.collect(), |_| PROBE_TIMEOUT).is_empty() {
+            change()?;
+            self.silent_nodes(brokers, notice_left);
+        }
+        Ok(())
+    }
+
+    /// The nodes that do not apply this node's catalog within their limit. Blocks.
+    fn silent_nodes(&self, mut nodes: BTreeSet<NodeId>, limit: impl Fn(NodeId) -> Duration) -> BTreeSet<NodeId> {
+        let state = self.catalog.snapshot();
+        nodes.remove(&self.link.local());
+        let answered = block_on(join_all(nodes.iter().map(|node| self.await_index(*node, &state, limit(*node)))));
+        let answered: BTreeSet<_> = answered.into_iter().flatten().collect();
+        &nodes - &answered
+    }
+
+    async fn await_confirmations(
+        &self,
+        state: &State,
+        witnesses: Witnesses,
+        mut brokers: BTreeSet<NodeId>,
+    ) -> Result<(), BTreeSet<NodeId>> {
+        let local = self.link.local();
         brokers.remove(&local);
         let mut lacking: BTreeSet<_> = witnesses.all().filter(|node| *node != local).collect();
         let first = if brokers.len() <= lacking.len() { &brokers } else { &lacking };
@@ -253,14 +302,17 @@ fn brokers(state: &State) -> impl Iterator<Item = NodeId> {
     state.topology().nodes_with(NodeRole::Broker).map(|node| node.id)
 }
 
+fn names(state: &State, nodes: &BTreeSet<NodeId>) -> String {
+    nodes.iter().filter_map(|node| Some(state.topology().node(*node)?.name())).collect::<Vec<_>>().join(", ")
+}
+
 fn no_majority(consequence: &str, state: &State, missing: &BTreeSet<NodeId>) -> Error {
-    let names: Vec<_> = missing.iter().filter_map(|node| Some(state.topology().node(*node)?.name())).collect();
     Error::Busy(format!(
         "{consequence}: a broker and most witnesses are out of this controller's reach, and may be answering queries \
          without it. Half of the witnesses, or all brokers, must answer; nodes that joined or returned meanwhile do not \
-         count. These do not answer: {}. Reconnect or start them, or use `gamay cluster remove` for those that are \
+         count. These do not answer: {}. Reconnect or start them, or use `gamay cluster remove --force` for those \
          stopped for good, and repeat the request. For a change that needs no server while they are stopped on purpose, \
          set {REQUIRE_MAJORITY} to false with POST /cluster/configs, and back afterwards",
-        names.join(", ")
+        names(state, missing)
     ))
 }

@@ -193,7 +193,7 @@ pub fn describe(gate: &Gate<'_>, claim: &Claim) -> Value {
 }
 
 pub(super) const STILL_A_WITNESS: &str = "it is a witness until half of the witnesses confirm that it leaves; if most of \
-                                          them are lost for good, use `gamay cluster remove`";
+                                          them are stopped for good, use `gamay cluster remove --force`";
 
 /// Why a claimed node may not stop yet.
 pub(super) fn waiting_for(gate: &Gate<'_>, claim: &Claim, node: &Node) -> Option<String> {

@@ -183,11 +183,8 @@ impl Decommission {
 
     fn retire(&self, gate: &Gate<'_>, job: &Job, changes: &mut Transaction) -> String {
         let (running, stopped): (Vec<&Node>, Vec<&Node>) = self.present(gate).partition(|node| gate.is_running(node));
-        // A node that went down after the operator gave it up may be running behind a partition.
-        let state = gate.context.state;
-        let requested_ms = job.parent.as_ref().and_then(|id| state.jobs().get(id)).unwrap_or(job).created_ms;
         let (witnesses, stopped): (Vec<&Node>, Vec<&Node>) =
-            stopped.into_iter().partition(|node| node.since_ms > requested_ms && Witnesses::is_needed(state, node.id));
+            stopped.into_iter().partition(|node| must_stay(gate, node));
         stopped.iter().for_each(|node| remove(job, node, changes));
         let (retiring, serving): (Vec<&Node>, Vec<&Node>) =
             running.into_iter().partition(|node| gate.topology.is_retiring(node.id));
@@ -221,7 +218,12 @@ pub(super) fn step(gate: &Gate<'_>, job: &Job, changes: &mut Transaction) -> Ste
     }
     changes.ops.extend(plan.preparation(gate).ops);
     if let Some(old) = plan.present(gate).find(|old| plan.is_reinstalled(gate, old)) {
-        remove(job, old, changes);
+        if must_stay(gate, old) {
+            let message = format!("{}: {}", name(gate.topology, old.id), claims::STILL_A_WITNESS);
+            changes.progress(job, job.done, job.total, message);
+        } else {
+            remove(job, old, changes);
+        }
         return Ok(());
     }
     let (nodes, left) = (plan.nodes.len() as u64, plan.present(gate).count() as u64);
@@ -236,6 +238,14 @@ pub(super) fn step(gate: &Gate<'_>, job: &Job, changes: &mut Transaction) -> Ste
         changes.set_status(&job.id, JobStatus::Done, "the nodes have stopped and were removed");
     }
     Ok(())
+}
+
+/// A node that is down may be running behind a partition, as a witness or as a broker that reaches most of them.
+fn must_stay(gate: &Gate<'_>, node: &Node) -> bool {
+    let is_running = |id| gate.topology.node(id).is_some_and(|node| gate.is_running(node));
+    let is_broker = node.roles.contains(NodeRole::Broker) && !gate.topology.is_stoppable(node.id);
+    Witnesses::is_needed(gate.context.state, node.id)
+        || (is_broker && !Witnesses::of(gate.context.state).missing(is_running).is_empty())
 }
 
 fn remove(job: &Job, node: &Node, changes: &mut Transaction) {

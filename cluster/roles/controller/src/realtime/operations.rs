@@ -30,6 +30,11 @@ impl FromStr for ResetTarget {
 
 impl Controller {
     pub fn pause_consumption(&self, table: &Table, comment: String) -> Result<()> {
+        // A replica that is cut off reads on, so the others must too while queries can see its rows.
+        if let Some(cluster) = self.distribution().filter(|_| table.stream().pause().is_none()) {
+            let no_op = RealtimeChange::ForceCommit { table: table.incarnation, partitions: Vec::new() };
+            cluster.await_cut_off_brokers(table, || self.change_stream(no_op))?;
+        }
         self.change_stream(RealtimeChange::Pause { table: table.incarnation, comment })
     }
 
