@@ -22,7 +22,8 @@ fn possible_overlaps(tables: &[Value]) -> impl Iterator<Item = String> {
     tables.iter().filter_map(|table| {
         Some(format!(
             "the newest rows pushed to `{}` have the round time {}, and the stream has rows soon after it; if the push \
-             includes those events, they count twice: push the next period before RealtimeToOfflineSegmentsTask runs",
+             includes those events, they count twice: push the next period. Queries are flagged until then, unless the \
+             time boundary is fixed",
             name(table),
             table.get("possible_overlap_time")?.as_str()?
         ))

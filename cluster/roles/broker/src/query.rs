@@ -18,8 +18,8 @@ use cluster_sql::Description;
 use cluster_sql::explain::explain;
 use cluster_sql::operators;
 use cluster_sql::{
-    Begun, ExecuteContext, Explain, Plan, Planned, PlannerOptions, Profile, QueryResult, ResultColumn, SqlError, SqlRequest,
-    TableCatalog, Unplanned,
+    Begun, ExecuteContext, Explain, Plan, Planned, PlannerOptions, Profile, QueryResult, ResultColumn, SqlError,
+    SqlRequest, TableCatalog, Unplanned,
 };
 use cluster_types::{BrokerResponse, Dialect, ErrorCode, QueryException};
 use shard::memory::MemoryPool;
@@ -225,7 +225,8 @@ impl Broker {
                     return Err(error);
                 };
                 let planned =
-                    Box::pin(self.plan_anew((listing, sql.clone()), unplanned, &view, &replan::NoTables, started)).await?;
+                    Box::pin(self.plan_anew((listing, sql.clone()), unplanned, &view, &replan::NoTables, started))
+                        .await?;
                 Box::pin(self.run_plan(listing, (&sql, trace), client_id, &planned, &view, started)).await
             }
             result => result,
@@ -245,7 +246,8 @@ impl Broker {
             return Ok(None);
         }
         let patience = LOADING_WAIT_MAX.min(self.timeout(planned)? / 2);
-        let cancel = listing.begin_phase(self, &planned.sql, planned.options.get("clientQueryId"), Some(&planned.plan))?;
+        let cancel =
+            listing.begin_phase(self, &planned.sql, planned.options.get("clientQueryId"), Some(&planned.plan))?;
         loop {
             if tokio::time::timeout(LOADING_POLL, cancel.told.notified()).await.is_ok() {
                 return Err(SqlError::new(ErrorCode::QueryCancellation, "the query was cancelled"));
@@ -294,6 +296,9 @@ impl Broker {
         self.unsent.admit(&mut result.batches, self.options.query_memory_bytes, deadline).await?;
         result.stats.thread_mem_allocated_bytes = result.stats.thread_mem_allocated_bytes.max(budget.most());
         let mut answer = complete(planned, result, leaves.take_unavailable(), trace);
+        if let Some(message) = view.cluster().and_then(|cluster| cluster.possible_overlap(view, planned)) {
+            answer.response.add_exception(QueryException::new(ErrorCode::BrokerSegmentUnavailable, message));
+        }
         realtime.inspect(|stats| stats.fill(&mut answer.response));
         if access::is_filtered(view, &planned.plan) {
             access::hide_statistics(&mut answer.response);

@@ -28,6 +28,39 @@ pub struct TimeBoundary {
     text: String,
     /// Shared by its clones, and by no other boundary.
     identity: Arc<()>,
+    /// Not sent to servers.
+    pub(crate) overlap: Option<Arc<Overlap>>,
+}
+
+/// Pushed rows that may include events for which the stream answers too. Only an operator can tell.
+#[derive(Debug)]
+pub(crate) struct Overlap {
+    pub column: String,
+    /// The least and the greatest value of the time column that those rows can have.
+    pub times: [Scalar; 2],
+    pub message: String,
+}
+
+impl Overlap {
+    /// Fixing the boundary decides it: as in Pinot, the stream then answers for every later time.
+    fn of(hybrid: &Hybrid<'_>) -> Option<Overlap> {
+        let is_fixed = hybrid.realtime.stream().time_boundary_ms().is_some();
+        let time_ms = hybrid.split.possible_overlap_ms().filter(|_| !is_fixed)?;
+        let (field, table) = (time_field(hybrid)?, hybrid.realtime.raw_name());
+        let format = TimeColumn::of(field)?;
+        let (first, text) = format.value(time_ms)?;
+        let message = format!(
+            "events may count twice: the newest rows pushed to `{table}` have the round time {text}, and the stream has \
+             rows soon after it. If the push includes those events, push the next period or delete them from \
+             `{table}_REALTIME`. If not, POST /tables/{table}/timeBoundary, and DELETE it after the next push"
+        );
+        Some(Overlap { column: field.name.clone(), times: [first, last_value_before(&format, time_ms + 1)?], message })
+    }
+}
+
+/// Why both halves may count the same events, and what to do about it.
+pub fn possible_overlap(hybrid: &Hybrid<'_>) -> Option<String> {
+    Some(Overlap::of(hybrid)?.message)
 }
 
 /// The latest restrictions of a plan, which keep what shards and servers have prepared for them.
@@ -94,6 +127,7 @@ impl TimeBoundary {
             moved,
             text,
             identity: Arc::default(),
+            overlap: Overlap::of(hybrid).map(Arc::new),
         })
     }
 
@@ -164,7 +198,14 @@ impl TimeBoundary {
                 _ => (set(sets)?, None),
             };
             let column = ColumnRef { name: name.to_string(), ty: default.ty(), nulls: false, default: default.clone() };
-            Some(TimeBoundary { column, offline, moved, text: text.to_string(), identity: Arc::default() })
+            Some(TimeBoundary {
+                column,
+                offline,
+                moved,
+                text: text.to_string(),
+                identity: Arc::default(),
+                overlap: None,
+            })
         };
         read(&wire::decode_params(bytes)?)
             .ok_or_else(|| shard_plan::Error::Plan("bytes are not an encoded time boundary".to_owned()))
@@ -364,7 +405,7 @@ mod tests {
             let column = ColumnRef { name: "ts".into(), ty: Type::LONG, nulls: false, default: default.clone() };
             let listed = Scalar::List(Type::STRING.data, [Scalar::String("a".into())].into());
             let moved = replaced.map(|replaced| Moved { replaced, listed });
-            let sent = TimeBoundary { column, offline, moved, text: "7".into(), identity: Arc::default() };
+            let sent = TimeBoundary { column, offline, moved, text: "7".into(), identity: Arc::default(), overlap: None };
             let received = TimeBoundary::decode(&sent.encode()).unwrap();
             prop_assert_eq!(format!("{received:?}"), format!("{sent:?}"));
 

@@ -63,7 +63,8 @@ class Hybrid(Events):
         self.push(self.rows(times))
 
     def events(self, half=""):
-        return self.site.rows(f"SELECT coalesce(sum(n), 0) FROM {self}{half}")[0][0]
+        answer = self.site.answer(f"SELECT coalesce(sum(n), 0) FROM {self}{half}")
+        return answer["exceptions"] or answer["resultTable"]["rows"][0][0]
 
     def committed(self):
         half = f"name = '{self}' AND type = 'REALTIME'"
@@ -226,12 +227,45 @@ def a_stream_begins_within_a_rounded_day(site):
     def is_noted():
         return any("if the push includes those events" in line for line in table.status())
 
-    table = Hybrid(site)
-    table.stream(hours(60, 120))
-    table.push(rolled_up(hours(0, 72), DAY))
-    eventually(is_noted, True)
+    def is_flagged(sql):
+        answer = site.answer(sql)
+        return answer["partialResult"] and "may count twice" in answer["exceptions"][0]["message"]
+
+    def undecided(streamed, pushed):
+        table = Hybrid(site)
+        table.stream(streamed)
+        table.push(rolled_up(pushed, DAY))
+        eventually(lambda: is_flagged(f"SELECT sum(n) FROM {table}"), True)
+        assert "may count twice" in table.execute(MOVE).text
+        return table
+
+    table, day = undecided(hours(60, 120), hours(0, 72)), START + 2 * DAY
+    assert is_noted()
+    site.call("POST", "/cluster/configs", {"gamay.routing.connectors": "true"}).ok()
+    route = site.broker.call(site.controller.admin, "GET", f"/debug/routingTable/{table}", port="broker")
+    assert "may count twice" in route.text
+    for sql in (
+        "SELECT count(*) FROM {0} WHERE ts {1}",
+        "SELECT count(*) FROM {0}_REALTIME a JOIN {0} b ON a.id = b.id WHERE a.n < 7 AND b.ts {1}",
+    ):
+        flags = [is_flagged(sql.format(table, f"{op} {day + ms}")) for op in "<>" for ms in (-1, 0, 1)]
+        assert flags == [False, False, True, True, False, False], sql
+    assert is_flagged(f"SELECT count(*) FROM {table}")
+    assert is_flagged(f"SELECT n FROM {table} WHERE ts IN (SELECT max(ts) FROM {table}_OFFLINE)")
     table.push(rolled_up(hours(72, 96), DAY))
     eventually(lambda: (table.events(), is_noted()), (120, False))
+
+    # Both halves have the same sum for that day.
+    table = undecided(hours(60, 120), hours(0, 60))
+    site.call("POST", f"/tables/{table}/timeBoundary").ok()
+    with table.keeps(120):
+        table.drain(MOVE, {"bufferTimePeriod": "0d"})
+        site.call("DELETE", f"/tables/{table}/timeBoundary").ok()
+
+    # A first rollup has an event that the stream lacks.
+    table = undecided(hours(1, 48), hours(0, 24))
+    assert not (errors := site.answer(f"DELETE FROM {table}_REALTIME WHERE ts < {START + DAY}")["exceptions"]), errors
+    eventually(table.events, 48)
 
     for pushed in (hours(0, 60), [START + 60 * HOUR - 77]):
         table = Hybrid(site)
@@ -273,6 +307,7 @@ def rounded_pushes(site):
     table = Hybrid(site)
     table.stream(hours(1, 48))
     table.load([START])
+    site.call("POST", f"/tables/{table}/timeBoundary").ok()
     with table.keeps(48):
         table.drain(MOVE, {"bufferTimePeriod": "0d"})
 

@@ -1,9 +1,11 @@
 //! Segment pruning by time range and partition, and the keys that a filter looks up.
 
-use super::table::{RoutedTable, set_of, subset};
+use super::table::{ClusterView, RoutedTable, set_of, subset};
+use crate::view::View;
 use cluster_catalog::Segment;
 use cluster_catalog::realtime::ordinal_partition;
 use cluster_routing::observed::SegmentSet;
+use cluster_sql::Planned;
 use segfmt::Value;
 use segfmt::partitioner::Partitioner;
 use shard_plan::{ColumnRef, CompareOp, Expr, LeafPlan, Scalar, Type};
@@ -56,6 +58,32 @@ pub(super) async fn prune(table: &RoutedTable, plan: &LeafPlan, params: &[Scalar
     let Some(tails) = &table.tails else { return Some(left) };
     // The broker knows nothing of a tail's rows.
     Some(subset(&tails.units, |ordinal, at| ordinal_partition(ordinal).is_some() || left.contains(ordinal, at)))
+}
+
+impl ClusterView {
+    /// The message for a query whose filter does not rule out pushed rows that may count twice.
+    pub(crate) fn possible_overlap(&self, view: &View, planned: &Planned) -> Option<String> {
+        planned.plan.tables.iter().find_map(|table| {
+            let mut halves = view.halves(&table.name).map(|served| served.table());
+            let overlap = self.boundary(view.state(), halves.next()?, halves.next()?)?.overlap?;
+            // The values of subqueries are not among the parameters yet.
+            let params = if planned.plan.first.is_empty() { &planned.params[..] } else { &[] };
+            let mut leaves = planned.plan.leaves().into_iter().filter(|leaf| leaf.table == table.name);
+            leaves.any(|leaf| may_match(leaf, params, &overlap.column, &overlap.times)).then(|| overlap.message.clone())
+        })
+    }
+}
+
+/// Whether the plan's filter may accept a row whose column is within these inclusive bounds.
+fn may_match(plan: &LeafPlan, params: &[Scalar], column: &str, bounds: &[Scalar; 2]) -> bool {
+    let (min, max) = match bounds {
+        [Scalar::Int(min), Scalar::Int(max)] => (i64::from(*min), i64::from(*max)),
+        [Scalar::Long(min), Scalar::Long(max)] | [Scalar::Timestamp(min), Scalar::Timestamp(max)] => (*min, *max),
+        _ => return true,
+    };
+    let index = plan.columns.iter().position(|of| of.name == column);
+    let condition = index.and_then(|index| Condition::of(plan.filter.as_ref()?, index as u32, params));
+    condition.is_none_or(|condition| condition.overlaps(min, max))
 }
 
 /// The columns that must equal one of a few keys, with what `key` makes of those.

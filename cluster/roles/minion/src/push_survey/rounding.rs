@@ -44,7 +44,9 @@ impl Queries<'_> {
             survey.rounding_ms = known_ms.filter(|known_ms| unit_ms % known_ms == 0);
             // Times alone do not tell a rollup of the stream's first rows from rows that precede the stream.
             let last_unit = self.within(newest_ms..newest_ms + unit_ms)?;
+            // Steady traffic has equal totals before and after the middle, so the stream needs rows on both sides.
             if survey.rounding_ms.is_none()
+                && self.count(hybrid.realtime, &self.within(newest_ms..newest_ms + unit_ms / 2)?)? > 0
                 && self.count(hybrid.realtime, &self.within(newest_ms + unit_ms / 2..newest_ms + unit_ms)?)? > 0
                 && self.count(hybrid.realtime, &last_unit)? > self.count(hybrid.offline, &last_unit)?
                 && self.have_same_totals(hybrid, &last_unit)?

@@ -7,7 +7,7 @@ use crate::config::TaskConfig;
 use crate::process::{Processor, bucket_end};
 use crate::subtask::Work;
 use anyhow::{Context, Result, bail, ensure};
-use cluster_broker::time_boundary::{TimeBoundary, time_field};
+use cluster_broker::time_boundary::{TimeBoundary, possible_overlap, time_field};
 use cluster_catalog::{Segment, State, Table};
 use cluster_ingest::TimeColumn;
 use cluster_routing::hybrid::{Hybrid, NullTimes};
@@ -114,6 +114,11 @@ fn depends_on_survey(hybrid: &Hybrid<'_>) -> bool {
 
 /// Pushed rows take the place of the stream's once the watermark reaches them, which must not change the table.
 fn check_pushed_rows(hybrid: &Hybrid<'_>, end_ms: i64) -> Result<()> {
+    if let Some(message) = possible_overlap(hybrid)
+        && hybrid.split.pushed().is_some_and(|pushed| pushed.times.start < end_ms)
+    {
+        bail!(message);
+    }
     if hybrid.split.pushed_hidden_before(end_ms).is_none() {
         return Ok(());
     }

@@ -43,7 +43,7 @@ impl Broker {
         let mut tables = view.state().resolve(name);
         let (mut boundary, is_hybrid) = (None, tables.len() == 2);
         if let [offline, realtime] = tables[..] {
-            boundary = cluster.boundary(view.state(), offline, realtime);
+            boundary = cluster.boundary(view.state(), offline, realtime).map(without_overlap).transpose()?;
             if boundary.is_none() {
                 routes.insert(tables.remove(0).name.clone(), TableRoute::new());
             }
@@ -215,6 +215,14 @@ pub(super) fn is_upsert(view: &View, table: &Table) -> bool {
 
 pub(super) fn cluster_of(view: &View) -> Result<&Arc<ClusterView>, SqlError> {
     view.cluster().ok_or_else(|| SqlError::planning("the one-node engine serves no scans"))
+}
+
+/// A connector has no way to flag events that may count twice.
+pub(super) fn without_overlap(boundary: TimeBoundary) -> Result<TimeBoundary, SqlError> {
+    match &boundary.overlap {
+        Some(overlap) => Err(unavailable(overlap.message.clone())),
+        None => Ok(boundary),
+    }
 }
 
 pub(super) fn unavailable(message: String) -> SqlError {
