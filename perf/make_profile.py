@@ -92,6 +92,8 @@ def write(tool, files, path):
         subprocess.run([tool, "merge", "--text", "--sparse", "-o", text, *files], check=True)
         with open(text) as file:
             head, body = re.fullmatch(r"((?:[#:][^\n]*\n)+)(.*)", file.read(), re.S).groups()
+        if not body.strip():
+            sys.exit(f"{path} is unchanged, because no instrumented function ran: run make profile")
         records = re.split(r"\n\n+", body.strip())
         kept = [record for record in records if worth_keeping(record)]
         with open(text, "w") as file:
