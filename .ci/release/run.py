@@ -34,6 +34,7 @@ def git(*arguments: str) -> str:
 def execute(command: str, log: Path, timeout_seconds: float) -> int:
     # The caller's ARGS, SEED or DURATION would silently narrow every step.
     narrowing = "MAKEFLAGS MFLAGS MAKELEVEL ARGS SEED DURATION KILLS ONLY QUICK LINTERS OLD_GAMAY".split()
+    narrowing += ["GNUMAKEFLAGS", "PYTEST_ADDOPTS", "PYTHONOPTIMIZE"]
     environment = {name: value for name, value in os.environ.items() if name not in narrowing}
     with log.open("w") as file:
         process = subprocess.Popen(
@@ -55,11 +56,14 @@ def execute(command: str, log: Path, timeout_seconds: float) -> int:
             os.killpg(process.pid, signal.SIGKILL)
 
 
-def summary(output: str) -> str:
-    """The last line, and how many tests pytest skipped."""
+def judge(output: str) -> tuple[str, str]:
+    """The result and detail of a command that succeeded. Only missing hardware excuses a skipped test."""
     last = " ".join(output.strip().rpartition("\n")[2].strip("= ").split())[:DETAIL_CHARS]
-    skipped = sum(map(int, re.findall(r"^SKIPPED \[(\d+)\]", output, re.M)))
-    return f"tests not run: {skipped}; {last}" if skipped else last
+    skips = re.findall(r"^SKIPPED \[(\d+)\] (.*)", output, re.M)
+    for _, reason in skips:
+        if not re.search("CPUs|NUMA", reason):
+            return NOT_RUN, f"skipped {reason}"
+    return PASSED, f"tests not run on this hardware: {sum(int(n) for n, _ in skips)}; {last}" if skips else last
 
 
 class Check:
@@ -87,8 +91,7 @@ class Check:
             started, clean = time.monotonic(), is_unchanged(commit, step.inputs)
             try:
                 passed = execute(command, log, step.timeout_minutes * 60) == 0
-                run.result = PASSED if passed else FAILED
-                run.detail = summary(log.read_text(errors="replace")) if passed else f"see {log}"
+                run.result, run.detail = judge(log.read_text(errors="replace")) if passed else (FAILED, f"see {log}")
             except subprocess.TimeoutExpired:
                 run.result, run.detail = FAILED, f"took over {step.timeout_minutes} minutes; see {log}"
             run.seconds = round(time.monotonic() - started)

@@ -22,6 +22,8 @@ flaky:
 \techo flaky $(SEED) >>../calls; test -e ../fixed
 slow:
 \ttest -e ../fixed || { echo $$$$ >../pid; exec sleep 60; }
+skips:
+	echo 'SKIPPED [1] no container'
 edits:
 \techo changed >test
 """
@@ -69,7 +71,7 @@ def test_failures_and_missing_tools_stop_no_other_step_and_stay_visible(tmp_path
     seed = int(project.calls()[0].split()[1])
     assert project.calls() == [f"flaky {seed}", f"good {seed}", f"good {seed + 1}", f"flaky {seed}"]
     table, _ = project.start("--dry-run").communicate()
-    for text in ("earlier failures: 1", "needs no-such-tool", "tests not run: 2", "4 passed, 0 failed, 1 not run"):
+    for text in ("earlier failures: 1", "needs no-such-tool", "this hardware: 2", "4 passed, 0 failed, 1 not run"):
         assert text in table, table
 
 
@@ -103,12 +105,12 @@ def test_an_interrupted_run_resumes(tmp_path, number):
     assert project.results() == ["passed"] * 3 and len(project.calls()) == 2
 
 
-def test_a_step_that_hangs_or_whose_files_change_does_not_pass(tmp_path):
+def test_a_step_that_hangs_or_skips_or_whose_files_change_does_not_pass(tmp_path):
     steps = 'a = { make = "slow", timeout_minutes = 0.01 }\nb = { make = "edits", inputs = ["test"] }'
-    project = Project(tmp_path, steps)
-    assert project.results() == ["FAILED", "not run"]
+    project = Project(tmp_path, steps + '\nc.make = "skips"')
+    assert project.results() == ["FAILED", "not run", "not run"]
     (project.clone / "test").write_text("1")
-    assert project.results("--dry-run") == ["FAILED", "not run"]
+    assert project.results("--dry-run") == ["FAILED", "not run", "not run"]
 
 
 def test_every_long_target_is_a_step():
