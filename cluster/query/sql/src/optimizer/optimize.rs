@@ -10,8 +10,8 @@ use datafusion::common::Result as DfResult;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::utils::split_conjunction;
-use datafusion::logical_expr::{Aggregate, BinaryExpr, Expr, Filter, LogicalPlan};
+use datafusion::logical_expr::utils::{conjunction, split_conjunction};
+use datafusion::logical_expr::{Aggregate, BinaryExpr, Expr, Filter, JoinType, LogicalPlan};
 use datafusion::optimizer::eliminate_duplicated_expr::EliminateDuplicatedExpr;
 use datafusion::optimizer::eliminate_join::EliminateJoin;
 use datafusion::optimizer::extract_equijoin_predicate::ExtractEquijoinPredicate;
@@ -31,6 +31,7 @@ pub fn exactly_optimized(plan: LogicalPlan, registry: &Arc<Registry>) -> DfResul
     let plan = plan.rewrite_up(lists_without_null)?.data;
     let plan = plan.rewrite_up(|node| lists_as_calls(node, registry))?.data;
     let plan = plan.rewrite_up(keep_boolean_cases)?.data;
+    let plan = plan.rewrite_up(volatile_condition_as_filter)?.data;
     let context = OptimizerContext::new().with_skip_failing_rules(false).with_max_passes(4);
     let mut optimizer = Optimizer::new();
     let dependency_readers: [&dyn OptimizerRule; 4] =
@@ -158,8 +159,12 @@ impl OptimizerRule for Filters {
 
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> DfResult<Transformed<LogicalPlan>> {
         let plan = with_literals_on_the_right(plan)?;
+        if is_volatile_join(&plan) {
+            return Ok(Transformed::no(plan));
+        }
         let LogicalPlan::Filter(filter) = &plan else { return self.0.rewrite(plan, config) };
         match filter.input.as_ref() {
+            input if is_volatile_join(input) => Ok(Transformed::no(plan)),
             LogicalPlan::Aggregate(aggregate) if has_row_without_input(aggregate) || has_multi_value_key(aggregate) => {
                 Ok(Transformed::no(plan))
             }
@@ -172,10 +177,46 @@ impl OptimizerRule for Filters {
                 let one = Filter::try_new(both, Arc::clone(&below.input))?;
                 Ok(Transformed::yes(self.rewrite(LogicalPlan::Filter(one), config)?.data))
             }
+            input if !maps_rows_one_to_one(input) && filter.predicate.is_volatile() => {
+                let (volatile, stable): (Vec<Expr>, Vec<Expr>) =
+                    split_conjunction(&filter.predicate).into_iter().cloned().partition(Expr::is_volatile);
+                let Some((volatile, stable)) = conjunction(volatile).zip(conjunction(stable)) else {
+                    return Ok(Transformed::no(plan));
+                };
+                // The traversal reaches the lower filter next, and pushes it down.
+                let below = LogicalPlan::Filter(Filter::try_new(stable, Arc::clone(&filter.input))?);
+                Ok(Transformed::yes(LogicalPlan::Filter(Filter::try_new(volatile, Arc::new(below))?)))
+            }
             _ if pushdown_growth(filter)? > PUSHDOWN_GROWTH_MAX => Ok(Transformed::no(plan)),
             _ => self.0.rewrite(plan, config),
         }
     }
+}
+
+/// Below any other operator, `rand() < 0.5` would sample its input instead of its output.
+fn maps_rows_one_to_one(plan: &LogicalPlan) -> bool {
+    use LogicalPlan::{Projection, Sort, SubqueryAlias, TableScan, Union};
+    matches!(plan, Projection(_) | Sort(_) | SubqueryAlias(_) | TableScan(_) | Union(_))
+}
+
+/// Moves the volatile part of an inner join's condition above it, so that other conditions can still be pushed down.
+fn volatile_condition_as_filter(plan: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
+    let is_volatile = is_volatile_join(&plan);
+    match plan {
+        LogicalPlan::Join(mut join) if is_volatile && join.join_type == JoinType::Inner => {
+            let (volatile, stable): (Vec<Expr>, Vec<Expr>) =
+                join.filter.iter().flat_map(split_conjunction).cloned().partition(Expr::is_volatile);
+            join.filter = conjunction(stable);
+            let volatile = conjunction(volatile).expect("the condition is volatile");
+            Ok(Transformed::yes(LogicalPlan::Filter(Filter::try_new(volatile, Arc::new(LogicalPlan::Join(join)))?)))
+        }
+        other => Ok(Transformed::no(other)),
+    }
+}
+
+/// Its condition must be evaluated for each pair of rows.
+fn is_volatile_join(plan: &LogicalPlan) -> bool {
+    matches!(plan, LogicalPlan::Join(join) if join.filter.as_ref().is_some_and(Expr::is_volatile))
 }
 
 /// DataFusion merges the comparisons of a column with literals as if all had that form.
