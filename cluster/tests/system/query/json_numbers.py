@@ -63,3 +63,13 @@ def test_filters_compare_all_digits(args):
                 indexed = select.format(match.format(operator[0], bound))
                 path = select.format(f"jsonPathExists(doc, '$.a[?(@.n {operator} {bound})]')")
                 db.check((path, ids), (indexed, ids), (f"SET skipIndexes = 'doc=json'; {indexed}", ids))
+
+
+def test_long_numbers_stay_numbers(args):
+    long, point = "1.23456789012345678901", '{"type":"Point","coordinates":[-122.500000000000001,37.250000000000001]}'
+    with Database(shared_node(args.gamay)) as db:
+        create(db, [long, long + "0", long + "1"])
+        db.check(
+            (f"""SELECT id FROM numbers WHERE JSON_MATCH(doc, '"$.a[0].n" = {long}00') ORDER BY id""", [[0], [1]]),
+            (f"SELECT ST_AsText(ST_GeomFromGeoJSON('{point}'))", [["POINT (-122.5 37.25)"]]),
+        )

@@ -293,6 +293,7 @@ def test_dates_pass_through_aliases_and_aggregates(args):
         db.create("times", {"id": "INT", "t": "TIMESTAMP"}, list(enumerate(times, 1)))
         db.check(
             ("SELECT id FROM (SELECT id, CAST(t AS DATE) d FROM times) q WHERE d + 1 = DATE '2024-03-01'", [[2]]),
+            ("SELECT coalesce(CAST(t AS DATE), 0) + 5 FROM times WHERE t IS NULL", [[5]]),
             ("SELECT max(CAST(t AS DATE)) - min(CAST(t AS DATE)) FROM times", [[70]]),
             ("SELECT id FROM times WHERE t > DATE '2024-03-01' - 3 * 7 ORDER BY id", [[2], [5]]),
         )

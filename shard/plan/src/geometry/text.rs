@@ -4,7 +4,7 @@ use super::{DEPTH_MAX, Shape, is_empty, members, polygon, rings, type_name};
 use crate::cast::shown;
 use crate::error::{Error, Result};
 use crate::limits;
-use crate::search::json::parse_document;
+use crate::search::json::document_bytes;
 use geo::{Coord, Geometry, GeometryCollection, LineString, MultiLineString, MultiPoint, MultiPolygon, Point};
 use serde_json::Value;
 use wkt::Wkt;
@@ -34,7 +34,9 @@ impl Shape {
 
     pub(crate) fn from_geojson(text: &str, geography: bool) -> Result<Shape> {
         let invalid = || Error::evaluation(format!("invalid GeoJSON '{}'", shown(text)));
-        Ok(Shape { geometry: read_geojson(&parse_document(text)?, 0).ok_or_else(invalid)?, geography })
+        limits::reserve(document_bytes(text))?;
+        let document = serde_json::from_str(text).map_err(|_| invalid())?;
+        Ok(Shape { geometry: read_geojson(&document, 0).ok_or_else(invalid)?, geography })
     }
 
     pub(crate) fn to_geojson(&self) -> String {

@@ -76,7 +76,8 @@ impl Value {
             Value::Null => serde_json::Value::Null,
             Value::Bool(flag) => flag.into(),
             Value::Number(number) => number.into(),
-            Value::LongNumber(text) | Value::String(text) => text.into(),
+            Value::LongNumber(text) => number::without_trailing_zeros(&text).into(),
+            Value::String(text) => text.into(),
             Value::Array(items) => items.into_iter().map(Value::into_serde).collect(),
             Value::Object(object) => object.members.into_iter().map(|(key, value)| (key, value.into_serde())).collect(),
         }

@@ -45,6 +45,13 @@ pub(crate) fn truncate(text: &str) -> String {
     format!("{}{digits:0<width$.width$}", if sign < 0 { "-" } else { "" })
 }
 
+/// For comparisons of text, in which the scale of a decimal must not matter.
+pub(crate) fn without_trailing_zeros(text: &str) -> String {
+    let (mantissa, exponent) = text.split_at(text.find('e').unwrap_or(text.len()));
+    let mantissa = if mantissa.contains('.') { mantissa.trim_end_matches('0').trim_end_matches('.') } else { mantissa };
+    [mantissa, exponent].concat()
+}
+
 /// Whether serde_json is certain to read it without a loss.
 pub(crate) fn is_short(text: &str) -> bool {
     text.len() <= EXACT_DIGITS && !text.contains(['e', 'E'])

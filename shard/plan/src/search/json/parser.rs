@@ -186,6 +186,7 @@ impl<'a> Parser<'a> {
         }
         let word = self.peek_word();
         match Value::parse(&word.to_ascii_lowercase()) {
+            Ok(Value::LongNumber(text)) => self.expect(word).map(|()| number::without_trailing_zeros(&text)),
             Ok(value) if value.is_number() || matches!(value, Value::Bool(_)) => {
                 self.expect(word).map(|()| value.to_string())
             }

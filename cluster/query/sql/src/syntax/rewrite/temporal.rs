@@ -180,7 +180,7 @@ impl Rewriter<'_> {
         });
         for value in values {
             match constant_number(value).and_then(|digits| digits.parse::<i64>().ok()) {
-                Some(millis) if millis % calendar::DAY == 0 && (has_column || self.zone == Zone::Utc) => {
+                Some(millis) if millis % calendar::DAY == 0 && has_column => {
                     let date = self.stored_date(signed(millis))?;
                     **value = self.typed(date, Base::CastDate);
                 }
