@@ -296,7 +296,7 @@ impl Broker {
         self.unsent.admit(&mut result.batches, self.options.query_memory_bytes, deadline).await?;
         result.stats.thread_mem_allocated_bytes = result.stats.thread_mem_allocated_bytes.max(budget.most());
         let mut answer = complete(planned, result, leaves.take_unavailable(), trace);
-        if let Some(message) = view.cluster().and_then(|cluster| cluster.possible_overlap(view, planned)) {
+        if let Some(message) = view.cluster().and_then(|cluster| cluster.flagged_times(view, planned)) {
             answer.response.add_exception(QueryException::new(ErrorCode::BrokerSegmentUnavailable, message));
         }
         realtime.inspect(|stats| stats.fill(&mut answer.response));

@@ -2,7 +2,7 @@
 
 use cluster_catalog::{State, Table};
 use cluster_ingest::TimeColumn;
-use cluster_routing::hybrid::{Hybrid, NullTimes, Split, TimeRanges, push_period_ms};
+use cluster_routing::hybrid::{Hybrid, NullTimes, Split, TimeRanges, has_future_times, push_period_ms};
 use cluster_sql::ColumnInfo;
 use cluster_types::sync::lock;
 use cluster_types::{FieldSpec, TableConfig, TableType, feature_level};
@@ -29,21 +29,47 @@ pub struct TimeBoundary {
     /// Shared by its clones, and by no other boundary.
     identity: Arc<()>,
     /// Not sent to servers.
-    pub(crate) overlap: Option<Arc<Overlap>>,
+    pub(crate) flagged: Vec<Arc<FlaggedTimes>>,
 }
 
-/// Pushed rows that may include events for which the stream answers too. Only an operator can tell.
+/// The most future times of pushed rows that queries see. Each adds a term to their filter.
+pub const FUTURE_TIMES_MAX: usize = 32;
+
+/// Pushed rows for which the split may be wrong, so that a query of them is flagged.
 #[derive(Debug)]
-pub(crate) struct Overlap {
+pub(crate) struct FlaggedTimes {
     pub column: String,
     /// The least and the greatest value of the time column that those rows can have.
     pub times: [Scalar; 2],
     pub message: String,
 }
 
-impl Overlap {
+impl FlaggedTimes {
+    fn of(hybrid: &Hybrid<'_>) -> Vec<Arc<FlaggedTimes>> {
+        Self::overlap(hybrid).into_iter().chain(Self::hidden_future(hybrid)).map(Arc::new).collect()
+    }
+
+    fn hidden_future(hybrid: &Hybrid<'_>) -> Option<FlaggedTimes> {
+        let shown_ms = *hybrid.split.survey.as_ref()?.future_ms.get(FUTURE_TIMES_MAX - 1)?;
+        let segments = hybrid.offline.segments().filter(|segment| has_future_times(segment));
+        let last_ms = segments.filter_map(|segment| segment.max_time_ms).max()?;
+        if last_ms <= shown_ms || hybrid.split.offline_times().covers(shown_ms, last_ms) {
+            return None;
+        }
+        let (field, table) = (time_field(hybrid)?, hybrid.realtime.raw_name());
+        let format = TimeColumn::of(field)?;
+        let (first, text) = format.value(shown_ms)?;
+        let message = format!(
+            "rows after the time {text} are missing: the rows pushed to `{table}` have more than {FUTURE_TIMES_MAX} \
+             different future times. Query them in `{table}_OFFLINE`, or delete them there"
+        );
+        let last = last_value_before(&format, last_ms.saturating_add(1)).unwrap_or(Scalar::Null(first.ty()));
+        Some(FlaggedTimes { column: field.name.clone(), times: [first, last], message })
+    }
+
+    /// Rows that may include events for which the stream answers too. Only an operator can tell.
     /// Fixing the boundary decides it: as in Pinot, the stream then answers for every later time.
-    fn of(hybrid: &Hybrid<'_>) -> Option<Overlap> {
+    fn overlap(hybrid: &Hybrid<'_>) -> Option<FlaggedTimes> {
         let is_fixed = hybrid.realtime.stream().time_boundary_ms().is_some();
         let time_ms = hybrid.split.possible_overlap_ms().filter(|_| !is_fixed)?;
         let (field, table) = (time_field(hybrid)?, hybrid.realtime.raw_name());
@@ -54,13 +80,17 @@ impl Overlap {
              rows soon after it. If the push includes those events, push the next period or delete them from \
              `{table}_REALTIME`. If not, POST /tables/{table}/timeBoundary, and DELETE it after the next push"
         );
-        Some(Overlap { column: field.name.clone(), times: [first, last_value_before(&format, time_ms + 1)?], message })
+        Some(FlaggedTimes {
+            column: field.name.clone(),
+            times: [first, last_value_before(&format, time_ms + 1)?],
+            message,
+        })
     }
 }
 
 /// Why both halves may count the same events, and what to do about it.
 pub fn possible_overlap(hybrid: &Hybrid<'_>) -> Option<String> {
-    Some(Overlap::of(hybrid)?.message)
+    Some(FlaggedTimes::overlap(hybrid)?.message)
 }
 
 /// The latest restrictions of a plan, which keep what shards and servers have prepared for them.
@@ -127,7 +157,7 @@ impl TimeBoundary {
             moved,
             text,
             identity: Arc::default(),
-            overlap: Overlap::of(hybrid).map(Arc::new),
+            flagged: FlaggedTimes::of(hybrid),
         })
     }
 
@@ -204,7 +234,7 @@ impl TimeBoundary {
                 moved,
                 text: text.to_string(),
                 identity: Arc::default(),
-                overlap: None,
+                flagged: Vec::new(),
             })
         };
         read(&wire::decode_params(bytes)?)
@@ -405,7 +435,8 @@ mod tests {
             let column = ColumnRef { name: "ts".into(), ty: Type::LONG, nulls: false, default: default.clone() };
             let listed = Scalar::List(Type::STRING.data, [Scalar::String("a".into())].into());
             let moved = replaced.map(|replaced| Moved { replaced, listed });
-            let sent = TimeBoundary { column, offline, moved, text: "7".into(), identity: Arc::default(), overlap: None };
+            let (text, identity) = ("7".into(), Arc::default());
+            let sent = TimeBoundary { column, offline, moved, text, identity, flagged: Vec::new() };
             let received = TimeBoundary::decode(&sent.encode()).unwrap();
             prop_assert_eq!(format!("{received:?}"), format!("{sent:?}"));
 

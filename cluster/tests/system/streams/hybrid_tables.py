@@ -349,6 +349,13 @@ def absurd_times(site):
         assert (pushed.drain(), pushed.events("_OFFLINE")) == (3, 103)
     assert any(f"`{pushed}_OFFLINE` has future times in 1 segment" in line for line in pushed.status())
 
+    forecast = Hybrid(site)
+    forecast.load([START, *range(future, future + 32)])
+    eventually(forecast.events, 33)
+    forecast.load([future + 32])
+    eventually(lambda: "different future times" in str(forecast.events()), True)
+    eventually(lambda: forecast.events(f" WHERE ts < {future}"), 1)
+
     streamed = Hybrid(site)
     for times in ([1, *hours(0, 24)], [*hours(24, 30), future], [None], hours(30, 72)):
         streamed.stream(times)

@@ -61,15 +61,17 @@ pub(super) async fn prune(table: &RoutedTable, plan: &LeafPlan, params: &[Scalar
 }
 
 impl ClusterView {
-    /// The message for a query whose filter does not rule out pushed rows that may count twice.
-    pub(crate) fn possible_overlap(&self, view: &View, planned: &Planned) -> Option<String> {
+    /// The message for a query whose filter does not rule out pushed rows that may count twice or be missing.
+    pub(crate) fn flagged_times(&self, view: &View, planned: &Planned) -> Option<String> {
         planned.plan.tables.iter().find_map(|table| {
             let mut halves = view.halves(&table.name).map(|served| served.table());
-            let overlap = self.boundary(view.state(), halves.next()?, halves.next()?)?.overlap?;
+            let flagged = self.boundary(view.state(), halves.next()?, halves.next()?)?.flagged;
             // The values of subqueries are not among the parameters yet.
             let params = if planned.plan.first.is_empty() { &planned.params[..] } else { &[] };
-            let mut leaves = planned.plan.leaves().into_iter().filter(|leaf| leaf.table == table.name);
-            leaves.any(|leaf| may_match(leaf, params, &overlap.column, &overlap.times)).then(|| overlap.message.clone())
+            flagged.iter().find_map(|rows| {
+                let mut leaves = planned.plan.leaves().into_iter().filter(|leaf| leaf.table == table.name);
+                leaves.any(|leaf| may_match(leaf, params, &rows.column, &rows.times)).then(|| rows.message.clone())
+            })
         })
     }
 }

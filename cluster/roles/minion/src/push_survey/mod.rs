@@ -6,7 +6,7 @@ use crate::Minion;
 use anyhow::{Context, Result};
 use cluster_base::blocking::block_on;
 use cluster_base::tasks::report_join;
-use cluster_broker::time_boundary::{last_value_before, time_field};
+use cluster_broker::time_boundary::{FUTURE_TIMES_MAX, last_value_before, time_field};
 use cluster_catalog::jobs::Transaction;
 use cluster_catalog::{State, Table};
 use cluster_ingest::TimeColumn;
@@ -19,8 +19,6 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The most future times of pushed rows that queries see. Each adds a term to their filter.
-const FUTURE_TIMES_MAX: usize = 32;
 /// A survey is repeated while it fails or the stream lacks rows, after an eighth of the time since the push.
 const REPEAT_MIN: Duration = Duration::from_millis(100);
 const REPEAT_MAX: Duration = Duration::from_secs(30);

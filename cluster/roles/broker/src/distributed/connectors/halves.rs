@@ -1,7 +1,7 @@
 //! Spark gets a hybrid table's boundary, its OFFLINE route and its REALTIME route in three calls to one broker.
 //! All three must see the same boundary.
 
-use super::route::{cluster_of, unavailable, without_overlap};
+use super::route::{cluster_of, unavailable, unless_flagged};
 use super::time_predicate::TimePredicate;
 use crate::time_boundary::TimeBoundary;
 use crate::view::View;
@@ -46,7 +46,7 @@ pub(super) fn exact_boundary(
     let recent = &cluster.tables[&offline.incarnation].history.routed_boundaries;
     match cluster.boundary(view.state(), offline, realtime) {
         Some(boundary) if boundary.text() == predicate.value && recent.admit(predicate.half, &boundary) => {
-            without_overlap(boundary).map(Some)
+            unless_flagged(boundary).map(Some)
         }
         _ => Err(unavailable(format!(
             "the time boundary has moved; run the query again in {} s, with your own conditions in parentheses",

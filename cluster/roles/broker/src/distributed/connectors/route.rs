@@ -43,7 +43,7 @@ impl Broker {
         let mut tables = view.state().resolve(name);
         let (mut boundary, is_hybrid) = (None, tables.len() == 2);
         if let [offline, realtime] = tables[..] {
-            boundary = cluster.boundary(view.state(), offline, realtime).map(without_overlap).transpose()?;
+            boundary = cluster.boundary(view.state(), offline, realtime).map(unless_flagged).transpose()?;
             if boundary.is_none() {
                 routes.insert(tables.remove(0).name.clone(), TableRoute::new());
             }
@@ -218,9 +218,9 @@ pub(super) fn cluster_of(view: &View) -> Result<&Arc<ClusterView>, SqlError> {
 }
 
 /// A connector has no way to flag events that may count twice.
-pub(super) fn without_overlap(boundary: TimeBoundary) -> Result<TimeBoundary, SqlError> {
-    match &boundary.overlap {
-        Some(overlap) => Err(unavailable(overlap.message.clone())),
+pub(super) fn unless_flagged(boundary: TimeBoundary) -> Result<TimeBoundary, SqlError> {
+    match boundary.flagged.first() {
+        Some(rows) => Err(unavailable(rows.message.clone())),
         None => Ok(boundary),
     }
 }
