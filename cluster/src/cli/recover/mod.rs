@@ -120,6 +120,9 @@ async fn recover(args: &RecoverArgs) -> Result<Report> {
     let (lost, unreachable): (Vec<_>, Vec<_>) =
         silent.partition(|node| args.new_ca || node.roles.contains(NodeRole::Controller));
     let lost_ids: BTreeSet<NodeId> = lost.iter().map(|node| node.id).collect();
+    for table in cluster_controller::coordinator::logs_lost_with(&state, &|id| lost_ids.contains(&id)) {
+        warnings.push(format!("only removed nodes have the uncommitted rows of {table}; they must be appended again"));
+    }
     let recovered = state.recovered(epoch + 1, &lost_ids, &record_changes(args, &state))?;
     if let Some(url) = args.deep_store.as_deref().filter(|_| is_other_store(args, &state))
         && recovered.topology().nodes().any(|node| node.id != identity.node)

@@ -12,7 +12,7 @@ from system.streams.kafka_fixture import Kafka
 
 from soak.faults import Faults, copy_running, dropped, fill_disk, isolated
 from soak.nodes import PLANES, run
-from soak.scenarios import scenario, soon
+from soak.scenarios import failure, scenario, soon
 from soak.tables import Flagged, select_ids
 
 COMPACTION = {"taskType": "UpsertCompactionTask", "tableName": "s_REALTIME", "taskConfigs": {"bufferTimePeriod": "0s"}}
@@ -230,6 +230,37 @@ def a_restored_follower_does_not_replace_a_host_that_is_down(lab):
     host, follower = stream.host(), stream.follower()
     restore(stream, follower, host.kill)
     outlast_failover(stream, host)
+
+
+@scenario("one-controller")
+def the_last_copy_of_a_log_is_removed_only_by_force(lab):
+    stream = Stream(lab)
+    host, follower = stream.host(), stream.follower()
+    with suspended([follower]):
+        stream.append()
+        host.kill()
+    remove = ["cluster", "remove", lab.cluster.registration(host)["id"], "--dry-run"]
+    for _ in range(10):
+        refusal = failure(lambda: lab.cluster.administer(*remove))
+        assert "uncommitted rows of s_REALTIME" in refusal, refusal
+        time.sleep(0.5)
+    host.start()
+    stream.append_and_check()
+
+
+@scenario("combined")
+def a_recovery_names_the_logs_that_it_loses(lab):
+    stream = Stream(lab)
+    copies = [stream.host(), stream.follower()]
+    for node in lab.servers:
+        node.kill()
+    for node in lab.servers:
+        recover = ["catalog", "recover", "--data-dir", node.data, "--dry-run", "--json"]
+        report = lab.cluster.command([node], *recover, timeout=60)
+        assert ("uncommitted rows of s_REALTIME" in report) == (node not in copies), report
+    for node in lab.servers:
+        node.start()
+    stream.append_and_check()
 
 
 def restart_both_after(stream, harm):

@@ -85,6 +85,13 @@ impl Coordinator {
                 loss.tables.join(", ")
             ));
         }
+        let tables = super::logs_lost_with(state, &|id| id == node.id);
+        if !tables.is_empty() {
+            risks.push(format!(
+                "it has the only copy of the uncommitted rows of {}; keep them by decommissioning it while it runs",
+                tables.join(", ")
+            ));
+        }
         let is_offline = |table: &Arc<Table>| self.table_health(state, table).unavailable_segments > 0;
         if node.roles.contains(NodeRole::Controller)
             && shared_store_url(state).is_none()

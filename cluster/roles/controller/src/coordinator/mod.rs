@@ -5,6 +5,7 @@ mod feature_level;
 mod fleet;
 mod health;
 mod jobs;
+mod log_loss;
 mod metrics;
 mod periodic;
 mod status;
@@ -21,6 +22,7 @@ use cluster_routing::observed::Observed;
 use tokio::sync::watch;
 
 pub use feature_level::NodeVersion;
+pub use log_loss::logs_lost_with;
 pub use periodic::{PeriodicTask, TaskRun};
 pub use status::{ClusterStatus, ZoneLoss};
 
