@@ -55,7 +55,14 @@ impl Controller {
         let cluster = self.replacing_cluster()?;
         check_keyed(&replacement)?;
         let Replacement { source, inputs, target, outputs, mut changes } = replacement;
-        let (files, rows) = self.prepare_push(target, outputs, digests, REWRITE_KEY_SUFFIX)?;
+        let (files, mut rows) = self.prepare_push(target, outputs, digests, REWRITE_KEY_SUFFIX)?;
+        // A rewritten segment keeps its own digests, which must outlast the first output.
+        if let [first, others @ ..] = &mut rows[..] {
+            for row in others {
+                let Some(input) = inputs.iter().find(|input| *input.name == *row.name) else { continue };
+                row.inputs.extend(first.inputs.extract_if(.., |digest| input.inputs.contains(&*digest)));
+            }
+        }
         let (table, push) = (target.incarnation, self.next_operation());
         changes.command(Body::ReplaceSegments(ReplaceSegments {
             source: source.incarnation,

@@ -6,6 +6,8 @@ import os
 import signal
 import subprocess
 import sys
+import tempfile
+from pathlib import Path
 
 from harness import SeaweedFS, eventually, wait_for
 
@@ -39,6 +41,25 @@ def merge_levels(site):
     table.push([row(50, tags=["x", "y"])])
     table.run(MERGE)
     assert table.run(MERGE) == "3 rows of 2 segments became 2 rows in 1"
+
+
+def merge_remembers_every_file(site):
+    table, files = Events(site, "OFFLINE", tasks={MERGE: DAILY}), 10_200
+    with tempfile.TemporaryDirectory() as folder:
+        parts = [Path(folder, name) for name in "abc"]
+        for number in range(files):
+            parts[number % 3].mkdir(exist_ok=True)
+            (parts[number % 3] / f"{number}.json").write_text(json.dumps(row(number)))
+
+        def load():
+            for part in parts:
+                site.controller.gamay("ingest", str(part), "--table", table.name, "--skip-loaded")
+            table.expect("count(*)", [[files]])
+
+        load()
+        site.controller.gamay("task", "run", MERGE, table.name)
+        load()
+    assert len(table.segments()) == 2 and table.start(MERGE) is None
 
 
 def sketch_rollup(site):
@@ -251,7 +272,7 @@ def main(gamay, weed, *points):
                     run_task(site, scenario, point)
                     print(f"ok   {scenario.__name__} killed at {point}, {clustered=}", flush=True)
             load_from_s3(site, os.path.abspath(weed))
-            run_checks(site, *row_deletes.LONG_CHECKS)
+            run_checks(site, merge_remembers_every_file, *row_deletes.LONG_CHECKS)
             if clustered:
                 run_checks(site, merge_levels, *row_deletes.CHECKS, row_deletes.server_down)
                 run_checks(site, delete_during_a_task, stalled_minion)

@@ -10,6 +10,7 @@ use crate::process::{Processor, bucket_end};
 use crate::subtask::{PREFIX, Work};
 use anyhow::{Context, Result, ensure};
 use cluster_catalog::Segment;
+use cluster_catalog::command::INPUTS_MAX as FILES_MAX;
 use cluster_ingest::table_settings::PushSettings;
 use cluster_types::{Schema, TableConfig};
 use shard_plan::Scalar;
@@ -128,12 +129,19 @@ impl Level {
     fn split(&self, mut segments: Vec<&Arc<Segment>>) -> Vec<Work> {
         segments.sort_by_key(|segment| (segment.partition.as_ref().map(|of| of.ids.clone()), segment.min_time_ms));
         let (mut work, mut inputs, mut rows) = (Vec::new(), Vec::new(), 0);
-        for (count, segment) in (1..).zip(&segments) {
+        // An output lists the files that its rows were loaded from, so that none is loaded twice.
+        let mut files = BTreeSet::new();
+        for (count, segment) in (1_usize..).zip(&segments) {
             inputs.push(segment.ordinal);
             rows += segment.rows;
-            if rows >= self.rows_max || inputs.len() == INPUTS_MAX || count == segments.len() {
+            files.extend(&segment.inputs);
+            let next_fits = segments.get(count).is_some_and(|next| {
+                files.len() + next.inputs.iter().filter(|file| !files.contains(file)).count() <= FILES_MAX
+            });
+            if rows >= self.rows_max || inputs.len() == INPUTS_MAX || !next_fits {
                 work.push(Work::Merge { merge_level: self.name.clone(), segments: std::mem::take(&mut inputs) });
                 rows = 0;
+                files.clear();
             }
         }
         work
