@@ -47,9 +47,16 @@ impl UnreadBlocks {
 
     /// After the scan has ended, closes its connection if other results need the memory.
     pub async fn free_under_pressure(self, peer: Arc<Peer>) {
-        tokio::select! {
-            () = self.0.closed() => {}
-            _ = stall_deadline(Duration::MAX) => peer.close(),
+        loop {
+            let unread = self.0.receiver_count();
+            tokio::select! {
+                () = self.0.closed() => return,
+                _ = stall_deadline(Duration::MAX) => {}
+            }
+            // A client that still reads is only slow.
+            if self.0.receiver_count() >= unread {
+                return peer.close();
+            }
         }
     }
 }
