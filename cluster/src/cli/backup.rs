@@ -49,7 +49,8 @@ pub struct BackupArgs {
 
 /// Load the tables of a backup into a running node
 ///
-/// Each table is restored atomically. An existing table is left unchanged unless --replace is given.
+/// An offline table is restored atomically. An existing table is left unchanged unless --replace is given, which drops
+/// a real-time table first.
 #[derive(Debug, clap::Args)]
 pub struct RestoreArgs {
     /// A directory written by `gamay backup`

@@ -66,9 +66,8 @@ fn with_tables(sql: &str) -> (String, Vec<(String, String)>) {
     let tokens = tokens(sql).unwrap_or_default();
     let (mut out, mut copied) = (String::new(), 0);
     let mut tables: Vec<(String, String)> = Vec::new();
-    for pair in tokens.windows(2) {
-        let [before, token] = pair else { continue };
-        let Some(file) = file_of(sql, before, token) else { continue };
+    for token in table_positions(sql, &tokens) {
+        let Some(file) = file_of(sql, token) else { continue };
         let table = match tables.iter().find(|(_, known)| *known == file) {
             Some((table, _)) => table.clone(),
             None => {
@@ -87,10 +86,29 @@ fn with_tables(sql: &str) -> (String, Vec<(String, String)>) {
     (out, tables)
 }
 
+/// The tokens that follow FROM, JOIN, or a comma in a FROM clause.
+fn table_positions<'a>(sql: &str, tokens: &'a [Token]) -> Vec<&'a Token> {
+    let (mut found, mut in_from, mut enclosing) = (Vec::new(), false, Vec::new());
+    for (at, pair) in tokens.windows(2).enumerate() {
+        let is_any = |words: &[&str]| words.iter().any(|word| pair[0].is_word(sql, word));
+        let is_operator = at > 0 && tokens[at - 1].is_word(sql, "DISTINCT");
+        if is_any(&["FROM", "JOIN"]) && !is_operator || in_from && pair[0].is_mark(b',') {
+            in_from = true;
+            found.push(&pair[1]);
+        } else if pair[0].is_mark(b'(') || pair[0].is_mark(b'[') {
+            enclosing.push(std::mem::take(&mut in_from));
+        } else if pair[0].is_mark(b')') || pair[0].is_mark(b']') {
+            in_from = enclosing.pop().unwrap_or(false);
+        } else if is_any(&["SELECT", "BY"]) {
+            in_from = false;
+        }
+    }
+    found
+}
+
 /// The file that a text names; `EXTRACT(YEAR FROM '2024-01-01')` names none.
-fn file_of(sql: &str, before: &Token, token: &Token) -> Option<String> {
-    let behind = ["FROM", "JOIN"].iter().any(|word| before.is_word(sql, word));
-    if !behind || token.kind != Kind::Text {
+fn file_of(sql: &str, token: &Token) -> Option<String> {
+    if token.kind != Kind::Text {
         return None;
     }
     let text = token.text(sql);
@@ -121,6 +139,14 @@ fn free_name(file: &str, taken: &[(String, String)]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_comma_introduces_a_file_only_in_a_from_clause() {
+        let sql = "SELECT s IS DISTINCT FROM 'x.csv', 'x.csv' FROM 'a.csv', (SELECT 1, 'x.csv') q, 'b.csv' \
+                   WHERE s IN ('', 'x.csv') OR s = ANY(ARRAY['', 'x.csv']) GROUP BY s, 'x.csv' UNION SELECT 1, 'x.csv'";
+        let files: Vec<_> = with_tables(sql).1.into_iter().map(|(_, file)| file).collect();
+        assert_eq!(files, ["a.csv", "b.csv"]);
+    }
 
     #[test]
     fn files_become_tables_of_the_same_width() {

@@ -193,7 +193,9 @@ fn plan_table(args: &IngestArgs, name: &str, sample: &[u8], cancel: &Cancel) -> 
     };
     config["segmentsConfig"]["timeColumnName"] =
         json!(time_column.as_deref().or(schema["dateTimeFieldSpecs"][0]["name"].as_str()));
-    if args.schema.is_none() && args.table_config.is_none() {
+    let custom = &config["metadata"]["customConfigs"];
+    ensure!(custom.is_null() || custom.is_object(), "metadata.customConfigs of the table config must be an object");
+    if args.schema.is_none() && custom[INFERRED_SCHEMA].is_null() {
         // A type that was guessed from the first lines must not truncate later values.
         config["metadata"]["customConfigs"][INFERRED_SCHEMA] = json!("true");
     }

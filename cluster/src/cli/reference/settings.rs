@@ -180,14 +180,18 @@ const OTHER_CONFIGS: &[Setting] = &[
 
 const QUERY_OPTIONS: &[Setting] = &[
     ["timeoutMs", "The table's timeout, otherwise the node's", "The query's timeout"],
-    ["enableNullHandling", "`true`", "`false` reads a null as the column's default value, as Pinot does"],
+    [
+        "enableNullHandling",
+        "The table's setting, otherwise the dialect's",
+        "`false` reads a null as the column's default value, as Pinot does",
+    ],
     [
         "useMultistageEngine",
         "Depends on the endpoint",
         "Selects the [SQL mode](semantics.md#sql-modes); `false` implies LIMIT 10 and DOUBLE integer sums",
     ],
     ["dialect", "The cluster's", "`gamay`, [`pinot`](dialect.md) or [`postgres`](postgres.md)"],
-    ["database", "`default`", "The [database](../guides/databases.md) of unqualified table names"],
+    ["database", "None", "The [database](../guides/databases.md) of unqualified table names"],
     ["applicationName", "", "The application whose [quota](../operate/security.md#quotas) the query counts against"],
     ["timeZone", "`UTC`", "The time zone for parsing and formatting TIMESTAMP values"],
     [

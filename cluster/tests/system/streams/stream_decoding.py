@@ -257,13 +257,17 @@ def test_a_high_share_of_dead_letters_is_degraded(args):
         eventually(lambda: problems(table), [])
 
 
-def test_follow_does_not_truncate_values_to_a_guessed_type(args):
-    table = Table(shared_node(args.gamay), HTTP)
-    command = [args.gamay, "ingest", "-", "--follow", "--table", table.name, "--controller", table.node.controller]
-    for line in b'{"id": 1}', b'{"id": 2.5}':
-        subprocess.run(command, input=line, capture_output=True, check=True, timeout=60)
-    table.await_dead_letters({1: "fraction"})
-    table.call("DELETE", "?retention=0d")
+def test_follow_does_not_truncate_values_to_a_guessed_type(args, tmp_path):
+    path = tmp_path / "config.json"
+    for options in [], ["--table-config", path]:
+        table = Table(shared_node(args.gamay), HTTP)
+        config = {"tableName": table.name, "tableType": "REALTIME", "tableIndexConfig": {"streamConfigs": HTTP}}
+        path.write_text(json.dumps(config))
+        command = [args.gamay, "ingest", "-", "--follow", "--table", table.name, "--controller", table.node.controller]
+        for line, more in (b'{"id": 1}', options), (b'{"id": 2.5}', []):
+            subprocess.run(command + more, input=line, capture_output=True, check=True, timeout=60)
+        table.await_dead_letters({1: "fraction"})
+        table.call("DELETE", "?retention=0d")
 
 
 def test_aggregation_configs_merge_rows_at_the_commit(args):
