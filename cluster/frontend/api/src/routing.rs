@@ -8,7 +8,7 @@ use axum::extract::{RawQuery, State};
 use axum::http::{HeaderMap, StatusCode};
 use cluster_broker::has_connector_routing;
 use cluster_broker::request::QueryRequest;
-use cluster_broker::time_boundary::TimeBoundary;
+use cluster_broker::time_boundary::{NO_BOUNDARY, TimeBoundary};
 use cluster_controller::tables::no_table;
 use cluster_sql::SqlError;
 use cluster_types::{ErrorCode, TableName};
@@ -105,7 +105,15 @@ pub(crate) async fn time_boundary_in_database(
     let raw = TableName::parse(&name).map_or_else(|_| name.clone(), |name| name.raw());
     let halves = state.resolve(&raw);
     let [offline, realtime] = halves[..] else { return Err(time_boundary(app, Path(name)).await) };
-    let boundary = TimeBoundary::of(&state, offline, realtime).ok_or_else(|| {
+    let boundary = TimeBoundary::of(&state, offline, realtime);
+    if boundary.is_none()
+        && state.resolve(&name).len() == 2
+        && has_connector_routing(state.configs())
+        && let Some(column) = halves.iter().find_map(|of| of.config().ok()?.segments_config.time_column_name.as_deref())
+    {
+        return Ok(Json(json!({"timeColumn": column, "timeValue": NO_BOUNDARY})));
+    }
+    let boundary = boundary.ok_or_else(|| {
         ApiError::not_found(format!("table `{raw}` has no time boundary until it has offline segments"))
     })?;
     Ok(Json(json!({"timeColumn": boundary.column(), "timeValue": boundary.text()})))

@@ -17,6 +17,7 @@ pub mod cursors;
 pub mod database;
 mod distributed;
 pub mod encode;
+mod flagged_times;
 pub mod leaf_runner;
 mod leaf_service;
 mod local_scan;

@@ -9,6 +9,7 @@ use super::slots::Slot;
 use super::statistics;
 use crate::cancel::{Listing, QueryCancel};
 use crate::database;
+use crate::flagged_times::{Applies, FlaggedTimes};
 use crate::query_log::Record;
 use crate::view::View;
 use crate::{access, distributed, replan};
@@ -200,6 +201,15 @@ impl Broker {
             view = loaded;
             planned = Box::pin(self.plan_as(listing, query, door, database, &view, started)).await?;
         }
+        let mut flagged = flagged_times(&view, &planned);
+        if awaits_survey(&flagged)
+            && let Some(surveyed) = Box::pin(self.await_loading(listing, &planned, &view, started)).await?
+        {
+            view = surveyed;
+            let query = QueryRequest { sql: sql.clone(), options: planned.options.clone(), trace };
+            planned = Box::pin(self.plan_as(listing, query, door, None, &view, started)).await?;
+            flagged = flagged_times(&view, &planned);
+        }
         if let Some(description) = description {
             *description = Some(self.planner.description(&planned.plan));
         }
@@ -218,9 +228,9 @@ impl Broker {
         self.quotas.admit(&view, &planned.plan)?;
         self.named_quotas.admit(view.state(), &planned, self.user().map_or("", |user| &user.username))?;
         let client_id = progress.client_id.as_deref();
-        match self.run_plan(listing, (&sql, trace), client_id, &planned, &view, started).await {
+        let mut answer = match self.run_plan(listing, (&sql, trace), client_id, &planned, &view, started).await {
             Err(error) if replan::may_help(&planned, &error) => {
-                let request = SqlRequest { sql: sql.clone(), options: planned.options, profile: door };
+                let request = SqlRequest { sql: sql.clone(), options: planned.options.clone(), profile: door };
                 let Begun::Unplanned(unplanned) = self.planner.begin(request, &replan::NoTables)? else {
                     return Err(error);
                 };
@@ -230,10 +240,18 @@ impl Broker {
                 Box::pin(self.run_plan(listing, (&sql, trace), client_id, &planned, &view, started)).await
             }
             result => result,
+        }?;
+        if !flagged.is_empty() {
+            let deadline = started + self.timeout(&planned)?;
+            if let Some(message) = Box::pin(self.confirm_flags(&flagged, deadline)).await {
+                answer.response.add_exception(QueryException::new(ErrorCode::BrokerSegmentUnavailable, message));
+            }
         }
+        Ok(answer)
     }
 
-    /// Gives segments that have just become visible up to half of the query's time to load. `None` if it reads none.
+    /// Gives segments that have just become visible up to half of the query's time to load and be surveyed.
+    /// `None` if it reads none.
     async fn await_loading(
         &self,
         listing: &mut Listing,
@@ -241,7 +259,10 @@ impl Broker {
         view: &View,
         started: Instant,
     ) -> Result<Option<Arc<View>>, SqlError> {
-        let is_loading = |view: &View| planned.plan.tables.iter().any(|table| view.is_loading(&table.name));
+        let is_loading = |view: &View| {
+            planned.plan.tables.iter().any(|table| view.is_loading(&table.name))
+                || awaits_survey(&flagged_times(view, planned))
+        };
         if planned.explain == Some(Explain::Plan) || !is_loading(view) {
             return Ok(None);
         }
@@ -296,9 +317,6 @@ impl Broker {
         self.unsent.admit(&mut result.batches, self.options.query_memory_bytes, deadline).await?;
         result.stats.thread_mem_allocated_bytes = result.stats.thread_mem_allocated_bytes.max(budget.most());
         let mut answer = complete(planned, result, leaves.take_unavailable(), trace);
-        if let Some(message) = view.cluster().and_then(|cluster| cluster.flagged_times(view, planned)) {
-            answer.response.add_exception(QueryException::new(ErrorCode::BrokerSegmentUnavailable, message));
-        }
         realtime.inspect(|stats| stats.fill(&mut answer.response));
         if access::is_filtered(view, &planned.plan) {
             access::hide_statistics(&mut answer.response);
@@ -585,6 +603,14 @@ impl Broker {
         tables.dedup();
         Ok(tables)
     }
+}
+
+fn flagged_times(view: &View, planned: &Planned) -> Vec<Arc<FlaggedTimes>> {
+    view.cluster().map(|cluster| cluster.flagged_times(view, planned)).unwrap_or_default()
+}
+
+fn awaits_survey(flagged: &[Arc<FlaggedTimes>]) -> bool {
+    flagged.iter().any(|rows| rows.applies == Applies::UntilSurveyed)
 }
 
 /// The tokens of a long statement are held while it waits to be planned.

@@ -1,8 +1,9 @@
 //! The filters that divide a hybrid table between its halves, in the values of its time column.
 
+use crate::flagged_times::FlaggedTimes;
 use cluster_catalog::{State, Table};
 use cluster_ingest::TimeColumn;
-use cluster_routing::hybrid::{Hybrid, NullTimes, Split, TimeRanges, has_future_times, push_period_ms};
+use cluster_routing::hybrid::{Hybrid, NullTimes, Split, TimeRanges, push_period_ms};
 use cluster_sql::ColumnInfo;
 use cluster_types::sync::lock;
 use cluster_types::{FieldSpec, TableConfig, TableType, feature_level};
@@ -35,58 +36,9 @@ pub struct TimeBoundary {
 /// The most future times of pushed rows that queries see. Each adds a term to their filter.
 pub const FUTURE_TIMES_MAX: usize = 32;
 
-/// Pushed rows for which the split may be wrong, so that a query of them is flagged.
-#[derive(Debug)]
-pub(crate) struct FlaggedTimes {
-    pub column: String,
-    /// The least and the greatest value of the time column that those rows can have.
-    pub times: [Scalar; 2],
-    pub message: String,
-}
-
-impl FlaggedTimes {
-    fn of(hybrid: &Hybrid<'_>) -> Vec<Arc<FlaggedTimes>> {
-        Self::overlap(hybrid).into_iter().chain(Self::hidden_future(hybrid)).map(Arc::new).collect()
-    }
-
-    fn hidden_future(hybrid: &Hybrid<'_>) -> Option<FlaggedTimes> {
-        let shown_ms = *hybrid.split.survey.as_ref()?.future_ms.get(FUTURE_TIMES_MAX - 1)?;
-        let segments = hybrid.offline.segments().filter(|segment| has_future_times(segment));
-        let last_ms = segments.filter_map(|segment| segment.max_time_ms).max()?;
-        if last_ms <= shown_ms || hybrid.split.offline_times().covers(shown_ms, last_ms) {
-            return None;
-        }
-        let (field, table) = (time_field(hybrid)?, hybrid.realtime.raw_name());
-        let format = TimeColumn::of(field)?;
-        let (first, text) = format.value(shown_ms)?;
-        let message = format!(
-            "rows after the time {text} are missing: the rows pushed to `{table}` have more than {FUTURE_TIMES_MAX} \
-             different future times. Query them in `{table}_OFFLINE`, or delete them there"
-        );
-        let last = last_value_before(&format, last_ms.saturating_add(1)).unwrap_or(Scalar::Null(first.ty()));
-        Some(FlaggedTimes { column: field.name.clone(), times: [first, last], message })
-    }
-
-    /// Rows that may include events for which the stream answers too. Only an operator can tell.
-    /// Fixing the boundary decides it: as in Pinot, the stream then answers for every later time.
-    fn overlap(hybrid: &Hybrid<'_>) -> Option<FlaggedTimes> {
-        let is_fixed = hybrid.realtime.stream().time_boundary_ms().is_some();
-        let time_ms = hybrid.split.possible_overlap_ms().filter(|_| !is_fixed)?;
-        let (field, table) = (time_field(hybrid)?, hybrid.realtime.raw_name());
-        let format = TimeColumn::of(field)?;
-        let (first, text) = format.value(time_ms)?;
-        let message = format!(
-            "events may count twice: the newest rows pushed to `{table}` have the round time {text}, and the stream has \
-             rows soon after it. If the push includes those events, push the next period or delete them from \
-             `{table}_REALTIME`. If not, POST /tables/{table}/timeBoundary, and DELETE it after the next push"
-        );
-        Some(FlaggedTimes {
-            column: field.name.clone(),
-            times: [first, last_value_before(&format, time_ms + 1)?],
-            message,
-        })
-    }
-}
+/// What connectors get as the boundary while the stream answers alone. Their requests then show that they read both
+/// halves, and fail if a push has come in between.
+pub const NO_BOUNDARY: &str = "-9223372036854775807";
 
 /// Why both halves may count the same events, and what to do about it.
 pub fn possible_overlap(hybrid: &Hybrid<'_>) -> Option<String> {
@@ -159,6 +111,14 @@ impl TimeBoundary {
             identity: Arc::default(),
             flagged: FlaggedTimes::of(hybrid),
         })
+    }
+
+    /// The same boundary, but without the rows that the stream may get for [`Split::empty_unit_ms`].
+    pub(crate) fn without_empty_unit(&self, hybrid: &Hybrid<'_>) -> Option<TimeBoundary> {
+        let (unit, mut split) = (hybrid.split.empty_unit_ms()?, hybrid.split.clone());
+        let survey = split.survey.as_mut()?;
+        (survey.rounding_ms, survey.stream_start_ms) = (Some(unit.end - unit.start), Some(unit.end));
+        Some(TimeBoundary { text: self.text.clone(), ..TimeBoundary::of_split(hybrid, &split)? })
     }
 
     /// The newest push period may be incomplete, so the stream answers for it if it can.
@@ -322,6 +282,17 @@ impl TimeBoundary {
 pub fn time_field<'a>(hybrid: &Hybrid<'a>) -> Option<&'a FieldSpec> {
     let name = hybrid.offline.config().ok()?.segments_config.time_column_name.as_deref()?;
     hybrid.state.schema(&hybrid.offline.schema)?.schema().ok()?.column(name)
+}
+
+/// A value of a time column in SQL.
+pub fn time_literal(value: &Scalar) -> Option<String> {
+    Some(match value {
+        Scalar::Int(number) => number.to_string(),
+        Scalar::Long(number) => number.to_string(),
+        Scalar::Timestamp(millis) => format!("CAST({millis} AS TIMESTAMP)"),
+        Scalar::String(text) => format!("'{}'", text.replace('\'', "''")),
+        _ => return None,
+    })
 }
 
 /// The largest value of a time column that is before `end_ms`. `None` if the column cannot hold it.

@@ -132,13 +132,32 @@ def a_hybrid_table_as_spark_reads_it(client, node):
     # The stream starts after the pushed rows, and no comparison selects its last row.
     client.post("/tables/s/rows", json_lines([*generate({}, range(50, 80)), {"id": 80}]))
     eventually(lambda: client.query("SELECT count(*) FROM s"), [[31]])
+    early = get("timeBoundary/s").ok()["timeValue"]
+    halves = (("OFFLINE", f'"ts" < {early}'), ("REALTIME", f'"ts" >= {early}'))
+    assert [read(*half) for half in halves] == [[], ids(50, 81)]
+    assert client.scan(f"SELECT id FROM s_REALTIME WHERE ts > {early} LIMIT 99", client.route("s")) == ids(50, 81)
     client.load("s", generate({}, range(50)))
     eventually(lambda: client.query("SELECT count(*) FROM s"), [[81]])
+    for half in halves:
+        assert "has moved" in get("routingTable/sql?query=" + quote_plus(statement(*half))).text
     value = get("timeBoundary/s").ok()["timeValue"]
     for own, expected in (("", ids(81)), ('(("id" > 9) OR ("id" < 0)) AND ', ids(10, 81))):
         assert read("OFFLINE", f'{own}"ts" < {value}') + read("REALTIME", f'{own}"ts" >= {value}') == expected
     assert read("REALTIME", f'("id" > 0 AND "ts" >= {value})') == ids(50, 80)
     assert "has moved" in get("routingTable/sql?query=" + quote_plus(statement("OFFLINE", '"ts" < 5'))).text
+
+
+def an_overlap_after_the_route(client, node):
+    day = 86_400_000
+    client.post("/tableConfigs", documents("r", {}, ["offline", "realtime"]))
+    client.post("/tables/r/rows", json_lines([{"id": 1, "ts": 20_001 * day}]))
+    client.load("r", [{"id": 0, "ts": 20_000 * day}])
+    eventually(lambda: client.query("SELECT count(*) FROM r"), [[2]])
+    [splits] = node.call(node.admin, "GET", "/debug/routingTable/r", port="broker").ok()["r_REALTIME"].values()
+    client.post("/tables/r/rows", json_lines([{"id": 2, "ts": 20_000 * day + 5}]))
+    eventually(lambda: client.query("SELECT count(*) FROM r_REALTIME"), [[2]])
+    assert "may count twice" in node.call(node.admin, "GET", "/debug/routingTable/r", port="broker").text
+    assert client.scan(f"SELECT id FROM r_REALTIME WHERE ts > {20_000 * day} LIMIT 9", splits) == [[1]]
 
 
 def results_beyond_memory(client, _):
@@ -179,6 +198,7 @@ def check(gamay, pom, *slow_steps):
                 upserts_after_the_route,
                 a_first_boundary_after_the_route,
                 a_hybrid_table_as_spark_reads_it,
+                an_overlap_after_the_route,
                 results_beyond_memory,
                 *slow_steps,
             ):

@@ -275,6 +275,33 @@ def a_stream_begins_within_a_rounded_day(site):
         assert not is_noted()
 
 
+def no_event_counts_twice_before_the_flag(site):
+    for column in (MILLIS, TIMESTAMP, MICROS):
+        table = Hybrid(site, column)
+        table.push([row | {"ts": table.value(row["ts"])} for row in rolled_up(hours(0, 72), DAY)])
+        table.stream(hours(72, 80), commit=False)
+        eventually(table.events, 80)
+        table.stream(hours(60, 72), commit=False)
+        deadline = time.monotonic() + 30
+        while (events := table.events()) == 80:
+            assert time.monotonic() < deadline
+        assert "may count twice" in str(events), events
+        table.drop()
+
+
+def a_first_rollup_changes_no_answer(site):
+    table = Hybrid(site)
+    table.stream(hours(0, 120))
+    with table.keeps(120):
+        table.push(rolled_up(hours(0, 72), DAY))
+        assert table.events() == 120
+
+
+def test_rounded_pushes_are_right_or_flagged_at_once(args):
+    with deployed(args.gamay) as site:
+        run_checks(site, no_event_counts_twice_before_the_flag, a_first_rollup_changes_no_answer)
+
+
 def rounded_pushes(site):
     """A batch job rolls the same events up, as in Pinot's manual."""
     step = HOUR // 6
@@ -317,7 +344,8 @@ def rounded_pushes(site):
         if is_fixed:
             site.call("POST", f"/tables/{table}/timeBoundary").ok()
         eventually(table.events, 432)
-        table.stream(hours(60, 120, step))
+        table.stream(hours(60, 120, step), commit=False)
+        assert (events := table.events()) in (432, 720) or "may count twice" in str(events), events
         eventually(table.events, 720)
 
 

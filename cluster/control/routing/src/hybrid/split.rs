@@ -97,6 +97,10 @@ pub struct PushSurvey {
     pub is_rounding_open: bool,
     /// The newest pushed time, if it looks rounded and nothing tells whether its rows include the stream's next ones.
     pub possibly_rounded_ms: Option<i64>,
+    /// That time and the rest of its unit, while the stream has no rows in the rest.
+    pub empty_unit_ms: Option<Range<i64>>,
+    /// The newest offline time that was surveyed.
+    pub newest_ms: Option<i64>,
 }
 
 /// The pushed rows that the move to offline has not passed.
@@ -212,9 +216,16 @@ impl<'a> Split<'a> {
 
     /// The time of the pushed rows that answer now, and may include events for which the stream answers too.
     pub fn possible_overlap_ms(&self) -> Option<i64> {
-        let time_ms = self.survey.as_ref()?.possibly_rounded_ms?;
-        let pushed = self.pushed()?;
-        (pushed.times.contains(&time_ms) && pushed.answered_ms == time_ms + 1).then_some(time_ms)
+        self.survey.as_ref()?.possibly_rounded_ms.filter(|time| self.is_last_answered(*time))
+    }
+
+    /// The unit in which a row of the stream would cause a possible overlap.
+    pub fn empty_unit_ms(&self) -> Option<Range<i64>> {
+        self.survey.as_ref()?.empty_unit_ms.clone().filter(|unit| self.is_last_answered(unit.start))
+    }
+
+    fn is_last_answered(&self, time_ms: i64) -> bool {
+        self.pushed().is_some_and(|pushed| pushed.times.contains(&time_ms) && pushed.answered_ms == time_ms + 1)
     }
 
     /// `None` if it is not known whether such rows were pushed.

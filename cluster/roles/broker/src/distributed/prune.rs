@@ -1,6 +1,7 @@
 //! Segment pruning by time range and partition, and the keys that a filter looks up.
 
 use super::table::{ClusterView, RoutedTable, set_of, subset};
+use crate::flagged_times::FlaggedTimes;
 use crate::view::View;
 use cluster_catalog::Segment;
 use cluster_catalog::realtime::ordinal_partition;
@@ -61,18 +62,20 @@ pub(super) async fn prune(table: &RoutedTable, plan: &LeafPlan, params: &[Scalar
 }
 
 impl ClusterView {
-    /// The message for a query whose filter does not rule out pushed rows that may count twice or be missing.
-    pub(crate) fn flagged_times(&self, view: &View, planned: &Planned) -> Option<String> {
-        planned.plan.tables.iter().find_map(|table| {
+    /// The pushed rows that may count twice or be missing, and that the query's filter does not rule out.
+    pub(crate) fn flagged_times(&self, view: &View, planned: &Planned) -> Vec<Arc<FlaggedTimes>> {
+        let by_table = planned.plan.tables.iter().filter_map(|table| {
             let mut halves = view.halves(&table.name).map(|served| served.table());
-            let flagged = self.boundary(view.state(), halves.next()?, halves.next()?)?.flagged;
+            let mut flagged = self.boundary(view.state(), halves.next()?, halves.next()?)?.flagged;
             // The values of subqueries are not among the parameters yet.
             let params = if planned.plan.first.is_empty() { &planned.params[..] } else { &[] };
-            flagged.iter().find_map(|rows| {
+            flagged.retain(|rows| {
                 let mut leaves = planned.plan.leaves().into_iter().filter(|leaf| leaf.table == table.name);
-                leaves.any(|leaf| may_match(leaf, params, &rows.column, &rows.times)).then(|| rows.message.clone())
-            })
-        })
+                leaves.any(|leaf| may_match(leaf, params, &rows.column, &rows.times))
+            });
+            Some(flagged)
+        });
+        by_table.flatten().collect()
     }
 }
 

@@ -6,7 +6,7 @@ use crate::Minion;
 use anyhow::{Context, Result};
 use cluster_base::blocking::block_on;
 use cluster_base::tasks::report_join;
-use cluster_broker::time_boundary::{FUTURE_TIMES_MAX, last_value_before, time_field};
+use cluster_broker::time_boundary::{FUTURE_TIMES_MAX, last_value_before, time_field, time_literal};
 use cluster_catalog::jobs::Transaction;
 use cluster_catalog::{State, Table};
 use cluster_ingest::TimeColumn;
@@ -96,6 +96,7 @@ impl Minion {
         }
         queries.find_future_times(hybrid.offline, &mut survey)?;
         hybrid.split.survey = Some(survey.clone());
+        survey.newest_ms = hybrid.split.newest_offline_ms();
         let known_rounding_ms = earlier.as_ref().and_then(|survey| survey.rounding_ms);
         match hybrid.split.pushed() {
             Some(pushed) => queries.find_rounding(hybrid, &pushed, known_rounding_ms, &mut survey)?,
@@ -226,11 +227,5 @@ fn identifier(name: &str) -> String {
 }
 
 fn literal(value: &Scalar) -> Result<String> {
-    Ok(match value {
-        Scalar::Int(number) => number.to_string(),
-        Scalar::Long(number) => number.to_string(),
-        Scalar::Timestamp(millis) => format!("CAST({millis} AS TIMESTAMP)"),
-        Scalar::String(text) => format!("'{}'", text.replace('\'', "''")),
-        other => anyhow::bail!("a {} is not a time", other.ty()),
-    })
+    time_literal(value).with_context(|| format!("a {} is not a time", value.ty()))
 }

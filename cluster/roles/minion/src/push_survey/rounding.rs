@@ -54,11 +54,12 @@ impl Queries<'_> {
                 survey.rounding_ms = Some(unit_ms);
             }
             // One time lies on any grid, so it must at least be a round one.
-            if survey.rounding_ms.is_none()
-                && newest_ms % gcd(unit_ms, TIME_ZONE_STEP_MS) == 0
-                && self.count(hybrid.realtime, &self.within(newest_ms + 1..newest_ms + unit_ms)?)? > 0
-            {
-                survey.possibly_rounded_ms = Some(newest_ms);
+            if survey.rounding_ms.is_none() && newest_ms % gcd(unit_ms, TIME_ZONE_STEP_MS) == 0 {
+                if self.count(hybrid.realtime, &self.within(newest_ms + 1..newest_ms + unit_ms)?)? > 0 {
+                    survey.possibly_rounded_ms = Some(newest_ms);
+                } else {
+                    survey.empty_unit_ms = Some(newest_ms..newest_ms + unit_ms);
+                }
             }
             survey.is_rounding_open = survey.rounding_ms.is_none() && !hybrid.split.is_last_period_open(pushed);
         }

@@ -1,9 +1,9 @@
 //! Spark gets a hybrid table's boundary, its OFFLINE route and its REALTIME route in three calls to one broker.
 //! All three must see the same boundary.
 
-use super::route::{cluster_of, unavailable, unless_flagged};
+use super::route::{cluster_of, unavailable};
 use super::time_predicate::TimePredicate;
-use crate::time_boundary::TimeBoundary;
+use crate::time_boundary::{NO_BOUNDARY, TimeBoundary};
 use crate::view::View;
 use cluster_sql::SqlError;
 use cluster_types::TableType;
@@ -32,22 +32,25 @@ impl RoutedBoundaries {
     }
 }
 
-/// The exact boundary that the comparison stands for, if `table` is hybrid and it is on the time column.
+/// Whether `table` is hybrid and the comparison is on its time column.
+pub(super) fn divides(view: &View, table: &str, predicate: &TimePredicate<'_>) -> bool {
+    view.state().resolve(table).len() == 2 && predicate.is_on_time_column(view.state(), table)
+}
+
+/// The exact boundary that such a comparison stands for. `None` while the stream answers alone.
 pub(super) fn exact_boundary(
     view: &View,
     table: &str,
     predicate: &TimePredicate<'_>,
 ) -> Result<Option<TimeBoundary>, SqlError> {
     let [offline, realtime] = view.state().resolve(table)[..] else { return Ok(None) };
-    if !predicate.is_on_time_column(view.state(), table) {
-        return Ok(None);
-    }
     let cluster = cluster_of(view)?;
     let recent = &cluster.tables[&offline.incarnation].history.routed_boundaries;
     match cluster.boundary(view.state(), offline, realtime) {
         Some(boundary) if boundary.text() == predicate.value && recent.admit(predicate.half, &boundary) => {
-            unless_flagged(boundary).map(Some)
+            Ok(Some(boundary))
         }
+        None if predicate.value == NO_BOUNDARY => Ok(None),
         _ => Err(unavailable(format!(
             "the time boundary has moved; run the query again in {} s, with your own conditions in parentheses",
             ROUTE_INTERVAL_MAX.as_secs()

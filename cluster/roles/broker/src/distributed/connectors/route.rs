@@ -1,6 +1,6 @@
 //! The broker's side: routes that cover every row, because a connector cannot tell that a segment was left out.
 
-use super::halves::exact_boundary;
+use super::halves::{divides, exact_boundary};
 use super::tickets::{Ticket, split_name};
 use super::time_predicate::TimePredicate;
 use super::{CALL_TIMEOUT, CONNECTOR_ROUTING, TICKET, has_connector_routing};
@@ -14,9 +14,10 @@ use cluster_auth::Delegation;
 use cluster_catalog::Table;
 use cluster_catalog::realtime::partition_ordinal;
 use cluster_leaf::protocol::PartitionRead;
+use cluster_routing::hybrid::Hybrid;
 use cluster_routing::observed::SegmentSet;
 use cluster_sql::{Profile, SqlError, TableCatalog};
-use cluster_types::{ErrorCode, NodeRole};
+use cluster_types::{ErrorCode, NodeRole, TableType};
 use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
@@ -43,7 +44,7 @@ impl Broker {
         let mut tables = view.state().resolve(name);
         let (mut boundary, is_hybrid) = (None, tables.len() == 2);
         if let [offline, realtime] = tables[..] {
-            boundary = cluster.boundary(view.state(), offline, realtime).map(unless_flagged).transpose()?;
+            boundary = self.unless_flagged(&view, offline, cluster.boundary(view.state(), offline, realtime)).await?;
             if boundary.is_none() {
                 routes.insert(tables.remove(0).name.clone(), TableRoute::new());
             }
@@ -73,11 +74,15 @@ impl Broker {
         let predicate = TimePredicate::trailing(&query.sql);
         let mut planned = plan(predicate.as_ref().map_or_else(|| query.sql.clone(), |of| of.removed().into())).await?;
         let (routed, mut boundary) = (only_table(&view, &planned.plan)?, None);
-        if let Some(predicate) = &predicate {
-            boundary = exact_boundary(&view, &routed.table.raw_name(), predicate)?;
-            if boundary.is_none() {
-                planned = plan(query.sql.clone()).await?;
+        let name = routed.table.raw_name();
+        let dividing = predicate.as_ref().filter(|predicate| divides(&view, &name, predicate));
+        if let Some(predicate) = dividing {
+            boundary = self.unless_flagged(&view, &routed.table, exact_boundary(&view, &name, predicate)?).await?;
+            if boundary.is_none() && predicate.half == TableType::Offline {
+                return Ok(TableRoute::new());
             }
+        } else if predicate.is_some() {
+            planned = plan(query.sql.clone()).await?;
         }
         // Pruning would tell where the rows are that a row filter hides.
         let may_prune = planned.plan.first.is_empty() && !access::is_filtered(&view, &planned.plan);
@@ -91,9 +96,23 @@ impl Broker {
             routed,
             units.unwrap_or_else(|| routed.units()),
             boundary.as_ref(),
-            boundary.is_some(),
+            dividing.is_some(),
         )
         .await
+    }
+
+    /// A connector has no way to flag events that may count twice, so its scans also skip those that arrive after the route.
+    async fn unless_flagged(
+        &self,
+        view: &View,
+        table: &Table,
+        boundary: Option<TimeBoundary>,
+    ) -> Result<Option<TimeBoundary>, SqlError> {
+        let Some(exact) = boundary.as_ref().filter(|of| !of.flagged.is_empty()) else { return Ok(boundary) };
+        if let Some(message) = self.confirm_flags(&exact.flagged, Instant::now() + self.options.timeout).await {
+            return Err(unavailable(message));
+        }
+        Ok(Hybrid::of(view.state(), table).and_then(|hybrid| exact.without_empty_unit(&hybrid)).or(boundary))
     }
 
     /// A connector has no way to flag a result as stale.
@@ -215,14 +234,6 @@ pub(super) fn is_upsert(view: &View, table: &Table) -> bool {
 
 pub(super) fn cluster_of(view: &View) -> Result<&Arc<ClusterView>, SqlError> {
     view.cluster().ok_or_else(|| SqlError::planning("the one-node engine serves no scans"))
-}
-
-/// A connector has no way to flag events that may count twice.
-pub(super) fn unless_flagged(boundary: TimeBoundary) -> Result<TimeBoundary, SqlError> {
-    match boundary.flagged.first() {
-        Some(rows) => Err(unavailable(rows.message.clone())),
-        None => Ok(boundary),
-    }
 }
 
 pub(super) fn unavailable(message: String) -> SqlError {

@@ -10,7 +10,7 @@ use crate::Broker;
 use crate::cancel::{Listing, QueryCancel};
 use crate::query::LogEntry;
 use crate::request::QueryRequest;
-use crate::time_boundary::TimeBoundary;
+use crate::time_boundary::{NO_BOUNDARY, TimeBoundary};
 use crate::view::View;
 use arrow_array::RecordBatch;
 use cluster_auth::Principal;
@@ -253,7 +253,7 @@ fn take_boundary(
     };
     let boundary = ticket.boundary.as_deref().map(TimeBoundary::decode).transpose()?;
     match predicate.filter(|_| ticket.is_hybrid) {
-        Some(predicate) if boundary.as_ref().is_some_and(|of| predicate.value == of.text()) => {
+        Some(predicate) if predicate.value == boundary.as_ref().map_or(NO_BOUNDARY, TimeBoundary::text) => {
             Ok((predicate.removed().into(), boundary))
         }
         Some(_) => {
