@@ -285,20 +285,72 @@ def a_jump_of_all_clocks_expires_no_segment(lab):
         assert f"gamay_retention_held_tables {int(days > 0)}" in lab.metrics(lab.controllers[0])
 
 
-@scenario("combined")
-def a_start_with_wrong_clocks_expires_only_what_can_be_restored(lab):
-    table, final = table_with_one_old_segment(lab, "t", "7d"), table_with_one_old_segment(lab, "u", "0d")
+def restart_with_clocks_ahead(lab, days):
     for node in lab.controllers:
         node.kill()
     for node in lab.controllers:
-        node.control.clock_offset_seconds = 12 * DAY
+        node.control.clock_offset_seconds = days * DAY
         node.start()
     lab.await_health()
-    assert keeps_old_segment(lab, final) and not keeps_old_segment(lab, table)
-    table.call("POST", UNDELETE_ALL)
-    soon("the restored segment", lambda: OLD_ID in select_ids(lab.brokers[0], "t"))
-    final.call("POST", "/tables/u/retention?approve=true")
-    assert not keeps_old_segment(lab, final)
+
+
+def push_aged_row(table, row_id, days):
+    table.call(
+        "POST", f"{PUSH}{table.name}_OFFLINE", f"id,ts\n{row_id},{int(time.time() - days * DAY) * 1000}\n".encode()
+    )
+
+
+@scenario("combined")
+def a_start_with_wrong_clocks_expires_no_segment(lab):
+    tables = [table_with_one_old_segment(lab, name, window) for name, window in (("t", "7d"), ("u", "0d"))]
+    for days in (12, 12, 20, 0):
+        restart_with_clocks_ahead(lab, days)
+        assert all(keeps_old_segment(lab, table) for table in tables)
+        assert f"gamay_retention_held_tables {2 if days else 0}" in lab.metrics(lab.controllers[0])
+
+
+@scenario("combined")
+def retention_resumes_after_downtime(lab):
+    idle, fed = (table_with_one_old_segment(lab, name, "7d") for name in "tu")
+    final = table_with_one_old_segment(lab, "v", "0d")
+    restart_with_clocks_ahead(lab, 12)
+    assert "approve=true" in failure(lambda: idle.call("POST", "/tables/t/retention"))
+    # This row is due even without the downtime.
+    push_aged_row(idle, OLD_ID + 1, RETENTION_DAYS + 1)
+    assert keeps_old_segment(lab, idle) and OLD_ID + 1 not in select_ids(lab.brokers[0], "t")
+    for table in (fed, final):
+        push_aged_row(table, OLD_ID + 1, -12)
+    assert not keeps_old_segment(lab, fed)
+    for table in (idle, final):
+        assert keeps_old_segment(lab, table)
+        table.call("POST", f"/tables/{table.name}/retention?approve=true")
+        assert not keeps_old_segment(lab, table)
+    # The new row may have had the wrong time too, so the recovery window is longer.
+    restart_with_clocks_ahead(lab, 12 + 8)
+    assert not keeps_old_segment(lab, fed)
+    fed.call("POST", "/deleted/segments/u/undelete?all=true")
+    soon("the restored segment", lambda: OLD_ID in select_ids(lab.brokers[0], "u"))
+
+
+@scenario("combined")
+def a_start_with_wrong_clocks_keeps_the_history_of_an_upsert_table(lab):
+    call = lab.table("t").call
+    # An embedded stream needs a larger disk.
+    for server in lab.servers:
+        run("mount", "-o", "remount,size=8g", server.disk)
+    schema = call("GET", "/schemas/t") | {"schemaName": "s", "primaryKeyColumns": ["id"]}
+    config = {"tableName": "s", "tableType": "REALTIME", "tableIndexConfig": {"streamConfigs": {"streamType": "http"}}}
+    config["segmentsConfig"] = call("GET", "/tables/t")["OFFLINE"]["segmentsConfig"] | {"schemaName": "s"}
+    config["upsertConfig"] = {"mode": "FULL"}
+    call("POST", "/tableConfigs?paused=true", {"tableName": "s", "schema": schema, "realtime": config})
+    for days in (RETENTION_DAYS - 1, 2, 1):
+        call("POST", f"{PUSH}s_REALTIME", f"id,ts\n{days},{int(time.time() - days * DAY) * 1000}\n".encode())
+    call("POST", "/tables/s/resumeConsumption")
+    restart_with_clocks_ahead(lab, 12)
+    assert "1 of the 3 segments" in failure(lambda: call("POST", "/tables/s/retention"))
+    soon("all rows", lambda: len(select_ids(lab.brokers[0], "s")) == 3)
+    call("POST", "/tables/s/retention?approve=true")
+    soon("the expiry", lambda: sorted(select_ids(lab.brokers[0], "s")) == [1, 2])
 
 
 @scenario("combined")

@@ -37,6 +37,7 @@ pub mod reload;
 pub mod reload_job;
 pub mod replace;
 pub mod retention;
+mod retention_gap;
 mod retention_hold;
 mod retention_hybrid;
 mod schema_change;

@@ -1,10 +1,11 @@
 //! Retention: segments whose time is over are dropped, as `segmentsConfig` says (`retentionTimeUnit`, `retentionTimeValue`).
 //!
-//! After a time jump, a run may wait for approval; see `retention_hold`.
+//! After a time jump, a run may wait for approval; see `retention_hold` and `retention_gap`.
 
 use super::{Controller, Error, Result};
+use crate::retention_gap::Gap;
 use cluster_catalog::command::{ExpireSegments, ROWS_MAX};
-use cluster_catalog::{Body, Outcome, Rejection, Table};
+use cluster_catalog::{Body, Outcome, Rejection, State, Table};
 use cluster_types::TableConfig;
 
 /// How long a table keeps its segments; `None` for ever.
@@ -59,18 +60,26 @@ impl Controller {
     pub(crate) fn expire_unless_held(&self, table: &Table, now_ms: i64) -> Result<u64> {
         let state = self.state();
         let Some(table) = state.table(table.incarnation) else { return Ok(0) };
-        if let segments @ 1.. = state.retention_held(table.incarnation) {
+        let (gap, segments) = (Gap::of(&state, table), state.retention_held(table.incarnation));
+        let may_run = segments == 0 || gap.is_partial_hold;
+        let dropped = if may_run { self.drop_expired(&state, table, now_ms, gap)? } else { 0 };
+        if segments > 0 && dropped == 0 {
             let held =
                 Rejection::RetentionHeld { table: table.name.clone(), segments, of: table.segment_count() as u64 };
             return Err(Error::Catalog(held.into()));
         }
-        let mut names = crate::retention_hybrid::deletable(&state, table, now_ms)?;
-        self.keep_null_times(&state, table, &mut names, now_ms)?;
-        self.record_uncopied(&state, table, now_ms)?;
+        Ok(dropped)
+    }
+
+    fn drop_expired(&self, state: &State, table: &Table, now_ms: i64, gap: Gap) -> Result<u64> {
+        let now_ms = gap.expiry_time_ms(now_ms);
+        let mut names = crate::retention_hybrid::deletable(state, table, now_ms)?;
+        self.keep_null_times(state, table, &mut names, now_ms)?;
+        self.record_uncopied(state, table, now_ms)?;
         if !names.is_empty() {
             self.check_not_frozen()?;
         }
-        let window_ms = self.window(table, None)?;
+        let window_ms = self.window(table, None)?.saturating_add(gap.extra_window_ms(table));
         if self.waits_for_consumers(table) {
             return self.expire_keyed(table, &names, now_ms, window_ms);
         }

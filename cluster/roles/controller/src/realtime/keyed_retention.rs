@@ -149,7 +149,7 @@ impl Controller {
     }
 
     /// Also removes the records of dropped tables.
-    pub(super) fn put_table_record(
+    pub(crate) fn put_table_record(
         &self,
         namespace: &str,
         table: TableIncarnation,
