@@ -27,11 +27,13 @@ POM = """<project><modelVersion>4.0.0</modelVersion>
 
 def field_config(case, column, is_new):
     config = {"name": column.name, "encodingType": "RAW" if column.version else "DICTIONARY"}
+    codec = {"compressionCodec": column.encoding}
+    if column.text is not None:
+        return config | {"indexTypes": ["TEXT"], "properties": column.text} | (codec if column.version else {})
     if column.encoding == "disabled":
         return config | {"indexes": {"forward": {"disabled": True}}}
     if not column.encoding.isupper():
         return config
-    codec = {"compressionCodec": column.encoding}
     if not is_new or column.encoding.startswith("CLP"):
         return config | codec | {"properties": {"rawIndexWriterVersion": str(column.version)}}
     chunks = {"rawIndexWriterVersion": column.version, "targetDocsPerChunk": case.chunk_rows}
@@ -98,7 +100,7 @@ def build(release, seed, out):
         run(["env", "LC_ALL=C.UTF-8", *JAVA, *OPENS, "-cp", f"{libraries}/*", source, *named], folder)
         for name, case in named.items():
             for column in case.columns:
-                if column.values and not column.refused:
+                if column.values and not column.refused and column.text is None:
                     check_encoding(Path(folder, name, "v3" if case.format == "v3" else ""), column)
             shutil.copy(Path(folder, f"{name}.tar.gz"), out)
             (out / f"{name}.json.gz").write_bytes(gzip.compress(json.dumps(contents(case)).encode(), 6, mtime=0))

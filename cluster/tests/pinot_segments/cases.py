@@ -25,6 +25,8 @@ class Column:
     name: str = ""
     # What the error must say.
     refused: str | None = None
+    # The properties of its text index, if it has one.
+    text: dict | None = None
 
 
 @dataclass
@@ -122,6 +124,22 @@ def fill(random, column, rows, distinct):
     return column
 
 
+def text_columns():
+    setting = "noRawDataForTextIndex"
+    for values, placeholder in (
+        (["a", "b"], None),
+        (["a", "b"], "not kept"),
+        (["a", "a"], "-"),
+        ([["a"], ["b"]], None),
+    ):
+        text = {setting: "true"} | ({"rawValueForTextIndex": placeholder} if placeholder else {})
+        yield Column("STRING", isinstance(values[0], list), "LZ4", 2, values, refused=setting, text=text)
+    for values in (["n", "y"], ["a=b:c#"] * 2, [" ä, b"] * 2, ["", ""], [None, None]):
+        yield Column("STRING", False, "LZ4", 2, values, text={})
+    yield Column("STRING", values=["a", "a"], text={})
+    yield Column("STRING", False, "LZ4", 2, ["n", "n"])
+
+
 def fixed_cases(random, is_new):
     """Small enough to be kept in the repository."""
 
@@ -160,6 +178,7 @@ def fixed_cases(random, is_new):
             *(Column("INT", values=["3", "1", "2"], name=name) for name in ("a.b", "a.b.size", "a-b$c", "größe")),
         ],
     )
+    yield Case("text", list(text_columns()))
     if is_new:
         lines = ["took 12 ms", "user u7 left"]
         # Only a consuming segment can be written with CLPV2.

@@ -11,6 +11,8 @@ pub enum Error {
     Damaged(String),
     #[error("{0} is not supported; export the rows from Pinot in another format")]
     Unsupported(String),
+    #[error("the segment has a placeholder for its text (noRawDataForTextIndex); load the source files instead")]
+    Placeholder,
     #[error("the Pinot segment is too large: {0}")]
     TooLarge(String),
     #[error("cannot read the Pinot segment: {0}")]

@@ -13,6 +13,9 @@ pub(crate) const METADATA: &str = "metadata.properties";
 pub(crate) const CREATION: &str = "creation.meta";
 const NEEDED_SUFFIXES: [&str; 7] =
     [METADATA, CREATION, "index_map", "columns.psf", ".dict", ".fwd", ".bitmap.nullvalue"];
+/// Of a file or a directory, after the column's name.
+const TEXT_INDEX_SUFFIXES: [&str; 6] =
+    [".lucene.index", ".lucene.v9.index", ".lucene.v99.index", ".lucene.v912.index", ".text.index", ".nativetext.idx"];
 const ENTRIES_MAX: usize = 100_000;
 const PATH_BYTES_MAX: usize = 1024;
 /// The tar library holds an entry's extended headers in memory.
@@ -69,6 +72,14 @@ impl Files {
         }
     }
 
+    pub fn has_text_index(&self, column: &str) -> bool {
+        let exists = |name: String| match self {
+            Files::Unpacked { root, entries } => entries.contains_key(&root.join(name)),
+            Files::Directory(root) => !name.contains('/') && root.join(name).symlink_metadata().is_ok(),
+        };
+        TEXT_INDEX_SUFFIXES.iter().any(|suffix| exists(format!("{column}{suffix}")))
+    }
+
     pub fn require(&self, name: &str) -> Result<Region> {
         self.get(name)?.ok_or_else(|| damaged(format!("{name} is missing")))
     }
@@ -110,6 +121,12 @@ fn copy_entries(tar: &mut dyn Read, file: Arc<File>) -> Result<HashMap<PathBuf, 
             written += region.len();
             ensure(entries.insert(entry.path()?.into_owned(), region).is_none(), "the archive has a file twice")?;
         } else {
+            // Only the presence of a text index matters.
+            let is_text_index =
+                |path: &&Path| TEXT_INDEX_SUFFIXES.iter().any(|end| path.to_string_lossy().ends_with(end));
+            if let Some(index) = entry.path()?.ancestors().find(is_text_index) {
+                entries.insert(index.to_owned(), Region::new(file.clone(), 0..0));
+            }
             io::copy(&mut entry, &mut io::sink())?;
         }
         allowance.set(HEADER_BYTES_MAX);

@@ -48,6 +48,12 @@ impl<'a> Indexes<'a> {
         self.find(column, "nullvalue_vector", "bitmap.nullvalue")
     }
 
+    /// Most text indexes have their own files in any format.
+    pub fn embeds_text_index(&self, column: &Column) -> Result<bool> {
+        let Indexes::Combined { map, .. } = self else { return Ok(false) };
+        Ok(map.get::<usize>(&format!("{}.text_index.size", column.name))?.is_some())
+    }
+
     fn find(&self, Column { name, .. }: &Column, kind: &str, extension: &str) -> Result<Option<Region>> {
         let (map, data) = match self {
             Indexes::Separate(files) => return files.get(&format!("{name}.{extension}")),

@@ -14,6 +14,7 @@ mod indexes;
 mod memory;
 mod metadata;
 mod packed;
+mod placeholder;
 mod properties;
 mod reader;
 mod region;

@@ -80,6 +80,43 @@ enum Forward {
     Encoded { ids: Ids, dictionary: Values },
 }
 
+impl Forward {
+    #[inline]
+    fn append_row(&mut self, values: &mut Values) -> Result<()> {
+        match self {
+            Forward::Raw(chunks) => chunks.append_row(values),
+            Forward::Encoded { ids, dictionary } => ids.next_row(|id| values.push_from(dictionary, id as usize)),
+        }
+    }
+}
+
+/// The value that every row stores, whether or not it is null.
+pub(crate) fn constant_value(
+    indexes: &Indexes<'_>,
+    column: &Column,
+    rows: usize,
+    limit: usize,
+) -> Result<Option<Vec<u8>>> {
+    let rows_to_read = match column.dictionary {
+        Some(encoding) if encoding.cardinality > 1 => return Ok(None),
+        Some(_) => 1,
+        None => rows,
+    };
+    let mut reader = ColumnReader::open(indexes, column, rows, &Reservation::with_limit(limit))?;
+    let mut next = || -> Result<Option<Vec<u8>>> {
+        let mut values = Values::new(column.data_type, reader.memory.reserve(0)?);
+        reader.forward.append_row(&mut values)?;
+        Ok(values.into_single())
+    };
+    let first = next()?;
+    for _ in 1..rows_to_read {
+        if first.is_none() || next()? != first {
+            return Ok(None);
+        }
+    }
+    Ok(first)
+}
+
 struct ColumnReader {
     column: Column,
     rows: usize,
@@ -116,10 +153,7 @@ impl ColumnReader {
         let mut values = Values::new(self.column.data_type, self.memory.reserve(0)?);
         let (mut row, mut list_offsets) = (start, vec![0]);
         while row == start || row < end && values.bytes() < bytes_max {
-            match &mut self.forward {
-                Forward::Raw(chunks) => chunks.append_row(&mut values)?,
-                Forward::Encoded { ids, dictionary } => ids.next_row(|id| values.push_from(dictionary, id as usize))?,
-            }
+            self.forward.append_row(&mut values)?;
             if self.column.multi_value {
                 list_offsets.push(values.len() as i32);
             }

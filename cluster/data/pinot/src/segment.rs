@@ -2,8 +2,9 @@ use crate::error::{Error, Result, ensure};
 use crate::files::{CREATION, Files, METADATA};
 use crate::indexes::Indexes;
 use crate::metadata::{self, Column};
+use crate::placeholder;
 use crate::properties::Properties;
-use crate::reader::Reader;
+use crate::reader::{Reader, constant_value};
 use std::io::Read;
 use std::path::Path;
 
@@ -76,6 +77,20 @@ impl Segment {
     pub fn read(&self, columns: &[Column], memory_bytes: usize) -> Result<Reader> {
         // An empty segment has no indexes.
         let indexes = (self.rows > 0).then(|| Indexes::open(&self.files, &self.properties)).transpose()?;
+        if let Some(indexes) = &indexes {
+            for column in columns {
+                self.check_text(indexes, column, memory_bytes).map_err(|error| error.in_column(&column.name))?;
+            }
+        }
         Reader::new(indexes.as_ref(), columns, self.rows, memory_bytes)
+    }
+
+    fn check_text(&self, indexes: &Indexes<'_>, column: &Column, memory_bytes: usize) -> Result<()> {
+        if (self.files.has_text_index(&column.name) || indexes.embeds_text_index(column)?)
+            && let Some(value) = constant_value(indexes, column, self.rows, memory_bytes)?
+        {
+            placeholder::check(column, &value, &self.properties)?;
+        }
+        Ok(())
     }
 }

@@ -40,6 +40,11 @@ impl Values {
         self.data.len() + 4 * self.offsets.len()
     }
 
+    /// The value, if there is exactly one.
+    pub fn into_single(self) -> Option<Vec<u8>> {
+        (self.len() == 1).then_some(self.data)
+    }
+
     /// Appends one value, or any number of values of fixed width.
     pub fn push(&mut self, stored: &[u8]) -> Result<()> {
         match self.data_type {

@@ -16,7 +16,7 @@ use anyhow::{Context, Result, bail, ensure};
 use cluster_api::source_cluster::SourceCluster;
 use cluster_catalog::command::ROWS_MAX;
 use cluster_controller::realtime::Checkpoint;
-use cluster_ingest::pinot::check_table_config;
+use cluster_ingest::pinot::{check_field_configs, check_table_config};
 use cluster_ingest::{Cancel, parallel};
 use cluster_types::sync::lock;
 use cluster_types::{Schema, TableConfig, TableType, feature_level};
@@ -74,6 +74,10 @@ impl DataImport<'_> {
                 "upsert on an OFFLINE table is not supported, and its segments hold replaced rows; export its rows instead"
             );
             let schema = Schema::from_json(&stored["schema"].to_string())?;
+            // A table that the user has created may lack Pinot's settings, or some of its columns.
+            let is_copied = |name: &str| schema.columns().iter().any(|column| column.name.eq_ignore_ascii_case(name));
+            let fields = source[half]["fieldConfigList"].as_array().into_iter().flatten();
+            check_field_configs(fields.filter(|field| field["name"].as_str().is_some_and(is_copied)))?;
             Ok(Table { name: config.name()?.to_string(), schema, config, pinot_config: source[half].clone() })
         };
         ["offline", "realtime"].into_iter().filter(|half| source[half].is_object()).map(table).collect()

@@ -76,8 +76,8 @@ def check_archives(gamay, archives):
         for number, archive in enumerate(archives):
             case, pushed, loaded = case_of(archive), f"pushed{number}", f"loaded{number}"
             for at, column in enumerate(column for column in case.columns if column.refused):
-                site.create(f"refused{at}", cases.Case("", [column]))
-                reply = site.push(f"refused{at}", archive.read_bytes())
+                site.create(f"refused{number}_{at}", cases.Case("", [column]))
+                reply = site.push(f"refused{number}_{at}", archive.read_bytes())
                 assert reply.status == 400 and column.refused in reply.text and column.name in reply.text, reply
             readable = cases.Case(case.name, [column for column in case.columns if not column.refused])
             site.create(pushed, readable)
@@ -92,8 +92,15 @@ def check_archives(gamay, archives):
 
 
 def test_the_rows_that_went_in(args):
-    names = ["0.11.0-types", "1.5.1-types", "1.5.1-empty", "1.5.1-refused"]
+    names = ["0.11.0-types", "1.5.1-types", "1.5.1-empty", "1.5.1-refused", "0.11.0-text", "1.5.1-text"]
     check_archives(args.gamay, [FIXTURES / f"{name}.tar.gz" for name in names])
+
+
+def test_a_placeholder_for_text_is_refused_without_a_table_config(args):
+    with Site(args.gamay) as site, tarfile.open(FIXTURES / "1.5.1-text.tar.gz") as archive:
+        archive.extractall(site.folder / "server")
+        with pytest.raises(ChildProcessError, match="noRawDataForTextIndex"):
+            site.ingest("t", "server")
 
 
 def test_archives_directories_and_folders(args):

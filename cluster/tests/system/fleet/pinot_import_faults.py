@@ -116,6 +116,14 @@ def test_a_failed_import_keeps_its_rows_and_resumes(args):
             routes[f"/segments/t/{OLD}"] = lambda: listed.remove(OLD)
             assert "1 deleted" in run("--data") and segments() == {NEW: 2}
 
+            # With masked secrets the existing definition is kept, so only Pinot's has the setting.
+            original = routes["/tables/t"]["OFFLINE"]
+            for column, code in ((case_of(SMALL).columns[1].name, 1), ("not_copied", 0)):
+                field = {"name": column, "properties": {"noRawDataForTextIndex": "true", "password": "*****"}}
+                routes["/tables/t"]["OFFLINE"] = original | {"fieldConfigList": [field]}
+                assert ("noRawDataForTextIndex" in run("--data", code=code)) == bool(code)
+            routes["/tables/t"]["OFFLINE"] = original
+
             listed.clear()
             assert "were kept" in run("--data", code=1) and segments() == {NEW: 2}
             run("--overwrite")

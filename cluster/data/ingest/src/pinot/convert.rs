@@ -29,10 +29,15 @@ pub fn import_digest(name: &str, crc: Option<i64>) -> String {
     format!("{:016x}", build_digest(name, crc))
 }
 
-/// Fails if Pinot's segments of such a table do not hold their values, which the segments themselves do not show.
+/// Fails if Pinot's segments of such a table do not hold their values, which the segments do not always show.
 pub fn check_table_config(config: &TableConfig) -> Result<()> {
     let document: Value = serde_json::from_str(&config.to_json()).expect("a config is written as JSON");
-    for field in document["fieldConfigList"].as_array().into_iter().flatten() {
+    check_field_configs(document["fieldConfigList"].as_array().into_iter().flatten())
+}
+
+/// [`check_table_config`] for entries of a `fieldConfigList`.
+pub fn check_field_configs<'a>(fields: impl IntoIterator<Item = &'a Value>) -> Result<()> {
+    for field in fields {
         let flag = &field["properties"]["noRawDataForTextIndex"];
         let is_set = *flag == true || flag.as_str().is_some_and(|text| text.eq_ignore_ascii_case("true"));
         if is_set || !field["indexes"]["text"]["rawValue"].is_null() {

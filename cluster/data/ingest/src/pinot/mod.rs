@@ -3,7 +3,7 @@
 mod convert;
 mod reader;
 
-pub use convert::{PinotSegment, check_table_config, import_digest, is_archive};
+pub use convert::{PinotSegment, check_field_configs, check_table_config, import_digest, is_archive};
 pub(crate) use reader::{PinotReader, infer};
 
 use crate::error::{Error, Result};
