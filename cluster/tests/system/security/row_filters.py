@@ -198,6 +198,29 @@ def test_nothing_else_shows_hidden_rows(args):
             assert rows(node, user, "SELECT count(*) FROM t") == [[expected]], given
 
 
+def test_hidden_rows_take_no_place_among_the_nearest(args):
+    with SecureNode(args.gamay, "--secure") as node:
+        fields = [{"name": "id", "dataType": "INT"}, {"name": "v", "dataType": "FLOAT", "singleValueField": False}]
+        node.call(node.admin, "POST", "/schemas", {"schemaName": "t", "dimensionFieldSpecs": fields}).ok()
+        node.call(node.admin, "POST", "/tables", {"tableName": "t", "tableType": "OFFLINE"}).ok()
+        (node.folder / "t.jsonl").write_text("".join(f'{{"id": {n}, "v": [1, {n}]}}\n' for n in range(6)))
+        node.gamay("ingest", "t.jsonl", "--table", "t")
+        user, target = node.user("far", rlsFilters={"t": ["id > 2"]}), "v, ARRAY[1.0, 0.0]"
+        nearest = f"VECTOR_SIMILARITY({target}, 2)"
+        for sql in (
+            f"SELECT count(*) FROM t WHERE {nearest}",
+            f"SELECT count(*) FROM t WHERE id < 4 AND NOT {nearest}",
+            f"SELECT count(*) FILTER (WHERE {nearest}) FROM t",
+            f"SELECT count(*) FROM t a JOIN (SELECT id FROM t WHERE {nearest}) b ON a.id = b.id",
+        ):
+            assert rows(node, node.admin, sql) == [[2]]
+            assert "use ORDER BY" in str(node.sql(user, sql)["exceptions"]), sql
+        assert node.sql(user, f"SELECT sum(CASE WHEN {nearest} THEN 1 ELSE 0 END) FROM t")["exceptions"]
+        assert rows(node, user, f"SELECT id FROM t ORDER BY cosineDistance({target}) LIMIT 2") == [[3], [4]]
+        assert rows(node, user, f"SELECT id FROM t WHERE VECTOR_SIMILARITY_RADIUS({target}, 10, 'EUCLIDEAN')") == [[3]]
+        assert error_code(node.sql(node.user("near", rlsFilters={"t": [nearest]}), "SELECT id FROM t")) == 180
+
+
 def test_mistakes_in_row_filters_are_shown(args):
     with tenant_node(args) as node:
 

@@ -4,12 +4,13 @@ use crate::error::{Result, SqlError};
 use crate::pushdown::convert::{map_columns, map_leaves};
 use cluster_types::ErrorCode;
 use shard_plan::leaf::ColumnRef;
+use shard_plan::search::for_each_predicate;
 use shard_plan::{Expr as Ir, LeafPlan, Output, Scalar};
 
 /// These describe all rows of a segment.
 const SEGMENT_STATISTICS: [&str; 3] = ["$totalDocs", "$startTime", "$endTime"];
 /// With constant arguments these fail for all rows or for none, and they need their index.
-const INDEX_FUNCTIONS: [&str; 3] = ["textmatch", "jsonmatch", "vectorsimilarity"];
+const INDEX_FUNCTIONS: [&str; 2] = ["textmatch", "jsonmatch"];
 
 /// A condition on one table. It has its own columns, so the null handling of a query does not change it.
 #[derive(Debug)]
@@ -22,6 +23,9 @@ pub struct RowPredicate {
 impl RowPredicate {
     /// Takes the filter of a leaf.
     pub fn new(table: &str, leaf: &LeafPlan, params: &[Scalar]) -> Option<RowPredicate> {
+        if selects_neighbours(leaf) {
+            return None;
+        }
         let mut bind = |part: &Ir| match part {
             Ir::Param { index, ty } => {
                 let value = params.get(*index as usize)?;
@@ -62,6 +66,14 @@ pub fn restrict(leaf: &mut LeafPlan, predicates: &[RowPredicate], feeds_join: bo
             format!("permission denied for `{}`, because table `{}` has a row filter", column.name, leaf.table);
         return Err(SqlError::new(ErrorCode::AccessDenied, message));
     }
+    if selects_neighbours(leaf) {
+        let message = format!(
+            "permission denied for VECTOR_SIMILARITY, because table `{}` has a row filter and the nearest rows may be \
+             hidden; use ORDER BY a distance such as cosineDistance(column, vector) with LIMIT, or VECTOR_SIMILARITY_RADIUS",
+            leaf.table
+        );
+        return Err(SqlError::new(ErrorCode::AccessDenied, message));
+    }
     let mut terms = Vec::new();
     for predicate in own {
         let bound = predicate.bind_to(leaf).ok_or_else(|| SqlError::planning("a row filter lacks a column"))?;
@@ -81,6 +93,16 @@ pub fn restrict(leaf: &mut LeafPlan, predicates: &[RowPredicate], feeds_join: bo
         guard(output, &visible);
     }
     Ok(())
+}
+
+/// Servers choose the nearest among all rows of a segment, so whether a row matches depends on the others.
+fn selects_neighbours(leaf: &LeafPlan) -> bool {
+    let mut found = false;
+    for_each_predicate(leaf, &mut |predicate| {
+        predicate
+            .walk(&mut |part| found |= matches!(part, Ir::Call { function, .. } if function == "vectorsimilarity"));
+    });
+    found
 }
 
 fn split_terms(condition: Ir, terms: &mut Vec<Ir>) {
