@@ -299,13 +299,20 @@ def retention_of_history(site):
         configure(table, segmentsConfig=segments | {"retentionTimeUnit": "DAYS", "retentionTimeValue": str(days)})
         return expire(table)
 
+    def digests():
+        segments = site.get(f"/segments/{table}/metadata").items()
+        return {(name, digest) for name, segment in segments for digest in segment.get("inputDigests", [])}
+
     table = Migrated(site, 1)
     table.load([row(1, OLD), row(2, OLD)])
     table.load([row(3, NOW - 5 * DAY)])
     table.load([row(1, OLD - 1), row(3, OLD), row(2, NOW), row(4, NOW, n=1)])
     site.call("POST", f"/tables/{table}/resumeConsumption").ok()
     expect_everywhere(table, "count(*)", [[4]])
+    loaded = digests()
     assert keep(7) == 1
+    # The rewrite leaves each segment the digest of its own file.
+    assert len(digests()) == 2 and digests() < loaded
     table.send([row(4, NOW + 1, n=1)])
     table.await_rows("n", [[2]], "WHERE id = 4")
     site.controller.gamay("stream", "commit", table.name)
