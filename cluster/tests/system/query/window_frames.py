@@ -26,3 +26,14 @@ def test_a_bound_beyond_long_reaches_no_null(args):
         for key, expected in ("id", [[1, 1], [2, 2]]), ("n", [[1, 1], [2, 1]]):
             calls = f"rank() OVER (ORDER BY {key}) r, count(*) OVER (ORDER BY {key} RANGE 1 PRECEDING)"
             db.check((f"SELECT * FROM (SELECT {calls} FROM extremes) q WHERE r <= 2 ORDER BY r", expected))
+
+
+def test_an_order_may_repeat_the_partition_key(args):
+    with Database(shared_node(args.gamay)) as db:
+        db.create("repeated_keys", {"g": "INT", "k": "INT"}, [(1, 1), (1, 2), (1, 9), (2, 2)])
+        for ranged, other, expected in (
+            ("PARTITION BY g ORDER BY k", "PARTITION BY g ORDER BY g, k", [[1, 1], [2, 2], [1, 3], [1, 1]]),
+            ("PARTITION BY k ORDER BY k", "PARTITION BY k", [[1, 1], [2, 2], [1, 1], [2, 2]]),
+        ):
+            calls = f"count(*) OVER ({ranged} RANGE 2 PRECEDING), count(*) OVER ({other})"
+            db.check((f"SELECT {calls} FROM repeated_keys ORDER BY g, k", expected))

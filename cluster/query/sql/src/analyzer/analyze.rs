@@ -106,12 +106,12 @@ fn analyze_node(session: &Session, plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let in_place = !matches!(plan, LogicalPlan::Aggregate(_) | LogicalPlan::Join(_));
     let windows = matches!(plan, LogicalPlan::Window(_));
     let names = NamePreserver::new(&plan);
-    let widens_key = crate::analyzer::frames::has_integer_offsets(&plan);
+    let widened = crate::analyzer::frames::widened_keys(&plan);
     let plan = plan
         .rewrite_expressions(|expr| {
             let name = names.save(&expr);
             let lowered = lowering.lower(expr)?;
-            let lowered = if windows { crate::analyzer::frames::followed(lowered, &schema, widens_key)?.data } else { lowered };
+            let lowered = if windows { crate::analyzer::frames::followed(lowered, &schema, widened)?.data } else { lowered };
             let written = if in_place { subqueries.written(lowered)? } else { lowered };
             Ok(Transformed::yes(name.restore(written)))
         })?

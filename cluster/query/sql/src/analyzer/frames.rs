@@ -6,10 +6,18 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result as DfResult};
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, WindowFrame, WindowFrameBound, WindowFrameUnits, cast};
 
-/// Whether an operator adds integers to its sort key. All of its calls share that key, so all must widen it.
-pub fn has_integer_offsets(plan: &LogicalPlan) -> bool {
-    let LogicalPlan::Window(window) = plan else { return false };
-    let mut offsets = Vec::new();
+/// The integer keys that become decimals. A bound that overflows would extend its frame over the rows whose key is NULL.
+#[derive(Clone, Copy, PartialEq)]
+pub enum WidenedKeys {
+    None,
+    ExceptPartition,
+    All,
+}
+
+/// All calls of an operator share its sort keys, so all must widen the same ones.
+pub fn widened_keys(plan: &LogicalPlan) -> WidenedKeys {
+    let LogicalPlan::Window(window) = plan else { return WidenedKeys::None };
+    let (mut offsets, mut keys) = (Vec::new(), WidenedKeys::ExceptPartition);
     for mut expr in &window.window_expr {
         while let Expr::Alias(alias) = expr {
             expr = &alias.expr;
@@ -22,36 +30,45 @@ pub fn has_integer_offsets(plan: &LogicalPlan) -> bool {
                 && !by.is_null()
             {
                 offsets.push(by);
+                if call.params.order_by.iter().any(|key| call.params.partition_by.contains(&key.expr)) {
+                    keys = WidenedKeys::All;
+                }
             }
         }
     }
-    !offsets.is_empty() && offsets.iter().all(|by| by.cast_to(&DataType::Int64).is_ok())
+    let are_integers = !offsets.is_empty() && offsets.iter().all(|by| by.cast_to(&DataType::Int64).is_ok());
+    if are_integers { keys } else { WidenedKeys::None }
 }
 
 /// The windows of an expression. RANGE asks for keys that can be added to, even where a frame adds nothing: then it is GROUPS, which
 /// knows equal keys too. What is added to an INT may not fit one.
-pub fn followed(expr: Expr, schema: &DFSchema, widens_key: bool) -> DfResult<Transformed<Expr>> {
+pub fn followed(expr: Expr, schema: &DFSchema, widened: WidenedKeys) -> DfResult<Transformed<Expr>> {
     expr.transform_down(|expr| {
         let Expr::WindowFunction(mut window) = expr else { return Ok(Transformed::no(expr)) };
         let params = &mut window.params;
-        let (frame, Some(key)) = (&params.window_frame, params.order_by.first_mut()) else {
-            return Ok(Transformed::no(Expr::WindowFunction(window)));
-        };
-        let key_type = key.expr.get_type(schema)?;
+        let frame = &params.window_frame;
         let moves = |bound: &WindowFrameBound| match bound {
             WindowFrameBound::Preceding(by) | WindowFrameBound::Following(by) => !by.is_null(),
             WindowFrameBound::CurrentRow => false,
         };
-        match (frame.units, moves(&frame.start_bound) || moves(&frame.end_bound)) {
-            (WindowFrameUnits::Range, false) if matches!(key_type, DataType::Binary | DataType::LargeBinary) => {
-                let (start, end) = (frame.start_bound.clone(), frame.end_bound.clone());
-                params.window_frame = WindowFrame::new_bounds(WindowFrameUnits::Groups, start, end);
+        if let Some(key) = params.order_by.first()
+            && frame.units == WindowFrameUnits::Range
+            && !(moves(&frame.start_bound) || moves(&frame.end_bound))
+            && matches!(key.expr.get_type(schema)?, DataType::Binary | DataType::LargeBinary)
+        {
+            let (start, end) = (frame.start_bound.clone(), frame.end_bound.clone());
+            params.window_frame = WindowFrame::new_bounds(WindowFrameUnits::Groups, start, end);
+        }
+        let order = params.order_by.iter_mut().map(|key| &mut key.expr);
+        let keys: Vec<&mut Expr> = match widened {
+            WidenedKeys::None => Vec::new(),
+            WidenedKeys::ExceptPartition => order.filter(|key| !params.partition_by.contains(key)).collect(),
+            WidenedKeys::All => order.chain(&mut params.partition_by).collect(),
+        };
+        for key in keys {
+            if matches!(key.get_type(schema)?, DataType::Int32 | DataType::Int64) {
+                *key = cast(key.clone(), DataType::Decimal128(20, 0));
             }
-            // A bound that overflows would extend the frame over the rows whose key is NULL.
-            _ if widens_key && matches!(key_type, DataType::Int32 | DataType::Int64) => {
-                key.expr = cast(key.expr.clone(), DataType::Decimal128(20, 0));
-            }
-            _ => return Ok(Transformed::no(Expr::WindowFunction(window))),
         }
         Ok(Transformed::yes(Expr::WindowFunction(window)))
     })
