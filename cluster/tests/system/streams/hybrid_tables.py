@@ -302,6 +302,17 @@ def test_rounded_pushes_are_right_or_flagged_at_once(args):
         run_checks(site, no_event_counts_twice_before_the_flag, a_first_rollup_changes_no_answer)
 
 
+def test_rounding_is_found_when_a_late_stream_catches_up(args):
+    with deployed(args.gamay) as site:
+        table, times = Hybrid(site), [ms + 77 for ms in hours(0, 72)]
+        table.stream(times[:1])
+        table.push(rolled_up(times[:48], DAY))
+        # Waits for the first survey, for which one row is as many as the last pushed day has.
+        table.events()
+        table.stream(times[1:])
+        eventually(table.events, 72)
+
+
 def rounded_pushes(site):
     """A batch job rolls the same events up, as in Pinot's manual."""
     step = HOUR // 6

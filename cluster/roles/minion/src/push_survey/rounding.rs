@@ -61,7 +61,7 @@ impl Queries<'_> {
                     survey.empty_unit_ms = Some(newest_ms..newest_ms + unit_ms);
                 }
             }
-            survey.is_rounding_open = survey.rounding_ms.is_none() && !hybrid.split.is_last_period_open(pushed);
+            survey.is_rounding_open = survey.rounding_ms.is_none();
         }
         Ok(())
     }
