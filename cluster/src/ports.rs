@@ -54,8 +54,8 @@ impl Port {
                 tracing::warn!("{}; the node goes on without it", crate::error_chain(&error));
                 Ok(None)
             }),
-            Rule::Preferred(number) => bind(number).or_else(|error| {
-                tracing::info!("{}; the node takes a free port", crate::error_chain(&error));
+            Rule::Preferred(number) => bind(number).or_else(|_| {
+                tracing::info!("{} port {number} is not available, so the node takes a free port", self.name);
                 bind(0)
             }),
         }

@@ -75,6 +75,7 @@ pub struct RestoreArgs {
 
 pub fn backup(args: BackupArgs) -> Result<()> {
     let (controller, broker) = (Client::controller(&args.controller)?, Client::broker(&args.broker)?);
+    client::check_same_cluster(&controller, &broker)?;
     let all = ask(&broker, "SELECT DISTINCT name FROM system.tables ORDER BY name")?;
     let mut all: Vec<String> = all.texts(0).map(str::to_owned).collect();
     // The broker may be behind.
@@ -225,7 +226,7 @@ fn copy(
 pub fn restore(args: RestoreArgs) -> Result<()> {
     let path = args.folder.join(MANIFEST);
     let mut manifest =
-        Manifest::read(&args.folder)?.with_context(|| format!("{} is not there: no whole backup", path.display()))?;
+        Manifest::read(&args.folder)?.with_context(|| format!("{} is missing, so the folder holds no complete backup", path.display()))?;
     let names = chosen(manifest.tables.keys().cloned().collect(), &args.table)?;
     manifest.tables.retain(|name, _| names.contains(name));
     let controller = Client::controller(&args.controller)?;

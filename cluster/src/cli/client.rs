@@ -212,6 +212,24 @@ impl Client {
     }
 }
 
+/// For commands that use both addresses: one may be a default that leads to another node on this host.
+pub(super) fn check_same_cluster(controller: &Client, broker: &Client) -> Result<()> {
+    let info = broker.get("/cluster/info")?;
+    // Brokers of earlier releases do not name their cluster.
+    if info.status == 404 {
+        return Ok(());
+    }
+    if info.success()?["clusterId"] != controller.get("/cluster/info")?.success()?["clusterId"] {
+        bail!(
+            "the controller at {} and the broker at {} belong to different clusters; pass both --controller and \
+             --broker, or set GAMAY_CONTROLLER and GAMAY_BROKER",
+            controller.base,
+            broker.base
+        );
+    }
+    Ok(())
+}
+
 /// A path segment or query value, percent-encoded.
 pub fn encode(text: &str) -> String {
     use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};

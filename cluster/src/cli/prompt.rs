@@ -87,8 +87,8 @@ const HELP: &str = "\
 A query ends with a semicolon and may have several lines, which can be edited together.
   \\d          the tables              \\d TABLE     a table's columns
   \\ds [TABLE] the segments            \\df [NAME%]  the functions
-  \\l          the databases           \\timing      show times, or stop to
-  \\x          a line for each column, or where a row is too wide only
+  \\l          the databases           \\timing      turn query times on or off
+  \\x          one line per column: always, or only for wide rows
   \\rows N     show N rows of an answer at most; 0 shows all
   \\o FILE     write the next answer to a file: .csv, .json, .jsonl or .parquet
   \\?          this help               \\q           leave (also exit, Ctrl-D)

@@ -50,7 +50,8 @@ impl DefaultPorts {
             ("broker", self.broker, &mut options.broker_port),
         ] {
             if is_default && in_use(*port) {
-                eprintln!("port {port} is in use, so the {role} gets a free port; pass --{role} to other commands");
+                let variable = format!("GAMAY_{}", role.to_uppercase());
+                eprintln!("port {port} is in use, so the {role} gets a free port; set {variable} for other commands");
                 *port = 0;
             }
         }

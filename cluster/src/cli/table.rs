@@ -1,7 +1,7 @@
 //! `gamay table`: what tables there are, what one is made of, and its end.
 
 use super::client::{self, Client, encode};
-use super::look::{ask, literal};
+use super::look::{Found, ask, literal};
 use super::sql::counted;
 use anyhow::{Context, Result, bail};
 use serde_json::json;
@@ -24,7 +24,7 @@ enum TableCommand {
     Recovery(super::undelete::TableRecovery),
 }
 
-/// List tables with their rows, segments and bytes
+/// List tables with their committed rows, segments and bytes
 #[derive(Debug, clap::Args)]
 pub struct ListArgs {
     /// Address of the broker; GAMAY_BROKER sets the default
@@ -50,6 +50,7 @@ struct ShowArgs {
 /// Drop a table with its schema and all of its rows
 #[derive(Debug, clap::Args)]
 struct DropArgs {
+    /// The table; `gamay table undelete` restores it within its recovery window
     table: String,
     /// Skip the confirmation prompt
     #[arg(long, short)]
@@ -79,7 +80,18 @@ pub fn run(args: TableArgs) -> Result<()> {
 }
 
 pub fn list(args: ListArgs) -> Result<()> {
-    ask(&Client::broker(&args.broker)?, "SHOW TABLES")?.print(args.json)
+    let tables = ask(&Client::broker(&args.broker)?, "SHOW TABLES")?;
+    tables.print(args.json)?;
+    if !args.json {
+        note_uncommitted_rows(&tables);
+    }
+    Ok(())
+}
+
+fn note_uncommitted_rows(tables: &Found) {
+    if tables.objects().iter().any(|table| table["type"] == "REALTIME") {
+        eprintln!("note: these figures leave out rows that a stream has not committed yet; queries see those too");
+    }
 }
 
 /// The table's name as the node spells it.
@@ -112,13 +124,14 @@ fn show(args: ShowArgs) -> Result<()> {
         println!("{}", serde_json::to_string_pretty(&table)?);
         return Ok(());
     }
-    ask(
+    let halves = ask(
         &broker,
         &format!(
             "SELECT name, type, \"rows\", segments, bytes, start_time, end_time FROM system.tables WHERE name = {table}"
         ),
-    )?
-    .print(false)?;
+    )?;
+    halves.print(false)?;
+    note_uncommitted_rows(&halves);
     println!();
     super::unused_settings::warn(&unused);
     columns.print(false)
@@ -126,6 +139,13 @@ fn show(args: ShowArgs) -> Result<()> {
 
 fn drop(args: DropArgs) -> Result<()> {
     let broker = Client::broker(&args.broker)?;
+    let controller = Client::controller(&args.controller);
+    // A dry run needs no controller.
+    if let Ok(controller) = &controller
+        && (!args.dry_run || controller.get("/cluster/info").is_ok_and(|info| info.status == 200))
+    {
+        client::check_same_cluster(controller, &broker)?;
+    }
     let name = known(&broker, &args.table)?;
     let sql = format!(
         "SELECT sum(\"rows\") AS r, sum(segments) AS s, max(type) AS t FROM system.tables WHERE name = {}",
@@ -140,7 +160,7 @@ fn drop(args: DropArgs) -> Result<()> {
         if !args.yes && !confirmed(&what)? {
             bail!("{what} was not dropped; --yes drops it without a question");
         }
-        Client::controller(&args.controller)?.delete(&format!("/tableConfigs/{}", encode(&name)))?.success()?;
+        controller?.delete(&format!("/tableConfigs/{}", encode(&name)))?.success()?;
     }
     if args.json {
         println!("{}", json!({"table": name, "rows": rows, "segments": segments, "dropped": !args.dry_run}));

@@ -40,6 +40,7 @@ pub fn broker(app: AppState) -> Router {
         .routes(routes!(routing::server_stats))
         .routes(routes!(routing::query_quota))
         .routes(routes!(aliases::routing_table))
+        .routes(routes!(instances::cluster_info))
         .routes(routes!(node_info::tags))
         .routes(routes!(node_info::query_usage))
         .routes(routes!(node_info::thread_usage))

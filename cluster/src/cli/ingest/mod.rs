@@ -72,7 +72,7 @@ pub struct IngestArgs {
     /// Number of servers that hold each segment of a new table (default: 1)
     #[arg(long, value_name = "N", conflicts_with_all = ["job", "table_config"], value_parser = clap::value_parser!(u32).range(1..=100))]
     replication: Option<u32>,
-    /// Columns to sort the rows by
+    /// Columns to sort the rows by; an existing table keeps its own order for later loads
     #[arg(long, value_delimiter = ',', value_name = "COLUMN,...")]
     pub sort: Vec<String>,
     /// The table's time column

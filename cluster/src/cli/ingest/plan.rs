@@ -240,6 +240,9 @@ fn inherit_dialect(controller: &Client, config: &mut TableConfig, stored: &Value
 fn check_name(config: &TableConfig, raw_name: &str) -> Result<()> {
     let said = config.name()?;
     if said.raw() != raw_name {
+        if said.raw().eq_ignore_ascii_case(raw_name) {
+            bail!("the table is spelled `{0}`, not `{raw_name}`; use --table {0}", said.raw());
+        }
         bail!("the table config is of table `{said}`, not of `{raw_name}`");
     }
     if said.table_type() != Some(TableType::Offline) {

@@ -240,7 +240,7 @@ pub(crate) fn parse_with(
     check_tokens(&parser, max_depth)?;
     let first = parser.peek_token();
     if let Some(way) = instead_of(&first.token.to_string()) {
-        return Err(SqlError::parsing(format!("{} is not possible, since SQL only reads here; {way}", first.token))
+        return Err(SqlError::parsing(format!("{} is not supported here; {way}", first.token))
             .at(first.span.start.line, first.span.start.column));
     }
     if !starts_query(&first.token.to_string()) {
