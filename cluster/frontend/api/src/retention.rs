@@ -18,8 +18,7 @@ pub struct ApproveParameter {
 
 /// Drop the segments of a table whose time is over
 ///
-/// The node does this each hour by itself. After a time jump of more than a day, a run that would delete over half of
-/// a table needs approval.
+/// The node does this each hour by itself. After a time jump or downtime of more than a day, a run may need approval.
 #[utoipa::path(post, path = "/tables/{tableName}/retention", tag = "Table", params(("tableName" = String, Path), TypeParameter, ApproveParameter),
     responses((status = 200, description = "how many went"), (status = 404, description = "no such table"),
     (status = 409, description = "held after a time jump, and approve is not true")))]
@@ -32,7 +31,9 @@ pub async fn run(
     let approved = parameter.approve == Some(true);
     let dropped = app
         .control(move |controller| {
-            tables.iter().map(|table| controller.expire(table, now_ms, approved)).sum::<Result<u64, _>>()
+            // A half that is held must not stop the other.
+            let runs: Vec<_> = tables.iter().map(|table| controller.expire(table, now_ms, approved)).collect();
+            runs.into_iter().sum::<Result<u64, _>>()
         })
         .await?;
     Ok(Json(json!({"status": format!("{dropped} segments dropped, their time is over")})))

@@ -33,15 +33,23 @@ impl Clocks {
 }
 
 /// Since when the clock's movement is unexplained. `now_ms` if this controller saw the time pass.
-fn gap_start_ms(state: &State, table: &Table, now_ms: i64, before: &Clocks, saw_jump: bool) -> i64 {
-    let run_ms = state.last_retention_run_ms().unwrap_or(before.cluster_ms.min(table.created_ms));
+fn gap_start_ms(last_run_ms: Option<i64>, table: &Table, now_ms: i64, before: &Clocks, saw_jump: bool) -> i64 {
+    let run_ms = last_run_ms.unwrap_or(before.cluster_ms.min(table.created_ms));
     if saw_jump || now_ms < run_ms {
         run_ms
-    } else if before.cluster_ms.abs_diff(run_ms) <= TIME_JUMP_MS as u64 {
+    } else if before.cluster_ms.saturating_sub(run_ms) <= TIME_JUMP_MS {
         now_ms
     } else {
         run_ms.max(table.created_ms.min(now_ms))
     }
+}
+
+/// The first release recorded no runs, but it was running at its last push.
+fn last_run_ms(state: &State, started_ms: i64) -> Option<i64> {
+    state.last_retention_run_ms().or_else(|| {
+        let pushes = state.tables().flat_map(|table| table.segments().map(|segment| segment.pushed_ms));
+        pushes.filter(|time| *time < started_ms).max()
+    })
 }
 
 fn expired_by_gap(state: &State, table: &Table, now_ms: i64, gap: Gap) -> Option<u64> {
@@ -58,6 +66,7 @@ impl Controller {
         let clocks = Clocks::at(self.now_ms());
         let saw_jump = clocks.jumped_since(&before);
         let (state, mut held) = (self.state(), BTreeMap::new());
+        let last_run_ms = last_run_ms(&state, before.cluster_ms);
         for table in state.tables() {
             if Some(table.incarnation) == approved {
                 self.store_gap(&state, table, None)?;
@@ -65,7 +74,7 @@ impl Controller {
             }
             let whole = self.segments_to_hold(&state, table, now_ms, saw_jump);
             let gap = Gap::of(&state, table)
-                .extended(&state, gap_start_ms(&state, table, now_ms, &before, saw_jump), now_ms)
+                .extended(&state, gap_start_ms(last_run_ms, table, now_ms, &before, saw_jump), now_ms)
                 .reviewed(table, now_ms, self.can_undelete(table))
                 .map(|gap| gap.with_partial_hold(whole.is_none()));
             self.store_gap(&state, table, gap)?;
