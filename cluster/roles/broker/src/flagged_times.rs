@@ -4,19 +4,23 @@ use crate::Broker;
 use crate::time_boundary::{FUTURE_TIMES_MAX, last_value_before, time_field, time_literal};
 use cluster_ingest::TimeColumn;
 use cluster_routing::hybrid::{Hybrid, has_future_times, push_period_ms};
-use cluster_types::feature_level;
+use cluster_types::{clock, feature_level};
 use shard_plan::Scalar;
 use std::sync::Arc;
 use std::time::Instant;
 
 const SECOND_MS: i64 = 1000;
 const MINUTE_MS: i64 = 60_000;
+/// A survey that takes longer is probably failing, and must not slow every query.
+const SURVEY_WAIT_MS: i64 = 30_000;
 
 #[derive(Debug, PartialEq)]
 pub(crate) enum Applies {
     Always,
-    /// Until the leader has surveyed a push, which a query can wait for.
-    UntilSurveyed,
+    /// Until the leader has surveyed a push, which a query can wait for while the push is new.
+    UntilSurveyed {
+        pushed_ms: i64,
+    },
     /// If this statement returns a row. The survey notices new rows of the stream only later.
     IfFound(String),
 }
@@ -62,11 +66,12 @@ impl FlaggedTimes {
         let [last, _] = later_values(&format, newest_ms, newest_ms + period_ms)?;
         let (first, _) = format.value(pushed.last_period_ms.saturating_sub(1))?;
         let message = not_compared(&table);
+        let pushed_ms = hybrid.offline.segments().map(|segment| segment.pushed_ms).max()?;
         Some(FlaggedTimes {
             column: field.name.clone(),
             times: [first, last],
             message,
-            applies: Applies::UntilSurveyed,
+            applies: Applies::UntilSurveyed { pushed_ms },
         })
     }
 
@@ -126,6 +131,11 @@ impl FlaggedTimes {
             applies,
         })
     }
+}
+
+pub(crate) fn awaits_survey(flagged: &[Arc<FlaggedTimes>]) -> bool {
+    let is_new = |pushed_ms| clock::now_ms().saturating_sub(pushed_ms) < SURVEY_WAIT_MS;
+    flagged.iter().any(|rows| matches!(rows.applies, Applies::UntilSurveyed { pushed_ms } if is_new(pushed_ms)))
 }
 
 fn not_compared(table: &str) -> String {

@@ -9,7 +9,7 @@ use super::slots::Slot;
 use super::statistics;
 use crate::cancel::{Listing, QueryCancel};
 use crate::database;
-use crate::flagged_times::{Applies, FlaggedTimes};
+use crate::flagged_times::{FlaggedTimes, awaits_survey};
 use crate::query_log::Record;
 use crate::view::View;
 use crate::{access, distributed, replan};
@@ -37,8 +37,8 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
 const ANSWER_GRACE: Duration = Duration::from_millis(500);
 
 /// How often and how long a query waits for new segments to load.
-const LOADING_POLL: Duration = Duration::from_millis(10);
-const LOADING_WAIT_MAX: Duration = Duration::from_secs(10);
+pub(crate) const LOADING_POLL: Duration = Duration::from_millis(10);
+pub(crate) const LOADING_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Unavailable segments that one response names.
 const NAMED_SEGMENTS_MAX: usize = 1000;
@@ -607,10 +607,6 @@ impl Broker {
 
 fn flagged_times(view: &View, planned: &Planned) -> Vec<Arc<FlaggedTimes>> {
     view.cluster().map(|cluster| cluster.flagged_times(view, planned)).unwrap_or_default()
-}
-
-fn awaits_survey(flagged: &[Arc<FlaggedTimes>]) -> bool {
-    flagged.iter().any(|rows| rows.applies == Applies::UntilSurveyed)
 }
 
 /// The tokens of a long statement are held while it waits to be planned.

@@ -302,6 +302,16 @@ def test_rounded_pushes_are_right_or_flagged_at_once(args):
         run_checks(site, no_event_counts_twice_before_the_flag, a_first_rollup_changes_no_answer)
 
 
+def test_a_connector_can_route_right_after_a_push(args):
+    with deployed(args.gamay) as site:
+        site.call("POST", "/cluster/configs", {"gamay.routing.connectors": "true"}).ok()
+        table = Hybrid(site)
+        table.stream(hours(0, 240))
+        for day in range(8):
+            table.load(hours(day * 24, day * 24 + 24))
+            site.broker.call(site.controller.admin, "GET", f"/debug/routingTable/{table}", port="broker").ok()
+
+
 def test_rounding_is_found_when_a_late_stream_catches_up(args):
     with deployed(args.gamay) as site:
         table, times = Hybrid(site), [ms + 77 for ms in hours(0, 72)]

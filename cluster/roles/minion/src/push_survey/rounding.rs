@@ -57,13 +57,18 @@ impl Queries<'_> {
             if survey.rounding_ms.is_none() && newest_ms % gcd(unit_ms, TIME_ZONE_STEP_MS) == 0 {
                 if self.count(hybrid.realtime, &self.within(newest_ms + 1..newest_ms + unit_ms)?)? > 0 {
                     survey.possibly_rounded_ms = Some(newest_ms);
-                } else {
+                } else if unit_ms > ROUNDING_MIN_MS || !self.has_stream_reached(hybrid, newest_ms + unit_ms)? {
+                    // Exact times are often whole seconds, and their queries must not pay for this check for ever.
                     survey.empty_unit_ms = Some(newest_ms..newest_ms + unit_ms);
                 }
             }
             survey.is_rounding_open = survey.rounding_ms.is_none();
         }
         Ok(())
+    }
+
+    fn has_stream_reached(&self, hybrid: &Hybrid<'_>, time_ms: i64) -> Result<bool> {
+        Ok(!self.times(hybrid.realtime, &format!("NOT {}", self.before(time_ms)?), "ASC", 1)?.is_empty())
     }
 
     /// Whether each numeric metric has the same sum in both halves, and at least one sum is not zero.

@@ -6,6 +6,8 @@ use super::time_predicate::TimePredicate;
 use super::{CALL_TIMEOUT, CONNECTOR_ROUTING, TICKET, has_connector_routing};
 use crate::distributed::prune::prune;
 use crate::distributed::table::{ClusterView, Reads, RoutedTable};
+use crate::flagged_times::awaits_survey;
+use crate::query::{LOADING_POLL, LOADING_WAIT_MAX};
 use crate::request::QueryRequest;
 use crate::time_boundary::TimeBoundary;
 use crate::view::View;
@@ -39,7 +41,7 @@ impl Broker {
             return Ok(routes);
         }
         self.admit_rate()?;
-        let view = self.current_view().await?;
+        let view = self.surveyed_view(name).await?;
         let cluster = cluster_of(&view)?;
         let mut tables = view.state().resolve(name);
         let (mut boundary, is_hybrid) = (None, tables.len() == 2);
@@ -77,6 +79,9 @@ impl Broker {
         let name = routed.table.raw_name();
         let dividing = predicate.as_ref().filter(|predicate| divides(&view, &name, predicate));
         if let Some(predicate) = dividing {
+            if has_new_push(&view, &name) && !has_new_push(&*self.surveyed_view(&name).await?, &name) {
+                return Box::pin(self.connector_query_route(query.clone(), database.clone())).await;
+            }
             boundary = self.unless_flagged(&view, &routed.table, exact_boundary(&view, &name, predicate)?).await?;
             if boundary.is_none() && predicate.half == TableType::Offline {
                 return Ok(TableRoute::new());
@@ -113,6 +118,18 @@ impl Broker {
             return Err(unavailable(message));
         }
         Ok(Hybrid::of(view.state(), table).and_then(|hybrid| exact.without_empty_unit(&hybrid)).or(boundary))
+    }
+
+    /// Waits as a query does, so that a job can read what it has just pushed.
+    async fn surveyed_view(&self, table: &str) -> Result<Arc<View>, SqlError> {
+        let deadline = Instant::now() + LOADING_WAIT_MAX.min(self.options.timeout / 2);
+        loop {
+            let view = self.current_view().await?;
+            if !has_new_push(&view, table) || Instant::now() > deadline {
+                return Ok(view);
+            }
+            tokio::time::sleep(LOADING_POLL).await;
+        }
     }
 
     /// A connector has no way to flag a result as stale.
@@ -215,6 +232,12 @@ impl Broker {
             is_hybrid: false,
         }
     }
+}
+
+fn has_new_push(view: &View, table: &str) -> bool {
+    let [offline, realtime] = view.state().resolve(table)[..] else { return false };
+    let boundary = view.cluster().and_then(|cluster| cluster.boundary(view.state(), offline, realtime));
+    boundary.is_some_and(|boundary| awaits_survey(&boundary.flagged))
 }
 
 pub(super) fn only_table<'a>(view: &'a View, plan: &cluster_sql::Plan) -> Result<&'a RoutedTable, SqlError> {
