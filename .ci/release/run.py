@@ -58,6 +58,7 @@ def execute(command: str, log: Path, timeout_seconds: float) -> int:
 
 def judge(output: str) -> tuple[str, str]:
     """The result and detail of a command that succeeded. Only missing hardware excuses a skipped test."""
+    output = re.sub(r"^make.*: Leaving directory .*", "", output, flags=re.M)
     last = " ".join(output.strip().rpartition("\n")[2].strip("= ").split())[:DETAIL_CHARS]
     skips = re.findall(r"^SKIPPED \[(\d+)\] (.*)", output, re.M)
     for _, reason in skips:
