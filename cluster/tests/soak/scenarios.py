@@ -318,6 +318,9 @@ def retention_resumes_after_downtime(lab):
     # This row is due even without the downtime.
     push_aged_row(idle, OLD_ID + 1, RETENTION_DAYS + 1)
     assert keeps_old_segment(lab, idle) and OLD_ID + 1 not in select_ids(lab.brokers[0], "t")
+    # The hosts may have been down for two days, and be ten days ahead.
+    push_aged_row(fed, OLD_ID + 2, -2)
+    assert keeps_old_segment(lab, fed)
     # A daily batch is up to two days behind the clock.
     for table, days in (fed, -10), (final, -12):
         push_aged_row(table, OLD_ID + 1, days)

@@ -47,8 +47,9 @@ impl Gap {
     /// undone. `None` once the gap no longer matters.
     pub fn reviewed(mut self, table: &Table, now_ms: i64, can_undelete: bool) -> Option<Gap> {
         let retention_ms = kept_ms(table).filter(|_| self.length_ms > TIME_JUMP_MS)?;
-        // A batch job pushes older rows. Those from well within the gap could not exist if it had not passed.
-        let ages_ms = -TIME_JUMP_MS..=TIME_JUMP_MS.max(self.length_ms - TIME_JUMP_MS);
+        // A batch job pushes older rows. Those from well within the gap could not exist if it had not passed,
+        // but much older ones suggest that the clock is ahead as well.
+        let ages_ms = -TIME_JUMP_MS..=(self.length_ms - TIME_JUMP_MS).clamp(TIME_JUMP_MS, 3 * TIME_JUMP_MS);
         let has_current_rows = || {
             let mut added = table.segments().filter(|segment| segment.created_ms > self.found_ms - TIME_JUMP_MS / 2);
             added.any(|new| new.max_time_ms.is_some_and(|last| ages_ms.contains(&new.created_ms.saturating_sub(last))))
