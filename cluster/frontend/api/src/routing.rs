@@ -104,7 +104,15 @@ pub(crate) async fn time_boundary_in_database(
     let (name, state) = (in_database(&name, &headers)?, app.controller.state());
     let raw = TableName::parse(&name).map_or_else(|_| name.clone(), |name| name.raw());
     let halves = state.resolve(&raw);
-    let [offline, realtime] = halves[..] else { return Err(time_boundary(app, Path(name)).await) };
+    let [offline, realtime] = halves[..] else {
+        // Only names from the catalog are kept, which bounds their number.
+        if let Some(half) = halves.first() {
+            app.broker.note_missing_boundary(&half.raw_name());
+        } else if state.schema(&raw).is_some() {
+            app.broker.note_missing_boundary(&raw);
+        }
+        return Err(time_boundary(app, Path(name)).await);
+    };
     let boundary = TimeBoundary::of(&state, offline, realtime);
     if boundary.is_none()
         && state.resolve(&name).len() == 2

@@ -147,6 +147,25 @@ def a_hybrid_table_as_spark_reads_it(client, node):
     assert "has moved" in get("routingTable/sql?query=" + quote_plus(statement("OFFLINE", '"ts" < 5'))).text
 
 
+def a_second_half_between_two_calls(client, node):
+    def get(path):
+        return node.call(node.admin, "GET", "/debug/" + path, port="broker")
+
+    client.post("/tableConfigs", documents("g", {}, ["realtime"]))
+    client.post("/tables/g/rows", json_lines(generate({}, range(50))))
+    # Trino begins with the route, and Spark with the boundary.
+    splits = client.route("g")
+    assert get("timeBoundary/g").status == 404
+    route = "routingTable/sql?query=" + quote_plus('SELECT "id" FROM g_REALTIME LIMIT 2147483647')
+    get(route).ok()
+    client.post("/tables", documents("g", {}, ["offline"])["offline"])
+    client.load("g", generate({}, range(50)))
+    value = get("timeBoundary/g").ok()["timeValue"]
+    fails("boundary has moved", client.scan, f"SELECT id FROM g_REALTIME WHERE ts > {value} LIMIT 99", splits)
+    for half in ("OFFLINE", "REALTIME"):
+        assert "has just become hybrid" in get(route.replace("REALTIME", half)).text
+
+
 def an_overlap_after_the_route(client, node):
     day = 86_400_000
     client.post("/tableConfigs", documents("r", {}, ["offline", "realtime"]))
@@ -198,6 +217,7 @@ def check(gamay, pom, *slow_steps):
                 upserts_after_the_route,
                 a_first_boundary_after_the_route,
                 a_hybrid_table_as_spark_reads_it,
+                a_second_half_between_two_calls,
                 an_overlap_after_the_route,
                 results_beyond_memory,
                 *slow_steps,

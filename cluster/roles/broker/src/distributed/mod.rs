@@ -35,8 +35,8 @@ mod top_n;
 #[cfg(test)]
 mod view_tests;
 
-pub(crate) use connectors::Tickets;
 pub use connectors::{CONNECTOR_ROUTING, NULLS_AS_DEFAULTS, ScanBatch, has_connector_routing};
+pub(crate) use connectors::{MissingBoundaries, Tickets};
 pub use inspect::{ServerRoutingStats, TableRoute};
 pub(crate) use joins::{execute, sessions_max as join_sessions_max};
 pub(crate) use metadata::RemoteRows;

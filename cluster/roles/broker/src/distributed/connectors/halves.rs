@@ -2,7 +2,8 @@
 //! All three must see the same boundary.
 
 use super::route::{cluster_of, unavailable};
-use super::time_predicate::TimePredicate;
+use super::time_predicate::{SPARK_LIMIT, TimePredicate};
+use crate::Broker;
 use crate::time_boundary::{NO_BOUNDARY, TimeBoundary};
 use crate::view::View;
 use cluster_sql::SqlError;
@@ -29,6 +30,32 @@ impl RoutedBoundaries {
             return true;
         }
         recent.keys().all(|other| other.0 != key.0 || other.1 == key.1)
+    }
+}
+
+/// When a client was last told that a table is not hybrid. Spark then reads both halves without a comparison.
+#[derive(Default)]
+pub(crate) struct MissingBoundaries(Mutex<HashMap<String, Instant>>);
+
+impl Broker {
+    /// Records that a client found no time boundary for a table, given by its name without a type.
+    pub fn note_missing_boundary(&self, table: &str) {
+        let mut recent = lock(&self.missing_boundaries.0);
+        recent.retain(|_, told| told.elapsed() < ROUTE_INTERVAL_MAX);
+        recent.insert(table.to_owned(), Instant::now());
+    }
+
+    /// Refuses Spark's route of a whole half if the client may not know that the table has become hybrid.
+    pub(super) fn check_undivided(&self, view: &View, table: &str, sql: &str) -> Result<(), SqlError> {
+        let was_told = |told: &Instant| told.elapsed() < ROUTE_INTERVAL_MAX;
+        if sql.ends_with(SPARK_LIMIT)
+            && view.state().resolve(table).len() == 2
+            && lock(&self.missing_boundaries.0).get(table).is_some_and(was_told)
+        {
+            let seconds = ROUTE_INTERVAL_MAX.as_secs();
+            return Err(unavailable(format!("`{table}` has just become hybrid; run the query again in {seconds} s")));
+        }
+        Ok(())
     }
 }
 

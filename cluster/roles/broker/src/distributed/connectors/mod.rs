@@ -11,6 +11,7 @@ mod slices;
 mod tickets;
 mod time_predicate;
 
+pub(crate) use halves::MissingBoundaries;
 pub(super) use halves::RoutedBoundaries;
 pub use scan::ScanBatch;
 pub(crate) use tickets::Tickets;

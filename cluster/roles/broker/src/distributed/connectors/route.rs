@@ -86,8 +86,11 @@ impl Broker {
             if boundary.is_none() && predicate.half == TableType::Offline {
                 return Ok(TableRoute::new());
             }
-        } else if predicate.is_some() {
-            planned = plan(query.sql.clone()).await?;
+        } else {
+            self.check_undivided(&view, &name, &query.sql)?;
+            if predicate.is_some() {
+                planned = plan(query.sql.clone()).await?;
+            }
         }
         // Pruning would tell where the rows are that a row filter hides.
         let may_prune = planned.plan.first.is_empty() && !access::is_filtered(&view, &planned.plan);

@@ -245,15 +245,18 @@ fn take_boundary(
     splits: Option<&Splits>,
 ) -> Result<(Arc<str>, Option<TimeBoundary>), SqlError> {
     let predicate = TimePredicate::find(&sql).filter(|of| of.is_on_time_column(view.state(), of.table));
+    // A partial catalog may lack the other half.
+    let may_be_hybrid = |of: &TimePredicate<'_>| view.state().is_partial() || view.state().resolve(of.table).len() == 2;
     let Some(Splits { ticket, .. }) = splits else {
-        // A partial catalog may lack the other half.
-        let divides =
-            predicate.is_some_and(|of| view.state().is_partial() || view.state().resolve(of.table).len() == 2);
+        let divides = predicate.as_ref().is_some_and(may_be_hybrid);
         return if divides { Err(needs_tickets("a hybrid table")) } else { Ok((sql.clone(), None)) };
     };
     let boundary = ticket.boundary.as_deref().map(TimeBoundary::decode).transpose()?;
-    match predicate.filter(|_| ticket.is_hybrid) {
-        Some(predicate) if predicate.value == boundary.as_ref().map_or(NO_BOUNDARY, TimeBoundary::text) => {
+    // The table may have become hybrid since the route.
+    match predicate.filter(|of| ticket.is_hybrid || may_be_hybrid(of)) {
+        Some(predicate)
+            if ticket.is_hybrid && predicate.value == boundary.as_ref().map_or(NO_BOUNDARY, TimeBoundary::text) =>
+        {
             Ok((predicate.removed().into(), boundary))
         }
         Some(_) => {

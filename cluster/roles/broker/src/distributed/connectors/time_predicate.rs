@@ -13,7 +13,7 @@ const COMPARISONS: [(TableType, &str); 4] = [
     (TableType::Offline, " < "),
     (TableType::Realtime, " >= "),
 ];
-const SPARK_LIMIT: &str = " LIMIT 2147483647";
+pub(super) const SPARK_LIMIT: &str = " LIMIT 2147483647";
 
 /// Such as `time <= value` on `t_OFFLINE`. The connectors put every other condition in parentheses.
 pub(super) struct TimePredicate<'a> {
