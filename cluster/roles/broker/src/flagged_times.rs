@@ -1,9 +1,12 @@
 //! The times of a hybrid table at which rows may be missing or count twice.
 
 use crate::Broker;
-use crate::time_boundary::{FUTURE_TIMES_MAX, last_value_before, time_field, time_literal};
+use crate::time_boundary::{
+    FUTURE_TIMES_MAX, identifier, last_value_before, table_identifier, time_field, time_literal,
+};
+use cluster_catalog::Segment;
 use cluster_ingest::TimeColumn;
-use cluster_routing::hybrid::{Hybrid, has_future_times, push_period_ms};
+use cluster_routing::hybrid::{Hybrid, PushSurvey, has_future_times, push_period_ms};
 use cluster_types::{clock, feature_level};
 use shard_plan::Scalar;
 use std::sync::Arc;
@@ -53,10 +56,9 @@ impl FlaggedTimes {
             return None;
         }
         let earlier = hybrid.split.survey.clone().unwrap_or_default();
-        // Whole seconds are no sign of rounding in a table whose pushes have been exact.
         let was_exact =
             earlier.newest_ms.is_some() && earlier.possibly_rounded_ms.is_none() && earlier.empty_unit_ms.is_none();
-        let is_round = newest_ms % (if was_exact { MINUTE_MS } else { SECOND_MS }) == 0;
+        let is_round = newest_ms % SECOND_MS == 0 && (!was_exact || has_coarser_push(hybrid, &earlier, newest_ms));
         if !is_round || earlier.rounding_ms.is_some() || earlier.newest_ms == Some(newest_ms) {
             return None;
         }
@@ -80,8 +82,7 @@ impl FlaggedTimes {
         let (unit, field) = (hybrid.split.empty_unit_ms()?, time_field(hybrid)?);
         let [after, last] = later_values(&TimeColumn::of(field)?, unit.start, unit.end)?;
         let (after, last) = (time_literal(&after)?, time_literal(&last)?);
-        let quoted = |name: &str| format!("\"{}\"", name.replace('"', "\"\""));
-        let (time, table) = (quoted(&field.name), quoted(&hybrid.realtime.name).replace('.', "\".\""));
+        let (time, table) = (identifier(&field.name), table_identifier(hybrid.realtime));
         let sql = format!("SELECT {time} FROM {table} WHERE {time} > {after} AND {time} <= {last} LIMIT 1");
         let mut rows = Self::overlap_at(hybrid, unit.start, Applies::IfFound(sql))?;
         // Nothing is left to decide, but the next survey may find that the times are rounded.
@@ -131,6 +132,19 @@ impl FlaggedTimes {
             applies,
         })
     }
+}
+
+/// Whether a job whose times were exact may have begun to round them. Whole seconds alone are no sign of that if the
+/// earlier times had them too, or else queries would wait throughout a bulk push.
+fn has_coarser_push(hybrid: &Hybrid<'_>, earlier: &PushSurvey, newest_ms: i64) -> bool {
+    let is_new = |segment: &Segment| Some(segment.pushed_ms) > earlier.pushed_ms;
+    let newest = hybrid.offline.segments().find(|segment| segment.max_time_ms == Some(newest_ms) && is_new(segment));
+    let is_new_unit = |unit_ms: i64| {
+        newest.and_then(|segment| segment.min_time_ms).is_some_and(|start_ms| start_ms % unit_ms == 0)
+            && newest_ms % unit_ms == 0
+            && earlier.precision_ms.is_none_or(|precision_ms| precision_ms % unit_ms != 0)
+    };
+    newest_ms % MINUTE_MS == 0 || (SECOND_MS..MINUTE_MS).step_by(SECOND_MS as usize).any(is_new_unit)
 }
 
 pub(crate) fn awaits_survey(flagged: &[Arc<FlaggedTimes>]) -> bool {

@@ -295,6 +295,16 @@ pub fn time_literal(value: &Scalar) -> Option<String> {
     })
 }
 
+/// A column's name in SQL.
+pub fn identifier(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}
+
+/// A table's name in SQL, with its database.
+pub fn table_identifier(table: &Table) -> String {
+    identifier(&table.name).replace('.', "\".\"")
+}
+
 /// The largest value of a time column that is before `end_ms`. `None` if the column cannot hold it.
 pub fn last_value_before(format: &TimeColumn, end_ms: i64) -> Option<Scalar> {
     let value = |millis| Some(format.value(millis)?.0);

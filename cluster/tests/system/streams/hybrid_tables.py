@@ -8,6 +8,7 @@ import time
 import uuid
 from datetime import UTC, datetime
 
+import pytest
 from harness import eventually
 
 from system.files.task_fixture import DAY, Events, deployed, run_checks
@@ -312,12 +313,56 @@ def test_a_connector_can_route_right_after_a_push(args):
             site.broker.call(site.controller.admin, "GET", f"/debug/routingTable/{table}", port="broker").ok()
 
 
+def assert_right_or_flagged(table, late_times, right):
+    """Queries between the arrival of rows and the next survey."""
+    table.events()
+    streamed = table.events("_REALTIME")
+    table.stream(late_times, commit=False)
+    deadline, has_arrived = time.monotonic() + 30, False
+    while not has_arrived:
+        assert time.monotonic() < deadline
+        has_arrived = table.events("_REALTIME") == streamed + len(late_times)
+        assert (events := table.events()) == right or "may count twice" in str(events), events
+
+
+def a_rollup_with_one_row_in_its_last_period(site):
+    table, times = Hybrid(site), [ms + 77 for ms in hours(0, 48)]
+    table.stream(times[:1])
+    table.push(rolled_up(times, DAY))
+    assert_right_or_flagged(table, times[1:], 48)
+
+
+def a_late_row_in_the_last_rounded_second(site):
+    table, times = Hybrid(site), range(START + 77, START + 20_000, 500)
+    table.stream([START + 30_077, START + 31_077])
+    table.push(rolled_up(times, 1000))
+    assert_right_or_flagged(table, times[-1:], 42)
+
+
+def a_job_begins_to_round(site):
+    for offset, unit in ((77, 1000), (3000, 10_000)):
+        table, times = Hybrid(site), [ms + 20_000 + offset for ms in hours(0, 120)]
+        table.stream(times)
+        table.load(times[:48])
+        with table.keeps(120):
+            table.push(rolled_up(times[48:96], unit))
+            assert table.events() == 120
+
+
+@pytest.mark.parametrize(
+    "check", [a_rollup_with_one_row_in_its_last_period, a_late_row_in_the_last_rounded_second, a_job_begins_to_round]
+)
+def test_small_and_fine_rollups_count_once(args, check):
+    with deployed(args.gamay) as site:
+        check(site)
+
+
 def test_rounding_is_found_when_a_late_stream_catches_up(args):
     with deployed(args.gamay) as site:
         table, times = Hybrid(site), [ms + 77 for ms in hours(0, 72)]
         table.stream(times[:1])
         table.push(rolled_up(times[:48], DAY))
-        # Waits for the first survey, for which one row is as many as the last pushed day has.
+        # Waits for the first survey, for which one row is too few.
         table.events()
         table.stream(times[1:])
         eventually(table.events, 72)

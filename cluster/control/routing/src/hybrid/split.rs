@@ -101,6 +101,10 @@ pub struct PushSurvey {
     pub empty_unit_ms: Option<Range<i64>>,
     /// The newest offline time that was surveyed.
     pub newest_ms: Option<i64>,
+    /// When the latest of the surveyed segments was pushed.
+    pub pushed_ms: Option<i64>,
+    /// The unit that divides all of the newest pushed times, if it is at least a second.
+    pub precision_ms: Option<i64>,
 }
 
 /// The pushed rows that the move to offline has not passed.

@@ -6,7 +6,9 @@ use crate::Minion;
 use anyhow::{Context, Result};
 use cluster_base::blocking::block_on;
 use cluster_base::tasks::report_join;
-use cluster_broker::time_boundary::{FUTURE_TIMES_MAX, last_value_before, time_field, time_literal};
+use cluster_broker::time_boundary::{
+    FUTURE_TIMES_MAX, identifier, last_value_before, table_identifier, time_field, time_literal,
+};
 use cluster_catalog::jobs::Transaction;
 use cluster_catalog::{State, Table};
 use cluster_ingest::TimeColumn;
@@ -97,15 +99,17 @@ impl Minion {
         queries.find_future_times(hybrid.offline, &mut survey)?;
         hybrid.split.survey = Some(survey.clone());
         survey.newest_ms = hybrid.split.newest_offline_ms();
+        survey.pushed_ms = hybrid.offline.segments().map(|segment| segment.pushed_ms).max();
         let known_rounding_ms = earlier.as_ref().and_then(|survey| survey.rounding_ms);
+        let mut open_unit_ms = None;
         match hybrid.split.pushed() {
-            Some(pushed) => queries.find_rounding(hybrid, &pushed, known_rounding_ms, &mut survey)?,
+            Some(pushed) => open_unit_ms = queries.find_rounding(hybrid, &pushed, known_rounding_ms, &mut survey)?,
             None => survey.rounding_ms = known_rounding_ms,
         }
         hybrid.split.survey = Some(survey.clone());
         if let Some(pushed) = hybrid.split.pushed().filter(|pushed| hybrid.split.is_last_period_open(pushed)) {
             let known_start_ms = earlier.as_ref().and_then(|survey| survey.stream_start_ms);
-            queries.compare_last_period(hybrid, &pushed, known_start_ms, &mut survey)?;
+            queries.compare_last_period(hybrid, &pushed, known_start_ms, open_unit_ms, &mut survey)?;
         }
 
         if !hybrid.is_surveyed || earlier.as_ref() != Some(&survey) {
@@ -149,12 +153,19 @@ impl Queries<'_> {
         hybrid: &Hybrid<'_>,
         pushed: &Pushed,
         known_start_ms: Option<i64>,
+        open_unit_ms: Option<i64>,
         survey: &mut PushSurvey,
     ) -> Result<()> {
         let period = pushed.last_period_ms..pushed.times.end;
         let unit_ms = survey.rounding_ms.unwrap_or(1);
         let can_divide = |time: &i64| period.contains(time) && (period.end - time) % unit_ms == 0;
-        for start_ms in [period.start].into_iter().chain(known_start_ms.filter(can_divide)) {
+        for mut start_ms in [period.start].into_iter().chain(known_start_ms.filter(can_divide)) {
+            // The pushed row just before may stand for a whole unit, so the stream starts at the next one.
+            if let Some(unit_ms) = open_unit_ms.filter(|_| start_ms > pushed.times.start)
+                && self.count(hybrid.offline, &self.within(start_ms - 1..start_ms)?)? > 0
+            {
+                start_ms = (start_ms + unit_ms).min(period.end) - 1;
+            }
             let within = self.within(start_ms..period.end)?;
             let streamed = self.count(hybrid.realtime, &within)?;
             let offline = self.count(hybrid.offline, &within)?;
@@ -214,16 +225,12 @@ impl Queries<'_> {
     }
 
     fn select(&self, output: &str, ty: Type, table: &Table, rest: &str) -> Result<Vec<Scalar>> {
-        let sql = format!("SELECT {output} FROM {} WHERE {rest}", identifier(&table.name).replace('.', "\".\""));
+        let sql = format!("SELECT {output} FROM {} WHERE {rest}", table_identifier(table));
         let batches = block_on(self.minion.broker.query_for_node(&sql))
             .with_context(|| format!("cannot compare the halves of `{}`", table.raw_name()))?;
         let rows = batches.iter().flat_map(|batch| (0..batch.num_rows()).map(move |row| (batch, row)));
         rows.map(|(batch, row)| Ok(scalar_at(batch.column(0), ty, row)?)).collect()
     }
-}
-
-fn identifier(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
 }
 
 fn literal(value: &Scalar) -> Result<String> {

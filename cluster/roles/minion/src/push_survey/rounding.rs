@@ -1,7 +1,8 @@
 //! Finds out whether a batch job has rounded the pushed times, so that a row stands for later events too.
 
-use super::{Queries, identifier};
+use super::Queries;
 use anyhow::Result;
+use cluster_broker::time_boundary::identifier;
 use cluster_routing::hybrid::{Hybrid, PushSurvey, Pushed, push_period_ms};
 use cluster_types::Role;
 use segfmt::DataType;
@@ -17,13 +18,14 @@ const TIME_ZONE_STEP_MS: i64 = 15 * 60_000;
 impl Queries<'_> {
     /// The pushed times are rounded if they lie on a grid, and most of the stream's rows between them do not. Without
     /// such rows an earlier finding stands, because retention and the move to offline take the evidence away.
+    /// Returns the grid's unit if the rows cannot tell yet.
     pub(super) fn find_rounding(
         &self,
         hybrid: &Hybrid<'_>,
         pushed: &Pushed,
         known_ms: Option<i64>,
         survey: &mut PushSurvey,
-    ) -> Result<()> {
+    ) -> Result<Option<i64>> {
         let fixed_ms = hybrid.realtime.stream().time_boundary_ms().filter(|time| pushed.times.contains(time));
         let newest_ms = fixed_ms.unwrap_or(pushed.times.end - 1);
         let (mut unit_ms, mut oldest_ms) = (push_period_ms(hybrid.offline.config().map_err(Clone::clone)?), newest_ms);
@@ -32,9 +34,10 @@ impl Queries<'_> {
             let Some(previous_ms) = previous_ms.filter(|time| pushed.times.contains(time)) else { break };
             (unit_ms, oldest_ms) = (gcd(unit_ms, oldest_ms.saturating_sub(previous_ms)), previous_ms);
             if unit_ms < ROUNDING_MIN_MS {
-                return Ok(());
+                return Ok(None);
             }
         }
+        survey.precision_ms = Some(gcd(unit_ms, newest_ms).abs()).filter(|unit_ms| *unit_ms >= ROUNDING_MIN_MS);
         let between = self.within(oldest_ms..newest_ms)?;
         let streamed = self.times(hybrid.realtime, &between, "DESC", ROUNDING_STREAM_ROWS)?;
         let off_grid = streamed.iter().filter(|time| newest_ms.saturating_sub(**time) % unit_ms != 0).count();
@@ -57,18 +60,21 @@ impl Queries<'_> {
             if survey.rounding_ms.is_none() && newest_ms % gcd(unit_ms, TIME_ZONE_STEP_MS) == 0 {
                 if self.count(hybrid.realtime, &self.within(newest_ms + 1..newest_ms + unit_ms)?)? > 0 {
                     survey.possibly_rounded_ms = Some(newest_ms);
-                } else if unit_ms > ROUNDING_MIN_MS || !self.has_stream_reached(hybrid, newest_ms + unit_ms)? {
+                } else if unit_ms > ROUNDING_MIN_MS || !self.has_whole_seconds(hybrid, newest_ms)? {
                     // Exact times are often whole seconds, and their queries must not pay for this check for ever.
                     survey.empty_unit_ms = Some(newest_ms..newest_ms + unit_ms);
                 }
             }
             survey.is_rounding_open = survey.rounding_ms.is_none();
         }
-        Ok(())
+        Ok(survey.is_rounding_open.then_some(unit_ms))
     }
 
-    fn has_stream_reached(&self, hybrid: &Hybrid<'_>, time_ms: i64) -> Result<bool> {
-        Ok(!self.times(hybrid.realtime, &format!("NOT {}", self.before(time_ms)?), "ASC", 1)?.is_empty())
+    /// Whether the stream's times after `time_ms` show that their source has no finer precision than a second.
+    fn has_whole_seconds(&self, hybrid: &Hybrid<'_>, time_ms: i64) -> Result<bool> {
+        let later = format!("NOT {}", self.before(time_ms + 1)?);
+        let times = self.times(hybrid.realtime, &later, "ASC", ROUNDING_STREAM_ROWS)?;
+        Ok(times.len() > 1 && times.iter().all(|time| time % ROUNDING_MIN_MS == 0))
     }
 
     /// Whether each numeric metric has the same sum in both halves, and at least one sum is not zero.
