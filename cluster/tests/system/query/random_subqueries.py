@@ -216,10 +216,6 @@ class Generator:
         )
 
 
-def generate(choices):
-    return Generator(choices).statement()
-
-
 def load(db):
     rng, oracle = random.Random(48), duckdb.connect()
     for name, count in TABLES.items():
@@ -244,7 +240,10 @@ def compare(db, oracle, sql):
     return "" if found == expected else f"only Gamay: {dict(found - expected)}, only DuckDB: {dict(expected - found)}"
 
 
-def run(db, seeds, seconds=float("inf"), differences_max=5):
+def run(db, seeds, seconds=float("inf"), differences_max=5, generator=Generator):
+    def generate(choices):
+        return generator(choices).statement()
+
     oracle, end, agreed, differences = load(db), time.monotonic() + seconds, 0, []
     for seed in seeds:
         if time.monotonic() > end or len(differences) == differences_max:
@@ -266,13 +265,17 @@ def test_random_subqueries_agree_with_duckdb(args):
     assert agreed > 45, f"DuckDB answered only {agreed} queries"
 
 
-if __name__ == "__main__":
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+def main(generator, description):
+    parser = argparse.ArgumentParser(description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--gamay", required=True, type=os.path.abspath)
     parser.add_argument("--seed", type=int, default=1000)
     parser.add_argument("--seconds", type=float, default=1200)
     options = parser.parse_args()
     with Database(shared_node(options.gamay)) as database:
-        count, found = run(database, itertools.count(options.seed), options.seconds)
+        count, found = run(database, itertools.count(options.seed), options.seconds, generator=generator)
     print(f"{count} agree, {len(found)} differ")
     sys.exit(1 if found else 0)
+
+
+if __name__ == "__main__":
+    main(Generator, __doc__)

@@ -4,6 +4,7 @@ use crate::analyzer::provider::RawTable;
 use crate::catalog::{ColumnSummary, TableCatalog, TableInfo};
 use crate::checkpoint::{checkpoint, copy};
 use crate::optimizer::estimate::{ColumnEstimate, DEFAULT_SELECTIVITY, DEPTH_MAX, Estimate, UNKNOWN_ROWS};
+use crate::optimizer::optimize::prune_columns;
 use crate::optimizer::selectivity::Selectivity;
 use crate::optimizer::shared_nodes::SharedTable;
 use crate::pushdown::convert::Converter;
@@ -14,8 +15,6 @@ use datafusion::arrow::datatypes::FieldRef;
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction};
 use datafusion::logical_expr::{Expr, FetchType, LogicalPlan, TableScan};
-use datafusion::optimizer::optimize_projections::OptimizeProjections;
-use datafusion::optimizer::{OptimizerContext, OptimizerRule};
 use shard_plan::{Expr as Ir, Registry, Scalar, Type};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -50,12 +49,11 @@ impl<'a> Estimator<'a> {
     /// A list that turns out too long has been computed for nothing. And a join filters a large subquery by the keys of few outer rows.
     pub fn prefers_join(&self, query: &LogicalPlan, subquery: &LogicalPlan) -> bool {
         // Statistics are fetched for each column of a scan.
-        let pruned = |plan| OptimizeProjections::new().rewrite(copy(plan), &OptimizerContext::new());
+        let pruned = |plan| prune_columns(copy(plan));
         let Ok(subquery) = pruned(subquery) else { return false };
-        let values = self.of(&subquery.data).grouped([Some(0)], 1).rows;
-        let has_few_rows = || {
-            pruned(query).is_ok_and(|query| self.before_subqueries(&query.data).rows * VALUES_PER_OUTER_ROW < values)
-        };
+        let values = self.of(&subquery).grouped([Some(0)], 1).rows;
+        let has_few_rows =
+            || pruned(query).is_ok_and(|query| self.before_subqueries(&query).rows * VALUES_PER_OUTER_ROW < values);
         values > 2.0 * LISTED as f64 || (values > SHORT_LIST && has_few_rows())
     }
 

@@ -8,13 +8,12 @@ use crate::checkpoint::checkpoint;
 use crate::optimizer::cardinality::{Estimator, source};
 use crate::optimizer::eager::exact::may_fail;
 use crate::optimizer::estimate::{ColumnEstimate, DEFAULT_SELECTIVITY, Estimate, key_selectivity};
+use crate::optimizer::optimize::prune_columns;
 use crate::traverse::TraversePlan;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{JoinConstraint, JoinType, NullEquality, Result as DfResult};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction};
 use datafusion::logical_expr::{Expr, Join, LogicalPlan, Projection};
-use datafusion::optimizer::optimize_projections::OptimizeProjections;
-use datafusion::optimizer::{OptimizerContext, OptimizerRule};
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -29,7 +28,7 @@ pub fn ordered(plan: LogicalPlan, estimator: &Estimator<'_>) -> DfResult<Logical
         return Ok(plan.data);
     }
     // The new joins pass on all of their columns.
-    Ok(OptimizeProjections::new().rewrite(plan.data, &OptimizerContext::new())?.data)
+    prune_columns(plan.data)
 }
 
 fn order_trees(plan: LogicalPlan, estimator: &Estimator<'_>) -> DfResult<Transformed<LogicalPlan>> {

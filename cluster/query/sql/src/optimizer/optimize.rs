@@ -51,6 +51,11 @@ pub fn exactly_optimized(plan: LogicalPlan, registry: &Arc<Registry>) -> DfResul
     plan.rewrite_up(|node| keys.rewrite(node, &context)).map(|t| t.data)
 }
 
+/// Removes the columns and group keys that nothing needs.
+pub fn prune_columns(plan: LogicalPlan) -> DfResult<LogicalPlan> {
+    Ok(SoundDependencies(Arc::new(OptimizeProjections::new())).rewrite(plan, &OptimizerContext::new())?.data)
+}
+
 /// A rule with a checkpoint at each operator.
 #[derive(Debug)]
 struct Interruptible(Arc<dyn OptimizerRule + Send + Sync>);
