@@ -59,6 +59,15 @@ def test_join_ordering_keeps_group_keys(args):
         assert compare(db, load(db), sql) == ""
 
 
+def test_a_projection_over_a_filter_reads_the_right_columns(args):
+    with Database(shared_node(args.gamay)) as db:
+        oracle = load(db)
+        for value in ("a.k + a.v", "b.k + a.v", "b.k + b.v", "a.v + a.k"):
+            sql = f"SELECT b.id, {value} FROM sub_a a FULL JOIN sub_b b ON a.id = b.id WHERE a.id IS NULL"
+            difference = compare(db, oracle, sql)
+            assert difference == "", (sql, difference)
+
+
 def test_random_joins_agree_with_duckdb(args):
     with Database(shared_node(args.gamay)) as db:
         agreed, differences = run(db, range(20), generator=JoinGenerator)

@@ -303,6 +303,9 @@ pub(crate) fn session(plan: &LogicalPlan, config: SessionConfig, runtime: Arc<Ru
     let mut rules = PhysicalOptimizer::new().rules;
     // Filters are in place already, and these rules can expand one exponentially in a step that cannot be cancelled.
     rules.retain(|rule| !rule.name().starts_with("FilterPushdown"));
+    // A second pass confuses the input and output columns of a filter that the first has given a projection.
+    let mut is_first = true;
+    rules.retain(|rule| rule.name() != "ProjectionPushdown" || std::mem::take(&mut is_first));
     let after_selection = rules.iter().position(|rule| rule.name() == "join_selection").map_or(0, |at| at + 1);
     rules.insert(after_selection, Arc::new(ChooseJoins));
     rules.insert(after_selection, Arc::new(HideEqualities));
