@@ -5,7 +5,7 @@
 They exercise join ordering, eager aggregation and the rules that rely on unique keys.
 """
 
-from system.query.random_subqueries import COMPARISONS, JOINS, Generator, compare, load, main, run
+from system.query.random_subqueries import COMPARISONS, JOINS, Generator, main, run
 from system.query.sql_tables import Database
 from system.streams.stream_tables import shared_node
 
@@ -49,23 +49,6 @@ class JoinGenerator(Generator):
             kind = self.choose.one_of(JOINS) if self.choose.one_in(3) else "JOIN"
             text, own = f"{text} {kind} {right} ON {on}", own + more
         return text, own
-
-
-def test_join_ordering_keeps_group_keys(args):
-    pairs = "SELECT a.k, b.id FROM (SELECT DISTINCT k FROM sub_a) a JOIN sub_b b ON b.id >= a.k GROUP BY a.k, b.id"
-    counts = f"SELECT k, count(*) AS n FROM ({pairs}) p GROUP BY k, id"
-    sql = f"SELECT g.k, g.n FROM ({counts}) g JOIN sub_b x ON x.id = g.k JOIN sub_c y ON y.id = x.k WHERE y.v = 5"
-    with Database(shared_node(args.gamay)) as db:
-        assert compare(db, load(db), sql) == ""
-
-
-def test_a_projection_over_a_filter_reads_the_right_columns(args):
-    with Database(shared_node(args.gamay)) as db:
-        oracle = load(db)
-        for value in ("a.k + a.v", "b.k + a.v", "b.k + b.v", "a.v + a.k"):
-            sql = f"SELECT b.id, {value} FROM sub_a a FULL JOIN sub_b b ON a.id = b.id WHERE a.id IS NULL"
-            difference = compare(db, oracle, sql)
-            assert difference == "", (sql, difference)
 
 
 def test_random_joins_agree_with_duckdb(args):

@@ -7,6 +7,7 @@ A query that DuckDB refuses is skipped. Any error of Gamay's is a difference, an
 
 import argparse
 import collections
+import contextlib
 import itertools
 import os
 import random
@@ -24,6 +25,8 @@ COLUMNS = ("id", "k", "v")
 COMPARISONS = ("=", "=", "=", "<", "<>", ">=")
 JOINS = ("JOIN", "LEFT JOIN", "RIGHT JOIN", "FULL JOIN")
 SET_OPERATIONS = ("UNION ALL", "UNION", "EXCEPT", "INTERSECT", "EXCEPT ALL")
+# Ends a query whose rows must be in the same order.
+ORDERED = " /* ordered */"
 
 
 class Generator:
@@ -229,14 +232,21 @@ def load(db):
 
 def compare(db, oracle, sql):
     """None if DuckDB refuses the query, and otherwise the difference, which is empty if there is none."""
+    numbered = enumerate if sql.endswith(ORDERED) else iter
     try:
-        expected = collections.Counter(oracle.execute(sql).fetchall())
+        expected = collections.Counter(numbered(oracle.execute(sql).fetchall()))
     except duckdb.Error:
         return None
     found = db.query(sql)
     if isinstance(found, str):
         return found
-    found = collections.Counter(map(tuple, found))
+    found = collections.Counter(numbered(map(tuple, found)))
+    if found != expected:
+        # DuckDB's optimizer can lose the LIMIT of a left join.
+        oracle.execute("PRAGMA disable_optimizer")
+        with contextlib.suppress(duckdb.Error):
+            expected = collections.Counter(numbered(oracle.execute(sql).fetchall()))
+        oracle.execute("PRAGMA enable_optimizer")
     return "" if found == expected else f"only Gamay: {dict(found - expected)}, only DuckDB: {dict(expected - found)}"
 
 

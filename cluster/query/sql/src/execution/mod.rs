@@ -14,10 +14,12 @@
 //! | `shared_state` | State that the partitions of an operator share |
 //! | `workers` | Threads for the partitions of one query |
 //! | `orders` | Suppression of unsound sort-order equivalences |
+//! | `barrier` | Barriers against unsound moves of sorts and limits |
 //! | `pool` | DataFusion's memory pool, backed by the query's budget |
 //! | `operators` | Row counts and times per operator |
 //! | `explain` | EXPLAIN and EXPLAIN ANALYZE |
 
+mod barrier;
 pub mod execute;
 pub mod explain;
 mod explain_indexes;

@@ -68,7 +68,7 @@ impl MemoryPool for BudgetPool {
             )));
         }
         self.budget.reserve(additional).map_err(|error| match error {
-            // An aggregation spills on this error only. Other operators that spill do so on any.
+            // An aggregation spills on this error only. A nested loop join would too, with wrong results.
             shard_plan::Error::Memory(message) if reservation.consumer().name().contains("AggregateStream") => {
                 DataFusionError::ResourcesExhausted(message)
             }

@@ -2,6 +2,7 @@
 
 use crate::checkpoint::interruptible;
 use crate::error::{Result, SqlError, external, from_datafusion};
+use crate::execution::barrier::Barriers;
 use crate::execution::execute::{answer_schema, shaped};
 use crate::execution::inline::History;
 use crate::execution::join::ChooseJoins;
@@ -276,6 +277,8 @@ pub(super) fn settings(leaves: &LeafContext) -> SessionConfig {
     optimizer.enable_topk_aggregation = false;
     // Of a window's partly ordered rows it would ask for an order that no key has.
     optimizer.enable_distinct_aggregation_soft_limit = false;
+    // It underestimates how many rows a window function reads ahead.
+    optimizer.enable_window_limits = false;
     // No leaf reads them, and a join's sides could not be swapped any more.
     optimizer.enable_dynamic_filter_pushdown = false;
     optimizer.enable_join_dynamic_filter_pushdown = false;
@@ -303,13 +306,18 @@ pub(crate) fn session(plan: &LogicalPlan, config: SessionConfig, runtime: Arc<Ru
     let mut rules = PhysicalOptimizer::new().rules;
     // Filters are in place already, and these rules can expand one exponentially in a step that cannot be cancelled.
     rules.retain(|rule| !rule.name().starts_with("FilterPushdown"));
+    // After a spill, an `array_agg` whose input it marks as sorted is reversed twice.
+    rules.retain(|rule| rule.name() != "OptimizeAggregateOrder");
     // A second pass confuses the input and output columns of a filter that the first has given a projection.
     let mut is_first = true;
     rules.retain(|rule| rule.name() != "ProjectionPushdown" || std::mem::take(&mut is_first));
     let after_selection = rules.iter().position(|rule| rule.name() == "join_selection").map_or(0, |at| at + 1);
+    rules.insert(after_selection, Arc::new(Barriers::Add));
     rules.insert(after_selection, Arc::new(ChooseJoins));
     rules.insert(after_selection, Arc::new(HideEqualities));
     rules.insert(after_selection, Arc::new(PushTopN));
+    let limits = rules.iter().position(|rule| rule.name() == "LimitPushdown").expect("DataFusion has this rule");
+    rules.insert(limits + 1, Arc::new(Barriers::Remove));
     rules.push(Arc::new(StreamWindows::for_plan(plan)));
     rules.push(Arc::new(WatchPlan));
     SessionStateBuilder::new()

@@ -208,6 +208,10 @@ pub struct WatchPlan;
 impl PhysicalOptimizerRule for WatchPlan {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _config: &ConfigOptions) -> DfResult<Arc<dyn ExecutionPlan>> {
         plan.transform_up(|node| {
+            // Its batches must not be split.
+            if node.name() == "PeerGroupsExec" {
+                return Ok(Transformed::no(node));
+            }
             let plan: Arc<dyn ExecutionPlan> = if let Some(join) = node.downcast_ref::<HashJoinExec>() {
                 Arc::new(hash_join(join)?)
             } else if let Some(join) = node.downcast_ref::<NestedLoopJoinExec>() {

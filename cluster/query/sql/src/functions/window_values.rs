@@ -92,7 +92,8 @@ impl PartitionEvaluator for Evaluator {
     }
 
     fn supports_bounded_execution(&self) -> bool {
-        self.inner.supports_bounded_execution()
+        // Row by row, `lead` and `lag` lose track of the values that they have skipped.
+        self.inner.supports_bounded_execution() && (!self.ignores_nulls || self.inner.uses_window_frame())
     }
 
     fn uses_window_frame(&self) -> bool {

@@ -5,6 +5,7 @@
 //! | `prepare` | Literals and scalar subqueries in the form that the optimizer expects |
 //! | `optimize` | DataFusion's rules, restricted to those that preserve results |
 //! | `lists` | Protection of IN lists from simplifications that ignore NULL |
+//! | `cross_joins` | Protection of join keys that read several tables |
 //! | `guards` | Lazy evaluation of what CASE, FILTER and COALESCE guard |
 //! | `eager` | Eager aggregation below joins and grouping sets |
 //! | `arithmetic` | Decimal arithmetic below joins |
@@ -15,6 +16,7 @@
 
 pub(crate) mod arithmetic;
 pub(crate) mod cardinality;
+mod cross_joins;
 pub(crate) mod eager;
 pub(crate) mod estimate;
 pub(crate) mod guards;

@@ -1,8 +1,10 @@
 //! DataFusion's optimizer, kept from what would change an answer.
 
 use crate::analyzer::dependencies::with_sound_dependencies;
+use crate::analyzer::names::rewrite_keeping_names;
 use crate::checkpoint::checkpoint;
 use crate::functions::calls::Expand;
+use crate::optimizer::cross_joins::CrossJoins;
 use crate::optimizer::guards::keep_boolean_cases;
 use crate::optimizer::lists::lists_as_calls;
 use crate::traverse::{Traverse, TraversePlan};
@@ -12,6 +14,7 @@ use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction};
 use datafusion::logical_expr::{Aggregate, BinaryExpr, Expr, Filter, JoinType, LogicalPlan};
+use datafusion::optimizer::eliminate_cross_join::EliminateCrossJoin;
 use datafusion::optimizer::eliminate_duplicated_expr::EliminateDuplicatedExpr;
 use datafusion::optimizer::eliminate_join::EliminateJoin;
 use datafusion::optimizer::extract_equijoin_predicate::ExtractEquijoinPredicate;
@@ -41,14 +44,30 @@ pub fn exactly_optimized(plan: LogicalPlan, registry: &Arc<Registry>) -> DfResul
             *rule = Arc::new(EqualKeys::default());
         } else if rule.name() == PushDownFilter::new().name() {
             *rule = Arc::new(Filters(PushDownFilter::new()));
+        } else if rule.name() == EliminateCrossJoin.name() {
+            *rule = Arc::new(CrossJoins);
         } else if dependency_readers.iter().any(|reader| reader.name() == rule.name()) {
             *rule = Arc::new(SoundDependencies(rule.clone()));
         }
     }
     optimizer.rules = optimizer.rules.into_iter().map(|rule| Arc::new(Interruptible(rule)) as _).collect();
     let plan = optimizer.optimize(plan, &context, |_, _| {})?;
+    let plan = plan.rewrite_up(distinct_aggregate_order)?.data;
     let keys = ExtractEquijoinPredicate;
     plan.rewrite_up(|node| keys.rewrite(node, &context)).map(|t| t.data)
+}
+
+/// DataFusion cannot merge the states of an ordered aggregate that repeats a sort key.
+fn distinct_aggregate_order(node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
+    if !matches!(node, LogicalPlan::Aggregate(_)) {
+        return Ok(Transformed::no(node));
+    }
+    rewrite_keeping_names(node, &|mut expr| {
+        let Expr::AggregateFunction(call) = &mut expr else { return Ok(Transformed::no(expr)) };
+        let (count, mut seen) = (call.params.order_by.len(), HashSet::new());
+        call.params.order_by.retain(|key| seen.insert(key.expr.clone().unalias_nested().data));
+        Ok(Transformed::new_transformed(expr, seen.len() < count))
+    })
 }
 
 /// Removes the columns and group keys that nothing needs.

@@ -5,12 +5,15 @@ use crate::execution::join::input::{Input, StreamExec};
 use crate::execution::pool::BudgetPool;
 use datafusion::arrow::array::{RecordBatch, UInt32Array};
 use datafusion::arrow::compute::{SortOptions, take_record_batch};
-use datafusion::common::Result as DfResult;
+use datafusion::arrow::datatypes::Schema;
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::{JoinSide, Result as DfResult};
 use datafusion::execution::TaskContext;
 use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::{LexOrdering, PhysicalExpr, PhysicalSortExpr};
 use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::joins::utils::JoinFilter;
 use datafusion::physical_plan::joins::{HashJoinExec, SortMergeJoinExec};
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
@@ -34,7 +37,8 @@ pub fn plan(
     let left = sorted(left, left_keys, budget, sort_bytes, context)?;
     let right = sorted(right, right_keys, budget, sort_bytes, context)?;
     let options = vec![SortOptions::default(); on.len()];
-    let (filter, kind) = (hash.filter().cloned(), *hash.join_type());
+    let filter = hash.filter().map(|filter| left_columns_first(filter, &left.schema())).transpose()?;
+    let kind = *hash.join_type();
     let join = Arc::new(SortMergeJoinExec::try_new(left, right, on, filter, kind, options, hash.null_equality())?);
     let Some(columns) = &hash.projection else { return Ok(join) };
     let schema = join.schema();
@@ -43,6 +47,25 @@ pub fn plan(
         (Arc::new(Column::new(name, index)) as Arc<dyn PhysicalExpr>, name.clone())
     });
     Ok(Arc::new(ProjectionExec::try_new(columns.collect::<Vec<_>>(), join)?))
+}
+
+/// DataFusion's merge join passes a filter the left columns first, and skips a filter without columns.
+fn left_columns_first(filter: &JoinFilter, left: &Schema) -> DfResult<JoinFilter> {
+    let sources = filter.column_indices();
+    if sources.is_empty() {
+        let unused = Schema::new(vec![left.field(0).clone().with_nullable(true)]);
+        let sources = JoinFilter::build_column_indices(vec![0], Vec::new());
+        return Ok(JoinFilter::new(filter.expression().clone(), sources, Arc::new(unused)));
+    }
+    let mut order: Vec<_> = (0..sources.len()).collect();
+    order.sort_by_key(|at| sources[*at].side != JoinSide::Left);
+    let expression = filter.expression().clone().transform_up(|expr| {
+        let Some(column) = expr.downcast_ref::<Column>() else { return Ok(Transformed::no(expr)) };
+        let index = order.iter().position(|at| *at == column.index()).expect("a filter lists its columns");
+        Ok(Transformed::yes(Arc::new(Column::new(column.name(), index)) as Arc<dyn PhysicalExpr>))
+    })?;
+    let sources = order.iter().map(|at| sources[*at].clone()).collect();
+    Ok(JoinFilter::new(expression.data, sources, Arc::new(filter.schema().project(&order)?)))
 }
 
 fn sorted(

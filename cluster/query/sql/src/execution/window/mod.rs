@@ -3,6 +3,7 @@
 mod decimal_sums;
 mod functions;
 mod packed_sort;
+mod peer_groups;
 mod running;
 mod streaming;
 mod top_n;

@@ -5,6 +5,7 @@
 use crate::error::external;
 use crate::execution::window::functions::{Function, Positions, State};
 use crate::execution::window::packed_sort::PackedSortExec;
+use crate::execution::window::peer_groups::PeerGroupsExec;
 use crate::traverse::TraversePlan;
 use datafusion::arrow::array::{ArrayRef, BooleanBufferBuilder, RecordBatch};
 use datafusion::arrow::buffer::BooleanBuffer;
@@ -60,6 +61,7 @@ impl PhysicalOptimizerRule for StreamWindows {
             let window = node.downcast_ref::<BoundedWindowAggExec>();
             let streaming = window.and_then(|window| StreamingWindowExec::of(window, self.has_filter));
             let input = PackedSortExec::of(node.children()[0]).unwrap_or_else(|| node.children()[0].clone());
+            let input = window.and_then(|window| PeerGroupsExec::below(window, &input)).unwrap_or(input);
             let window = streaming.map_or(node, |streaming| Arc::new(streaming));
             replace_children_if_necessary(window, vec![input]).map(Transformed::yes)
         })?;

@@ -1,0 +1,143 @@
+//! Optimization barriers where DataFusion's physical rules would change a result.
+//!
+//! | Above | Without the barrier |
+//! |---|---|
+//! | The LIMIT or OFFSET of a subquery | An outer sort moves below it, or merges with its sort, so other rows are selected |
+//! | A union | The sort of a branch drops constant and repeated keys, which the merge and the shared threshold of a top-N sort need |
+//! | An outer nested loop join with a constant | The column still counts as constant after it is padded with NULL |
+
+use crate::execution::join::input::unordered;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::{JoinType, Result as DfResult};
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_optimizer::output_requirements::OutputRequirementExec;
+use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
+use datafusion::physical_plan::joins::NestedLoopJoinExec;
+use datafusion::physical_plan::limit::GlobalLimitExec;
+use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::union::UnionExec;
+use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties};
+use std::fmt;
+use std::sync::Arc;
+
+type Node = Arc<dyn ExecutionPlan>;
+
+#[derive(Debug)]
+pub enum Barriers {
+    /// Before sorts and limits are moved.
+    Add,
+    /// Afterwards.
+    Remove,
+}
+
+impl PhysicalOptimizerRule for Barriers {
+    fn optimize(&self, plan: Node, _config: &ConfigOptions) -> DfResult<Node> {
+        let plan = match self {
+            Barriers::Add => plan.transform_down(offset_below_projection)?.data.transform_up(guard_inputs),
+            Barriers::Remove => plan.transform_up(|node| match node.downcast_ref::<BarrierExec>() {
+                Some(barrier) if !barrier.is_permanent => Ok(Transformed::yes(barrier.input.clone())),
+                _ => Ok(Transformed::no(node)),
+            }),
+        };
+        Ok(plan?.data)
+    }
+
+    fn name(&self) -> &str {
+        "barriers"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+/// DataFusion deletes the sort of an OFFSET without a LIMIT if a projection between them hides its keys.
+fn offset_below_projection(node: Node) -> DfResult<Transformed<Node>> {
+    let offset = node.downcast_ref::<GlobalLimitExec>().filter(|limit| limit.fetch().is_none());
+    let Some(projection) = offset.map(|limit| limit.input().clone()).filter(|input| input.is::<ProjectionExec>())
+    else {
+        return Ok(Transformed::no(node));
+    };
+    let offset = replace_children_if_necessary(node, vec![projection.children()[0].clone()])?;
+    replace_children_if_necessary(projection, vec![offset]).map(Transformed::yes)
+}
+
+fn guard_inputs(node: Node) -> DfResult<Transformed<Node>> {
+    // The sort below one of these is a part of the same clause.
+    let owns_sort = node.is::<OutputRequirementExec>() || node.is::<GlobalLimitExec>();
+    node.map_children(|input| {
+        let is_permanent = input.downcast_ref::<NestedLoopJoinExec>().is_some_and(pads_constant);
+        let is_limit =
+            input.is::<GlobalLimitExec>() || (!owns_sort && input.is::<SortExec>() && input.fetch().is_some());
+        Ok(if is_permanent || is_limit || input.is::<UnionExec>() {
+            Transformed::yes(BarrierExec::over(input, is_permanent))
+        } else {
+            Transformed::no(input)
+        })
+    })
+}
+
+fn pads_constant(join: &NestedLoopJoinExec) -> bool {
+    let has_constant = |input: &Node| !input.equivalence_properties().constants().is_empty();
+    (matches!(join.join_type(), JoinType::Right | JoinType::Full) && has_constant(join.left()))
+        || (matches!(join.join_type(), JoinType::Left | JoinType::Full) && has_constant(join.right()))
+}
+
+/// Passes rows on, and reports nothing about their order or values.
+#[derive(Debug)]
+struct BarrierExec {
+    input: Node,
+    /// The input's properties are false, and sorts and aggregations also read them while they run.
+    is_permanent: bool,
+    properties: Arc<PlanProperties>,
+}
+
+impl BarrierExec {
+    fn over(input: Node, is_permanent: bool) -> Node {
+        let properties = unordered(input.schema(), input.output_partitioning().partition_count());
+        Arc::new(BarrierExec { input, is_permanent, properties })
+    }
+}
+
+impl DisplayAs for BarrierExec {
+    fn fmt_as(&self, _format: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl ExecutionPlan for BarrierExec {
+    fn name(&self) -> &str {
+        "BarrierExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn children(&self) -> Vec<&Node> {
+        vec![&self.input]
+    }
+
+    fn benefits_from_input_partitioning(&self) -> Vec<bool> {
+        vec![false]
+    }
+
+    fn apply_expressions(
+        &self,
+        _f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> DfResult<TreeNodeRecursion>,
+    ) -> DfResult<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn with_new_children(self: Arc<Self>, mut children: Vec<Node>) -> DfResult<Node> {
+        Ok(BarrierExec::over(children.swap_remove(0), self.is_permanent))
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
+        self.input.execute(partition, context)
+    }
+}
