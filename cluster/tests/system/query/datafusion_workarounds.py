@@ -70,6 +70,14 @@ def test_results_equal_duckdb(args, case):
             assert difference == "", (sql, difference)
 
 
+def test_top_n_above_parallel_windows(args):
+    calls = "sum(k) OVER (), k, sum(k) OVER (PARTITION BY k)"
+    sql = f"SET stageParallelism=3; SELECT {calls} FROM (SELECT id, 1 AS k FROM sub_a) t ORDER BY 1, 2, 3 LIMIT 1"
+    with Database(shared_node(args.gamay)) as db:
+        load(db)
+        db.check((sql, [[7, 1, 7]]))
+
+
 def test_the_filter_of_a_join_on_disk(args):
     def rows(table, limit):
         columns = "p.i * 1000 + q.i AS i, (p.i + q.i) % 7 AS x, (p.i + q.i) % 11 AS y"

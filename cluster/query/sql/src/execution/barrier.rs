@@ -4,6 +4,7 @@
 //! |---|---|
 //! | The LIMIT or OFFSET of a subquery | An outer sort moves below it, or merges with its sort, so other rows are selected |
 //! | A union | The sort of a branch drops constant and repeated keys, which the merge and the shared threshold of a top-N sort need |
+//! | Windows below a top-N sort | If the rows are already in order, the limit moves below a window |
 //! | An outer nested loop join with a constant | The column still counts as constant after it is padded with NULL |
 
 use crate::execution::join::input::unordered;
@@ -20,6 +21,7 @@ use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::union::UnionExec;
+use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties};
 use std::fmt;
 use std::sync::Arc;
@@ -69,11 +71,13 @@ fn offset_below_projection(node: Node) -> DfResult<Transformed<Node>> {
 fn guard_inputs(node: Node) -> DfResult<Transformed<Node>> {
     // The sort below one of these is a part of the same clause.
     let owns_sort = node.is::<OutputRequirementExec>() || node.is::<GlobalLimitExec>();
+    let is_window = |node: &Node| Ok(node.is::<WindowAggExec>() || node.is::<BoundedWindowAggExec>());
+    let limits_window = node.is::<SortExec>() && node.fetch().is_some() && node.exists(is_window)?;
     node.map_children(|input| {
         let is_permanent = input.downcast_ref::<NestedLoopJoinExec>().is_some_and(pads_constant);
         let is_limit =
             input.is::<GlobalLimitExec>() || (!owns_sort && input.is::<SortExec>() && input.fetch().is_some());
-        Ok(if is_permanent || is_limit || input.is::<UnionExec>() {
+        Ok(if is_permanent || is_limit || limits_window || input.is::<UnionExec>() {
             Transformed::yes(BarrierExec::over(input, is_permanent))
         } else {
             Transformed::no(input)
