@@ -126,6 +126,9 @@ GUARDS = [
     "SELECT COALESCE(k, abs(v)), count(*) FROM o GROUP BY CUBE(COALESCE(k, abs(v)))",
     "SELECT sum(CASE WHEN k <> 1 THEN v % (k - 1) END) FROM o",
     "SELECT s, sum(CASE WHEN k <> 1 THEN v % (k - 1) END) FROM o GROUP BY s",
+    "SELECT sum(CASE WHEN c <> 0 THEN 7 % c END) FROM (SELECT 0 AS c, id FROM o) t",
+    "SELECT s, max(CASE WHEN c <> 0 THEN v % c END) FROM (SELECT 0 AS c, v, s FROM o) t GROUP BY s",
+    "SELECT sum(CASE WHEN c <> 0 THEN v % c ELSE 0 END) FROM (SELECT 0 AS c, v FROM o) t",
     "SELECT sum(CASE WHEN v < 20 THEN v * 200000000 END) FROM o",
     "SELECT o.id FROM o JOIN i ON o.id = i.id WHERE CASE WHEN o.k = 1 THEN true ELSE i.v % (o.k - 1) > 0 END",
     "SELECT o.id, COALESCE(o.k, i.v % (i.id - 1)) FROM o JOIN i ON o.id = i.id",
@@ -153,6 +156,7 @@ WITH_QUERIES = [
 SAMPLE = "WITH r AS (SELECT id, rand() AS x FROM i)"
 # DuckDB refuses these, or departs from the standard.
 BY_THE_STANDARD = [
+    ("SELECT count(v % c) FILTER (WHERE c <> 0) FROM (SELECT 0 AS c, v FROM o) t", [[0]]),
     ("SELECT count(*) FROM (SELECT DISTINCT o.id, rand() FROM o JOIN i ON o.k = i.k) q", [[8]]),
     ("SELECT CASE WHEN id > 1 THEN id ELSE CAST('x' AS INT) END FROM o", "cannot cast"),
     (

@@ -94,11 +94,12 @@ impl BoundOutput {
                 let combined = if limit.is_none() { combined(keys) } else { None };
                 let operands = aggregates.iter().flat_map(|a| a.args.iter().chain(&a.filter));
                 let shared = SharedExprs::find(keys.iter().chain(operands))?;
-                let guarded_args = aggregates.iter().map(|call| guarded_args(call, bind)).collect::<Result<_>>()?;
+                let guard = |(call, args): (_, &Vec<_>)| guarded_args(call, args, bind);
                 let bind = |e: &Expr| BoundExpr::bind_shared(e, registry, params, &names, &shared);
                 let keys = keys.iter().map(bind).collect::<Result<Vec<_>, _>>()?;
                 let args = aggregates.iter().map(|a| a.args.iter().map(bind).collect::<Result<Vec<_>, _>>());
                 let args = args.collect::<Result<Vec<_>, _>>()?;
+                let guarded_args = aggregates.iter().zip(&args).map(guard).collect::<Result<_>>()?;
                 let filters = aggregates.iter().map(|a| a.filter.as_ref().map(bind).transpose());
                 let filters = filters.collect::<Result<Vec<_>, _>>()?;
                 BoundOutput::Groups(Box::new(BoundGroups {
@@ -175,16 +176,16 @@ impl BoundOutput {
 
 fn guarded_args(
     call: &AggregateCall,
+    args: &[BoundExpr],
     bind: impl Fn(&Expr) -> shard_plan::Result<BoundExpr>,
 ) -> Result<Vec<Option<BoundExpr>>> {
-    let guarded = |arg: &Expr| {
-        let is_computed = !matches!(arg, Expr::Column { .. } | Expr::Literal(_));
-        let Some(filter) = call.filter.as_ref().filter(|_| is_computed) else { return Ok(None) };
+    let guarded = |(arg, bound): (&Expr, &BoundExpr)| {
+        let Some(filter) = call.filter.as_ref().filter(|_| bound.is_fallible()) else { return Ok(None) };
         let case = bind(&Expr::Case { branches: vec![(filter.clone(), arg.clone())], otherwise: None, ty: arg.ty() })?;
         // A random filter would choose other rows the second time.
-        Ok(Some(case).filter(|case| case.is_fallible() && case.is_deterministic()))
+        Ok(Some(case).filter(BoundExpr::is_deterministic))
     };
-    call.args.iter().map(guarded).collect()
+    call.args.iter().zip(args).map(guarded).collect()
 }
 
 /// The columns of keys, one of which reads several.
