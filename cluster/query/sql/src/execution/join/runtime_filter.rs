@@ -8,7 +8,7 @@ use crate::execution::join::ChosenJoin;
 use crate::execution::join::input::Input;
 use crate::execution::leaf_table::{KeyFilter, LeafExec};
 use crate::execution::leaves::LeafContext;
-use crate::execution::window::{is_packed_sort, is_partitioned_by};
+use crate::execution::window::{is_packed_sort, is_partitioned_by, is_peer_grouping};
 use crate::optimizer::estimate::Estimate;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::datatypes::{Int32Type, Int64Type, TimestampMillisecondType};
@@ -173,7 +173,7 @@ fn sources(
     } else if plan.is::<SortExec>() || plan.is::<SortPreservingMergeExec>() || is_packed_sort(plan) {
         plan.fetch().is_none().then_some(column)?
     } else {
-        (passes_all_rows(plan) || is_partitioned_by(plan, column)).then_some(column)?
+        (passes_all_rows(plan) || is_peer_grouping(plan) || is_partitioned_by(plan, column)).then_some(column)?
     };
     Some(plan.children().into_iter().map(|child| (child, below)).collect())
 }

@@ -55,6 +55,11 @@ pub fn is_packed_sort(plan: &Arc<dyn ExecutionPlan>) -> bool {
     plan.is::<packed_sort::PackedSortExec>()
 }
 
+/// Whether the operator only moves the boundaries between its batches.
+pub fn is_peer_grouping(plan: &Arc<dyn ExecutionPlan>) -> bool {
+    plan.is::<peer_groups::PeerGroupsExec>()
+}
+
 /// DataFusion's sort in place of a packed one, which cannot be sent to a server. Any other operator as it is.
 pub fn unpacked(plan: &Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
     match plan.downcast_ref::<packed_sort::PackedSortExec>() {
