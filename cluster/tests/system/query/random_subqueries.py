@@ -8,6 +8,7 @@ A query that DuckDB refuses is skipped. Any error of Gamay's is a difference, an
 import argparse
 import collections
 import contextlib
+import functools
 import itertools
 import os
 import random
@@ -219,14 +220,20 @@ class Generator:
         )
 
 
-def load(db):
+def new_oracle():
     rng, oracle = random.Random(48), duckdb.connect()
     for name, count in TABLES.items():
         rows = [(n, rng.choice([None, 0, 1, 1, 2, 3]), rng.choice([None, 0, 1, 2, 3, 5])) for n in range(count)]
-        db.create(name, dict.fromkeys(COLUMNS, "INT"), rows)
         oracle.execute(f"CREATE TABLE {name} (id INT, k INT, v INT)")
         for row in rows:
             oracle.execute(f"INSERT INTO {name} VALUES (?, ?, ?)", row)
+    return oracle
+
+
+def load(db):
+    oracle = new_oracle()
+    for name in TABLES:
+        db.create(name, dict.fromkeys(COLUMNS, "INT"), oracle.execute(f"FROM {name}").fetchall())
     return oracle
 
 
@@ -258,11 +265,16 @@ def run(db, seeds, seconds=float("inf"), differences_max=5, generator=Generator)
     for seed in seeds:
         if time.monotonic() > end or len(differences) == differences_max:
             break
+        try:
+            oracle.execute("SELECT 1")
+        except duckdb.FatalException:
+            # After an internal error DuckDB refuses everything, so all further queries would be skipped.
+            oracle = new_oracle()
         choices = Choices(seed)
         difference = compare(db, oracle, generate(choices))
         agreed += difference == ""
         if difference:
-            sql = shrink(generate, choices.made, lambda sql: compare(db, oracle, sql))
+            sql = shrink(generate, choices.made, functools.partial(compare, db, oracle))
             differences.append(f"seed {seed}: {sql}\n    {compare(db, oracle, sql):.400}")
             print(differences[-1], flush=True)
     return agreed, differences
