@@ -69,7 +69,7 @@ impl History {
 
     /// Takes note of a run on the query's own thread, which must be the calling one.
     pub(super) async fn record(&self, plan: &LogicalPlan, leaves: &Arc<LeafContext>) {
-        if leaves.rows() > LEAF_ROWS_MAX || !batch_memory::allows_threads() {
+        if leaves.rows() > LEAF_ROWS_MAX || !batch_memory::allows_threads() || batch_memory::buffer_divisor() > 1 {
             self.wait.fetch_max(1, Relaxed);
             return;
         }

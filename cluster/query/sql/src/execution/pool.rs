@@ -1,6 +1,7 @@
 //! DataFusion's memory pool as a view of the query's budget (E-17).
 
 use crate::error::external;
+use crate::functions::batch_memory::{buffer_divisor, record_buffer};
 use datafusion::common::Result as DfResult;
 use datafusion::error::DataFusionError;
 use datafusion::execution::memory_pool::{MemoryPool, MemoryReservation};
@@ -61,17 +62,20 @@ impl MemoryPool for BudgetPool {
     }
 
     fn try_grow(&self, reservation: &MemoryReservation, additional: usize) -> DfResult<()> {
-        if self.reserved().saturating_add(additional) > self.limit {
-            return Err(DataFusionError::ResourcesExhausted(format!(
-                "an operator needs more than its {} bytes of the query's memory; raise --query-memory-mib",
-                self.limit
-            )));
+        let (operator, wanted) = (reservation.consumer(), reservation.size().saturating_add(additional));
+        let is_aggregation = operator.name().contains("AggregateStream");
+        let spills = operator.name().starts_with("ExternalSorter") || (is_aggregation && operator.can_spill());
+        if spills || operator.name().starts_with("HashJoinInput") {
+            record_buffer(wanted);
         }
+        // The first batch is exempt, because there is nothing to spill yet.
+        if spills && buffer_divisor() > 1 && reservation.size() > 0 {
+            check_share(wanted, self.limit.min(self.budget.limit()) / buffer_divisor())?;
+        }
+        check_share(self.reserved().saturating_add(additional), self.limit)?;
         self.budget.reserve(additional).map_err(|error| match error {
             // An aggregation spills on this error only. A nested loop join would too, with wrong results.
-            shard_plan::Error::Memory(message) if reservation.consumer().name().contains("AggregateStream") => {
-                DataFusionError::ResourcesExhausted(message)
-            }
+            shard_plan::Error::Memory(message) if is_aggregation => DataFusionError::ResourcesExhausted(message),
             error => external(error),
         })?;
         self.reserved.fetch_add(additional, Ordering::Relaxed);
@@ -81,4 +85,13 @@ impl MemoryPool for BudgetPool {
     fn reserved(&self) -> usize {
         self.reserved.load(Ordering::Relaxed)
     }
+}
+
+fn check_share(bytes: usize, share: usize) -> DfResult<()> {
+    if bytes <= share {
+        return Ok(());
+    }
+    Err(DataFusionError::ResourcesExhausted(format!(
+        "an operator needs more than its {share} bytes of the query's memory; raise --query-memory-mib"
+    )))
 }

@@ -132,9 +132,20 @@ async fn run_in_partitions(
         let rows = batch_rows();
         match run_once(plan.clone(), leaves.clone(), 1, usual == 1).await {
             Err(_) if batch_rows() < rows => leaves.forget_runs(),
+            Err(error) if can_spill_more(&error, leaves) && batch_memory::shrink_buffers(leaves.budget().limit()) => {
+                // Lets the aborted tasks free their memory.
+                tokio::task::yield_now().await;
+                leaves.forget_runs();
+            }
             outcome => return outcome,
         }
     }
+}
+
+fn can_spill_more(error: &SqlError, leaves: &LeafContext) -> bool {
+    // A scan that has filled the disk has the same error code.
+    let has_disk = leaves.context.disk.0.tmp_files_enabled() && !error.message.contains("--spill-mib");
+    error.code == ErrorCode::ServerResourceLimitExceeded && has_disk
 }
 
 /// What a node's cores and a query's memory allow.

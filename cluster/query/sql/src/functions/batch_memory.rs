@@ -33,6 +33,8 @@ const VALUE_COPIES: usize = 3;
 const WINDOW_STEP: usize = 256 << 10;
 /// A sort starts a stream for each batch that it holds, all in one step.
 const SORT_BYTES_PER_BATCH: usize = 8 << 10;
+/// Allows two restarts.
+const BUFFER_DIVISOR_MAX: usize = 16;
 
 /// An operator that holds its input, and what it has taken since its last output.
 #[derive(Clone, Copy)]
@@ -52,12 +54,17 @@ pub struct Sizing {
     window_width: usize,
     /// Scalar subqueries among their arguments.
     window_subqueries: usize,
+    buffer_divisor: usize,
 }
 
 thread_local! {
-    static SIZING: Cell<Sizing> = const { Cell::new(Sizing { rows: BATCH_ROWS, bytes: usize::MAX, window_width: 0, window_subqueries: 0 }) };
+    static SIZING: Cell<Sizing> = const {
+        Cell::new(Sizing { rows: BATCH_ROWS, bytes: usize::MAX, window_width: 0, window_subqueries: 0, buffer_divisor: 1 })
+    };
     /// The widest batch of one value, which may be the result of a scalar subquery.
     static SCALAR_WIDTH: Cell<usize> = const { Cell::new(0) };
+    /// The most bytes that a sort, an aggregation or a hash join of this run has requested.
+    static LARGEST_BUFFER: Cell<usize> = const { Cell::new(0) };
     /// That of the running operator.
     static BUFFER: Cell<Buffer> = const { Cell::new(Buffer::None) };
 }
@@ -89,8 +96,10 @@ pub fn start(plan: &LogicalPlan, memory_limit: usize) -> DfResult<()> {
         Ok(TreeNodeRecursion::Continue)
     })?;
     let bytes = (memory_limit / BATCHES_IN_MEMORY).clamp(BATCH_BYTES_MIN, BATCH_BYTES_MAX) / subqueries.max(1);
-    SIZING.set(Sizing { rows: (bytes / widest_node).clamp(1, BATCH_ROWS), bytes, window_width, window_subqueries });
+    let rows = (bytes / widest_node).clamp(1, BATCH_ROWS);
+    SIZING.set(Sizing { rows, bytes, window_width, window_subqueries, buffer_divisor: 1 });
     SCALAR_WIDTH.set(0);
+    LARGEST_BUFFER.set(0);
     BUFFER.set(Buffer::None);
     Ok(())
 }
@@ -118,6 +127,25 @@ pub fn batch_rows() -> usize {
 /// Lowers the batch size to what another node of the query needs.
 pub fn limit_rows(rows: usize) {
     SIZING.set(Sizing { rows: rows.clamp(1, batch_rows()), ..SIZING.get() });
+}
+
+/// Divides the memory at which sorts, aggregations and joins spill.
+pub fn buffer_divisor() -> usize {
+    SIZING.get().buffer_divisor
+}
+
+pub fn record_buffer(bytes: usize) {
+    LARGEST_BUFFER.set(LARGEST_BUFFER.get().max(bytes));
+}
+
+/// Makes the operators of the next run spill earlier. False if their buffers were small already.
+///
+/// Each buffers as much as it can. That may leave no memory for scans and other operators, or for the sort keys or the
+/// hash table of narrow rows.
+pub fn shrink_buffers(memory_limit: usize) -> bool {
+    let sizing = SIZING.get();
+    SIZING.set(Sizing { buffer_divisor: (sizing.buffer_divisor * 4).min(BUFFER_DIVISOR_MAX), ..sizing });
+    sizing.buffer_divisor < BUFFER_DIVISOR_MAX && LARGEST_BUFFER.take() > memory_limit / BUFFER_DIVISOR_MAX / 2
 }
 
 /// The variable-width part of a value.
@@ -195,7 +223,7 @@ fn admit(batch: RecordBatch) -> DfResult<RecordBatch> {
     if batch.num_rows() == 1 && batch.num_columns() == 1 {
         SCALAR_WIDTH.set(SCALAR_WIDTH.get().max(width));
     }
-    let Sizing { rows, bytes, window_width, window_subqueries } = SIZING.get();
+    let Sizing { rows, bytes, window_width, window_subqueries, .. } = SIZING.get();
     match BUFFER.get() {
         Buffer::Window(_) => {
             let bytes: usize = batch.columns().iter().map(|column| array_bytes(column.as_ref())).sum();

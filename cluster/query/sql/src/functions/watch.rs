@@ -6,7 +6,7 @@
 //! aggregates.
 
 use crate::context::ExecuteContext;
-use crate::error::{Result, SqlError, external};
+use crate::error::{Result, SqlError, external, from_datafusion};
 use crate::functions::batch_memory::{self, Buffer, Sizing};
 use cluster_types::ErrorCode;
 use datafusion::arrow::array::RecordBatch;
@@ -15,6 +15,7 @@ use datafusion::common::Result as DfResult;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::runtime::{JoinSetTracer, set_join_set_tracer};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::error::DataFusionError;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::ColumnarValue;
 use datafusion::physical_expr::PhysicalExpr;
@@ -259,7 +260,11 @@ pub fn stream(batches: SendableRecordBatchStream) -> SendableRecordBatchStream {
     let schema = batches.schema();
     let checked = batches.map(|batch| {
         check_rows(batch.as_ref().map_or(0, RecordBatch::num_rows)).map_err(external)?;
-        batch
+        batch.map_err(|error| match error.find_root() {
+            // A nested loop join above would take the error for its own and spill, with wrong results.
+            DataFusionError::ResourcesExhausted(_) => external(from_datafusion(error, ErrorCode::QueryExecution)),
+            _ => error,
+        })
     });
     Box::pin(RecordBatchStreamAdapter::new(schema, checked))
 }

@@ -8,6 +8,7 @@ use crate::error::{external, from_datafusion};
 use crate::execution::join::input::{Batches, Input};
 use crate::execution::join::{runtime_filter, size, small, sort_merge};
 use crate::execution::leaves::LeafContext;
+use crate::functions::batch_memory::buffer_divisor;
 use crate::functions::watch;
 use cluster_types::ErrorCode;
 use datafusion::common::{JoinType, Result as DfResult};
@@ -53,7 +54,8 @@ impl Task {
         let leaves = LeafContext::of(&self.context)?;
         let budget = leaves.budget();
         let sharers = self.partition.map_or(1, |_| self.hash.left().output_partitioning().partition_count());
-        let room = budget.limit() / 2 / sharers;
+        let share = budget.limit() / 2 / sharers;
+        let room = share / buffer_divisor();
         let sides = [self.hash.left(), self.hash.right()];
         let start = |side: usize| {
             let all = 0..sides[side].output_partitioning().partition_count();
@@ -97,7 +99,7 @@ impl Task {
         let fits = inputs.iter().any(Input::has_ended);
         let (plan, way) = if !fits && may_spill {
             (
-                self.repartitioned(sort_merge::plan(&hash, inputs, budget, room / 2, &self.context)?)?,
+                self.repartitioned(sort_merge::plan(&hash, inputs, budget, share / 2, &self.context)?)?,
                 "sorted and merged",
             )
         } else {

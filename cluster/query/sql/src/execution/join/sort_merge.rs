@@ -3,6 +3,7 @@
 use crate::error::{SqlError, external};
 use crate::execution::join::input::{Input, StreamExec};
 use crate::execution::pool::BudgetPool;
+use crate::functions::batch_memory::buffer_divisor;
 use datafusion::arrow::array::{RecordBatch, UInt32Array};
 use datafusion::arrow::compute::{SortOptions, take_record_batch};
 use datafusion::arrow::datatypes::Schema;
@@ -78,7 +79,8 @@ fn sorted(
     let order = LexOrdering::new(keys.into_iter().map(PhysicalSortExpr::new_default));
     let order = order.ok_or_else(|| external(SqlError::planning("a join without keys was to be sorted")))?;
     let row_bytes = (input.bytes() / input.rows().max(1)).max(1);
-    let rows = (sort_bytes / SORTED_BATCHES / row_bytes).clamp(1, context.session_config().batch_size());
+    let rows =
+        (sort_bytes / buffer_divisor() / SORTED_BATCHES / row_bytes).clamp(1, context.session_config().batch_size());
     let runtime = context.runtime_env();
     let runtime = RuntimeEnv {
         memory_pool: Arc::new(BudgetPool::part(budget.clone(), sort_bytes)),
