@@ -308,7 +308,7 @@ test-slt: unit-build
 test-sql: $(OPTIMISED) $(VENV)/ready
 	@sh .ci/packages test
 	for generator in postgres subqueries joins operators dates; do $(TESTS_PATH) $(VENV)/bin/python -m system.query.random_$$generator \
-	    --gamay $(GAMAY) --seconds $(or $(DURATION),400) $(addprefix --seed=,$(SEED)) || exit 1; done
+	    --gamay $(GAMAY) --seconds $(or $(DURATION),400) $(addprefix --seed=,$(SEED)) || failed=1; done; exit $${failed:-0}
 
 # Each client has an environment of its own, because they need different versions of the same libraries.
 BI_TOOLS := $(TARGET)/bi-tools
