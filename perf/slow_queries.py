@@ -23,6 +23,7 @@ DATES = range(19940101, 19940129)
 SLOW = (
     "SELECT COUNT(*) FROM slow WHERE REGEXP_LIKE(text, 'm[a-z]+ .*o[a-z]k .*(fir|elm) p')",
     "SELECT name, COUNT(*), MAX(text) FROM slow GROUP BY name ORDER BY COUNT(*) DESC, name LIMIT 10",
+    "SELECT COUNT(*), MAX(a.v - b.v) FROM slow a JOIN slow b ON a.name = b.name WHERE a.v < 500 AND b.v >= 500",
 )
 
 
