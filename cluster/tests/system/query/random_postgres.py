@@ -381,7 +381,7 @@ BEYOND = [
     ("out of range: overflow", r"^SELECT (avg|sum|corr|covar_\w+)\("),
     # A data error in an operand that does not decide the result.
     (
-        "^22|null character|not supported for type|cannot be binned",
+        "^22|null character|requested character|not supported for type|cannot be binned",
         r"CASE WHEN|coalesce\(|WHERE false| (ALL|ANY|IN) \(|BETWEEN .* FROM edges|AND \(.* BETWEEN ",
     ),
 ]
