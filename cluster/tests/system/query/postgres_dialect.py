@@ -30,6 +30,9 @@ DIFFERENT = [
     "SELECT timestamp '2024-01-02' - timestamp '2024-01-01 22:30'",
     "SELECT 0.1 + 0.2 = 0.3",
     "SELECT 1 | 2 & 4",
+    "SELECT coalesce(0.001::numeric, real1) * 1.5::float8 FROM edges WHERE id = 5",
+    "SELECT (CASE WHEN id = 5 THEN 16777217 ELSE real1 END)::float8 FROM edges WHERE id = 5",
+    "SELECT nullif(date1, timestamp1) - date2 FROM edges ORDER BY id",
     "SELECT nullif('1.5 weeks', NULL::interval)",
     "SELECT '1 mon' BETWEEN '1 day'::interval AND '3m'",
     "SELECT percentile_disc(0.5) WITHIN GROUP (ORDER BY id) / 4 FROM edges",
@@ -95,6 +98,9 @@ STATEMENTS = [
     "SELECT id = ANY('{}'::int[]), id < ALL(ARRAY[]::bigint[]), id = ANY('{}') FROM edges WHERE id = 1",
     "SELECT id, string_agg(text1, ',') OVER (ORDER BY id DESC) FROM edges ORDER BY id",
     "SELECT -(-2147483648), -(2147483648), -(-(-1.50)), - (-9223372036854775808)",
+    "SELECT id, '0' IN (boolean1, 'false'), date1 IN (timestamp1, '2024-01-31 10:00'), "
+    "id + 9007199254740992 IN (id + 9007199254740993, 0.5::float8) FROM edges ORDER BY id",
+    "SELECT text_1[1.5], text_1['1'], text_1[-1], text_1[id::bigint], text_1[NULL] FROM edges ORDER BY id",
     # The second must not get the plan of the first.
     "SELECT 2.5::text",
     "SELECT 2.50::text",
@@ -163,6 +169,10 @@ def test_statements_agree_with_postgres_or_warn(args):
             assert "not supported" in gamay.run(sql).error and "a cast to" in default.run(sql).warnings[0], sql
         for time, warns in (("2024-01-31 10:00:00", False), ("2024-01-31 10:00:00+02", True), ("20240131", True)):
             assert bool(default.run(f"SELECT id FROM edges WHERE timestamp1 > '{time}'").warnings) == warns, time
+        assert "out of range" in gamay.run("SELECT date_bin('200000000 days', timestamp1, timestamp2) FROM edges").error
+        assert "out of range" in gamay.run("SELECT text_1[4294967297] FROM edges").error
+        assert "use ->" in gamay.run("SELECT (json1::jsonb)['a'] FROM edges").error
+        assert "not supported" in gamay.run("SELECT substring('abc' FROM '2' FOR '1')").error
         assert "a JSON path takes" in gamay.run("SELECT json1 #> '{}'::integer[] FROM edges").error
         assert "before ANY" in gamay.run("SELECT integer_1 = ANY('{}') FROM edges").error
         assert "cannot be matched" in gamay.run("SELECT id = ANY('{}'::text[]) FROM edges").error

@@ -95,6 +95,9 @@ fn date_bin(row: &Row) -> Result<Scalar> {
     if stride.months != 0 || width <= 0 {
         return Err(Error::evaluation("the stride of date_bin must be positive, and have no months or years"));
     }
+    if width > i64::MAX / 1_000 {
+        return Err(Error::evaluation("interval out of range: the stride of date_bin must be under 292,000 years"));
+    }
     let past = (i128::from(row.long(1)) - i128::from(row.long(2))).rem_euclid(width.into()) as i64;
     Ok(Timestamp(row.long(1).saturating_sub(past)))
 }

@@ -435,7 +435,7 @@ impl Rewriter<'_> {
                         return Err(SqlError::validation(format!("{access} is not supported; write column['key']")));
                     };
                     self.with_nested_calls(calls, |rewriter| rewriter.expr(index, aliases))?;
-                    value = self.subscript(value, take(index), span);
+                    value = self.subscript(value, take(index), span)?;
                 }
                 *expr = value;
                 Ok(())

@@ -40,13 +40,16 @@ impl Rewriter<'_> {
     }
 
     /// `value[index]` on a map, a JSON object or an array.
-    pub(super) fn subscript(&self, value: Expr, index: Expr, span: Span) -> Expr {
+    pub(super) fn subscript(&mut self, value: Expr, index: Expr, span: Span) -> Result<Expr> {
         let Some(Logical { ty: LogicalType::Map(values), standard_nulls }) = self.logical_type(&value) else {
+            if self.dialect == Dialect::Postgres {
+                return self.array_element(value, index);
+            }
             let is_key = string_literal(&index).is_some_and(|key| key.parse::<i64>().is_err());
-            return call(if is_key { "mapitem" } else { "item" }, vec![value, index], span);
+            return Ok(call(if is_key { "mapitem" } else { "item" }, vec![value, index], span));
         };
         let item = call(CAST, vec![call("mapitem", vec![value, index], span), text(values.pinot_name())], span);
-        if standard_nulls { item } else { or_default(item, &scalar_of(&default_null::standard(values, false))) }
+        Ok(if standard_nulls { item } else { or_default(item, &scalar_of(&default_null::standard(values, false))) })
     }
 
     /// Casts what a resolved comparison compares with a UUID column, so that the spelling does not matter.

@@ -89,6 +89,23 @@ impl Rewriter<'_> {
         if is_empty { self.expand("arrayslice($1, 0, 0)", [array]) } else { Ok(array) }
     }
 
+    pub(in super::super) fn array_element(&mut self, array: Expr, index: Expr) -> Result<Expr> {
+        let (array, index) = (self.operand(array)?, self.operand(index)?);
+        if !array.ty.is_array {
+            self.note_difference("a subscript of JSON");
+            let message = format!("a subscript needs an array or a MAP column, not {}; use -> for JSON", array.ty);
+            return Err(SqlError::validation(message));
+        }
+        let index = if index.ty.single().is_some_and(Base::is_number) {
+            self.convert(index, Base::Int.into())?
+        } else {
+            self.coerce(index, Base::Int.into(), "a subscript")?
+        };
+        // A negative index does not count from the end.
+        let element = self.expand("item($1, greatest($2, 0))", [array.expr, index.expr])?;
+        Ok(self.typed(element, array.ty.base))
+    }
+
     /// `None` for ANY or ALL over a subquery.
     pub(super) fn quantified_array(&mut self, expr: &mut Expr, aliases: Aliases) -> Result<Option<Operand>> {
         let is_all = matches!(expr, Expr::AllOp { .. });

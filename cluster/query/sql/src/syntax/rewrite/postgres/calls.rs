@@ -5,12 +5,12 @@ use super::signatures::REFUSED;
 use super::{Operand, Rewriter, aggregates, casts, replace_null, unless_null, unsupported};
 use crate::error::{Result, SqlError};
 use crate::syntax::rewrite::calls::{expressions, has_clauses};
-use crate::syntax::rewrite::expr::{call, case, take, text};
-use crate::syntax::rewrite::inference::{call_arguments, call_arguments_mut, call_name, constant_text};
+use crate::syntax::rewrite::expr::{call, case, text};
+use crate::syntax::rewrite::inference::{call_arguments_mut, call_name, constant_text};
 use crate::syntax::rewrite::query::last_part;
 use crate::syntax::rewrite::{PARAM, name_of};
 use crate::syntax::scope::Aliases;
-use crate::syntax::sql_type::{Base, SqlType};
+use crate::syntax::sql_type::Base;
 use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Ident};
 use datafusion::sql::sqlparser::tokenizer::Span;
 use shard_plan::datetime::Zone;
@@ -151,6 +151,8 @@ impl Rewriter<'_> {
         let common = super::coercion::common_type([value.ty, other.ty].into_iter(), "nullif")?;
         if value.ty.base == Base::Literal && common != Base::String.into() {
             self.note_difference(&format!("a string literal as {common} in nullif"));
+        } else if value.ty.base == Base::Date && common != value.ty {
+            self.note_difference("a date beside a timestamp in nullif");
         }
         // The result has the type that the first argument is compared in. Integers and times have mixed operators.
         let is_mixed = value.ty.base.is_integer() && common.base.is_integer() || !common.base.is_number();
@@ -213,16 +215,6 @@ impl Rewriter<'_> {
     /// A rewritten call of one of Gamay's own functions, or a subscript.
     pub(super) fn foreign_call(&mut self, expr: &mut Expr) -> Result<()> {
         if call_name(expr) == PARAM {
-            return Ok(());
-        }
-        if let ("item", [array, index]) = (call_name(expr), call_arguments(expr).as_slice())
-            && let Some(SqlType { base, is_array: true }) = self.type_of(array)
-            && self.type_of(index).is_some_and(|ty| ty.base.is_integer())
-        {
-            // A negative index does not count from the end.
-            let args: Vec<_> = call_arguments_mut(expr).into_iter().map(take).collect();
-            let element = self.expand("item($1, greatest($2, 0))", args)?;
-            *expr = self.typed(element, base);
             return Ok(());
         }
         plain_fractions(expr);

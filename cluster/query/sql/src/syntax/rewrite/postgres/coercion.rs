@@ -33,6 +33,14 @@ pub(super) fn common_type(types: impl Iterator<Item = SqlType>, place: &str) -> 
     })
 }
 
+/// Whether comparing the first with each of the others may differ from comparing all in their common type.
+fn is_mixed(bases: &[Base]) -> bool {
+    let Some((first, others)) = bases.split_first() else { return false };
+    let first = if first.is_untyped() { Base::String } else { *first };
+    let is_exact = |base: &Base| base.is_integer() || matches!(base, Base::Decimal(_) | Base::Null);
+    !bases.iter().all(is_exact) && others.iter().any(|base| !base.is_untyped() && !base.is_like(first))
+}
+
 impl Rewriter<'_> {
     pub(super) fn coerce(&mut self, operand: Operand, to: SqlType, place: &str) -> Result<Operand> {
         if !is_implicit(operand.ty, to) {
@@ -51,6 +59,10 @@ impl Rewriter<'_> {
         let common = common_type(operands.iter().map(|operand| operand.ty), place)?;
         if common != Base::String.into() && operands.iter().any(|operand| operand.ty.base == Base::Literal) {
             self.note_difference(&format!("a string literal as {common} in {place}"));
+        }
+        // The default dialect widens the real instead.
+        if common.base == Base::Float && operands.iter().any(|own| own.ty.base.is_number() && own.ty != common) {
+            self.note_difference(&format!("a real beside an exact number in {place}"));
         }
         let mut result: Option<SqlType> = None;
         for (value, operand) in values.into_iter().zip(operands) {
@@ -103,11 +115,15 @@ impl Rewriter<'_> {
     /// `=`, which widens a `real` beside another type of number to a double.
     pub(super) fn in_list_as_postgres(&mut self, expr: &mut Expr) -> Result<SqlType> {
         let Expr::InList { expr: value, list, negated } = expr else { return Err(super::no_type()) };
-        let is_real = |value: &Expr| self.type_of(value) == Some(Base::Float.into());
-        if list.len() < 2 || !list.iter().chain([&**value]).any(is_real) {
+        let types = std::iter::once(&**value).chain(&*list).filter_map(|value| self.type_of(value));
+        let bases: Vec<Base> = types.map(|ty| ty.base).collect();
+        if list.len() > 1 && bases.contains(&Base::Float) {
+            self.note_difference("a comparison with a real");
+        } else if list.len() > 1 && is_mixed(&bases) && list.iter().any(|element| self.depends_on_row(element)) {
+            self.note_difference("values of several types in IN");
+        } else {
             return self.compare_as_postgres(std::iter::once(&mut **value).chain(list).collect(), true);
         }
-        self.note_difference("a comparison with a real");
         list.iter_mut().chain([&mut **value]).for_each(unmark);
         let (mut others, mut constants): (Vec<_>, Vec<_>) =
             std::mem::take(list).into_iter().partition(|element| self.depends_on_row(element));

@@ -119,9 +119,16 @@ impl Rewriter<'_> {
         let each = |signature: &'static Signature| {
             signature.1.split(',').filter_map(move |list| Some((signature, parameters(list)?)))
         };
-        let (found, overloads): (Vec<_>, Vec<_>) = signatures(name).flat_map(each).unzip();
+        // A parameter is NULL until it has a value, and must not select an unsupported overload.
+        let has_null = args.iter().any(|ty| ty.base == Base::Null);
+        let candidates = signatures(name).filter(|signature| !(has_null && signature.3.is_empty()));
+        let (found, overloads): (Vec<_>, Vec<_>) = candidates.flat_map(each).unzip();
         let index = choose(name, &overloads, &args)?;
         let (_, _, result, template) = found[index];
+        if template.is_empty() {
+            self.note_difference(name);
+            return Err(SqlError::validation(format!("{name} of only strings is not supported; cast its numbers")));
+        }
         if args.iter().zip(&overloads[index]).any(|(from, to)| (from.base, to.base) == (Base::Literal, Base::Interval))
         {
             self.note_difference("a string literal as an interval");

@@ -4,6 +4,7 @@
 ///
 /// The result `$1` is the type of the first argument. In `numeric(scale)`, the scale is a number, `$2`, or the `max` or
 /// `sum` of the arguments' scales. A template starts with `!` if the other dialects may give another value.
+/// It is empty for an unsupported overload that PostgreSQL prefers for string literals.
 pub(super) type Signature = (&'static str, &'static str, &'static str, &'static str);
 
 const INTEGERS: &str = "integer integer, bigint bigint";
@@ -117,6 +118,7 @@ pub(super) const SIGNATURES: &[Signature] = &[
     ("substring", "text integer", "text", "substring($1, $2)"),
     ("substring", "text integer integer", "text", "substring($1, $2, $3)"),
     ("substring", "text text", "text", "!pgsubstring($1, $2, '')"),
+    ("substring", "text text text", "text", ""),
     ("left", "text integer", "text", "!pgleft($1, $2)"),
     ("right", "text integer", "text", "!pgright($1, $2)"),
     ("lpad", "text integer", "text", "!pglpad($1, $2, ' ')"),
