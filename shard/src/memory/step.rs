@@ -3,6 +3,7 @@
 use crate::rt::affinity::cpu_time;
 use shard_plan::limits::WorkLimit;
 use std::cell::Cell;
+use std::sync::Once;
 use std::time::{Duration, Instant};
 
 /// Stops a step before it begins a large piece of work.
@@ -43,6 +44,18 @@ pub(super) fn is_too_long(now: Instant) -> bool {
         _ => {}
     }
     false
+}
+
+/// Makes a step that panics count as checked, because printing a backtrace takes longer than any step may.
+pub(crate) fn exempt_panics() {
+    static HOOK: Once = Once::new();
+    HOOK.call_once(|| {
+        let previous = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |panic| {
+            CHECKED.set(true);
+            previous(panic);
+        }));
+    });
 }
 
 /// Whether a step on this thread has checked its deadline midway since the last call.

@@ -260,6 +260,9 @@ impl Shards {
         if !(1..=1024).contains(&tuning.reads.queue_depth) || !(4096..=1 << 30).contains(&tuning.reads.request_bytes) {
             return Err(Error::Start("the queue depth must be 1 to 1024, and the read size 4 KiB to 1 GiB".to_owned()));
         }
+        if cfg!(debug_assertions) {
+            crate::memory::step::exempt_panics();
+        }
         let count = options.shards.max(1);
         let (wanted, forced_by) = match std::env::var("GAMAY_EXECUTOR").as_deref() {
             Ok("threads") => (Executor::Threads, " (GAMAY_EXECUTOR)"),
