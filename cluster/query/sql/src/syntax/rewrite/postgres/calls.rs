@@ -212,7 +212,7 @@ impl Rewriter<'_> {
         })
     }
 
-    /// A rewritten call of one of Gamay's own functions, or a subscript.
+    /// A rewritten call of one of Gamay's own functions, or a subscript of a map.
     pub(super) fn foreign_call(&mut self, expr: &mut Expr) -> Result<()> {
         if call_name(expr) == PARAM {
             return Ok(());
