@@ -19,7 +19,7 @@ use futures_util::stream::{self, StreamExt, TryStreamExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
 use std::time::{Duration, Instant};
@@ -53,6 +53,14 @@ impl QuicLink {
         query_runtime: Option<Handle>,
     ) -> Result<Arc<QuicLink>, Error> {
         QuicLink::bind_on(credentials, listen, |plane| query_runtime.clone().filter(|_| plane == Plane::Query))
+    }
+
+    /// A link on free ports that only makes calls, for a command that uses a node's identity. If it accepted
+    /// connections, peers would take it for that node at a new address, and wait for it after it has exited.
+    pub fn bind_client(credentials: &Credentials, ip: IpAddr) -> Result<Arc<QuicLink>, Error> {
+        let link = QuicLink::bind(credentials, NodeAddress { ip, query: 0, control: 0, bulk: 0 }, None)?;
+        link.pools().for_each(|(_, outbound)| outbound.stop_accepting());
+        Ok(link)
     }
 
     /// Like [`QuicLink::bind`], with a choice of runtime for each plane.

@@ -117,6 +117,12 @@ impl Outbound {
         pool.apply_transport();
     }
 
+    pub(crate) fn stop_accepting(&self) {
+        for endpoint in self.pool().plane.iter().flat_map(|plane| &plane.endpoints) {
+            endpoint.set_server_config(None);
+        }
+    }
+
     pub(crate) fn set_transport(&self, transport: Option<Arc<TransportConfig>>) {
         let mut pool = self.pool();
         pool.transport = transport;

@@ -16,7 +16,7 @@ use cluster_controller::recovery::Archive;
 use cluster_controller::recovery::peers::{self, Position};
 use cluster_deepstore::{SharedStore, shared_store_url};
 use cluster_transport::{Credentials, QuicLink};
-use cluster_types::{NodeAddress, NodeId, NodeRole};
+use cluster_types::{NodeId, NodeRole};
 use futures_util::stream::{self, StreamExt};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -146,7 +146,7 @@ impl Sources {
             Some(IpAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),
             _ => Ipv4Addr::UNSPECIFIED.into(),
         };
-        let quic = QuicLink::bind(credentials, NodeAddress { ip, query: 0, control: 0, bulk: 0 }, None)?;
+        let quic = QuicLink::bind_client(credentials, ip)?;
         let link: Arc<dyn Link> = quic.clone();
         // A restored controller may have logged more commands than it lost.
         quic.set_addresses(self.state.topology().nodes().map(|node| (node.id, node.address)));

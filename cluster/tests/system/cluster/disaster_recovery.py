@@ -185,6 +185,20 @@ def damaged_archive(cluster):
     )
 
 
+def test_no_node_takes_the_recovery_command_for_the_controller(args):
+    """Its connection would outlive the command, and keep the node from the controller until it timed out."""
+    with Members(args.gamay, ROLES, env={"GAMAY_LOG": "info,cluster_consensus::network=debug"}) as cluster:
+        await_voters(cluster, 3)
+        cluster.load("t", range(100))
+        for name in CONTROLLERS:
+            cluster.stop(name)
+        logs = {log: len(log.read_text()) for log in (cluster.folder / "broker-1.log", cluster.folder / "server-1.log")}
+        cluster.json("catalog", "recover", "--data-dir=controller-3")
+        written = "".join(log.read_text()[start:] for log, start in logs.items())
+        assert "a call failed" in written
+        assert "unknown method" not in written, written
+
+
 def test_rotation_and_recovery_fail_no_query(args):
     with Members(args.gamay, ROLES) as cluster:
         rotate_and_recover(cluster)
