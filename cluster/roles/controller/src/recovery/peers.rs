@@ -64,9 +64,13 @@ pub fn serve(link: &Arc<dyn Link>, catalog: &Arc<ReplicatedCatalog>) -> watch::R
         }),
     );
     let (own, (announce, announced)) = (catalog.clone(), watch::channel(Announcement::default()));
+    // The link owns its handlers.
+    let weak_link = Arc::downgrade(link);
     link.serve_json(&ANNOUNCE, move |leader, (epoch, controllers): Announcement| {
         let follows = own.snapshot().recovery_epoch() >= epoch;
-        if !follows {
+        if !follows && let Some(link) = weak_link.upgrade() {
+            // The fetch may start before the address book is updated, and would then move on to a lost controller.
+            controllers.iter().for_each(|(node, address)| link.introduce(*node, *address));
             announce.send_replace((epoch, controllers));
             own.end_halt();
             own.fetch_from(leader);
@@ -104,4 +108,39 @@ pub(crate) async fn announce(link: &Arc<dyn Link>, catalog: &ReplicatedCatalog) 
         tokio::time::sleep(ANNOUNCE_INTERVAL).await;
     }
     std::future::pending().await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cluster_catalog::log::FileDisk;
+    use cluster_consensus::Mode;
+    use cluster_transport::{Authority, Credentials, NodeKey, QuicLink};
+    use cluster_types::ClusterId;
+
+    #[test]
+    fn an_announced_controller_can_be_called_at_once() {
+        let (authority, dir) = (Authority::generate("test").unwrap(), tempfile::tempdir().unwrap());
+        let bind = |node, roles| -> (NodeAddress, Arc<dyn Link>) {
+            let key = NodeKey::generate().unwrap();
+            let certificate = authority.sign(&key.public_key(), NodeId(node), roles, &[]).unwrap();
+            let free_ports = NodeAddress { ip: [127, 0, 0, 1].into(), query: 0, control: 0, bulk: 0 };
+            let link = QuicLink::bind(&Credentials::new(key, certificate).unwrap(), free_ports, None).unwrap();
+            (link.address(), link)
+        };
+        let ((follower_at, follower), (leader_at, leader)) = (bind(1, Roles::CONTROLLER), bind(2, Roles::CONTROLLER));
+        let disk = Arc::new(FileDisk::open(dir.path()).unwrap());
+        let mode = Mode::Join { cluster: ClusterId([1; 16]), seeds: Vec::new() };
+        let catalog = ReplicatedCatalog::open(disk, follower.clone(), mode).unwrap();
+        serve(&follower, &catalog);
+        leader.introduce(follower.local(), follower_at);
+        leader.serve_json(&POSITION, |_, (): ()| async { Ok(()) });
+
+        tokio::runtime::Runtime::new().unwrap().block_on(async {
+            let announcement: Announcement = (1, vec![(leader.local(), leader_at)]);
+            assert_eq!(leader.call_json(follower.local(), &ANNOUNCE, &announcement, COPY_TIMEOUT).await, Ok(false));
+            assert_eq!(follower.call_json(leader.local(), &POSITION, &(), COPY_TIMEOUT).await, Ok(()));
+        });
+        catalog.stop();
+    }
 }
