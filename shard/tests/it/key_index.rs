@@ -6,7 +6,7 @@ use crate::plans::{Plans, aggregate};
 use crate::shards;
 use crate::table::{Rng, Table, string};
 use segfmt::EncodingHint;
-use shard::{ConsumingSegment, Executor, Residency, SegmentHandle, Shards, TableSnapshot, Validity};
+use shard::{ConsumingSegment, Executor, LeafRequest, Residency, SegmentHandle, Shards, TableSnapshot, Validity};
 use shard_plan::{CompareOp, Expr, LeafPlan, Scalar};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -157,6 +157,30 @@ fn a_lookup_reads_only_the_segments_of_its_key() {
     let before = shards.key_index_stats().lookups;
     assert_eq!(answered(&plan, &run(&shards, &plan, &[], &snapshot)), [" # Long(2)"]);
     assert_eq!(shards.key_index_stats().lookups, before);
+}
+
+#[test]
+fn long_ranges_of_rows_are_scanned_and_short_ones_gathered() {
+    let (mut table, dir, shards) = (table(3, 6000), tempfile::tempdir().unwrap(), shards(1, Executor::Threads));
+    let (column, short, long) = (table.column("l"), Scalar::Long(1000), Scalar::Long(1001));
+    table.columns[column].values[100..300].fill(short.clone());
+    table.columns[column].values[2000..4000].fill(long.clone());
+    let snapshot = TableSnapshot::new(segments(&table, &[0, 3000, 6000], dir.path(), false, &shards));
+    build_index(&shards, &table, "l", &snapshot);
+    for (value, is_gathered) in [(short, true), (long, false)] {
+        let count = Arc::new(count_of(&table, "l", value));
+        let mut request = LeafRequest::new(count.clone(), Arc::from([]), snapshot.clone());
+        request.profile = true;
+        let operators = shards.run_blocking(request).unwrap().stats.profile;
+        assert_eq!(operators.iter().any(|operator| operator.name == "lookup"), is_gathered, "{operators:?}");
+        for seed in 0..40 {
+            let mut plans = Plans { table: &table, rng: Rng::new(seed), params: vec![] };
+            let mut plan = plans.plan();
+            plan.filter = Some(Expr::And(plan.filter.iter().chain(&count.filter).cloned().collect()));
+            let answer = run(&shards, &plan, &plans.params, &snapshot);
+            assert_rows(&answered(&plan, &answer), &expected(&table, &plan, &plans.params), (seed, &plan));
+        }
+    }
 }
 
 #[test]

@@ -18,6 +18,9 @@ const UNPRUNED_POSTINGS: usize = 256;
 /// Rows are listed up to this many, and so many more for each segment, which costs as much to bind.
 const LISTED_ROWS: u64 = 4096;
 const LISTED_ROWS_PER_SEGMENT: u64 = 64;
+/// A scan reads consecutive rows several times faster. Its start costs as much as gathering this many, and each span a few.
+const GATHERED_ROWS: u64 = 640;
+const GATHERED_ROWS_PER_SPAN: u64 = 8;
 
 /// A column with fewer values, or a filter that passes more than one row in this many, gains nothing from an index.
 const SELECTIVITY: u64 = 32;
@@ -48,6 +51,20 @@ pub(crate) struct Found {
     pub is_exact: bool,
     /// By part: segments that the index lacks.
     pub views: Vec<Arc<KeyView>>,
+}
+
+impl Found {
+    /// Whether the rows are listed, and so few or scattered that gathering them costs less than a scan.
+    pub fn is_worth_gathering(&self) -> bool {
+        let limit = GATHERED_ROWS + GATHERED_ROWS_PER_SPAN * self.spans.len() as u64;
+        self.rows
+            .is_some_and(|rows| rows <= limit || rows - limit <= LISTED_ROWS_PER_SEGMENT * count_segments(&self.spans))
+    }
+}
+
+/// The number of segments that ascending spans are in.
+fn count_segments(spans: &[Span]) -> u64 {
+    spans.chunk_by(|a, b| (a.part, a.segment) == (b.part, b.segment)).count() as u64
 }
 
 /// A term that an index could answer.
@@ -191,7 +208,7 @@ impl Candidate<'_> {
         if !spans.is_sorted() {
             spans.sort();
         }
-        let touched = spans.chunk_by(|a, b| (a.part, a.segment) == (b.part, b.segment)).count() as u64;
+        let touched = count_segments(&spans);
         let rows = Some(rows).filter(|rows| *rows <= rows_max.min(LISTED_ROWS + LISTED_ROWS_PER_SEGMENT * touched));
         let lists_nulls = self.column.nulls && self.runs.iter().any(|(run, _)| run.has_nulls);
         let is_exact = is_exact && !lists_nulls && self.column.ty.data.physical() == Physical::Int;

@@ -140,7 +140,7 @@ impl Scope {
 
 fn can_fetch(found: &Found, plan: &LeafPlan, parts: &[Arc<TableSnapshot>]) -> bool {
     let blocks: Vec<_> = parts.iter().map(|part| part.layout.blocks(&part.segments)).collect();
-    found.rows.is_some()
+    found.is_worth_gathering()
         && found.views.iter().all(|view| view.uncovered.is_empty())
         && (blocks.iter().all(|blocks| blocks.all_in_memory)
             || found.spans.iter().all(|span| blocks[span.part as usize].segments[span.segment as usize].in_memory))
