@@ -5,6 +5,7 @@ use crate::model::{answered, expected};
 use crate::plans::{Plans, aggregate};
 use crate::shards;
 use crate::table::{Rng, Table, string};
+use futures_lite::future::block_on;
 use segfmt::EncodingHint;
 use shard::{ConsumingSegment, Executor, LeafRequest, Residency, SegmentHandle, Shards, TableSnapshot, Validity};
 use shard_plan::{CompareOp, Expr, LeafPlan, Scalar};
@@ -165,7 +166,8 @@ fn long_ranges_of_rows_are_scanned_and_short_ones_gathered() {
     let (column, short, long) = (table.column("l"), Scalar::Long(1000), Scalar::Long(1001));
     table.columns[column].values[100..300].fill(short.clone());
     table.columns[column].values[2000..4000].fill(long.clone());
-    let snapshot = TableSnapshot::new(segments(&table, &[0, 3000, 6000], dir.path(), false, &shards));
+    let handles = segments(&table, &[0, 500, 1000, 3000, 6000], dir.path(), false, &shards);
+    let [snapshot, head, tail] = [0..4, 0..3, 3..4].map(|range| TableSnapshot::new(handles[range].to_vec()));
     build_index(&shards, &table, "l", &snapshot);
     for (value, is_gathered) in [(short, true), (long, false)] {
         let count = Arc::new(count_of(&table, "l", value));
@@ -177,8 +179,12 @@ fn long_ranges_of_rows_are_scanned_and_short_ones_gathered() {
             let mut plans = Plans { table: &table, rng: Rng::new(seed), params: vec![] };
             let mut plan = plans.plan();
             plan.filter = Some(Expr::And(plan.filter.iter().chain(&count.filter).cloned().collect()));
-            let answer = run(&shards, &plan, &plans.params, &snapshot);
-            assert_rows(&answered(&plan, &answer), &expected(&table, &plan, &plans.params), (seed, &plan));
+            let request = LeafRequest::new(Arc::new(plan.clone()), plans.params.clone().into(), head.clone());
+            let in_parts = block_on(shards.run_extended(request, vec![tail.clone()], false)).unwrap();
+            let wanted = expected(&table, &plan, &plans.params);
+            for answer in [run(&shards, &plan, &plans.params, &snapshot), in_parts] {
+                assert_rows(&answered(&plan, &answer), &wanted, (seed, &plan));
+            }
         }
     }
 }
