@@ -46,6 +46,7 @@ pub struct Topology {
     // Indexes of `nodes`.
     by_role: OrdMap<NodeRole, OrdSet<NodeId>>,
     by_tag: OrdMap<String, OrdSet<NodeId>>,
+    by_host: OrdSet<(String, NodeId)>,
     removed: OrdSet<NodeId>,
     leads: OrdMap<u32, Lead>,
     claims: claims::Claims,
@@ -76,11 +77,17 @@ impl Topology {
         self.listed(self.by_tag.get(tag))
     }
 
+    /// Ordered by id.
+    pub fn nodes_on_host<'a>(&'a self, host_id: &str) -> impl Iterator<Item = &'a Node> + use<'a> {
+        let key = |id: u64| (host_id.to_owned(), NodeId(id));
+        self.by_host.range(key(0)..=key(u64::MAX)).filter_map(|(_, id)| self.node(*id))
+    }
+
     fn listed<'a>(&'a self, ids: Option<&'a OrdSet<NodeId>>) -> impl Iterator<Item = &'a Node> + use<'a> {
         ids.into_iter().flatten().filter_map(|id| self.node(*id))
     }
 
-    /// Adds or replaces a node. Any change of roles or tags must go through this.
+    /// Adds or replaces a node. Any change of roles, tags or host must go through this.
     fn put_node(&mut self, node: Node) {
         self.take_node(node.id);
         for role in node.roles.iter() {
@@ -89,6 +96,7 @@ impl Topology {
         for tag in &node.tags {
             self.by_tag.entry(tag.clone()).or_default().insert(node.id);
         }
+        self.by_host.insert((node.host_id.clone(), node.id));
         self.nodes.insert(node.id, Arc::new(node));
     }
 
@@ -101,6 +109,7 @@ impl Topology {
         let node = self.nodes.remove(&id)?;
         node.roles.iter().for_each(|role| unlist(&mut self.by_role, &role, id));
         node.tags.iter().for_each(|tag| unlist(&mut self.by_tag, tag, id));
+        self.by_host.remove(&(node.host_id.clone(), id));
         Some(node)
     }
 

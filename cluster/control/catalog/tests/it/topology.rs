@@ -122,3 +122,21 @@ fn records_compare_and_swap() {
     assert_eq!([put(Some("a"), 0), put(None, 15), put(Some("b"), 0), put(Some("c"), 15)], [false, true, true, false]);
     assert_eq!(state.record("n", "k").unwrap().value, "b");
 }
+
+#[test]
+fn the_nodes_of_a_host_follow_registrations_removals_and_snapshots() {
+    let on_hosts = |state: &State| {
+        ["y", "y1", "z"].map(|host| state.topology().nodes_on_host(host).map(|node| node.id.0).collect::<Vec<_>>())
+    };
+    let mut state = cluster();
+    for (change, expected) in [
+        (register(u64::MAX, "broker", "y1"), [vec![2, 3], vec![u64::MAX], vec![]]),
+        (register(2, "server", "y1"), [vec![3], vec![2, u64::MAX], vec![]]),
+        (json!({"removeNode": 2}), [vec![3], vec![u64::MAX], vec![]]),
+    ] {
+        apply(&mut state, "topology", change).unwrap();
+        assert_eq!(on_hosts(&state), expected);
+        let chunks: Vec<_> = state.encode().collect();
+        assert_eq!(on_hosts(&State::decode(chunks.iter().map(Vec::as_slice)).unwrap()), expected);
+    }
+}

@@ -1,7 +1,5 @@
 //! The protocol with which executors take host steps, keep them, and report their results.
 
-use std::collections::BTreeSet;
-
 use cluster_catalog::State;
 use cluster_catalog::jobs::{JobStatus, Transaction};
 use cluster_catalog::topology::Node;
@@ -9,7 +7,7 @@ use cluster_placement::tenants::parse_tag;
 use cluster_types::NodeId;
 use serde::{Deserialize, Serialize};
 
-use super::{Host, Migration, Mode, Phase, Progress, RunningStep, find, unclaimed_hosts};
+use super::{Host, Migration, Mode, Phase, Progress, RunningStep, find};
 use crate::fleet::{check_range, resolve_one};
 use crate::jobs::Context;
 use crate::{Error, Result};
@@ -85,19 +83,19 @@ pub fn take(context: Context<'_>, id: &str, request: &TaskRequest) -> Result<(Tr
     let (state, wanted) = (context.state, request.max_tasks.unwrap_or(1));
     check_range("maxTasks", wanted, 1, TASKS_MAX)?;
     check_range("the length of executor", request.executor.len(), 1, EXECUTOR_BYTES_MAX)?;
-    let (migration, unclaimed) = (Migration::load(state, id)?, unclaimed_hosts(state));
+    let migration = Migration::load(state, id)?;
     let is_held = |host: &Host<'_>| {
         let Progress { phase, executor, .. } = &host.progress;
         *phase == Phase::Running && executor.as_ref() == Some(&request.executor) && host.revoked().is_none()
     };
     let held = migration.units().map(|nodes| nodes.into_iter().filter(|host| is_held(host)).collect::<Vec<_>>());
-    let mut tasks: Vec<Task> = held.filter_map(|nodes| migration.task(state, &nodes, &unclaimed, 0)).collect();
+    let mut tasks: Vec<Task> = held.filter_map(|nodes| migration.task(state, &nodes, 0)).collect();
     let proceeds = migration.job.status == JobStatus::Running && migration.in_phase(Phase::Failed).next().is_none();
     let may_start = |host: &&Host<'_>| {
         proceeds
             && host.progress.phase == Phase::Offered
             && host.progress.undo == migration.rollback
-            && (migration.options.mode == Mode::OutOfPlace || host.may_stop(state, &unclaimed))
+            && (migration.options.mode == Mode::OutOfPlace || host.may_stop(state))
             && request.actions.as_ref().is_none_or(|actions| actions.contains(&migration.action(host)))
     };
     let mut changes = Transaction::on(migration.job);
@@ -116,7 +114,7 @@ pub fn take(context: Context<'_>, id: &str, request: &TaskRequest) -> Result<(Tr
             };
             host.save(state, &next, &mut changes);
         }
-        tasks.extend(migration.task(state, &nodes, &unclaimed, 1));
+        tasks.extend(migration.task(state, &nodes, 1));
     }
     Ok((changes, tasks))
 }
@@ -134,8 +132,7 @@ pub fn heartbeat(context: Context<'_>, id: &str, token: &str) -> Result<(Transac
     for host in &nodes {
         host.save(context.state, &host.entering(Phase::Running, context.now_ms), &mut changes);
     }
-    let unclaimed = unclaimed_hosts(context.state);
-    Ok((changes, nodes.iter().all(|host| host.may_stop(context.state, &unclaimed))))
+    Ok((changes, nodes.iter().all(|host| host.may_stop(context.state))))
 }
 
 /// Repeating a report changes nothing.
@@ -194,10 +191,10 @@ fn holder<'a>(state: &'a State, id: &str, token: &str) -> Result<Host<'a>> {
 }
 
 impl Host<'_> {
-    pub(super) fn may_stop(&self, state: &State, unclaimed_hosts: &BTreeSet<&str>) -> bool {
+    pub(super) fn may_stop(&self, state: &State) -> bool {
         self.revoked().is_none()
             && (state.topology().is_stoppable(self.id) || state.topology().is_removed(self.id))
-            && !self.has_unclaimed_neighbour(unclaimed_hosts)
+            && !self.has_unclaimed_neighbour(state)
     }
 
     /// Of the attempt that is `ahead` of the latest.
@@ -220,7 +217,7 @@ impl Migration<'_> {
         }
     }
 
-    fn task(&self, state: &State, nodes: &[&Host<'_>], unclaimed: &BTreeSet<&str>, ahead: u32) -> Option<Task> {
+    fn task(&self, state: &State, nodes: &[&Host<'_>], ahead: u32) -> Option<Task> {
         let known = || nodes.iter().filter_map(|host| Some((*host, state.topology().node(host.id)?)));
         let describe = |(host, node): (&Host<'_>, &Node)| TaskInstance {
             instance: host.name(state),
@@ -241,7 +238,7 @@ impl Migration<'_> {
             zone: node.zone.clone(),
             tenant: tenant_of(node),
             lease_seconds: LEASE_MS / 1000,
-            may_stop: nodes.iter().all(|host| host.may_stop(state, unclaimed)),
+            may_stop: nodes.iter().all(|host| host.may_stop(state)),
             instances: known().map(describe).collect(),
         })
     }

@@ -10,7 +10,7 @@ use cluster_types::{NodeId, NodeRole, Roles};
 use super::executor::LEASE_MS;
 use super::plan::is_spare;
 use super::steps::Expect;
-use super::{Host, Migration, Mode, Phase, Progress, unclaimed_hosts};
+use super::{Host, Migration, Mode, Phase, Progress};
 use crate::fleet::decommission::Decommission;
 use crate::fleet::validation::{Observation, Outcome, Panel, sickness};
 use crate::fleet::{Gate, Probes, claims, instance, moves};
@@ -36,7 +36,6 @@ pub(super) struct Stepper<'a> {
     /// The units that have had a node replaced, and how many may.
     replaced: BTreeSet<usize>,
     replaced_max: usize,
-    unclaimed_hosts: BTreeSet<&'a str>,
 }
 
 impl<'a> Stepper<'a> {
@@ -70,7 +69,6 @@ impl<'a> Stepper<'a> {
             free: gate.topology.nodes().filter(is_free).collect(),
             replaced: &units_in(Phase::Replacing) | &units_in(Phase::Replaced),
             replaced_max: 1 + units_in(Phase::Done).len() / MIGRATED_PER_REPLACEMENT,
-            unclaimed_hosts: unclaimed_hosts(gate.context.state),
         }
     }
 
@@ -137,7 +135,7 @@ impl<'a> Stepper<'a> {
             }
             (Phase::Draining | Phase::Offered, _)
                 if !self.proceeds
-                    || host.has_unclaimed_neighbour(&self.unclaimed_hosts)
+                    || host.has_unclaimed_neighbour(self.gate.context.state)
                     || neighbours().any(|other| other.progress.phase == Phase::Pending) =>
             {
                 Some(enter(Phase::Pending))

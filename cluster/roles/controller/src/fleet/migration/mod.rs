@@ -224,8 +224,10 @@ impl<'a> Host<'a> {
     }
 
     /// Such a node has joined or come back since the wave began.
-    fn has_unclaimed_neighbour(&self, unclaimed_hosts: &BTreeSet<&str>) -> bool {
-        self.progress.host_id.as_deref().is_some_and(|id| unclaimed_hosts.contains(id))
+    fn has_unclaimed_neighbour(&self, state: &State) -> bool {
+        let (topology, Some(host_id)) = (state.topology(), &self.progress.host_id) else { return false };
+        topology.nodes_on_host(host_id).any(|node| node.up && !topology.is_claimed(node.id))
+            && topology.nodes_on_host(host_id).any(|node| topology.is_claimed(node.id))
     }
 
     fn checks_key(&self) -> String {
@@ -366,15 +368,6 @@ impl<'a> Migration<'a> {
     fn wave(&self) -> u32 {
         self.hosts.iter().map(|host| host.progress.wave).max().unwrap_or(0)
     }
-}
-
-/// The hosts that have both a claimed node and a running one without a claim.
-fn unclaimed_hosts(state: &State) -> BTreeSet<&str> {
-    let topology = state.topology();
-    let claimed: BTreeSet<&str> =
-        topology.claimed().filter_map(|id| topology.node(id)).map(|node| &*node.host_id).collect();
-    let unclaimed = topology.nodes().filter(|node| node.up && !topology.is_claimed(node.id));
-    unclaimed.map(|node| &*node.host_id).filter(|id| claimed.contains(id)).collect()
 }
 
 fn find<'a>(state: &'a State, id: &str) -> Result<&'a Job> {

@@ -9,7 +9,7 @@ use cluster_types::NodeId;
 use super::hosts::Stepper;
 use super::plan::{Members, group};
 use super::steps::Unit;
-use super::{Host, Migration, Mode, Phase, Progress, TENANT_KIND, unclaimed_hosts};
+use super::{Host, Migration, Mode, Phase, Progress, TENANT_KIND};
 use crate::fleet::validation::{Observation, sickness};
 use crate::fleet::{Gate, Probes, claims, instance, some_names};
 use crate::jobs::StepResult;
@@ -210,7 +210,7 @@ impl Migration<'_> {
             Phase::Running | Phase::Returning if is_suspended(host) => {
                 blocked().map(|reason| format!("suspended, it must not stop: {reason}"))
             }
-            Phase::Running if host.has_unclaimed_neighbour(&unclaimed_hosts(gate.context.state)) => {
+            Phase::Running if host.has_unclaimed_neighbour(gate.context.state) => {
                 Some("it must not stop: a node without a claim has started on its host".to_owned())
             }
             Phase::Running => host.progress.executor.as_ref().map(|executor| format!("executor {executor}")),

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use cluster_catalog::State;
 use serde_json::{Value, json};
 
-use super::{Host, LOCK, Migration, unclaimed_hosts, unreadable};
+use super::{Host, LOCK, Migration, unreadable};
 use crate::Result;
 use crate::fleet::name;
 
 /// The job, with the phase and the checks of every host.
 pub fn describe(state: &State, id: &str) -> Result<Value> {
-    let (migration, unclaimed) = (Migration::load(state, id)?, unclaimed_hosts(state));
+    let migration = Migration::load(state, id)?;
     let describe = |host: &Host<'_>| {
         let progress = &host.progress;
         Ok(json!({
@@ -19,7 +19,7 @@ pub fn describe(state: &State, id: &str) -> Result<Value> {
             "nodeId": host.id,
             "hostId": host.host_id(state),
             "selected": !migration.companions.contains(&host.id),
-            "mayStop": state.topology().is_claimed(host.id).then(|| host.may_stop(state, &unclaimed)),
+            "mayStop": state.topology().is_claimed(host.id).then(|| host.may_stop(state)),
             "tenant": migration.tenant_names[host.tenant.id.as_str()],
             "zone": state.topology().node(host.id).map_or(&progress.zone, |node| &node.zone),
             "phase": progress.phase,
