@@ -20,6 +20,8 @@ SUITES = ("ssb", "hits")
 HOP_MS_TARGET = 0.25
 IDLE_TARGETS = {"idle, busiest node, % of a core": 1, "idle, largest node, MiB": 100}
 ROUNDS, LOOKUPS, IDLE_SECONDS = 5, 2000, 5
+# Long enough for the background builds that repeated queries start.
+WARM_UP_SECONDS = 8
 
 
 def cpu_ms(deployment: Deployment) -> dict[str, float]:
@@ -57,12 +59,14 @@ def measure(args: argparse.Namespace, deployment: Deployment, tables: list[Table
     figures["lookup p50, ms"] = statistics.median(deployment.run(lookups, expected))
     for suite in SUITES:
         queries = [sql for _, sql in suites.SUITES[suite].statements()]
-        for case, rounds in (("first", 1), ("warm-up", ROUNDS), ("repeated", ROUNDS)):
+        for case, warm_up, rounds in (("first", 0, 1), ("repeated", WARM_UP_SECONDS, ROUNDS)):
+            end = time.monotonic() + warm_up
+            while time.monotonic() < end:
+                deployment.run(queries)
             before = cpu_ms(deployment)
             deployment.run(queries * rounds)
             spent = {name: ms / rounds / len(queries) for name, ms in cpu_ms_since(deployment, before).items()}
-            if case != "warm-up":
-                figures[f"{suite} {case}, CPU ms per query"] = sum(spent.values())
+            figures[f"{suite} {case}, CPU ms per query"] = sum(spent.values())
         servers = [ms for name, ms in spent.items() if name.startswith("server")]
         figures[f"{suite} repeated, per server"] = statistics.mean(servers)
         for _, problem in workload.mismatches(deployment, tables, [Query(suite, tuple(queries))]):
