@@ -9,6 +9,10 @@
 //!
 //! Values are hashed as clearspring does (MurmurHash2 with its signed bytes), so that sketches of Pinot's segments merge
 //! with ours. A BYTES argument holds such sketches, which are merged.
+//!
+//! A stored HyperLogLog++ has another hash function, so a state made of stored sketches records their kinds. It has the
+//! HyperLogLog++ form, with the kinds in place of `sp`, which earlier releases ignore and write as 0. A mix fails only in a
+//! result, because a star-tree also merges rows that no query combines.
 
 use super::rows::{column, field, integer_param, try_each_row};
 use crate::error::{Error, Result};
@@ -33,7 +37,11 @@ const REGISTERS_PER_WORD: usize = 6;
 const REGISTER_BITS: usize = 5;
 
 /// How a serialized HyperLogLog++ starts. Then come p, sp, 0 for the dense form, a varint length and the same words.
-pub(super) const PLUS_VERSION: [u8; 4] = (-2i32).to_be_bytes();
+const PLUS_VERSION: [u8; 4] = (-2i32).to_be_bytes();
+const SP_OFFSET: usize = 5;
+
+const KIND_HLL: u8 = 1;
+const KIND_PLUS: u8 = 2;
 
 const MURMUR_M: u32 = 0x5bd1_e995;
 
@@ -88,12 +96,14 @@ fn rank(hash: u32, log2m: u32) -> u8 {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HyperLogLog {
     log2m: u32,
+    /// A bit for each kind of stored sketch that is known to be in this one.
+    kinds: u8,
     pub(super) registers: Box<[u8]>,
 }
 
 impl HyperLogLog {
     pub(super) fn new(log2m: u32) -> HyperLogLog {
-        HyperLogLog { log2m, registers: vec![0; 1 << log2m].into() }
+        HyperLogLog { log2m, kinds: 0, registers: vec![0; 1 << log2m].into() }
     }
 
     #[inline(always)]
@@ -113,8 +123,26 @@ impl HyperLogLog {
                 self.log2m, other.log2m
             )));
         }
+        if self.kinds != other.kinds {
+            self.kinds = self.kinds_unless_empty() | other.kinds_unless_empty();
+        }
         for (mine, theirs) in self.registers.iter_mut().zip(&other.registers) {
             *mine = (*mine).max(*theirs);
+        }
+        Ok(())
+    }
+
+    fn kinds_unless_empty(&self) -> u8 {
+        if self.kinds != 0 && self.registers.iter().any(|register| *register != 0) { self.kinds } else { 0 }
+    }
+
+    /// Must be called before the sketch goes into a result.
+    pub(super) fn check_kinds(&self) -> Result<()> {
+        if self.kinds == KIND_HLL | KIND_PLUS {
+            return Err(Error::evaluation(
+                "HyperLogLog and HyperLogLog++ sketches do not merge, because they hash values differently; \
+                 select rows of one kind, or build all sketches with one function",
+            ));
         }
         Ok(())
     }
@@ -150,6 +178,36 @@ impl HyperLogLog {
         }
         out.resize(8 + words * 4, 0);
         out
+    }
+
+    fn to_plus_bytes(&self, sp: u8) -> Vec<u8> {
+        let (plain, mut out) = (self.to_bytes(), PLUS_VERSION.to_vec());
+        out.extend([self.log2m as u8, sp, 0]);
+        prost::encoding::encode_varint(plain.len() as u64 - 8, &mut out);
+        out.extend_from_slice(&plain[8..]);
+        out
+    }
+
+    /// Stored sketches keep their form. Others have the function's, which is HyperLogLog++ if there is an `sp`.
+    pub(super) fn to_result(&self, sp: Option<u8>) -> Vec<u8> {
+        match (self.kinds, sp) {
+            (KIND_HLL, _) | (0, None) => self.to_bytes(),
+            _ => self.to_plus_bytes(sp.unwrap_or(0)),
+        }
+    }
+
+    pub(super) fn to_state(&self, is_plus: bool) -> Vec<u8> {
+        if is_plus || self.kinds != 0 { self.to_plus_bytes(self.kinds) } else { self.to_bytes() }
+    }
+
+    pub(super) fn from_state(bytes: &[u8]) -> Result<HyperLogLog> {
+        let sketch = HyperLogLog::from_bytes(bytes)?;
+        Ok(HyperLogLog { kinds: if bytes.starts_with(&PLUS_VERSION) { bytes[SP_OFFSET] } else { 0 }, ..sketch })
+    }
+
+    pub(super) fn from_stored(bytes: &[u8]) -> Result<HyperLogLog> {
+        let kinds = if bytes.starts_with(&PLUS_VERSION) { KIND_PLUS } else { KIND_HLL };
+        Ok(HyperLogLog { kinds, ..HyperLogLog::from_bytes(bytes)? })
     }
 
     /// Reads the serial form, or that of a dense HyperLogLog++.
@@ -286,9 +344,9 @@ impl HyperLogLogs {
         Ok(())
     }
 
-    fn merge_bytes(&mut self, group: usize, bytes: &[u8]) -> Result<()> {
+    fn merge_bytes(&mut self, group: usize, bytes: &[u8], read: impl Fn(&[u8]) -> Result<HyperLogLog>) -> Result<()> {
         limits::reserve(bytes.len() * 2)?;
-        let sketch = HyperLogLog::from_bytes(bytes)?;
+        let sketch = read(bytes)?;
         match &mut self.sketches[group] {
             Some(mine) => mine.merge(&sketch),
             none => {
@@ -317,7 +375,7 @@ impl Accumulator for HyperLogLogs {
                 match arg {
                     // The default value of a BYTES column.
                     DataType::Bytes if value.is_empty() => {}
-                    DataType::Bytes => return self.merge_bytes(group, value),
+                    DataType::Bytes => return self.merge_bytes(group, value, HyperLogLog::from_stored),
                     DataType::BigDecimal => {
                         let text =
                             segfmt::decimal::to_plain_string(value).map_err(|e| Error::evaluation(e.to_string()))?;
@@ -349,7 +407,9 @@ impl Accumulator for HyperLogLogs {
 
     fn merge(&mut self, state: &[ArrayRef], groups: &[u32]) -> Result<()> {
         let sketches = column::<BinaryArray>(state, 0)?;
-        try_each_row(groups, None, &state[..1], |row, group| self.merge_bytes(group, sketches.value(row)))
+        try_each_row(groups, None, &state[..1], |row, group| {
+            self.merge_bytes(group, sketches.value(row), HyperLogLog::from_state)
+        })
     }
 
     fn state(&mut self) -> Result<Vec<ArrayRef>> {
@@ -361,6 +421,7 @@ impl Accumulator for HyperLogLogs {
     }
 
     fn finish(&mut self) -> Result<ArrayRef> {
+        self.sketches.iter().flatten().try_for_each(HyperLogLog::check_kinds)?;
         if !self.raw {
             let counts = self
                 .sketches
@@ -371,7 +432,7 @@ impl Accumulator for HyperLogLogs {
         limits::reserve_column(((self.sketches.len() << self.log2m).max(self.held)) / 2 * 3)?;
         let empty = HyperLogLog::new(self.log2m);
         let hex = self.sketches.iter().map(|s| {
-            s.as_ref().unwrap_or(&empty).to_bytes().iter().fold(String::new(), |mut hex, byte| {
+            s.as_ref().unwrap_or(&empty).to_result(None).iter().fold(String::new(), |mut hex, byte| {
                 let _infallible = write!(hex, "{byte:02x}");
                 hex
             })
@@ -390,12 +451,13 @@ impl Accumulator for HyperLogLogs {
 
 /// Sketches as a column of their bytes.
 fn bytes_of<'s>(sketches: impl Iterator<Item = Option<&'s HyperLogLog>> + Clone) -> Result<ArrayRef> {
-    let total: usize = sketches.clone().flatten().map(|s| 8 + word_count(s.registers.len()) * 4).sum();
+    const HEADER_MAX: usize = 10;
+    let total: usize = sketches.clone().flatten().map(|s| HEADER_MAX + word_count(s.registers.len()) * 4).sum();
     if i32::try_from(total).is_err() {
         return Err(Error::Memory(format!("{total} bytes of HyperLogLog sketches in one column")));
     }
     limits::reserve(total)?;
-    Ok(Arc::new(sketches.map(|s| s.map(HyperLogLog::to_bytes)).collect::<BinaryArray>()))
+    Ok(Arc::new(sketches.map(|s| s.map(|s| s.to_state(false))).collect::<BinaryArray>()))
 }
 
 #[cfg(test)]

@@ -139,7 +139,7 @@ impl State for Count {
     fn merge(&mut self, state: &Row) -> Result<()> {
         let mut reader = Reader(state.bytes(0));
         if reader.take::<1>()? == [1] {
-            return self.absorb(Registers::read(self.options.kind, reader.0)?);
+            return self.absorb(Registers::from_state(self.options.kind, reader.0)?);
         }
         while !reader.0.is_empty() {
             self.insert([reader.u64()?, reader.u64()?])?;
@@ -150,7 +150,7 @@ impl State for Count {
     fn save(&mut self, _column: usize) -> Result<Scalar> {
         let mut out = vec![u8::from(self.sketch.is_some())];
         match &self.sketch {
-            Some(sketch) => out.extend(sketch.serialize(0)),
+            Some(sketch) => out.extend(sketch.to_state()),
             None => {
                 let mut sorted: Vec<[u64; 2]> = self.exact.iter().copied().collect();
                 sorted.sort_unstable();
@@ -162,6 +162,9 @@ impl State for Count {
 
     fn finish(&mut self) -> Result<Scalar> {
         let Options { kind, p, sparse_precision, result, .. } = self.options;
+        if let Some(Registers::Hll(sketch) | Registers::HllPlus(sketch)) = &self.sketch {
+            sketch.check_kinds()?;
+        }
         if result != Type::STRING {
             let count = self.sketch.as_ref().map_or(self.exact.len() as i64, Registers::estimate);
             return Ok(if result == Type::INT {

@@ -1,7 +1,7 @@
 //! The sketches that are an array of 2^p registers: HyperLogLog, dense HyperLogLog++ and UltraLogLog.
 
 use super::{Item, MAX_LG_SIZE, ultra_log_log};
-use crate::aggregate::hll::{HyperLogLog, PLUS_VERSION, murmur_bytes, murmur_long};
+use crate::aggregate::hll::{HyperLogLog, murmur_bytes, murmur_long};
 use crate::aggregate::rows::integer_param;
 use crate::cast::{double_text, float_text};
 use crate::error::{Error, Result};
@@ -62,10 +62,18 @@ impl Registers {
     }
 
     pub fn read(kind: Kind, bytes: &[u8]) -> Result<Registers> {
+        Registers::read_with(kind, bytes, HyperLogLog::from_stored)
+    }
+
+    pub fn from_state(kind: Kind, bytes: &[u8]) -> Result<Registers> {
+        Registers::read_with(kind, bytes, HyperLogLog::from_state)
+    }
+
+    fn read_with(kind: Kind, bytes: &[u8], read_hll: fn(&[u8]) -> Result<HyperLogLog>) -> Result<Registers> {
         limits::reserve(bytes.len() * 3)?;
         match (kind, bytes) {
-            (Kind::Hll, _) => HyperLogLog::from_bytes(bytes).map(Registers::Hll),
-            (Kind::HllPlus, _) => HyperLogLog::from_bytes(bytes).map(Registers::HllPlus),
+            (Kind::Hll, _) => read_hll(bytes).map(Registers::Hll),
+            (Kind::HllPlus, _) => read_hll(bytes).map(Registers::HllPlus),
             (Kind::Ultra, [p @ 3..=MAX_LG_SIZE, registers @ ..]) if registers.len() == 1 << p => {
                 Ok(Registers::Ultra(registers.into()))
             }
@@ -118,17 +126,20 @@ impl Registers {
         }
     }
 
+    pub fn to_state(&self) -> Vec<u8> {
+        match self {
+            Registers::Hll(sketch) => sketch.to_state(false),
+            Registers::HllPlus(sketch) => sketch.to_state(true),
+            Registers::Ultra(_) => self.serialize(0),
+        }
+    }
+
     /// Only HyperLogLog++ records a sparse precision.
     pub fn serialize(&self, sparse_precision: u8) -> Vec<u8> {
         let p = self.values().len().ilog2() as u8;
         match self {
-            Registers::Hll(sketch) => sketch.to_bytes(),
-            Registers::HllPlus(sketch) => {
-                let (words, mut out) = (sketch.to_bytes().split_off(8), PLUS_VERSION.to_vec());
-                out.extend([p, sparse_precision, 0]);
-                prost::encoding::encode_varint(words.len() as u64, &mut out);
-                [out, words].concat()
-            }
+            Registers::Hll(sketch) => sketch.to_result(None),
+            Registers::HllPlus(sketch) => sketch.to_result(Some(sparse_precision)),
             Registers::Ultra(registers) => [&[p], registers.as_slice()].concat(),
         }
     }

@@ -22,9 +22,11 @@ use datasketches::tuple::{
 const NAME: &str = "distinctcounttuplesketch";
 pub(crate) const DEFAULT_LG_K: u8 = 14;
 
-/// Set in the mode of a summary whose sum has overflowed. It occurs only in states, so that distinct counts and star-tree builds
-/// still succeed.
-const OVERFLOWED: u8 = 0x80;
+/// The mode byte's other bits hold the carry: the signed multiple of 2^32 that a wrapped sum lacks. It occurs only in states,
+/// so that distinct counts and star-tree builds still succeed, and later values can bring the sum back into range.
+const MODE_BITS: u32 = 2;
+/// Stands for a carry that has not fitted.
+const CARRY_LOST: i8 = i8::MIN >> MODE_BITS;
 
 pub(crate) type Sketch = CompactTupleSketch<Summary>;
 type Finish = fn(&Sketch) -> Result<Scalar>;
@@ -42,6 +44,12 @@ pub(crate) enum Mode {
 pub(crate) struct Summary {
     value: i32,
     mode: u8,
+}
+
+impl Summary {
+    fn carry(&self) -> i8 {
+        self.mode as i8 >> MODE_BITS
+    }
 }
 
 impl TupleSummaryValue for Summary {
@@ -70,20 +78,21 @@ impl SummaryPolicy for Mode {
 
 impl SummaryUpdatePolicy<i32> for Mode {
     fn update(&self, summary: &mut Summary, value: i32) {
-        let overflows = matches!(self, Mode::Sum) && summary.value.checked_add(value).is_none();
-        summary.mode = *self as u8 | if overflows { OVERFLOWED } else { summary.mode & OVERFLOWED };
-        summary.value = match self {
-            Mode::Sum => summary.value.wrapping_add(value),
-            Mode::Min => summary.value.min(value),
-            Mode::Max => summary.value.max(value),
-        };
+        self.combine(summary, &Summary { value, mode: *self as u8 });
     }
 }
 
 impl SummaryCombinePolicy for Mode {
     fn combine(&self, summary: &mut Summary, other: &Summary) {
-        self.update(summary, other.value);
-        summary.mode |= other.mode & OVERFLOWED;
+        let (value, wraps) = match self {
+            Mode::Sum => summary.value.overflowing_add(other.value),
+            Mode::Min => (summary.value.min(other.value), false),
+            Mode::Max => (summary.value.max(other.value), false),
+        };
+        let carry = summary.carry() + other.carry() + if wraps { other.value.signum() as i8 } else { 0 };
+        let fits = [summary.carry(), other.carry(), carry].iter().all(|carry| carry.abs() < -CARRY_LOST);
+        let carry = if fits { carry } else { CARRY_LOST };
+        *summary = Summary { value, mode: *self as u8 | (carry << MODE_BITS) as u8 };
     }
 }
 
@@ -101,7 +110,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Sketch> {
 
 /// Must be called before the sums of a sketch go into a result.
 pub(crate) fn check_sums(sketch: &Sketch) -> Result<&Sketch> {
-    if sketch.iter().any(|entry| entry.summary().mode & OVERFLOWED != 0) {
+    if sketch.iter().any(|entry| entry.summary().carry() != 0) {
         return Err(Error::evaluation(
             "INT overflow in the sum of one key of a tuple sketch; store the values in a larger unit",
         ));
