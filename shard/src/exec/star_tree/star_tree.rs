@@ -130,15 +130,20 @@ fn select(
     tests: &[DimensionTest],
     keyed: &[usize],
 ) -> Vec<Picked> {
-    let passes: Vec<_> = tests.iter().map(|test| move |id: u32| test.passes(id)).collect();
-    let mut wants = vec![Want::Nothing; tree.tree().dimensions().len()];
+    let count = tree.tree().dimensions().len();
+    // A dimension has two tests if the plan refers to its column both with and without nulls.
+    let passes_all = move |dimension: usize| {
+        move |id: u32| tests.iter().all(|test| dimensions[test.column] != Some(dimension) || test.passes(id))
+    };
+    let passes: Vec<_> = (0..count).map(passes_all).collect();
+    let mut wants = vec![Want::Nothing; count];
     for dimension in keyed.iter().filter_map(|column| dimensions[*column]) {
         wants[dimension] = Want::Each;
     }
-    for (test, passes) in tests.iter().zip(&passes) {
+    for test in tests {
         if let Some(dimension) = dimensions[test.column] {
             let (lo, hi) = test.bounds();
-            wants[dimension] = Want::Ids { lo, hi, test: passes };
+            wants[dimension] = Want::Ids { lo, hi, test: &passes[dimension] };
         }
     }
     tree.tree().select(&wants)
