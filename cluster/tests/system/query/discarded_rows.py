@@ -62,3 +62,29 @@ def test_arithmetic_that_fits_is_still_aggregated_below_the_join(tables):
     db, _ = tables
     for value in ("f.k * f.k", "f.k * (100 - f.k)", "CAST(v AS BIGINT) * 2 + f.k", "v * 0.5"):
         assert "gamay_part" in str(db.query(f"EXPLAIN ANALYZE SELECT d.g, sum({value}) FROM {JOINED} GROUP BY d.g"))
+
+
+def test_widened_arithmetic_in_a_subquery_needs_no_extra_join(tables):
+    db, _ = tables
+    select = "SELECT (SELECT max({}) FROM facts f WHERE f.k = d.k) FROM many d".format
+
+    def joins(value):
+        return str(db.query(f"EXPLAIN {select(value)}")).lower().count("join")
+
+    for value in ("CAST(v AS BIGINT) + f.k", "CAST(v AS BIGINT) * v + f.k"):
+        assert joins(value) == joins("v") > 0, value
+        assert not compare(*tables, select(value))
+    assert joins("CAST(v AS BIGINT) * v * v") > joins("v")
+
+
+def test_a_cached_plan_survives_larger_values(tables):
+    db, _ = tables
+    rows = [(n % 10, n) for n in range(400)]
+    db.create("growing", {"k": "INT", "v": "INT"}, rows)
+    select = "SELECT sum({}) FROM growing f JOIN many d ON f.k = d.k GROUP BY d.g".format
+    models = {"v * v": lambda v: v * v, "-v": lambda v: -v, "abs(v)": abs, "v - 1": lambda v: v - 1}
+    cases = [(select(value), [[sum(model(v) for k, v in rows if k != 9)]]) for value, model in models.items()]
+    assert "gamay_part" in str(db.query(f"EXPLAIN ANALYZE {cases[0][0]}"))
+    db.check(*cases)
+    db.load("growing", [{"k": 9, "v": -(2**31)}])
+    db.check(("SELECT count(*) FROM growing", [[401]]), *cases)

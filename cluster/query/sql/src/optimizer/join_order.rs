@@ -6,7 +6,7 @@
 
 use crate::checkpoint::checkpoint;
 use crate::optimizer::cardinality::{Estimator, source};
-use crate::optimizer::eager::exact::may_fail_without_overflow;
+use crate::optimizer::eager::exact::{may_fail, may_fail_without_overflow};
 use crate::optimizer::estimate::{ColumnEstimate, DEFAULT_SELECTIVITY, Estimate, key_selectivity};
 use crate::optimizer::optimize::prune_columns;
 use crate::traverse::TraversePlan;
@@ -95,20 +95,28 @@ impl Graph {
             return None;
         }
         let mut graph = Graph { inputs: inputs.into_iter().cloned().collect(), ..Graph::default() };
-        for join in joins {
+        let has_lower_filters = joins[1..].iter().any(|join| join.filter.is_some());
+        for (position, join) in joins.into_iter().enumerate() {
             for (left, right) in &join.on {
-                graph.equate(graph.key(left)?, graph.key(right)?);
+                graph.equate(graph.key(left, &join.left)?, graph.key(right, &join.right)?);
             }
             for filter in join.filter.iter().flat_map(split_conjunction) {
-                graph.filters.push((graph.read_by(filter)?, filter.clone()));
+                let mut read = graph.read_by(filter)?;
+                if may_fail(filter) {
+                    if position > 0 || has_lower_filters {
+                        return None;
+                    }
+                    // On the last join it meets no more rows than as written.
+                    read = Inputs::MAX >> (INPUTS_MAX - graph.inputs.len());
+                }
+                graph.filters.push((read, filter.clone()));
             }
         }
         Some(graph)
     }
 
-    /// `None` for a condition that must not meet other rows than it does now.
+    /// `None` for a condition that must not meet other rows than it does now. Callers check for integer overflow.
     fn read_by(&self, expr: &Expr) -> Option<Inputs> {
-        // A key such as `a.k + 1` is too common to keep the written order for.
         if may_fail_without_overflow(expr) || expr.is_volatile() || expr.contains_outer() {
             return None;
         }
@@ -117,7 +125,12 @@ impl Graph {
         })
     }
 
-    fn key(&self, expr: &Expr) -> Option<Key> {
+    /// `side` is the join input that it is computed from as written.
+    fn key(&self, expr: &Expr, side: &LogicalPlan) -> Option<Key> {
+        // A key such as `a.k + 1` may move only if no join has discarded any of its rows.
+        if as_inner(side).is_some() && may_fail(expr) {
+            return None;
+        }
         let inputs = self.read_by(expr).filter(|inputs| inputs.is_power_of_two())?;
         Some(Key { input: inputs.trailing_zeros() as usize, expr: expr.clone() })
     }

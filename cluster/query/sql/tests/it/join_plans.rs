@@ -162,6 +162,28 @@ fn a_condition_that_can_fail_meets_no_more_rows_than_as_written() {
 }
 
 #[test]
+fn integer_arithmetic_meets_no_more_rows_than_as_written() {
+    // The last product would overflow, and no fact has it. The range of the facts' keys includes its key.
+    let facts: Vec<Row> = (0..3000).map(|n| [Some(n), Some(n % 100 * 2)]).collect();
+    let mut products: Vec<Row> = (0..100).map(|n| [Some(n * 2), Some(n)]).collect();
+    products.push([Some(1), Some(i32::MAX)]);
+    let world = world(&[facts, products, vec![[Some(5), Some(1)]]]);
+    for condition in ["t2.c0 = t1.c1 + 1", "t1.c1 + t2.c1 = 5", "t1.c1 * 2 = t2.c0 + 3"] {
+        let sql = format!("SELECT count(t0.c0) FROM t0 JOIN t1 ON t0.c1 = t1.c0 JOIN t2 ON {condition}");
+        assert_eq!(rows(&run(&world, &sql, 1)), [[Scalar::Long(30)]], "{sql}");
+    }
+}
+
+#[test]
+fn arithmetic_in_the_last_join_does_not_fix_the_order() {
+    for condition in ["t1.c1 = t2.c0 + 1", "t1.c1 = t2.c0 AND t1.c0 + t2.c1 >= 0"] {
+        let sql = format!("SELECT t0.c0 FROM t0 JOIN t1 ON t0.c1 = t1.c0 JOIN t2 ON {condition} WHERE t2.c1 = 4");
+        let plan = run(&snowflake(), &sql, 1).operators.unwrap().to_string();
+        assert!(plan.contains("table=t0 portions=2 rows=300 "), "{plan}");
+    }
+}
+
+#[test]
 fn one_plan_serves_every_value_of_the_scan_filters() {
     let world = snowflake();
     let count = |condition: String, cached: bool| {

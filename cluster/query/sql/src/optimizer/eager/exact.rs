@@ -20,7 +20,8 @@ const LONG_RESULT_MAX: f64 = 9e18;
 
 /// Whether a value may be an error, as that of a cast: a row without a partner must not cause one.
 pub fn may_fail(expr: &Expr) -> bool {
-    has_fallible_part(expr, true) || has_overflow(expr, true, &|_| None)
+    // Unlike `None`, an infinite bound lets the range of INT pass through nested calls, such as a cast to LONG.
+    has_fallible_part(expr, true) || has_overflow(expr, true, &|_| Some(f64::INFINITY))
 }
 
 /// The same for errors other than an integer overflow.
