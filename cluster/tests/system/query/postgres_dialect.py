@@ -22,6 +22,8 @@ DIFFERENT = [
     "SELECT to_timestamp(1700000000)",
     "SELECT round(491, 2), round(count(*), 2), round(sum(id), 2) FROM edges",
     "SELECT cast(16777217 as float)",
+    "SELECT power(1.5, '1234.5678'::numeric)",
+    "SELECT ln('1.00000000000000000001'::numeric)",
     "SELECT 2.7::int",
     "SELECT log(100)",
     "SELECT concat('a', '-', 'b'), concat('a', null)",
