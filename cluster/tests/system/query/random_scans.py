@@ -117,7 +117,11 @@ class Table:
     def tolerance(self, expression):
         """The rounding error of a sum depends on its largest operand, however small the result is."""
         rounded = re.match(r"(sum|avg|median)\((\w+)", expression)
-        return 1e-8 * max(filter(math.isfinite, [0, *map(abs, self.values[rounded[2]])])) if rounded else 0
+        if not rounded:
+            return 0
+        largest = max(filter(math.isfinite, [0, *map(abs, self.values[rounded[2]])]))
+        # The product underflows for subnormal numbers, as DuckDB's median of 5e-324 and 5e-324 does.
+        return max(1e-8 * largest, math.ulp(0.0))
 
 
 def to_sql(value, step=0):
