@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use arrow_array::ArrayRef;
 
+use crate::convert::Target;
 use crate::error::{Error, Result, did_you_mean};
 use crate::parse_options::{Parsing, property};
 
@@ -245,15 +246,17 @@ pub struct Wanted {
     pub(crate) index: Arc<HashMap<String, usize>>,
     pub(crate) ignore_unknown: bool,
     pub(crate) parsing: Parsing,
-    /// The columns in which an empty string is a value, not NULL.
-    pub(crate) text_columns: Arc<[String]>,
+    /// Schema inference has already taken a wrapped JSON list for the rows.
+    pub(crate) reads_list: bool,
+    /// The columns' types, where the schema is known.
+    pub(crate) targets: Arc<[Target]>,
 }
 
 impl Wanted {
     pub fn new(names: Vec<String>, ignore_unknown: bool) -> Self {
         let index = names.iter().enumerate().map(|(i, n)| (n.clone(), i)).collect();
-        let text_columns = Arc::default();
-        Self { names: names.into(), index: Arc::new(index), ignore_unknown, parsing: Parsing::default(), text_columns }
+        let (parsing, targets) = (Parsing::default(), Arc::default());
+        Self { names: names.into(), index: Arc::new(index), ignore_unknown, parsing, reads_list: false, targets }
     }
 
     pub(crate) fn with(self, parsing: &Parsing) -> Self {

@@ -15,6 +15,7 @@ use crate::error::{Error, Result, Shown};
 use crate::intern::Interner;
 use crate::job::IngestJob;
 use crate::json::JsonReader;
+use crate::json::folder_values::FolderValues;
 use crate::normalize::Normalizer;
 use crate::orc::OrcReader;
 use crate::parquet::ParquetReader;
@@ -74,12 +75,7 @@ impl IngestJob {
         let ignore_unknown = self.options.ignore_unknown || reshapes;
         let mut wanted =
             Wanted::new(targets.iter().map(|target| target.name.clone()).collect(), ignore_unknown).with(parsing);
-        wanted.text_columns = targets
-            .iter()
-            .filter(|t| !t.multi_value && t.logical.is_none())
-            .filter(|t| matches!(t.data_type, segfmt::DataType::String | segfmt::DataType::Bytes))
-            .map(|t| t.name.clone())
-            .collect();
+        wanted.targets = targets.as_slice().into();
         let shape = settings.complex_types.as_ref().map(Shape::new);
         // A sort compares strings, functions read and make them.
         let is_numbered =
@@ -251,6 +247,14 @@ impl Opening<'_> {
 
     /// The rows that the file's records become.
     pub(crate) fn rows(&self, consumed: &Arc<AtomicU64>) -> Result<Box<dyn RowReader>> {
+        let inner = self.shaped(consumed)?;
+        if self.source.partition.is_empty() || !matches!(self.source.format, Format::Json | Format::JsonLines) {
+            return Ok(inner);
+        }
+        Ok(Box::new(FolderValues { inner, targets: Arc::clone(&self.wanted.targets) }))
+    }
+
+    fn shaped(&self, consumed: &Arc<AtomicU64>) -> Result<Box<dyn RowReader>> {
         let Some(shape) = self.shape else { return self.records(self.wanted, consumed) };
         let roots = shape.roots(self.wanted);
         let (inner, file) = (self.records(&roots, consumed)?, self.source.name.clone());

@@ -29,4 +29,15 @@ pub trait TransformPlanner: Send + Sync {
     ) -> Result<Transforms, String> {
         Err("this planner cannot plan transforms for streams".to_owned())
     }
+
+    /// Like [`TransformPlanner::plan_typed`], with the value of `now()`. A planner that has that function must override it.
+    fn plan_typed_at(
+        &self,
+        schema: &Schema,
+        config: &TableConfig,
+        types: &dyn Fn(&str) -> Vec<FieldSpec>,
+        _now_ms: i64,
+    ) -> Result<Transforms, String> {
+        self.plan_typed(schema, config, types)
+    }
 }

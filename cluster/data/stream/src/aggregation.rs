@@ -28,9 +28,9 @@ pub fn aggregations_as_transforms(config: &TableConfig) -> Result<TableConfig, S
     Ok(config)
 }
 
-/// The aggregated columns that no expression reads. A message's field of such a name must not replace the aggregate.
+/// The aggregated columns that are not a copy of the field of their name. That field must not replace the aggregate.
 pub(crate) fn output_columns(config: &TableConfig) -> Vec<&str> {
-    computed_columns(config).filter(|name| !is_read(config, name)).collect()
+    computed_columns(config).collect()
 }
 
 /// The aggregated columns that an expression reads. One name cannot hold both the message's field and the aggregate.
@@ -61,7 +61,7 @@ fn is_read(config: &TableConfig, name: &str) -> bool {
 }
 
 /// Skips string literals and function names.
-pub(crate) fn has_identifier(expression: &str, name: &str) -> bool {
+fn has_identifier(expression: &str, name: &str) -> bool {
     let in_name = |c: char| c.is_alphanumeric() || matches!(c, '_' | '.' | '$');
     expression.split('\'').step_by(2).any(|text| {
         text.match_indices(name).any(|(at, _)| {

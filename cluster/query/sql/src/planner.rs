@@ -87,6 +87,7 @@ pub struct Planner {
     options: PlannerOptions,
     cache: PlanCache<CachedPlan>,
     descriptions: Descriptions,
+    fixed_now_ms: Option<i64>,
 }
 
 /// A new plan.
@@ -158,7 +159,17 @@ impl Planner {
 
     pub fn with_options(registry: Arc<Registry>, options: PlannerOptions) -> Planner {
         let cache = PlanCache::new(options.cache_entries);
-        Planner { registry, options, cache, descriptions: Descriptions::default() }
+        Planner { registry, options, cache, descriptions: Descriptions::default(), fixed_now_ms: None }
+    }
+
+    /// Gives `now()` this value in all statements. With `None`, each reads the clock.
+    pub fn with_fixed_time(mut self, now_ms: Option<i64>) -> Planner {
+        self.fixed_now_ms = now_ms;
+        self
+    }
+
+    fn now_ms(&self) -> i64 {
+        self.fixed_now_ms.unwrap_or_else(cluster_types::clock::now_ms)
     }
 
     pub fn registry(&self) -> &Arc<Registry> {
@@ -236,7 +247,7 @@ impl Planner {
         let mut shape = shape_of(&statement.sql, &statement.tokens, &statement.options, profile, catalog);
         if let Some(cached) = self.cache.get(&mut shape)
             && current(&cached.plan, catalog)?
-            && let Ok(Some(params)) = cached.binder.bind(&shape, cluster_types::clock::now_ms)
+            && let Ok(Some(params)) = cached.binder.bind(&shape, || self.now_ms())
         {
             let plan = cached.get(&shape, |copy| self.descriptions.copy(&cached.plan, copy));
             let Statement { sql, options, .. } = statement;
@@ -255,7 +266,7 @@ impl Planner {
     fn plan_and_cache(&self, query: Unplanned, catalog: &dyn TableCatalog) -> Result<Planned> {
         when_slow(query.when_slow);
         let Unplanned { mut statement, profile, .. } = query;
-        let now_ms = cluster_types::clock::now_ms();
+        let now_ms = self.now_ms();
         let options = std::mem::take(&mut statement.options);
         let text = statement.sql.clone();
         let mut shape = shape_of(&text, &statement.tokens, &options, profile, catalog);
@@ -455,7 +466,7 @@ impl Planner {
 
     /// See [`row_filters::Planning`].
     fn plan_filter(&self, sql: &str, catalog: &dyn TableCatalog) -> Result<Option<(Plan, Arc<[Scalar]>)>> {
-        let (options, now_ms) = (QueryOptions::default(), cluster_types::clock::now_ms());
+        let (options, now_ms) = (QueryOptions::default(), self.now_ms());
         let mut statement = split(sql.into(), QueryOptions::default())?;
         let shape = shape_of(sql, &statement.tokens, &options, Profile::Mse, catalog);
         let fresh = self.fresh(&mut statement, Profile::Mse, &options, catalog, now_ms, (&shape, None))?;

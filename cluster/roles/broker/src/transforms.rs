@@ -32,11 +32,11 @@ impl cluster_ingest::TransformPlanner for SqlTransformPlanner {
     fn plan_stored(&self, schema: &Schema, config: &TableConfig) -> Result<Transforms, String> {
         let mut functions = config.transform_functions(schema);
         // The others read source fields, which segments do not keep.
-        functions.retain(|function| plan_over(schema, config, &[], &[*function], None).is_ok());
+        functions.retain(|function| plan_over(schema, config, &[], &[*function], None, None).is_ok());
         if functions.is_empty() {
             return Ok(Transforms::default());
         }
-        plan_over(schema, config, &[], &functions, None).map_err(|error| format!("{error:#}"))
+        plan_over(schema, config, &[], &functions, None, None).map_err(|error| format!("{error:#}"))
     }
 
     fn plan_typed(
@@ -45,7 +45,18 @@ impl cluster_ingest::TransformPlanner for SqlTransformPlanner {
         config: &TableConfig,
         types: &dyn Fn(&str) -> Vec<FieldSpec>,
     ) -> Result<Transforms, String> {
-        let planned = plan_typed(schema, config, types).map_err(|error| format!("{error:#}"))?;
+        self.plan_typed_at(schema, config, types, cluster_types::clock::now_ms())
+    }
+
+    fn plan_typed_at(
+        &self,
+        schema: &Schema,
+        config: &TableConfig,
+        types: &dyn Fn(&str) -> Vec<FieldSpec>,
+        now_ms: i64,
+    ) -> Result<Transforms, String> {
+        let now_ms = Some(now_ms);
+        let planned = plan_typed(schema, config, types, now_ms).map_err(|error| format!("{error:#}"))?;
         // String functions accept numbers, but reading `1.50` as a number first would lose its last digit.
         let mut fields = planned.fields.clone();
         for field in fields.iter_mut().filter(|field| is_only_cast_to_string(&planned, &field.name)) {
@@ -56,7 +67,7 @@ impl cluster_ingest::TransformPlanner for SqlTransformPlanner {
         if fields.iter().map(is_string).eq(planned.fields.iter().map(is_string)) {
             return Ok(planned);
         }
-        plan_over(schema, config, &fields, &config.transform_functions(schema), config.filter_function())
+        plan_over(schema, config, &fields, &config.transform_functions(schema), config.filter_function(), now_ms)
             .map_err(|error| format!("{error:#}"))
     }
 }
@@ -83,7 +94,12 @@ fn is_only_cast_to_string(planned: &Transforms, field: &str) -> bool {
 const TYPINGS_MAX: usize = 256;
 
 /// Adds one expression at a time and varies only its own fields, so the search does not grow with the whole config.
-fn plan_typed(schema: &Schema, config: &TableConfig, types: &dyn Fn(&str) -> Vec<FieldSpec>) -> Result<Transforms> {
+fn plan_typed(
+    schema: &Schema,
+    config: &TableConfig,
+    types: &dyn Fn(&str) -> Vec<FieldSpec>,
+    now_ms: Option<i64>,
+) -> Result<Transforms> {
     let (functions, filter) = (config.transform_functions(schema), config.filter_function());
     let texts = || functions.iter().map(|(_, text)| *text).chain(filter);
     let mut names = identifiers(texts());
@@ -93,13 +109,13 @@ fn plan_typed(schema: &Schema, config: &TableConfig, types: &dyn Fn(&str) -> Vec
     names.retain(|name| !schema.columns().iter().any(|column| reads(name, &column.name)));
     let choices: Vec<_> = names.iter().map(|name| types(name)).filter(|types| !types.is_empty()).collect();
     let mut fields: Vec<FieldSpec> = choices.iter().map(|types| types[0].clone()).collect();
-    if let Ok(planned) = plan_over(schema, config, &fields, &functions, filter) {
+    if let Ok(planned) = plan_over(schema, config, &fields, &functions, filter, now_ms) {
         return Ok(planned);
     }
     for (index, text) in texts().enumerate() {
         let so_far = &functions[..functions.len().min(index + 1)];
         let plan = |fields: &[FieldSpec]| {
-            plan_over(schema, config, fields, so_far, filter.filter(|_| index == functions.len()))
+            plan_over(schema, config, fields, so_far, filter.filter(|_| index == functions.len()), now_ms)
         };
         let Err(error) = plan(&fields) else { continue };
         let names = identifiers([text].into_iter());
@@ -119,7 +135,7 @@ fn plan_typed(schema: &Schema, config: &TableConfig, types: &dyn Fn(&str) -> Vec
             return Err(error);
         }
     }
-    plan_over(schema, config, &fields, &functions, filter)
+    plan_over(schema, config, &fields, &functions, filter, now_ms)
 }
 
 /// Plans what `config` says. The files are looked at where a function reads fields that the schema does not have.
@@ -136,7 +152,7 @@ pub fn plan(
     if functions.is_empty() && filter.is_none() {
         return Ok(Transforms::default());
     }
-    if let Ok(planned) = plan_over(schema, config, &[], &functions, filter) {
+    if let Ok(planned) = plan_over(schema, config, &[], &functions, filter, None) {
         return Ok(planned);
     }
     let names = identifiers(functions.iter().map(|(_, text)| *text).chain(filter));
@@ -149,7 +165,7 @@ pub fn plan(
         let found = infer_schema(ROW, sources, &infer, on_progress, cancel)?.schema;
         for absent_type in ["STRING", "LONG"] {
             let (fields, absent) = fields(schema, &found, &names, absent_type)?;
-            match plan_over(schema, config, &fields, &functions, filter) {
+            match plan_over(schema, config, &fields, &functions, filter, None) {
                 Ok(mut planned) => {
                     planned.absent = absent;
                     let used = planned.fields.iter().map(|field| field.name.clone()).collect::<Vec<_>>();
@@ -259,6 +275,7 @@ fn plan_over(
     fields: &[FieldSpec],
     functions: &[(&str, &str)],
     filter: Option<&str>,
+    now_ms: Option<i64>,
 ) -> Result<Transforms> {
     let mut info = TableInfo::from_schema(ROW, schema, None, 0);
     info.columns.retain(|column| !column.name.starts_with('$'));
@@ -271,7 +288,8 @@ fn plan_over(
     let planner = Planner::with_options(
         Arc::new(crate::functions()),
         PlannerOptions { cache_entries: 1, ..PlannerOptions::default() },
-    );
+    )
+    .with_fixed_time(now_ms);
     let one = |what: &str, text: &str| {
         plan_one(&planner, &row, config, text).with_context(|| format!("ingestionConfig: {what}"))
     };

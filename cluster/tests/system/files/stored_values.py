@@ -193,7 +193,9 @@ def test_a_page_that_shares_columns_with_the_table(t):
     declare(t, {"status": "STRING", "total": "LONG"})
     t.file(lines({"status": "ok", "total": 1, "results": [{"id": 1}]}), "in/1.json")
     t.file(lines({"status": "ok", "total": 1, "results": []}), "in/2.json")
-    t.ingest("in", "--ignore-unknown-columns")
+    t.ingest("in", "--ignore-unknown-columns", ok=False, says=["1.json", "one row or a page"])
+    t.ingest("in", ok=False, says=["2.json", "one row or a page"])
+    t.ingest("in/1.json")
     t.expect([[1, None]], "id, status")
 
 

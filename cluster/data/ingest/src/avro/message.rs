@@ -66,10 +66,10 @@ impl Projection {
 }
 
 fn raw_column(array: ArrayRef) -> Result<RawColumn, String> {
-    let Some(documents) = array.as_string_opt::<i64>() else { return Ok(RawColumn::Arrow(array)) };
+    let Some(documents) = array.as_binary_opt::<i64>() else { return Ok(RawColumn::Arrow(array)) };
     let mut cells = TextColumn { from_json: true, ..TextColumn::default() };
     for document in documents {
-        let (kind, bytes) = json::value(document.unwrap_or("null").as_bytes())?;
+        let (kind, bytes) = json::value(document.unwrap_or(b"null"))?;
         cells.push(kind, &bytes);
     }
     Ok(RawColumn::Text(cells))

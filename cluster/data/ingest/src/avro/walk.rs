@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::sync::Arc;
 
-use arrow_array::builder::{ArrayBuilder, LargeStringBuilder};
+use arrow_array::builder::{ArrayBuilder, LargeBinaryBuilder};
 use arrow_array::cast::AsArray;
 use arrow_array::{Array, ArrayRef, NullArray};
 use arrow_schema::DataType as Arrow;
@@ -43,7 +43,7 @@ pub(super) struct Walker {
 
 enum Output {
     Skipped { rows: usize },
-    Json { texts: LargeStringBuilder, times: Times },
+    Json { texts: LargeBinaryBuilder, times: Times },
 }
 
 /// A container whose end has not been read.
@@ -58,9 +58,9 @@ impl Walker {
         Walker { schema, definitions, output: Output::Skipped { rows: 0 } }
     }
 
-    /// Gives a `LargeUtf8` array, which no other Avro column does.
+    /// Gives a `LargeBinary` array, which no other Avro column does.
     pub(super) fn writing_json(schema: Column, definitions: Arc<[Column]>, times: Times) -> Walker {
-        Walker { schema, definitions, output: Output::Json { texts: LargeStringBuilder::new(), times } }
+        Walker { schema, definitions, output: Output::Json { texts: LargeBinaryBuilder::new(), times } }
     }
 
     pub(super) fn read(&mut self, from: &mut Bytes<'_>) -> Result<(), String> {
@@ -68,7 +68,7 @@ impl Walker {
         self.walk(from, &mut json)?;
         match &mut self.output {
             Output::Skipped { rows } => *rows += 1,
-            Output::Json { texts, .. } => texts.append_value(String::from_utf8_lossy(&json)),
+            Output::Json { texts, .. } => texts.append_value(&json),
         }
         Ok(())
     }

@@ -15,7 +15,7 @@ use arrow_select::take::take;
 use cluster_types::{CollectionNotUnnestedToJson as ToJson, ComplexTypeConfig};
 
 use crate::batch::{Batch, CellKind, OnBadRow, RawColumn, RowReader, TextColumn, Texts, Wanted};
-use crate::convert::arrow_json;
+use crate::convert::{arrow_json, binary};
 use crate::error::{Error, Place, Result};
 use crate::json;
 
@@ -63,7 +63,7 @@ impl Shape {
         }
         roots.sort();
         roots.dedup();
-        Wanted { text_columns: Arc::clone(&wanted.text_columns), ..Wanted::new(roots, true).with(&wanted.parsing) }
+        Wanted::new(roots, true).with(&wanted.parsing)
     }
 
     fn renamed(&self, name: &str) -> Option<String> {
@@ -156,14 +156,14 @@ impl Shape {
 fn parse_json(column: &RawColumn, row: usize) -> Result<Option<(CellKind, Vec<u8>)>, String> {
     let parse = |bytes: &[u8]| -> Result<_, String> {
         if !bytes.is_empty() {
-            json::check_document(bytes)?;
+            json::check_document(&binary::replace_tags(bytes, binary::LABEL))?;
         }
         let mut values = json::members(&[b"[", bytes, b"]"].concat())?;
         Ok(values.pop().map(|(_, value)| value).filter(|(kind, _)| *kind != CellKind::Null))
     };
     match column {
         RawColumn::Missing => Ok(None),
-        RawColumn::Text(text) => parse(text.cell(row).1),
+        RawColumn::Text(text) => parse(json::folder_values::unmarked(text.cell(row).1)),
         RawColumn::Arrow(array) => {
             let mut bytes = Vec::new();
             arrow_json::write_exact(array, row, &mut bytes)?;

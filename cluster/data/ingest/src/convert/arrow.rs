@@ -21,7 +21,7 @@ use segfmt::decimal::Scaled;
 use segfmt::value::{normalize_f32, normalize_f64};
 use segfmt::{Bitmap, DataType};
 
-use super::{Misfit, Misfits, Target, arrow_json, lenient, scalar};
+use super::{Misfit, Misfits, Target, arrow_json, binary, lenient, scalar};
 use crate::batch::CellKind;
 use crate::column::{Column, Data, append};
 use crate::error::Shown;
@@ -348,6 +348,7 @@ fn through_text(array: &ArrayRef, target: &Target, nulls: Option<&Bitmap>, misfi
     let refuses_bytes = matches!(array.data_type(), Arrow::Binary | Arrow::LargeBinary | Arrow::FixedSizeBinary(_))
         && !matches!(target.data_type, DataType::String | DataType::Bytes);
     let nested = array.data_type().is_nested();
+    let labels_bytes = binary::needs_label(target) && binary::contains_bytes(array.data_type());
     let boolean = array.data_type() == &Arrow::Boolean;
     let options = FormatOptions::default();
     let formatter = if nested { None } else { ArrayFormatter::try_new(array.as_ref(), &options).ok() };
@@ -376,6 +377,12 @@ fn through_text(array: &ArrayRef, target: &Target, nulls: Option<&Bitmap>, misfi
                     b"false" if boolean => CellKind::False,
                     _ => CellKind::Text,
                 })
+            }
+            None if labels_bytes => {
+                let mut tagged = Vec::new();
+                let written = arrow_json::write_tagged(array, row, &mut tagged);
+                bytes = binary::replace_tags(&tagged, binary::LABEL).into_owned();
+                written.map(|()| CellKind::Json)
             }
             None => {
                 bytes.clear();

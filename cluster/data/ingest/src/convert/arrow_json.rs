@@ -6,17 +6,24 @@ use arrow_array::{Array, ArrayRef};
 use arrow_cast::display::{ArrayFormatter, FormatOptions};
 use arrow_schema::DataType as Arrow;
 
+use super::binary::{BYTES_TAG, contains_bytes};
+
 /// Appends the JSON of `array[row]`. Binary is hexadecimal text, NaN and the infinities are strings, a map is an object.
 pub(crate) fn write(array: &ArrayRef, row: usize, out: &mut Vec<u8>) -> Result<(), String> {
-    value::<false>(array, row, out)
+    value::<false, false>(array, row, out)
 }
 
-/// Like [`write()`], with all digits of large floats, for text that may be read into an integer column.
+/// Like [`write()`], with [`BYTES_TAG`] after bytes.
+pub(crate) fn write_tagged(array: &ArrayRef, row: usize, out: &mut Vec<u8>) -> Result<(), String> {
+    value::<false, true>(array, row, out)
+}
+
+/// Like [`write_tagged`], with all digits of large floats, for text that may be read into an integer column.
 pub(crate) fn write_exact(array: &ArrayRef, row: usize, out: &mut Vec<u8>) -> Result<(), String> {
-    value::<true>(array, row, out)
+    value::<true, true>(array, row, out)
 }
 
-fn value<const EXACT: bool>(array: &ArrayRef, row: usize, out: &mut Vec<u8>) -> Result<(), String> {
+fn value<const EXACT: bool, const TAGGED: bool>(array: &ArrayRef, row: usize, out: &mut Vec<u8>) -> Result<(), String> {
     if array.is_null(row) {
         out.extend_from_slice(b"null");
         return Ok(());
@@ -25,7 +32,7 @@ fn value<const EXACT: bool>(array: &ArrayRef, row: usize, out: &mut Vec<u8>) -> 
         Arrow::Null => out.extend_from_slice(b"null"),
         Arrow::Union(..) => {
             let a = array.as_union();
-            value::<EXACT>(a.child(a.type_id(row)), a.value_offset(row), out)?;
+            value::<EXACT, TAGGED>(a.child(a.type_id(row)), a.value_offset(row), out)?;
         }
         Arrow::Struct(fields) => {
             let a = array.as_struct();
@@ -36,15 +43,15 @@ fn value<const EXACT: bool>(array: &ArrayRef, row: usize, out: &mut Vec<u8>) -> 
                 }
                 crate::json::write_string(field.name(), out);
                 out.push(b':');
-                value::<EXACT>(column, row, out)?;
+                value::<EXACT, TAGGED>(column, row, out)?;
             }
             out.push(b'}');
         }
-        Arrow::List(_) => list::<EXACT>(&array.as_list::<i32>().value(row), out)?,
-        Arrow::LargeList(_) => list::<EXACT>(&array.as_list::<i64>().value(row), out)?,
-        Arrow::FixedSizeList(..) => list::<EXACT>(&array.as_fixed_size_list().value(row), out)?,
-        Arrow::ListView(_) => list::<EXACT>(&array.as_list_view::<i32>().value(row), out)?,
-        Arrow::LargeListView(_) => list::<EXACT>(&array.as_list_view::<i64>().value(row), out)?,
+        Arrow::List(_) => list::<EXACT, TAGGED>(&array.as_list::<i32>().value(row), out)?,
+        Arrow::LargeList(_) => list::<EXACT, TAGGED>(&array.as_list::<i64>().value(row), out)?,
+        Arrow::FixedSizeList(..) => list::<EXACT, TAGGED>(&array.as_fixed_size_list().value(row), out)?,
+        Arrow::ListView(_) => list::<EXACT, TAGGED>(&array.as_list_view::<i32>().value(row), out)?,
+        Arrow::LargeListView(_) => list::<EXACT, TAGGED>(&array.as_list_view::<i64>().value(row), out)?,
         Arrow::Map(..) => {
             let entries = array.as_map().value(row);
             out.push(b'{');
@@ -54,7 +61,7 @@ fn value<const EXACT: bool>(array: &ArrayRef, row: usize, out: &mut Vec<u8>) -> 
                 }
                 crate::json::write_string(&text(entries.column(0), i)?, out);
                 out.push(b':');
-                value::<EXACT>(entries.column(1), i, out)?;
+                value::<EXACT, TAGGED>(entries.column(1), i, out)?;
             }
             out.push(b'}');
         }
@@ -75,18 +82,24 @@ fn value<const EXACT: bool>(array: &ArrayRef, row: usize, out: &mut Vec<u8>) -> 
                 out.extend_from_slice(shown.as_bytes());
             }
         }
-        _ => crate::json::write_string(&text(array, row)?, out),
+        t => {
+            let shown = text(array, row)?;
+            crate::json::write_string(&shown, out);
+            if TAGGED && contains_bytes(t) && !shown.is_empty() {
+                out.insert(out.len() - 1, BYTES_TAG);
+            }
+        }
     }
     Ok(())
 }
 
-fn list<const EXACT: bool>(items: &ArrayRef, out: &mut Vec<u8>) -> Result<(), String> {
+fn list<const EXACT: bool, const TAGGED: bool>(items: &ArrayRef, out: &mut Vec<u8>) -> Result<(), String> {
     out.push(b'[');
     for i in 0..items.len() {
         if i > 0 {
             out.push(b',');
         }
-        value::<EXACT>(items, i, out)?;
+        value::<EXACT, TAGGED>(items, i, out)?;
     }
     out.push(b']');
     Ok(())

@@ -11,11 +11,14 @@ use segfmt::DataType;
 use uuid::Uuid;
 
 use super::suspect::is_numeric;
-use super::{Misfit, Misfits, Target, arrow, arrow_json, coerce, scalar};
+use super::{Misfit, Misfits, Target, arrow, arrow_json, binary, coerce, scalar};
 use crate::batch::{CellKind, RawColumn};
 use crate::column::{Column, Data, append};
 use crate::table_settings::has_inferred_schema;
 use crate::{json, timestamp};
+
+/// Bounds the work of converting a serialized decimal.
+const DECIMAL_BYTES_MAX: usize = 4098;
 
 /// Nobody chose the types of an inferred schema, so a value that contradicts them stays an error.
 pub(crate) fn applies_to_stream(config: &TableConfig) -> bool {
@@ -187,6 +190,11 @@ fn push_string(text: &str, data_type: DataType, data: &mut Data) -> Option<()> {
         return Some(());
     }
     match data_type {
+        DataType::BigDecimal => {
+            let bytes = binary::parse_labeled(text).filter(|bytes| bytes.len() <= DECIMAL_BYTES_MAX)?;
+            data.push_bytes(&deserialize_decimal(&bytes)?);
+        }
+        DataType::Boolean if binary::parse_labeled(text).is_some() => return None,
         DataType::Boolean => data.push_value(&segfmt::Value::Boolean(false)),
         DataType::Timestamp => data.push_value(&segfmt::Value::Timestamp(java_timestamp(text)?)),
         DataType::Bytes => data.push_bytes(Uuid::try_parse(text).ok()?.as_bytes()),
@@ -245,7 +253,7 @@ fn push_typed(array: &ArrayRef, data_type: DataType, data: &mut Data) -> Option<
 
     let mut text = Vec::new();
     arrow_json::write_exact(array, 0, &mut text).ok()?;
-    let (kind, mut bytes) = json::value(&text).ok()?;
+    let (kind, mut bytes) = json::value(&binary::replace_tags(&text, "")).ok()?;
     match (source, data_type) {
         (Arrow::Binary, DataType::String) => {
             data.push_bytes(&bytes);
@@ -274,15 +282,17 @@ pub(crate) fn time_number(source: &Arrow, raw: i64) -> i64 {
     }
 }
 
+fn deserialize_decimal(bytes: &[u8]) -> Option<Vec<u8>> {
+    let (scale, unscaled) = bytes.split_first_chunk()?;
+    let decimal = BigDecimal::new(BigInt::from_signed_bytes_be(unscaled), u16::from_be_bytes(*scale).into());
+    segfmt::decimal::encode(&decimal).ok().filter(|_| !unscaled.is_empty())
+}
+
 /// Converts between bytes and decimals by Pinot's layout: a two-byte scale, then the unscaled value, both big-endian.
 /// `None` for other pairs of types.
 pub(super) fn serialized_decimals(array: &ArrayRef, target: &Target, misfits: &mut Misfits) -> Option<Data> {
     let convert: &dyn Fn(usize) -> Option<Vec<u8>> = match (array.data_type(), target.data_type) {
-        (Arrow::Binary, DataType::BigDecimal) => &|row| {
-            let (scale, unscaled) = array.as_binary::<i32>().value(row).split_first_chunk()?;
-            let decimal = BigDecimal::new(BigInt::from_signed_bytes_be(unscaled), u16::from_be_bytes(*scale).into());
-            segfmt::decimal::encode(&decimal).ok().filter(|_| !unscaled.is_empty())
-        },
+        (Arrow::Binary, DataType::BigDecimal) => &|row| deserialize_decimal(array.as_binary::<i32>().value(row)),
         (Arrow::Decimal256(..), DataType::Bytes) => &|row| {
             let decimals = array.as_primitive::<Decimal256Type>();
             let unscaled = BigInt::from_signed_bytes_be(&decimals.value(row).to_be_bytes());

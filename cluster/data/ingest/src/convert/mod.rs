@@ -9,6 +9,7 @@
 
 mod arrow;
 pub(crate) mod arrow_json;
+pub(crate) mod binary;
 mod coerce;
 pub(crate) mod length;
 pub(crate) mod lenient;
@@ -133,6 +134,8 @@ pub(crate) fn convert(
     let converted =
         parallel::map(threads, each, |(i, ((raw, target), interner)): (usize, ((&RawColumn, &Target), _))| {
             let mut misfits = Misfits::new();
+            let untagged = binary::untag_column(raw, target);
+            let raw = untagged.as_ref().unwrap_or(raw);
             let mut column = match raw {
                 RawColumn::Missing => {
                     Column::all_null(target.data_type, target.multi_value, &target.default_null, batch.rows)

@@ -332,7 +332,8 @@ fn time_range(
     cancel: &Cancel,
 ) -> Result<time::Range> {
     let (mut range, defaults) = (time::Range::default(), Defaults::default());
-    let wanted = Wanted::new(vec![name.to_owned()], true).with(parsing);
+    let reads_list = !parsing.options.keep_text;
+    let wanted = Wanted { reads_list, ..Wanted::new(vec![name.to_owned()], true).with(parsing) };
     for source in sources {
         let opening =
             Opening { source, options: &options.read, wanted: &wanted, defaults: &defaults, shape, threads: 1 };

@@ -112,7 +112,9 @@ impl Columns {
     pub(super) fn fresh(&mut self) -> Vec<RawColumn> {
         let empty =
             (0..self.wanted.names().len()).map(|_| TextColumn { from_json: true, ..TextColumn::default() }).collect();
-        self.rows = 0;
+        // A rejected last record left its cells.
+        let rows = std::mem::take(&mut self.rows);
+        self.columns.iter_mut().for_each(|column| column.truncate(rows));
         let columns = std::mem::replace(&mut self.columns, empty).into_iter();
         let given = std::mem::replace(&mut self.given, vec![false; self.wanted.names().len()]);
         let column = |(column, given)| if given { RawColumn::Text(column) } else { RawColumn::Missing };
@@ -123,10 +125,10 @@ impl Columns {
         String::from_utf8_lossy(&[self.prefix.as_slice(), key].concat()).into_owned()
     }
 
-    /// Gives the current record this string if it lacks the column's key.
-    pub(super) fn fill_absent(&mut self, column: usize, value: &str) {
+    /// Gives the current record a partition folder's value if it lacks the column's key.
+    pub(super) fn fill_absent(&mut self, column: usize, value: &[u8]) {
         if self.columns[column].len() == self.rows {
-            self.columns[column].push(CellKind::Text, value.as_bytes());
+            self.columns[column].push(CellKind::Text, value);
         }
     }
 

@@ -1,5 +1,7 @@
 //! Finds records that are wrapped in one object, as in `{"data": [{...}, {...}], "next": null}`.
 
+use std::collections::HashSet;
+
 use super::scan::{Fault, Scanner};
 use crate::batch::Wanted;
 
@@ -22,10 +24,15 @@ const USUAL_KEYS: &[&str] = &[
     "value",
     "values",
 ];
-/// Keys with which APIs describe a page.
-const PAGE_KEYS: &[&str] =
-    &["code", "count", "limit", "message", "next", "offset", "page", "previous", "size", "status", "success", "total"];
 const DEPTH_MAX: usize = 3;
+
+/// Which part of a file holds its rows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rows {
+    Object,
+    List,
+    Ambiguous,
+}
 
 /// A list of objects inside the first object of a file.
 pub(super) struct Envelope {
@@ -124,20 +131,35 @@ impl Envelope {
     pub(super) fn fits(&self, wanted: &Wanted) -> bool {
         let is_wanted = |key: &String| has_column(wanted, key);
         if is_wanted(&self.path[0]) {
+            // The table stores, unnests or transforms the list.
+            if wanted.ignore_unknown && !self.keys.contains(&self.path[0]) {
+                return false;
+            }
             return !self.keys.is_empty() && self.keys.iter().all(is_wanted) && !self.outer_keys.iter().all(is_wanted);
         }
         self.keys.is_empty() || self.keys.iter().any(is_wanted)
     }
 
-    /// Whether the object itself has most of the table's columns, and its list adds none.
-    pub(super) fn is_record(&self, wanted: &Wanted) -> bool {
-        let outer: Vec<&String> = self.outer_keys.iter().filter(|key| has_column(wanted, key)).collect();
-        let inner: Vec<&String> = self.keys.iter().filter(|key| has_column(wanted, key)).collect();
-        !has_column(wanted, &self.path[0])
-            && outer.len() > inner.len().max(1)
-            && outer.len() * 2 > wanted.names().len()
-            && inner.iter().all(|key| outer.contains(key))
-            && !outer.iter().all(|key| PAGE_KEYS.contains(&key.to_lowercase().as_str()))
+    /// Compares the table's columns in the object with those in the list's first record.
+    pub(super) fn rows(&self, wanted: Option<&Wanted>) -> Rows {
+        if !self.is_wrapped {
+            return Rows::Object;
+        }
+        let Some(wanted) = wanted.filter(|wanted| !wanted.reads_list) else { return Rows::List };
+        let columns = |keys: &[String]| -> HashSet<String> {
+            keys.iter().filter(|key| has_column(wanted, key)).map(|key| key.to_ascii_lowercase()).collect()
+        };
+        let (outer, inner) = (columns(&self.outer_keys), columns(&self.keys));
+        if outer.is_empty() {
+            Rows::List
+        } else if wanted.ignore_unknown {
+            if inner.is_subset(&outer) { Rows::Object } else { Rows::Ambiguous }
+        } else if inner.is_subset(&outer) && inner != outer {
+            Rows::Ambiguous
+        } else {
+            // The object has an unknown column, so it is not a valid row.
+            Rows::List
+        }
     }
 }
 

@@ -8,10 +8,11 @@ use std::collections::{HashMap, HashSet};
 use segfmt::value::normalize_f64;
 use segfmt::{Bitmap, DataType};
 
+use super::message::is_utf8;
 use super::scan::Scanner;
 use crate::batch::CellKind;
 use crate::column::{Column, Data};
-use crate::convert::{Target, lenient, scalar};
+use crate::convert::{Target, binary, lenient, scalar};
 
 /// Bounds on the remembered key spellings.
 const KEYS_MAX: usize = 16_384;
@@ -96,8 +97,17 @@ impl FlatReader {
 
     /// Adds a row, or returns false and adds nothing.
     pub(crate) fn push(&mut self, message: &[u8]) -> bool {
-        let is_text = message.is_ascii() || simdutf8::basic::from_utf8(message).is_ok();
-        let Some(filled) = is_text.then(|| self.parse(message)).flatten() else {
+        self.push_message::<false>(message)
+    }
+
+    /// Like [`FlatReader::push`], for a message whose bytes are tagged.
+    pub(crate) fn push_tagged(&mut self, message: &[u8]) -> bool {
+        if binary::has_tag(message) { self.push_message::<true>(message) } else { self.push(message) }
+    }
+
+    fn push_message<const TAGGED: bool>(&mut self, message: &[u8]) -> bool {
+        let is_text = message.is_ascii() || is_utf8(message, TAGGED);
+        let Some(filled) = is_text.then(|| self.parse::<TAGGED>(message)).flatten() else {
             for builder in &mut self.builders {
                 builder.data.truncate(self.rows);
                 builder.null_rows.pop_if(|row| *row == self.rows);
@@ -129,7 +139,7 @@ impl FlatReader {
     }
 
     /// Returns how many columns the message has.
-    fn parse(&mut self, mut rest: &[u8]) -> Option<usize> {
+    fn parse<const TAGGED: bool>(&mut self, mut rest: &[u8]) -> Option<usize> {
         let (mut previous, mut filled) = (0, 0);
         while previous == 0 || rest != b"}" {
             previous = match self.keys[previous].next {
@@ -142,7 +152,11 @@ impl FlatReader {
             let length = match key.column.map(|column| &mut self.builders[column]) {
                 Some(builder) if builder.rows > self.rows => return None,
                 Some(builder) => {
-                    let length = builder.push_common(rest).or_else(|| builder.push_any(rest))?;
+                    let length = if TAGGED {
+                        builder.push_tagged(rest)?
+                    } else {
+                        builder.push_common(rest).or_else(|| builder.push_any(rest))?
+                    };
                     builder.rows += 1;
                     filled += 1;
                     length
@@ -218,7 +232,23 @@ impl Builder {
     }
 
     fn push_any(&mut self, text: &[u8]) -> Option<usize> {
-        with_value(text, |kind, bytes| match kind {
+        with_value(text, |kind, bytes| self.push_cell(kind, bytes))
+    }
+
+    fn push_tagged(&mut self, text: &[u8]) -> Option<usize> {
+        with_value(text, |kind, tagged| {
+            let bytes = binary::untag_cell(kind, tagged, &self.target);
+            let is_decimal = self.target.data_type == DataType::BigDecimal && tagged.ends_with(&[binary::BYTES_TAG]);
+            if is_decimal && self.target.lenient {
+                return lenient::push(kind, &bytes, DataType::BigDecimal, &mut self.data);
+            }
+            self.push_cell(kind, &bytes)
+        })
+    }
+
+    #[inline]
+    fn push_cell(&mut self, kind: CellKind, bytes: &[u8]) -> Option<()> {
+        match kind {
             CellKind::Null => {
                 self.push_null();
                 Some(())
@@ -230,7 +260,7 @@ impl Builder {
                     self.target.lenient && !self.target.coerces && !matches!(self.data, Data::Bytes { .. });
                 is_converted_here.then(|| lenient::push(kind, bytes, self.target.data_type, &mut self.data))?
             }),
-        })
+        }
     }
 }
 

@@ -6,15 +6,22 @@ use super::columns::Columns;
 use super::records::{Sink, record};
 use super::scan::Scanner;
 use crate::batch::{RawColumn, Wanted};
+use crate::convert::binary::BYTES_TAG;
 
 /// One row per message. Fails if any message is malformed.
 /// As in Pinot, a message may have a byte order mark, a repeated key or half of a surrogate pair.
-pub(crate) fn read<'a>(messages: impl Iterator<Item = &'a [u8]>, wanted: &Wanted) -> Result<Vec<RawColumn>, String> {
+pub(crate) fn read<'a>(
+    messages: impl Iterator<Item = &'a [u8]>,
+    wanted: &Wanted,
+    is_tagged: bool,
+) -> Result<Vec<RawColumn>, String> {
     let mut columns = Columns::new(wanted);
     columns.last_key_wins = true;
     let (mut scratch, mut key, mut path) = (Vec::new(), Vec::new(), Vec::new());
     for message in messages {
-        simdutf8::basic::from_utf8(message).map_err(|_| "invalid JSON: not UTF-8")?;
+        if !is_utf8(message, is_tagged) {
+            return Err("invalid JSON: not UTF-8".to_owned());
+        }
         let message = replace_lone_surrogates(message.strip_prefix("\u{feff}".as_bytes()).unwrap_or(message));
         let (mut scanner, mut misfit) = (Scanner::new(&message), None);
         scanner.skip_space();
@@ -31,6 +38,11 @@ pub(crate) fn read<'a>(messages: impl Iterator<Item = &'a [u8]>, wanted: &Wanted
         columns.end_record();
     }
     Ok(columns.fresh())
+}
+
+pub(super) fn is_utf8(message: &[u8], is_tagged: bool) -> bool {
+    let is_valid = |text: &[u8]| simdutf8::basic::from_utf8(text).is_ok();
+    if is_tagged { message.split(|byte| *byte == BYTES_TAG).all(is_valid) } else { is_valid(message) }
 }
 
 /// A producer that cuts a string between two UTF-16 units escapes half of a pair. Java stores `?` for it.

@@ -12,6 +12,8 @@
 mod columns;
 mod envelope;
 pub(crate) mod flat;
+pub(crate) mod folder_values;
+mod malformed;
 pub(crate) mod message;
 mod names;
 mod places;

@@ -1,6 +1,7 @@
 //! Reads a JSON file in batches of text columns, and looks at all of it for inference.
 
 use super::columns::Columns;
+use super::folder_values::marked;
 use super::places::{PlaceId, PlaceStats};
 use super::records::{Found, Misfit, Next, Records, Sink};
 use crate::batch::{BATCH_BYTES, BATCH_ROWS_MAX, Batch, CellKind, OnBadRow, ReadOptions, RowReader, Texts, Wanted};
@@ -13,7 +14,7 @@ pub(crate) struct JsonReader {
     records: Records,
     columns: Columns,
     /// The values of partition folders, by column, for records without the key.
-    partition: Vec<(usize, String)>,
+    partition: Vec<(usize, Vec<u8>)>,
 }
 
 impl JsonReader {
@@ -25,9 +26,7 @@ impl JsonReader {
 
     pub(crate) fn in_partition(self, partition: &Partition, wanted: &Wanted) -> Self {
         let values = wanted_values(partition, wanted).into_iter();
-        let values = values.filter_map(|(column, value)| Some((column, value?)));
-        let is_text = |column: usize| wanted.text_columns.contains(&wanted.names()[column]);
-        let values = values.filter(|(column, value)| !value.is_empty() || is_text(*column));
+        let values = values.filter_map(|(column, value)| Some((column, marked(&value?))));
         Self { partition: values.collect(), ..self }
     }
 }

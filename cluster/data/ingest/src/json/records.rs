@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use super::envelope::{self, Envelope};
+use super::envelope::{self, Envelope, Rows};
+use super::malformed::{End, Malformed};
 use super::scan::{Cell, DEPTH_MAX, Fault, Scanner};
 use crate::batch::{BadRow, CellKind, OnBadRow, ReadOptions, TextColumn, Wanted};
 use crate::error::{Error, Place, Result};
@@ -118,7 +119,16 @@ impl Records {
         let Some(envelope) = Envelope::find(text).filter(fits) else { return Ok(()) };
         let path = envelope.path.join(".");
         let key = crate::error::Shown(path.as_bytes());
-        if !envelope.is_wrapped || wanted.is_some_and(|wanted| envelope.is_record(wanted)) {
+        let rows = envelope.rows(wanted);
+        if rows == Rows::Ambiguous {
+            let reason = format!(
+                "the object has columns of the table, so it can be one row or a page of the records in {key}; for one \
+                 row, use --keep-all-rows (the reader property keepAllRows) and --ignore-unknown-columns; for the \
+                 records, load a file that holds only the list"
+            );
+            return Err(Error::file(file, reason));
+        }
+        if rows == Rows::Object {
             parsing.notes.add(format!(
                 "{file}: the file is one row; for a row per element of {key}, name it in complexTypeConfig.fieldsToUnnest"
             ));
@@ -264,7 +274,7 @@ impl Records {
                     }
                     let mut place = Place::line(self.window.name(), at);
                     place.column = column(text, &self.path);
-                    let error = Error::data(place, reason);
+                    let error = Error::data(place.clone(), reason.clone());
                     if self.framing == Framing::Array {
                         // What follows cannot be told apart any more.
                         return Err(error);
@@ -272,12 +282,20 @@ impl Records {
                     let from = fault.offset.min(text.len());
                     let length = match limit {
                         Some(n) => n,
-                        None if text.starts_with(b"{") => match self.broken_object_length(from) {
-                            Ok(length) => length,
+                        None => match self.malformed_end(from) {
+                            Ok(End::At(length)) => length,
+                            Ok(End::Ambiguous(object)) => {
+                                let object_line = line + newlines(&self.window.bytes()[..object]);
+                                let reason = format!(
+                                    "{reason}; the record cannot be skipped, because the object on line {object_line} \
+                                     can be part of it or the next record: repair it, or use --format jsonl if each \
+                                     line is a record"
+                                );
+                                return Err(Error::data(place, reason));
+                            }
                             // The earlier of the two errors ends the load.
                             Err(_) => return Err(error),
                         },
-                        None => from + self.rest_of_line(from)?,
                     };
                     let text = self.window.bytes()[..length].to_vec();
                     on_bad_row(BadRow { error, header: Arc::default(), text })?;
@@ -320,63 +338,27 @@ impl Records {
         }
     }
 
-    /// Bytes of a malformed object, up to the line that starts the next record. Its brackets cannot be trusted, so
-    /// indentation and the preceding character tell a record from a nested object.
-    fn broken_object_length(&mut self, error_at: usize) -> Result<usize> {
-        let mut end = self.rest_of_line(0)?;
-        let (mut length, mut member_indent) = (end, None);
-        while end < self.window.bytes().len() {
-            let start = end + 1;
-            end = start + self.rest_of_line(start)?;
-            let bytes = self.window.bytes();
-            let Some(indent) = bytes[start..end].iter().position(|c| !c.is_ascii_whitespace()) else { continue };
-            let previous = bytes[..length].trim_ascii_end().last();
-            let may_be_nested = matches!(previous, Some(b'[' | b',' | b':'));
-            let is_outside = match member_indent {
-                None => !may_be_nested || (indent == 0 && previous != Some(&b'[')),
-                Some(members) => indent < members || (indent == members && !may_be_nested),
-            };
-            let (is_object, follows_error) =
-                (bytes[start + indent] == b'{', member_indent.is_none() && error_at < start);
-            if is_object && (is_outside || (follows_error && self.is_top_level(start + indent)?)) {
-                break;
-            }
-            (length, member_indent) = (end, member_indent.or(Some(indent)));
-        }
-        Ok(length)
-    }
-
-    /// Whether a valid object starts here, and another object or the end of the file follows it without a comma.
-    fn is_top_level(&mut self, start: usize) -> Result<bool> {
+    fn malformed_end(&mut self, error_at: usize) -> Result<End> {
         loop {
-            let mut scanner = Scanner::new(&self.window.bytes()[start..]);
-            let parsed = scanner.value();
-            scanner.skip_space();
-            match (&parsed, scanner.peek()) {
-                (Ok(_), Some(next)) => return Ok(next == b'{'),
-                (Err(fault), _) if !fault.ended => return Ok(false),
-                _ if self.window.at_eof() => return Ok(parsed.is_ok()),
-                _ => self.window.fill()?,
+            let (text, at_eof, is_full) = (self.window.bytes(), self.window.at_eof(), self.window.is_full());
+            if let Some(end) = (Malformed { text, error_at, at_eof, is_full }).end() {
+                return Ok(end);
             }
+            self.window.fill()?;
         }
     }
 
     /// Bytes up to the end of the line, without its line end.
     fn line_length(&mut self) -> Result<usize> {
-        self.rest_of_line(0)
-    }
-
-    fn rest_of_line(&mut self, from: usize) -> Result<usize> {
-        let mut searched = from.min(self.window.bytes().len());
-        let from = searched;
+        let mut searched = 0;
         loop {
             let bytes = self.window.bytes();
             if let Some(n) = memchr::memchr(b'\n', &bytes[searched..]) {
-                return Ok(searched + n - from);
+                return Ok(searched + n);
             }
             searched = bytes.len();
             if self.window.at_eof() {
-                return Ok(searched - from);
+                return Ok(searched);
             }
             self.window.fill()?;
         }

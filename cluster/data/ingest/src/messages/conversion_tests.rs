@@ -36,6 +36,10 @@ fn stored(reader: &mut MessageReader, encoding: Encoding<'_>, payloads: &[&[u8]]
     let messages: Vec<_> = (0..).zip(payloads.iter().copied()).collect();
     let mut out = reader.output();
     reader.read(encoding, &messages, &|_, _| None, &mut out);
+    shown(reader, &messages, out)
+}
+
+fn shown(reader: &MessageReader, messages: &[(u32, &[u8])], out: Output) -> Vec<String> {
     let rows = out.finish();
     let column = rows.batch.column(0);
     let show = |row| match reader.targets[0].data_type {
@@ -283,4 +287,21 @@ fn avro_records_may_hold_each_other_and_the_root() {
 
     let endless = record("Event", &[("id", json!("long")), ("again", record("Again", &[("again", json!("Again"))]))]);
     assert_eq!(stored(&mut reader("id", "LONG", json!({})), Encoding::Avro(&endless), &[&long(1)]), [REJECTED]);
+}
+
+#[test]
+fn tagged_bytes_are_not_read_as_their_digits() {
+    let hex = r#""00020199""#;
+    let refused = ["INT", "LONG", "DOUBLE", "BOOLEAN", "TIMESTAMP", "LONG[]"].map(|data_type| (data_type, REJECTED));
+    let taken = [("BIG_DECIMAL", "4.09"), ("STRING", hex), ("BYTES", hex), ("JSON", hex)];
+    // The fast path declines a key in another case.
+    let messages: [(u32, &[u8]); 2] = [(0, b"{\"v\":\"00020199\xff\"}"), (1, b"{\"V\":\"00020199\xff\"}")];
+    for (data_type, expected) in refused.into_iter().chain(taken) {
+        let mut reader = reader("v", data_type, json!({}));
+        let mut out = reader.output();
+        reader.read_tagged_json(&messages, &|_, _| None, &mut out);
+        assert_eq!(shown(&reader, &messages, out), [expected; 2], "{data_type}");
+        // A JSON producer cannot send the tag.
+        assert_eq!(stored(&mut reader, Encoding::Json, &[messages[0].1]), [REJECTED], "{data_type}");
+    }
 }

@@ -19,7 +19,9 @@ use cluster_types::{DateTimeFormat, Role, Schema, TableConfig};
 use segfmt::{DataType, Value};
 use shard_plan::Type;
 
+pub use crate::convert::binary::BYTES_TAG;
 pub use output::{Output, Rows};
+pub use plans::reads_clock;
 
 use crate::avro::Times;
 use crate::avro::message::Projection;
@@ -69,6 +71,8 @@ pub struct MessageReader {
     flat: Option<FlatReader>,
     /// See [`MessageReader::ignore_inputs`].
     ignored: Vec<usize>,
+    /// Like `ignored`, but expressions first read the message's value.
+    overwritten: Vec<usize>,
 }
 
 struct Selection {
@@ -137,18 +141,20 @@ impl MessageReader {
             times,
             plans,
             ignored: Vec::new(),
+            overwritten: Vec::new(),
         })
     }
 
     /// Makes these derived columns take the result of their transform even if a message has a value for them.
     pub fn ignore_inputs(&mut self, columns: &[&str]) {
-        self.ignored =
-            (0..self.targets.len()).filter(|at| columns.contains(&self.targets[*at].name.as_str())).collect();
+        let positions = (0..self.targets.len()).filter(|at| columns.contains(&self.targets[*at].name.as_str()));
+        (self.overwritten, self.ignored) = positions.partition(|at| self.plans.reads(&self.targets[*at].name));
+        self.plans.always_derive(&self.overwritten);
     }
 
     /// Checks that messages of this encoding can be read at all.
     pub fn check(&self, encoding: Encoding<'_>) -> Result<(), String> {
-        self.parse(encoding, &[]).map(drop)
+        self.parse(encoding, false, &[]).map(drop)
     }
 
     pub fn output(&self) -> Output {
@@ -174,21 +180,39 @@ impl MessageReader {
         metadata: &BinaryMetadata<'_>,
         out: &mut Output,
     ) {
+        self.read_messages(encoding, false, messages, metadata, out);
+    }
+
+    /// Reads messages that a decoder has rewritten as JSON, with [`BYTES_TAG`] after their bytes.
+    pub fn read_tagged_json(&mut self, messages: &[(u32, &[u8])], metadata: &BinaryMetadata<'_>, out: &mut Output) {
+        self.read_messages(Encoding::Json, true, messages, metadata, out);
+    }
+
+    fn read_messages(
+        &mut self,
+        encoding: Encoding<'_>,
+        is_tagged: bool,
+        messages: &[(u32, &[u8])],
+        metadata: &BinaryMetadata<'_>,
+        out: &mut Output,
+    ) {
         let (Encoding::Json, Some(flat)) = (encoding, &mut self.flat) else {
-            return self.read_general(encoding, messages, metadata, out);
+            return self.read_general(encoding, is_tagged, messages, metadata, out);
         };
         let (mut origins, mut declined) = (Vec::with_capacity(messages.len()), Vec::new());
         flat.start(messages.len());
         for &(id, payload) in messages {
-            if flat.push(payload) { origins.push((id, 0)) } else { declined.push((id, payload)) }
+            let is_read = if is_tagged { flat.push_tagged(payload) } else { flat.push(payload) };
+            if is_read { origins.push((id, 0)) } else { declined.push((id, payload)) }
         }
         out.add(flat.finish(), &self.targets, origins);
-        self.read_general(encoding, &declined, metadata, out);
+        self.read_general(encoding, is_tagged, &declined, metadata, out);
     }
 
     fn read_general(
         &mut self,
         encoding: Encoding<'_>,
+        is_tagged: bool,
         messages: &[(u32, &[u8])],
         metadata: &BinaryMetadata<'_>,
         out: &mut Output,
@@ -196,13 +220,13 @@ impl MessageReader {
         if messages.is_empty() {
             return;
         }
-        let mut batch = match self.parse(encoding, messages) {
+        let mut batch = match self.parse(encoding, is_tagged, messages) {
             Ok(batch) => batch,
             Err(reason) if messages.len() == 1 => return out.reject(messages[0].0, reason),
             // Bisection finds the malformed messages, so the readers need no way to undo half a row.
             Err(_) => {
                 let halves = messages.chunks(messages.len().div_ceil(2));
-                return halves.for_each(|half| self.read_general(encoding, half, metadata, out));
+                return halves.for_each(|half| self.read_general(encoding, is_tagged, half, metadata, out));
             }
         };
         for at in &self.ignored {
@@ -220,6 +244,10 @@ impl MessageReader {
             *column = RawColumn::Text(cells);
         }
         let has_copies = batch.columns[self.copies()].iter().any(|copy| !matches!(copy, RawColumn::Missing));
+        // Groups are not in message order, so all rows of an output get the same time.
+        if out.parts.is_empty() {
+            self.plans.advance_clock();
+        }
         for (kinds, rows) in self.plans.group(&batch) {
             let plan = self.plans.get(kinds.clone());
             let plan = plan.map(|plan| if has_copies { Arc::new(self.plans.reading_copies(&plan)) } else { plan });
@@ -235,11 +263,11 @@ impl MessageReader {
     }
 
     /// The batch's `lines` are message ids.
-    fn parse(&self, encoding: Encoding<'_>, messages: &[(u32, &[u8])]) -> Result<Batch, String> {
+    fn parse(&self, encoding: Encoding<'_>, is_tagged: bool, messages: &[(u32, &[u8])]) -> Result<Batch, String> {
         let roots = &self.wanted.roots;
         let payloads = || messages.iter().map(|message| message.1);
         let columns = match encoding {
-            Encoding::Json => crate::json::message::read(payloads(), roots),
+            Encoding::Json => crate::json::message::read(payloads(), roots, is_tagged),
             Encoding::Csv => crate::csv::message::read(payloads(), &self.csv, roots),
             Encoding::Avro(schema) => Projection::new(schema, roots, Times::Text)?.read(payloads()),
         }?;
@@ -318,7 +346,8 @@ impl MessageReader {
             convert(&group, &bad_times, &targets, self.continue_on_error, &mut interners, 1, "", &mut reject)
                 .map_err(reason)?;
         if chunk.rows > 0 && (!plan.columns.is_empty() || plan.filter.is_some() || self.checked_time.is_some()) {
-            let running = Running::new(plan, &targets, self.checked_time.as_ref()).map_err(reason)?;
+            let mut running = Running::new(plan, &targets, self.checked_time.as_ref()).map_err(reason)?;
+            running.overwritten = &self.overwritten;
             chunk =
                 running.run(chunk, kept.as_deref(), &group, "", self.continue_on_error, &mut reject).map_err(reason)?;
         }

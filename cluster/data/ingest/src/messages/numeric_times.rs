@@ -6,6 +6,7 @@
 use shard_plan::{Expr, Type};
 
 use crate::Transforms;
+use crate::transform::operands_mut;
 
 pub(super) fn copy_name(field: &str) -> String {
     format!("{field}$numeric")
@@ -43,16 +44,7 @@ fn for_each_document(expr: &mut Expr, is_document: bool, visit: &mut dyn FnMut(&
             }
             return;
         }
-        Expr::Column { .. } | Expr::Literal(_) | Expr::Param { .. } | Expr::Element { .. } => return,
-        Expr::Like { expr, .. } | Expr::Not(expr) | Expr::IsNull { expr, .. } => vec![expr],
-        Expr::Compare { left, right, .. }
-        | Expr::IsDistinct { left, right, .. }
-        | Expr::In { expr: left, list: right, .. }
-        | Expr::Quantified { list: left, predicate: right, .. } => vec![left, right],
-        Expr::And(operands) | Expr::Or(operands) => operands.iter_mut().collect(),
-        Expr::Case { branches, otherwise, .. } => {
-            branches.iter_mut().flat_map(|(when, then)| [when, then]).chain(otherwise.as_deref_mut()).collect()
-        }
+        other => operands_mut(other),
     };
     for operand in operands {
         for_each_document(operand, false, visit);

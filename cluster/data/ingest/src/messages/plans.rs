@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use arrow_array::Array;
 use arrow_schema::{Field, Fields};
+use cluster_types::clock::now_ms;
 use cluster_types::{FieldJson, FieldSpec, Schema, SchemaJson, TableConfig};
 use segfmt::DataType;
 
@@ -20,6 +21,28 @@ use crate::{TransformPlanner, Transforms, fields, json};
 const PLANS_MAX: usize = 1_024;
 /// The planner fixes the value of `now()`, so plans that may use it expire.
 const CLOCK_RESOLUTION: Duration = Duration::from_millis(100);
+/// In lower case and without underscores.
+const CLOCK_FUNCTIONS: &[&str] = &[
+    "now",
+    "ago",
+    "agomv",
+    "currentdate",
+    "currenttimestamp",
+    "localtimestamp",
+    "clocktimestamp",
+    "statementtimestamp",
+    "transactiontimestamp",
+];
+
+/// Whether a transform, an aggregation or the filter may depend on the current time.
+pub fn reads_clock(schema: &Schema, config: &TableConfig) -> bool {
+    let aggregations = config.ingestion_config.iter().flat_map(|ingestion| &ingestion.aggregation_configs);
+    let transforms = config.transform_functions(schema).into_iter().map(|(_, text)| text);
+    let texts =
+        transforms.chain(aggregations.map(|of| of.aggregation_function.as_str())).chain(config.filter_function());
+    let text = texts.collect::<Vec<_>>().join(" ").replace('_', "").to_ascii_lowercase();
+    text.split(|c: char| !c.is_alphanumeric()).any(|word| CLOCK_FUNCTIONS.contains(&word))
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Kind {
@@ -102,10 +125,14 @@ pub(super) struct Plans {
     pub(super) fields: Vec<String>,
     /// The columns and fields from which JSON functions extract numbers.
     pub(super) numeric_documents: Vec<String>,
-    /// For each of `fields`, the columns that are derived from it. `None` if the filter reads it.
+    /// For each of `fields`, the columns that are derived from it. `None` if every row needs it.
     dependents: Vec<Option<Vec<usize>>>,
     cache: HashMap<Vec<Kind>, Result<Arc<Transforms>, String>>,
     expires: Option<Instant>,
+    /// All plans share one `now()`, so that it never decreases from one row to the next.
+    now_ms: i64,
+    /// The columns and fields that transforms or the filter read.
+    inputs: Vec<String>,
 }
 
 impl Plans {
@@ -114,14 +141,10 @@ impl Plans {
         config: &TableConfig,
         planner: Arc<dyn TransformPlanner>,
     ) -> Result<Plans, String> {
-        let texts =
-            config.transform_functions(schema).into_iter().map(|(_, text)| text).chain(config.filter_function());
-        let texts = texts.collect::<Vec<_>>().join(" ").to_ascii_lowercase();
-        let planned = match texts.is_empty() {
+        let planned = match config.transform_functions(schema).is_empty() && config.filter_function().is_none() {
             true => Transforms::default(),
             false => planner.plan_typed(schema, config, &|name| Kind::Null.candidates(name))?,
         };
-        let is_clock = |word: &str| ["now", "ago", "agomv", "current", "localtimestamp"].contains(&word);
         let is_derived = |name: &str| planned.columns.iter().any(|(column, _)| column == name);
         let is_in_payload = |name: &str| !is_derived(name) && !is_metadata(name);
         let dependents = |field: &FieldSpec| {
@@ -129,7 +152,9 @@ impl Plans {
             let readers = planned.columns.iter().filter(|(_, function)| function.inputs.contains(&field.name));
             readers.map(|(column, _)| schema.position(column)).collect::<Option<Vec<_>>>().filter(|_| !is_filtered)
         };
+        let functions = planned.columns.iter().map(|(_, function)| function).chain(&planned.filter);
         Ok(Plans {
+            inputs: functions.flat_map(|function| function.inputs.clone()).collect(),
             dependents: planned.fields.iter().map(dependents).collect(),
             numeric_documents: numeric_times::read_copies(&mut planned.clone(), &is_in_payload),
             schema: schema.clone(),
@@ -137,8 +162,27 @@ impl Plans {
             planner,
             fields: planned.fields.iter().map(|field| field.name.clone()).collect(),
             cache: HashMap::from([(vec![Kind::Null; planned.fields.len()], Ok(Arc::new(planned)))]),
-            expires: texts.split(|c: char| !c.is_alphanumeric()).any(is_clock).then(Instant::now),
+            expires: reads_clock(schema, config).then(Instant::now),
+            now_ms: now_ms(),
         })
+    }
+
+    pub(super) fn reads(&self, column: &str) -> bool {
+        self.inputs.iter().any(|input| input == column)
+    }
+
+    /// Notes that the transforms of `columns` need their fields even in a row that has its own value.
+    pub(super) fn always_derive(&mut self, columns: &[usize]) {
+        for dependents in &mut self.dependents {
+            dependents.take_if(|derived| derived.iter().any(|column| columns.contains(column)));
+        }
+    }
+
+    pub(super) fn advance_clock(&mut self) {
+        if self.expires.is_some_and(|at| at <= Instant::now()) {
+            self.cache.clear();
+            (self.expires, self.now_ms) = (Some(Instant::now() + CLOCK_RESOLUTION), now_ms());
+        }
     }
 
     /// Groups rows by plan. If a row's types have none, the fields that it does not need count as null.
@@ -215,13 +259,14 @@ impl Plans {
     }
 
     pub(super) fn get(&mut self, kinds: Vec<Kind>) -> Result<Arc<Transforms>, String> {
-        if self.cache.len() >= PLANS_MAX || self.expires.is_some_and(|at| at <= Instant::now()) {
+        if self.cache.len() >= PLANS_MAX {
             self.cache.clear();
-            self.expires = self.expires.map(|_| Instant::now() + CLOCK_RESOLUTION);
         }
         let plan = self.cache.entry(kinds).or_insert_with_key(|kinds| {
             let kind = |name: &str| self.fields.iter().position(|field| field == name).map_or(Kind::Null, |i| kinds[i]);
-            self.planner.plan_typed(&self.schema, &self.config, &|name| kind(name).candidates(name)).map(Arc::new)
+            self.planner
+                .plan_typed_at(&self.schema, &self.config, &|name| kind(name).candidates(name), self.now_ms)
+                .map(Arc::new)
         });
         plan.clone()
     }

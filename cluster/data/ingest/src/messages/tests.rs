@@ -85,3 +85,15 @@ fn one_bad_element_rejects_all_rows_of_its_message() {
     assert_eq!(rows.messages, [0, 0, 3]);
     assert!(rows.rejected[&1].starts_with("column 'i'") && rows.rejected[&2].starts_with("invalid JSON"));
 }
+
+#[test]
+fn expressions_that_read_the_clock() {
+    let schema = json!({"schemaName": "t", "dimensionFieldSpecs": [{"name": "l", "dataType": "LONG"}]});
+    let schema = Schema::from_json(&schema.to_string()).unwrap();
+    let cases = [("NOW ()", true), ("clock_timestamp()", true), ("CURRENT_DATE", true), ("current_price", false)];
+    for (text, expected) in cases {
+        let ingestion = json!({"transformConfigs": [{"columnName": "l", "transformFunction": text}]});
+        let config = json!({"tableName": "t", "ingestionConfig": ingestion});
+        assert_eq!(reads_clock(&schema, &TableConfig::from_json(&config.to_string()).unwrap()), expected, "{text}");
+    }
+}

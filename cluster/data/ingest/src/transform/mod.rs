@@ -6,12 +6,13 @@
 //! comes last and sees them all.
 
 pub(crate) mod arrow;
+mod labeled;
 pub(crate) mod lenient;
 mod time;
 
 pub(crate) use time::VALID_TIMES;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use arrow_array::types::Int64Type;
@@ -22,7 +23,7 @@ use shard_plan::{BoundExpr, Expr, Registry, Scalar, Type};
 
 use crate::batch::{Batch, OnBadRow};
 use crate::column::{Chunk, Column, append};
-use crate::convert::{Misfit, Misfits, Target, bad_row, length, pick, take_misfits};
+use crate::convert::{Misfit, Misfits, Target, bad_row, binary, length, pick, take_misfits};
 use crate::error::{Error, Result};
 
 /// A function over the columns of a row.
@@ -57,6 +58,8 @@ pub(crate) struct Running<'a> {
     time: Option<time::TimeCheck>,
     /// The chunk's columns beyond this many are fields that the schema lacks.
     keep: usize,
+    /// Derived columns that store their function's result even in a row that has its own value.
+    pub(crate) overwritten: &'a [usize],
 }
 
 struct Derived {
@@ -72,6 +75,17 @@ struct Bound {
     text: String,
     expr: BoundExpr,
     inputs: Vec<usize>,
+    /// The inputs from this one on are labeled copies.
+    first_labeled: usize,
+    filter_values: BTreeSet<String>,
+}
+
+/// The inputs of the functions, each made when it is first read.
+struct Inputs<'a> {
+    batch: &'a Batch,
+    rows: Option<&'a [usize]>,
+    plain: Vec<Option<ArrayRef>>,
+    labeled: HashMap<(usize, BTreeSet<String>), ArrayRef>,
 }
 
 impl<'a> Running<'a> {
@@ -90,7 +104,9 @@ impl<'a> Running<'a> {
                 .copied()
                 .ok_or_else(|| Error::Schema(format!("ingestionConfig: there is no column '{name}'")))
         };
-        let bind = |function: &RowFunction, to: Option<Type>| -> Result<Bound> {
+        let bind = |function: &RowFunction, to: Option<Type>, to_number: bool| -> Result<Bound> {
+            let first_labeled = function.inputs.len();
+            let labeled::Rewritten { function, filter_values } = labeled::Rewritten::new(function, to_number);
             let expr = match to {
                 Some(to) if function.expr.ty() != to => {
                     Expr::Cast { expr: Box::new(function.expr.clone()), to, lenient: false }
@@ -102,6 +118,8 @@ impl<'a> Running<'a> {
                 text: function.text.clone(),
                 expr: bound.map_err(|e| Error::Schema(format!("ingestionConfig: `{}`: {e}", function.text)))?,
                 inputs: function.inputs.iter().map(|name| place(name)).collect::<Result<_>>()?,
+                first_labeled,
+                filter_values,
             })
         };
         let derived = transforms.columns.iter().map(|(name, function)| {
@@ -109,18 +127,20 @@ impl<'a> Running<'a> {
             let target = &targets[column];
             let to = Type { data: target.data_type, multi: target.multi_value };
             let is_cast = !target.lenient || shard_plan::cast::can_cast(function.expr.ty(), to);
+            let to_number = binary::needs_label(target);
             Ok(Derived {
                 column,
-                cast: is_cast.then(|| bind(function, Some(to))).transpose()?,
-                uncast: target.lenient.then(|| bind(function, None)).transpose()?,
+                cast: is_cast.then(|| bind(function, Some(to), to_number)).transpose()?,
+                uncast: target.lenient.then(|| bind(function, None, to_number)).transpose()?,
             })
         });
         Ok(Self {
             targets,
             derived: derived.collect::<Result<_>>()?,
-            filter: transforms.filter.as_ref().map(|filter| bind(filter, Some(Type::BOOLEAN))).transpose()?,
+            filter: transforms.filter.as_ref().map(|filter| bind(filter, Some(Type::BOOLEAN), false)).transpose()?,
             time: time.map(|(column, format)| time::TimeCheck::new(*column, format)).transpose()?,
             keep: targets.len() - transforms.fields.len(),
+            overwritten: &[],
         })
     }
 
@@ -140,22 +160,25 @@ impl<'a> Running<'a> {
         continue_on_error: bool,
         on_bad_row: &mut OnBadRow<'_>,
     ) -> Result<Chunk> {
-        let mut arrays: Vec<Option<ArrayRef>> = vec![None; chunk.columns.len()];
+        let mut arrays = Inputs { batch, rows, plain: vec![None; chunk.columns.len()], labeled: HashMap::new() };
         let mut bad: HashMap<usize, (Option<usize>, String)> = HashMap::new();
+        let mut results = Vec::new();
         for derived @ Derived { column, .. } in &self.derived {
             let target = &self.targets[*column];
             let mut misfits = Misfits::new();
             let mut made = self.derive(derived, &chunk, &mut arrays, &mut misfits);
             length::apply(&mut made, target, &mut misfits);
             crate::convert::logical::apply(&mut made, target, &mut misfits);
+            let overwrites = self.overwritten.contains(column);
             // A row with its own value does not use the function's result.
-            misfits.retain(|misfit| chunk.columns[*column].is_null(misfit.row));
+            misfits.retain(|misfit| overwrites || chunk.columns[*column].is_null(misfit.row));
             made = take_misfits(made, target, continue_on_error, &mut misfits);
             for misfit in misfits {
                 bad.entry(misfit.row).or_insert((Some(*column), misfit.reason));
             }
+            results.extend(overwrites.then(|| (*column, made.clone())));
             chunk.columns[*column] = unless_there(&chunk.columns[*column], made, target);
-            arrays[*column] = None;
+            arrays.plain[*column] = None;
         }
         let mut keep = vec![true; chunk.rows];
         if let Some(filter) = &self.filter {
@@ -167,6 +190,9 @@ impl<'a> Running<'a> {
             for misfit in misfits.into_iter().filter(|_| !continue_on_error) {
                 bad.entry(misfit.row).or_insert((None, misfit.reason));
             }
+        }
+        for (column, result) in results {
+            chunk.columns[column] = result;
         }
         if let Some(time) = &self.time {
             let mut misfits = Misfits::new();
@@ -193,13 +219,7 @@ impl<'a> Running<'a> {
         Ok(pick(&chunk.columns, self.targets, &kept))
     }
 
-    fn derive(
-        &self,
-        derived: &Derived,
-        chunk: &Chunk,
-        arrays: &mut [Option<ArrayRef>],
-        misfits: &mut Misfits,
-    ) -> Column {
+    fn derive(&self, derived: &Derived, chunk: &Chunk, arrays: &mut Inputs<'_>, misfits: &mut Misfits) -> Column {
         let target = &self.targets[derived.column];
         let made = match &derived.cast {
             Some(function) => {
@@ -220,25 +240,41 @@ impl<'a> Running<'a> {
     }
 
     /// The function's value for each row; null where it fails, which `misfits` tells.
-    fn evaluate(
-        &self,
-        function: &Bound,
-        chunk: &Chunk,
-        arrays: &mut [Option<ArrayRef>],
-        misfits: &mut Misfits,
-    ) -> ArrayRef {
+    fn evaluate(&self, function: &Bound, chunk: &Chunk, arrays: &mut Inputs<'_>, misfits: &mut Misfits) -> ArrayRef {
         let inputs: Vec<ArrayRef> = function
             .inputs
             .iter()
-            .map(|&i| {
+            .enumerate()
+            .map(|(position, &i)| {
                 let target = &self.targets[i];
-                let array = arrays[i].get_or_insert_with(|| wide(arrow::array(&chunk.columns[i], target)));
-                ArrayRef::clone(array)
+                let array = arrays.plain[i].get_or_insert_with(|| wide(arrow::array(&chunk.columns[i], target)));
+                if position < function.first_labeled {
+                    return ArrayRef::clone(array);
+                }
+                let copy = || labeled::copy(array, &arrays.batch.columns[i], arrays.rows, &function.filter_values);
+                arrays.labeled.entry((i, function.filter_values.clone())).or_insert_with(copy).clone()
             })
             .collect();
         let mut parts = Vec::new();
         evaluate_part(function, &inputs, 0, chunk.rows, &mut parts, misfits);
         arrow::joined(parts, function.expr.ty())
+    }
+}
+
+pub(crate) fn operands_mut(expr: &mut Expr) -> Vec<&mut Expr> {
+    match expr {
+        Expr::Column { .. } | Expr::Literal(_) | Expr::Param { .. } | Expr::Element { .. } => Vec::new(),
+        Expr::Cast { expr, .. } => vec![expr],
+        Expr::Call { args, .. } => args.iter_mut().collect(),
+        Expr::Like { expr, .. } | Expr::Not(expr) | Expr::IsNull { expr, .. } => vec![expr],
+        Expr::Compare { left, right, .. }
+        | Expr::IsDistinct { left, right, .. }
+        | Expr::In { expr: left, list: right, .. }
+        | Expr::Quantified { list: left, predicate: right, .. } => vec![left, right],
+        Expr::And(operands) | Expr::Or(operands) => operands.iter_mut().collect(),
+        Expr::Case { branches, otherwise, .. } => {
+            branches.iter_mut().flat_map(|(when, then)| [when, then]).chain(otherwise.as_deref_mut()).collect()
+        }
     }
 }
 

@@ -15,7 +15,7 @@ use cluster_types::stream_config::MessageFormat;
 use cluster_types::{Schema, StreamConfig, TableConfig};
 
 use crate::{Messages, Result, StreamError};
-use protobuf::{DecimalFields, MessageTypes};
+use protobuf::MessageTypes;
 use registry::{Registry, SchemaError};
 
 #[derive(Debug)]
@@ -53,7 +53,6 @@ enum Framing {
 pub struct Decoder {
     framing: Framing,
     reader: MessageReader,
-    decimals: DecimalFields,
     variables: Variables,
     table: String,
 }
@@ -102,13 +101,7 @@ impl Decoder {
             MessageFormat::Registry { urls, client } => Framing::Registry(Box::new(Registry::new(urls, client)?)),
         };
         let table = config.name().map_err(|error| StreamError::Config(error.to_string()))?.raw();
-        Ok(Decoder {
-            framing,
-            reader,
-            decimals: DecimalFields::of(schema, config),
-            variables: stream.variables.clone(),
-            table,
-        })
+        Ok(Decoder { framing, reader, variables: stream.variables.clone(), table })
     }
 
     /// Removes and returns the messages from the first one whose schema cannot be had, so that the earlier ones can be decoded.
@@ -175,12 +168,11 @@ impl Decoder {
                     self.reader.read_binary(Encoding::Avro(schema), &group, &metadata, &mut out)
                 }
                 WriterSchema::Protobuf(types) => {
-                    let to_json = |(id, payload)| {
-                        Some((id, types.to_json(payload, &self.decimals).map_err(|e| out.reject(id, e)).ok()?))
-                    };
+                    let to_json =
+                        |(id, payload)| Some((id, types.to_json(payload).map_err(|e| out.reject(id, e)).ok()?));
                     let json: Vec<_> = group.into_iter().filter_map(to_json).collect();
                     let group: Vec<_> = json.iter().map(|(id, json)| (*id, json.as_slice())).collect();
-                    self.reader.read_binary(Encoding::Json, &group, &metadata, &mut out);
+                    self.reader.read_tagged_json(&group, &metadata, &mut out);
                 }
             }
         }

@@ -1,10 +1,11 @@
 //! Protobuf messages are rewritten as JSON, so that nested fields and transforms behave as they do for JSON.
 
 use std::collections::BTreeMap;
+use std::io;
 
 use bigdecimal::BigDecimal;
 use bigdecimal::num_bigint::BigInt;
-use cluster_types::{Schema, TableConfig};
+use cluster_ingest::messages::BYTES_TAG;
 use prost::encoding::decode_varint;
 use prost_reflect::prost_types::{DescriptorProto, EnumDescriptorProto, UninterpretedOption};
 use prost_reflect::{DescriptorPool, DynamicMessage, FileDescriptor, Kind, MessageDescriptor, ReflectMessage, Value};
@@ -13,7 +14,6 @@ use serde::ser::Error;
 use serde::{Serialize, Serializer};
 
 use super::builtin_protos;
-use crate::aggregation::has_identifier;
 use crate::files::read_small;
 
 /// Bounds the text of a decimal.
@@ -24,80 +24,6 @@ pub(super) enum MessageTypes {
     One(MessageDescriptor),
     /// Each message starts with the path of its type in this file.
     Indexed(FileDescriptor),
-}
-
-/// The flattened names of the fields that BIG_DECIMAL columns read.
-pub(super) struct DecimalFields {
-    paths: Vec<String>,
-    delimiter: String,
-    /// Names match in any case, as in the JSON reader, unless the table also uses one in another case.
-    ignores_case: bool,
-}
-
-impl DecimalFields {
-    pub(super) fn of(schema: &Schema, config: &TableConfig) -> DecimalFields {
-        let columns = || schema.columns().iter();
-        let decimals = columns().filter(|column| column.data_type.pinot_name() == "BIG_DECIMAL");
-        let mut names: Vec<&str> = decimals.map(|column| column.name.as_str()).collect();
-        let mut expressions = config.transform_functions(schema);
-        expressions.extend(config.filter_function().map(|filter| ("", filter)));
-        let copied = copied_fields(&expressions, &names);
-        names.extend(copied.into_iter().filter(|field| schema.column(field).is_none()));
-
-        let ignores_case = !names.iter().any(|&name| {
-            let mut texts = columns().map(|column| column.name.as_str()).chain(expressions.iter().map(|of| of.1));
-            texts.any(|text| has_identifier(&text.replace(name, "_").to_ascii_lowercase(), &name.to_ascii_lowercase()))
-        });
-        let complex = config.complex_types();
-        let mut paths = Vec::new();
-        for name in names {
-            let renames = complex.iter().flat_map(|of| &of.prefixes_to_rename);
-            paths.extend(renames.filter_map(|(from, to)| Some(format!("{from}{}", name.strip_prefix(to.as_str())?))));
-            paths.push(name.to_owned());
-        }
-        let delimiter = complex.and_then(|of| of.delimiter.as_deref()).unwrap_or(".").to_owned();
-        DecimalFields { paths, delimiter, ignores_case }
-    }
-
-    /// The path of a field, if it is a decimal or a message that holds one. The latter ends with the delimiter.
-    fn child(&self, parent: &str, name: &str, kind: &Kind) -> Option<(&DecimalFields, &str)> {
-        if !matches!(kind, Kind::Bytes | Kind::Message(_)) {
-            return None;
-        }
-        let mut exact = None;
-        for path in &self.paths {
-            let Some(inside) = self.strip_prefix(path, parent) else { continue };
-            // A column unwraps a container of one value, such as `BytesValue`.
-            let rest = if inside.is_empty() { Some(inside) } else { self.strip_prefix(inside, name) };
-            let Some(rest) = rest else { continue };
-            if rest.is_empty() {
-                exact = Some((self, path.as_str()));
-            } else if let (Kind::Message(_), Some(rest)) = (kind, rest.strip_prefix(self.delimiter.as_str())) {
-                return Some((self, &path[..path.len() - rest.len()]));
-            }
-        }
-        exact
-    }
-
-    fn strip_prefix<'a>(&self, path: &'a str, prefix: &str) -> Option<&'a str> {
-        let (head, rest) = path.split_at_checked(prefix.len())?;
-        (head == prefix || (self.ignores_case && head.eq_ignore_ascii_case(prefix))).then_some(rest)
-    }
-}
-
-/// The fields that transforms only copy into `columns`. Any other expression needs the bytes themselves.
-fn copied_fields<'a>(expressions: &[(&str, &'a str)], columns: &[&str]) -> Vec<&'a str> {
-    let (mut copied, mut others) = (Vec::<&'a str>::new(), Vec::<&'a str>::new());
-    for &(column, text) in expressions {
-        let field = text.trim().trim_matches('"');
-        if columns.contains(&column) && field.chars().all(|c| c.is_alphanumeric() || matches!(c, '_' | '.')) {
-            copied.push(field);
-        } else {
-            others.push(text);
-        }
-    }
-    copied.retain(|field| !field.is_empty() && !others.iter().any(|text| has_identifier(text, field)));
-    copied
 }
 
 struct Sources(BTreeMap<String, String>);
@@ -160,7 +86,7 @@ impl MessageTypes {
         Ok(MessageTypes::Indexed(compiler.descriptor_pool().get_file_by_name(ROOT).expect("it was just compiled")))
     }
 
-    pub(super) fn to_json(&self, mut payload: &[u8], decimals: &DecimalFields) -> Result<Vec<u8>, String> {
+    pub(super) fn to_json(&self, mut payload: &[u8]) -> Result<Vec<u8>, String> {
         let descriptor = match self {
             MessageTypes::One(descriptor) => descriptor.clone(),
             MessageTypes::Indexed(file) => {
@@ -169,8 +95,9 @@ impl MessageTypes {
         };
         let message =
             DynamicMessage::decode(descriptor, payload).map_err(|error| format!("invalid Protobuf: {error}"))?;
-        serde_json::to_vec(&Json(&Value::Message(message), &Kind::Bytes, Some((decimals, ""))))
-            .map_err(|error| error.to_string())
+        let mut out = serde_json::Serializer::with_formatter(Vec::with_capacity(128), TaggedBytes);
+        Json(&Value::Message(message), &Kind::Bytes).serialize(&mut out).map_err(|error| error.to_string())?;
+        Ok(out.into_inner())
     }
 }
 
@@ -190,22 +117,24 @@ fn confluent_decimal(message: &DynamicMessage) -> Option<(bytes::Bytes, i32)> {
     Some((message.get_field_by_name("value")?.as_bytes()?.clone(), message.get_field_by_name("scale")?.as_i32()?))
 }
 
-/// Reads a two-byte scale and the unscaled value. Other bytes give text that is no number, so `continueOnError` applies.
-fn pinot_decimal(bytes: &[u8]) -> String {
-    match bytes.split_first_chunk() {
-        Some((scale, unscaled)) if (1..=DECIMAL_BYTES_MAX).contains(&unscaled.len()) => {
-            format!("{}e-{}", BigInt::from_signed_bytes_be(unscaled), u16::from_be_bytes(*scale))
+struct TaggedBytes;
+
+impl serde_json::ser::Formatter for TaggedBytes {
+    fn write_byte_array<W: ?Sized + io::Write>(&mut self, out: &mut W, bytes: &[u8]) -> io::Result<()> {
+        write!(out, "\"{}", cluster_types::hex::encode(bytes))?;
+        if !bytes.is_empty() {
+            out.write_all(&[BYTES_TAG])?;
         }
-        _ => format!("bytes {}", cluster_types::hex::encode(bytes)),
+        out.write_all(b"\"")
     }
 }
 
 /// Unlike Protobuf's own JSON mapping, this keeps field names, writes 64-bit integers as numbers and bytes as hexadecimal.
-struct Json<'a>(&'a Value, &'a Kind, Option<(&'a DecimalFields, &'a str)>);
+struct Json<'a>(&'a Value, &'a Kind);
 
 impl Serialize for Json<'_> {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        let Json(value, kind, decimals) = *self;
+        let Json(value, kind) = *self;
         match value {
             Value::Bool(v) => v.serialize(out),
             Value::I32(v) => v.serialize(out),
@@ -217,27 +146,18 @@ impl Serialize for Json<'_> {
             Value::F32(v) => out.collect_str(v),
             Value::F64(v) => out.collect_str(v),
             Value::String(v) => v.serialize(out),
-            Value::Bytes(v) if !v.is_empty() && decimals.is_some() => pinot_decimal(v).serialize(out),
-            Value::Bytes(v) => cluster_types::hex::encode(v).serialize(out),
+            Value::Bytes(v) => out.serialize_bytes(v),
             Value::EnumNumber(number) => match kind.as_enum().and_then(|names| names.get_value(*number)) {
                 Some(known) => known.name().serialize(out),
                 None => number.serialize(out),
             },
-            Value::List(items) => out.collect_seq(items.iter().map(|item| Json(item, kind, decimals))),
+            Value::List(items) => out.collect_seq(items.iter().map(|item| Json(item, kind))),
             Value::Map(entries) => {
                 let kind = kind.as_message().expect("a map has an entry type").map_entry_value_field().kind();
                 // Sorted, so that replicas store the same text.
                 let sorted: BTreeMap<_, _> = entries.iter().collect();
                 let sorted: Vec<_> = sorted.into_iter().map(|(key, value)| (Value::from(key.clone()), value)).collect();
-                let child = |key: &Value| {
-                    decimals.and_then(|(all, path)| match key {
-                        Value::String(name) => all.child(path, name, &kind),
-                        _ => all.child(path, &serde_json::to_string(&Json(key, &kind, None)).ok()?, &kind),
-                    })
-                };
-                out.collect_map(
-                    sorted.iter().map(|(key, value)| (Json(key, &kind, None), Json(value, &kind, child(key)))),
-                )
+                out.collect_map(sorted.iter().map(|(key, value)| (Json(key, &kind), Json(value, &kind))))
             }
             Value::Message(message) => {
                 if let Some((unscaled, scale)) = confluent_decimal(message) {
@@ -253,10 +173,7 @@ impl Serialize for Json<'_> {
                 let descriptor = message.descriptor();
                 let set = descriptor.fields().filter(|field| !field.supports_presence() || message.has_field(field));
                 let set: Vec<_> = set.map(|field| (message.get_field(&field), field.kind(), field)).collect();
-                let child = |name: &str, kind: &Kind| decimals.and_then(|(all, path)| all.child(path, name, kind));
-                out.collect_map(
-                    set.iter().map(|(value, kind, field)| (field.name(), Json(value, kind, child(field.name(), kind)))),
-                )
+                out.collect_map(set.iter().map(|(value, kind, field)| (field.name(), Json(value, kind))))
             }
         }
     }
