@@ -1,6 +1,7 @@
 //! Checks that a file which another replica committed fits this replica's key index.
 //!
-//! Replicas switch to a new schema or config at different offsets, so equally many rows need not be the same rows.
+//! Replicas switch to a new schema or config at different offsets, and read the clock at different times, so equally
+//! many rows need not be the same rows.
 
 use super::arrivals::out_of_order_rows;
 use super::error::{Error, Result};

@@ -21,6 +21,8 @@ pub(super) struct Definition {
     pub stream: StreamConfig,
     pub columns: Vec<ColumnSpec>,
     pub keys: Option<KeyRules>,
+    /// Replicas may then decode one message differently.
+    pub reads_clock: bool,
 }
 
 impl Definition {
@@ -34,6 +36,7 @@ impl Definition {
             stream: StreamConfig::of_partition(config, partition)?,
             columns: config.column_specs(schema)?,
             keys: KeyRules::of(config, schema, state.feature_level())?,
+            reads_clock: cluster_ingest::messages::reads_clock(schema, config),
             schema: schema.clone(),
             config: config.clone(),
         })

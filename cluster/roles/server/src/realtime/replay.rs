@@ -24,9 +24,13 @@ pub(super) struct Replay {
 }
 
 impl Replay {
-    pub fn new(segments: &Segments, header: &Header, entry: Entry, is_copy: bool) -> Replay {
+    /// `None` if a value does not fit the current type of its column.
+    pub fn new(segments: &Segments, header: &Header, mut entry: Entry, is_copy: bool) -> Option<Replay> {
         let is_outdated = header.versions != segments.definition.versions();
-        Replay { sequence: segments.open.sequence, entry, is_copy, is_outdated }
+        if let Some(rows) = entry.rows.as_mut().filter(|_| is_outdated) {
+            *rows = conform(rows, &segments.definition)?;
+        }
+        Some(Replay { sequence: segments.open.sequence, entry, is_copy, is_outdated })
     }
 
     /// The next rows from the position of `segments`. `None` once it has none for that position.
@@ -44,8 +48,7 @@ impl Replay {
         let mut decoded = None;
         if let Some(rows) = rows.as_ref().filter(|_| count > 0) {
             // A copy, because a slice would be charged for the memory of the whole file.
-            let copy = take_record_batch(rows, &UInt32Array::from_iter_values(first as u32..(first + count) as u32))?;
-            let batch = if self.is_outdated { conform(&copy, &segments.definition)? } else { copy };
+            let batch = take_record_batch(rows, &UInt32Array::from_iter_values(first as u32..(first + count) as u32))?;
             let offsets = offsets[first..first + count].to_vec();
             decoded = Some(Decoded { batch, offsets, rejected: Vec::new(), tombstones: 0, filtered: 0 });
         }
@@ -55,16 +58,16 @@ impl Replay {
 }
 
 /// As for rows that are already in memory, an added column is null and a column of another type is cast.
-fn conform(batch: &RecordBatch, definition: &Definition) -> Result<RecordBatch> {
-    let column = |spec: &ColumnSpec| -> ArrayRef {
+fn conform(batch: &RecordBatch, definition: &Definition) -> Option<RecordBatch> {
+    let column = |spec: &ColumnSpec| -> Option<ArrayRef> {
         let to = Type { data: spec.data_type, multi: spec.multi_value };
-        let cast = batch.column_by_name(&spec.name).and_then(|array| {
-            let mut types =
-                [to].into_iter().chain(DataType::ALL.into_iter().flat_map(|of| [Type::single(of), Type::multi(of)]));
-            cast_array(array, types.find(|from| from.arrow() == *array.data_type())?, to, true).ok()
-        });
-        cast.unwrap_or_else(|| new_null_array(&to.arrow(), batch.num_rows()))
+        let Some(array) = batch.column_by_name(&spec.name) else {
+            return Some(new_null_array(&to.arrow(), batch.num_rows()));
+        };
+        let mut types =
+            [to].into_iter().chain(DataType::ALL.into_iter().flat_map(|of| [Type::single(of), Type::multi(of)]));
+        cast_array(array, types.find(|from| from.arrow() == *array.data_type())?, to, false).ok()
     };
-    let columns = definition.columns.iter().map(|spec| (&spec.name, column(spec), true));
-    Ok(RecordBatch::try_from_iter_with_nullable(columns)?)
+    let columns = definition.columns.iter().map(|spec| Some((&spec.name, column(spec)?, true)));
+    RecordBatch::try_from_iter_with_nullable(columns.collect::<Option<Vec<_>>>()?).ok()
 }

@@ -270,7 +270,7 @@ impl Segments {
                 }
                 let sorted = sorted_positions(&file)?;
                 if let Some(rules) = self.definition.keys.as_ref()
-                    && sealed.sequence <= self.verify_until
+                    && (sealed.sequence <= self.verify_until || self.definition.reads_clock)
                     && !self.partition.other_replicas(state).is_empty()
                 {
                     check_keys(rules, &sealed.snapshot, sealed.rows, &file, sorted.as_deref())?;
@@ -357,7 +357,7 @@ impl Segments {
                 keys.replay(&StoredRows { positions: unseen, ..stored })?;
                 let hidden = keys.seal(positions.len() as u32, next.sequence);
                 if let Some(rules) = self.definition.keys.as_ref()
-                    && listed.sequence <= self.verify_until
+                    && (listed.sequence <= self.verify_until || self.definition.reads_clock)
                     && self.open.rows() > 0
                 {
                     check_keys(rules, &self.open.segment.snapshot(), self.open.rows(), &file, sorted.as_deref())?;

@@ -90,6 +90,13 @@ impl Consumer {
     fn next_replayed(&mut self) -> Result<Option<(Batch, bool)>> {
         loop {
             let segments = &self.segments;
+            self.reread_until.take_if(|end| segments.has_reached(end));
+            if self.reread_until.is_some() {
+                // As after an outdated replay, only a commit makes the replicas agree.
+                self.seal_early();
+                self.peers.copied = None;
+                return Ok(None);
+            }
             if let Some(replay) = &self.replay
                 && let Some(batch) = replay.batch(segments)?
             {
@@ -102,14 +109,20 @@ impl Consumer {
             let (stream, topic_id) = (segments.timeline.table.stream(), segments.position.topic_id.as_deref());
             self.replay = None;
             if let Some((header, entry)) = self.partition.journal.read(stream, &segments.read_offset(), topic_id)? {
-                self.replay = Some(Replay::new(segments, &header, entry, false));
+                self.start_replay(&header, entry, false);
             } else if let Some(copied) = self.peers.copied.take().filter(|of| of.sequence == segments.open.sequence) {
-                self.replay = Some(Replay::new(segments, &copied.header, copied.entry, true));
+                self.start_replay(&copied.header, copied.entry, true);
                 self.partition.lacks_dead_letters.store(true, Ordering::Relaxed);
             } else {
                 return Ok(None);
             }
         }
+    }
+
+    fn start_replay(&mut self, header: &Header, entry: Entry, is_copy: bool) {
+        let end = self.segments.read_offset().at(entry.end);
+        self.replay = Replay::new(&self.segments, header, entry, is_copy);
+        self.reread_until = self.replay.is_none().then_some(end);
     }
 
     /// Consumes a batch up to the offset `limit`. `is_new`: the journal lacks it.

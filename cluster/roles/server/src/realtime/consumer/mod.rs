@@ -16,6 +16,7 @@ use super::replay::Replay;
 use super::seal::{self, Limits, Sealer};
 use super::segments::Segments;
 use super::stall::Stall;
+use cluster_catalog::realtime::ReadOffset;
 use cluster_catalog::{State, Table};
 use cluster_routing::partitions::Freshness;
 use cluster_stream::StreamError;
@@ -49,6 +50,8 @@ pub(super) struct Consumer {
     /// Since when the fetcher has returned only messages that a peer had already provided.
     overtaken_since: Option<Instant>,
     replay: Option<Replay>,
+    /// Journaled rows up to here do not fit the schema, so their messages are read from the stream again.
+    reread_until: Option<ReadOffset>,
     peers: Peers,
     /// When it dropped its fetcher to get an end offset that is newer than a gap in its turns.
     refetched: Option<Instant>,
@@ -92,6 +95,7 @@ impl Consumer {
             last_advanced: Instant::now(),
             overtaken_since: None,
             replay: None,
+            reread_until: None,
             peers: Peers::new(partition),
             refetched: None,
             barrier: None,
@@ -185,7 +189,7 @@ impl Consumer {
                 self.seal_early();
             }
             self.segments.set_definition(Arc::new(definition))?;
-            (self.fetcher, self.pending, self.replay) = (None, None, None);
+            (self.fetcher, self.pending, self.replay, self.reread_until) = (None, None, None, None);
         }
         let before = self.segments.position.clone();
         let followed = self.segments.follow(&state)?;
@@ -218,11 +222,16 @@ impl Consumer {
         self.readiness.is_complete() && !self.partition.last_check.is_overdue()
     }
 
-    /// How far queries have read on other replicas, if that is further. Such a replica may die before it commits.
+    /// How far queries have read, if that is further. The replica that showed the rows may die before it commits.
     fn owed_offset(&self) -> Option<u64> {
         let segments = &self.segments;
         let wanted = *lock(&self.partition.wanted_offset);
-        let shown = self.peers.ahead().chain(wanted).filter(|at| at.sequence <= segments.open.sequence);
+        let shown = self
+            .peers
+            .ahead()
+            .chain(wanted)
+            .chain(self.reread_until)
+            .filter(|at| at.sequence <= segments.open.sequence);
         shown.filter(|at| !segments.has_reached(at)).map(|at| at.offset).max()
     }
 
@@ -232,7 +241,9 @@ impl Consumer {
 
     fn seal_if_due(&mut self, limits: &Limits, caught_up: bool) {
         let (segments, mut skip_to) = (&self.segments, None);
-        let resumes = segments.definition.stream.on_lost_offset == LostOffsetPolicy::ResumeAtOldest;
+        // A skip would drop journaled rows that the earlier column type can still replay.
+        let resumes = segments.definition.stream.on_lost_offset == LostOffsetPolicy::ResumeAtOldest
+            && self.reread_until.is_none();
         let has_rows = segments.open.rows() > 0;
         match &self.stall {
             Some((_, Stall::Stream { error: StreamError::OffsetExpired { oldest, .. }, .. })) if resumes => {

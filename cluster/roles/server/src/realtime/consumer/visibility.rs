@@ -54,6 +54,7 @@ impl Consumer {
         let is_unanswered = self.partition.last_check.is_unanswered();
         let reasons = [
             stall.map(Stall::to_string),
+            self.unusable_journal().filter(|_| matches!(stall, Some(Stall::Stream { .. }))),
             self.sealer.failure(segments.open.sequence),
             self.missing_rows().filter(|_| stall.is_some() && (freshness == Freshness::Loading || is_unanswered)),
             self.partition.journal.write_error(),
@@ -135,12 +136,22 @@ impl Consumer {
         ))
     }
 
+    /// Why the journal cannot stand in for the stream.
+    fn unusable_journal(&self) -> Option<String> {
+        let end = self.reread_until?.offset;
+        Some(format!(
+            "a journal has the rows up to offset {end}, but a value does not fit the new type of its column; \
+             change the type back to replay them"
+        ))
+    }
+
     pub(super) fn ask_peers(&mut self) {
         let is_recovering = !self.readiness.is_complete();
         // After a truncation, a peer may have other messages at the same offsets.
         let is_truncated = matches!(self.stall, Some((_, Stall::Stream { error: StreamError::Truncated { .. }, .. })));
         let lacks_stream = self.last_fetched.elapsed() >= STREAM_TIMEOUT;
-        let wants_rows = (is_recovering || lacks_stream) && self.replay.is_none() && !is_truncated;
+        let wants_rows =
+            (is_recovering || lacks_stream) && self.replay.is_none() && self.reread_until.is_none() && !is_truncated;
         self.peers.ask(&self.partition, &self.segments, is_recovering, wants_rows);
     }
 

@@ -201,10 +201,11 @@ impl KeyRules {
         }
     }
 
-    /// Also compares the delete markers.
+    /// Also compares the delete markers, and the times that decide whether a row replaced its key or found it expired.
     pub fn have_same_keys(&self, one: &RecordBatch, other: &RecordBatch) -> bool {
         let (one, other) = (self.encode(one), self.encode(other));
-        one.keys == other.keys && one.deleted == other.deleted
+        let times_matter = self.upsert.is_some() && self.ttl.is_finite();
+        one.keys == other.keys && one.deleted == other.deleted && (!times_matter || one.versions == other.versions)
     }
 
     /// Moves `stored` on to a row, unless that is older. Of several comparison columns, only those that it sets count.
