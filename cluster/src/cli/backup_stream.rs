@@ -52,7 +52,9 @@ pub(super) fn checkpoint(
 
 /// Fails if a task has published OFFLINE segments since the checkpoint, because they would have its rows a second time.
 pub(super) fn check_watermark(controller: &Client, table: &str, checkpoint: &Checkpoint) -> Result<()> {
-    ensure!(fetch(controller, table)?.watermark == checkpoint.watermark, "a task moved rows during the backup");
+    let latest = fetch(controller, table)?;
+    ensure!(latest.watermark == checkpoint.watermark, "a task moved rows during the backup");
+    ensure!(latest.push_times == checkpoint.push_times, "segments with future times changed during the backup");
     Ok(())
 }
 

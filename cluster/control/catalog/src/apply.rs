@@ -284,6 +284,9 @@ impl State {
     ) {
         let table_name = self.tables.get(&table).map(|t| t.name.clone()).unwrap_or_default();
         for segment in segments {
+            if segment.has_future_times_at(segment.pushed_ms) && self.keeps_push_times(table) {
+                self.deletion.push_times.insert(self.next_tombstone, segment.pushed_ms);
+            }
             let subject = Subject::Segment {
                 name: segment.name.to_string(),
                 slot: Some((segment.ordinal, segment.generation)),
@@ -497,6 +500,7 @@ impl State {
             self.forget_former_consumers(&tombstone)?;
             self.tombstones.remove(id);
             self.deletion.schemas.remove(id);
+            self.deletion.push_times.remove(id);
         }
         Ok(Outcome::Done)
     }

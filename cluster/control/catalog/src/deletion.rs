@@ -1,7 +1,7 @@
 //! Safeguards around deletion: undelete within the recovery window, and retention runs held for approval.
 //!
-//! Only the commands of this module fill its state, and empty state adds nothing to a snapshot. A log without them
-//! therefore replays to the digest it always had.
+//! Below feature level 5 only the commands of this module fill its state, and empty state adds nothing to a snapshot.
+//! An older log therefore replays to the digest it always had.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -52,6 +52,11 @@ pub enum Deletion {
     EndRecovery {
         tombstones: Vec<u64>,
     },
+    /// Gives segments from a backup their original push times, by name.
+    RestorePushTimes {
+        table: TableIncarnation,
+        segments: Vec<(String, i64)>,
+    },
 }
 
 /// The latest retention run.
@@ -67,6 +72,8 @@ pub struct RetentionRun {
 pub(crate) struct DeletionState {
     /// Schema documents of dropped tables, by tombstone id.
     pub(crate) schemas: OrdMap<u64, Arc<str>>,
+    /// Push times of deleted segments with future times, by tombstone id.
+    pub(crate) push_times: OrdMap<u64, i64>,
     last_run: Option<Arc<RetentionRun>>,
 }
 
@@ -76,17 +83,20 @@ pub(crate) struct DeletionState {
 pub(crate) enum DeletionChunk {
     Schema(u64, String),
     RetentionRun(RetentionRun),
+    PushTime(u64, i64),
 }
 
 impl DeletionState {
     pub(crate) fn chunks(&self) -> impl Iterator<Item = DeletionChunk> + '_ {
         let schemas = self.schemas.iter().map(|(id, document)| DeletionChunk::Schema(*id, document.to_string()));
-        schemas.chain(self.last_run.as_deref().cloned().map(DeletionChunk::RetentionRun))
+        let push_times = self.push_times.iter().map(|(id, time)| DeletionChunk::PushTime(*id, *time));
+        schemas.chain(push_times).chain(self.last_run.as_deref().cloned().map(DeletionChunk::RetentionRun))
     }
 
     pub(crate) fn load(&mut self, chunk: DeletionChunk) {
         match chunk {
             DeletionChunk::Schema(id, document) => drop(self.schemas.insert(id, document.into())),
+            DeletionChunk::PushTime(id, time) => _ = self.push_times.insert(id, time),
             DeletionChunk::RetentionRun(run) => self.last_run = Some(Arc::new(run)),
         }
     }
@@ -148,6 +158,7 @@ impl State {
             Deletion::UndeleteSegments { table, segments, window_ms } => {
                 self.undelete_segments(*table, segments, *window_ms)
             }
+            Deletion::RestorePushTimes { table, segments } => self.restore_push_times(*table, segments),
             Deletion::RecordRetentionRun(run) => {
                 self.deletion.last_run = Some(Arc::new(run.clone()));
                 Ok(Outcome::Done)
@@ -190,9 +201,14 @@ impl State {
     ) -> Result<Outcome, Rejection> {
         check_count("the number of segments", segments.len(), ROWS_MAX)?;
         check_ordinals(self.require_table(table)?, segments.len())?;
+        let mut push_times = Vec::new();
         for (id, segment) in segments {
             check_segment(segment)?;
             let tombstone = self.take_recoverable(*id)?;
+            if self.keeps_push_times(table) {
+                // A tombstone from a lower feature level has no push time, but the push was before the deletion.
+                push_times.push((&segment.name, self.deletion.push_times.remove(id).unwrap_or(tombstone.dropped_ms)));
+            }
             let old_copies = match &tombstone.subject {
                 Subject::Segment { name, slot, key: Some(key), .. }
                     if tombstone.table == table && *name == segment.name && **key == *segment.key =>
@@ -211,6 +227,9 @@ impl State {
                 Some(_) => Err(Rejection::SegmentExists { table: table.name.clone(), name: segment.name.clone() }),
             })
         });
+        for (name, pushed_ms) in push_times {
+            self.change_unseen(table, |table| table.restore_push_time(name, pushed_ms));
+        }
         inserted.map(|()| Outcome::Pushed { version, segments: segments.len() as u64, replaced: 0 })
     }
 }

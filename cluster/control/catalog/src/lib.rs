@@ -26,6 +26,7 @@ pub mod jobs;
 pub mod legacy;
 pub mod log;
 pub mod partial;
+mod push_times;
 pub mod realtime;
 pub mod records;
 pub mod replacement;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cluster_types::feature_level;
-use cluster_types::{Generation, OperationId, SegmentOrdinal, TableIncarnation, TableType};
+use cluster_types::{Generation, OperationId, SegmentOrdinal, TableIncarnation};
 use serde::{Deserialize, Serialize};
 
 use crate::apply::remove;
@@ -81,23 +81,6 @@ impl State {
         self.abandon_outdated_rewrites(body);
         let version = self.require_table(body.target)?.version;
         Ok(Outcome::Pushed { version, segments: outputs.len() as u64, replaced })
-    }
-
-    /// With a later push time, a future time could move the time boundary past rows that only the stream has.
-    fn keep_push_times(&mut self, id: TableIncarnation, rewritten: &[Arc<Segment>]) {
-        let table = &self.tables[&id];
-        let is_offline_half = table.table_type() == TableType::Offline && self.resolve(&table.raw_name()).len() == 2;
-        if !is_offline_half || self.feature_level() < feature_level::HYBRID_WATERMARK {
-            return;
-        }
-        for old in rewritten.iter().filter(|old| old.max_time_ms > Some(old.pushed_ms.saturating_add(FUTURE_MS))) {
-            self.change_unseen(id, |table| {
-                if let Some(new) = table.segments.get_mut(&old.ordinal).filter(|new| new.max_time_ms <= old.max_time_ms)
-                {
-                    Arc::make_mut(new).pushed_ms = old.pushed_ms;
-                }
-            });
-        }
     }
 
     /// Other rewrites of the inputs can no longer succeed, and servers would keep those of a dead node loaded.

@@ -9,7 +9,7 @@ use shard::SegmentHandle;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ColumnStatistics {
     pub distinct: u64,
-    /// Includes the default value that null rows store.
+    /// Includes the default value that null rows store. Brokers know of nulls by its being wider than `non_null_range`.
     pub stored_range: Option<(i64, i64)>,
     pub non_null_range: Option<(i64, i64)>,
 }
@@ -24,10 +24,14 @@ impl ColumnStatistics {
             _ => None,
         };
         let range = |rows| integer(column.min(rows)).zip(integer(column.max(rows)));
+        let (mut stored_range, non_null_range) = (range(RowSet::All), range(RowSet::NonNull));
+        if column.has_nulls() && stored_range == non_null_range {
+            stored_range = stored_range.map(|(min, max)| (min.saturating_sub(1), max.saturating_add(1)));
+        }
         Some(ColumnStatistics {
             distinct: column.cardinality().map_or(handle.rows(), u64::from),
-            stored_range: range(RowSet::All),
-            non_null_range: range(RowSet::NonNull),
+            stored_range,
+            non_null_range,
         })
     }
 }

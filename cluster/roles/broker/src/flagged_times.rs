@@ -68,7 +68,7 @@ impl FlaggedTimes {
         let [last, _] = later_values(&format, newest_ms, newest_ms + period_ms)?;
         let (first, _) = format.value(pushed.last_period_ms.saturating_sub(1))?;
         let message = not_compared(&table);
-        let pushed_ms = hybrid.offline.segments().map(|segment| segment.pushed_ms).max()?;
+        let pushed_ms = hybrid.offline.segments().map(|segment| segment.published_ms()).max()?;
         Some(FlaggedTimes {
             column: field.name.clone(),
             times: [first, last],
@@ -137,7 +137,7 @@ impl FlaggedTimes {
 /// Whether a job whose times were exact may have begun to round them. Whole seconds alone are no sign of that if the
 /// earlier times had them too, or else queries would wait throughout a bulk push.
 fn has_coarser_push(hybrid: &Hybrid<'_>, earlier: &PushSurvey, newest_ms: i64) -> bool {
-    let is_new = |segment: &Segment| Some(segment.pushed_ms) > earlier.pushed_ms;
+    let is_new = |segment: &Segment| Some(segment.published_ms()) > earlier.pushed_ms;
     let newest = hybrid.offline.segments().find(|segment| segment.max_time_ms == Some(newest_ms) && is_new(segment));
     let is_new_unit = |unit_ms: i64| {
         newest.and_then(|segment| segment.min_time_ms).is_some_and(|start_ms| start_ms % unit_ms == 0)

@@ -166,13 +166,27 @@ impl Broker {
     /// Answers a query that the node itself asks, outside quotas and query metrics. Nulls read as default values, and a
     /// partial result is an error.
     pub async fn query_for_node(&self, sql: &str) -> Result<Vec<arrow_array::RecordBatch>, SqlError> {
+        self.query_with_null_times(sql, None).await
+    }
+
+    /// [`Broker::query_for_node`] on one table, in which only the nulls of `time_column` are NULL.
+    pub async fn query_with_null_times(
+        &self,
+        sql: &str,
+        time_column: Option<&str>,
+    ) -> Result<Vec<arrow_array::RecordBatch>, SqlError> {
         let (id, view, started) = (self.running().next_id(), self.server.view(), Instant::now());
         let mut options = cluster_sql::QueryOptions::default();
         options.set(Dialect::OPTION, Dialect::default().name());
         options.set("enableNullHandling", "false");
         let query = QueryRequest { sql: sql.into(), options, trace: false };
         let listing = &mut Listing::with_id(id);
-        let planned = self.plan_as(listing, query, Profile::Mse, None, &view, started).await?;
+        let mut planned = self.plan_as(listing, query, Profile::Mse, None, &view, started).await?;
+        // A filter that no row can pass may leave nothing to scan.
+        if let Some(name) = time_column.filter(|_| !planned.plan.leaves().is_empty()) {
+            let plan = crate::time_boundary::with_null_times(&planned.plan, name);
+            planned.plan = Arc::new(plan.ok_or_else(|| SqlError::validation("the query is not a single scan"))?);
+        }
         let answer = self.run_plan(listing, (&sql.into(), false), None, &planned, &view, started).await?;
         match answer.response.exceptions.first() {
             Some(exception) => Err(SqlError::new(ErrorCode::BrokerSegmentUnavailable, &exception.message)),

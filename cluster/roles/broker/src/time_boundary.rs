@@ -4,7 +4,7 @@ use crate::flagged_times::FlaggedTimes;
 use cluster_catalog::{State, Table};
 use cluster_ingest::TimeColumn;
 use cluster_routing::hybrid::{Hybrid, NullTimes, Split, TimeRanges, push_period_ms};
-use cluster_sql::ColumnInfo;
+use cluster_sql::{Body, ColumnInfo, Plan};
 use cluster_types::sync::lock;
 use cluster_types::{FieldSpec, TableConfig, TableType, feature_level};
 use shard::TableSnapshot;
@@ -21,7 +21,7 @@ const RESTRICTIONS_MAX: usize = 4;
 
 #[derive(Debug, Clone)]
 pub struct TimeBoundary {
-    /// A null time counts as the default value, so that its row is on exactly one side.
+    /// A null time counts as the current default value, so that its row is on exactly one side.
     column: ColumnRef,
     offline: ValueSet,
     /// `None` until the task has run. Then the stream also answers for offline times, unless the row was copied.
@@ -266,10 +266,20 @@ impl TimeBoundary {
     }
 
     fn side(&self, plan: &mut LeafPlan, half: TableType) -> Expr {
-        let (time, default) = (column(plan, &self.column), &self.column.default);
-        let by_time = self.offline.filter(&time, default, half == TableType::Offline);
+        let with_nulls = ColumnRef { nulls: true, ..self.column.clone() };
+        // Sharing the query's reference lets scans and star-trees combine both conditions on the time.
+        let reads_nulls = plan.columns.contains(&with_nulls) && !plan.columns.contains(&self.column);
+        let time = column(plan, if reads_nulls { &with_nulls } else { &self.column });
+        let (nullable, default) = (column(plan, &with_nulls), &self.column.default);
+        // A null may be stored as an earlier default. In a segment without nulls, the test is a constant.
+        let filter = |set: &ValueSet, members: bool| {
+            let excludes_nulls = set.contains(default, default) != members;
+            let by_null = Expr::IsNull { expr: Box::new(nullable.clone()), negated: excludes_nulls };
+            join(vec![set.filter(&time, default, members), by_null], excludes_nulls)
+        };
+        let by_time = filter(&self.offline, half == TableType::Offline);
         let Some(moved) = self.moved.as_ref().filter(|_| half == TableType::Realtime) else { return by_time };
-        let mut is_late = vec![moved.replaced.filter(&time, default, false)];
+        let mut is_late = vec![filter(&moved.replaced, false)];
         if matches!(&moved.listed, Scalar::List(_, names) if !names.is_empty()) {
             let list = Box::new(Expr::Literal(moved.listed.clone()));
             is_late.insert(0, Expr::In { expr: Box::new(segment_name(plan)), list, negated: true });
@@ -282,6 +292,22 @@ impl TimeBoundary {
 pub fn time_field<'a>(hybrid: &Hybrid<'a>) -> Option<&'a FieldSpec> {
     let name = hybrid.offline.config().ok()?.segments_config.time_column_name.as_deref()?;
     hybrid.state.schema(&hybrid.offline.schema)?.schema().ok()?.column(name)
+}
+
+/// A single scan that sees null times as the boundary does. No query option shows the nulls of a `notNull` column.
+pub(crate) fn with_null_times(plan: &Plan, time_column: &str) -> Option<Plan> {
+    let (Body::Leaf { leaf, reduce }, []) = (&plan.body, &plan.first[..]) else { return None };
+    let mut leaf = LeafPlan::clone(leaf);
+    leaf.columns.iter_mut().for_each(|column| column.nulls |= column.name == time_column);
+    Some(Plan {
+        columns: plan.columns.clone(),
+        tables: plan.tables.clone(),
+        profile: plan.profile,
+        body: Body::Leaf { leaf: Arc::new(leaf), reduce: reduce.clone() },
+        params: plan.params.clone(),
+        first: Vec::new(),
+        joined: None,
+    })
 }
 
 /// A value of a time column in SQL.

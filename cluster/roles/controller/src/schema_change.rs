@@ -2,7 +2,7 @@
 //!
 //! Segments know columns by name only. So before a dropped column comes back, its old values are removed, and before a
 //! default changes, the segments that are older than its column store the old one. Before a type narrows, consumed rows are
-//! committed, because a consumer would replay the values that do not fit as nulls.
+//! committed, because a consumer would otherwise decode them again, and reject those that do not fit.
 
 use crate::realtime::rules::is_keyed;
 use crate::reload_job::Rewrite;
@@ -143,7 +143,7 @@ fn changes_default(old: &FieldSpec, new: &FieldSpec) -> bool {
         && segment_value::text(&old.default_null) != segment_value::text(&new.default_null)
 }
 
-/// The time boundary recognises a row without a time by the default value that it was stored with.
+/// The time boundary takes the default value for no time, so another default would change the side of some rows.
 fn check_time_default(table: &Table, old: &Schema, new: &Schema) -> Result<()> {
     let Some(name) = &table.config()?.segments_config.time_column_name else { return Ok(()) };
     match (old.column(name), new.column(name)) {

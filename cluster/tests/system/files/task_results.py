@@ -1,5 +1,6 @@
 """Merges, moves and DELETE keep the answers of queries on nulls, default values and times in a zone."""
 
+import json
 import time
 import uuid
 from datetime import date, timedelta
@@ -14,6 +15,8 @@ LEVEL = {"all.bucketTimePeriod": "1000d", "all.bufferTimePeriod": "0d"}
 ROLLUP = LEVEL | {"all.mergeType": "rollup"}
 NULLS_OFF = {"tableIndexConfig": {"nullHandlingEnabled": False}}
 AS_DEFAULTS = "OPTION(enableNullHandling=false)"
+BY_TIME = {"dimensionsSplitOrder": ["ts"], "functionColumnPairs": ["COUNT__*"], "maxLeafRecords": 1}
+TIME_TREE = {"tableIndexConfig": {"starTreeIndexConfigs": [BY_TIME]}}
 
 
 @pytest.fixture(scope="module")
@@ -44,8 +47,11 @@ class Table(Events):
         }
         site.call("POST", "/schemas", self.schema).ok()
         for half in halves.split():
-            table = {"tableName": self.name, "tableType": half, "segmentsConfig": {"timeColumnName": "ts"}}
-            site.call("POST", "/tables", table | (STREAM if half == "REALTIME" else {}) | config).ok()
+            self.add_half(half, **config)
+
+    def add_half(self, half, **config):
+        table = {"tableName": self.name, "tableType": half, "segmentsConfig": {"timeColumnName": "ts"}}
+        self.site.call("POST", "/tables", table | (STREAM if half == "REALTIME" else {}) | config).ok()
 
     def set_default(self, role, value):
         """Of the role's last column."""
@@ -195,6 +201,32 @@ def test_an_undelete_is_refused_if_rows_would_stay_hidden(site):
     table.expect("id", [[n] for n in range(1, 7)], "ORDER BY 1")
 
 
+def test_an_undelete_is_refused_if_null_times_that_an_older_release_left_would_stay_hidden(site):
+    table = Table(site, "")
+    half = {"tableName": table.name, "segmentsConfig": {"timeColumnName": "ts"}}
+    halves = {"offline": half | {"tableType": "OFFLINE"}, "realtime": half | {"tableType": "REALTIME"} | STREAM}
+    site.call("DELETE", f"/schemas/{table}").ok()
+    site.call("POST", "/tableConfigs?paused=true", {"tableName": table.name, "schema": table.schema} | halves).ok()
+    moved = {"endMs": START, "nextMs": START, "sequences": {"0": 3}, "names": [], "nullTimes": True}
+    checkpoint = {
+        "segments": {},
+        "partitions": [{"id": 0, "sequence": 0, "start": {"offset": 0}}],
+        "paused": False,
+        "watermark": {"moved": moved | {"nullTimesPending": True}},
+    }
+    site.call("PUT", f"/tables/{table}/checkpoint", checkpoint).ok()
+    table.append(rows("id ts", (1, None), (2, START + 9 * DAY)), commit=True)
+    table.append(rows("id ts", (3, START + 9 * DAY)), commit=True)
+    table.append(rows("id ts", (4, None), (5, START), (6, START + DAY), (7, START + 2 * DAY)), commit=True)
+    with_null, without_null = (delete_segment(table, n) for n in (1, 3))
+    for _ in range(2):
+        table.run(MOVE, {"bufferTimePeriod": "0d"})
+        assert "the rows without a time" in with_null().text
+    without_null().ok()
+    delete_segment(table, 4)().ok()
+    table.expect("id", [[n] for n in range(3, 8)], "ORDER BY 1")
+
+
 @pytest.mark.parametrize("has_moved", [False, True])
 def test_the_input_of_a_merge_is_undeleted_only_before_a_move(site, has_moved):
     table, ids = Table(site, "OFFLINE REALTIME"), [[1], [2], [3]]
@@ -216,14 +248,11 @@ def test_the_input_of_a_merge_is_undeleted_only_before_a_move(site, has_moved):
     assert site.rows(f"SELECT id FROM {table}_OFFLINE ORDER BY 1") == ids
 
 
-def test_a_table_becomes_hybrid_only_with_the_stored_default_of_its_time_column(site):
+def test_a_table_becomes_hybrid_after_its_time_column_got_another_default(site):
     table = Table(site, "REALTIME")
     table.append(rows("ts", [None], [START + DAY]), commit=True)
     table.set_default("dateTime", START - 9 * DAY).ok()
-    offline = {"tableName": table.name, "tableType": "OFFLINE", "segmentsConfig": {"timeColumnName": "ts"}}
-    if f"defaultNullValue of `ts` to {-(2**63)}" in site.call("POST", "/tables", offline).text:
-        table.set_default("dateTime", -(2**63)).ok()
-        site.call("POST", "/tables", offline).ok()
+    table.add_half("OFFLINE")
     table.push(rows("ts", [START + 7]))
     table.await_rows("count(*)", [[1]], f"WHERE ts = {START + 7}")
     table.expect("count(*)", [[3]])
@@ -241,14 +270,15 @@ def test_a_hybrid_table_keeps_the_default_of_its_time_column(site):
 
 def with_former_future_time(site):
     """Row 3 was more than a day ahead at its push, and no longer is."""
-    table = Table(site, "OFFLINE REALTIME")
-    table.append(rows("id ts", (4, START + 5 * DAY)), commit=True)
-    soon = time.time() + 3
-    table.push(rows("id ts", (1, START + 7), (2, START + 9), (3, int(soon * 1000) + DAY)))
-    if time.time() >= soon:
-        pytest.skip("the push was too slow for its time to be more than a day ahead")
+    soon, margin = 0, 0.5
+    # A push that outlasts the margin is repeated with a larger one.
+    while time.time() >= soon:
+        table = Table(site, "OFFLINE REALTIME")
+        table.append(rows("id ts", (4, START + 5 * DAY)), commit=True)
+        soon, margin = time.time() + margin, 2 * margin
+        table.push(rows("id ts", (1, START + 7), (2, START + 9), (3, int(soon * 1000) + 1 + DAY)))
     table.await_rows("count(*)", [[4]])
-    eventually(lambda: time.time() > soon, True)
+    eventually(lambda: time.time() > soon + 0.001, True)
     return table
 
 
@@ -263,3 +293,105 @@ def test_a_rewrite_does_not_let_a_future_time_move_the_boundary(site):
     table = with_former_future_time(site)
     site.wait(table.delete("id = 1", 1))
     table.expect("id", [[2], [3], [4]], "ORDER BY 1")
+
+
+def test_an_undelete_does_not_let_a_future_time_move_the_boundary(site):
+    table = with_former_future_time(site)
+    [name] = table.segments()
+    for _ in range(2):
+        site.call("DELETE", f"/segments/{table}_OFFLINE?segments={name}").ok()
+        site.call("POST", f"/deleted/segments/{table}_OFFLINE/undelete?segments={name}").ok()
+        table.await_rows("id", [[1], [2], [3], [4]], "ORDER BY 1")
+
+
+def test_a_restore_does_not_let_a_future_time_move_the_boundary(site, tmp_path):
+    table = with_former_future_time(site)
+    site.controller.gamay("backup", tmp_path, "--table", table.name)
+    site.controller.gamay("restore", tmp_path, "--replace")
+    table.await_rows("id", [[1], [2], [3], [4]], "ORDER BY 1")
+
+
+@pytest.mark.parametrize("not_null", [False, True])
+def test_pushed_null_times_with_an_earlier_default_are_visible(site, not_null):
+    table = Table(site)
+    table.schema["enableColumnBasedNullHandling"] = table.schema["dateTimeFieldSpecs"][0]["notNull"] = not_null
+    table.set_default("dateTime", START + 9 * DAY).ok()
+    table.push(rows("id ts", (1, None), (2, START + 7)))
+    table.set_default("dateTime", 0).ok()
+    table.add_half("REALTIME")
+    table.append(rows("id ts", (3, START + DAY)))
+    table.await_rows("id", [[1], [2], [3]], "ORDER BY 1")
+
+
+@pytest.mark.parametrize("default", [0, START + 2, START + 9 * DAY])
+def test_undeleted_null_times_with_an_earlier_default_are_visible_and_moved(site, default):
+    table = Table(site, "REALTIME", routing={"segmentPrunerTypes": ["time"]})
+    replaced = rows("id ts", (2, START + 1), (3, START + 3), (4, START + 7))
+    table.set_default("dateTime", default).ok()
+    table.append(rows("id ts", (1, None)) + replaced[:2], commit=True)
+    table.append(replaced[2:], commit=True)
+    undelete = delete_segment(table, 1)
+    table.set_default("dateTime", 5).ok()
+    table.add_half("OFFLINE")
+    undelete().ok()
+    table.push(replaced + rows("id ts", (5, START + 2 * DAY + 7)))
+    table.append(rows("id ts", (6, START + 3 * DAY)), commit=True)
+    ids = [[n] for n in range(1, 7)]
+    table.await_rows("id", ids, "ORDER BY 1")
+    table.expect("count(*), count(ts)", [[6, 5]])
+    # Of the two replaced segments, only the one without a null time is pruned.
+    assert site.answer(f"SELECT id FROM {table}")["numSegmentsPrunedByBroker"] == 1
+    table.run(MOVE, {"bufferTimePeriod": "0d"})
+    table.expect("id", ids, "ORDER BY 1")
+    table.expect("ts", [[default]], f"WHERE id = 1 {AS_DEFAULTS}")
+    assert site.rows(f"SELECT id FROM {table}_OFFLINE ORDER BY 1") == ids
+
+
+@pytest.mark.parametrize("option", ["", AS_DEFAULTS])
+def test_a_star_tree_applies_the_boundary_and_the_filter_on_the_time(site, option):
+    table = Table(site, "OFFLINE REALTIME", **TIME_TREE)
+    table.append(rows("ts", [None], *([START + day * DAY] for day in range(3))) * 100, commit=True)
+    table.run(MOVE, {"bufferTimePeriod": "0d"})
+    table.expect("count(*)", [[200]], f"WHERE ts BETWEEN {START} AND {START + DAY} {option}")
+    table.expect("count(*)", [[400]], option)
+
+
+def test_a_star_tree_counts_null_times_with_an_earlier_default_once(site):
+    table = Table(site, "REALTIME", **TIME_TREE)
+    table.set_default("dateTime", START + 9 * DAY).ok()
+    table.append(rows("ts", [None], [START], [START + DAY]) * 100, commit=True)
+    table.set_default("dateTime", 0).ok()
+    table.add_half("OFFLINE")
+    table.run(MOVE, {"bufferTimePeriod": "0d"})
+    table.expect("count(*)", [[300]])
+
+
+def test_the_watermark_remembers_a_limited_number_of_deletions(site, tmp_path):
+    table = Table(site, "OFFLINE REALTIME")
+    for row in rows("id ts", (1, START), (2, START + DAY), (3, START + DAY)):
+        table.append([row], commit=True)
+    table.run(MOVE, {"bufferTimePeriod": "0d"})
+    site.controller.gamay("backup", tmp_path, "--table", table.name)
+    manifest = json.loads((tmp_path / "backup.json").read_text())
+    ends = [[2**50 + n, START + n] for n in range(3000)]
+    manifest["checkpoints"][table.name]["watermark"]["moved"]["endsAtDeletion"] = ends
+    (tmp_path / "backup.json").write_text(json.dumps(manifest))
+    site.controller.gamay("restore", tmp_path, "--replace")
+    undelete = delete_segment(table, 2)
+    table.run(MOVE, {"bufferTimePeriod": "0d"})
+    kept = site.get(f"/tables/{table}/checkpoint?watermark=true")["watermark"]["moved"]["endsAtDeletion"]
+    assert kept == [[ends[1000][0], START], *ends[1001:]], len(kept)
+    assert "would stay hidden" in undelete().text
+
+
+def test_an_undeleted_offline_half_ignores_the_moves_to_its_successor(site):
+    table = Table(site, "OFFLINE REALTIME")
+    table.push(rows("id ts", (1, START + 7)))
+    table.append(rows("id ts", (2, START + 3 * DAY)), commit=True)
+    site.call("DELETE", f"/tables/{table}_OFFLINE").ok()
+    [first] = (of["id"] for of in site.get("/deleted/tables") if of["name"] == f"{table}_OFFLINE")
+    table.add_half("OFFLINE")
+    table.run(MOVE, {"bufferTimePeriod": "0d"})
+    site.call("DELETE", f"/tables/{table}_OFFLINE").ok()
+    site.call("POST", f"/deleted/tables/{table}_OFFLINE/undelete?id={first}").ok()
+    table.await_rows("id", [[1], [2]], "ORDER BY 1")

@@ -13,6 +13,7 @@ pub use split::{FUTURE_MS, NullTimes, PushSurvey, Pushed, Split, Watermark, has_
 
 use cluster_catalog::command::PutRecord;
 use cluster_catalog::jobs::Transaction;
+use cluster_catalog::replacement::REWRITE_KEY_SUFFIX;
 use cluster_catalog::state::{Subject, TombstoneReason};
 use cluster_catalog::{Body, Segment, State, Table};
 use cluster_types::{TableConfig, TableIncarnation, TableType, TableVersion};
@@ -105,7 +106,29 @@ impl<'a> Hybrid<'a> {
         if Some(end_ms) == self.split.watermark.moved_ms() || record.updated_ms < self.offline.created_ms {
             return None;
         }
+        // Written together, they are of a move to an OFFLINE half that was dropped before this one was undeleted.
+        if self.state.record(&self.namespace(WATERMARK), WATERMARK.1).is_some_and(|of| of.version == record.version) {
+            return None;
+        }
         Some(self.split.moved_by_older_node(end_ms, record.updated_ms)?.watermark)
+    }
+
+    /// The first of a deleted REALTIME segment's `times` that an older node may or may not have copied.
+    pub fn first_untracked_ms(&self, name: &str, deleted_ms: i64, times: Range<i64>) -> Option<i64> {
+        let watermark = &self.split.watermark;
+        let (moved_at_ms, end_ms) = watermark.moved.as_ref()?.untracked?;
+        let hidden = (deleted_ms <= moved_at_ms).then(|| times.start.max(self.window_end_before(deleted_ms)));
+        let doubled = (!watermark.lists(name)).then(|| watermark.replaced.first_gap(times.start));
+        hidden.into_iter().chain(doubled).min().filter(|time| *time < times.end.min(end_ms))
+    }
+
+    /// A lower bound of the watermark at a log time, from the task's outputs, which are named `table_start_end_number`.
+    fn window_end_before(&self, log_time_ms: i64) -> i64 {
+        let prefix = format!("{}_", self.offline.raw_name());
+        let is_output = |segment: &Segment| segment.generation.0 == 0 && segment.key.ends_with(REWRITE_KEY_SUFFIX);
+        let outputs = self.offline.segments().filter(|segment| segment.created_ms < log_time_ms && is_output(segment));
+        let ends = outputs.filter_map(|of| of.name.strip_prefix(&prefix)?.split('_').nth(1)?.parse::<i64>().ok());
+        ends.max().unwrap_or(i64::MIN)
     }
 
     /// The split once the committed rows before `end_ms` are copied.
@@ -204,7 +227,17 @@ impl<'a> Split<'a> {
         let null_times = self.null_times() != Some(NullTimes::Pushed);
         let watermark = Watermark {
             replaced: self.watermark.replaced.with([hidden]),
-            moved: Some(Moved { end_ms, sequences, names, null_times, next_ms: Some(end_ms), ..Moved::default() }),
+            moved: Some(Moved {
+                end_ms,
+                sequences,
+                names,
+                null_times,
+                next_ms: Some(end_ms),
+                untracked: Some((at_ms, end_ms)),
+                null_times_pending: !self.watermark.decides_null_times(),
+                null_times_missed_ms: self.watermark.moved.as_ref().and_then(|moved| moved.null_times_missed_ms),
+                ..Moved::default()
+            }),
         };
         Some(Split { watermark, ..self.clone() })
     }

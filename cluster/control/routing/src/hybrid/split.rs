@@ -9,8 +9,9 @@ use std::ops::Range;
 /// A time that is further than this ahead of its segment's push is taken for a mistake. Allows for any time zone.
 pub const FUTURE_MS: i64 = cluster_catalog::replacement::FUTURE_MS;
 
-/// Keeps the watermark within the size of a catalog record.
+/// These keep the watermark within the size of a catalog record.
 const SKIPPED_MAX: usize = 500;
+const ENDS_AT_DELETION_MAX: usize = 2000;
 
 /// What tasks have made permanent. It changes only in the transaction that publishes their segments.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,12 +41,26 @@ pub(super) struct Moved {
     /// Ascending log times, each with the `end_ms` of the listed segments that were deleted by then.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ends_at_deletion: Vec<(i64, i64)>,
+    /// The log time and the `end_ms` of the last move by a node that records nothing else.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub untracked: Option<(i64, i64)>,
+    /// Only such nodes have moved rows. They copy none without a time, so `null_times` does not apply yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub null_times_pending: bool,
+    /// Listed segments that were deleted by this log time missed the run that ended `null_times_pending`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub null_times_missed_ms: Option<i64>,
 }
 
 impl Watermark {
     /// How far the move to offline has come, exclusive.
     pub fn moved_ms(&self) -> Option<i64> {
         Some(self.moved.as_ref()?.end_ms)
+    }
+
+    /// Whether the task has settled which half answers for rows without a time.
+    pub fn decides_null_times(&self) -> bool {
+        self.moved.as_ref().is_some_and(|moved| !moved.null_times_pending)
     }
 
     /// Whether the task has copied this REALTIME segment's rows before the watermark.
@@ -65,6 +80,12 @@ impl Watermark {
         (!missed.is_empty()).then_some(missed)
     }
 
+    /// Whether a deleted segment's rows without a time count as copied, but are not.
+    pub fn missed_null_times(&self, name: &str, deleted_ms: i64) -> bool {
+        let missed_ms = self.moved.as_ref().filter(|moved| moved.null_times).and_then(|of| of.null_times_missed_ms);
+        self.lists(name) && Some(deleted_ms) <= missed_ms
+    }
+
     /// Records what the move from `before` has not copied. `deleted` has the segments' names and times of deletion.
     pub(super) fn note_deleted(&mut self, before: &Watermark, deleted: &BTreeMap<&str, i64>) {
         let mut unseen = deleted.keys().filter(|name| self.lists(name) && !before.lists(name));
@@ -79,11 +100,19 @@ impl Watermark {
             if before.end_ms < moved.end_ms && ends.last().is_none_or(|(time_ms, _)| time_ms < last) {
                 ends.push((*last, before.end_ms));
             }
+            moved.null_times_missed_ms =
+                if before.null_times_pending { Some(*last) } else { before.null_times_missed_ms };
         }
         // Those left out count as listed, so any row that was deleted by then may be missing.
         if let Some(left_out_ms) = left_out_ms {
             moved.ends_at_deletion.retain(|(time_ms, _)| *time_ms > left_out_ms);
             moved.ends_at_deletion.insert(0, (left_out_ms, i64::MIN));
+        }
+        // The oldest deletions share the earliest of their ends, which can only refuse more undeletes.
+        let ends = &mut moved.ends_at_deletion;
+        if let Some(excess) = ends.len().checked_sub(ENDS_AT_DELETION_MAX) {
+            ends[excess].1 = ends[0].1;
+            ends.drain(..excess);
         }
     }
 
@@ -186,7 +215,7 @@ pub struct Split<'a> {
 
 /// Whether a segment has a time far ahead of its push, or one too large to be a time.
 pub fn has_future_times(segment: &Segment) -> bool {
-    segment.min_time_ms.is_some() && segment.max_time_ms.is_none_or(|max| is_future(segment, max))
+    segment.has_future_times_at(segment.pushed_ms)
 }
 
 fn is_future(segment: &Segment, time_ms: i64) -> bool {
@@ -274,7 +303,7 @@ impl<'a> Split<'a> {
 
     /// `None` if it is not known whether such rows were pushed.
     pub fn null_times(&self) -> Option<NullTimes> {
-        Some(match &self.watermark.moved {
+        Some(match self.watermark.moved.as_ref().filter(|moved| !moved.null_times_pending) {
             Some(moved) if moved.null_times => NullTimes::Moved,
             None if !self.survey.as_ref()?.has_null_times => NullTimes::Stream,
             _ => NullTimes::Pushed,
@@ -331,6 +360,7 @@ impl<'a> Split<'a> {
             names: before.map(|moved| moved.names.clone()).unwrap_or_default(),
             null_times: self.null_times() != Some(NullTimes::Pushed),
             next_ms: before.filter(|moved| moved.end_ms == end_ms).and_then(|moved| moved.next_ms),
+            untracked: before.and_then(|moved| moved.untracked),
             ..Moved::default()
         };
         let reached = self.pushed().filter(|pushed| pushed.times.start < end_ms);

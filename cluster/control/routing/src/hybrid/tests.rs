@@ -330,3 +330,23 @@ fn old_and_new_nodes_take_turns_at_the_watermark() {
     catalog.move_on_older_node(4 * DAY_MS);
     assert_eq!((catalog.hybrid().split.boundary_ms(), catalog.uncopied()), (Some(4 * DAY_MS), vec![]));
 }
+
+#[test]
+fn an_older_node_moves_neither_deleted_segments_nor_null_times() {
+    let [deleted, kept, last] = [0, 1, 2].map(|sequence| format!("t__0__{sequence}__20260101T0000Z"));
+    let mut catalog = Catalog::new();
+    catalog.add(2, &kept, 0, 9);
+    catalog.add(1, "moved", 0, 9);
+    catalog.move_on_older_node(10);
+    let moved_at_ms = catalog.0.log_time_ms();
+    for has_new_node_moved in [false, true] {
+        let hybrid = catalog.hybrid();
+        assert_eq!(hybrid.split.watermark.decides_null_times(), has_new_node_moved);
+        assert_eq!(hybrid.first_untracked_ms(&deleted, moved_at_ms - 1, 3..6), Some(3));
+        assert_eq!(hybrid.first_untracked_ms(&deleted, moved_at_ms - 1, 10..12), None);
+        assert_eq!(hybrid.first_untracked_ms(&last, moved_at_ms + 1, 3..6), Some(3));
+        assert_eq!(hybrid.first_untracked_ms(&kept, moved_at_ms + 1, 0..10), None);
+        let changes = hybrid.put_watermark(&hybrid.moved_until(20).watermark);
+        catalog.apply(Body::Transaction(changes));
+    }
+}

@@ -46,17 +46,23 @@ pub(super) async fn prune(table: &RoutedTable, plan: &LeafPlan, params: &[Scalar
         });
     }
     let time_column = table.table.config().ok().and_then(|config| config.segments_config.time_column_name.as_deref());
-    if let Some((condition, column)) = time_column.filter(|_| settings.prune_time).and_then(condition) {
+    if let Some(name) = time_column.filter(|_| settings.prune_time)
+        && let Some((without_nulls, column)) = time_condition(plan, name, params)
+    {
+        let with_nulls = condition(name).map(|(condition, _)| condition);
         // The catalog's time ranges would not do: they omit null rows and may be of an earlier time column.
         let statistics = table.column_statistics(&column.name).await;
         // After a change of type, a null reads as the new type's default and not as the stored one.
         let nulls_match =
-            !column.nulls && matches!(column.default, Scalar::Long(null) if condition.overlaps(null, null));
+            !column.nulls && matches!(column.default, Scalar::Long(null) if without_nulls.overlaps(null, null));
         left.retain(|segment| {
             let known = statistics.get(&(segment.ordinal, segment.generation)).copied().flatten();
-            if nulls_match && known.is_some_and(|known| known.stored_range != known.non_null_range) {
-                return true;
-            }
+            let has_nulls = known.is_some_and(|known| known.stored_range != known.non_null_range);
+            let condition = match &with_nulls {
+                _ if !has_nulls => &without_nulls,
+                Some(condition) if !nulls_match => condition,
+                _ => return true,
+            };
             let range = known.and_then(|known| if column.nulls { known.non_null_range } else { known.stored_range });
             range.is_none_or(|(min, max)| condition.overlaps(min, max))
         });
@@ -65,6 +71,14 @@ pub(super) async fn prune(table: &RoutedTable, plan: &LeafPlan, params: &[Scalar
     let Some(tails) = &table.tails else { return Some(left) };
     // The broker knows nothing of a tail's rows.
     Some(subset(&tails.units, |ordinal, at| ordinal_partition(ordinal).is_some() || left.contains(ordinal, at)))
+}
+
+/// The condition for segments without null times. A time boundary tests for nulls through a second reference to the column.
+fn time_condition<'a>(plan: &'a LeafPlan, name: &str, params: &'a [Scalar]) -> Option<(Condition<'a>, &'a ColumnRef)> {
+    let mut references = (0..).zip(&plan.columns).filter(|(_, column)| column.name == name);
+    let (index, column) = references.next()?;
+    let not_null = references.next().map(|(index, _)| index);
+    Some((Condition::assuming(plan.filter.as_ref()?, index, not_null, params)?, column))
 }
 
 impl ClusterView {
@@ -123,13 +137,19 @@ enum Condition<'a> {
 impl<'a> Condition<'a> {
     /// `None` if it implies nothing.
     fn of(filter: &'a Expr, column: u32, params: &'a [Scalar]) -> Option<Condition<'a>> {
+        Condition::assuming(filter, column, None, params)
+    }
+
+    /// For rows that have a value in the column `not_null`.
+    fn assuming(filter: &'a Expr, column: u32, not_null: Option<u32>, params: &'a [Scalar]) -> Option<Condition<'a>> {
+        let is_not_null = |expr: &Expr| matches!(expr, Expr::Column { index, .. } if Some(*index) == not_null);
         let is_column = |expr: &Expr| matches!(expr, Expr::Column { index, .. } if *index == column);
         let constant = |expr: &'a Expr| match expr {
             Expr::Literal(value) => Some(value),
             Expr::Param { index, .. } => params.get(*index as usize),
             _ => None,
         };
-        let of = |part| Condition::of(part, column, params);
+        let of = |part| Condition::assuming(part, column, not_null, params);
         Some(match filter {
             Expr::And(parts) => {
                 let parts: Vec<_> = parts.iter().filter_map(of).collect();
@@ -138,6 +158,7 @@ impl<'a> Condition<'a> {
             Expr::Or(parts) => Condition::Any(parts.iter().map(of).collect::<Option<_>>()?),
             Expr::Compare { op, left, right } if is_column(left) => Condition::Compare(*op, constant(right)?),
             Expr::Compare { op, left, right } if is_column(right) => Condition::Compare(mirror(*op), constant(left)?),
+            Expr::IsNull { expr, negated: false } if is_not_null(expr) => Condition::Any(Vec::new()),
             Expr::In { expr, list, negated: false } if is_column(expr) => match constant(list)? {
                 Scalar::List(_, values) if values.len() <= LIST_MAX => {
                     Condition::Any(values.iter().map(|value| Condition::Compare(CompareOp::Eq, value)).collect())

@@ -282,7 +282,7 @@ fn loading_until(served: &ServedTable, state: &State, observed: &Observed) -> Op
         let replicas = state.topology().replicas(table.incarnation, segment.ordinal);
         replicas.is_empty() || replicas.iter().any(|node| observed.servers.contains_key(node))
     });
-    let age_ms = cluster_types::clock::now_ms() - expected.map(|segment| segment.pushed_ms).max()?;
+    let age_ms = cluster_types::clock::now_ms() - expected.map(|segment| segment.published_ms()).max()?;
     Some(Instant::now() + Duration::from_millis(u64::try_from(LOADING_MS - age_ms.max(0)).ok()?))
 }
 

@@ -3,14 +3,15 @@
 use crate::assign::{is_stale, propose};
 use crate::{Controller, Error, Result};
 use cluster_catalog::command::ROWS_MAX;
+use cluster_catalog::deletion::Deletion;
 use cluster_catalog::realtime::{
     NewPartition, Position, RealtimeChange, RestoredSegment, SegmentOffsets, partition_slot,
 };
 use cluster_catalog::topology::{Assign, Target, TopologyChange};
 use cluster_catalog::{Body, State, Table};
-use cluster_routing::hybrid::{Hybrid, Watermark};
-use cluster_types::TableIncarnation;
+use cluster_routing::hybrid::{Hybrid, Watermark, has_future_times};
 use cluster_types::stream_config::StreamConfig;
+use cluster_types::{TableIncarnation, feature_level};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -27,6 +28,9 @@ pub struct Checkpoint {
     /// Of a hybrid table. It is valid only with the OFFLINE segments of the same moment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub watermark: Option<Watermark>,
+    /// Of a hybrid table's OFFLINE segments with future times, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub push_times: BTreeMap<String, i64>,
 }
 
 impl Checkpoint {
@@ -42,21 +46,25 @@ impl Checkpoint {
             paused: stream.pause().is_some(),
             time_boundary_ms: stream.time_boundary_ms(),
             watermark: None,
+            push_times: BTreeMap::new(),
         }
     }
 
-    /// Like [`Checkpoint::of`], with the watermark if tasks have recorded one.
+    /// Like [`Checkpoint::of`], with the watermark and push times of a hybrid table.
     pub fn with_watermark(state: &State, table: &Table) -> Checkpoint {
         let Some(hybrid) = Hybrid::of(state, table) else { return Checkpoint::of(table) };
         let watermark = Some(hybrid.split.watermark).filter(|watermark| *watermark != Watermark::default());
-        Checkpoint { watermark, ..Checkpoint::of(hybrid.realtime) }
+        let can_restore = state.feature_level() >= feature_level::HYBRID_WATERMARK;
+        let future = hybrid.offline.segments().filter(|segment| can_restore && has_future_times(segment));
+        let push_times = future.map(|segment| (segment.name.to_string(), segment.pushed_ms)).collect();
+        Checkpoint { watermark, push_times, ..Checkpoint::of(hybrid.realtime) }
     }
 }
 
 impl Controller {
     /// Continues from a checkpoint in a table that was created paused and has received the checkpoint's segments.
     pub fn restore_checkpoint(&self, table: &Table, checkpoint: Checkpoint) -> Result<()> {
-        let Checkpoint { segments, mut partitions, paused, time_boundary_ms, watermark } = checkpoint;
+        let Checkpoint { segments, mut partitions, paused, time_boundary_ms, watermark, push_times } = checkpoint;
         if table.stream().pause().is_none() || table.stream().partitions().len() > 0 {
             return Err(Error::Invalid(format!("table `{}` has started; create it with paused=true", table.name)));
         }
@@ -72,6 +80,14 @@ impl Controller {
         if StreamConfig::is_embedded_table(table.config()?) {
             // The new table has a new, empty log.
             partitions.iter_mut().for_each(|partition| partition.start = Position::default());
+        }
+        for batch in Vec::from_iter(push_times).chunks(ROWS_MAX) {
+            // An older controller could not decode the command, so it must not reach the log.
+            self.state()
+                .require_level(feature_level::HYBRID_WATERMARK, "restoring segments with future times")
+                .map_err(cluster_catalog::Error::from)?;
+            let offline = self.table_named(&format!("{}_OFFLINE", table.raw_name()), None)?.incarnation;
+            self.propose(Body::Deletion(Deletion::RestorePushTimes { table: offline, segments: batch.to_vec() }))?;
         }
         if let Some(watermark) = &watermark {
             let state = self.state();

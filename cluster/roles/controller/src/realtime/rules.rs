@@ -33,9 +33,6 @@ impl Controller {
         let other = if config.table_type == TableType::Offline { TableType::Realtime } else { TableType::Offline };
         let Some(other) = state.table_by_name(&name.with_type(other).to_string()) else { return Ok(()) };
         self.check_halves(config, other.config()?, schema)?;
-        if !is_hybrid(&state, other) {
-            self.check_null_times(other, schema)?;
-        }
         match other.segments().find(|segment| segment.rows > 0 && segment.max_time_ms.is_none()) {
             Some(segment) if other.table_type() == TableType::Offline && !is_hybrid(&state, other) => {
                 Err(Error::Invalid(format!(
@@ -46,29 +43,6 @@ impl Controller {
             }
             _ => Ok(()),
         }
-    }
-
-    /// Checks a table that gets its other half. The time boundary takes an earlier null default for a real time.
-    fn check_null_times(&self, table: &Table, schema: &Schema) -> Result<()> {
-        let field = table.config()?.segments_config.time_column_name.as_ref().and_then(|name| schema.column(name));
-        // A restore creates the REALTIME half again, and must not depend on the files of the OFFLINE one.
-        let Some(field) = field.filter(|_| table.table_type() == TableType::Realtime) else { return Ok(()) };
-        for segment in table.segments() {
-            let footer = self.footer(segment)?;
-            let Some(column) = footer.column(&field.name).filter(|column| column.has_nulls()) else { continue };
-            let failed = |source| Error::Segment { name: segment.name.to_string(), source };
-            let (stored, kind) = (column.default_null().map_err(failed)?, column.data_type());
-            let follows_type = kind != field.data_type && stored == segfmt::Value::default_null(kind, false);
-            let default = segment_value::text(&stored);
-            if !follows_type && default != segment_value::text(&field.default_null) {
-                return Err(Error::Invalid(format!(
-                    "a hybrid table could lose the rows without a time in segment `{}`; set the defaultNullValue of \
-                     `{}` to {default}, or delete those rows",
-                    segment.name, field.name
-                )));
-            }
-        }
-        Ok(())
     }
 
     /// Fails if no push into the table could succeed.

@@ -9,7 +9,8 @@ use cluster_catalog::jobs::Transaction;
 use cluster_catalog::replacement::REWRITE_KEY_SUFFIX;
 use cluster_catalog::state::{Subject, TombstoneReason};
 use cluster_catalog::{Body, NewSegment, State, Table, Tombstone};
-use cluster_routing::hybrid::{Hybrid, Watermark};
+use cluster_ingest::TimeColumn;
+use cluster_routing::hybrid::Hybrid;
 use cluster_types::feature_level;
 use cluster_types::{Generation, Schema, SegmentOrdinal};
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,6 +65,7 @@ impl Controller {
         let deleted = tombstones.iter().filter(|t| t.table == table.incarnation).filter_map(|t| Deleted::of(t));
         let schema = self.schema_of(table)?;
         let (mut names, mut segments) = (BTreeSet::new(), Vec::new());
+        let mut with_null_times = BTreeSet::new();
         let deleted: Vec<_> = deleted.collect();
         let dropped = deleted.iter().filter(|segment| segment.reason == TombstoneReason::Dropped);
         let dropped_ms: BTreeMap<_, _> = dropped.map(|segment| (segment.name, segment.dropped_ms)).collect();
@@ -87,10 +89,12 @@ impl Controller {
             if !names.insert(segment.name) {
                 return Err(Error::Invalid(format!("two ids are versions of segment `{}`; choose one", segment.name)));
             }
-            segments.push((segment.id, self.read_deleted(table, &schema, segment)?));
+            let (entry, has_null_times) = self.read_deleted(table, &schema, segment)?;
+            with_null_times.extend(has_null_times.then_some(segment.name));
+            segments.push((segment.id, entry));
         }
         crate::realtime::rules::check_added(table, names.into_iter())?;
-        check_watermark(&self.state(), table, &segments, &dropped_ms)?;
+        check_watermark(&self.state(), table, &segments, &dropped_ms, &with_null_times)?;
         if !dry_run {
             for batch in segments.chunks(ROWS_MAX) {
                 let mut body = Body::Deletion(Deletion::UndeleteSegments {
@@ -98,7 +102,8 @@ impl Controller {
                     segments: batch.to_vec(),
                     window_ms: REPLACE_WINDOW_MS,
                 });
-                if let Some(mut changes) = check_watermark(&self.state(), table, batch, &dropped_ms)? {
+                if let Some(mut changes) = check_watermark(&self.state(), table, batch, &dropped_ms, &with_null_times)?
+                {
                     changes.command(body);
                     body = Body::Transaction(changes);
                 }
@@ -108,8 +113,9 @@ impl Controller {
         Ok(segments.into_iter().map(|(_, segment)| segment).collect())
     }
 
-    /// Verifies a deleted segment's file and rebuilds its catalog entry from the footer.
-    fn read_deleted(&self, table: &Table, schema: &Schema, deleted: Deleted<'_>) -> Result<NewSegment> {
+    /// Verifies a deleted segment's file and rebuilds its catalog entry from the footer. Also returns whether it may
+    /// have rows without a time.
+    fn read_deleted(&self, table: &Table, schema: &Schema, deleted: Deleted<'_>) -> Result<(NewSegment, bool)> {
         let Deleted { name, key, slot, .. } = deleted;
         let copy = self.local_copy(name, key, deleted.bytes)?;
         let path = copy.path.clone();
@@ -125,8 +131,16 @@ impl Controller {
         }
         let file = SegmentFile { name: name.to_owned(), path, checked: true };
         let verified = Verified { file, segment, bytes, slot, key: key.to_owned(), inputs: Vec::new() };
-        let entry = new_segment(&verified, schema, self.ranged_time_column(table, schema)?)?;
-        Ok(NewSegment { ordinal: None, generation: None, ..entry })
+        let time_column = self.ranged_time_column(table, schema)?;
+        let entry = new_segment(&verified, schema, time_column)?;
+        let has_null_times = time_column.and_then(|name| schema.column(name)).is_some_and(|field| {
+            // Queries take the column's default value for a null time too.
+            let default_ms = TimeColumn::of(field).and_then(|format| format.millis(&field.default_null));
+            let may_have_default =
+                default_ms.is_some() && (entry.min_time_ms..=entry.max_time_ms).contains(&default_ms);
+            may_have_default || verified.segment.column(&field.name).is_none_or(|column| column.has_nulls())
+        });
+        Ok((NewSegment { ordinal: None, generation: None, ..entry }, has_null_times))
     }
 }
 
@@ -136,13 +150,24 @@ fn check_watermark(
     table: &Table,
     segments: &[(u64, NewSegment)],
     dropped_ms: &BTreeMap<&str, i64>,
+    with_null_times: &BTreeSet<&str>,
 ) -> Result<Option<Transaction>> {
     let hybrid = Hybrid::of(state, table).filter(|hybrid| hybrid.realtime.incarnation == table.incarnation);
     let Some(hybrid) = hybrid else { return Ok(None) };
     let watermark = &hybrid.split.watermark;
     for (_, segment) in segments {
         if let Some(dropped_ms) = dropped_ms.get(segment.name.as_str()) {
-            check_not_missed(watermark, segment, *dropped_ms)?;
+            check_not_missed(&hybrid, segment, *dropped_ms)?;
+            if with_null_times.contains(segment.name.as_str())
+                && watermark.missed_null_times(&segment.name, *dropped_ms)
+            {
+                return Err(Error::Refused(format!(
+                    "the move to offline copied the rows without a time while `{}` was deleted, so its own would stay \
+                     hidden; upload the deep store's file `{}` to another table, and send the missing rows to the \
+                     stream again. Undelete other segments by name",
+                    segment.name, segment.key
+                )));
+            }
         } else if watermark.moved_ms().is_some() {
             // The catalog does not record which segment took its rows, so nothing tells whether they were copied.
             return Err(Error::Refused(format!(
@@ -157,10 +182,18 @@ fn check_watermark(
 }
 
 /// The watermark has one time for all segments, so it cannot take back one that was copied up to an earlier time.
-fn check_not_missed(watermark: &Watermark, segment: &NewSegment, dropped_ms: i64) -> Result<()> {
+fn check_not_missed(hybrid: &Hybrid<'_>, segment: &NewSegment, dropped_ms: i64) -> Result<()> {
     let Some(min_ms) = segment.min_time_ms else { return Ok(()) };
     let times = min_ms..segment.max_time_ms.unwrap_or(i64::MAX).saturating_add(1);
-    let Some(missed) = watermark.missed_times(&segment.name, dropped_ms, times) else { return Ok(()) };
+    if let Some(time_ms) = hybrid.first_untracked_ms(&segment.name, dropped_ms, times.clone()) {
+        return Err(Error::Refused(format!(
+            "an earlier release ran the move to offline and did not record whether it copied `{}`, so its rows could \
+             stay hidden or count twice; upload the deep store's file `{}` to another table, and load the rows from \
+             time {time_ms} (epoch milliseconds) on that the OFFLINE half lacks. Undelete other segments by name",
+            segment.name, segment.key
+        )));
+    }
+    let Some(missed) = hybrid.split.watermark.missed_times(&segment.name, dropped_ms, times) else { return Ok(()) };
     Err(Error::Refused(format!(
         "the move to offline passed rows of `{}` while it was deleted, so they would stay hidden; upload the deep \
          store's file `{}` to another table, and send the missing rows from time {} (epoch milliseconds) on to the \

@@ -44,6 +44,7 @@ pub(crate) struct Processor {
     pub bucket_ms: i64,
     pub round_ms: Option<i64>,
     time_column: usize,
+    default_time: Scalar,
     erased_columns: Vec<usize>,
     reducer: Option<Reducer>,
     segment_rows_max: usize,
@@ -70,6 +71,7 @@ impl Processor {
             bucket_ms: config.bucket_ms("bucketTimePeriod")?.unwrap_or(24 * 3600 * 1000),
             round_ms: config.bucket_ms("roundBucketTimePeriod")?,
             time_column,
+            default_time: default_of(&schema.columns()[time_column]),
             erased_columns: erased.map(dimension).collect::<Result<_>>()?,
             reducer: Reducer::new(config, schema, time_column)?,
             segment_rows_max: config.positive("maxNumRecordsPerSegment", 5_000_000)?.min(i32::MAX as u64) as usize,
@@ -82,7 +84,7 @@ impl Processor {
     }
 
     /// Builds segments of `target`, and returns a summary. `select` gives each input's test of a row's time, which it
-    /// gets as a query without null handling sees it, and in milliseconds.
+    /// gets as a value or NULL, and in milliseconds.
     pub fn run<F: Fn(&Scalar, Option<i64>) -> bool + Sync>(
         &self,
         attempt: &Attempt<'_>,
@@ -172,14 +174,13 @@ impl Processor {
             fields.iter().enumerate().find_map(|(at, field)| Some((at, config.partitioner(&field.name)?)));
         let (mut groups, mut rounded) = (BTreeMap::<Group, Vec<u32>>::new(), Vec::new());
         let mut rounder = self.round_ms.and_then(|period_ms| Rounder::new(&format, period_ms));
-        let null_time = default_of(&fields[self.time_column]);
         for row in 0..batch.num_rows() {
             let mut stored = scalar_at(&arrays[self.time_column], time_type, row)?;
             let mut time = value_of(&stored).and_then(|value| format.millis(&value));
-            let is_wanted = is_selected(if stored.is_null() { &null_time } else { &stored }, time);
+            let is_wanted = is_selected(&stored, time);
             if let Some(rounder) = &mut rounder {
                 // The time boundary takes the default value for a null.
-                if let Some(exact) = time.filter(|_| stored != null_time) {
+                if let Some(exact) = time.filter(|_| stored != self.default_time) {
                     let (value, start) = rounder.round(exact).context("a rounded time does not fit its column")?;
                     (stored, time) = (value, Some(start));
                 }

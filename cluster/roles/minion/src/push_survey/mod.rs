@@ -88,18 +88,19 @@ impl Minion {
         let format = TimeColumn::of(field).context("the time column does not sort by time")?;
         let ColumnInfo { ty, default, .. } = ColumnInfo::from(field);
         let column = identifier(&field.name);
-        let queries =
-            Queries { minion: self, is_null: format!("{column} = {}", literal(&default)?), column, ty, format };
+        let is_default = format!("{column} = {}", literal(&default)?);
+        let queries = Queries { minion: self, name: &field.name, column, is_default, ty, format };
 
         let earlier = hybrid.split.survey.clone();
         let mut survey = PushSurvey::default();
-        if hybrid.offline.segment_count() > 0 && hybrid.split.watermark.moved_ms().is_none() {
-            survey.has_null_times = queries.count(hybrid.offline, &queries.is_null)? > 0;
+        if hybrid.offline.segment_count() > 0 && !hybrid.split.watermark.decides_null_times() {
+            let is_null = format!("{} IS NULL OR {}", queries.column, queries.is_default);
+            survey.has_null_times = queries.count(hybrid.offline, &is_null)? > 0;
         }
         queries.find_future_times(hybrid.offline, &mut survey)?;
         hybrid.split.survey = Some(survey.clone());
         survey.newest_ms = hybrid.split.newest_offline_ms();
-        survey.pushed_ms = hybrid.offline.segments().map(|segment| segment.pushed_ms).max();
+        survey.pushed_ms = hybrid.offline.segments().map(|segment| segment.published_ms()).max();
         let known_rounding_ms = earlier.as_ref().and_then(|survey| survey.rounding_ms);
         let mut open_unit_ms = None;
         match hybrid.split.pushed() {
@@ -125,10 +126,12 @@ impl Minion {
 
 struct Queries<'a> {
     minion: &'a Minion,
+    /// The time column's name.
+    name: &'a str,
     /// The time column in SQL.
     column: String,
-    /// The condition for rows without a time.
-    is_null: String,
+    /// The condition for the default value, which counts as no time.
+    is_default: String,
     ty: Type,
     format: TimeColumn,
 }
@@ -236,15 +239,15 @@ impl Queries<'_> {
         order: &str,
         limit: usize,
     ) -> Result<Vec<i64>> {
-        let Queries { column, is_null, .. } = self;
-        let rest = format!("{condition} AND NOT ({is_null}) ORDER BY {column} {order} LIMIT {limit}");
+        let Queries { column, is_default, .. } = self;
+        let rest = format!("{condition} AND NOT ({is_default}) ORDER BY {column} {order} LIMIT {limit}");
         let values = self.select(&format!("{distinct} {column}"), self.ty, table, &rest)?;
         Ok(values.iter().filter_map(|value| self.format.millis(&crate::process::value_of(value)?)).collect())
     }
 
     fn select(&self, output: &str, ty: Type, table: &Table, rest: &str) -> Result<Vec<Scalar>> {
         let sql = format!("SELECT {output} FROM {} WHERE {rest}", table_identifier(table));
-        let batches = block_on(self.minion.broker.query_for_node(&sql))
+        let batches = block_on(self.minion.broker.query_with_null_times(&sql, Some(self.name)))
             .with_context(|| format!("cannot compare the halves of `{}`", table.raw_name()))?;
         let rows = batches.iter().flat_map(|batch| (0..batch.num_rows()).map(move |row| (batch, row)));
         rows.map(|(batch, row)| Ok(scalar_at(batch.column(0), ty, row)?)).collect()

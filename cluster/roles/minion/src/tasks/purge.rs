@@ -55,7 +55,7 @@ impl Purge {
         let is_recent = planning.metadata.get(planning.state, LAST_PURGE).is_some_and(|last: LastPurge| {
             last.condition_hash == xxh3_64(self.condition.as_bytes())
                 && planning.now_ms - last.time_ms < self.threshold_ms
-                && planning.table.segments().all(|segment| segment.pushed_ms < last.time_ms)
+                && planning.table.segments().all(|segment| segment.published_ms() < last.time_ms)
         });
         Ok(Vec::from_iter((!is_recent).then_some(Work::Purge)))
     }

@@ -65,7 +65,8 @@ impl ToOffline {
         let needs_copy = before.needs_copy(&after);
         let mut inputs = Vec::new();
         for segment in hybrid.realtime.segments() {
-            let moves_nulls = after.null_times() == Some(NullTimes::Moved) && !before.watermark.lists(&segment.name);
+            let has_moved_nulls = before.watermark.decides_null_times() && before.watermark.lists(&segment.name);
+            let moves_nulls = after.null_times() == Some(NullTimes::Moved) && !has_moved_nulls;
             if needs_copy(segment) || (moves_nulls && has_null_times(attempt, segment, field)?) {
                 check_name(attempt, segment)?;
                 inputs.push(segment.clone());
@@ -108,7 +109,7 @@ fn halves<'a>(state: &'a State, table: &Table) -> Result<Hybrid<'a>> {
 
 /// Whether a run may make permanent what is known about the pushed rows.
 fn depends_on_survey(hybrid: &Hybrid<'_>) -> bool {
-    hybrid.split.watermark.moved_ms().is_none()
+    !hybrid.split.watermark.decides_null_times()
         || hybrid.split.pushed().is_some()
         || hybrid.offline.segments().any(|segment| cluster_routing::hybrid::has_future_times(segment))
 }
