@@ -7,6 +7,7 @@
 //! | `filters` | Filter pushdown, with the same restriction |
 //! | `lists` | Protection of IN lists from simplifications that ignore NULL |
 //! | `cross_joins` | Protection of join keys that read several tables |
+//! | `null_keys` | Null tests of join keys, except those that could fail on discarded rows |
 //! | `qualifiers` | Protection of columns whose qualifier a removed UNION dropped |
 //! | `guards` | Lazy evaluation of what CASE, FILTER and COALESCE guard |
 //! | `sort_keys` | Protection of boolean expressions from wrongly inferred orders |
@@ -26,6 +27,7 @@ mod filters;
 pub(crate) mod guards;
 pub(crate) mod join_order;
 mod lists;
+mod null_keys;
 pub(crate) mod optimize;
 pub(crate) mod parameters;
 pub(crate) mod prepare;

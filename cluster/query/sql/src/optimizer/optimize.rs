@@ -7,6 +7,7 @@ use crate::optimizer::cross_joins::CrossJoins;
 use crate::optimizer::filters::{Filters, volatile_condition_as_filter};
 use crate::optimizer::guards::keep_boolean_cases;
 use crate::optimizer::lists::{SimplifyAroundLists, protect_lists};
+use crate::optimizer::null_keys::NullKeys;
 use crate::optimizer::qualifiers::QualifyColumns;
 use crate::traverse::TraversePlan;
 use datafusion::common::Result as DfResult;
@@ -43,6 +44,8 @@ pub fn exactly_optimized(plan: LogicalPlan, registry: &Arc<Registry>) -> DfResul
             *rule = Arc::new(EqualKeys::default());
         } else if rule.name() == PushDownFilter::new().name() {
             *rule = Arc::new(Filters::default());
+        } else if rule.name() == NullKeys::default().name() {
+            *rule = Arc::new(NullKeys::default());
         } else if rule.name() == SimplifyExpressions::new().name() {
             *rule = Arc::new(SimplifyAroundLists(registry.clone()));
         } else if rule.name() == EliminateCrossJoin.name() {

@@ -169,8 +169,12 @@ fn integer_arithmetic_meets_no_more_rows_than_as_written() {
     products.push([Some(1), Some(i32::MAX)]);
     let world = world(&[facts, products, vec![[Some(5), Some(1)]]]);
     for condition in ["t2.c0 = t1.c1 + 1", "t1.c1 + t2.c1 = 5", "t1.c1 * 2 = t2.c0 + 3"] {
-        let sql = format!("SELECT count(t0.c0) FROM t0 JOIN t1 ON t0.c1 = t1.c0 JOIN t2 ON {condition}");
-        assert_eq!(rows(&run(&world, &sql, 1)), [[Scalar::Long(30)]], "{sql}");
+        let joins = format!("t0 JOIN t1 ON t0.c1 = t1.c0 JOIN t2 ON {condition}");
+        for count in ["count(t0.c0)", "count(*)", "count(t1.c1)"] {
+            let sql = format!("SELECT {count} FROM {joins}");
+            assert_eq!(rows(&run(&world, &sql, 1)), [[Scalar::Long(30)]], "{sql}");
+        }
+        assert_eq!(rows(&run(&world, &format!("SELECT t0.c0 FROM {joins}"), 1)).len(), 30, "{condition}");
     }
 }
 
