@@ -20,9 +20,10 @@ EXPIRING = {"segmentsConfig": {"timeColumnName": "ts", "retentionTimeValue": "1"
 
 CATALOG = """logicalType quota.databases quota.applications retention.blockers sequences nullTimes streamHasMore
     "retention" UpsertCompactMergeTask reload aggregationConfigs partition.ids ${BROKERS} 10001 1.5.1-small"""
+WATERMARK = "skipped endsAtDeletion untracked nullTimesPending nullTimesMissedMs"
 DATA = {
-    "catalog/raft-snapshot-*": CATALOG + " stream.followers",
-    "catalog/raft-log-*": CATALOG + " moveStreamLog",
+    "catalog/raft-snapshot-*": f'{CATALOG} {WATERMARK} stream.followers "PushTime"',
+    "catalog/raft-log-*": f"{CATALOG} {WATERMARK} moveStreamLog restorePushTimes",
     "segments/*/*.seg": "$watermark $sequence",
     **{f"segments/*/*.indexes/{kind}-*.idx": "" for kind in ("json", "text", "timestamp", "h3", "vector")},
     "segments/*/partitions/0/journal/*.journal": "",
@@ -34,7 +35,7 @@ DATA = {
     "streams/**/keys": "",
     "boot-count": "",
 }
-BACKUP = {"**/*.json": "logicalType watermark sequences", "*/*.seg": "$watermark $sequence"}
+BACKUP = {"**/*.json": f"logicalType watermark sequences pushTimes {WATERMARK}", "*/*.seg": "$watermark $sequence"}
 
 TYPES = {"note": "STRING", "doc": "JSON", "price": "BIG_DECIMAL", "uid": "UUID", "flag": "BOOLEAN", "place": "BYTES"}
 COLUMNS = [
@@ -194,6 +195,50 @@ def hybrid(recording, table):
     recording.expect_rows(f"SELECT id FROM {table}_OFFLINE ORDER BY 1", [[1], [2]])
 
 
+def delete_segment(recording, half, key):
+    """Deletes the segment that has this row, and returns its name."""
+    sql = f"SELECT $segmentName FROM {half} WHERE id = {key}"
+    [[name]] = recording.node.call("broker", "POST", "/query/sql", {"sql": sql})["resultTable"]["rows"]
+    recording.node.call("controller", "DELETE", f"/segments/{half}?segments={name}")
+    return name
+
+
+def undeleted(recording, table):
+    """The segment of row 1 is deleted between two moves. That of row 2 misses both, so its row is a late one."""
+    recording.create(table, offline={}, realtime=streams())
+    for key, time in enumerate([0, 1, DAY, 2 * DAY], 1):
+        recording.commit(table, row(key, time))
+    unseen = delete_segment(recording, f"{table}_REALTIME", 2)
+    recording.run_task("RealtimeToOfflineSegmentsTask", table)
+    delete_segment(recording, f"{table}_REALTIME", 1)
+    recording.run_task("RealtimeToOfflineSegmentsTask", table)
+    recording.post(f"/deleted/segments/{table}_REALTIME/undelete?segments={unseen}")
+    recording.expect_rows(f"SELECT id FROM {table} ORDER BY 1", [[1], [2], [3], [4]])
+    recording.expect_rows(f"SELECT id FROM {table}_OFFLINE ORDER BY 1", [[1], [3]])
+
+
+def restored(recording, table):
+    """Row 2 was in the future at its push, so 3 is visible. So is 4, which has no time: only 26a625b has moved rows."""
+    recording.post("/tableConfigs?paused=true", definition(table, offline={}, realtime=streams()))
+    # Its tombstone keeps the push time.
+    recording.load(table, [row(9, 17_800 * DAY)])
+    delete_segment(recording, f"{table}_OFFLINE", 9)
+    recording.load(table, [row(1, 7), row(2, 9 * DAY + 7)])
+    [name] = recording.get(f"/segments/{table}?type=OFFLINE")[0]["OFFLINE"]
+    moved = {"endMs": START, "nextMs": START, "sequences": {"0": 1}, "names": [], "nullTimes": True}
+    moved |= {"untracked": [START, START], "nullTimesPending": True, "nullTimesMissedMs": START}
+    checkpoint = {
+        "segments": {},
+        "partitions": [{"id": 0, "sequence": 0, "start": {"offset": 0}}],
+        "paused": False,
+        "watermark": {"moved": moved},
+        "pushTimes": {name: START},
+    }
+    recording.put(f"/tables/{table}/checkpoint", checkpoint)
+    recording.commit(table, row(3, 5 * DAY), row(4) | {"ts": None})
+    recording.expect_rows(f"SELECT id FROM {table} ORDER BY 1", [[1], [2], [3], [4]])
+
+
 def aggregated(recording, table):
     count = {"columnName": "n", "aggregationFunction": "COUNT(*)"}
     recording.create(table, realtime=streams(aggregationConfigs=[count]))
@@ -221,7 +266,8 @@ def quotas(recording, name):
     recording.expect_body("/applicationQuotas", {name: 2.5}, on=["data"])
 
 
-BACKED_UP = [loaded, streamed, converted, merged, history, deduplicated, blocked, hybrid, aggregated]
+HYBRID = [hybrid, undeleted, restored]
+BACKED_UP = [loaded, streamed, converted, merged, history, deduplicated, blocked, *HYBRID, aggregated]
 
 
 def fill(recording, place, kafka):
