@@ -108,3 +108,9 @@ def test_a_rejected_last_record_leaves_no_values(t):
     t.file('{"id": 2, "s": "b"}\n{"id": "nine", x}', "in/b.jsonl")
     t.ingest("in", *REJECT)
     t.expect([[1, "a"], [2, "b"]], "id, s")
+
+
+@pytest.mark.parametrize("name", ["input.json", "input.jsonl"])
+def test_a_malformed_record_does_not_shape_the_inferred_schema(t, name):
+    t.load('{"a": 1}\n{"a": "oops", "junk": 5,,}\n{"a": 4}\n', *REJECT, name=name)
+    t.expect([[1], [4]])

@@ -371,7 +371,8 @@ fn infer_source(
             // Transforms and `complexTypeConfig` refer to the file as it is.
             let is_transformed = options.complex_types.is_some() || parsing.options.keep_text;
             let (input, parsing) = (source.open(consumed)?, Some(parsing).filter(|_| !is_transformed));
-            let stats = json::infer_places(input, lines, &options.read, parsing, &mut on_record, on_bad_row)?;
+            let stats =
+                json::infer_places(input, lines, &options.read, options.skip_bad_rows, parsing, &mut on_record, on_bad_row)?;
             Ok(json::columns(&stats))
         }
         Format::Csv { delimiter } => csv::infer(source, delimiter, options, consumed, tick, on_bad_row, parsing),

@@ -111,11 +111,13 @@ pub(crate) fn infer_places(
     input: Input,
     lines: bool,
     options: &ReadOptions,
+    skips_bad_rows: bool,
     unwrap: Option<&Parsing>,
     on_record: &mut dyn FnMut() -> Result<()>,
     on_bad_row: &mut OnBadRow<'_>,
 ) -> Result<PlaceStats> {
     let mut records = Records::new(input, lines, options)?;
+    records.validates_first = skips_bad_rows;
     unwrap.map_or(Ok(()), |parsing| records.unwrap(parsing, None))?;
     let mut sink =
         Stats { stats: PlaceStats::new(), open: vec![0], pending: None, quoted_numbers: options.quoted_numbers };

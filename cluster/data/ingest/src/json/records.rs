@@ -29,6 +29,25 @@ pub(super) enum Next {
     Object,
 }
 
+/// Parses a record without keeping anything.
+struct Discard;
+
+impl Sink for Discard {
+    fn start(&mut self) {}
+
+    fn key(&mut self, _: &[u8]) -> Result<Next, Misfit> {
+        Ok(Next::Object)
+    }
+
+    fn value(&mut self, _: CellKind, _: &[u8]) -> Result<(), Misfit> {
+        Ok(())
+    }
+
+    fn open(&mut self) {}
+
+    fn close(&mut self) {}
+}
+
 /// A record that is JSON and still cannot be taken.
 pub(super) struct Misfit {
     pub(super) column: Option<String>,
@@ -63,6 +82,8 @@ pub(super) struct Records {
     pub(super) texts: Option<TextColumn>,
     /// Records that began, the bad ones too.
     pub(super) records: u64,
+    /// Parses each record twice, so that a sink which cannot undo a malformed one never sees it.
+    pub(super) validates_first: bool,
 }
 
 pub(super) enum Found {
@@ -90,6 +111,7 @@ impl Records {
             path: Vec::new(),
             texts: options.with_texts.then(TextColumn::default),
             records: 0,
+            validates_first: false,
         })
     }
 
@@ -240,7 +262,9 @@ impl Records {
             // Written for people: a record has many lines, whatever the file's name says.
             (self.framing, limit) = (Framing::Sequence, None);
         }
+        let mut is_validating = self.validates_first;
         loop {
+            let sink: &mut dyn Sink = if is_validating { &mut Discard } else { &mut *sink };
             let bytes = self.window.bytes();
             let text = &bytes[..limit.unwrap_or(bytes.len())];
             let mut misfit = None;
@@ -310,6 +334,9 @@ impl Records {
                         let shown = crate::error::Shown(&taken[from.saturating_sub(20)..(from + 20).min(taken.len())])
                             .to_string();
                         problem = Some((from, None, format!("not valid UTF-8: {shown}{}", crate::encoding::HINT)));
+                    }
+                    if problem.is_none() && std::mem::take(&mut is_validating) {
+                        continue;
                     }
                     let bad = problem.map(|(offset, column, reason)| {
                         let mut place = Place::line(self.window.name(), line + newlines(&taken[..offset]));
