@@ -272,7 +272,12 @@ fn send(
     }
     let (exists, paused) = (exists(controller, table)?, checkpoint.map_or("", |_| "?paused=true"));
     if exists {
-        controller.put(&format!("{path}{paused}"), &documents)?.success()?;
+        let updated = controller.put(&format!("{path}{paused}"), &documents)?.success();
+        if checkpoint.is_some() {
+            updated.context("it has no REALTIME half now; drop the table and restore it again")?;
+        } else {
+            updated?;
+        }
     } else {
         controller.post(&format!("/tableConfigs{paused}"), &documents)?.success()?;
     }

@@ -113,7 +113,7 @@ pub(crate) async fn time_boundary_in_database(
         }
         return Err(time_boundary(app, Path(name)).await);
     };
-    let boundary = TimeBoundary::of(&state, offline, realtime);
+    let boundary = TimeBoundary::of(&state, offline, realtime).filter(|boundary| boundary.text() != NO_BOUNDARY);
     if boundary.is_none()
         && state.resolve(&name).len() == 2
         && has_connector_routing(state.configs())

@@ -87,13 +87,20 @@ impl TimeBoundary {
     pub fn of_split(hybrid: &Hybrid<'_>, split: &Split<'_>) -> Option<TimeBoundary> {
         let field = time_field(hybrid)?;
         let format = TimeColumn::of(field)?;
-        let (_, text) = format.value(format.time_of_largest_value(split.boundary_ms()?.saturating_sub(1)))?;
         let ColumnInfo { name, ty, default, .. } = ColumnInfo::from(field);
 
         let has_moved = split.watermark.moved_ms().is_some();
         // Otherwise no hybrid table could be joined on the servers during an upgrade.
         let null_times =
             split.null_times().filter(|_| has_moved || hybrid.state.feature_level() >= feature_level::HYBRID_WATERMARK);
+        let has_other_pushed_rows = hybrid.offline.segment_count() > 0
+            && (null_times == Some(NullTimes::Pushed) || !split.offline_times().ranges().is_empty());
+        let text = match split.boundary_ms() {
+            Some(end_ms) => format.value(format.time_of_largest_value(end_ms.saturating_sub(1)))?.1,
+            // Null and future times do not move the boundary, but their rows count.
+            None if has_other_pushed_rows => NO_BOUNDARY.to_owned(),
+            None => return None,
+        };
         let set = |times: TimeRanges, has_default: Option<bool>| ValueSet::new(&times, &format, &default, has_default);
         let offline = set(split.offline_times(), null_times.map(|side| side != NullTimes::Stream));
         let moved = has_moved.then(|| {
@@ -130,7 +137,7 @@ impl TimeBoundary {
         &self.column.name
     }
 
-    /// In the column's format.
+    /// In the column's format, or [`NO_BOUNDARY`] if the OFFLINE half has only null and future times.
     pub fn text(&self) -> &str {
         &self.text
     }

@@ -311,6 +311,29 @@ def test_a_restore_does_not_let_a_future_time_move_the_boundary(site, tmp_path):
     table.await_rows("id", [[1], [2], [3], [4]], "ORDER BY 1")
 
 
+def test_a_restore_replaces_a_table_whose_moved_segment_has_only_null_times(site, tmp_path):
+    table, ids = Table(site, "OFFLINE REALTIME"), [[1], [2], [3]]
+    table.append(rows("id ts", (1, None), (2, START), (3, START + DAY)), commit=True)
+    table.run(MOVE, {"bufferTimePeriod": "0d"})
+    assert site.rows(f"SELECT DISTINCT $totalDocs FROM {table}_OFFLINE WHERE ts IS NULL") == [[1]]
+    site.controller.gamay("backup", tmp_path, "--table", table.name)
+    site.controller.gamay("restore", tmp_path, "--replace")
+    table.await_rows("id", ids, "ORDER BY 1")
+
+
+@pytest.mark.parametrize("pushed", [None, START + 9000 * DAY])
+def test_an_offline_half_with_only_null_or_future_times_is_visible(site, pushed):
+    table, ids = Table(site), [[n] for n in range(1, 6)]
+    table.push(rows("id ts", (1, pushed)))
+    table.add_half("REALTIME")
+    table.append(rows("id ts", (1, pushed), (2, START), (3, START + DAY)), commit=True)
+    table.append(rows("id ts", (4, START)))
+    table.push(rows("id ts", (5, pushed)))
+    table.await_rows("id", ids, "ORDER BY 1")
+    table.run(MOVE, {"bufferTimePeriod": "0d"})
+    table.expect("id", ids, "ORDER BY 1")
+
+
 @pytest.mark.parametrize("not_null", [False, True])
 def test_pushed_null_times_with_an_earlier_default_are_visible(site, not_null):
     table = Table(site)

@@ -7,6 +7,7 @@ use cluster_ingest::TimeColumn;
 use cluster_types::stream_config::StreamConfig;
 use cluster_types::{Schema, TableConfig, TableType};
 use cluster_types::{feature_level, segment_value};
+use segfmt::stats::RowSet;
 use std::collections::BTreeSet;
 
 impl Controller {
@@ -33,16 +34,28 @@ impl Controller {
         let other = if config.table_type == TableType::Offline { TableType::Realtime } else { TableType::Offline };
         let Some(other) = state.table_by_name(&name.with_type(other).to_string()) else { return Ok(()) };
         self.check_halves(config, other.config()?, schema)?;
-        match other.segments().find(|segment| segment.rows > 0 && segment.max_time_ms.is_none()) {
-            Some(segment) if other.table_type() == TableType::Offline && !is_hybrid(&state, other) => {
-                Err(Error::Invalid(format!(
+        if other.table_type() == TableType::Offline && !is_hybrid(&state, other) {
+            self.check_time_ranges(other)?;
+        }
+        Ok(())
+    }
+
+    /// A segment needs no time range if none of its rows has a time.
+    fn check_time_ranges(&self, table: &Table) -> Result<()> {
+        let time_column = table.config()?.segments_config.time_column_name.as_deref();
+        for segment in table.segments().filter(|of| of.rows > 0 && of.min_time_ms.or(of.max_time_ms).is_none()) {
+            let footer = self.footer(segment)?;
+            let Some(column) = time_column.and_then(|name| footer.column(name)) else { continue };
+            let failed = |source| Error::Segment { name: segment.name.to_string(), source };
+            if column.min(RowSet::NonNull).map_err(failed)?.is_some() {
+                return Err(Error::Invalid(format!(
                     "segment `{}` has no time range, which the time boundary needs; push it again, with the table's \
                      retention unset if the time column has a date pattern",
                     segment.name
-                )))
+                )));
             }
-            _ => Ok(()),
         }
+        Ok(())
     }
 
     /// Fails if no push into the table could succeed.
