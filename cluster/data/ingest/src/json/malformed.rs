@@ -3,9 +3,8 @@
 //! The record may be truncated, so its brackets alone do not decide. An object at the start of a line is nested if
 //! what follows it continues the record, and otherwise starts the next record.
 
-use super::records::{Misfit, Next, Sink, record};
+use super::records::{Discard, record};
 use super::scan::Scanner;
-use crate::batch::CellKind;
 
 /// The adjacent objects that one missing comma explains.
 const ADJACENT_MAX: usize = 2;
@@ -145,22 +144,4 @@ impl Brackets {
             _ => {}
         }
     }
-}
-
-struct Discard;
-
-impl Sink for Discard {
-    fn start(&mut self) {}
-
-    fn key(&mut self, _: &[u8]) -> Result<Next, Misfit> {
-        Ok(Next::Object)
-    }
-
-    fn value(&mut self, _: CellKind, _: &[u8]) -> Result<(), Misfit> {
-        Ok(())
-    }
-
-    fn open(&mut self) {}
-
-    fn close(&mut self) {}
 }

@@ -30,7 +30,7 @@ pub(super) enum Next {
 }
 
 /// Parses a record without keeping anything.
-struct Discard;
+pub(super) struct Discard;
 
 impl Sink for Discard {
     fn start(&mut self) {}
