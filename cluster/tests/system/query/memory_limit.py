@@ -81,6 +81,8 @@ def concurrent_queries_share_the_limit(node):
             outcomes = list(pool.map(node.outcome, [sql] * 16, [6000] * 16))
         node.check(sql)
         assert {code for code, _ in outcomes} <= {0, 245, *TIMEOUTS}, outcomes
+    # A query that has timed out holds its memory until its sort ends, and the next check needs that memory.
+    node.wait_until(lambda: not node.running_threads("above"), 20)
 
 
 def slow_functions_do_not_hold_the_shards(node):
