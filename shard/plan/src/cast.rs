@@ -39,6 +39,10 @@ use segfmt::value::{normalize_f32, normalize_f64};
 use std::fmt::Write;
 use std::sync::Arc;
 
+/// Ingestion puts this after the hexadecimal digits of bytes that must not be read as a number. JSON filters ignore it.
+/// It ends with a Unicode noncharacter, which sets it apart from a user's text.
+pub const BYTES_LABEL: &str = " (bytes)\u{fdd0}";
+
 /// Whether a conversion exists at all.
 pub fn can_cast(from: Type, to: Type) -> bool {
     use DataType::{BigDecimal, Boolean, Bytes, Double, Float, Int, Json, Long, String, Timestamp};

@@ -163,7 +163,7 @@ impl fmt::Display for Shown<'_> {
         }
         f.write_str("'")?;
         for chunk in part.utf8_chunks() {
-            for c in chunk.valid().chars() {
+            for c in chunk.valid().chars().filter(|c| *c != crate::convert::binary::LABEL_END) {
                 if c.is_control() {
                     write!(f, "{}", c.escape_default())?;
                 } else {

@@ -38,6 +38,13 @@ NESTED = [
     ("LONG[]", "jsonPathArray(items, '$[*].b')", None),
     ("LONG[]", """jsonPathArray(items, '$[?(@.key == "10")].b')""", None),
     ("LONG[]", """jsonPathArray(items, '$[?(@.key == "10")].text')""", [12]),
+    ("LONG[]", """jsonPathArray(items, '$[?(@.key == "10")].key')""", None),
+    ("LONG[]", "jsonPathArray(items, '$[?(@.key =~ /1./)].text')", [12]),
+    ("LONG[]", "jsonPathArray(items, '$[?(@.key == 10)].text')", [12]),
+    ("LONG[]", "jsonPathArray(items, '$[?(@.key size 2)].text')", [12]),
+    ("LONG[]", """jsonPathArray(items, '$[?(@.b <= "00020199")].text')""", [12]),
+    ("LONG[]", "jsonPathArray(items, '$[?($[*].key contains 10)].text')", [12]),
+    ("LONG[]", "jsonExtractIndex(items, '$[*].text', 'LONG_ARRAY', '[]', '\"$[*].key\" = ''10''')", [12]),
     ("LONG", "jsonPathLong(sub, '$.text')", 12),
     ("LONG", f"CASE WHEN jsonPathString(sub, '$.b') = '{HEX}' THEN '1' END", 1),
     ("LONG", "length(jsonPathString(sub, '$.b'))", len(HEX)),
@@ -121,14 +128,14 @@ def test_columns_of_the_same_name(stream):
         events.await_rows("b, d, raw, m", [[HEX, DECIMAL, HEX, f'{{"k":"{HEX}"}}']])
         numbers.await_offset(1)
         reasons = numbers.system("dead_letters", "reason")
-        assert len(reasons) == 1 and "not a LONG" in reasons[0][0], reasons
+        assert len(reasons) == 1 and "not a LONG" in reasons[0][0] and reasons[0][0].isascii(), reasons
 
 
 def test_a_cast_of_bytes_to_a_number_makes_a_dead_letter(stream):
     with stream(columns={"c": "LONG"}, ingestion=transforms({"c": "CAST(raw AS LONG) + 1"})) as events:
         events.await_offset(1)
         [[reason]] = events.system("dead_letters", "reason")
-        assert "bytes" in reason.lower() and "LONG" in reason, reason
+        assert "bytes" in reason.lower() and "LONG" in reason and reason.isascii(), reason
         assert events.query(f"SELECT count(*) FROM {events.name}") == [[0]]
 
 

@@ -8,13 +8,15 @@ use std::borrow::Cow;
 use arrow_schema::DataType as Arrow;
 use cluster_types::LogicalType;
 use segfmt::DataType;
+pub(crate) use shard_plan::cast::BYTES_LABEL as LABEL;
 
 use super::Target;
 use crate::batch::{CellKind, RawColumn, TextColumn};
 
 /// Follows the hexadecimal digits of non-empty bytes, inside the quotes. No UTF-8 string contains it.
 pub const BYTES_TAG: u8 = 0xff;
-pub(crate) const LABEL: &str = " (bytes)";
+/// The end of [`LABEL`], which messages leave out.
+pub(crate) const LABEL_END: char = '\u{fdd0}';
 
 pub(crate) fn has_tag(text: &[u8]) -> bool {
     memchr::memchr(BYTES_TAG, text).is_some()

@@ -3,84 +3,57 @@
 //! Functions see bytes in a string or a JSON document as hexadecimal text. Where that text is on its way to a number, they
 //! read a copy of the input in which bytes have the label of [`crate::convert::binary`].
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use arrow_array::cast::AsArray;
 use arrow_array::{Array, ArrayRef, ListArray, StringArray};
 use segfmt::DataType;
-use shard_plan::{Expr, Scalar};
+use shard_plan::Expr;
 
 use super::{RowFunction, operands_mut};
 use crate::batch::RawColumn;
 use crate::convert::arrow_json;
 use crate::convert::binary::{LABEL, contains_bytes, has_tag, keeps_hex, replace_tags};
 
-/// A function whose conversions to numbers read labeled copies. These follow its original inputs.
-pub(super) struct Rewritten {
-    pub(super) function: RowFunction,
-    /// The strings that its JSON filters compare with. Bytes equal to one get no label, so that they still match.
-    pub(super) filter_values: BTreeSet<String>,
+/// Makes a function's conversions to numbers read labeled copies, which follow its original inputs.
+/// `to_number`: the function's result is itself converted to a number.
+pub(super) fn rewrite(function: &RowFunction, to_number: bool) -> RowFunction {
+    let mut function = function.clone();
+    visit(&mut function.expr, &mut function.inputs, to_number);
+    function
 }
 
-impl Rewritten {
-    /// `to_number`: the function's result is itself converted to a number.
-    pub(super) fn new(function: &RowFunction, to_number: bool) -> Rewritten {
-        let mut rewritten = Rewritten { function: function.clone(), filter_values: BTreeSet::new() };
-        let mut expr = function.expr.clone();
-        rewritten.visit(&mut expr, to_number);
-        rewritten.function.expr = expr;
-        rewritten
-    }
-
-    fn visit(&mut self, expr: &mut Expr, to_number: bool) {
-        let to_number = to_number && matches!(expr.ty().data, DataType::String | DataType::Json);
-        match expr {
-            Expr::Column { index, .. } if to_number => {
-                let inputs = &mut self.function.inputs;
-                let name = inputs[*index as usize].clone();
-                if inputs.iter().filter(|input| **input == name).count() == 1 {
-                    inputs.push(name.clone());
-                }
-                *index = inputs.iter().rposition(|input| *input == name).expect("the copy is an input") as u32;
+fn visit(expr: &mut Expr, inputs: &mut Vec<String>, to_number: bool) {
+    let to_number = to_number && matches!(expr.ty().data, DataType::String | DataType::Json);
+    match expr {
+        Expr::Column { index, .. } if to_number => {
+            let name = inputs[*index as usize].clone();
+            if inputs.iter().filter(|input| **input == name).count() == 1 {
+                inputs.push(name.clone());
             }
-            Expr::Cast { expr, to, .. } => self.visit(expr, to_number || !keeps_hex(to.data)),
-            Expr::Case { branches, otherwise, .. } => {
-                for (when, then) in branches {
-                    self.visit(when, false);
-                    self.visit(then, to_number);
-                }
-                if let Some(otherwise) = otherwise {
-                    self.visit(otherwise, to_number);
-                }
-            }
-            Expr::Call { function, args, ty, .. } => {
-                let is_json = function.contains("json");
-                let is_predicate = ty.data == DataType::Boolean && !function.contains("extract");
-                let extracts_number = is_json && !keeps_hex(ty.data) && !is_predicate;
-                let to_number = to_number || extracts_number;
-                for (position, argument) in args.iter_mut().enumerate() {
-                    if is_json && to_number {
-                        self.add_filter_values(argument);
-                    }
-                    self.visit(argument, to_number && (is_json || returns_argument(function, position)));
-                }
-            }
-            other => operands_mut(other).into_iter().for_each(|operand| self.visit(operand, false)),
+            *index = inputs.iter().rposition(|input| *input == name).expect("the copy is an input") as u32;
         }
-    }
-
-    fn add_filter_values(&mut self, argument: &Expr) {
-        let constant = match argument {
-            Expr::Literal(value) => Some(value),
-            Expr::Param { index, .. } => self.function.params.get(*index as usize),
-            _ => None,
-        };
-        if let Some(Scalar::String(path)) = constant {
-            let quoted = path.split(['\'', '"']).skip(1);
-            let digits = quoted.filter(|text| cluster_types::hex::decode(text).is_some());
-            self.filter_values.extend(digits.map(str::to_owned));
+        Expr::Cast { expr, to, .. } => visit(expr, inputs, to_number || !keeps_hex(to.data)),
+        Expr::Case { branches, otherwise, .. } => {
+            for (when, then) in branches {
+                visit(when, inputs, false);
+                visit(then, inputs, to_number);
+            }
+            if let Some(otherwise) = otherwise {
+                visit(otherwise, inputs, to_number);
+            }
         }
+        Expr::Call { function, args, ty, .. } => {
+            let is_json = function.contains("json");
+            let is_predicate = ty.data == DataType::Boolean && !function.contains("extract");
+            let extracts_number = is_json && !keeps_hex(ty.data) && !is_predicate;
+            let to_number = to_number || extracts_number;
+            for (position, argument) in args.iter_mut().enumerate() {
+                visit(argument, inputs, to_number && (is_json || returns_argument(function, position)));
+            }
+        }
+        other => operands_mut(other).into_iter().for_each(|operand| visit(operand, inputs, false)),
     }
 }
 
@@ -95,13 +68,8 @@ fn returns_argument(function: &str, position: usize) -> bool {
 }
 
 /// Labels the bytes in `plain`, the strings or lists of strings that were converted from `rows` of `raw`.
-pub(super) fn copy(
-    plain: &ArrayRef,
-    raw: &RawColumn,
-    rows: Option<&[usize]>,
-    filter_values: &BTreeSet<String>,
-) -> ArrayRef {
-    let source = |row: usize| labeled_cell(raw, rows.map_or(row, |rows| rows[row]), filter_values);
+pub(super) fn copy(plain: &ArrayRef, raw: &RawColumn, rows: Option<&[usize]>) -> ArrayRef {
+    let source = |row: usize| labeled_cell(raw, rows.map_or(row, |rows| rows[row]));
     let has_bytes = match raw {
         RawColumn::Missing => false,
         RawColumn::Text(text) => text.from_json && has_tag(&text.data),
@@ -133,7 +101,7 @@ pub(super) fn copy(
 }
 
 /// `None` if the cell has no bytes.
-fn labeled_cell(raw: &RawColumn, row: usize, filter_values: &BTreeSet<String>) -> Option<String> {
+fn labeled_cell(raw: &RawColumn, row: usize) -> Option<String> {
     let mut json = Vec::new();
     let tagged = match raw {
         RawColumn::Missing => return None,
@@ -143,14 +111,7 @@ fn labeled_cell(raw: &RawColumn, row: usize, filter_values: &BTreeSet<String>) -
             &json
         }
     };
-    if !has_tag(tagged) {
-        return None;
-    }
-    let mut labeled = String::from_utf8_lossy(&replace_tags(tagged, LABEL)).into_owned();
-    for value in filter_values {
-        labeled = labeled.replace(&format!("\"{value}{LABEL}\""), &format!("\"{value}\""));
-    }
-    Some(labeled)
+    has_tag(tagged).then(|| String::from_utf8_lossy(&replace_tags(tagged, LABEL)).into_owned())
 }
 
 /// Avro bytes that were read as UTF-8 are text, and differ from their digits among the cell's labeled `strings`.

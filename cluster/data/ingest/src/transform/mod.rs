@@ -12,7 +12,7 @@ mod time;
 
 pub(crate) use time::VALID_TIMES;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use arrow_array::types::Int64Type;
@@ -77,7 +77,6 @@ struct Bound {
     inputs: Vec<usize>,
     /// The inputs from this one on are labeled copies.
     first_labeled: usize,
-    filter_values: BTreeSet<String>,
 }
 
 /// The inputs of the functions, each made when it is first read.
@@ -85,7 +84,7 @@ struct Inputs<'a> {
     batch: &'a Batch,
     rows: Option<&'a [usize]>,
     plain: Vec<Option<ArrayRef>>,
-    labeled: HashMap<(usize, BTreeSet<String>), ArrayRef>,
+    labeled: HashMap<usize, ArrayRef>,
 }
 
 impl<'a> Running<'a> {
@@ -106,7 +105,7 @@ impl<'a> Running<'a> {
         };
         let bind = |function: &RowFunction, to: Option<Type>, to_number: bool| -> Result<Bound> {
             let first_labeled = function.inputs.len();
-            let labeled::Rewritten { function, filter_values } = labeled::Rewritten::new(function, to_number);
+            let function = labeled::rewrite(function, to_number);
             let expr = match to {
                 Some(to) if function.expr.ty() != to => {
                     Expr::Cast { expr: Box::new(function.expr.clone()), to, lenient: false }
@@ -119,7 +118,6 @@ impl<'a> Running<'a> {
                 expr: bound.map_err(|e| Error::Schema(format!("ingestionConfig: `{}`: {e}", function.text)))?,
                 inputs: function.inputs.iter().map(|name| place(name)).collect::<Result<_>>()?,
                 first_labeled,
-                filter_values,
             })
         };
         let derived = transforms.columns.iter().map(|(name, function)| {
@@ -209,7 +207,7 @@ impl<'a> Running<'a> {
         for (row, (column, reason)) in bad {
             keep[row] = false;
             let of_batch = rows.map_or(row, |rows| rows[row]);
-            on_bad_row(bad_row(batch, of_batch, file, self.targets, column, reason))?;
+            on_bad_row(bad_row(batch, of_batch, file, self.targets, column, reason.replace(binary::LABEL_END, "")))?;
         }
         chunk.columns.truncate(self.keep);
         if keep.iter().all(|keep| *keep) {
@@ -251,8 +249,8 @@ impl<'a> Running<'a> {
                 if position < function.first_labeled {
                     return ArrayRef::clone(array);
                 }
-                let copy = || labeled::copy(array, &arrays.batch.columns[i], arrays.rows, &function.filter_values);
-                arrays.labeled.entry((i, function.filter_values.clone())).or_insert_with(copy).clone()
+                let copy = || labeled::copy(array, &arrays.batch.columns[i], arrays.rows);
+                arrays.labeled.entry(i).or_insert_with(copy).clone()
             })
             .collect();
         let mut parts = Vec::new();

@@ -1,9 +1,10 @@
 //! The conditions of `[?(...)]`. A missing value compares as null.
 
 use super::super::regex_engine::Regex;
-use super::{Path, size};
+use super::{Path, children, size};
+use crate::cast::BYTES_LABEL;
 use crate::error::Result;
-use crate::json::{Value, number};
+use crate::json::{Map, Value, number};
 use crate::limits;
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -66,14 +67,15 @@ impl Filter {
             }
             Filter::Matches(operand, regex) => match operand.read(current, root)?.as_deref() {
                 Some(Value::String(text) | Value::LongNumber(text)) => {
+                    let text = text.strip_suffix(BYTES_LABEL).unwrap_or(text);
                     regex.tick(text).and_then(|()| regex.is_match(text))
                 }
                 Some(value @ (Value::Number(_) | Value::Bool(_))) => regex.is_match(&value.to_string()),
                 _ => Ok(false),
             },
             Filter::Compare(left, operator, right) => {
-                let left = left.read(current, root)?.unwrap_or_default();
-                let right = right.read(current, root)?.unwrap_or_default();
+                let left = unlabeled(left.read(current, root)?.unwrap_or_default())?;
+                let right = unlabeled(right.read(current, root)?.unwrap_or_default())?;
                 limits::tick(size(&left))?;
                 limits::tick_pairs(size(&right), left.as_array().map_or(1, Vec::len))?;
                 Ok(operator(&left, &right))
@@ -89,6 +91,31 @@ impl Operand {
             Operand::Current(path) => path.read_from(current, root),
             Operand::Root(path) => path.read(root),
         }
+    }
+}
+
+fn unlabeled(value: Cow<'_, Value>) -> Result<Cow<'_, Value>> {
+    if !has_label(&value) {
+        return Ok(value);
+    }
+    limits::reserve(size(&value))?;
+    Ok(Cow::Owned(without_labels(&value)))
+}
+
+fn has_label(value: &Value) -> bool {
+    value.as_str().map_or_else(|| children(value).any(has_label), |text| text.ends_with(BYTES_LABEL))
+}
+
+fn without_labels(value: &Value) -> Value {
+    match value {
+        Value::String(text) => Value::String(text.strip_suffix(BYTES_LABEL).unwrap_or(text).to_owned()),
+        Value::Array(items) => Value::Array(items.iter().map(without_labels).collect()),
+        Value::Object(_) => {
+            let mut members = Map::default();
+            value.members().iter().for_each(|(key, member)| members.insert(key.clone(), without_labels(member)));
+            Value::Object(members)
+        }
+        other => other.clone(),
     }
 }
 

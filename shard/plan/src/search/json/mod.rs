@@ -8,6 +8,7 @@ pub use parser::parse_path;
 pub(crate) use parser::parse_query_path;
 
 use super::{AnchoredRegex, DEPTH_MAX, holds, try_any};
+use crate::cast::BYTES_LABEL;
 use crate::error::{Error, Result};
 use crate::json::number::{self, Numbers};
 use crate::{CompareOp, limits};
@@ -133,7 +134,10 @@ impl JsonFilter {
     fn eval(&self, scope: &Scope<'_>) -> Result<bool> {
         match self {
             JsonFilter::Test(path, test) => scope.any(path, &mut |value| match scalar_text(value) {
-                Some(text) => limits::tick(text.len()).and_then(|()| test.matches(&text)),
+                Some(text) => {
+                    limits::tick(text.len())?;
+                    test.matches(text.strip_suffix(BYTES_LABEL).unwrap_or(&text))
+                }
                 None => Ok(false),
             }),
             JsonFilter::And(parts) => Ok(!try_any(parts, |part| Ok(!part.eval(scope)?))?),
