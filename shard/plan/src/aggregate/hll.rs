@@ -37,11 +37,11 @@ const REGISTERS_PER_WORD: usize = 6;
 const REGISTER_BITS: usize = 5;
 
 /// How a serialized HyperLogLog++ starts. Then come p, sp, 0 for the dense form, a varint length and the same words.
-const PLUS_VERSION: [u8; 4] = (-2i32).to_be_bytes();
-const SP_OFFSET: usize = 5;
+pub(super) const PLUS_VERSION: [u8; 4] = (-2i32).to_be_bytes();
+pub(super) const SP_OFFSET: usize = 5;
 
-const KIND_HLL: u8 = 1;
-const KIND_PLUS: u8 = 2;
+pub(super) const KIND_HLL: u8 = 1;
+pub(super) const KIND_PLUS: u8 = 2;
 
 const MURMUR_M: u32 = 0x5bd1_e995;
 
@@ -180,7 +180,7 @@ impl HyperLogLog {
         out
     }
 
-    fn to_plus_bytes(&self, sp: u8) -> Vec<u8> {
+    pub(super) fn to_plus_bytes(&self, sp: u8) -> Vec<u8> {
         let (plain, mut out) = (self.to_bytes(), PLUS_VERSION.to_vec());
         out.extend([self.log2m as u8, sp, 0]);
         prost::encoding::encode_varint(plain.len() as u64 - 8, &mut out);

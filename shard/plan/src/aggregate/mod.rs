@@ -23,6 +23,7 @@ mod expr_extreme;
 mod funnel;
 mod histogram;
 pub mod hll;
+pub mod hll_states;
 pub mod minmax;
 pub mod minmaxrange;
 pub mod mode;

@@ -11,6 +11,7 @@ use crate::exec::column::id_test::IdTest;
 use crate::exec::filter::filter::Node;
 use crate::exec::group_by::id_groups::possible;
 use crate::exec::group_by::keys::KeyPlan;
+use crate::exec::star_tree::sketch_kinds::{self, SketchKind};
 use crate::source::{RowSource, StarTreeSource};
 use segfmt::index::{Picked, StateColumn, Want};
 use shard_plan::{AggregateCall, Expr, Registry, StateKind};
@@ -81,6 +82,8 @@ pub(crate) struct TreeChoice {
     pub dimensions: Vec<Option<usize>>,
     /// Of each aggregate, its first state in the tree.
     pub states: Vec<usize>,
+    /// Of each aggregate.
+    pub sketch_kinds: Vec<SketchKind>,
 }
 
 /// The best tree for a plan that is bound to its segment: `filter` and `keys` in terms of ids.
@@ -115,10 +118,20 @@ pub(crate) fn choose(
         if tests.iter().map(|t| t.column).chain(keyed.iter().copied()).any(|column| dimensions[column].is_none()) {
             continue;
         }
+        let argument = |wanted: &Wanted| columns.iter().find(|column| column.reference.name == wanted.column);
+        let sketch_kind = |(wanted, state): (&Wanted, &usize)| match argument(wanted) {
+            Some(argument) => sketch_kinds::infer(wanted.kind.family, argument, || tree.state(*state)),
+            None => Ok(SketchKind::Recorded),
+        };
+        let sketch_kinds = wanted.iter().zip(&states).map(sketch_kind).collect::<Result<Vec<_>>>()?;
+        if sketch_kinds.iter().any(|kind| matches!(kind, SketchKind::Unknown)) {
+            continue;
+        }
         let picked = select(tree, &dimensions, &tests, &keyed);
         let cost = picked.iter().map(|p| p.records.len() as u64).sum::<u64>() * RECORD_COST;
         if cost <= source.rows().max(RECORD_COST) && best.as_ref().is_none_or(|(least, _)| cost < *least) {
-            best = Some((cost, TreeChoice { source: tree.clone(), picked, tests: tests.clone(), dimensions, states }));
+            let (source, tests) = (tree.clone(), tests.clone());
+            best = Some((cost, TreeChoice { source, picked, tests, dimensions, states, sketch_kinds }));
         }
     }
     Ok(best.map(|(_, choice)| choice))

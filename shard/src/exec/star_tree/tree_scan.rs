@@ -9,6 +9,7 @@ use crate::exec::group_by::id_groups::IdGroups;
 use crate::exec::group_by::keys::KeyPlan;
 use crate::exec::query::numbers::Numbers;
 use crate::exec::query::output::BoundGroups;
+use crate::exec::star_tree::sketch_kinds::SketchKind;
 use crate::exec::star_tree::star_tree::{DimensionTest, TreeChoice, key_column, null_as};
 use crate::rt::task::Slice;
 use crate::source::stored::{DictionaryCell, Fetched};
@@ -279,7 +280,7 @@ impl TreeScan {
         if self.rows.is_empty() {
             return Ok(());
         }
-        let TreeScan { segment, dimensions, keys, states, rows, ids, scratch, scratch_ids, .. } = self;
+        let TreeScan { segment, choice, dimensions, keys, states, rows, ids, scratch, scratch_ids, .. } = self;
         let rows: &[u32] = rows;
         let numbers = |key: usize, out: &mut Vec<u32>| match &keys[key] {
             Some(key) => {
@@ -302,6 +303,9 @@ impl TreeScan {
             for column in columns {
                 let values = decode::column(&column.bound, &column.page, first_row, rows, scratch)?;
                 state.push(if column.totals { totals_from_stored(&values)? } else { values });
+            }
+            if let SketchKind::Inferred { states, is_plus } = choice.sketch_kinds[aggregate] {
+                state = vec![states.with_kind(&state, is_plus)?];
             }
             Ok(accumulator.merge(&state, groups)?)
         };
