@@ -297,6 +297,8 @@ class Comparison(contextlib.ExitStack):
             found.rows[0][0], expected.rows[0][0]
         ):
             return "agree", None
+        if expected.rows == [["NaN"]] and self.interpolates_infinity(sql, found.rows):
+            return "beyond PostgreSQL", None
         if problem := difference(found, expected):
             return ("negative zero", None) if self.has_negative_zero(sql) else ("differs", problem)
         default = self.default.run(sql)
@@ -307,6 +309,14 @@ class Comparison(contextlib.ExitStack):
         if not (default.error or default.warnings or same_rows(types, without_format(default), without_format(found))):
             return "differs", f"no warning for {default.rows} in place of {found.rows}"
         return "agree", None
+
+    def interpolates_infinity(self, sql, rows):
+        """Whether a percentile is next to the infinity in `rows`. PostgreSQL adds a distance to it and gets NaN."""
+        if not sql.startswith("SELECT percentile_cont(") or rows not in ([["Infinity"]], [["-Infinity"]]):
+            return False
+        signs = r"CASE \1::text WHEN 'Infinity' THEN 1 WHEN '-Infinity' THEN -1 ELSE 0 * \1 END"
+        [[share]] = self.postgres.rows(re.sub(r"(?<=ORDER BY )(\w+)", signs, sql))
+        return float(share) * float(rows[0][0]) > 0
 
     def has_negative_zero(self, sql):
         """Whether PostgreSQL computes one for an operand. Gamay has none."""
