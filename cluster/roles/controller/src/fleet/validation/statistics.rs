@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 /// With fewer comparable requests there is no estimate.
 pub(super) const SAMPLES_MIN: usize = 30;
 const CLASS_SAMPLES_MIN: usize = 5;
-/// Queueing only ever adds time, so the faster requests say the most about the host itself.
-const TRIM_FASTEST: f64 = 0.02;
-const TRIM_SLOWEST: f64 = 0.75;
+/// The interquartile mean. The slowest requests queued, and the share of very fast ones drifts on a healthy host.
+const TRIM_FASTEST: f64 = 0.25;
+const TRIM_SLOWEST: f64 = 0.25;
 /// How much healthy hosts are assumed to differ, as a variance of the logarithm.
 const HOST_VARIANCE: f64 = 0.15 * 0.15;
 /// A round trip is a stall if it takes this many times the median, and this much longer.

@@ -113,6 +113,18 @@ fn what_a_host_did_before_is_not_held_against_it() {
     }
 }
 
+/// Such as requests that wake no other CPU. Their share drifts on a healthy host.
+#[test]
+fn a_tenth_of_unusually_fast_requests_changes_no_verdict() {
+    const LUCKY: Defect = |host| host.vitals.requests.iter_mut().step_by(10).for_each(|sample| sample.micros /= 3);
+    const SLOW_AND_LUCKY: Defect = |host| [SLOW, LUCKY].iter().for_each(|defect| defect(host));
+    let failures = |before, after| {
+        (0..100).filter(|seed| !validate(*seed, 1000, before, after, Outcome::Failed).is_empty()).count()
+    };
+    let (clean, slow) = (failures(LUCKY, NONE), failures(NONE, SLOW_AND_LUCKY));
+    assert!(clean <= 2 && slow >= 90, "{clean} clean and {slow} slow hosts in 100 failed");
+}
+
 #[test]
 fn too_little_traffic_is_inconclusive() {
     assert_eq!(validate(0, 0, NONE, SLOW, Outcome::Inconclusive), ["ingestion", "latency", "cpu", "stalls"]);
