@@ -21,7 +21,8 @@ class Load(CheckedLoad):
         while not self.done.wait(0.15) and time.monotonic() < self.deadline:
             (sql, correct), may_fail, started = self.draw(rng), self.may_fail, time.monotonic()
             try:
-                rows = self.rows(rng.choice(self.alive("broker")), sql)
+                # In an outage, a connection that the Service routed to a deleted pod gets no reply at all.
+                rows = self.rows(rng.choice(self.alive("broker")), sql, timeout=5 if may_fail else 60)
             except (OSError, http.client.HTTPException) as error:
                 if may_fail or self.may_fail:
                     self.excused += 1

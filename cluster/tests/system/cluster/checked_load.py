@@ -63,8 +63,8 @@ class CheckedLoad:
     def alive(self, role):
         return [name for name in self.cluster.named(role) if name not in self.dead]
 
-    def rows(self, broker, sql):
-        response = self.cluster.request(broker, "/query", {"sql": sql})
+    def rows(self, broker, sql, timeout=60):
+        response = self.cluster.request(broker, "/query", {"sql": sql}, timeout=timeout)
         if response["exceptions"] or response["partialResult"]:
             raise OSError(response["exceptions"])
         return response["resultTable"]["rows"]
