@@ -22,7 +22,8 @@ class Load(CheckedLoad):
             (sql, correct), may_fail, started = self.draw(rng), self.may_fail, time.monotonic()
             try:
                 # In an outage, a connection that the Service routed to a deleted pod gets no reply at all.
-                rows = self.rows(rng.choice(self.alive("broker")), sql, timeout=5 if may_fail else 60)
+                # The limit is above the broker's own, so that every result is still checked.
+                rows = self.rows(rng.choice(self.alive("broker")), sql, timeout=15 if may_fail else 60)
             except (OSError, http.client.HTTPException) as error:
                 if may_fail or self.may_fail:
                     self.excused += 1
