@@ -95,15 +95,14 @@ impl Task {
         }
         read_until_one_ends(&mut inputs, room).await?;
 
-        let hash = watch::hash_join(&self.hash)?;
         let fits = inputs.iter().any(Input::has_ended);
         let (plan, way) = if !fits && may_spill {
             (
-                self.repartitioned(sort_merge::plan(&hash, inputs, budget, share / 2, &self.context)?)?,
+                self.repartitioned(sort_merge::plan(&self.hash, inputs, budget, share / 2, &self.context)?)?,
                 "sorted and merged",
             )
         } else {
-            self.hashed(&hash, inputs)?
+            self.hashed(&watch::hash_join(&self.hash)?, inputs)?
         };
         let mut streams = Vec::new();
         for partition in 0..plan.output_partitioning().partition_count() {

@@ -4,6 +4,7 @@ use crate::error::{SqlError, external};
 use crate::execution::join::input::{Input, StreamExec};
 use crate::execution::pool::BudgetPool;
 use crate::functions::batch_memory::buffer_divisor;
+use crate::functions::watch;
 use datafusion::arrow::array::{RecordBatch, UInt32Array};
 use datafusion::arrow::compute::{SortOptions, take_record_batch};
 use datafusion::arrow::datatypes::Schema;
@@ -38,7 +39,8 @@ pub fn plan(
     let left = sorted(left, left_keys, budget, sort_bytes, context)?;
     let right = sorted(right, right_keys, budget, sort_bytes, context)?;
     let options = vec![SortOptions::default(); on.len()];
-    let filter = hash.filter().map(|filter| left_columns_first(filter, &left.schema())).transpose()?;
+    let watched = watch::hash_join(hash)?;
+    let filter = watched.filter().map(|filter| left_columns_first(filter, &left.schema())).transpose()?;
     let kind = *hash.join_type();
     let join = Arc::new(SortMergeJoinExec::try_new(left, right, on, filter, kind, options, hash.null_equality())?);
     let Some(columns) = &hash.projection else { return Ok(join) };
@@ -76,7 +78,7 @@ fn sorted(
     sort_bytes: usize,
     context: &TaskContext,
 ) -> DfResult<Arc<dyn ExecutionPlan>> {
-    let order = LexOrdering::new(keys.into_iter().map(PhysicalSortExpr::new_default));
+    let order = LexOrdering::new(keys.iter().map(watch::expression).map(PhysicalSortExpr::new_default));
     let order = order.ok_or_else(|| external(SqlError::planning("a join without keys was to be sorted")))?;
     let row_bytes = (input.bytes() / input.rows().max(1)).max(1);
     let rows =
@@ -93,7 +95,8 @@ fn sorted(
     let schema = input.schema.clone();
     let copies = stream::iter(input.replay(1)).flatten().map_ok(move |batch| stream::iter(copies(batch, rows)));
     let sort = SortExec::new(order, StreamExec::over(schema.clone(), vec![copies.try_flatten().boxed()]));
-    Ok(StreamExec::over(schema, vec![sort.execute(0, context)?.boxed()]))
+    // DataFusion's merge join panics if a key fails, so its keys stay plain columns and its inputs do the checks.
+    Ok(StreamExec::over(schema, vec![watch::stream(sort.execute(0, context)?).boxed()]))
 }
 
 /// Copies, because a sort counts the whole buffer for each slice of it.
@@ -102,4 +105,44 @@ fn copies(batch: RecordBatch, rows: usize) -> impl Iterator<Item = DfResult<Reco
         let end = batch.num_rows().min(start + rows);
         Ok(take_record_batch(&batch, &UInt32Array::from_iter_values(start as u32..end as u32))?)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::context::ExecuteContext;
+    use crate::functions::batch_memory::sizing;
+    use datafusion::common::JoinType;
+    use datafusion::physical_plan::collect;
+    use datafusion::physical_plan::joins::HashJoinExecBuilder;
+    use shard_plan::Registry;
+
+    async fn join_ten_rows(budget: &Arc<dyn MemoryBudget>) -> DfResult<usize> {
+        let batch = RecordBatch::try_from_iter([("k", Arc::new(UInt32Array::from_iter_values(0..10)) as _)])?;
+        let side = || StreamExec::over(batch.schema(), vec![stream::iter([Ok(batch.clone())]).boxed()]);
+        let (key, task) = (Arc::new(Column::new("k", 0)), Arc::new(TaskContext::default()));
+        let hash = HashJoinExecBuilder::new(side(), side(), vec![(key.clone(), key)], JoinType::Inner).build()?;
+        let inputs = [Input::start(&side(), 0..1, &task, budget)?, Input::start(&side(), 0..1, &task, budget)?];
+        let batches = collect(plan(&hash, inputs, budget, 64 << 20, &task)?, task).await?;
+        Ok(batches.iter().map(RecordBatch::num_rows).sum())
+    }
+
+    /// An inline query may make a fixed number of checks, so using some up makes each check fail in turn.
+    #[tokio::test]
+    async fn a_failed_check_is_an_error_and_no_panic() {
+        let context = ExecuteContext::new(Arc::new(Registry::empty()), tokio::runtime::Handle::current()).unwrap();
+        let params = Arc::from([]);
+        let count_checks = async { (0..).take_while(|_| watch::check().is_ok()).count() };
+        let checks = watch::inline(&context, &params, sizing(), count_checks).await;
+        let mut results = Vec::new();
+        for left in 0..40 {
+            let join = async {
+                (left..checks).for_each(|_| watch::check().unwrap());
+                join_ten_rows(&context.budget).await.ok()
+            };
+            results.push(watch::inline(&context, &params, sizing(), join).await);
+        }
+        results.dedup();
+        assert_eq!(results, [None, Some(10)]);
+    }
 }
