@@ -34,6 +34,10 @@ DIFFERENT = [
     "SELECT 1 | 2 & 4",
     "SELECT coalesce(0.001::numeric, real1) * 1.5::float8 FROM edges WHERE id = 5",
     "SELECT (CASE WHEN id = 5 THEN 16777217 ELSE real1 END)::float8 FROM edges WHERE id = 5",
+    "SELECT 0.1::real - id::numeric FROM edges WHERE id = 1",
+    "SELECT +(id::numeric) * 0.1::float8 FROM edges WHERE id = 3",
+    "SELECT nullif(3::numeric, 0::float8) * 0.1::float8",
+    "SELECT count(*) FROM edges WHERE (id + 9007199254740992)::numeric = 9007199254740992::float8",
     "SELECT nullif(date1, timestamp1) - date2 FROM edges ORDER BY id",
     "SELECT nullif('1.5 weeks', NULL::interval)",
     "SELECT '1 mon' BETWEEN '1 day'::interval AND '3m'",
@@ -45,6 +49,7 @@ SAME = [
     "SELECT count(*), avg(id), max(timestamp1) FROM edges WHERE id > 3 AND text1 LIKE 'a%' "
     "AND timestamp1 > '2024-01-01'",
     "SELECT id, length(text1), id / 2, double_precision1 * 0 FROM edges WHERE id = 0",
+    "SELECT 0.1::float8 + 0.2, sum(id::bigint) * 0.1::float8, 2::numeric FROM edges",
     "SELECT date_trunc('month', timestamp1) AS m, count(*) FROM edges GROUP BY 1 ORDER BY 1",
     "SELECT date1, date1 + 5, date1 - date2, date1 > '2024-01-31' FROM edges ORDER BY id",
 ]
@@ -171,6 +176,9 @@ def test_statements_agree_with_postgres_or_warn(args):
             assert "not supported" in gamay.run(sql).error and "a cast to" in default.run(sql).warnings[0], sql
         for time, warns in (("2024-01-31 10:00:00", False), ("2024-01-31 10:00:00+02", True), ("20240131", True)):
             assert bool(default.run(f"SELECT id FROM edges WHERE timestamp1 > '{time}'").warnings) == warns, time
+        for sql, warns in (("SELECT plus(0.1::numeric, 0.2::numeric)", True), ("SELECT plus(0.1, 0.2)", False)):
+            result = default.run(sql)
+            assert bool(result.warnings) == (result.rows != gamay.rows(sql)) == warns, sql
         assert "out of range" in gamay.run("SELECT date_bin('200000000 days', timestamp1, timestamp2) FROM edges").error
         assert "out of range" in gamay.run("SELECT text_1[4294967297] FROM edges").error
         assert "use ->" in gamay.run("SELECT (json1::jsonb)['a'] FROM edges").error

@@ -104,6 +104,9 @@ pub struct Rewriter<'a> {
     pub zone: Zone,
     /// In the PostgreSQL dialect: the constructs whose result may be another outside it.
     pub differences: Vec<String>,
+    /// In the PostgreSQL dialect: whether a cast to `numeric` has been rewritten. Until then, every numeric that is a
+    /// short literal or a widened integer is a DOUBLE or an integer in the other dialects.
+    has_numeric_cast: bool,
     /// The types that wrappers of expressions refer to. See [`inference`].
     types: Vec<SqlType>,
     /// The DATE columns of the query's tables, by table.
@@ -173,6 +176,7 @@ impl<'a> Rewriter<'a> {
             dialect: Dialect::default(),
             zone: Zone::Utc,
             differences: Vec::new(),
+            has_numeric_cast: false,
             types: Vec::new(),
             date_columns: HashMap::new(),
             standard_nulls: &|_| true,

@@ -219,6 +219,9 @@ impl Rewriter<'_> {
         if call_name(expr) == PARAM {
             return Ok(());
         }
+        if self.has_numeric_cast && call_arguments_mut(expr).iter().any(|arg| casts::short_decimal(arg).is_some()) {
+            self.note_difference(&format!("a numeric literal in {}", call_name(expr)));
+        }
         plain_fractions(expr);
         self.temporal(expr)
     }

@@ -139,6 +139,7 @@ impl Rewriter<'_> {
         if matches!(data_type, DataType::Float(_)) && to.base == Base::Double {
             self.note_difference("a cast to float");
         }
+        self.has_numeric_cast |= matches!(to.base, Base::Decimal(_));
         let is_smallint = matches!(data_type, DataType::SmallInt(_) | DataType::Int2(_));
         if matches!((operand.ty.base, to.base), (Base::Decimal(_), Base::Boolean))
             || operand.ty.base == Base::Boolean && is_smallint
@@ -207,6 +208,10 @@ impl Rewriter<'_> {
     pub(super) fn convert(&mut self, mut operand: Operand, to: SqlType) -> Result<Operand> {
         if operand.ty.is_array == to.is_array && operand.ty.base.is_like(to.base) {
             return Ok(operand);
+        }
+        // The shortcuts for literals and widened integers below do not reach the template, which would note this.
+        if self.has_numeric_cast && matches!((operand.ty.base, to.base), (Base::Decimal(_), Base::Double)) {
+            self.note_difference(&format!("a cast from {} to {to}", operand.ty));
         }
         unmark(&mut operand.expr);
         let Operand { expr, ty: from } = self.without_widening(operand);
