@@ -286,7 +286,7 @@ class Comparison(contextlib.ExitStack):
             return "both refuse" if expected.error else "refused", None
         if expected.error:
             is_beyond = any(
-                re.search(error, f"{expected.state} {expected.error}") and re.search(part, sql)
+                re.search(error, f"{expected.state} {expected.error}") and re.search(part, sql, re.DOTALL)
                 for error, part in BEYOND
             )
             is_beyond |= expected.state.startswith("22") and not found.rows and self.filters_by_null(sql)
