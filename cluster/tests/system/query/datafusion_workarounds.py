@@ -12,6 +12,11 @@ JOINED = "sub_a a JOIN sub_b b ON a.id = b.id"
 PAIRS = "SELECT a.k, b.id FROM (SELECT DISTINCT k FROM sub_a) a JOIN sub_b b ON b.id >= a.k GROUP BY a.k, b.id"
 AHEAD = "OVER (ORDER BY id ROWS BETWEEN CURRENT ROW AND 2 FOLLOWING)"
 SPARSE = "CASE WHEN id % 3 <> 1 THEN id END"
+# Sorted by a constant column that the projection then drops.
+RANKED = (
+    "SELECT n + s AS a, rank() OVER () AS b, row_number() OVER (PARTITION BY n ORDER BY s) AS c "
+    f"FROM (SELECT count(*) AS n, sum(a.id) AS s FROM {JOINED}) totals"
+)
 
 QUERIES = {
     "group_keys_after_join_ordering": [
@@ -114,6 +119,14 @@ QUERIES = {
     "repeated_key_of_ordered_aggregate": [
         "SELECT string_agg(CAST(id AS VARCHAR), ',' ORDER BY id, id) FROM sub_b GROUP BY ROLLUP(k)",
         "SELECT (array_agg(id ORDER BY id DESC))[1] FROM sub_b GROUP BY ROLLUP(k)",
+    ],
+    "order_lost_in_a_projection": [
+        f"SELECT a, row_number() OVER (PARTITION BY a, b, c) FROM ({RANKED}) t",
+        f"{RANKED} EXCEPT ALL SELECT id, id, id FROM sub_a",
+        f"SELECT id, id, id FROM sub_a INTERSECT ALL {RANKED}",
+        f"WITH t AS ({RANKED} EXCEPT ALL SELECT id, id, id FROM sub_a) SELECT * FROM t UNION ALL SELECT * FROM t",
+        f"SELECT id, sum(id) OVER (ORDER BY id) FROM sub_b, ({RANKED} EXCEPT ALL SELECT id, id, id FROM sub_a) t "
+        f"ORDER BY id DESC NULLS LAST LIMIT 4 OFFSET 1{ORDERED}",
     ],
     "ignore_nulls": [
         f"SELECT id, {function}({SPARSE}, 2 IGNORE NULLS) OVER (ORDER BY id) FROM sub_b" for function in ("lead", "lag")

@@ -1,4 +1,4 @@
-//! Optimization barriers where DataFusion's physical rules would change a result.
+//! Optimization barriers where DataFusion's physical rules would change a result or produce an invalid plan.
 //!
 //! | Above | Without the barrier |
 //! |---|---|
@@ -6,15 +6,18 @@
 //! | A union | The sort of a branch drops constant and repeated keys, which the merge and the shared threshold of a top-N sort need |
 //! | Windows below a top-N sort | If the rows are already in order, the limit moves below a window |
 //! | An outer nested loop join with a constant | The column still counts as constant after it is padded with NULL |
+//! | The input of each operator that needs an order, if the plan fails without them | A sort is dropped for an order that the operator cannot see, such as one that begins with a constant column |
 
 use crate::execution::join::input::unordered;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
-use datafusion::common::{JoinType, Result as DfResult};
-use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::common::{DataFusionError, JoinType, Result as DfResult};
+use datafusion::execution::{SendableRecordBatchStream, SessionState, SessionStateBuilder, TaskContext};
+use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::output_requirements::OutputRequirementExec;
+use datafusion::physical_optimizer::sanity_checker::SanityCheckPlan;
 use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
 use datafusion::physical_plan::joins::NestedLoopJoinExec;
 use datafusion::physical_plan::limit::GlobalLimitExec;
@@ -28,10 +31,31 @@ use std::sync::Arc;
 
 type Node = Arc<dyn ExecutionPlan>;
 
+/// Plans with the session's rules. If DataFusion rejects its own plan, plans again without moving or sharing sorts.
+pub async fn checked_plan(plan: &LogicalPlan, state: &SessionState) -> DfResult<Node> {
+    match state.query_planner().create_physical_plan(plan, state).await {
+        Err(DataFusionError::Context(rule, _)) if rule == SanityCheckPlan::new().name() => {
+            let state = with_pinned_sorts(state);
+            state.query_planner().create_physical_plan(plan, state.as_ref()).await
+        }
+        planned => planned,
+    }
+}
+
+/// Boxed, because a session would add its size to the future of every query.
+fn with_pinned_sorts(state: &SessionState) -> Box<SessionState> {
+    let mut rules = state.physical_optimizers().to_vec();
+    let first = rules.iter().position(|rule| rule.name() == Barriers::Add.name()).expect("every session has barriers");
+    rules.insert(first + 1, Arc::new(Barriers::PinSorts));
+    Box::new(SessionStateBuilder::new_from_existing(state.clone()).with_physical_optimizer_rules(rules).build())
+}
+
 #[derive(Debug)]
 pub enum Barriers {
     /// Before sorts and limits are moved.
     Add,
+    /// Gives each operator that needs an order a sort of its own.
+    PinSorts,
     /// Afterwards.
     Remove,
 }
@@ -40,6 +64,7 @@ impl PhysicalOptimizerRule for Barriers {
     fn optimize(&self, plan: Node, _config: &ConfigOptions) -> DfResult<Node> {
         let plan = match self {
             Barriers::Add => plan.transform_down(offset_below_projection)?.data.transform_up(guard_inputs),
+            Barriers::PinSorts => plan.transform_up(hide_input_order),
             Barriers::Remove => plan.transform_up(|node| match node.downcast_ref::<BarrierExec>() {
                 Some(barrier) if !barrier.is_permanent => Ok(Transformed::yes(barrier.input.clone())),
                 _ => Ok(Transformed::no(node)),
@@ -83,6 +108,15 @@ fn guard_inputs(node: Node) -> DfResult<Transformed<Node>> {
             Transformed::no(input)
         })
     })
+}
+
+fn hide_input_order(node: Node) -> DfResult<Transformed<Node>> {
+    let needs_order = node.is::<SortExec>() || node.required_input_ordering().iter().any(Option::is_some);
+    // The input of the output requirement is its own sort.
+    if !needs_order || node.is::<OutputRequirementExec>() {
+        return Ok(Transformed::no(node));
+    }
+    node.map_children(|input| Ok(Transformed::yes(BarrierExec::over(input, false))))
 }
 
 fn pads_constant(join: &NestedLoopJoinExec) -> bool {

@@ -1,6 +1,7 @@
 //! The root of a plan with shared subplans. Its inputs are their definitions, each after those that it reads, and then the query.
 
 use super::rows::SharedRows;
+use crate::execution::barrier::checked_plan;
 use crate::execution::join::input::unordered;
 use crate::execution::leaves::LeafContext;
 use crate::optimizer::shared_nodes::{WithShared, names, split};
@@ -26,10 +27,10 @@ pub async fn physical_plan(plan: &LogicalPlan, state: &SessionState) -> DfResult
         LogicalPlan::Extension(extension) => extension.node.as_any().downcast_ref::<WithShared>(),
         _ => None,
     };
-    let Some(shared) = shared else { return state.query_planner().create_physical_plan(plan, state).await };
+    let Some(shared) = shared else { return checked_plan(plan, state).await };
     let mut inputs = Vec::new();
     for input in plan.inputs() {
-        inputs.push(state.query_planner().create_physical_plan(input, state).await?);
+        inputs.push(checked_plan(input, state).await?);
     }
     WithSharedExec::over(shared.definitions.iter().map(|(id, _)| *id), inputs)
 }
