@@ -120,6 +120,17 @@ QUERIES = {
         "SELECT string_agg(CAST(id AS VARCHAR), ',' ORDER BY id, id) FROM sub_b GROUP BY ROLLUP(k)",
         "SELECT (array_agg(id ORDER BY id DESC))[1] FROM sub_b GROUP BY ROLLUP(k)",
     ],
+    "subquery_in_the_operand_of_in": [
+        f"SELECT a.id FROM sub_a a WHERE {rest}{operand.format(inner)} {outer}"
+        for inner in (
+            "a.k IN (SELECT a.k)",
+            "a.k IN (SELECT v FROM sub_b)",
+            "a.k NOT IN (SELECT b.v FROM sub_b b WHERE b.id > a.id)",
+            "EXISTS (SELECT k FROM sub_b) = (a.k < (SELECT count(*) FROM sub_c c WHERE c.id = a.id))",
+        )
+        for operand, rest in (("({})", ""), ("coalesce({}, true)", "a.id = 1 OR "))
+        for outer in ("IN (SELECT false)", "NOT IN (SELECT id < 99 FROM sub_b)", "IN (SELECT id > a.id FROM sub_c)")
+    ],
     "order_lost_in_a_projection": [
         f"SELECT a, row_number() OVER (PARTITION BY a, b, c) FROM ({RANKED}) t",
         f"{RANKED} EXCEPT ALL SELECT id, id, id FROM sub_a",

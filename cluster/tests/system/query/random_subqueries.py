@@ -107,6 +107,8 @@ class Generator:
             return f"SELECT c0 FROM ({self.query(columns, depth - 1)}) {self.alias()}"
 
         negation, operand = self.choose.one_of(("", "NOT ")), self.choose.one_of([*columns, "(1 + 1)"])
+        if self.choose.one_in(8):
+            operand = f"CAST(({self.test(columns, 1)}) AS INT)"
         return self.choose.call_one_of(
             lambda: f"{negation}EXISTS ({self.query(columns, depth - 1)})",
             lambda: f"{operand} {negation}IN ({one_column()})",

@@ -83,6 +83,8 @@ impl Subqueries<'_> {
                 Expr::Exists(inner) => self.condition(Expr::Exists(Exists { negated: !inner.negated, ..inner }), alone),
                 other => Ok(not(self.value(other)?)),
             },
+            // An IN inside the operand may be NULL, and neither it nor an EXISTS can be part of a join key.
+            Expr::InSubquery(subquery) if has_in_or_exists(&subquery.expr)? => self.value(Expr::InSubquery(subquery)),
             Expr::InSubquery(subquery) if !subquery.negated => Ok(Expr::InSubquery(subquery)),
             // The anti join compares a constant like a column, but does not see that it is NULL.
             Expr::InSubquery(subquery)
@@ -278,6 +280,10 @@ fn guard_subqueries(args: &mut [Expr], filter: Option<&Expr>) -> DfResult<()> {
         }
     }
     Ok(())
+}
+
+fn has_in_or_exists(expr: &Expr) -> DfResult<bool> {
+    expr.exists(|e| Ok(matches!(e, Expr::InSubquery(_) | Expr::Exists(_))))
 }
 
 fn is_subquery(expr: &Expr) -> bool {
