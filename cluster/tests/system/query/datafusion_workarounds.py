@@ -173,6 +173,48 @@ def test_a_filter_on_a_random_group_key_sees_that_key(args):
         db.check((sql, [[0], [1], [2], [3], [4]]))
 
 
+def test_a_random_operand_of_in_is_drawn_once_for_each_row(args):
+    coin = "CAST(floor(rand() * 2) AS INT)"
+    places = [
+        "SELECT count(*) FROM many a WHERE {}",
+        "SELECT count(*) FROM many a WHERE a.id < 0 OR {}",
+        "SELECT count(*) FROM (SELECT {} AS found FROM many a) t WHERE found",
+        "SELECT count(*) FILTER (WHERE {}) FROM many a",
+        "SELECT count(*) FROM (SELECT id FROM many a GROUP BY id HAVING {}) t",
+        "SELECT max(n) FROM (SELECT sum(CASE WHEN {} THEN 1 ELSE 0 END) OVER () AS n FROM many a) t",
+        "SELECT count(b.id) FROM many a LEFT JOIN many b ON a.id = b.id AND {}",
+        "SELECT count(a.id) FROM many b LEFT JOIN many a ON a.id = b.id AND {}",
+    ]
+    # The subquery has both values of the coin, or one of them. Half of 200 rows is 100, give or take 7.
+    tests = [
+        (f"{coin} IN (SELECT id FROM sub_b)", range(200, 201)),
+        (f"{coin} IN (SELECT id FROM sub_b WHERE id < a.id + 2)", range(200, 201)),
+        (f"{coin} NOT IN (SELECT id FROM sub_b)", range(1)),
+        (f"{coin} IN (SELECT id FROM sub_b WHERE id > 0)", range(45, 156)),
+        (f"({coin} NOT IN (SELECT id FROM sub_b WHERE id > 0)) IN (SELECT true)", range(45, 156)),
+    ]
+    with Database(shared_node(args.gamay)) as db:
+        load(db)
+        db.create("many", {"id": "INT"}, [(i,) for i in range(200)])
+        cases = [(place.format(test), counts) for place in places for test, counts in tests]
+        results = [(sql, db.query(sql), counts) for sql, counts in cases]
+    problems = [f"{sql}\n  {found}" for sql, found, counts in results if found[0][0] not in counts]
+    assert not problems, "\n".join(problems)
+
+
+def test_a_seeded_operand_of_in_stays_in_place(args):
+    def found(seed):
+        return f"CAST(floor(rand({seed}) * 2) AS INT) IN (SELECT id FROM sub_b)"
+
+    with Database(shared_node(args.gamay)) as db:
+        load(db)
+        db.check(
+            (f"SELECT count(*) FROM {JOINED} AND {found('a.id + b.id')}", [[7]]),
+            (f"SELECT count(CASE WHEN id <> 0 THEN {found('7 % id')} END) FROM sub_a", [[6]]),
+            (f"SELECT count(*) FROM sub_a WHERE {found('CAST(rand(id) * 9 AS BIGINT)')}", [[7]]),
+        )
+
+
 def test_top_n_above_parallel_windows(args):
     calls = "sum(k) OVER (), k, sum(k) OVER (PARTITION BY k)"
     sql = f"SET stageParallelism=3; SELECT {calls} FROM (SELECT id, 1 AS k FROM sub_a) t ORDER BY 1, 2, 3 LIMIT 1"

@@ -6,6 +6,7 @@ use crate::analyzer::outer_references::outer_columns;
 use crate::analyzer::session::Session;
 use crate::analyzer::subqueries::Subqueries;
 use crate::analyzer::subquery_inputs::prepare_for_subqueries;
+use crate::analyzer::volatile_operands::precompute_volatile_operands;
 use crate::checkpoint::checkpoint;
 use crate::error::{Result, SqlError, external, from_datafusion};
 use crate::functions::aggregates::BoundAggregate;
@@ -34,7 +35,8 @@ pub fn analyze(session: &Session, plan: LogicalPlan) -> Result<LogicalPlan> {
 
 /// Inputs first, then subqueries, which see the types that the columns around them have by then.
 fn analyze_plan(session: &Session, plan: LogicalPlan) -> DfResult<LogicalPlan> {
-    let plan = analyze_inputs(session, prepare_for_subqueries(asof::push_down_filter(plan)?)?)?;
+    let plan = prepare_for_subqueries(asof::push_down_filter(plan)?)?;
+    let plan = analyze_inputs(session, precompute_volatile_operands(&session.registry, plan)?)?;
     let schema = merge_schema(&plan.inputs());
     let typed = plan.map_subqueries(|subquery| {
         let subquery = subquery.rewrite_down(|node| outer_types(node, &schema))?.data;

@@ -9,6 +9,7 @@
 //! | `representations` | Stored dates in the session's zone, and intervals as text |
 //! | `subqueries` | Null-aware rewriting of IN and EXISTS |
 //! | `subquery_inputs` | Inputs for subqueries in VALUES and ORDER BY |
+//! | `volatile_operands` | One `rand()` for each row in the operand of IN |
 //! | `outer_references` | Scoping of correlated columns |
 //! | `dependencies` | Sound functional dependencies |
 //! | `names` | Rewrites that keep the names of columns |
@@ -33,3 +34,4 @@ pub(crate) mod session;
 mod subqueries;
 mod subquery_inputs;
 mod unnest;
+mod volatile_operands;

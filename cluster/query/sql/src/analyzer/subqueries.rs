@@ -242,7 +242,7 @@ impl Subqueries<'_> {
     }
 }
 
-fn with_columns(plan: Arc<LogicalPlan>, values: Vec<Expr>) -> DfResult<Arc<LogicalPlan>> {
+pub fn with_columns(plan: Arc<LogicalPlan>, values: Vec<Expr>) -> DfResult<Arc<LogicalPlan>> {
     if values.is_empty() {
         return Ok(plan);
     }
