@@ -17,6 +17,8 @@ from system.streams.stream_tables import shared_node
 # The default dialect gives these another value.
 DIFFERENT = [
     "SELECT extract(dow from timestamp '2024-01-07')",
+    "SELECT extract(year from date1 - 1) FROM edges WHERE id = 22",
+    "SELECT date_part('isoyear', date1 - 1) FROM edges WHERE id = 22",
     "SELECT id FROM edges WHERE strpos(text1, 'a') > 0 ORDER BY id",
     "SELECT substr('abcdef', 1, 2), split_part('a-b', '-', 1)",
     "SELECT to_timestamp(1700000000)",

@@ -16,8 +16,9 @@ use shard_plan::datetime::{Zone, format_timestamp};
 
 /// Each field of a wall clock, and whether the other dialects give the same value.
 const FIELDS: &[(&str, &str, bool)] = &[
-    ("year", "pgdatepart('year', $1)", true),
-    ("isoyear", "pgdatepart('isoyear', $1)", true),
+    // 1 BC is the year -1 here, and 0 in the other dialects.
+    ("year", "pgdatepart('year', $1)", false),
+    ("isoyear", "pgdatepart('isoyear', $1)", false),
     ("decade", "pgdatepart('decade', $1)", false),
     ("century", "pgdatepart('century', $1)", false),
     ("millennium", "pgdatepart('millennium', $1)", false),
