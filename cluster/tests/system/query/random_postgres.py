@@ -100,6 +100,11 @@ SIGNATURES = """
 Signature = collections.namedtuple("Signature", "kind name parameters result")
 
 
+def is_inexact(signature):
+    # PostgreSQL adds up the epoch of an interval in floats, and Gamay rounds once. EXTRACT is exact in both.
+    return signature.name in INEXACT or (signature.name, signature.parameters) == ("date_part", ["text", "interval"])
+
+
 def documented_names():
     section = PAGE.read_text().split("## Functions")[1].split("The operators are")[0]
     return set(re.findall(r"`(\w+)`", section))
@@ -246,6 +251,10 @@ class Generator:
         return zone, f"SELECT {call} FROM edges WHERE id = {first}"
 
 
+def trimmed(result):
+    return [[cell and cell.strip() for cell in row] for row in result.rows]
+
+
 def without_format(result):
     """The default dialect has other types for the same values."""
     suffix = r"( 00:00:00)?(\+00)?(?=( BC)?$)"
@@ -298,6 +307,9 @@ class Comparison(contextlib.ExitStack):
         ):
             return "agree", None
         if expected.rows == [["NaN"]] and self.interpolates_infinity(sql, found.rows):
+            return "beyond PostgreSQL", None
+        # With an empty path, PostgreSQL trims a document, except for the white space before a scalar.
+        if re.search("#>>? '{}'", sql) and found.rows != expected.rows and trimmed(found) == trimmed(expected):
             return "beyond PostgreSQL", None
         if problem := difference(found, expected):
             return ("negative zero", None) if self.has_negative_zero(sql) else ("differs", problem)
@@ -365,7 +377,7 @@ class Comparison(contextlib.ExitStack):
             problems += [problem for _, problem in outcomes if problem]
             if any(kind == "agree" for kind, _ in outcomes):
                 answered.add(signature.name)
-                if signature.kind not in "aw" and signature.name not in INEXACT:
+                if signature.kind not in "aw" and not is_inexact(signature):
                     self.by_result[signature.result].append(signature)
         return problems, answered
 
