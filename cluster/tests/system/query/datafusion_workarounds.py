@@ -12,6 +12,7 @@ JOINED = "sub_a a JOIN sub_b b ON a.id = b.id"
 PAIRS = "SELECT a.k, b.id FROM (SELECT DISTINCT k FROM sub_a) a JOIN sub_b b ON b.id >= a.k GROUP BY a.k, b.id"
 AHEAD = "OVER (ORDER BY id ROWS BETWEEN CURRENT ROW AND 2 FOLLOWING)"
 SPARSE = "CASE WHEN id % 3 <> 1 THEN id END"
+CONSTANT = f"SELECT a.id, 1 AS c FROM {JOINED}"
 # Sorted by a constant column that the projection then drops.
 RANKED = (
     "SELECT n + s AS a, rank() OVER () AS b, row_number() OVER (PARTITION BY n ORDER BY s) AS c "
@@ -106,6 +107,17 @@ QUERIES = {
         f"SELECT a.id, c FROM (SELECT 3 AS id, 1 AS c) b {kind} JOIN sub_b a ON a.id < b.id "
         f"ORDER BY c NULLS FIRST, 1{ORDERED}"
         for kind in ("RIGHT", "FULL")
+    ],
+    "constant_of_outer_join_behind_a_barrier": [
+        f"SELECT c FROM ({rows}) t {kind} JOIN sub_b x ON x.id < t.id ORDER BY c NULLS {nulls}{limit}{ORDERED}"
+        for rows in (
+            f"{CONSTANT} ORDER BY 1 LIMIT 3",
+            f"{CONSTANT} UNION ALL {CONSTANT}",
+            f"SELECT a.id, count(*) OVER () AS c FROM {JOINED} ORDER BY 1 LIMIT 3",
+        )
+        for kind in ("RIGHT", "FULL")
+        for nulls in ("FIRST", "LAST")
+        for limit in ("", " LIMIT 5")
     ],
     "limit_above_windows": [f"SELECT id, sum(x) {AHEAD} FROM (SELECT id, sum(id) {AHEAD} AS x FROM sub_b) t LIMIT 2"],
     "repeated_keys_of_union": [

@@ -194,6 +194,18 @@ OTHER_SHAPES = [
     "SELECT count(*) FROM (SELECT a.id FROM a JOIN b ON a.k = b.k LIMIT 77) t",
     "SELECT count(*) FROM a, tiny WHERE a.g <> 3",
 ]
+# A constant that the outer join pads with NULL. The servers sort and group by it.
+PADDED = "(SELECT p.k, 1 AS c FROM p JOIN q ON p.k = q.k) t {} JOIN q ON t.k = q.k"
+PADDED_CONSTANTS = [
+    query.format(PADDED.format(kind))
+    for kind in ("RIGHT", "FULL")
+    for query in (
+        "SELECT c FROM {} ORDER BY c NULLS FIRST",
+        "SELECT c FROM {} ORDER BY c NULLS LAST LIMIT 900",
+        "SELECT c, count(*) FROM {} GROUP BY c",
+        "SELECT c, q.k, count(*) FROM {} GROUP BY c, q.k",
+    )
+]
 
 
 def test_every_strategy_and_kind_of_join(args):
@@ -210,6 +222,9 @@ def test_every_strategy_and_kind_of_join(args):
         rng = random.Random(args.seed if "seed" in args else 1)
         for sql in OTHER_SHAPES + [random_join(rng) for _ in range(args.queries if "queries" in args else 40)]:
             cluster.check(sql)
+        for sql in PADDED_CONSTANTS:
+            cluster.check(sql)
+            cluster.check(sql, f"{ON_SERVERS};stageParallelism=1")
 
         [failure] = cluster.response("SELECT a.id / (b.g - a.g) FROM a JOIN b ON a.k = b.k")["exceptions"]
         assert "zero" in failure["message"], failure

@@ -5,7 +5,7 @@
 //! | The LIMIT or OFFSET of a subquery | An outer sort moves below it, or merges with its sort, so other rows are selected |
 //! | A union | The sort of a branch drops constant and repeated keys, which the merge and the shared threshold of a top-N sort need |
 //! | Windows below a top-N sort | If the rows are already in order, the limit moves below a window |
-//! | An outer nested loop join with a constant | The column still counts as constant after it is padded with NULL |
+//! | An outer join with a constant | The column still counts as constant after it is padded with NULL |
 //! | The input of each operator that needs an order, if the plan fails without them | A sort is dropped for an order that the operator cannot see, such as one that begins with a constant column |
 
 use crate::execution::join::input::unordered;
@@ -19,7 +19,7 @@ use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::output_requirements::OutputRequirementExec;
 use datafusion::physical_optimizer::sanity_checker::SanityCheckPlan;
 use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
-use datafusion::physical_plan::joins::NestedLoopJoinExec;
+use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec};
 use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
@@ -63,7 +63,11 @@ pub enum Barriers {
 impl PhysicalOptimizerRule for Barriers {
     fn optimize(&self, plan: Node, _config: &ConfigOptions) -> DfResult<Node> {
         let plan = match self {
-            Barriers::Add => plan.transform_down(offset_below_projection)?.data.transform_up(guard_inputs),
+            Barriers::Add => {
+                // First, because the other barriers hide constants only until they are removed.
+                let plan = hide_padded_constants(plan)?;
+                plan.transform_down(offset_below_projection)?.data.transform_up(guard_inputs)
+            }
             Barriers::PinSorts => plan.transform_up(hide_input_order),
             Barriers::Remove => plan.transform_up(|node| match node.downcast_ref::<BarrierExec>() {
                 Some(barrier) if !barrier.is_permanent => Ok(Transformed::yes(barrier.input.clone())),
@@ -99,11 +103,10 @@ fn guard_inputs(node: Node) -> DfResult<Transformed<Node>> {
     let is_window = |node: &Node| Ok(node.is::<WindowAggExec>() || node.is::<BoundedWindowAggExec>());
     let limits_window = node.is::<SortExec>() && node.fetch().is_some() && node.exists(is_window)?;
     node.map_children(|input| {
-        let is_permanent = input.downcast_ref::<NestedLoopJoinExec>().is_some_and(pads_constant);
         let is_limit =
             input.is::<GlobalLimitExec>() || (!owns_sort && input.is::<SortExec>() && input.fetch().is_some());
-        Ok(if is_permanent || is_limit || limits_window || input.is::<UnionExec>() {
-            Transformed::yes(BarrierExec::over(input, is_permanent))
+        Ok(if is_limit || limits_window || input.is::<UnionExec>() {
+            Transformed::yes(BarrierExec::over(input, false))
         } else {
             Transformed::no(input)
         })
@@ -119,10 +122,23 @@ fn hide_input_order(node: Node) -> DfResult<Transformed<Node>> {
     node.map_children(|input| Ok(Transformed::yes(BarrierExec::over(input, false))))
 }
 
-fn pads_constant(join: &NestedLoopJoinExec) -> bool {
-    let has_constant = |input: &Node| !input.equivalence_properties().constants().is_empty();
-    (matches!(join.join_type(), JoinType::Right | JoinType::Full) && has_constant(join.left()))
-        || (matches!(join.join_type(), JoinType::Left | JoinType::Full) && has_constant(join.right()))
+/// Adds the permanent barriers. A decoded plan needs them too, because its operators derive their properties again.
+pub fn hide_padded_constants(plan: Node) -> DfResult<Node> {
+    let hide = |node: Node| {
+        Ok(if pads_constant(&node) { Transformed::yes(BarrierExec::over(node, true)) } else { Transformed::no(node) })
+    };
+    Ok(plan.transform_up(hide)?.data)
+}
+
+fn pads_constant(node: &Node) -> bool {
+    let nested_loop = node.downcast_ref::<NestedLoopJoinExec>().map(NestedLoopJoinExec::join_type);
+    let has_constant = |side: usize| !node.children()[side].equivalence_properties().constants().is_empty();
+    match nested_loop.or_else(|| node.downcast_ref::<HashJoinExec>().map(HashJoinExec::join_type)) {
+        Some(JoinType::Left) => has_constant(1),
+        Some(JoinType::Right) => has_constant(0),
+        Some(JoinType::Full) => has_constant(0) || has_constant(1),
+        _ => false,
+    }
 }
 
 /// Passes rows on, and reports nothing about their order or values.

@@ -19,7 +19,7 @@
 //! | `operators` | Row counts and times per operator |
 //! | `explain` | EXPLAIN and EXPLAIN ANALYZE |
 
-mod barrier;
+pub(crate) mod barrier;
 pub mod execute;
 pub mod explain;
 mod explain_indexes;
