@@ -13,6 +13,8 @@ PAIRS = "SELECT a.k, b.id FROM (SELECT DISTINCT k FROM sub_a) a JOIN sub_b b ON 
 AHEAD = "OVER (ORDER BY id ROWS BETWEEN CURRENT ROW AND 2 FOLLOWING)"
 SPARSE = "CASE WHEN id % 3 <> 1 THEN id END"
 CONSTANT = f"SELECT a.id, 1 AS c FROM {JOINED}"
+# Two columns are named id, and j equals the second.
+UNNESTED = f"sub_a a, (SELECT a.id, a.id AS j FROM {JOINED}) b, UNNEST(ARRAY[a.id, 7]) u(e)"
 # Sorted by a constant column that the projection then drops.
 RANKED = (
     "SELECT n + s AS a, rank() OVER () AS b, row_number() OVER (PARTITION BY n ORDER BY s) AS c "
@@ -118,6 +120,12 @@ QUERIES = {
         for kind in ("RIGHT", "FULL")
         for nulls in ("FIRST", "LAST")
         for limit in ("", " LIMIT 5")
+    ],
+    "repeated_names_below_unnest": [
+        f"SELECT a.id, b.id, j FROM {UNNESTED} ORDER BY 3 DESC, 1 DESC{ORDERED}",
+        f"SELECT a.id, b.id, j FROM {UNNESTED} ORDER BY 3, 1 LIMIT 5{ORDERED}",
+        f"SELECT a.id, b.id, rank() OVER (PARTITION BY j ORDER BY a.id) FROM {UNNESTED}",
+        f"SELECT a.id, b.id, j, sum(e) FROM {UNNESTED} GROUP BY 1, 2, 3 ORDER BY 3, 1{ORDERED}",
     ],
     "limit_above_windows": [f"SELECT id, sum(x) {AHEAD} FROM (SELECT id, sum(id) {AHEAD} AS x FROM sub_b) t LIMIT 2"],
     "repeated_keys_of_union": [

@@ -223,8 +223,10 @@ def test_every_strategy_and_kind_of_join(args):
         for sql in OTHER_SHAPES + [random_join(rng) for _ in range(args.queries if "queries" in args else 40)]:
             cluster.check(sql)
         for sql in PADDED_CONSTANTS:
-            cluster.check(sql)
-            cluster.check(sql, f"{ON_SERVERS};stageParallelism=1")
+            for partitions in (1, 3):
+                cluster.check(sql, f"{ON_SERVERS};stageParallelism={partitions}")
+        profile = cluster.profile(PADDED_CONSTANTS[2], f"{ON_SERVERS};stageParallelism=3")
+        assert "input_partitions=3" in profile and "input_partitions=1" not in profile, profile
 
         [failure] = cluster.response("SELECT a.id / (b.g - a.g) FROM a JOIN b ON a.k = b.k")["exceptions"]
         assert "zero" in failure["message"], failure

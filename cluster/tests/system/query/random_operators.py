@@ -1,4 +1,4 @@
-"""Random stacks of joins, filters, sorts, limits, windows and set operations, compared with DuckDB.
+"""Random stacks of joins, filters, sorts, limits, windows, UNNEST and set operations, compared with DuckDB.
 
   python -m system.query.random_operators --gamay BINARY [--seed N] [--seconds N]
 
@@ -78,6 +78,11 @@ class OperatorGenerator(Generator):
             first, second = (right, text) if self.choose.one_in(3) else (text, right)
             text = f"({first} {self.choose.one_of(('JOIN', *JOINS))} {second} ON {self.join_condition(own, more)})"
             own += more
+        if self.joins_left and self.choose.one_in(6):
+            self.joins_left -= 1
+            alias, elements = self.alias(), ", ".join(f"COALESCE({self.expression(own)}, 0)" for _ in range(2))
+            text += f" CROSS JOIN UNNEST(ARRAY[{elements}]) {alias}(k)"
+            own += [f"{alias}.k"]
         condition = self.choose.call_one_of(
             *[lambda: ""] * 3,
             lambda: f" WHERE {self.predicate(own, [], 0)}",

@@ -4,6 +4,7 @@
 //! rows, still get one, so the task keeps its partitions and its order.
 
 use super::Node;
+use crate::execution::barrier::BarrierExec;
 use crate::execution::join::ChosenJoin;
 use crate::execution::leaf_table::LeafExec;
 use datafusion::common::Result as DfResult;
@@ -45,7 +46,8 @@ fn spread(plan: &Node, partitions: usize) -> DfResult<Node> {
     }
     let is_partial =
         plan.downcast_ref::<AggregateExec>().is_some_and(|groups| *groups.mode() == AggregateMode::Partial);
-    let is_per_row = plan.is::<ProjectionExec>() || plan.is::<FilterExec>() || plan.is::<CooperativeExec>();
+    let passes_rows = plan.is::<CooperativeExec>() || plan.is::<BarrierExec>();
+    let is_per_row = plan.is::<ProjectionExec>() || plan.is::<FilterExec>() || passes_rows;
     let mixes =
         (plan.is::<RepartitionExec>() || plan.is::<CoalescePartitionsExec>()) && plan.output_ordering().is_none();
     let takes_any = mixes || may_widen && (is_per_row || is_partial);

@@ -10,7 +10,7 @@ use super::parallel::in_parallel;
 use super::protocol::{self, CHUNK_BYTES, Report, Request, Setup};
 use crate::context::ExecuteContext;
 use crate::error::{Result, SqlError, external, from_datafusion};
-use crate::execution::barrier::hide_padded_constants;
+use crate::execution::barrier::hide_false_properties;
 use crate::execution::execute::LeafRunner;
 use crate::execution::join::chosen;
 use crate::execution::leaves::LeafContext;
@@ -163,7 +163,7 @@ impl Session {
             match call {
                 Call::Plan => {
                     let plan = self.codec.decode(&request.plan, &self.context);
-                    let plan = plan.and_then(hide_padded_constants).and_then(chosen);
+                    let plan = plan.and_then(hide_false_properties).and_then(chosen);
                     let spread =
                         |plan: Node| if self.partitions > 1 { in_parallel(&plan, self.partitions) } else { Ok(plan) };
                     let plan = plan.and_then(spread);

@@ -6,6 +6,7 @@
 //! | A union | The sort of a branch drops constant and repeated keys, which the merge and the shared threshold of a top-N sort need |
 //! | Windows below a top-N sort | If the rows are already in order, the limit moves below a window |
 //! | An outer join with a constant | The column still counts as constant after it is padded with NULL |
+//! | UNNEST of rows with repeated column names | The first such column inherits the order and the constants of the others |
 //! | The input of each operator that needs an order, if the plan fails without them | A sort is dropped for an order that the operator cannot see, such as one that begins with a constant column |
 
 use crate::execution::join::input::unordered;
@@ -24,8 +25,10 @@ use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::union::UnionExec;
+use datafusion::physical_plan::unnest::UnnestExec;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties};
+use std::collections::HashSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -65,7 +68,7 @@ impl PhysicalOptimizerRule for Barriers {
         let plan = match self {
             Barriers::Add => {
                 // First, because the other barriers hide constants only until they are removed.
-                let plan = hide_padded_constants(plan)?;
+                let plan = hide_false_properties(plan)?;
                 plan.transform_down(offset_below_projection)?.data.transform_up(guard_inputs)
             }
             Barriers::PinSorts => plan.transform_up(hide_input_order),
@@ -123,9 +126,13 @@ fn hide_input_order(node: Node) -> DfResult<Transformed<Node>> {
 }
 
 /// Adds the permanent barriers. A decoded plan needs them too, because its operators derive their properties again.
-pub fn hide_padded_constants(plan: Node) -> DfResult<Node> {
+pub fn hide_false_properties(plan: Node) -> DfResult<Node> {
     let hide = |node: Node| {
-        Ok(if pads_constant(&node) { Transformed::yes(BarrierExec::over(node, true)) } else { Transformed::no(node) })
+        Ok(if pads_constant(&node) || unnests_repeated_names(&node) {
+            Transformed::yes(BarrierExec::over(node, true))
+        } else {
+            Transformed::no(node)
+        })
     };
     Ok(plan.transform_up(hide)?.data)
 }
@@ -141,9 +148,14 @@ fn pads_constant(node: &Node) -> bool {
     }
 }
 
+fn unnests_repeated_names(node: &Node) -> bool {
+    let mut names = HashSet::new();
+    node.is::<UnnestExec>() && !node.schema().fields().iter().all(|field| names.insert(field.name().clone()))
+}
+
 /// Passes rows on, and reports nothing about their order or values.
 #[derive(Debug)]
-struct BarrierExec {
+pub struct BarrierExec {
     input: Node,
     /// The input's properties are false, and sorts and aggregations also read them while they run.
     is_permanent: bool,

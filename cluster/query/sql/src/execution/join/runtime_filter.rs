@@ -4,6 +4,7 @@
 //! column through the operators below the join, and into the columns that other joins equate with it.
 
 use crate::error::external;
+use crate::execution::barrier::BarrierExec;
 use crate::execution::join::ChosenJoin;
 use crate::execution::join::input::Input;
 use crate::execution::leaf_table::{KeyFilter, LeafExec};
@@ -215,7 +216,8 @@ fn only_moves_values(plan: &Arc<dyn ExecutionPlan>) -> bool {
 
 fn passes_all_rows(plan: &Arc<dyn ExecutionPlan>) -> bool {
     let gathers = plan.is::<CoalescePartitionsExec>() && plan.fetch().is_none();
-    gathers || plan.is::<CooperativeExec>() || plan.is::<RepartitionExec>() || plan.is::<UnionExec>()
+    let forwards = plan.is::<CooperativeExec>() || plan.is::<BarrierExec>();
+    gathers || forwards || plan.is::<RepartitionExec>() || plan.is::<UnionExec>()
 }
 
 fn unprojected(kept: Option<&[usize]>, column: usize) -> Option<usize> {
