@@ -223,13 +223,25 @@ def load_from_s3(site, weed):
     assert "testsecret" not in str(site.get(f"/tasks/task/{task}/debug?verbosity=1"))
 
 
+def pause_during_a_move(site):
+    """Stops the minion after it has read 4,000 rows and before it publishes them. Returns the table and the task."""
+    table, segments = Events(site, "OFFLINE", "REALTIME"), 200
+    table.append([*map(row, range(4000)), row(0, day=3)], commit=True)
+    task = table.start(MOVE, {"maxNumRecordsPerSegment": str(4000 // segments)})
+
+    def built():
+        return len(list(site.worker.data.glob("work/task-*/*")))
+
+    # A segment takes as little as 2 ms to build, so the usual polling interval could miss a small task.
+    wait_for("the first segment of the move", built, pause=0.002)
+    site.worker.process.send_signal(signal.SIGSTOP)
+    assert 0 < built() < segments, "the move was not stopped while it built its segments"
+    return table, task
+
+
 def delete_during_a_task(site):
     """The task has read the row before the DELETE, and must not publish its copy."""
-    table = Events(site, "OFFLINE", "REALTIME")
-    table.append([*map(row, range(4000)), row(0, day=3)], commit=True)
-    task = table.start(MOVE, {"maxNumRecordsPerSegment": "400"})
-    eventually(lambda: any(site.worker.data.glob("work/task-*/*")), True)
-    site.worker.process.send_signal(signal.SIGSTOP)
+    table, task = pause_during_a_move(site)
     job = table.delete("id = 7", 1)
     site.worker.process.send_signal(signal.SIGCONT)
     assert site.wait(task).startswith("3999 rows")
@@ -239,11 +251,7 @@ def delete_during_a_task(site):
 
 def stalled_minion(site):
     """Another minion takes over, and the first one changes nothing when it wakes up."""
-    table = Events(site, "OFFLINE", "REALTIME")
-    table.append([*map(row, range(4000)), row(0, day=3)], commit=True)
-    task = table.start(MOVE, {"maxNumRecordsPerSegment": "400"})
-    eventually(lambda: any(site.worker.data.glob("work/task-*/*")), True)
-    site.worker.process.send_signal(signal.SIGSTOP)
+    table, task = pause_during_a_move(site)
     with site.controller.joiner("minion"):
         site.wait(task)
         site.worker.process.send_signal(signal.SIGCONT)
