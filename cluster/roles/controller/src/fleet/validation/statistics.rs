@@ -1,13 +1,17 @@
 //! Compares the latencies of a host with those of its peers, class by class.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_base::vitals::Sample;
 use serde::{Deserialize, Serialize};
 
 /// With fewer comparable requests there is no estimate.
 pub(super) const SAMPLES_MIN: usize = 30;
+/// If fewer of the host's requests fall into the period of the peers', all count, whatever their time.
+const CONCURRENT_SAMPLES_MIN: usize = 100;
 const CLASS_SAMPLES_MIN: usize = 5;
+/// About this many consecutive requests of the peers show the load at one time.
+const BLOCK_SAMPLES: usize = 32;
 /// The interquartile mean. The slowest requests queued, and the share of very fast ones drifts on a healthy host.
 const TRIM_FASTEST: f64 = 0.25;
 const TRIM_SLOWEST: f64 = 0.25;
@@ -33,15 +37,68 @@ impl Estimate {
 }
 
 /// The logarithm of how many times slower the host is: a difference of trimmed means, with Yuen's variance.
+///
+/// Each request is compared with the peers' requests of the same time. The load changes, and the nodes' samples
+/// cover different periods: a restart discards them, and a busier node keeps them for less time.
 pub(super) fn slowdown(host: &[Sample], peers: &[Sample]) -> Option<Estimate> {
-    let medians = class_medians(peers);
-    let residual = |sample: &Sample| Some((f64::from(sample.micros.max(1)) / medians.get(&sample.class)?).ln());
-    let host_classes: std::collections::BTreeSet<u32> = host.iter().map(|sample| sample.class).collect();
-    let own = trimmed_mean(host.iter().filter_map(residual).collect())?;
-    let others = trimmed_mean(
-        peers.iter().filter(|sample| host_classes.contains(&sample.class)).filter_map(residual).collect(),
-    )?;
+    let host_classes: BTreeSet<u32> = host.iter().map(|sample| sample.class).collect();
+    let mut medians = class_medians(peers);
+    medians.retain(|class, _| host_classes.contains(class));
+    let (host, peers) = (residuals(host, &medians), residuals(peers, &medians));
+    let trend = Trend::of(&peers)?;
+    let values = |residuals: &[Residual]| residuals.iter().map(|residual| residual.value).collect();
+    let (own, others) = match trend.removed_from(&host) {
+        concurrent if concurrent.len() >= CONCURRENT_SAMPLES_MIN => (concurrent, trend.removed_from(&peers)),
+        _ => (values(&host), values(&peers)),
+    };
+    let (own, others) = (trimmed_mean(own)?, trimmed_mean(others)?);
     Some(Estimate { value: own.value - others.value, variance: own.variance + others.variance })
+}
+
+/// The logarithm of a request's time over the median of its class.
+struct Residual {
+    age_ms: u32,
+    value: f64,
+}
+
+/// Newest first, without the requests whose class has no median.
+fn residuals(samples: &[Sample], medians: &BTreeMap<u32, f64>) -> Vec<Residual> {
+    let residual = |sample: &Sample| {
+        let value = (f64::from(sample.micros.max(1)) / medians.get(&sample.class)?).ln();
+        Some(Residual { age_ms: sample.age_ms, value })
+    };
+    let mut residuals: Vec<Residual> = samples.iter().filter_map(residual).collect();
+    residuals.sort_by_key(|residual| residual.age_ms);
+    residuals
+}
+
+/// How the peers' latency changed over time.
+struct Trend {
+    newest_ms: u32,
+    /// The oldest age and the median of each block of consecutive requests, newest first.
+    blocks: Vec<Residual>,
+}
+
+impl Trend {
+    fn of(peers: &[Residual]) -> Option<Trend> {
+        let newest_ms = peers.first()?.age_ms;
+        let block_size = peers.len().div_ceil((peers.len() / BLOCK_SAMPLES).max(1));
+        let median = |block: &[Residual]| {
+            let mut values: Vec<f64> = block.iter().map(|residual| residual.value).collect();
+            let value = *values.select_nth_unstable_by(block.len() / 2, f64::total_cmp).1;
+            Residual { age_ms: block[block.len() - 1].age_ms, value }
+        };
+        Some(Trend { newest_ms, blocks: peers.chunks(block_size).map(median).collect() })
+    }
+
+    /// Leaves out the requests from before the peers' first and after their last.
+    fn removed_from(&self, residuals: &[Residual]) -> Vec<f64> {
+        let detrended = |residual: &Residual| {
+            let block = self.blocks.get(self.blocks.partition_point(|block| block.age_ms < residual.age_ms))?;
+            (residual.age_ms >= self.newest_ms).then_some(residual.value - block.value)
+        };
+        residuals.iter().filter_map(detrended).collect()
+    }
 }
 
 /// The share of stalls among the host's round trips, minus the share among those of its peers.

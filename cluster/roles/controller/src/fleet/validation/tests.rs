@@ -125,6 +125,43 @@ fn a_tenth_of_unusually_fast_requests_changes_no_verdict() {
     assert!(clean <= 2 && slow >= 90, "{clean} clean and {slow} slow hosts in 100 failed");
 }
 
+/// Peers keep no samples from before their restart, so the host's samples can reach further back than theirs.
+#[test]
+fn a_change_of_load_is_not_attributed_to_the_host() {
+    for (seed, earlier_percent, peers_throughout) in [(0, 60, 0), (1, 160, 0), (2, 60, 1), (3, 160, 1)] {
+        let mut rng = Rng::with_seed(seed);
+        let mut node = |length_ms: u32, percent: u32| -> Vec<Sample> {
+            let at_its_time = |(index, sample): (usize, Sample)| {
+                let age_ms = index as u32 * 4;
+                let load_percent = if age_ms > 2_000 { earlier_percent } else { 100 };
+                Sample { age_ms, micros: sample.micros * load_percent / 100 * percent / 100, ..sample }
+            };
+            samples(&mut rng, u64::from(length_ms / 4)).into_iter().enumerate().map(at_its_time).collect()
+        };
+        let peers: Vec<Sample> =
+            (0..4).flat_map(|peer| node(if peer < peers_throughout { 8_000 } else { 2_000 }, 100)).collect();
+        for percent in [100, 130] {
+            let found = statistics::slowdown(&node(8_000, percent), &peers).unwrap().value.exp() * 100.0;
+            assert!((found / f64::from(percent) - 1.0).abs() < 0.08, "seed {seed}: {found:.0} % for {percent} %");
+        }
+    }
+}
+
+/// Busy peers keep only their last moments, and the nodes are not read at the same instant.
+#[test]
+fn a_slow_host_fails_although_few_of_its_requests_overlap_with_its_peers() {
+    const SPREAD_OUT: Defect =
+        |host| host.vitals.requests.iter_mut().zip(0..).for_each(|(sample, index)| sample.age_ms = index * 30);
+    const SLOW_AND_SPREAD_OUT: Defect = |host| [SLOW, SLOW, SPREAD_OUT].iter().for_each(|defect| defect(host));
+    let failures = |before, after| {
+        (0..100).filter(|seed| !validate(*seed, 300, before, after, Outcome::Failed).is_empty()).count()
+    };
+    assert_eq!(failures(SPREAD_OUT, SLOW_AND_SPREAD_OUT), 100);
+    for defect in [SPREAD_OUT, SLOW_AND_SPREAD_OUT] {
+        assert!(failures(defect, defect) <= 2, "{}", failures(defect, defect));
+    }
+}
+
 #[test]
 fn too_little_traffic_is_inconclusive() {
     assert_eq!(validate(0, 0, NONE, SLOW, Outcome::Inconclusive), ["ingestion", "latency", "cpu", "stalls"]);
