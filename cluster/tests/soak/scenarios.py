@@ -39,6 +39,7 @@ def run_scenario(name, gamay, folder):
     with SoakCluster(gamay, folder, shape) as cluster:
         lab = Lab(cluster)
         lab.await_health()
+        lab.await_witnesses()
         test(lab)
         assert not lab.timeline.violations, lab.timeline.report()
     for process in cluster.processes:
@@ -78,6 +79,23 @@ class Lab:
     def await_health(self):
         controllers = self.cluster.having("controller")
         soon("a healthy cluster", lambda: all(self.cluster.status(node)["healthy"] for node in controllers), 60)
+
+    def await_witnesses(self):
+        """Until the catalog rests. The leader adds new nodes to the witnesses in two steps, 250 ms apart.
+
+        Before the second, the nodes that joined first still count as a set of their own, so cutting one stops changes.
+        """
+
+        def applied_index():
+            lines = self.metrics(self.controllers[0]).splitlines()
+            return next(line for line in lines if line.startswith("gamay_catalog_applied_index"))
+
+        def rests():
+            before = applied_index()
+            time.sleep(1)
+            return applied_index() == before
+
+        soon("the witnesses to be recorded", rests)
 
     def await_cause(self, node, *causes):
         """Until another controller shows the node as sick."""
