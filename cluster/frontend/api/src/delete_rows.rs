@@ -8,7 +8,7 @@ use cluster_broker::answer::{Answer, AnswerRows};
 use cluster_minion::{DeleteRequest, Minion};
 use cluster_sql::{Profile, ResultColumn, SqlError};
 use cluster_statement::delete::{Delete, is_dry_run};
-use cluster_types::{BrokerResponse, ErrorCode, TableName};
+use cluster_types::{BrokerResponse, ErrorCode};
 use serde_json::{Map, Value};
 use shard_plan::eval::value::from_scalars;
 use shard_plan::{Scalar, Type};
@@ -50,12 +50,7 @@ async fn run(app: &AppState, head: &Parts, delete: &Delete, profile: Profile) ->
             auth::log_refused_delete(head, &delete.table);
         }
     })?;
-    let (table, written) = (filter.tables[0].raw_name(), delete.table.replace(['"', '`'], ""));
-    // A query of `t_OFFLINE` reads `t_REALTIME` if that is all there is.
-    let half = TableName::parse(&written).ok().and_then(|name| name.table_type());
-    if half.is_some_and(|half| filter.tables.iter().any(|table| table.table_type() != half)) {
-        return Err(SqlError::new(ErrorCode::TableDoesNotExist, format!("table `{written}` does not exist")));
-    }
+    let table = filter.tables[0].raw_name();
     request.audit = auth::authorize_delete(head, &table, delete.dry_run).map_err(|error| match error.status {
         StatusCode::TOO_MANY_REQUESTS => SqlError::new(ErrorCode::TooManyRequests, error.message),
         _ => SqlError::new(ErrorCode::AccessDenied, error.message),

@@ -221,8 +221,13 @@ impl View {
             .iter()
             .find(|info| info.name == raw)
             .or_else(|| if found.len() == 1 { found.first() } else { None })?;
-        let half = name.table_type().and_then(|half| self.named.get(&format!("{}_{}", whole.name, half.name())));
-        Some(half.map_or(whole, |half| &half.info))
+        let Some(half) = name.table_type() else { return Some(whole) };
+        if let Some(named) = self.named.get(&format!("{}_{}", whole.name, half.name())) {
+            return Some(&named.info);
+        }
+        // Only a hybrid table's halves have entries of their own.
+        let [only] = self.named.get(&whole.name)?.halves[..] else { return None };
+        (self.state.table(only)?.table_type() == half).then_some(whole)
     }
 
     /// The tables behind a name in a plan: for a hybrid table the offline half, then the real-time half.
