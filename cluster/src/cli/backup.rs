@@ -9,7 +9,7 @@
 //! A file's name is what it holds, so that a second backup into the same folder copies only what is new.
 
 use super::backup_folder::{self, MANIFEST, Manifest, SavedSegment, TABLE_FILE, read_table, remove_others, write};
-use super::backup_stream;
+use super::backup_stream::{self, exists};
 use super::client::{self, Client, encode};
 use super::look::{ask, literal};
 use super::sql::counted;
@@ -49,8 +49,8 @@ pub struct BackupArgs {
 
 /// Load the tables of a backup into a running node
 ///
-/// An offline table is restored atomically. An existing table is left unchanged unless --replace is given, which drops
-/// a real-time table first.
+/// An offline table is restored atomically. An existing table is left unchanged unless --replace is given. The backup
+/// of a real-time or hybrid table first drops the halves that it replaces, and they are disabled until it is restored.
 #[derive(Debug, clap::Args)]
 pub struct RestoreArgs {
     /// A directory written by `gamay backup`
@@ -139,7 +139,7 @@ pub fn backup(args: BackupArgs) -> Result<()> {
     let mut merged = previous.tables;
     let is_kept = |name: &String| restricted || !args.table.is_empty() || all.contains(name);
     for name in merged.keys().filter(|name| !is_kept(name)) {
-        if exists(&controller, name)? {
+        if exists(&controller, name, "")? {
             bail!("table `{name}` has just been created again; repeat the backup");
         }
         eprintln!("warning: table `{name}` no longer exists, so a full backup removes it from the manifest");
@@ -154,11 +154,6 @@ pub fn backup(args: BackupArgs) -> Result<()> {
         }
     }
     report(&manifest, copied, &args.folder, args.json, if args.dry_run { "would copy" } else { "copied" })
-}
-
-fn exists(controller: &Client, table: &str) -> Result<bool> {
-    let found = controller.get_latest(&format!("/tableConfigs/{}", encode(table)))?;
-    if found.status >= 500 { found.success().map(|_| true) } else { Ok(found.status != 404) }
 }
 
 fn list(controller: &Client, table: &str, half: TableType) -> Result<Vec<SavedSegment>> {
@@ -232,7 +227,7 @@ pub fn restore(args: RestoreArgs) -> Result<()> {
     let controller = Client::controller(&args.controller)?;
     let mut there = Vec::new();
     for name in &names {
-        if exists(&controller, name)? {
+        if exists(&controller, name, "")? {
             there.push(name.clone());
         }
     }
@@ -267,27 +262,27 @@ fn send(
     if documents.get("realtime").is_some() != checkpoint.is_some() {
         bail!("its {TABLE_FILE} and {MANIFEST} disagree about its REALTIME half; run the backup again");
     }
-    if checkpoint.is_some() {
-        backup_stream::drop_existing(controller, table, &documents)?;
-    }
-    let (exists, paused) = (exists(controller, table)?, checkpoint.map_or("", |_| "?paused=true"));
-    if exists {
-        let updated = controller.put(&format!("{path}{paused}"), &documents)?.success();
-        if checkpoint.is_some() {
-            updated.context("it has no REALTIME half now; drop the table and restore it again")?;
-        } else {
-            updated?;
-        }
-    } else {
-        controller.post(&format!("/tableConfigs{paused}"), &documents)?.success()?;
-    }
     let (realtime, offline): (Vec<_>, Vec<_>) = segments.iter().cloned().partition(|segment| segment.realtime);
-    if documents.get("offline").is_some() {
-        push(controller, &format!("{table}_OFFLINE"), folder, &offline, exists)?;
-    }
-    let Some(checkpoint) = checkpoint else { return Ok(()) };
-    push(controller, &format!("{table}_REALTIME"), folder, &realtime, false)?;
-    backup_stream::restore(controller, table, checkpoint)
+    let store_configs = |options: &str| -> Result<bool> {
+        let exists = exists(controller, table, "")?;
+        let stored = if exists {
+            controller.put(&format!("{path}{options}"), &documents)?
+        } else {
+            controller.post(&format!("/tableConfigs{options}"), &documents)?
+        };
+        stored.success().map(|_| exists)
+    };
+    let push_half = |half: &str, segments: &[SavedSegment], replace: bool| {
+        push(controller, &format!("{table}_{half}"), folder, segments, replace)
+    };
+    let Some(checkpoint) = checkpoint else { return push_half("OFFLINE", &offline, store_configs("")?) };
+    backup_stream::drop_existing(controller, table, &documents)?;
+    store_configs("?paused=true").context("it could not be created; see `gamay table deleted` for what was dropped")?;
+    let restored = backup_stream::restore(controller, table, &documents, checkpoint, || {
+        push_half("OFFLINE", &offline, false)?;
+        push_half("REALTIME", &realtime, false)
+    });
+    restored.context("it is incomplete; run the restore again with --replace")
 }
 
 fn push(controller: &Client, table: &str, folder: &Path, segments: &[SavedSegment], exists: bool) -> Result<()> {

@@ -64,19 +64,50 @@ fn fetch(controller: &Client, table: &str) -> Result<Checkpoint> {
 }
 
 /// A table's offsets cannot be replaced while it consumes. `gamay table undelete` can bring the dropped one back.
+/// A replaced OFFLINE half is dropped too: the old watermark would hide moved rows that it no longer has.
 pub(super) fn drop_existing(controller: &Client, table: &str, documents: &Value) -> Result<()> {
-    let path = format!("/tables/{}_REALTIME", encode(table));
-    if controller.get(&path)?.status != 404 {
-        controller.post("/tableConfigs/validate", documents)?.success()?;
+    let suffix = if documents.get("offline").is_some() { "" } else { "_REALTIME" };
+    if exists(controller, table, suffix)? {
+        // A stored config grants rights that its user may lack once it is dropped.
+        controller.post("/tableConfigs/validate?asNew=true", documents)?.success()?;
         // The schema is refused if it has gained columns since the backup, and that must happen before the drop.
         controller.post("/schemas?override=true", &documents["schema"])?.success()?;
-        controller.delete(&path)?.success()?;
+        controller.delete(&format!("/tables/{}{suffix}", encode(table)))?.success()?;
     }
     Ok(())
 }
 
-pub(super) fn restore(controller: &Client, table: &str, checkpoint: &Checkpoint) -> Result<()> {
-    controller.put(&path(table), &json!(checkpoint))?.success().map(drop)
+/// Whether a table, or its half `suffix`, has exactly this name. The controller also finds names that differ by case.
+pub(super) fn exists(controller: &Client, table: &str, suffix: &str) -> Result<bool> {
+    let found = controller.get_latest(&format!("/tableConfigs/{}{suffix}", encode(table)))?;
+    match found.status {
+        404 => Ok(false),
+        400..500 => Ok(true),
+        _ => Ok(found.success()?["tableName"] == table),
+    }
+}
+
+/// Fills a new, paused table. Its queries are refused until it has all segments and the checkpoint.
+pub(super) fn restore(
+    controller: &Client,
+    table: &str,
+    documents: &Value,
+    checkpoint: &Checkpoint,
+    push_segments: impl FnOnce() -> Result<()>,
+) -> Result<()> {
+    let set_state = |state: &str| {
+        // The REALTIME half is enabled last, which starts the comparison of the two.
+        let mut halves =
+            ["OFFLINE", "REALTIME"].into_iter().filter(|half| documents.get(half.to_lowercase()).is_some());
+        halves.try_for_each(|half| {
+            let path = format!("/tables/{}_{half}/state?state={state}", encode(table));
+            controller.put(&path, &Value::Null)?.success().map(drop)
+        })
+    };
+    set_state("disable")?;
+    push_segments()?;
+    controller.put(&path(table), &json!(checkpoint))?.success()?;
+    set_state("enable")
 }
 
 fn path(table: &str) -> String {

@@ -176,7 +176,8 @@ pub async fn drop(
 }
 
 /// Check a table and its schema without making them
-#[utoipa::path(post, path = "/tableConfigs/validate", tag = "Table", request_body = Value, responses(
+#[utoipa::path(post, path = "/tableConfigs/validate", tag = "Table", request_body = Value,
+    params(("asNew" = Option<bool>, Query, description = "Require the rights to create the table, even if it exists")), responses(
     (status = 200, description = "the documents as they were understood"), (status = 400, description = "what is wrong")))]
 pub async fn validate(State(app): State<AppState>, request: Request) -> std::result::Result<Json<Value>, ApiError> {
     let body = crate::database::document(request, app.limits.document).await?;

@@ -1,10 +1,14 @@
-"""A query reads the half that it names."""
+"""A query reads the half that it names, and a restore neither shows nor leaves a part of a table."""
+
+import copy
+import json
 
 import pytest
 
-from system.files.task_fixture import Events, deployed, row
+from system.files.task_fixture import DAY, START, Events, deployed, row
 
-MISSING = 190
+MOVE, AT_ONCE = "RealtimeToOfflineSegmentsTask", {"bufferTimePeriod": "0d"}
+MISSING, DISABLED = 190, 191
 
 
 @pytest.fixture(scope="module", params=[False, True], ids=["node", "cluster"])
@@ -44,3 +48,64 @@ def test_a_cached_plan_does_not_outlive_its_half(site, dropped):
     assert site.rows(sql) == [[0]]
     site.call("DELETE", f"/tables/{table}_{dropped}").ok()
     assert error_codes(site, sql) == [MISSING]
+
+
+def backed_up(site, folder, halves):
+    """The backup has the rows 1 and 2. Row 3 arrives afterwards, and a hybrid table has moved row 2 by then."""
+    table = Events(site, *halves)
+    for key in (1, 2, 3):
+        if key == 3:
+            site.controller.gamay("backup", folder, "--table", table.name)
+        if key > 1 and "OFFLINE" in halves:
+            table.run(MOVE, AT_ONCE)
+        table.append([{"id": key, "ts": START + key * DAY + 7}], commit=True)
+    return table
+
+
+def test_undeleting_a_replaced_hybrid_table_hides_no_moved_rows(site, tmp_path):
+    table = backed_up(site, tmp_path, ("OFFLINE", "REALTIME"))
+    site.controller.gamay("restore", tmp_path, "--replace")
+    table.await_rows("id", [[1], [2]], "ORDER BY 1")
+    replaced = {of["name"]: of["id"] for of in site.get("/deleted/tables")}
+    for name in (f"{table}_REALTIME", f"{table}_OFFLINE"):
+        site.call("DELETE", f"/tables/{name}").ok()
+        site.call("POST", f"/deleted/tables/{name}/undelete?id={replaced[name]}").ok()
+        table.await_rows("id", [[1], [2], [3]], "ORDER BY 1")
+    assert site.rows(f"SELECT id FROM {table}_OFFLINE ORDER BY 1") == [[1], [2]]
+
+
+@pytest.mark.parametrize("halves", [("REALTIME",), ("OFFLINE", "REALTIME")], ids=["real-time", "hybrid"])
+def test_an_unfinished_restore_refuses_queries_until_it_is_repeated(site, tmp_path, halves):
+    table = backed_up(site, tmp_path, halves)
+    manifest = tmp_path / "backup.json"
+    intact = manifest.read_text()
+    # The controller refuses a partition that is listed twice, in the restore's last request.
+    damaged = json.loads(intact)
+    damaged["checkpoints"][table.name]["partitions"] *= 2
+    manifest.write_text(json.dumps(damaged))
+    error = site.controller.gamay("restore", tmp_path, "--replace", fails=True)
+    for name in (table.name, *(f"{table}_{half}" for half in halves)):
+        assert error_codes(site, f"SELECT id FROM {name}") == [DISABLED], name
+    site.call("POST", "/cluster/configs", {"gamay.routing.connectors": "true"}).ok()
+    route = site.broker.call(site.controller.admin, "GET", f"/debug/routingTable/{table}", port="broker")
+    assert "is disabled" in route.text, route.text
+    assert "--replace" in error, error
+
+    manifest.write_text(intact)
+    site.controller.gamay("restore", tmp_path, "--replace")
+    table.expect("id", [[1], [2]], "ORDER BY 1")
+
+
+@pytest.mark.parametrize("halves", [("REALTIME",), ("OFFLINE", "REALTIME")], ids=["real-time", "hybrid"])
+def test_a_restore_keeps_a_table_whose_name_differs_by_case(site, tmp_path, halves):
+    table = backed_up(site, tmp_path, halves)
+    text = json.dumps(site.get(f"/tableConfigs/{table}"))
+    site.call("DELETE", f"/tableConfigs/{table}").ok()
+    other = copy.copy(table)
+    other.name = table.name.upper()
+    site.call("POST", "/tableConfigs", json.loads(text.replace(table.name, other.name))).ok()
+    other.append([row(9)], commit=True)
+    for flags in ((), ("--replace",)):
+        site.controller.gamay("restore", tmp_path, *flags)
+        table.expect("id", [[1], [2]], "ORDER BY 1")
+        other.expect("id", [[9]])

@@ -306,3 +306,28 @@ def test_users_change_their_own_password(args):
         assert [node.call(who, "GET", "/tables").status for who in logins] == [401, 200, 200]
         node.gamay("password", "--user", "alice", stdin=f"another password\n{PASSWORD}\n", GAMAY_TOKEN="")
         assert [node.call(who, "GET", "/tables").status for who in logins] == [200, 401, 200]
+
+
+def test_a_restore_drops_no_table_that_its_user_could_not_create_again(args):
+    with tenant_node(args) as node:
+        table = stream_table("a.h", {"streamType": "http"})
+        table["schema"]["dateTimeFieldSpecs"] = [
+            {"name": "ts", "dataType": "LONG", "format": "EPOCH", "granularity": "1:SECONDS"}
+        ]
+        table["realtime"]["segmentsConfig"] = {"timeColumnName": "ts"}
+        table["offline"] = {"tableName": "a.h", "tableType": "OFFLINE", "segmentsConfig": {"timeColumnName": "ts"}}
+        files = {"inputDirURI": str(node.folder), "inputFormat": "csv"}
+        table["offline"]["ingestionConfig"] = {"batchIngestionConfig": {"batchConfigMaps": [files]}}
+        node.call(node.admin, "POST", "/tableConfigs", table).ok()
+        node.call(ALICE, "POST", "/tables/a.h/rows", json.dumps({"n": 7, "ts": 1_700_000_000_000})).ok()
+        token = node.gamay("token", "create", "alice")
+        node.gamay("backup", "saved", "--table", "a.h", GAMAY_TOKEN=token)
+        assert "inputDirURI" in node.gamay("restore", "saved", "--replace", fails=True, GAMAY_TOKEN=token)
+        assert node.call(node.admin, "GET", "/deleted/tables").ok() == []
+
+        node.call(node.admin, "POST", "/cluster/configs", {SOURCES: "/srv/inbox"}).ok()
+        files["inputDirURI"] = "/srv/inbox"
+        node.call(node.admin, "PUT", "/tableConfigs/a.h", table).ok()
+        node.gamay("backup", "saved", "--table", "a.h", GAMAY_TOKEN=token)
+        node.gamay("restore", "saved", "--replace", GAMAY_TOKEN=token)
+        wait_for("the restored row", lambda: rows(node, ALICE, "SELECT n FROM a.h") == [[7]])

@@ -3,6 +3,8 @@
 use super::catalog_space::document_bytes;
 use super::policy::{Document, Route};
 use super::{connections, rights};
+use crate::extract::Query;
+use crate::parameters::pairs;
 use crate::{ApiError, AppState, database, receive};
 use axum::body::Body;
 use axum::extract::Request;
@@ -22,6 +24,8 @@ pub(super) struct Received {
     schema: Option<Schema>,
     /// The JSON pointer of each table config, and the table's name with its type.
     tables: Vec<(&'static str, String)>,
+    /// Whether the table configs are checked as if no table of their name were stored.
+    as_new: bool,
 }
 
 /// A document that its user may send.
@@ -77,7 +81,8 @@ pub(super) async fn read(
         names.extend([name.raw(), config.schema_name().map_err(bad)?]);
         tables.push((*pointer, name.to_string()));
     }
-    Ok(Some(Received { names, kind, text, value, schema, tables }))
+    let as_new = route.path == "/tableConfigs/validate" && Query(pairs(head.uri.query())).flag("asNew")?;
+    Ok(Some(Received { names, kind, text, value, schema, tables, as_new }))
 }
 
 impl Received {
@@ -107,18 +112,18 @@ impl Received {
         }
         for (pointer, name) in &self.tables {
             let Some(sent) = self.value.pointer_mut(pointer) else { continue };
-            let stored = state.table_by_name(name).and_then(|table| serde_json::from_str(table.document()).ok());
-            let stored: Value = stored.unwrap_or_default();
+            let table = state.table_by_name(name).filter(|_| !self.as_new);
+            let stored: Value = table.and_then(|table| serde_json::from_str(table.document()).ok()).unwrap_or_default();
             let is_expanded = connections::expand(sent, &stored, state, user.is_admin())?;
             let mut complete = sent.clone();
             match redact::restore("", &mut complete, &stored) {
                 Ok(true) => rights::check_masks(user, sent, &complete, &stored)?,
                 Ok(false) => {}
-                Err(error) if with_secrets => return Err(error.into()),
+                Err(error) if with_secrets || self.as_new => return Err(error.into()),
                 Err(_) => complete.clone_from(sent),
             }
             let config = TableConfig::from_json(&complete.to_string()).map_err(bad)?;
-            rights::check_config(user, state, &config)?;
+            rights::check_config(user, state, &config, table.and_then(|table| table.config().ok()))?;
             if !stored.is_null() {
                 differences("", &stored, &json!(config), &mut changed);
             }

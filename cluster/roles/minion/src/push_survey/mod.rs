@@ -59,7 +59,8 @@ impl Minion {
     /// Takes and returns the schedules of the tables whose survey is not final.
     fn survey_due(&self, state: &State, mut before: Schedules) -> Schedules {
         let mut schedules = Schedules::new();
-        for table in state.tables().filter(|table| table.table_type() == TableType::Realtime) {
+        // A disabled table cannot be queried, and must not come back with a long delay.
+        for table in state.tables().filter(|table| table.enabled && table.table_type() == TableType::Realtime) {
             let Some(offline) = Hybrid::unsurveyed_offline_half(state, table) else { continue };
             let (version, now) = (offline.version, Instant::now());
             let known = before.remove(&table.incarnation).filter(|schedule| schedule.version == version);

@@ -21,12 +21,16 @@ use needs::{Need, Right, needs};
 use serde_json::Value;
 
 /// Checks a table config, with its secrets restored, against the one that it would replace.
-pub(super) fn check_config(user: &Principal, state: &State, config: &TableConfig) -> Result<(), ApiError> {
+pub(super) fn check_config(
+    user: &Principal,
+    state: &State,
+    config: &TableConfig,
+    stored: Option<&TableConfig>,
+) -> Result<(), ApiError> {
     if user.is_admin() {
         return Ok(());
     }
     let name = config.name().map_err(cluster_controller::Error::from)?;
-    let stored = state.table_by_name(&name.to_string()).and_then(|table| table.config().ok());
     let granted = needs(stored.unwrap_or(&TableConfig::new(&name, config.table_type)), state);
     let has_rows = !state.resolve(&name.raw()).is_empty();
     let sources = AllowedSources::of(state);

@@ -44,6 +44,10 @@ impl Broker {
         let view = self.surveyed_view(name).await?;
         let cluster = cluster_of(&view)?;
         let mut tables = view.state().resolve(name);
+        // Without splits there is no scan that could fail.
+        if let Some(table) = tables.iter().find(|table| !table.enabled) {
+            return Err(SqlError::new(ErrorCode::TableIsDisabled, format!("table `{}` is disabled", table.name)));
+        }
         let (mut boundary, is_hybrid) = (None, tables.len() == 2);
         if let [offline, realtime] = tables[..] {
             boundary = self.unless_flagged(&view, offline, cluster.boundary(view.state(), offline, realtime)).await?;
