@@ -238,6 +238,9 @@ pub fn restore(args: RestoreArgs) -> Result<()> {
     for (name, segments) in &manifest.tables {
         let folder = args.folder.join(name);
         read_table(&folder)?;
+        if manifest.checkpoints.contains_key(name) {
+            backup_stream::check_permission(&controller, name)?;
+        }
         segments.iter().try_for_each(|segment| segment.verify(&segment.file(&folder)))?;
     }
     let mut sent = 0;

@@ -63,12 +63,19 @@ fn fetch(controller: &Client, table: &str) -> Result<Checkpoint> {
     serde_json::from_value(checkpoint).context("read the table's offsets")
 }
 
+/// Without UPDATE, a restore could create the table, but neither disable it nor set its offsets.
+pub(super) fn check_permission(controller: &Client, table: &str) -> Result<()> {
+    let allowed = controller.get(&format!("/auth/verify?accessType=UPDATE&tableName={}", encode(table)))?.success()?;
+    ensure!(allowed == true, "permission denied: restoring the real-time table `{table}` needs UPDATE on it");
+    Ok(())
+}
+
 /// A table's offsets cannot be replaced while it consumes. `gamay table undelete` can bring the dropped one back.
 /// A replaced OFFLINE half is dropped too: the old watermark would hide moved rows that it no longer has.
 pub(super) fn drop_existing(controller: &Client, table: &str, documents: &Value) -> Result<()> {
     let suffix = if documents.get("offline").is_some() { "" } else { "_REALTIME" };
     if exists(controller, table, suffix)? {
-        // A stored config grants rights that its user may lack once it is dropped.
+        // A stored table allows settings that a new one may not have.
         controller.post("/tableConfigs/validate?asNew=true", documents)?.success()?;
         // The schema is refused if it has gained columns since the backup, and that must happen before the drop.
         controller.post("/schemas?override=true", &documents["schema"])?.success()?;
@@ -101,7 +108,7 @@ pub(super) fn restore(
             ["OFFLINE", "REALTIME"].into_iter().filter(|half| documents.get(half.to_lowercase()).is_some());
         halves.try_for_each(|half| {
             let path = format!("/tables/{}_{half}/state?state={state}", encode(table));
-            controller.put(&path, &Value::Null)?.success().map(drop)
+            controller.put_empty(&path)?.success().map(drop)
         })
     };
     set_state("disable")?;

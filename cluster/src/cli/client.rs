@@ -152,6 +152,11 @@ impl Client {
         bail!("what answers at {} is not a broker", self.base)
     }
 
+    /// For a route that reads no body: see `post`.
+    pub(super) fn put_empty(&self, path: &str) -> Result<Answer> {
+        self.read(self.agent.put(self.url(path)).send(""))
+    }
+
     pub fn put(&self, path: &str, body: &Value) -> Result<Answer> {
         self.read(self.agent.put(self.url(path)).send_json(body))
     }

@@ -177,11 +177,20 @@ pub async fn drop(
 
 /// Check a table and its schema without making them
 #[utoipa::path(post, path = "/tableConfigs/validate", tag = "Table", request_body = Value,
-    params(("asNew" = Option<bool>, Query, description = "Require the rights to create the table, even if it exists")), responses(
-    (status = 200, description = "the documents as they were understood"), (status = 400, description = "what is wrong")))]
+    params(("asNew" = Option<bool>, Query, description = "Also refuse settings that only an existing table may keep")),
+    responses((status = 200, description = "the documents as they were understood"), (status = 400, description = "what is wrong")))]
 pub async fn validate(State(app): State<AppState>, request: Request) -> std::result::Result<Json<Value>, ApiError> {
+    let as_new = Query(pairs(request.uri().query())).flag("asNew")?;
     let body = crate::database::document(request, app.limits.document).await?;
-    let Checked { schema, halves, mut response } = app.control(move |controller| check(controller, &body)).await?;
+    let Checked { schema, halves, mut response } = app
+        .control(move |controller| -> Result<Checked> {
+            let checked = check(controller, &body)?;
+            if as_new {
+                checked.halves.iter().try_for_each(|half| controller.check_as_new(half))?;
+            }
+            Ok(checked)
+        })
+        .await?;
     response["tableName"] = schema.name().into();
     response["schema"] = config_value(&schema.to_json());
     for half in halves {

@@ -58,11 +58,10 @@ pub(crate) fn config_warnings(state: &State, config: &TableConfig) -> Vec<String
 }
 
 /// Refuses a config that adds such a setting. A single node accepts them, so that it can run any cluster's configs.
-pub(crate) fn check_config(state: &State, name: &str, config: &TableConfig) -> Result<()> {
+pub(crate) fn check_config(state: &State, config: &TableConfig, stored: Option<&TableConfig>) -> Result<()> {
     if state.topology().nodes().len() <= 1 {
         return Ok(());
     }
-    let stored = state.table_by_name(name).and_then(|table| table.config().ok());
     let known = stored.map(|stored| config_warnings(state, stored)).unwrap_or_default();
     let new = config_warnings(state, config).into_iter().find(|warning| !known.contains(warning));
     new.map_or(Ok(()), |warning| Err(Error::Invalid(warning)))

@@ -111,9 +111,20 @@ impl Controller {
         }
         retention_ms(&config)?;
         self.check_realtime(&config, schema)?;
-        crate::assign::check_config(&self.state(), &name.to_string(), &config)?;
+        let state = self.state();
+        let stored = state.table_by_name(&name.to_string()).and_then(|table| table.config().ok());
+        crate::assign::check_config(&state, &config, stored)?;
         let unrecognized = config.unrecognized_properties();
         Ok(CheckedTable { config, name, schema: schema_name, unrecognized })
+    }
+
+    /// Refuses what [`Self::check_table`] accepted only because the stored table already has it.
+    pub fn check_as_new(&self, table: &CheckedTable) -> Result<()> {
+        check_not_reserved(&table.name)?;
+        if table.config.table_type == TableType::Realtime {
+            crate::realtime::rules::check_aggregates(&table.config, None)?;
+        }
+        crate::assign::check_config(&self.state(), &table.config, None)
     }
 
     pub fn create_table(&self, table: &CheckedTable) -> Result<()> {

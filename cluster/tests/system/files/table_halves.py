@@ -109,3 +109,21 @@ def test_a_restore_keeps_a_table_whose_name_differs_by_case(site, tmp_path, halv
         site.controller.gamay("restore", tmp_path, *flags)
         table.expect("id", [[1], [2]], "ORDER BY 1")
         other.expect("id", [[9]])
+
+
+@pytest.mark.parametrize("half", ["OFFLINE", "REALTIME"])
+def test_a_restore_drops_no_table_that_the_cluster_would_not_create_again(pytestconfig, tmp_path, half):
+    with deployed(pytestconfig.getoption("--gamay"), clustered=True) as site:
+        table = backed_up(site, tmp_path, ("OFFLINE", "REALTIME"))
+        server = next(name for name in site.get("/instances")["instances"] if name.startswith("Server_"))
+        tags = "DefaultTenant_OFFLINE,DefaultTenant_REALTIME"
+        site.call("PUT", f"/instances/{server}/updateTags?tags={tags},cold_OFFLINE").ok()
+        tier = {"name": "cold", "segmentSelectorType": "time", "segmentAge": "36500d", "storageType": "pinot_server"}
+        config = site.get(f"/tables/{table}")[half] | {"tierConfigs": [tier | {"serverTag": "cold_OFFLINE"}]}
+        site.call("PUT", f"/tables/{table}_{half}", config).ok()
+        site.controller.gamay("backup", tmp_path, "--table", table.name)
+        site.call("PUT", f"/instances/{server}/updateTags?tags={tags}").ok()
+
+        assert "cold_OFFLINE" in site.controller.gamay("restore", tmp_path, "--replace", fails=True)
+        assert site.get("/deleted/tables") == []
+        table.expect("id", [[1], [2], [3]], "ORDER BY 1")

@@ -331,3 +331,18 @@ def test_a_restore_drops_no_table_that_its_user_could_not_create_again(args):
         node.gamay("backup", "saved", "--table", "a.h", GAMAY_TOKEN=token)
         node.gamay("restore", "saved", "--replace", GAMAY_TOKEN=token)
         wait_for("the restored row", lambda: rows(node, ALICE, "SELECT n FROM a.h") == [[7]])
+
+
+def test_a_restore_without_a_permission_changes_nothing(args):
+    with tenant_node(args) as node:
+        node.call(node.admin, "POST", "/tableConfigs", stream_table("a.s", {"streamType": "http"})).ok()
+        node.call(ALICE, "POST", "/tables/a.s/rows", json.dumps({"n": 7})).ok()
+        node.gamay("backup", "saved", "--table", "a.s")
+        needed = {"CREATE", "UPDATE", "DELETE"}
+        for missing in sorted(needed):
+            user = f"no_{missing.lower()}"
+            node.user(user, tables=["a.*"], permissions=["READ", *sorted(needed - {missing})])
+            token = node.gamay("token", "create", user)
+            assert missing in node.gamay("restore", "saved", "--replace", fails=True, GAMAY_TOKEN=token)
+            assert node.call(node.admin, "GET", "/deleted/tables").ok() == []
+            assert rows(node, ALICE, "SELECT n FROM a.s") == [[7]]

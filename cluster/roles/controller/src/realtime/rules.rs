@@ -86,7 +86,7 @@ pub(crate) fn is_hybrid(state: &State, table: &Table) -> bool {
 }
 
 /// A table that already has an ambiguous name can still be updated.
-fn check_aggregates(config: &TableConfig, stored: Option<&TableConfig>) -> Result<()> {
+pub(crate) fn check_aggregates(config: &TableConfig, stored: Option<&TableConfig>) -> Result<()> {
     let known = stored.map(cluster_stream::ambiguous_aggregates).unwrap_or_default();
     match cluster_stream::ambiguous_aggregates(config).into_iter().find(|name| !known.contains(name)) {
         Some(name) => Err(Error::Invalid(format!(
