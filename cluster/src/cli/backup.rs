@@ -237,9 +237,10 @@ pub fn restore(args: RestoreArgs) -> Result<()> {
     // Before the first change, so that a damaged backup is not half restored.
     for (name, segments) in &manifest.tables {
         let folder = args.folder.join(name);
-        read_table(&folder)?;
-        if manifest.checkpoints.contains_key(name) {
-            backup_stream::check_permission(&controller, name)?;
+        let documents = read_table(&folder)?;
+        if manifest.checkpoints.contains_key(name) && !args.dry_run {
+            backup_stream::check_restorable(&controller, name, &documents)
+                .with_context(|| format!("restore table `{name}`"))?;
         }
         segments.iter().try_for_each(|segment| segment.verify(&segment.file(&folder)))?;
     }

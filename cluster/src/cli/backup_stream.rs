@@ -63,20 +63,29 @@ fn fetch(controller: &Client, table: &str) -> Result<Checkpoint> {
     serde_json::from_value(checkpoint).context("read the table's offsets")
 }
 
-/// Without UPDATE, a restore could create the table, but neither disable it nor set its offsets.
-pub(super) fn check_permission(controller: &Client, table: &str) -> Result<()> {
+/// The suffix of what a restore replaces. An OFFLINE half goes too if the backup has one: the old watermark would hide
+/// moved rows that it no longer has.
+fn replaced_suffix(documents: &Value) -> &'static str {
+    if documents.get("offline").is_some() { "" } else { "_REALTIME" }
+}
+
+/// Refuses a restore that could not create the table again, or could not disable it and set its offsets.
+pub(super) fn check_restorable(controller: &Client, table: &str, documents: &Value) -> Result<()> {
+    if exists(controller, table, replaced_suffix(documents))? {
+        // A stored table allows settings that a new one may not have.
+        controller.post("/tableConfigs/validate?asNew=true", documents)?.success()?;
+    }
     let allowed = controller.get(&format!("/auth/verify?accessType=UPDATE&tableName={}", encode(table)))?.success()?;
-    ensure!(allowed == true, "permission denied: restoring the real-time table `{table}` needs UPDATE on it");
+    ensure!(allowed == true, "permission denied: restoring a real-time table needs UPDATE on it");
     Ok(())
 }
 
 /// A table's offsets cannot be replaced while it consumes. `gamay table undelete` can bring the dropped one back.
-/// A replaced OFFLINE half is dropped too: the old watermark would hide moved rows that it no longer has.
 pub(super) fn drop_existing(controller: &Client, table: &str, documents: &Value) -> Result<()> {
-    let suffix = if documents.get("offline").is_some() { "" } else { "_REALTIME" };
+    let suffix = replaced_suffix(documents);
     if exists(controller, table, suffix)? {
-        // A stored table allows settings that a new one may not have.
-        controller.post("/tableConfigs/validate?asNew=true", documents)?.success()?;
+        // Again, because the tables before this one may have taken hours.
+        check_restorable(controller, table, documents)?;
         // The schema is refused if it has gained columns since the backup, and that must happen before the drop.
         controller.post("/schemas?override=true", &documents["schema"])?.success()?;
         controller.delete(&format!("/tables/{}{suffix}", encode(table)))?.success()?;

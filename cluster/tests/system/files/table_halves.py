@@ -114,7 +114,7 @@ def test_a_restore_keeps_a_table_whose_name_differs_by_case(site, tmp_path, halv
 @pytest.mark.parametrize("half", ["OFFLINE", "REALTIME"])
 def test_a_restore_drops_no_table_that_the_cluster_would_not_create_again(pytestconfig, tmp_path, half):
     with deployed(pytestconfig.getoption("--gamay"), clustered=True) as site:
-        table = backed_up(site, tmp_path, ("OFFLINE", "REALTIME"))
+        earlier, table = sorted((backed_up(site, tmp_path, ("OFFLINE", "REALTIME")) for _ in range(2)), key=str)
         server = next(name for name in site.get("/instances")["instances"] if name.startswith("Server_"))
         tags = "DefaultTenant_OFFLINE,DefaultTenant_REALTIME"
         site.call("PUT", f"/instances/{server}/updateTags?tags={tags},cold_OFFLINE").ok()
@@ -126,4 +126,5 @@ def test_a_restore_drops_no_table_that_the_cluster_would_not_create_again(pytest
 
         assert "cold_OFFLINE" in site.controller.gamay("restore", tmp_path, "--replace", fails=True)
         assert site.get("/deleted/tables") == []
-        table.expect("id", [[1], [2], [3]], "ORDER BY 1")
+        for kept in (earlier, table):
+            kept.expect("id", [[1], [2], [3]], "ORDER BY 1")

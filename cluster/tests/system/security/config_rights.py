@@ -346,3 +346,12 @@ def test_a_restore_without_a_permission_changes_nothing(args):
             assert missing in node.gamay("restore", "saved", "--replace", fails=True, GAMAY_TOKEN=token)
             assert node.call(node.admin, "GET", "/deleted/tables").ok() == []
             assert rows(node, ALICE, "SELECT n FROM a.s") == [[7]]
+
+        # An earlier table of the backup stays too, and a dry run only verifies the files.
+        node.gamay("ingest", "t.csv", "--table", "a.first")
+        node.gamay("backup", "saved", "--table", "a.first")
+        node.call(ALICE, "DELETE", "/tables/a.first").ok()
+        assert "UPDATE" in node.gamay("restore", "saved", "--replace", fails=True, GAMAY_TOKEN=token)
+        assert node.call(ALICE, "GET", "/tables/a.first").status == 404
+        node.gamay("restore", "saved", "--replace", "--dry-run", GAMAY_TOKEN=token)
+        assert "UPDATE" not in node.gamay("restore", "saved", "--replace", fails=True, GAMAY_TOKEN="unknown")
