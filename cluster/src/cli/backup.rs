@@ -232,6 +232,10 @@ pub fn restore(args: RestoreArgs) -> Result<()> {
         }
     }
     if !there.is_empty() && !args.replace {
+        // A table that the user may not read counts as existing, so report that first.
+        for name in &there {
+            controller.get_latest(&format!("/tableConfigs/{}", encode(name)))?.success()?;
+        }
         bail!("these tables exist: {}; --replace replaces their rows, --table chooses others", there.join(", "));
     }
     // Before the first change, so that a damaged backup is not half restored.
@@ -281,7 +285,7 @@ fn send(
     };
     let Some(checkpoint) = checkpoint else { return push_half("OFFLINE", &offline, store_configs("")?) };
     backup_stream::drop_existing(controller, table, &documents)?;
-    store_configs("?paused=true").context("it could not be created; see `gamay table deleted` for what was dropped")?;
+    store_configs("?paused=true").context("it could not be created; if it existed, see `gamay table deleted`")?;
     let restored = backup_stream::restore(controller, table, &documents, checkpoint, || {
         push_half("OFFLINE", &offline, false)?;
         push_half("REALTIME", &realtime, false)

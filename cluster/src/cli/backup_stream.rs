@@ -71,12 +71,15 @@ fn replaced_suffix(documents: &Value) -> &'static str {
 
 /// Refuses a restore that could not create the table again, or could not disable it and set its offsets.
 pub(super) fn check_restorable(controller: &Client, table: &str, documents: &Value) -> Result<()> {
-    if exists(controller, table, replaced_suffix(documents))? {
+    let is_replaced = exists(controller, table, replaced_suffix(documents))?;
+    if is_replaced {
         // A stored table allows settings that a new one may not have.
         controller.post("/tableConfigs/validate?asNew=true", documents)?.success()?;
     }
-    let allowed = controller.get(&format!("/auth/verify?accessType=UPDATE&tableName={}", encode(table)))?.success()?;
-    ensure!(allowed == true, "permission denied: restoring a real-time table needs UPDATE on it");
+    for permission in ["CREATE", "UPDATE"].into_iter().chain(is_replaced.then_some("DELETE")) {
+        let path = format!("/auth/verify?accessType={permission}&tableName={}", encode(table));
+        ensure!(controller.get(&path)?.success()? == true, "permission denied: this restore needs {permission} on it");
+    }
     Ok(())
 }
 

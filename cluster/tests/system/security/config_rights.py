@@ -338,20 +338,19 @@ def test_a_restore_without_a_permission_changes_nothing(args):
         node.call(node.admin, "POST", "/tableConfigs", stream_table("a.s", {"streamType": "http"})).ok()
         node.call(ALICE, "POST", "/tables/a.s/rows", json.dumps({"n": 7})).ok()
         node.gamay("backup", "saved", "--table", "a.s")
-        needed = {"CREATE", "UPDATE", "DELETE"}
-        for missing in sorted(needed):
-            user = f"no_{missing.lower()}"
-            node.user(user, tables=["a.*"], permissions=["READ", *sorted(needed - {missing})])
-            token = node.gamay("token", "create", user)
-            assert missing in node.gamay("restore", "saved", "--replace", fails=True, GAMAY_TOKEN=token)
-            assert node.call(node.admin, "GET", "/deleted/tables").ok() == []
-            assert rows(node, ALICE, "SELECT n FROM a.s") == [[7]]
-
-        # An earlier table of the backup stays too, and a dry run only verifies the files.
         node.gamay("ingest", "t.csv", "--table", "a.first")
         node.gamay("backup", "saved", "--table", "a.first")
         node.call(ALICE, "DELETE", "/tables/a.first").ok()
-        assert "UPDATE" in node.gamay("restore", "saved", "--replace", fails=True, GAMAY_TOKEN=token)
-        assert node.call(ALICE, "GET", "/tables/a.first").status == 404
-        node.gamay("restore", "saved", "--replace", "--dry-run", GAMAY_TOKEN=token)
+        needed = {"READ", "CREATE", "UPDATE", "DELETE"}
+        for missing in sorted(needed):
+            user = f"no_{missing.lower()}"
+            node.user(user, tables=["a.*"], permissions=sorted(needed - {missing}))
+            token = node.gamay("token", "create", user)
+            assert missing in node.gamay("restore", "saved", "--replace", fails=True, GAMAY_TOKEN=token)
+            assert node.call(ALICE, "GET", "/tables/a.first").status == 404
+            assert len(node.call(node.admin, "GET", "/deleted/tables").ok()) == 1
+            assert rows(node, ALICE, "SELECT n FROM a.s") == [[7]]
+            node.gamay("restore", "saved", "--replace", "--dry-run", GAMAY_TOKEN=token)
+            error = node.gamay("restore", "saved", fails=True, GAMAY_TOKEN=token)
+            assert ("READ" if missing == "READ" else "these tables exist: a.s;") in error
         assert "UPDATE" not in node.gamay("restore", "saved", "--replace", fails=True, GAMAY_TOKEN="unknown")
