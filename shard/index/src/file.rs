@@ -21,11 +21,15 @@ const MAGIC: [u8; 8] = *b"GAMAYIDX";
 const FORMAT_VERSION: u32 = 1;
 /// Version 1 rounded long numbers.
 const JSON_FORMAT_VERSION: u32 = FORMAT_VERSION + 1;
+/// What the stored indexes that do not depend on Unicode were written with. A newer Unicode must not rebuild them.
+const FIRST_UNICODE_VERSIONS: ((u64, u64, u64), (u8, u8, u8)) = ((17, 0, 0), (17, 0, 0));
 
 /// Identifies everything that the contents of an index depend on.
 pub fn fingerprint(spec: &SideIndexSpec, segment_digest: [u8; 16]) -> u64 {
     let version = if matches!(spec.kind, IndexKind::Json(_)) { JSON_FORMAT_VERSION } else { FORMAT_VERSION };
-    let inputs = (version, Analyzer::UNICODE_VERSIONS, spec, segment_digest);
+    let is_text = matches!(spec.kind, IndexKind::Text(_));
+    let unicode = if is_text { Analyzer::UNICODE_VERSIONS } else { FIRST_UNICODE_VERSIONS };
+    let inputs = (version, unicode, spec, segment_digest);
     xxhash_rust::xxh3::xxh3_64(format!("{inputs:?}").as_bytes())
 }
 
