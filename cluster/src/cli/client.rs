@@ -174,7 +174,7 @@ impl Client {
     pub(super) fn post_rows(&self, table: &str, key: Option<&str>, lines: &[u8]) -> Result<Answer> {
         let request = self.agent.post(self.url(&format!("/tables/{}/rows", encode(table))));
         let request = request.config().timeout_global(Some(std::time::Duration::from_secs(60))).build();
-        let request = key.into_iter().fold(request, |request, key| request.header("Idempotency-Key", key));
+        let request = key.into_iter().fold(request, |request, key| request.header("Idempotency-Key", key.as_bytes()));
         self.read(request.header("Content-Type", "application/x-ndjson").send(lines))
     }
 

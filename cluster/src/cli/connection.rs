@@ -128,7 +128,8 @@ fn agent(secure: bool) -> Result<Agent> {
         config = config
             .tls_config(TlsConfig::builder().root_certs(roots).unversioned_rustls_crypto_provider(provider).build());
         if let Some(value) = authorization() {
-            let mut value = HeaderValue::try_from(value).context("the token contains control characters")?;
+            let mut value =
+                HeaderValue::from_bytes(value.as_bytes()).context("the token contains control characters")?;
             value.set_sensitive(true);
             config = config.middleware(move |mut request: Request<SendBody<'_>>, next: MiddlewareNext<'_>| {
                 request.headers_mut().insert(header::AUTHORIZATION, value.clone());

@@ -181,7 +181,7 @@ pub async fn download(
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
     headers.insert(header::CONTENT_LENGTH, HeaderValue::from(segment.bytes));
     if let Ok(value) =
-        HeaderValue::from_str(&format!("attachment; filename=\"{}.seg\"", segment.name.replace('"', "_")))
+        HeaderValue::from_bytes(format!("attachment; filename=\"{}.seg\"", segment.name.replace('"', "_")).as_bytes())
     {
         headers.insert(header::CONTENT_DISPOSITION, value);
     }

@@ -61,7 +61,7 @@ impl SourceCluster {
     }
 
     fn with_headers<B>(&self, request: ureq::RequestBuilder<B>) -> ureq::RequestBuilder<B> {
-        self.headers.iter().fold(request, |request, (name, value)| request.header(name, value))
+        self.headers.iter().fold(request, |request, (name, value)| request.header(name, value.as_bytes()))
     }
 
     /// A table as `POST /tableConfigs` takes it. Its schema gets the table's name, since older Pinot let them differ.

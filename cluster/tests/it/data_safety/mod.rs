@@ -56,7 +56,7 @@ fn ages(node: &Node, table: &str) -> Vec<i64> {
 
 fn send(method: &str, url: &str, headers: &[(&str, &str)], body: impl AsRef<[u8]>) -> Reply {
     let request = ureq::http::Request::builder().method(method).uri(url);
-    let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+    let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, value.as_bytes()));
     let config = ureq::Agent::config_builder().http_status_as_error(false).allow_non_standard_methods(true);
     let mut response = config.build().new_agent().run(request.body(body.as_ref()).unwrap()).unwrap();
     let body = text(&response.body_mut().read_to_vec().unwrap());

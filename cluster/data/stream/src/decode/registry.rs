@@ -137,7 +137,7 @@ impl Registry {
     fn request(&self, url: &str) -> Result<Option<Registered>, String> {
         let mut request = self.agent.get(url);
         if let Some(authorization) = &self.authorization {
-            request = request.header("Authorization", authorization);
+            request = request.header("Authorization", authorization.as_bytes());
         }
         let mut response = request.call().map_err(|error| error.to_string())?;
         let body: Value = response.body_mut().read_json().unwrap_or_default();
