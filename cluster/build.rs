@@ -1,4 +1,4 @@
-//! Lets a binary that is built on Debian 12 or Ubuntu 22.04 run with glibc 2.34.
+//! Lets a binary that is built on Debian 12 or Ubuntu 22.04 run with glibc 2.34 and GCC 11's C++ library, whichever GCC builds it.
 
 const SOURCE: &str = "package/glibc_compat.c";
 
@@ -10,5 +10,5 @@ fn main() {
     for object in cc::Build::new().file(SOURCE).compile_intermediates() {
         println!("cargo::rustc-link-arg-bins={}", object.display());
     }
-    println!("cargo::rustc-link-arg-bins=-Wl,--wrap=hypot,--wrap=hypotf,-lm");
+    println!("cargo::rustc-link-arg-bins=-Wl,--wrap=hypot,--wrap=hypotf,--wrap=__cxa_call_terminate,-lm,-lstdc++");
 }

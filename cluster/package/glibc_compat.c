@@ -1,5 +1,4 @@
-// glibc 2.35 added versions of hypot and hypotf, which RHEL 9 lacks. The earlier versions return the same values.
-// cluster/build.rs sends every call here.
+// Replacements for library functions that RHEL 9 lacks. cluster/build.rs sends every call here.
 
 #ifdef __aarch64__
 #define FIRST_VERSION "GLIBC_2.17"
@@ -7,6 +6,7 @@
 #define FIRST_VERSION "GLIBC_2.2.5"
 #endif
 
+// glibc 2.35 added versions of hypot and hypotf. The earlier versions return the same values.
 double first_hypot(double, double);
 float first_hypotf(float, float);
 __asm__(".symver first_hypot, hypot@" FIRST_VERSION);
@@ -14,3 +14,14 @@ __asm__(".symver first_hypotf, hypotf@" FIRST_VERSION);
 
 double __wrap_hypot(double x, double y) { return first_hypot(x, y); }
 float __wrap_hypotf(float x, float y) { return first_hypotf(x, y); }
+
+void *__cxa_begin_catch(void *);
+void std_terminate(void) __asm__("_ZSt9terminatev");
+
+// From GCC 14, C++ code calls this when an exception leaves a noexcept function. Catching it lets the handler print it.
+void __wrap___cxa_call_terminate(void *exception) {
+    if (exception) {
+        __cxa_begin_catch(exception);
+    }
+    std_terminate();
+}
