@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Chooses the functions of the PGO profile that train_profile.py writes, and checks a profile against a binary.
 
-  python3 perf/make_profile.py --check target/pgo/gamay --out perf/profiles/1.95.0.profdata.gz
+  python3 perf/make_profile.py --check target/pgo/gamay --out perf/profiles/1.100.1.profdata.gz
 
 A profile pays where code is branches and calls: HTTP, SQL, parsers, the way of a query through a shard. A function that is left
 out is compiled as without a profile; with_pgo.sh has the flags for that.
@@ -40,6 +40,8 @@ LEFT_OUT = re.compile(rf"\b({'|'.join([*LOOPS, 'fsst', 'gamay_perf'])})\b")
 LEAST = 1000
 # Of fewer functions of a crate all may have been inlined.
 MANY = 10
+# A symbol in Rust's v0 mangling: tags for the nesting, the crate's hash, and then the path with a length before each part.
+SYMBOL = r"_R(?:[IY]|N[A-Za-z]|[MX](?:s[0-9A-Za-z]*_)?)*C(?:s[0-9A-Za-z]*_)?(\d\w+)"
 
 
 def llvm_version(*command):
@@ -59,20 +61,30 @@ def profdata():
              f"run `rustup component add llvm-tools` or `apt install llvm-{needed}`, or set LLVM_PROFDATA")
 
 
+def defining_path(symbol):
+    """The parts of the path at which a function is defined: for a method, up to the module of its `impl`."""
+    found = re.search(SYMBOL, symbol, re.A)
+    rest, parts = found[1] if found else "", []
+    while length := re.match(r"([1-9]\d*)_?", rest):
+        end = length.end() + int(length[1])
+        parts.append(rest[length.end():end])
+        rest = rest[end:]
+    return parts
+
+
 def worth_keeping(record):
     """Whether a function of the text form, which is its name, a hash and its counters, belongs into the profile."""
-    # Names have a number before each part, or dots between them.
-    name = re.sub(r"\d+|\.\.", "::", record.split("\n", 1)[0])
+    name = "::".join(defining_path(record.split("\n", 1)[0]))
     counters = re.findall(r"^\d+$", record.partition("# Counter Values:\n")[2].partition("#")[0], re.M)
     return not LEFT_OUT.search(name) and max(map(int, counters)) >= LEAST
 
 
 def names(content):
-    """By crate: the functions that a profile or a program names, without those of traits."""
+    """By crate: the functions that a profile or a program names."""
     found = {}
-    for name in set(re.findall(rb"_ZN\d+[a-z][A-Za-z0-9_.$]+?17h[0-9a-f]{16}E", content)):
-        length = re.match(rb"_ZN(\d+)", name)
-        found.setdefault(name[length.end():][:int(length[1])].decode(), set()).add(name)
+    for name in {match[0].decode() for match in re.finditer(SYMBOL.encode(), content)}:
+        if path := defining_path(name):
+            found.setdefault(path[0], set()).add(name)
     return found
 
 
@@ -95,6 +107,8 @@ def write(tool, files, path):
         if not body.strip():
             sys.exit(f"{path} is unchanged, because no instrumented function ran: run make profile")
         records = re.split(r"\n\n+", body.strip())
+        if not any(map(defining_path, records)):
+            sys.exit(f"{path} is unchanged, because the compiler names functions in a way that {__file__} cannot read")
         kept = [record for record in records if worth_keeping(record)]
         with open(text, "w") as file:
             file.write(head + "\n\n".join(kept) + "\n")

@@ -53,7 +53,7 @@ def test_only_the_outermost_order_by_counts():
 
 def test_a_profile_that_fits_no_more_is_told():
     def content(crate, functions, hashed):
-        return b"\0".join(b"_ZN%d%s3run%dx17h%016xE" % (len(crate), crate, i, hashed + i) for i in functions)
+        return b"".join(b"_RNvNtCs%d_%d%s3run3x%02d\0" % (hashed, len(crate), crate, i) for i in functions)
 
     profile = content(b"shard", range(20), 100) + content(b"segfmt", range(20), 200) + content(b"few", range(3), 300)
     assert make_profile.lost(profile, content(b"shard", range(19, 90), 100) + content(b"segfmt", range(20), 7000)) == ["segfmt"]
@@ -64,13 +64,18 @@ def test_a_profile_has_what_runs_often_and_no_loop_over_rows():
         return "\n".join([name, "# Func Hash:", "742261418966908927", "# Num Counters:", str(len(counters)), "# Counter Values:", *map(str, counters)])
 
     keeps = make_profile.worth_keeping
-    assert keeps(record("_ZN7cluster3api5query7respond17he789cf82876ab9e6E", 3, 5000))
-    assert keeps(record("_ZN5shard4exec6driver6worker6Worker3run17he789cf82876ab9e6E", 5000) + "\n# Num Value Kinds:\n1\n99999")
-    assert not keeps(record("_ZN5shard4exec6driver6worker6Worker3run17he789cf82876ab9e6E", 7) + "\n# Num Value Kinds:\n1\n99999")
-    assert not keeps(record("_ZN5shard4exec8group_by9id_groups8IdGroups3add17he789cf82876ab9e6E", 5000))
-    assert keeps(record("_ZN5shard4exec6filter9predicate7Builder5build17he789cf82876ab9e6E", 5000))
-    assert not keeps(record("_ZN5shard4exec6filter6filter6Filter5apply17he789cf82876ab9e6E", 5000))
-    assert not keeps(record("_ZN97_$LT$shard..exec..aggregate..sums..Sums$u20$as$u20$core..clone..Clone$GT$5clone17he789cf82876ab9e6E", 5000))
+    shard = "Cs4R0t81RbZDe_5shard"
+    run = f"_RNvMNtNtNt{shard}4exec6driver6workerNtB2_6Worker3run"
+    assert keeps(record("_RNvNtNtCs1x_7cluster3api5query7respond", 3, 5000))
+    assert keeps(record(run, 5000) + "\n# Num Value Kinds:\n1\n99999")
+    assert not keeps(record(run, 7) + "\n# Num Value Kinds:\n1\n99999")
+    assert not keeps(record(f"_RNvMs0_NtNtNt{shard}4exec8group_by9id_groupsNtB5_8IdGroups3add", 5000))
+    assert keeps(record(f"_RNvMNtNtNt{shard}4exec6filter9predicateNtB2_7Builder5build", 5000))
+    assert not keeps(record(f"shard.5f1c-cgu.0;_RNvMNtNtNt{shard}4exec6filter6filterNtB2_6Filter5apply", 5000))
+    assert not keeps(record(f"_RNvXs_NtNtNt{shard}4exec9aggregate4sumsNtB4_4SumsNtNtCsiNekjdl96nZ_4core5clone5Clone5cloneBa_", 5000))
+    # What counts is where a function is defined, and not where its type arguments or its `Self` are.
+    assert keeps(record(f"_RINvMNtNtNt{shard}4exec6driver6workerNtB3_6Worker3runNtNtNtB7_9aggregate4sums4SumsEB9_", 5000))
+    assert not keeps(record(f"_RNCNvMNtNtNt{shard}4exec9aggregate4sumsNtNtNtB8_6driver6worker6Worker3add0Ba_", 5000))
 
 
 def test_the_modules_that_a_profile_leaves_out_exist():

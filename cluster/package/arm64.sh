@@ -38,19 +38,7 @@ if [ ! -d "$sysroot" ]; then
     mv "$sysroot.new" "$sysroot"
 fi
 
-if [ ! -d "$(rustc --print target-libdir --target $target)" ]; then
-    if command -v micromamba >/dev/null; then
-        # Older than the workspace's rust-version, so COMMAND must pass --ignore-rust-version.
-        version=1.94
-        echo "gamay: using conda-forge's Rust $version; for your own compiler, run: rustup target add $target" >&2
-        [ -d "$folder/rust/lib/rustlib/$target" ] || micromamba create --quiet --yes --no-deps --prefix "$folder/rust" \
-            --channel conda-forge "rust=$version" "rust-std-$target=$version" "rust-std-x86_64-unknown-linux-gnu=$version"
-        PATH=$folder/rust/bin:$PATH
-        export RUSTC_WRAPPER="$PWD/cluster/package/rustc-1.94.sh"
-    else
-        rustup target add $target
-    fi
-fi
+[ -d "$(rustc --print target-libdir --target $target)" ] || rustup target add $target
 
 export CARGO_TARGET_DIR="$folder/target" CARGO_BUILD_TARGET=$target
 export CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=aarch64-linux-gnu-gcc

@@ -3,7 +3,7 @@
   python3 cluster/tests/api/check.py COMMIT
 
 Each crate of the release becomes a client of today's crates: its library, tests, examples and benchmarks are compiled
-with every `gamay` dependency, and the crate's own name, pointing at the checkout. Needs Python 3.11 and the commit.
+with every `gamay` dependency, and the crate's own name, pointing at the checkout. Needs the commit.
 """
 
 import argparse
@@ -11,9 +11,8 @@ import json
 import shutil
 import subprocess
 import sys
-from pathlib import Path
-
 import tomllib
+from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[3]
 
@@ -71,7 +70,12 @@ def main():
     for spec in workspace["dependencies"].values():
         if isinstance(spec, dict) and "path" in spec:
             spec["path"] = str(ROOT / spec["path"])
-    workspace["members"] = read_manifest(release)["workspace"]["members"]
+    released = read_manifest(release)["workspace"]
+    workspace["members"] = released["members"]
+    # The release may name a library that is now only an indirect dependency.
+    locked = {package["name"] for package in tomllib.loads((ROOT / "Cargo.lock").read_text())["package"]}
+    for name in released["dependencies"].keys() & locked:
+        workspace["dependencies"].setdefault(name, released["dependencies"][name])
     del manifest["profile"]["release"]
     for member in workspace["members"]:
         make_client(release / member, workspace["dependencies"])

@@ -76,7 +76,7 @@ impl FileMap {
             };
             if let Some(own) = own.filter(|own| *own != default && region.len >= ADVISED_REGION_BYTES_MIN)
                 && ADVISED_REGIONS
-                    .fetch_update(Relaxed, Relaxed, |n| (n < ADVISED_REGIONS_MAX).then_some(n + 1))
+                    .try_update(Relaxed, Relaxed, |n| (n < ADVISED_REGIONS_MAX).then_some(n + 1))
                     .is_ok()
             {
                 self.advised_regions += 1;

@@ -34,7 +34,7 @@ impl Room {
     pub fn take(self: &Arc<Room>, bytes: u64, insists: bool) -> Option<RoomTaken> {
         let most = self.most.filter(|_| !insists).unwrap_or(u64::MAX);
         let more = |held: u64| held.checked_add(bytes).filter(|all| *all <= most);
-        let taken = self.resident.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more);
+        let taken = self.resident.try_update(Ordering::Relaxed, Ordering::Relaxed, more);
         taken.ok().map(|_| RoomTaken(self.clone(), bytes))
     }
 

@@ -55,7 +55,7 @@ pub(crate) fn keep(simd: Simd, mask: &mut [u64], compact: &[u64]) {
         }
         let mut kept = 0;
         while mask != 0 {
-            kept |= mask & mask.wrapping_neg() & (bits & 1).wrapping_neg();
+            kept |= mask.isolate_lowest_one() & (bits & 1).wrapping_neg();
             (bits, mask) = (bits >> 1, mask & (mask - 1));
         }
         kept

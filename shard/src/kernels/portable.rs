@@ -28,7 +28,7 @@ trait Engine: simdeez::Simd {
     #[inline(always)]
     fn narrow(a: Self::Vi32, b: Self::Vi32) -> Self::Vi32 {
         let (both, mut out) = ([a, b], a);
-        bytes_mut(&mut out).iter_mut().zip(bytes(&both).chunks_exact(2)).for_each(|(out, lane)| *out = lane[0]);
+        bytes_mut(&mut out).iter_mut().zip(bytes(&both).as_chunks::<2>().0).for_each(|(out, lane)| *out = lane[0]);
         out
     }
 

@@ -163,7 +163,7 @@ impl Reservation {
         let fits = used.saturating_add(requested) <= pool.high_water();
         let grow = |reserved: u64| reserved.checked_add(requested).filter(|total| fits && *total <= share);
         pool.reserved[purpose as usize]
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, grow)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, grow)
             .map_err(|reserved| OutOfMemory { purpose, requested, reserved, share, used, limit: pool.limit() })?;
         self.bytes = bytes;
         Ok(())

@@ -133,7 +133,7 @@ mod tests {
     fn a_cancel_that_comes_too_late_for_one_phase_stops_the_next() {
         for is_over in [false, true] {
             let phases = Phases::default();
-            let planning = Some(phases.begin().unwrap()).filter(|_| !is_over);
+            let planning = (!is_over).then_some(phases.begin().unwrap());
             phases.cancel();
             drop(planning);
             assert_eq!(phases.begin().err().map(|error| error.code), Some(ErrorCode::QueryCancellation));

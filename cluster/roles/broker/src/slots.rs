@@ -63,7 +63,7 @@ impl Slots {
 
     fn try_take(self: &Arc<Self>) -> Option<Slot> {
         let more = |taken| (taken < self.count).then_some(taken + 1);
-        self.taken.fetch_update(Ordering::SeqCst, Ordering::SeqCst, more).ok().map(|_| Slot(self.clone()))
+        self.taken.try_update(Ordering::SeqCst, Ordering::SeqCst, more).ok().map(|_| Slot(self.clone()))
     }
 }
 

@@ -41,3 +41,22 @@ def test_only_the_final_sum_of_a_tuple_sketch_must_fit(args):
         db.create("sums", {"k": "INT", "n": "INT"}, [(k, n) for k, values in enumerate(groups) for n in values])
         for k, total in enumerate(map(sum, groups)):
             db.check((f"{select} WHERE k = {k}", [[total]] if -top - 1 <= total <= top else "INT overflow"))
+
+
+@pytest.mark.parametrize(
+    ("make", "merge"),
+    [
+        ("toThetaSketch(7)", "distinctCountRawThetaSketch"),
+        ("toCpcSketch(7)", "distinctCountRawCpcSketch"),
+        ("toIntegerSumTupleSketch(7, 1)", "distinctCountRawIntegerSumTupleSketch"),
+        ("fromBase64(frequentLongsSketch(k))", "frequentLongsSketch"),
+    ],
+)
+def test_bytes_after_a_sketch_are_padding(args, make, merge):
+    with Database(shared_node(args.gamay)) as db:
+        db.create("one_key", {"k": "INT"}, [(7,)])
+        [[stored]] = db.query(f"SELECT {make} FROM one_key")
+        db.create("padded", {"k": "INT", "s": "BYTES"}, [(0, stored), (1, stored + "00" * 8), (2, stored[:-2])])
+        select = f"SELECT {merge}(s) FROM padded WHERE k ="
+        [[merged]] = db.query(f"{select} 0")
+        db.check((f"{select} 1", [[merged]]), (f"{select} 2", "invalid sketch"))

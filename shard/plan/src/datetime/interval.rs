@@ -284,14 +284,14 @@ fn parse_words(text: &str) -> Option<Interval> {
         seen.extend(units);
         sum = sum.plus(value).ok()?;
     }
-    let sum = Some(sum).filter(|_| !seen.is_empty())?;
+    let sum = (!seen.is_empty()).then_some(sum)?;
     if rest.is_empty() { Some(sum) } else { sum.negated().ok() }
 }
 
 /// An ISO 8601 duration after its `P`.
 fn parse_iso(text: &str) -> Option<Interval> {
     let (date, time) = text.split_once('T').unwrap_or((text, ""));
-    let mut sum = Some(Interval::default()).filter(|_| !text.is_empty())?;
+    let mut sum = (!text.is_empty()).then_some(Interval::default())?;
     for (part, letters, meaning_of_m) in [(date, "YMWD", "month"), (time, "HMS", "minute")] {
         for item in part.split_inclusive(|c: char| c.is_ascii_alphabetic()) {
             let count = item.strip_suffix(|c| letters.contains(c)).filter(|count| !count.starts_with('+'))?;

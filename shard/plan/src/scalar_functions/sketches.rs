@@ -112,7 +112,10 @@ fn to_registers(row: &Row, name: &str, kind: Kind, default: i64) -> Result<Scala
 fn to_tuple(row: &Row) -> Result<Scalar> {
     let lg_k =
         integer_param("tointegersumtuplesketch", &size(row, 2, tuple::DEFAULT_LG_K.into()), 4..=MAX_LG_SIZE.into())?;
-    let mut sketch = TupleSketchBuilder::new(Mode::Sum).lg_k(lg_k.max(5) as u8).build().map_err(invalid)?;
+    let mut sketch = TupleSketchBuilder::default()
+        .lg_k(lg_k.max(5) as u8)
+        .build_with(|| Mode::Sum.create(), |summary, value| Mode::Sum.update(summary, value))
+        .map_err(invalid)?;
     if let Some(key) = Item::counted(row, 0)?.filter(|_| row.has(1)) {
         sketch.update(key, row.long(1) as i32);
     }
@@ -137,7 +140,7 @@ fn unite_tuples(row: &Row, mode: Mode) -> Result<Scalar> {
 }
 
 fn intersect_tuples(row: &Row, mode: Mode) -> Result<Scalar> {
-    let mut intersection = TupleIntersection::new(mode);
+    let mut intersection = TupleIntersection::new(mode.combiner());
     (0..2).try_for_each(|at| intersection.update(&tuples(row, at)?).map_err(invalid))?;
     intersection
         .to_sketch(true)

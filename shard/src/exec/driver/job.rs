@@ -327,7 +327,7 @@ impl Job {
     /// waits for its core.
     pub fn join(&self) -> bool {
         let one_more = |workers| (workers > 0).then_some(workers + 1);
-        self.remaining.fetch_update(Ordering::AcqRel, Ordering::Acquire, one_more).is_ok()
+        self.remaining.try_update(Ordering::AcqRel, Ordering::Acquire, one_more).is_ok()
     }
 
     /// The last worker has more to do before it ends again.

@@ -94,7 +94,7 @@ impl PartMerge {
 
     /// Whether one more worker may take parts.
     pub fn join(&self) -> bool {
-        self.room.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |room| room.checked_sub(1)).is_ok()
+        self.room.try_update(Ordering::Relaxed, Ordering::Relaxed, |room| room.checked_sub(1)).is_ok()
     }
 
     /// Puts a merged part down. The whole answer for the one who brings the last.

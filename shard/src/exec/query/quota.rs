@@ -43,7 +43,7 @@ pub(crate) struct Reservation {
 impl Reservation {
     pub fn grow(&self, bytes: usize) -> Result<()> {
         let (Quota { name, limit, used }, bytes) = (&*self.quota, bytes as u64);
-        if used.fetch_update(Relaxed, Relaxed, |used| Some(used + bytes).filter(|total| total <= limit)).is_err() {
+        if used.try_update(Relaxed, Relaxed, |used| Some(used + bytes).filter(|total| total <= limit)).is_err() {
             let message = format!("{name} need more than {limit} bytes: give the node more memory");
             return Err(PlanError::Memory(message).into());
         }

@@ -96,7 +96,7 @@ impl<'a> Hybrid<'a> {
         let is_final = |of: Stored<PushSurvey>| {
             of.version == offline.version && of.value.stream_start_ms.is_none() && !of.value.is_rounding_open
         };
-        Some(offline).filter(|_| !hybrid.stored(SURVEY).is_some_and(is_final))
+        (!hybrid.stored(SURVEY).is_some_and(is_final)).then_some(offline)
     }
 
     /// An older node records only the time. It has copied from the segments that were committed by then.

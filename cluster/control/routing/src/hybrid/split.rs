@@ -144,7 +144,7 @@ pub(super) fn place_in_stream(name: &str) -> Option<(u32, u64)> {
     let mut parts = name.rsplit("__");
     let is_time = parts.next()?.ends_with('Z');
     let sequence = parts.next()?.parse().ok()?;
-    Some((parts.next()?.parse().ok()?, sequence)).filter(|_| is_time)
+    is_time.then_some((parts.next()?.parse().ok()?, sequence))
 }
 
 /// What the time ranges in the catalog do not say about the pushed rows. The leader finds it out after each push.

@@ -47,7 +47,7 @@ fn put_option(out: &mut Vec<u8>, value: Option<u64>) {
 
 fn get_option(bytes: &mut Bytes) -> Result<Option<u64>, TryGetError> {
     let is_some = bytes.try_get_u8()? != 0;
-    Ok(Some(bytes.try_get_u64_le()?).filter(|_| is_some))
+    Ok(is_some.then_some(bytes.try_get_u64_le()?))
 }
 
 impl BatchedRequest {

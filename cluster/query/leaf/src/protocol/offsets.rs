@@ -53,5 +53,5 @@ pub(super) fn decode(bytes: &Bytes) -> Result<PartitionOffsets, Failure> {
     let entry = |mut of: &[u8]| {
         (of.get_u32_le(), ReadOffset::new(of.get_u64_le(), of.get_u64_le(), of.get_i64_le(), of.get_u64_le()))
     };
-    Ok(bytes.chunks_exact(ENTRY_BYTES).map(entry).collect())
+    Ok(bytes.as_chunks::<ENTRY_BYTES>().0.iter().map(|of| entry(of)).collect())
 }

@@ -73,7 +73,7 @@ impl History {
             self.wait.fetch_max(1, Relaxed);
             return;
         }
-        let _ = self.wait.fetch_update(Relaxed, Relaxed, |runs| runs.checked_sub(1));
+        let _ = self.wait.try_update(Relaxed, Relaxed, |runs| runs.checked_sub(1));
         if self.operators.get().is_none() && watch::follows_tasks() {
             let config = run_above::settings(leaves);
             // An error here is that of a query that has just been cancelled.

@@ -52,7 +52,7 @@ impl MemoryPool for BudgetPool {
         self.reserved.fetch_sub(shrink, Ordering::Relaxed);
         let mut free = shrink;
         // What was never charged is given back first.
-        let _ = self.uncharged.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |held| {
+        let _ = self.uncharged.try_update(Ordering::Relaxed, Ordering::Relaxed, |held| {
             free = shrink - held.min(shrink);
             Some(held - held.min(shrink))
         });

@@ -33,7 +33,7 @@ pub async fn run<T: Send + 'static>(
     work: impl Future<Output = Result<T>> + Send + 'static,
 ) -> Result<Option<T>> {
     let free = |running: usize| (cores * WORKERS_PER_CORE).saturating_sub(running).min(wanted);
-    let taken = RUNNING.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |running| {
+    let taken = RUNNING.try_update(Ordering::Relaxed, Ordering::Relaxed, |running| {
         (free(running) > 1).then(|| running + free(running))
     });
     let Ok(before) = taken else {

@@ -56,7 +56,7 @@ impl Filter {
         hashes.dedup();
         let (bytes, limit) = (size_of_val(&*hashes), (MemoryPool::global().limit() / MEMORY_FRACTION) as usize);
         let reserve = |used| Some(used + bytes).filter(|total| *total <= limit.min(BYTES_MAX));
-        BYTES.fetch_update(Relaxed, Relaxed, reserve).ok()?;
+        BYTES.try_update(Relaxed, Relaxed, reserve).ok()?;
         Some(Filter { replicas: replicas.to_vec(), segments, hashes: hashes.into() })
     }
 }

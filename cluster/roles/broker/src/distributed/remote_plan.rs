@@ -61,11 +61,11 @@ impl RemotePlan {
             true => (credit < CREDIT_MAX).then_some(credit + 1),
             false => (credit > 0).then_some((credit - LARGE_RUN_COST).max(0)),
         };
-        let _ = self.credit.fetch_update(Relaxed, Relaxed, changed);
+        let _ = self.credit.try_update(Relaxed, Relaxed, changed);
     }
 
     /// A server gave up on it in a batch, which wastes work.
     pub fn was_too_large(&self) {
-        let _ = self.credit.fetch_update(Relaxed, Relaxed, |credit| Some((credit - CREDIT_MAX / 2).max(-CREDIT_MAX)));
+        let _ = self.credit.try_update(Relaxed, Relaxed, |credit| Some((credit - CREDIT_MAX / 2).max(-CREDIT_MAX)));
     }
 }

@@ -64,7 +64,7 @@ impl Drop for Permit<'_> {
 impl Limiter {
     fn try_acquire(&self, limit: usize) -> Option<Permit<'_>> {
         self.active
-            .fetch_update(SeqCst, SeqCst, |active| (active < limit).then_some(active + 1))
+            .try_update(SeqCst, SeqCst, |active| (active < limit).then_some(active + 1))
             .ok()
             .map(|_| Permit(self))
     }

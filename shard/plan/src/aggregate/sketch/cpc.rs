@@ -2,7 +2,9 @@
 //!
 //! State: the sketch. It always passes through a union, whose estimate does not depend on the order of rows.
 
-use super::{Item, MAX_LG_SIZE, SIZE_SETTINGS, base64, invalid, lg_nominal_entries, reserve_declared, rounded};
+use super::{
+    Item, MAX_LG_SIZE, SIZE_SETTINGS, base64, invalid, lg_nominal_entries, reserve_declared, rounded, without_padding,
+};
 use crate::aggregate::boxed::{Boxed, Call, Plan, State};
 use crate::aggregate::rows::integer_param;
 use crate::error::{Error, Result};
@@ -27,7 +29,10 @@ pub(super) fn aggregates() -> Vec<Boxed> {
 
 pub(crate) fn read(bytes: &[u8]) -> Result<CpcSketch> {
     reserve_declared(bytes, 3, size_of::<u64>())?;
-    if bytes.is_empty() { CpcSketch::new(DEFAULT_LG_K) } else { CpcSketch::deserialize(bytes) }.map_err(invalid)
+    if bytes.is_empty() {
+        return CpcSketch::new(DEFAULT_LG_K).map_err(invalid);
+    }
+    without_padding(CpcSketch::deserialize_frame(bytes))
 }
 
 fn lg_k(params: &[Scalar]) -> Result<u8> {

@@ -2,7 +2,7 @@
 //!
 //! State: the sketch.
 
-use super::{MAX_LG_SIZE, base64, invalid, reserve_declared};
+use super::{MAX_LG_SIZE, base64, invalid, reserve_declared, without_padding};
 use crate::aggregate::boxed::{Boxed, Call, Plan, State};
 use crate::aggregate::rows::integer_param;
 use crate::error::{Error, Result};
@@ -10,7 +10,9 @@ use crate::limits;
 use crate::row::{Row, bytes};
 use crate::scalar::Scalar;
 use crate::types::Type;
-use datasketches::frequencies::{FrequentItemValue, FrequentItemsSketch};
+use datasketches::codec::Value;
+use datasketches::frequencies::FrequentItemsSketch;
+use std::hash::Hash;
 
 pub(super) fn aggregates() -> Vec<Boxed> {
     vec![
@@ -19,7 +21,7 @@ pub(super) fn aggregates() -> Vec<Boxed> {
     ]
 }
 
-fn plan<T: FrequentItemValue + Clone + Send + 'static>(call: &Call, ty: Type, item: fn(&Row) -> T) -> Result<Plan> {
+fn plan<T: Value + Eq + Hash + Clone + Send + 'static>(call: &Call, ty: Type, item: fn(&Row) -> T) -> Result<Plan> {
     let size =
         call.params.first().map_or(Ok(256), |size| integer_param(call.name, size, 8..=1 << MAX_LG_SIZE))? as usize;
     let arg = if call.args[0] == Type::BYTES { Type::BYTES } else { ty };
@@ -43,7 +45,7 @@ struct Frequent<T> {
     width: usize,
 }
 
-impl<T: FrequentItemValue + Clone + Send> State for Frequent<T> {
+impl<T: Value + Eq + Hash + Clone + Send> State for Frequent<T> {
     fn add(&mut self, row: &Row) -> Result<()> {
         match row.types[0] {
             Type::BYTES => return self.merge(row),
@@ -59,7 +61,7 @@ impl<T: FrequentItemValue + Clone + Send> State for Frequent<T> {
         let serialized = state.bytes(0);
         if !serialized.is_empty() {
             reserve_declared(serialized, 4, size_of::<(T, u64, u16)>())?;
-            let other = FrequentItemsSketch::<T>::deserialize(serialized).map_err(invalid)?;
+            let other = without_padding(FrequentItemsSketch::<T>::deserialize_frame(serialized))?;
             if self.sketch.total_weight().checked_add(other.total_weight()).is_none() {
                 return Err(Error::evaluation("invalid sketch: its count overflows"));
             }

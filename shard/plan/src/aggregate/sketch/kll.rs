@@ -10,8 +10,8 @@ use crate::limits;
 use crate::row::{NULL, Row, bytes, double};
 use crate::scalar::Scalar;
 use crate::types::Type;
-use datasketches::common::SearchCriteria;
-use datasketches::kll::{KllFloat, KllSketch};
+use datasketches::common::{NonNanFloat, SearchCriteria};
+use datasketches::kll::KllSketch;
 
 pub(super) fn aggregates() -> Vec<Boxed> {
     vec![
@@ -42,7 +42,7 @@ fn plan(call: &Call, result: Type) -> Result<Plan> {
 }
 
 struct Kll {
-    sketch: KllSketch<KllFloat<f64>>,
+    sketch: KllSketch<NonNanFloat<f64>>,
     rank: f64,
     result: Type,
 }
@@ -53,7 +53,7 @@ impl State for Kll {
             return self.merge(row);
         }
         // NaN has no rank.
-        if let Ok(value) = KllFloat::<f64>::new(row.double(0)) {
+        if let Ok(value) = NonNanFloat::<f64>::new(row.double(0)) {
             self.sketch.update(value);
         }
         Ok(())

@@ -38,6 +38,11 @@ pub(super) fn aggregates() -> Vec<Boxed> {
     families.iter().flat_map(|family| family()).chain([Boxed::new("idset", id_set::plan)]).collect()
 }
 
+/// For the result of `deserialize_frame`. Stored values may have bytes after the sketch, which `deserialize` refuses.
+fn without_padding<T>(frame: Result<(T, &[u8]), datasketches::error::Error>) -> Result<T> {
+    frame.map(|(sketch, _)| sketch).map_err(invalid)
+}
+
 pub(crate) fn invalid(error: datasketches::error::Error) -> Error {
     Error::evaluation(format!("invalid sketch: {}", error.message()))
 }

@@ -3,7 +3,7 @@
 //! The planner passes `(value[, settings[, condition..., set expression]])`. State: one compact sketch of all rows and
 //! one for each condition. Each is trimmed to its nominal size, which makes it independent of the order of rows.
 
-use super::{Item, base64, invalid, lg_entries, lg_nominal_entries, rounded};
+use super::{Item, base64, invalid, lg_entries, lg_nominal_entries, rounded, without_padding};
 use crate::aggregate::boxed::{Boxed, Call, Plan, State};
 use crate::aggregate::rows::text_param;
 use crate::error::{Error, Result};
@@ -89,7 +89,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<CompactThetaSketch> {
     }
     // Version 4 is compressed, to as little as one bit for an entry.
     limits::reserve(bytes.len() * if bytes.get(1) == Some(&4) { 256 } else { 4 })?;
-    CompactThetaSketch::deserialize(bytes).map_err(invalid)
+    without_padding(CompactThetaSketch::deserialize_frame(bytes))
 }
 
 /// The library has one type that takes values and another that takes sketches.

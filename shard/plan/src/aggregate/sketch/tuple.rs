@@ -2,7 +2,7 @@
 //!
 //! State: the compact sketch.
 
-use super::{SIZE_SETTINGS, base64, invalid, lg_entries, lg_nominal_entries, rounded};
+use super::{SIZE_SETTINGS, base64, invalid, lg_entries, lg_nominal_entries, rounded, without_padding};
 use crate::aggregate::boxed::{Boxed, Call, Plan, State};
 use crate::error::{Error, Result};
 use crate::function::StateKind;
@@ -11,13 +11,10 @@ use crate::row::{NULL, Row, bytes};
 use crate::scalar::Scalar;
 use crate::settings::Settings;
 use crate::types::Type;
-use datasketches::codec::{SketchBytes, SketchSlice};
+use datasketches::codec::{BytesReader, BytesWriter, Value};
 use datasketches::common::ResizeFactor;
-use datasketches::error::{Error as SketchError, ErrorKind};
-use datasketches::tuple::{
-    CompactTupleSketch, SummaryCombinePolicy, SummaryPolicy, SummaryUpdatePolicy, TupleSummaryValue, TupleUnion,
-    TupleUnionBuilder,
-};
+use datasketches::error::Error as SketchError;
+use datasketches::tuple::{CompactTupleSketch, TupleUnion, TupleUnionBuilder};
 
 const NAME: &str = "distinctcounttuplesketch";
 pub(crate) const DEFAULT_LG_K: u8 = 14;
@@ -29,6 +26,7 @@ const MODE_BITS: u32 = 2;
 const CARRY_LOST: i8 = i8::MIN >> MODE_BITS;
 
 pub(crate) type Sketch = CompactTupleSketch<Summary>;
+type Combine = fn(&mut Summary, &Summary);
 type Finish = fn(&Sketch) -> Result<Scalar>;
 
 /// How the values of one key are combined, numbered as in Java.
@@ -52,38 +50,36 @@ impl Summary {
     }
 }
 
-impl TupleSummaryValue for Summary {
-    fn serialize_size(&self) -> usize {
-        5
+impl Value for Summary {
+    fn encode(&self, writer: &mut BytesWriter) {
+        writer.write_i32_le(self.value);
+        writer.write_u8(self.mode);
     }
 
-    fn serialize_value(&self, bytes: &mut SketchBytes) {
-        bytes.write_i32_le(self.value);
-        bytes.write_u8(self.mode);
-    }
-
-    fn deserialize_value(cursor: &mut SketchSlice<'_>) -> Result<Summary, SketchError> {
-        let truncated = |_| SketchError::new(ErrorKind::InvalidData, "a summary is truncated");
-        Ok(Summary { value: i32::deserialize_value(cursor)?, mode: cursor.read_u8().map_err(truncated)? })
+    fn decode(reader: &mut BytesReader<'_>) -> Result<Summary, SketchError> {
+        Ok(Summary { value: reader.read_i32_le()?, mode: reader.read_u8()? })
     }
 }
 
-impl SummaryPolicy for Mode {
-    type Summary = Summary;
-
-    fn create(&self) -> Summary {
-        Summary { value: [0, i32::MAX, i32::MIN][*self as usize], mode: *self as u8 }
+impl Mode {
+    /// The summary of a key that has no value yet.
+    pub(crate) fn create(self) -> Summary {
+        Summary { value: [0, i32::MAX, i32::MIN][self as usize], mode: self as u8 }
     }
-}
 
-impl SummaryUpdatePolicy<i32> for Mode {
-    fn update(&self, summary: &mut Summary, value: i32) {
-        self.combine(summary, &Summary { value, mode: *self as u8 });
+    pub(crate) fn update(self, summary: &mut Summary, value: i32) {
+        self.combine(summary, &Summary { value, mode: self as u8 });
     }
-}
 
-impl SummaryCombinePolicy for Mode {
-    fn combine(&self, summary: &mut Summary, other: &Summary) {
+    pub(crate) fn combiner(self) -> Combine {
+        match self {
+            Mode::Sum => |summary, other| Mode::Sum.combine(summary, other),
+            Mode::Min => |summary, other| Mode::Min.combine(summary, other),
+            Mode::Max => |summary, other| Mode::Max.combine(summary, other),
+        }
+    }
+
+    fn combine(self, summary: &mut Summary, other: &Summary) {
         let (value, wraps) = match self {
             Mode::Sum => summary.value.overflowing_add(other.value),
             Mode::Min => (summary.value.min(other.value), false),
@@ -92,12 +88,12 @@ impl SummaryCombinePolicy for Mode {
         let carry = summary.carry() + other.carry() + if wraps { other.value.signum() as i8 } else { 0 };
         let fits = [summary.carry(), other.carry(), carry].iter().all(|carry| carry.abs() < -CARRY_LOST);
         let carry = if fits { carry } else { CARRY_LOST };
-        *summary = Summary { value, mode: *self as u8 | (carry << MODE_BITS) as u8 };
+        *summary = Summary { value, mode: self as u8 | (carry << MODE_BITS) as u8 };
     }
 }
 
-pub(crate) fn union(mode: Mode, lg_k: u8) -> Result<TupleUnion<Mode>> {
-    TupleUnionBuilder::new(mode).lg_k(lg_k).resize_factor(ResizeFactor::X2).build().map_err(invalid)
+pub(crate) fn union(mode: Mode, lg_k: u8) -> Result<TupleUnion<Summary, Combine>> {
+    TupleUnionBuilder::default().lg_k(lg_k).resize_factor(ResizeFactor::X2).build_with(mode.combiner()).map_err(invalid)
 }
 
 pub(crate) fn read(bytes: &[u8]) -> Result<Sketch> {
@@ -105,7 +101,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Sketch> {
         return Ok(union(Mode::Sum, DEFAULT_LG_K)?.to_sketch(true));
     }
     limits::reserve(bytes.len() * 6)?;
-    Sketch::deserialize(bytes).map_err(invalid)
+    without_padding(Sketch::deserialize_frame(bytes))
 }
 
 /// Must be called before the sums of a sketch go into a result.
@@ -165,7 +161,7 @@ fn plan(call: &Call, result: Type, finish: Finish) -> Result<Plan> {
 }
 
 struct Tuples {
-    union: TupleUnion<Mode>,
+    union: TupleUnion<Summary, Combine>,
     finish: Finish,
 }
 

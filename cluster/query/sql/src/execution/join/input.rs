@@ -136,7 +136,7 @@ impl Input {
 impl Partition {
     async fn read(mut self, quota: Arc<Quota>) -> DfResult<Partition> {
         let spend = |left: &AtomicUsize, amount: usize| {
-            left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| Some(left.saturating_sub(amount))).ok();
+            left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| Some(left.saturating_sub(amount))).ok();
         };
         while let Some(rest) = &mut self.rest
             && quota.rows.load(Ordering::Relaxed) > 0
