@@ -33,7 +33,6 @@ WEED ?= $(TARGET)/seaweedfs/bin/weed
 PROMETHEUS := $(TARGET)/prometheus
 TESTS_PATH := PYTHONPATH=cluster/tests:perf
 CONSOLE := cluster/frontend/console
-WITH_NODE := sh $(CONSOLE)/node.sh $(TARGET)/console
 CARGO_DEB_VERSION := 3.8.0
 CARGO_DEB := $(TARGET)/cargo-deb/$(CARGO_DEB_VERSION)
 PROFILE := perf/profiles/$(word 2,$(shell rustc --version 2>/dev/null)).profdata.gz
@@ -88,8 +87,7 @@ $(RELEASES)/gamay-$(RELEASE):
 	rm -rf $@.build
 
 $(CONSOLE)/dist/index.html.gz: $(shell find $(CONSOLE) -name node_modules -prune -o -name dist -prune -o -type f -print)
-	-@sh .ci/packages console
-	@sh $(CONSOLE)/build.sh $(TARGET)/console
+	@sh $(CONSOLE)/build.sh
 
 # $(call package,BINARY,DIR) writes a package of BINARY to DIR/debian. cargo-deb looks for its files in DIR/release.
 # Two more arguments are options of cargo-deb, and the emulator that runs BINARY.
@@ -108,8 +106,8 @@ endef
 # Fails before the long build, not after it.
 .PHONY: deb-ready
 deb-ready: $(CONSOLE)/dist/index.html.gz
-	@sh .ci/packages console && sh .ci/packages deb
-	@[ -e $< ] || { echo "gamay: a package needs the web console: install Node.js 20" >&2; exit 1; }
+	@sh .ci/packages deb
+	@[ -e $< ] || { echo "gamay: a package needs the web console: install Node.js 26" >&2; exit 1; }
 
 # Only Debian 12 and Ubuntu 22.04 have libraries old enough for packages that fit all supported systems.
 export PORTABLE ?= $(if $(filter 2.35 2.36,$(shell getconf GNU_LIBC_VERSION)),yes,no)
@@ -148,7 +146,7 @@ WITH_ARM := sh cluster/package/arm64.sh $(ARM)
 .PHONY: dist-arm64 test-arm test-packages
 dist-arm64: rpm-ready deb-ready $(CARGO_DEB)/bin/cargo-deb
 	@sh .ci/packages cross
-	$(if $(GIVEN),,$(WITH_ARM) $(RELEASE_BUILD) --ignore-rust-version --bin gamay)
+	$(if $(GIVEN),,$(WITH_ARM) $(RELEASE_BUILD) --bin gamay)
 	rm -rf $(ARM)/package && mkdir -p $(ARM)/package/$(ARM_TRIPLE) && ln -s ../release $(ARM)/package/$(ARM_TRIPLE)
 	aarch64-linux-gnu-strip -o $(ARM)/gamay $(if $(GIVEN),$(GAMAY),$(ARM)/target/$(ARM_TRIPLE)/release/gamay)
 	$(call package,$(ARM)/gamay,$(ARM)/package,--target $(ARM_TRIPLE) --variant cross --no-strip,$(WITH_ARM) qemu-aarch64)
@@ -262,7 +260,7 @@ test-realtime: $(OPTIMISED) $(VENV)/ready
 test-tasks: $(OPTIMISED) $(VENV)/ready $(WEED)
 	$(TESTS_PATH) $(VENV)/bin/python -m system.files.minion_tasks $(GAMAY) $(WEED) $(ARGS)
 
-AZURITE_VERSION := 3.35.0
+AZURITE_VERSION := 3.38.0
 AZURITE := $(TARGET)/azurite/$(AZURITE_VERSION)
 .PHONY: test-cloud-storage
 test-cloud-storage: $(OPTIMISED) $(VENV)/ready $(AZURITE)/ready
@@ -316,9 +314,16 @@ test-bi-tools: $(OPTIMISED) $(VENV)/ready $(BI_TOOLS)/superset/ready $(BI_TOOLS)
 	@sh .ci/packages test
 	$(TESTS_PATH) $(VENV)/bin/python -m bi_tools.compare --gamay $(GAMAY) --environments $(BI_TOOLS) $(ARGS)
 
+# Superset needs a NumPy that has no build for Python 3.14.
+SUPERSET_PYTHON ?= $(BI_TOOLS)/python/bin/python3.12
+$(BI_TOOLS)/superset/ready: | $(SUPERSET_PYTHON)
+$(BI_TOOLS)/python/bin/python3.12:
+	@command -v micromamba >/dev/null || { echo "gamay: install micromamba, or Python 3.12 and set SUPERSET_PYTHON=PATH" >&2; exit 1; }
+	micromamba create --quiet --yes --prefix $(abspath $(BI_TOOLS))/python --channel conda-forge python=3.12
+
 $(BI_TOOLS)/%/ready: cluster/tests/bi_tools/requirements-%.txt
 	@sh .ci/packages python
-	python3 -m venv $(@D)
+	$(if $(filter superset,$*),$(SUPERSET_PYTHON),python3) -m venv $(@D)
 	$(@D)/bin/python -m pip install --quiet --disable-pip-version-check -r $<
 	touch $@
 
@@ -336,8 +341,8 @@ test-crate:
 
 lint: $(LINT)/ready $(CONSOLE)/dist/index.html.gz
 	@sh .ci/packages lint
-	$(WITH_NODE) $(LINT)/bin/python .ci/lint/test_lint.py
-	$(WITH_NODE) $(LINT)/bin/python .ci/lint/lint.py $(LINTERS)
+	$(LINT)/bin/python .ci/lint/test_lint.py
+	$(LINT)/bin/python .ci/lint/lint.py $(LINTERS)
 
 DENY ?= $(TARGET)/cargo-deny/bin/cargo-deny
 deny: $(DENY)
@@ -361,7 +366,7 @@ TIMED := --config 'target."cfg(all())".runner="env RUSTC_BOOTSTRAP=1"' -- \
 unit: unit-crates unit-cluster
 
 unit-crates: unit-build
-	$(WITH_NODE) sh $(CONSOLE)/test.sh
+	sh $(CONSOLE)/test.sh
 	$(CARGO_TEST) --exclude cluster --tests $(TIMED)
 	$(CARGO_TEST) --doc
 
@@ -408,7 +413,7 @@ $(LINT)/ready: .ci/lint/requirements.txt .ci/lint/package.json .ci/lint/eslint.c
 	python3 -m venv $(LINT)
 	$(LINT)/bin/python -m pip install --quiet --disable-pip-version-check -r $<
 	cp $^ $(LINT)
-	$(WITH_NODE) npm install --prefix $(LINT) --silent --no-audit --no-fund --ignore-scripts
+	npm install --prefix $(LINT) --silent --no-audit --no-fund --ignore-scripts
 	touch $@
 
 $(VENV)/ready: cluster/tests/system/requirements.txt

@@ -61,7 +61,7 @@ def table(rows: list[tuple[Step, Run]]) -> str:
         time = "" if run.result == NOT_RUN else f"{run.seconds // 60}:{run.seconds % 60:02}"
         lines.append([step.name, step.build, run.result, run.commit[:8], time, run.detail])
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
-    text = ["  ".join(map(str.ljust, line, widths)).rstrip() for line in lines]
+    text = ["  ".join(map(str.ljust, line, widths, strict=True)).rstrip() for line in lines]
     results = [run.result for _, run in rows]
     totals = ", ".join(f"{results.count(result)} {result.lower()}" for result in (PASSED, FAILED, NOT_RUN))
     return "\n".join([*text, totals])

@@ -3,10 +3,9 @@
 import os
 import shutil
 import time
+import tomllib
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-
-import tomllib
 
 BUSY_CORES_MAX = 0.15
 IDLE_WAIT_SECONDS = 60

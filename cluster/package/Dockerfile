@@ -6,7 +6,8 @@
 # To join a cluster, add `--listen ADDRESS` there and pass `--env GAMAY_JOIN_TOKEN` to docker.
 
 # The version that perf/profiles is for.
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100.1-bookworm AS build
+COPY --from=node:26-bookworm /usr/local /usr/local
 WORKDIR /gamay
 COPY . .
 RUN CARGO_TARGET_DIR=/target make deb && mv /target/debian/gamay_*.deb /gamay.deb

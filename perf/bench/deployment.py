@@ -21,7 +21,7 @@ class Deployment:
     broker: str
     pids: dict[str, int] = field(default_factory=dict)
 
-    def client(self) -> "contextlib.closing[engines.Http]":
+    def client(self) -> contextlib.closing[engines.Http]:
         return contextlib.closing(engines.Http(self.broker, f"{engines.OPTIONS};timeoutMs={engines.QUERY_TIMEOUT_MS}"))
 
     def run(self, queries: list[str], expected: Sequence[object] = ()) -> list[float]:

@@ -45,7 +45,7 @@ class Writer:
     dimensions: tuple[Schema, ...] = ()
     prefix: str = ""
 
-    def alias(self, table: Schema, alias: str) -> "Writer":
+    def alias(self, table: Schema, alias: str) -> Writer:
         return Writer(table, self.shape, self.literals, prefix=f"{alias}.")
 
     def columns(self, kinds: str, sizes: str = "") -> list[Column]:

@@ -36,7 +36,7 @@ class Data:
     shops: pa.Table
 
     @staticmethod
-    def generate(rows: int) -> "Data":
+    def generate(rows: int) -> Data:
         random = np.random.default_rng(0)
         users = max(rows // ROWS_PER_USER, 1)
 

@@ -35,7 +35,7 @@ class Draw(random.Random):
         return START_MS + self.randrange(DAYS * DAY_MS // 2)
 
     def time(self) -> str:
-        return f"'{datetime.datetime.fromtimestamp(self.ms() // 1000, datetime.timezone.utc):%Y-%m-%d %H:%M:%S}'"
+        return f"'{datetime.datetime.fromtimestamp(self.ms() // 1000, datetime.UTC):%Y-%m-%d %H:%M:%S}'"
 
 
 Part = Callable[[Draw], str]

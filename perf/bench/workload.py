@@ -66,7 +66,7 @@ def load(deployment: Deployment, tables: Iterable[Table]) -> None:
         deployment.await_rows(table.name, table.rows)
 
 
-def oracle(tables: Iterable[Table]) -> "contextlib.closing[engines.Process]":
+def oracle(tables: Iterable[Table]) -> contextlib.closing[engines.Process]:
     """DuckDB on the Parquet files. A table that is listed several times has the rows of all its files."""
     files: dict[str, list[str]] = {}
     for table in tables:

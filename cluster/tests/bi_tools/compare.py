@@ -53,7 +53,7 @@ def load(loader, postgres):
 
 def is_same(found, expected):
     if isinstance(found, list) and isinstance(expected, list):
-        return len(found) == len(expected) and all(map(is_same, found, expected))
+        return len(found) == len(expected) and all(map(is_same, found, expected, strict=True))
     return (
         math.isclose(found, expected) if isinstance(found, float) and isinstance(expected, float) else found == expected
     )

@@ -8,8 +8,8 @@ import shlex
 import socket
 import sys
 import time
-
 import tomllib
+
 from harness import request
 
 from kubernetes.load import Load

@@ -103,7 +103,7 @@ class SoakCluster(Cluster):
         self.addresses, self.preload = itertools.count(2), self.folder / "preload.so"
 
     def up(self):
-        run("cc", "-shared", "-fPIC", "-O2", "-o", self.preload, Path(__file__).with_name("preload.c"))
+        run("cc", "-std=gnu23", "-shared", "-fPIC", "-O2", "-o", self.preload, Path(__file__).with_name("preload.c"))
         first_roles, *others = SHAPES[self.shape]
         first = self.create(first_roles, "a")
         store = ["--deep-store", self.deep_store] if self.deep_store else []

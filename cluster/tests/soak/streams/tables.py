@@ -150,7 +150,7 @@ class StreamTable:
         """Checks one answer, and returns the length of each partition's prefix. Raises OSError if it is flagged."""
         process, visible = broker.process, self.visible_before(time.monotonic() - STALENESS_MAX)
         with self.lock:
-            least = list(map(max, self.shown[process], visible))
+            least = list(map(max, self.shown[process], visible, strict=True))
         oldest = self.now_ms - VISIBLE_DAYS * DAY_MS
         sql = f"SELECT part, id, seq, n, base = {BASE} FROM {self.name} WHERE ts > {oldest} LIMIT 1000000"
         response = request("POST", broker.url("broker") + "/query/sql", {"sql": sql}, timeout=timeout).checked().ok()
@@ -167,11 +167,12 @@ class StreamTable:
             except ValueError as error:
                 self.violate("wrong stream answer", f"{broker} returned for partition {number} {error}")
         with self.lock:
-            self.shown[process] = list(map(max, self.shown[process], lengths))
+            self.shown[process] = list(map(max, self.shown[process], lengths, strict=True))
             now = time.monotonic()
-            self.history.append((now, list(map(max, self.history[-1][1], lengths))))
+            self.history.append((now, list(map(max, self.history[-1][1], lengths, strict=True))))
             if broker.cut_off_until < now - CATCH_UP_SECONDS:
-                self.connected_history.append((now, list(map(max, self.connected_history[-1][1], lengths))))
+                _, previous = self.connected_history[-1]
+                self.connected_history.append((now, list(map(max, previous, lengths, strict=True))))
             changed = [key for _, key, _, _, base in answer if self.bases.setdefault(key, base) != base]
         if changed:
             self.violate("wrong stream answer", f"{broker} returned other inherited values for the keys {changed[:5]}")

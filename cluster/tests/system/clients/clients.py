@@ -12,6 +12,7 @@ import subprocess
 import sys
 import urllib.parse
 
+import pytest
 from harness import Node, free_ports
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -117,6 +118,7 @@ def test_pinot_connect(args):
 def test_mcp_pinot_server(args):
     """The MCP server, asked over its own protocol as an assistant does."""
     from fastmcp import Client
+    from fastmcp.exceptions import ToolError
 
     async def converse(url):
         for _ in range(600):
@@ -126,21 +128,26 @@ def test_mcp_pinot_server(args):
                         return json.loads((await client.call_tool(tool, arguments)).content[0].text)
                     connection = await ask("test_connection")
                     assert connection["error"] is None and connection["tables_test"], connection
-                    assert "flights" in await ask("list_tables")
-                    assert await ask("read_query", query=TOP) == [{"carrier": "UA", "c": 58665}, {"carrier": "B6", "c": 54635}]
-                    assert (await ask("table_details", tableName="flights"))["reportedSizeInBytes"] > 0
-                    (segments,) = await ask("segment_list", tableName="flights")
-                    column = await ask("index_column_details", tableName="flights", segmentName=segments["OFFLINE"][0])
-                    assert column, column
-                    assert set(await ask("segment_metadata_details", tableName="flights")) == set(segments["OFFLINE"])
-                    both = await ask("tableconfig_schema_details", tableName="flights")
-                    assert both["schema"]["schemaName"] == "flights" and both["offline"]["tableName"] == "flights_OFFLINE"
+                    assert "flights" in (await ask("list_tables"))["tables"]
+                    top = await ask("read_query", query=TOP)
+                    assert top["rows"] == [{"carrier": "UA", "c": 58665}, {"carrier": "B6", "c": 54635}], top
+                    assert (await ask("get_table_size", table_name="flights"))["reportedSizeInBytes"] > 0
+                    segments = (await ask("list_segments", table_name="flights"))["OFFLINE"]
+                    column = await ask("get_segment_index_metadata", table_name="flights", segment_name=segments[0])
+                    assert column["indexes"] or column["columns"], column
+                    assert set((await ask("list_segment_metadata", table_name="flights"))["segments"]) == set(segments)
+                    assert (await ask("get_schema", schema_name="flights"))["schemaName"] == "flights"
+                    both = await ask("get_table_config", table_name="flights")
+                    assert both["offline"]["tableName"] == "flights_OFFLINE" and not both["realtime"], both
                     schema = {"schemaName": "visits", "dimensionFieldSpecs": [{"name": "page", "dataType": "STRING"}]}
-                    await ask("create_schema", schemaJson=json.dumps(schema))
+                    token = (await ask("create_schema", schema=schema))["confirmation_token"]
+                    await ask("create_schema", schema=schema, dry_run=False, confirmation_token=token)
+                    assert (await ask("get_schema", schema_name="visits"))["schemaName"] == "visits"
                     config = {"tableName": "visits", "tableType": "OFFLINE", "segmentsConfig": {"replication": "1"},
                               "tenants": {}, "tableIndexConfig": {}, "metadata": {}}
-                    await ask("create_table_config", tableConfigJson=json.dumps(config))
-                    assert (await ask("get_table_config", tableName="visits"))["OFFLINE"]["tableName"] == "visits_OFFLINE"
+                    # It posts the config to /tableConfigs/validate without the schema, which Pinot requires there too.
+                    with pytest.raises(ToolError, match="PINOT_REQUEST_REJECTED"):
+                        await ask("create_table_config", table_config=config)
                     return
             await asyncio.sleep(0.1)
         raise AssertionError("the MCP server does not answer")

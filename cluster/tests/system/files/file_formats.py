@@ -98,7 +98,8 @@ def verify(t, checks):
         rows = t.node.rows(re.sub(r"\bFROM t\b", f"FROM {t.table}", check["sql"]))
         assert [len(row) for row in rows] == [len(row) for row in check["rows"]], (check, rows)
         for want, got in zip(check["rows"], rows, strict=True):
-            assert all(map(same, want, got, check.get("types", [None] * len(want)))), (check, rows)
+            types = check.get("types", [None] * len(want))
+            assert all(map(same, want, got, types, strict=True)), (check, rows)
 
 
 def stored_case(folder, t):

@@ -8,7 +8,7 @@ from system.files.loading import checks_of, run_checks
 
 TIME = ("--time-column", "ts")
 SECONDS, TEXT = 1714550400, "2024-05-01 08:00:00.0"
-INSTANT = datetime.datetime.fromtimestamp(SECONDS, datetime.timezone.utc)
+INSTANT = datetime.datetime.fromtimestamp(SECONDS, datetime.UTC)
 
 
 def parquet(t, **columns):

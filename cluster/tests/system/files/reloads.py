@@ -250,7 +250,7 @@ def the_build_throttle_holds(cluster, table):
         peaks = [0, 0]
         # Sampling can miss the peak, so it goes on until it has seen the limit reached.
         for _ in range(10):
-            peaks = list(map(max, peaks, [peak_of(threads, lambda: table.reload("--force")), move()]))
+            peaks = list(map(max, peaks, [peak_of(threads, lambda: table.reload("--force")), move()], strict=True))
             if min(peaks) >= limit:
                 break
         assert peaks == [limit, limit], f"limit {limit}: builds during a reload and a rebalance: {peaks}"

@@ -17,7 +17,7 @@ HTTP = {"streamType": "http"}
 REJECT = ("--on-error", "reject=rejects")
 COMPACT_DATE = "1:DAYS:SIMPLE_DATE_FORMAT:yyyyMMdd"
 PAIR = "ARRAY[id, n]"
-MAY_FIRST = datetime.datetime(2024, 5, 1, tzinfo=datetime.timezone.utc)
+MAY_FIRST = datetime.datetime(2024, 5, 1, tzinfo=datetime.UTC)
 SECONDS = int(MAY_FIRST.timestamp())
 
 

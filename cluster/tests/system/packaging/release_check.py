@@ -5,10 +5,10 @@ import re
 import signal
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 
 import pytest
-import tomllib
 from harness import wait_for
 
 ROOT = Path(__file__).resolve().parents[4]

@@ -66,4 +66,4 @@ def test_decimals_equal_duckdb(args):
                 expected = oracle.execute(sql).fetchall()
                 assert isinstance(found, list) and len(found) == len(expected), (sql, found)
                 for ours, theirs in zip(found, expected, strict=True):
-                    assert all(map(same, ours, theirs)), (sql, ours, theirs)
+                    assert all(map(same, ours, theirs, strict=True)), (sql, ours, theirs)

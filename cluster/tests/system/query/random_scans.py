@@ -223,7 +223,7 @@ def compare(db, oracle, table, sql):
         for result in (found, expected):
             result.sort(key=lambda row: [(value is None, value) for value in row])
     for ours, theirs in zip(found, expected, strict=True):
-        if tuple(ours) != theirs and not all(map(same, ours, theirs, tolerances)):
+        if tuple(ours) != theirs and not all(map(same, ours, theirs, tolerances, strict=True)):
             return f"Gamay: {ours}, DuckDB: {list(theirs)}"
     return ""
 

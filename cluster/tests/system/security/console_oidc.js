@@ -17,7 +17,7 @@ async function check(page) {
 
   await link.click();
   await page.getByRole("textbox").fill("ada");
-  await page.getByRole("button", { name: "Authorize" }).click();
+  await page.getByRole("button", { name: "Authorize", exact: true }).click();
   await page.getByRole("button", { name: "Log out oidc:ada" }).waitFor();
   const result = await page.evaluate(async () => {
     const body = JSON.stringify({ sql: "SELECT page FROM visits" });

@@ -5,6 +5,6 @@
   <version>1</version>
   <dependencies>
     <dependency><groupId>org.apache.pinot</groupId><artifactId>pinot-jdbc-client</artifactId><version>1.2.0</version></dependency>
-    <dependency><groupId>org.postgresql</groupId><artifactId>postgresql</artifactId><version>42.7.4</version></dependency>
+    <dependency><groupId>org.postgresql</groupId><artifactId>postgresql</artifactId><version>42.7.15</version></dependency>
   </dependencies>
 </project>
