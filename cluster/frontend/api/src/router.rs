@@ -20,7 +20,7 @@ use utoipa_axum::routes;
 
 /// Answers below this many bytes are not worth compressing: a compressor costs 300 KB of zeros and 0.1 ms, which is more
 /// than a small query.
-const COMPRESS_ABOVE: u64 = 16 * 1024;
+const COMPRESS_ABOVE: u16 = 16 * 1024;
 
 /// The broker's port.
 pub fn broker(app: AppState) -> Router {
