@@ -60,3 +60,12 @@ def test_bytes_after_a_sketch_are_padding(args, make, merge):
         select = f"SELECT {merge}(s) FROM padded WHERE k ="
         [[merged]] = db.query(f"{select} 0")
         db.check((f"{select} 1", [[merged]]), (f"{select} 2", "invalid sketch"))
+
+
+# Two preamble words, another seed with a count, and a flag that is not expected.
+@pytest.mark.parametrize("header", ["0203{}001ecc93", "0303{}001e111107000000", "0103{}0004cc93"])
+@pytest.mark.parametrize(("kind", "family"), [("Theta", "0300"), ("Tuple", "0901")])
+def test_a_sketch_with_the_empty_flag_is_empty(args, kind, family, header):
+    with Database(shared_node(args.gamay)) as db:
+        db.create("flagged", {"s": "BYTES"}, [(header.format(family).ljust(48, "0"),)])
+        db.check((f"SELECT distinctCount{kind}Sketch(s) FROM flagged", [[0]]))

@@ -3,7 +3,7 @@
 //! The planner passes `(value[, settings[, condition..., set expression]])`. State: one compact sketch of all rows and
 //! one for each condition. Each is trimmed to its nominal size, which makes it independent of the order of rows.
 
-use super::{Item, base64, invalid, lg_entries, lg_nominal_entries, rounded, without_padding};
+use super::{Item, base64, invalid, is_flagged_empty, lg_entries, lg_nominal_entries, rounded, without_padding};
 use crate::aggregate::boxed::{Boxed, Call, Plan, State};
 use crate::aggregate::rows::text_param;
 use crate::error::{Error, Result};
@@ -84,7 +84,8 @@ fn plan(call: &Call, result: Type) -> Result<Plan> {
 }
 
 pub(crate) fn read(bytes: &[u8]) -> Result<CompactThetaSketch> {
-    if bytes.is_empty() {
+    const FAMILY: u8 = 3;
+    if bytes.is_empty() || is_flagged_empty(bytes, FAMILY) {
         return Theta::new(DEFAULT_LG_K, 1.0)?.compact();
     }
     // Version 4 is compressed, to as little as one bit for an entry.

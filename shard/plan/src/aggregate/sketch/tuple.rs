@@ -2,7 +2,9 @@
 //!
 //! State: the compact sketch.
 
-use super::{SIZE_SETTINGS, base64, invalid, lg_entries, lg_nominal_entries, rounded, without_padding};
+use super::{
+    SIZE_SETTINGS, base64, invalid, is_flagged_empty, lg_entries, lg_nominal_entries, rounded, without_padding,
+};
 use crate::aggregate::boxed::{Boxed, Call, Plan, State};
 use crate::error::{Error, Result};
 use crate::function::StateKind;
@@ -97,7 +99,8 @@ pub(crate) fn union(mode: Mode, lg_k: u8) -> Result<TupleUnion<Summary, Combine>
 }
 
 pub(crate) fn read(bytes: &[u8]) -> Result<Sketch> {
-    if bytes.is_empty() {
+    const FAMILY: u8 = 9;
+    if bytes.is_empty() || is_flagged_empty(bytes, FAMILY) {
         return Ok(union(Mode::Sum, DEFAULT_LG_K)?.to_sketch(true));
     }
     limits::reserve(bytes.len() * 6)?;
