@@ -181,6 +181,9 @@ test: $(CONSOLE)/dist/index.html.gz
 	    "unit-build test-tools" "unit-crates deb-dev lint lint-ansible compat" "unit-cluster system-parallel" \
 	    unit-exclusive system-exclusive
 
+# $(call venv,PYTHON,DIR) also replaces an environment of another Python version, whose interpreter venv would keep.
+venv = [ "$$($2/bin/python --version 2>&1)" = "$$($1 --version)" ] || rm -rf $2/bin $2/lib; $1 -m venv $2
+
 test-tools: $(LINT)/ready $(ANSIBLE)/ready $(VENV)/ready $(NODE)/ready $(PROMETHEUS)/usr/bin/promtool $(CARGO_DEB)/bin/cargo-deb
 
 .PHONY: lint-ansible test-ansible
@@ -200,9 +203,9 @@ test-numa: $(ANSIBLE)/ready $(OPTIMISED)
 	@sh .ci/packages numa
 	$(TESTS_PATH) $(ANSIBLE)/bin/python -m numa --gamay $(GAMAY) --cache $(TARGET)/numa
 
-$(ANSIBLE)/ready: ansible/requirements.txt
+$(ANSIBLE)/ready: ansible/requirements.txt .python-version
 	@sh .ci/packages lint
-	python3 -m venv $(ANSIBLE)
+	$(call venv,python3,$(ANSIBLE))
 	$(ANSIBLE)/bin/python -m pip install --quiet --disable-pip-version-check -r $<
 	touch $@
 
@@ -321,9 +324,9 @@ $(BI_TOOLS)/python/bin/python3.12:
 	@command -v micromamba >/dev/null || { echo "gamay: install micromamba, or Python 3.12 and set SUPERSET_PYTHON=PATH" >&2; exit 1; }
 	micromamba create --quiet --yes --prefix $(abspath $(BI_TOOLS))/python --channel conda-forge python=3.12
 
-$(BI_TOOLS)/%/ready: cluster/tests/bi_tools/requirements-%.txt
+$(BI_TOOLS)/%/ready: cluster/tests/bi_tools/requirements-%.txt .python-version
 	@sh .ci/packages python
-	$(if $(filter superset,$*),$(SUPERSET_PYTHON),python3) -m venv $(@D)
+	$(call venv,$(if $(filter superset,$*),$(SUPERSET_PYTHON),python3),$(@D))
 	$(@D)/bin/python -m pip install --quiet --disable-pip-version-check -r $<
 	touch $@
 
@@ -408,17 +411,17 @@ system-exclusive:
 	$(if $(GIVEN),,cargo build --locked --workspace --bin gamay-hollow)
 	$(PYTEST) -m exclusive
 
-$(LINT)/ready: .ci/lint/requirements.txt .ci/lint/package.json .ci/lint/eslint.config.mjs
+$(LINT)/ready: .ci/lint/requirements.txt .ci/lint/package.json .ci/lint/eslint.config.mjs .python-version
 	@sh .ci/packages lint
-	python3 -m venv $(LINT)
+	$(call venv,python3,$(LINT))
 	$(LINT)/bin/python -m pip install --quiet --disable-pip-version-check -r $<
 	cp $^ $(LINT)
 	npm install --prefix $(LINT) --silent --no-audit --no-fund --ignore-scripts
 	touch $@
 
-$(VENV)/ready: cluster/tests/system/requirements.txt
+$(VENV)/ready: cluster/tests/system/requirements.txt .python-version
 	@sh .ci/packages test
-	python3 -m venv $(VENV)
+	$(call venv,python3,$(VENV))
 	$(VENV)/bin/python -m pip install --quiet --disable-pip-version-check -r $<
 	touch $@
 
@@ -456,9 +459,9 @@ $(BENCH)/clickhouse/usr/sbin/clickhouse-server:
 	mkdir -p $(BENCH)/clickhouse
 	cd $(BENCH)/clickhouse && apt-get download clickhouse-server && dpkg -x clickhouse-server_*.deb .
 
-$(BENCH)/ready: perf/requirements.txt
+$(BENCH)/ready: perf/requirements.txt .python-version
 	@sh .ci/packages python
-	python3 -m venv $(BENCH)
+	$(call venv,python3,$(BENCH))
 	$(BENCH)/bin/python -m pip install --quiet --disable-pip-version-check -r $<
 	touch $@
 

@@ -25,7 +25,7 @@ def build(suite, quick):
     """Returns the test programs, and the binaries that they start."""
     crate, targets, _, _ = SUITES[suite]
     # `perf` is selected for its features: see .ci/test-crate.
-    command = ["cargo", "test", "--locked", "--ignore-rust-version", "--no-run"]
+    command = ["cargo", "test", "--locked", "--no-run"]
     command += ["-p", crate, "-p", "perf", *targets.split()]
     command += ["--config", guest.HERE / "quick.toml"] if quick else ["--release"]
     output = subprocess.check_output([*command, "--message-format=json-render-diagnostics"], cwd=REPOSITORY)
