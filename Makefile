@@ -91,6 +91,7 @@ $(CONSOLE)/dist/index.html.gz: $(shell find $(CONSOLE) -name node_modules -prune
 
 # $(call package,BINARY,DIR) writes a package of BINARY to DIR/debian. cargo-deb looks for its files in DIR/release.
 # Two more arguments are options of cargo-deb, and the emulator that runs BINARY.
+# LD_LIBRARY_PATH shows dpkg-shlibdeps the system's libraries first: those of a separately installed GCC belong to no package.
 define package
 	@sh .ci/packages deb
 	rm -rf $2/release $2/debian/*.deb
@@ -99,8 +100,10 @@ define package
 	$4 $1 man --out $2/release/package/man
 	for shell in bash zsh fish; do $4 $1 completions $$shell >$2/release/package/gamay.$$shell || exit 1; done
 	python3 cluster/package/notices.py >$2/release/package/third-party-notices
-	CARGO_TARGET_DIR=$(abspath $2) \
+	CARGO_TARGET_DIR=$(abspath $2) LD_LIBRARY_PATH=/usr/lib/$$(dpkg-architecture --query DEB_HOST_MULTIARCH) \
 	    $(CARGO_DEB)/bin/cargo-deb --package cluster --no-build --locked --compress-type gz --compress-system $3
+	@dpkg-deb --field $2/debian/gamay_*.deb Depends | grep -q libc6 || \
+	    { echo "gamay: the package names no dependencies, because dpkg-shlibdeps failed: see the warning above" >&2; exit 1; }
 endef
 
 # Fails before the long build, not after it.
