@@ -42,7 +42,8 @@ impl Settings {
         defaults: ClientOptions,
         environment: Vec<(Setting, String)>,
     ) -> Result<GoogleCloudStorageBuilder, String> {
-        let mut builder = GoogleCloudStorageBuilder::new().with_client_options(defaults);
+        // Bulk deletes need the JSON API, and an endpoint may offer only the XML API.
+        let mut builder = GoogleCloudStorageBuilder::new().with_client_options(defaults).with_disable_bulk_delete(true);
         for (setting, value) in environment {
             if !self.has_credentials() || matches!(setting, Setting::Client(_) | Setting::BaseUrl) {
                 builder = builder.with_config(setting, value);
