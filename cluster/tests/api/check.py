@@ -15,6 +15,8 @@ import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[3]
+# Cargo allows only one version of a crate that links a native library.
+NATIVE = {"tikv-jemalloc-sys", "tikv-jemallocator"}
 
 
 def toml_value(value):
@@ -31,6 +33,13 @@ def read_manifest(folder):
 
 def write_manifest(folder, manifest):
     (folder / "Cargo.toml").write_text("".join(f"{key} = {toml_value(value)}\n" for key, value in manifest.items()))
+
+
+def series(spec):
+    """The leading numbers that compatible versions share: 1 for 1.2, and 0.7 for 0.7.3."""
+    version = spec if isinstance(spec, str) else spec.get("version", "")
+    numbers = version.lstrip("=").split(".")
+    return numbers[: 2 if numbers[0] == "0" else 1]
 
 
 def make_client(folder, dependencies):
@@ -64,7 +73,7 @@ def main():
     archive = subprocess.check_output(["git", "archive", commit], cwd=ROOT)
     subprocess.run(["tar", "-x", "-C", release], input=archive, check=True)
 
-    # Today's versions, features and profiles, so that third-party crates are not compiled again.
+    # Today's versions where compatible, and its features and profiles, so that third-party crates are not compiled again.
     manifest = read_manifest(ROOT)
     workspace = manifest["workspace"]
     for spec in workspace["dependencies"].values():
@@ -75,7 +84,11 @@ def main():
     # The release may name a library that is now only an indirect dependency.
     locked = {package["name"] for package in tomllib.loads((ROOT / "Cargo.lock").read_text())["package"]}
     for name in released["dependencies"].keys() & locked:
-        workspace["dependencies"].setdefault(name, released["dependencies"][name])
+        spec = released["dependencies"][name]
+        today = workspace["dependencies"].setdefault(name, spec)
+        # A client keeps its own version of a library, so one whose types are in the API fails here if it has moved.
+        if series(today) != series(spec) and name not in NATIVE:
+            workspace["dependencies"][name] = spec
     del manifest["profile"]["release"]
     for member in workspace["members"]:
         make_client(release / member, workspace["dependencies"])
