@@ -74,11 +74,13 @@ released: $(RELEASES)/gamay-$(RELEASE)
 
 # With this checkout's compiler settings, so that most dependencies are compiled once for both versions.
 # Cargo caches a workspace's crates separately for each wrapper, which keeps it from confusing the two.
+# The build script lets it start on the Ansible tests' hosts, whose C++ library can be older than the compiler's.
 $(RELEASES)/gamay-$(RELEASE):
 	@sh .ci/packages build
 	mkdir -p $@.build
 	git archive $(RELEASE) | tar -x --touch -C $@.build
-	cp -r rust-toolchain.toml .cargo $@.build
+	cp -r --parents rust-toolchain.toml .cargo cluster/build.rs cluster/package/glibc_compat.c $@.build
+	cd $@.build && cargo add --package cluster --build cc@1
 	sed -i '/^\[profile/,$$d' $@.build/Cargo.toml && sed -n '/^\[profile/,$$p' Cargo.toml >>$@.build/Cargo.toml
 	env -u CARGO_TARGET_DIR -u MAKEFLAGS make -C $@.build cluster/console/dist/index.html.gz
 	cd $@.build && CARGO_TARGET_DIR=target CARGO_BUILD_BUILD_DIR=$(abspath $(TARGET)) RUSTC_WORKSPACE_WRAPPER=nice \
