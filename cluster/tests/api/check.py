@@ -73,7 +73,7 @@ def main():
     archive = subprocess.check_output(["git", "archive", commit], cwd=ROOT)
     subprocess.run(["tar", "-x", "-C", release], input=archive, check=True)
 
-    # Today's versions where compatible, and its features and profiles, so that third-party crates are not compiled again.
+    # Today's compatible versions, features and profiles, so that third-party crates are not compiled again.
     manifest = read_manifest(ROOT)
     workspace = manifest["workspace"]
     for spec in workspace["dependencies"].values():
