@@ -21,7 +21,10 @@ LOAD_SECONDS = 15
 # Far above a healthy query's time, and below that of one that waits for a server which does not answer.
 SLOW_QUERY_SECONDS = 2
 HEALING_SECONDS = 60
+# For each move of a throttled rebalance.
+MOVE_SECONDS = 15
 ATTEMPTS_MIN = 15
+NO_CAUSE = "no health, and no cause"
 
 
 class OperatorNeeded(Exception):
@@ -176,8 +179,17 @@ class Checks:
             self.drop_a_table()
             return True
 
-        try:
+        def heal():
             wait_for("the cluster to heal", whole, HEALING_SECONDS, REQUEST_ERRORS, pause=0.5)
+
+        try:
+            try:
+                heal()
+            except AssertionError:
+                if not self.throttled_progress():
+                    raise
+                with self.after_throttled_jobs():
+                    heal()
         except AssertionError as error:
             self.timeline.violate("not healed", str(error))
             for node in self.cluster.members:
@@ -188,6 +200,28 @@ class Checks:
             self.timeline.count(f"remedy `{remedy.command}`")
             remedy.apply()
             self.healed([])
+
+    def throttled_progress(self):
+        """The finished moves of throttled rebalances by job, if only their tables keep the cluster from health."""
+        for status in self.statuses().values():
+            running = {job["jobId"]: job["done"] for job in status["jobs"] if job["status"] == "RUNNING"}
+            tables = {f"{table.name}_OFFLINE": table.throttled_jobs for table in self.workload.tables}
+            jobs = [running.keys() & tables.get(name, set()) for name in status["underReplicatedTables"]]
+            if all(jobs) and problems(status | {"underReplicatedTables": []}) == NO_CAUSE:
+                return {job: running[job] for job in set().union(*jobs)}
+        return {}
+
+    @contextlib.contextmanager
+    def after_throttled_jobs(self):
+        """If a writer raises the replication, a job adds the replicas at its own pace. It must keep moving, though."""
+        self.timeline.note("waiting for a throttled rebalance to add replicas")
+        self.timeline.count("waits for a throttled rebalance")
+        self.workload.keeps_placement = True
+        while before := self.throttled_progress():
+            what = f"a move of {', '.join(before)}"
+            wait_for(what, lambda before=before: self.throttled_progress() != before, MOVE_SECONDS, pause=0.5)
+        yield
+        self.workload.keeps_placement = False
 
     def restart_stopped_nodes(self):
         """As a service manager would."""
@@ -243,4 +277,4 @@ def problems(status):
     found += [f"{node['hostId']}: {of['message']}" for node in status["nodes"] for of in node.get("problems", [])]
     found += [f"{table} lacks replicas" for table in status["underReplicatedTables"][:3]]
     found += [text for text in (status["catalogError"], not status["leader"] and "no leader") if text]
-    return ", ".join(found) or "no health, and no cause"
+    return ", ".join(found) or NO_CAUSE

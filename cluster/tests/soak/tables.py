@@ -96,6 +96,8 @@ class Table:
         self.erasing = None
         # Whether it may have a tier, and whether a rebalance has been allowed to take segments offline.
         self.may_have_tier = self.may_be_down = False
+        # The rebalance jobs that give a server one segment at a time.
+        self.throttled_jobs = set()
         self.controller, self.timeout = None, WRITE_TIMEOUT
 
     def writable(self):
@@ -276,7 +278,9 @@ class Table:
     def rebalance(self):
         options = [option for option, chance in REBALANCE_OPTIONS.items() if self.rng.random() < chance]
         self.may_be_down |= bool({"downtime=true", "bestEfforts=true"} & set(options))
-        self.call("POST", f"/tables/{self.name}/rebalance?{'&'.join(['type=OFFLINE', *options])}")
+        started = self.call("POST", f"/tables/{self.name}/rebalance?{'&'.join(['type=OFFLINE', *options])}")
+        if "batchSizePerServer=1" in options:
+            self.throttled_jobs.add(started.get("jobId"))
 
     def reconfigure(self, **keys):
         config = self.call("GET", f"/tables/{self.name}")["OFFLINE"]
@@ -318,3 +322,4 @@ OPERATIONS = {
 }
 # The model cannot say what these restore while an earlier change may still take effect.
 NEED_KNOWN_STATE = {"delete_and_undelete", "drop_and_undelete", "drop_and_create"}
+CHANGE_PLACEMENT = {"rebalance", "set_tier", "set_strategy", "set_replication"}

@@ -9,7 +9,7 @@ import traceback
 
 from soak.model import ranges
 from soak.nodes import REQUEST_ERRORS
-from soak.tables import NEED_KNOWN_STATE, OPERATIONS, Table, select_ids
+from soak.tables import CHANGE_PLACEMENT, NEED_KNOWN_STATE, OPERATIONS, Table, select_ids
 
 WRITERS = 3
 READERS = 4
@@ -21,6 +21,7 @@ class Workload:
     def __init__(self, cluster, timeline, seed, operations):
         self.cluster, self.timeline, self.seed, self.operations = cluster, timeline, seed, operations
         self.tables, self.numbers, self.done = [], itertools.count(1), threading.Event()
+        self.keeps_placement = False
         self.threads = [self.thread(self.write, number) for number in range(WRITERS)]
         self.threads += [self.thread(self.read, number) for number in range(READERS)]
 
@@ -60,6 +61,8 @@ class Workload:
                 continue
             table.controller = rng.choice(self.cluster.having("controller"))
             (name,) = rng.choices(self.operations, [OPERATIONS[name] for name in self.operations])
+            if name in CHANGE_PLACEMENT and self.keeps_placement:
+                continue
             if name not in NEED_KNOWN_STATE or table.has_known_state():
                 self.attempt(table, name)
 
