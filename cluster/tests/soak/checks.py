@@ -203,12 +203,15 @@ class Checks:
 
     def throttled_progress(self):
         """The finished moves of throttled rebalances by job, if only their tables keep the cluster from health."""
-        for status in self.statuses().values():
-            running = {job["jobId"]: job["done"] for job in status["jobs"] if job["status"] == "RUNNING"}
-            tables = {f"{table.name}_OFFLINE": table.throttled_jobs for table in self.workload.tables}
-            jobs = [running.keys() & tables.get(name, set()) for name in status["underReplicatedTables"]]
-            if all(jobs) and problems(status | {"underReplicatedTables": []}) == NO_CAUSE:
-                return {job: running[job] for job in set().union(*jobs)}
+        # Several samples, because writers often leave another table short of replicas for a moment.
+        for _ in range(10):
+            for status in self.statuses().values():
+                running = {job["jobId"]: job["done"] for job in status["jobs"] if job["status"] == "RUNNING"}
+                tables = {f"{table.name}_OFFLINE": table.throttled_jobs for table in self.workload.tables}
+                jobs = [running.keys() & tables.get(name, set()) for name in status["underReplicatedTables"]]
+                if all(jobs) and problems(status | {"underReplicatedTables": []}) == NO_CAUSE:
+                    return {job: running[job] for job in set().union(*jobs)}
+            time.sleep(0.3)
         return {}
 
     @contextlib.contextmanager
@@ -217,11 +220,13 @@ class Checks:
         self.timeline.note("waiting for a throttled rebalance to add replicas")
         self.timeline.count("waits for a throttled rebalance")
         self.workload.keeps_placement = True
-        while before := self.throttled_progress():
-            what = f"a move of {', '.join(before)}"
-            wait_for(what, lambda before=before: self.throttled_progress() != before, MOVE_SECONDS, pause=0.5)
-        yield
-        self.workload.keeps_placement = False
+        try:
+            while before := self.throttled_progress():
+                what = f"a move of {', '.join(before)}"
+                wait_for(what, lambda before=before: self.throttled_progress() != before, MOVE_SECONDS, pause=0.5)
+            yield
+        finally:
+            self.workload.keeps_placement = False
 
     def restart_stopped_nodes(self):
         """As a service manager would."""
