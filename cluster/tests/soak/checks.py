@@ -24,7 +24,6 @@ HEALING_SECONDS = 60
 # For each move of a throttled rebalance.
 MOVE_SECONDS = 15
 ATTEMPTS_MIN = 15
-NO_CAUSE = "no health, and no cause"
 
 
 class OperatorNeeded(Exception):
@@ -165,7 +164,8 @@ class Checks:
                     raise OperatorNeeded(fault.remedy)
             for controller in self.cluster.having("controller"):
                 if not (controller in statuses and statuses[controller]["healthy"]):
-                    raise OSError(f"{controller} reports {problems(statuses.get(controller))}")
+                    causes = problems(statuses[controller]) if controller in statuses else ["nothing"]
+                    raise OSError(f"{controller} reports {', '.join(causes) or 'no health, and no cause'}")
             self.check_recovery_window()
             for broker in self.cluster.having("broker"):
                 for table in self.workload.tables:
@@ -209,7 +209,7 @@ class Checks:
                 running = {job["jobId"]: job["done"] for job in status["jobs"] if job["status"] == "RUNNING"}
                 tables = {f"{table.name}_OFFLINE": table.throttled_jobs for table in self.workload.tables}
                 jobs = [running.keys() & tables.get(name, set()) for name in status["underReplicatedTables"]]
-                if all(jobs) and problems(status | {"underReplicatedTables": []}) == NO_CAUSE:
+                if all(jobs) and not problems(status | {"underReplicatedTables": []}):
                     return {job: running[job] for job in set().union(*jobs)}
             time.sleep(0.3)
         return {}
@@ -276,10 +276,8 @@ class Checks:
 
 
 def problems(status):
-    if not status:
-        return "nothing"
     found = [f"{node['hostId']} is {node['state']}" for node in status["nodes"] if node["state"] != "up"]
     found += [f"{node['hostId']}: {of['message']}" for node in status["nodes"] for of in node.get("problems", [])]
     found += [f"{table} lacks replicas" for table in status["underReplicatedTables"][:3]]
     found += [text for text in (status["catalogError"], not status["leader"] and "no leader") if text]
-    return ", ".join(found) or NO_CAUSE
+    return found
