@@ -63,9 +63,20 @@ def test_bytes_after_a_sketch_are_padding(args, make, merge):
 
 
 # Two preamble words, another seed with a count, and a flag that is not expected.
-@pytest.mark.parametrize("header", ["0203{}001ecc93", "0303{}001e111107000000", "0103{}0004cc93"])
-@pytest.mark.parametrize(("kind", "family"), [("Theta", "0300"), ("Tuple", "0901")])
-def test_a_sketch_with_the_empty_flag_is_empty(args, kind, family, header):
+EMPTY_HEADERS = ["0203{}001ecc93", "0303{}001e111107000000", "0103{}0004cc93"]
+
+
+@pytest.mark.parametrize(
+    ("kind", "header"),
+    [
+        *(("Theta", header.format("0300")) for header in EMPTY_HEADERS),
+        *(("Tuple", header.format("0901")) for header in EMPTY_HEADERS),
+        # The compressed form with a count, and the first version with two preamble words.
+        ("Theta", "01040308011ecc9301"),
+        ("Tuple", "02010905001ecc93"),
+    ],
+)
+def test_a_sketch_with_the_empty_flag_is_empty(args, kind, header):
     with Database(shared_node(args.gamay)) as db:
-        db.create("flagged", {"s": "BYTES"}, [(header.format(family).ljust(48, "0"),)])
+        db.create("flagged", {"s": "BYTES"}, [(header.ljust(48, "0"),)])
         db.check((f"SELECT distinctCount{kind}Sketch(s) FROM flagged", [[0]]))

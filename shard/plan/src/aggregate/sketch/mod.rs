@@ -43,11 +43,12 @@ fn without_padding<T>(frame: Result<(T, &[u8]), datasketches::error::Error>) -> 
     frame.map(|(sketch, _)| sketch).map_err(invalid)
 }
 
-/// Whether `bytes` start with a compact theta or tuple header of version 3 that has the empty flag. The library would also
-/// require its other fields to be canonical, which stored values need not be.
-fn is_flagged_empty(bytes: &[u8], family: u8) -> bool {
+/// Whether `bytes` start with a compact theta or tuple header of one of these `versions` that has the empty flag. The library
+/// would also require its other fields to be canonical, which stored values need not be.
+fn is_flagged_empty(bytes: &[u8], family: u8, versions: [u8; 2]) -> bool {
     const EMPTY: u8 = 4;
-    matches!(*bytes, [1..=3, 3, id, _, _, flags, _, _, ..] if id == family && flags & EMPTY != 0)
+    matches!(*bytes, [1..=3, version, id, _, _, flags, _, _, ..]
+        if versions.contains(&version) && id == family && flags & EMPTY != 0)
 }
 
 pub(crate) fn invalid(error: datasketches::error::Error) -> Error {

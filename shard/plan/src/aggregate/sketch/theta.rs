@@ -85,7 +85,7 @@ fn plan(call: &Call, result: Type) -> Result<Plan> {
 
 pub(crate) fn read(bytes: &[u8]) -> Result<CompactThetaSketch> {
     const FAMILY: u8 = 3;
-    if bytes.is_empty() || is_flagged_empty(bytes, FAMILY) {
+    if bytes.is_empty() || is_flagged_empty(bytes, FAMILY, [3, 4]) {
         return Theta::new(DEFAULT_LG_K, 1.0)?.compact();
     }
     // Version 4 is compressed, to as little as one bit for an entry.

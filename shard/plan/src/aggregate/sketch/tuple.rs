@@ -100,7 +100,7 @@ pub(crate) fn union(mode: Mode, lg_k: u8) -> Result<TupleUnion<Summary, Combine>
 
 pub(crate) fn read(bytes: &[u8]) -> Result<Sketch> {
     const FAMILY: u8 = 9;
-    if bytes.is_empty() || is_flagged_empty(bytes, FAMILY) {
+    if bytes.is_empty() || is_flagged_empty(bytes, FAMILY, [1, 3]) {
         return Ok(union(Mode::Sum, DEFAULT_LG_K)?.to_sketch(true));
     }
     limits::reserve(bytes.len() * 6)?;
