@@ -192,7 +192,8 @@ impl Node {
         let leaf_limits =
             LeafLimits { queries_max: options.queries_max, query_memory_bytes, memory_bytes, spill: spill.clone() };
         let residency = hardware.residency(options.residency);
-        let data = DataPlane::start(&member, &data_dir, &shards, residency, leaf_limits, &mut metrics, runtimes.edge());
+        let disk = (&data_dir, options.disk_reserve_bytes.max(DISK_LOW_BYTES));
+        let data = DataPlane::start(&member, disk, &shards, residency, leaf_limits, &mut metrics, runtimes.edge());
         data.set_default_throttles(&hardware.profile);
         let control = ControlPlane::start(&member, &data_dir, &data);
         control.register_metrics(&member, &mut metrics);

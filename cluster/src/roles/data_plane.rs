@@ -25,6 +25,7 @@ use cluster_server::Server;
 use cluster_server::leaf_service::{LeafLimits, LeafServer};
 use cluster_server::realtime::{Consumers, Services};
 use cluster_server::replica::Replicas;
+use cluster_stream::LogHost;
 use cluster_types::{NodeRole, Roles};
 use shard::{Residency, Shards};
 use std::sync::Arc;
@@ -46,7 +47,7 @@ pub(crate) struct DataPlane {
     pub observed: watch::Receiver<Arc<Observed>>,
     server: Option<(Arc<Replicas>, Arc<LeafServer>)>,
     consumers: Option<Arc<Consumers>>,
-    logs: Option<Arc<cluster_stream::LogHost>>,
+    logs: Option<Arc<LogHost>>,
 }
 
 impl DataPlane {
@@ -63,7 +64,7 @@ impl DataPlane {
     /// Returns once the segments on this disk are open.
     pub fn start(
         member: &Member,
-        dir: &DataDir,
+        (dir, disk_reserve_bytes): (&DataDir, u64),
         shards: &Shards,
         residency: Residency,
         limits: LeafLimits,
@@ -136,7 +137,8 @@ impl DataPlane {
         metrics.collect(leaves.metrics());
         member.supervise(storage, "routing", &leaves, ClusterLeaves::run);
         let start_logs = || {
-            cluster_stream::LogHost::start(dir.root(), link.clone(), catalog.clone(), catalog.watch(), storage.clone())
+            let (link, changes, runtime) = (link.clone(), catalog.watch(), storage.clone());
+            LogHost::start_with_reserve(dir.root(), disk_reserve_bytes, link, catalog.clone(), changes, runtime)
         };
         let logs = server.is_some().then(start_logs);
         let consumers = server.as_ref().map(|(replicas, service)| {

@@ -23,7 +23,7 @@ SHAPES = {
 HTTP_PORTS = {"controller": 9000, "broker": 8099, "server": 8097}
 PLANES = {"query": 8098, "control": 8095, "bulk": 8096}
 NODE_FLAGS = ["--shards=1", "--memory-mib=1024", "--disk-reserve-mib=8"]
-# The embedded stream takes no appends with less than 256 MiB free.
+# A server gains about 15 MiB a minute.
 DISK_SIZE = "384m"
 SUBSCRIPTIONS = "controller.catalog.subscriptions"
 TIER_TAG = "cold_OFFLINE"

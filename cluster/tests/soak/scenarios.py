@@ -357,9 +357,6 @@ def retention_resumes_after_downtime(lab):
 @scenario("combined")
 def a_start_with_wrong_clocks_keeps_the_history_of_an_upsert_table(lab):
     call = lab.table("t").call
-    # An embedded stream needs a larger disk.
-    for server in lab.servers:
-        run("mount", "-o", "remount,size=8g", server.disk)
     schema = call("GET", "/schemas/t") | {"schemaName": "s", "primaryKeyColumns": ["id"]}
     config = {"tableName": "s", "tableType": "REALTIME", "tableIndexConfig": {"streamConfigs": {"streamType": "http"}}}
     config["segmentsConfig"] = call("GET", "/tables/t")["OFFLINE"]["segmentsConfig"] | {"schemaName": "s"}
@@ -883,9 +880,6 @@ def a_controller_stops_while_a_load_waits(lab):
 @scenario("one-controller")
 def a_slow_consumer_is_not_hedged_to_one_without_the_rows(lab):
     (broker,), table = lab.brokers, lab.table("t")
-    # An embedded stream takes rows only on a larger disk.
-    for server in lab.servers:
-        run("mount", "-o", "remount,size=8g", server.disk)
     schema = {"schemaName": "s", "dimensionFieldSpecs": [{"name": "id", "dataType": "LONG"}]}
     config = {"tableName": "s", "tableType": "REALTIME", "tableIndexConfig": {"streamConfigs": {"streamType": "http"}}}
     table.call("POST", "/schemas", schema)

@@ -104,6 +104,17 @@ def appends_leave_a_host_whose_disk_is_full(lab):
 
 
 @scenario("one-controller")
+def a_healthy_server_with_little_space_takes_appends(lab):
+    stream = Stream(lab)
+    for server in lab.servers:
+        # Between the nodes' --disk-reserve-mib and its default.
+        run("mount", "-o", "remount,size=64m", server.disk)
+    lab.await_health()
+    stream.append_and_check()
+    assert stream.log()["inSyncFollowers"]
+
+
+@scenario("one-controller")
 def appends_leave_a_host_whose_fsync_hangs(lab):
     stream = Stream(lab)
     hung = stream.host()

@@ -140,6 +140,10 @@ struct Follower {
 }
 
 impl Follower {
+    fn local_copy(&self, log: Log, is_partial: bool) -> LocalCopy {
+        LocalCopy { log: Arc::new(log.with_disk_reserve(self.host.disk_reserve_bytes)), is_partial }
+    }
+
     fn acknowledges(&self) -> bool {
         self.copy.as_ref().is_some_and(|copy| !copy.is_partial)
     }
@@ -179,7 +183,7 @@ impl Follower {
         if is_partial && !self.is_behind && self.copy.is_some() {
             let (dir, epoch) = (self.dir.clone(), self.at.epoch);
             let log = self.local(move || finish_copy(&dir, epoch)).await?;
-            (self.copy, self.rebuilds) = (Some(LocalCopy { log: Arc::new(log), is_partial: false }), false);
+            (self.copy, self.rebuilds) = (Some(self.local_copy(log, false)), false);
         }
         if self.acknowledges() && !self.is_behind {
             self.host.mark_verified(self.table);
@@ -194,13 +198,13 @@ impl Follower {
         if !self.rebuilds {
             let existing = dir.clone();
             if let Some(log) = self.local(move || reuse_copy(&existing, epoch, base)).await? {
-                self.copy = Some(LocalCopy { log: Arc::new(log), is_partial: false });
+                self.copy = Some(self.local_copy(log, false));
                 return Ok(());
             }
         }
         let (oldest, keys) = self.call::<u64>(Call::Snapshot, LARGE_CALL_TIMEOUT).await?;
         let log = self.local(move || start_copy(&dir, epoch, oldest, &keys)).await?;
-        (self.copy, self.is_behind) = (Some(LocalCopy { log: Arc::new(log), is_partial: true }), true);
+        (self.copy, self.is_behind) = (Some(self.local_copy(log, true)), true);
         Ok(())
     }
 

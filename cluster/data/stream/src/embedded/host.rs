@@ -32,7 +32,7 @@ use super::client::call;
 use super::follower;
 use super::keys::write_synced;
 use super::leader::{LAG_MAX, Leader};
-use super::log::{Log, file_offset, is_damage, is_log_file};
+use super::log::{DISK_RESERVE_BYTES, Log, file_offset, is_damage, is_log_file};
 use super::protocol::{Call, LOG, LOST, LogError, Request, pack, unpack};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -48,6 +48,7 @@ type Opened = (u64, Result<Arc<Leader>, LogError>);
 
 pub struct LogHost {
     root: PathBuf,
+    pub(super) disk_reserve_bytes: u64,
     pub(super) link: Arc<dyn Link>,
     pub(super) catalog: Arc<dyn CatalogClient>,
     runtime: Handle,
@@ -66,9 +67,23 @@ impl LogHost {
         changes: watch::Receiver<Arc<State>>,
         runtime: Handle,
     ) -> Arc<LogHost> {
+        LogHost::start_with_reserve(data_dir, DISK_RESERVE_BYTES, link, catalog, changes, runtime)
+    }
+
+    /// Appends leave `disk_reserve_bytes` free, up to 256 MiB. Given the reserve of the node's health check, they are not
+    /// refused for lack of space while the node is healthy.
+    pub fn start_with_reserve(
+        data_dir: &Path,
+        disk_reserve_bytes: u64,
+        link: Arc<dyn Link>,
+        catalog: Arc<dyn CatalogClient>,
+        changes: watch::Receiver<Arc<State>>,
+        runtime: Handle,
+    ) -> Arc<LogHost> {
         let root = data_dir.join("streams").join(catalog.snapshot().cluster().to_string());
         let host = Arc::new(LogHost {
             root,
+            disk_reserve_bytes: disk_reserve_bytes.min(DISK_RESERVE_BYTES),
             link,
             catalog,
             runtime,
@@ -265,7 +280,7 @@ impl LogHost {
                 return self.install(table, at.epoch, replace_lost).map(|()| None);
             }
             self.remove_epochs_below(table, at.epoch)?;
-            let opened = Leader::open(&dir, &state, table);
+            let opened = Leader::open(&dir, self.disk_reserve_bytes, &state, table);
             if opened.as_ref().is_err_and(is_damage) {
                 lock(&self.lost).insert(table, at.epoch);
             }

@@ -64,15 +64,15 @@ pub(super) struct Leader {
 
 impl Leader {
     /// `state` must name this server as the host.
-    pub fn open(dir: &Path, state: &State, table: TableIncarnation) -> io::Result<Leader> {
+    pub fn open(dir: &Path, disk_reserve_bytes: u64, state: &State, table: TableIncarnation) -> io::Result<Leader> {
         // The catalog on this server's disk may be older than a proposal that it has made.
         let required = match fs::read(dir.join(REQUIRED_FILE)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Required::default(),
             bytes => from_json(&bytes?).map_err(io::Error::other)?,
         };
         let followers = Mutex::new(Followers { required, progress: HashMap::new(), ahead: HashSet::new() });
-        let leader =
-            Leader { log: Log::open(dir)?, opened: Instant::now(), followers, acknowledged: watch::Sender::new(None) };
+        let log = Log::open(dir)?.with_disk_reserve(disk_reserve_bytes);
+        let leader = Leader { log, opened: Instant::now(), followers, acknowledged: watch::Sender::new(None) };
         leader.adopt_followers(state, table);
         Ok(leader)
     }

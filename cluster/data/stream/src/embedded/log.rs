@@ -21,8 +21,8 @@ use crate::messages::BATCH_BYTES;
 const FILE_BYTES: u64 = if cfg!(test) { 40_000 } else { 16 << 20 };
 /// The index has an entry for each run of frames of about this size.
 const BLOCK_BYTES: u64 = 16 << 10;
-/// Left free for the catalog and for the commits that let the log shrink.
-const DISK_RESERVE_BYTES: u64 = 256 << 20;
+/// The default and the largest reserve. It is left free for the catalog and for the commits that let the log shrink.
+pub(super) const DISK_RESERVE_BYTES: u64 = 256 << 20;
 /// After this long in one fsync the log counts as failed, so that a follower takes over.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) const FROZEN: &str = "frozen";
@@ -43,6 +43,7 @@ struct State {
     files: VecDeque<u64>,
     active: Arc<File>,
     active_bytes: u64,
+    disk_reserve_bytes: u64,
     blocks: VecDeque<Block>,
     keys: Keys,
     end: u64,
@@ -144,6 +145,7 @@ impl Log {
             files: VecDeque::new(),
             active: Arc::new(File::options().write(true).open(dir.join(file_name(last)))?),
             active_bytes: 0,
+            disk_reserve_bytes: DISK_RESERVE_BYTES,
             blocks: VecDeque::new(),
             keys: Keys::load(dir)?,
             end: files[0],
@@ -190,6 +192,11 @@ impl Log {
 
     fn state(&self) -> MutexGuard<'_, State> {
         lock(&self.state)
+    }
+
+    pub fn with_disk_reserve(self, bytes: u64) -> Log {
+        self.state().disk_reserve_bytes = bytes;
+        self
     }
 
     pub fn append(&self, key: u128, lines: &[u8], now_ms: i64, backlog_max: u64) -> Result<Appended, LogError> {
@@ -414,7 +421,7 @@ impl State {
 
     fn is_disk_low(&self) -> io::Result<bool> {
         let disk = rustix::fs::fstatvfs(&*self.active)?;
-        Ok(disk.f_bavail.saturating_mul(disk.f_frsize) < DISK_RESERVE_BYTES)
+        Ok(disk.f_bavail.saturating_mul(disk.f_frsize) < self.disk_reserve_bytes)
     }
 
     fn record(&mut self, header: Header, bytes: u64) {
