@@ -3,12 +3,12 @@
 use cluster_catalog::command::{Finalize, SetConfig, UpdateTable};
 use cluster_catalog::jobs::{Job, JobStatus, Signal, Transaction};
 use cluster_catalog::state::LEVEL_MAX;
-use cluster_catalog::topology::TopologyChange;
+use cluster_catalog::topology::{Assign, Target, TopologyChange};
 use cluster_catalog::{Body, State};
 use cluster_controller::rebalance::{Options, Progress, TableParams};
-use cluster_placement::rebalance::Goal;
+use cluster_placement::rebalance::{Goal, Item, Move};
 use cluster_server::replica::plan::ReplicaId;
-use cluster_types::{NodeId, NodeRole, Roles, TableIncarnation};
+use cluster_types::{NodeId, NodeRole, Roles, SegmentOrdinal, TableIncarnation};
 
 use crate::invariants::visible;
 use crate::scenario::{Role, STEP_MS, Scenario};
@@ -22,6 +22,7 @@ type Point = (&'static str, fn(&mut Run) -> bool);
 type Fault = (&'static str, fn(&mut Run, NodeId));
 type Party = (&'static str, fn(&Run) -> NodeId);
 type Event = (&'static str, fn(&mut Run) -> Checked);
+type Remedy = (&'static str, fn(NodeId) -> Body);
 
 const POINTS: [Point; 12] = [
     ("request checked", |_| true),
@@ -53,11 +54,7 @@ const FAULTS: [Fault; 4] = [
 ];
 
 const EVENTS: [Event; 7] = [
-    ("config change", |run| {
-        let old = run.state().table(run.table).unwrap().document();
-        let document = old.replace("\"replication\":3", "\"replication\":2");
-        run.commit(Body::UpdateTable(UpdateTable { table: run.table, document, if_version: None })).map(drop)
-    }),
+    ("config change", Run::lower_replication),
     ("push", Run::push),
     ("second rebalance", |run| {
         run.until("the job to exist", |run| run.job().is_some())?;
@@ -75,11 +72,8 @@ const EVENTS: [Event; 7] = [
         Ok(())
     }),
     ("target lost for good", |run| {
-        let (world, target) = (&mut run.scenario.world, run.target);
-        world.cluster.kill(target, 0);
-        world.cluster.node_mut(target).retired = true;
-        world.files.retain(|(_, node)| *node != target);
-        run.commit(Body::Topology(TopologyChange::RemoveNode(target))).map(drop)
+        run.destroy(run.target);
+        run.commit(Body::Topology(TopologyChange::RemoveNode(run.target))).map(drop)
     }),
     ("target disk full", |run| {
         run.scenario.world.full_disks.insert(run.target);
@@ -98,14 +92,21 @@ struct Run {
     table: TableIncarnation,
     source: NodeId,
     target: NodeId,
+    options: Options,
     requested: bool,
 }
 
 impl Run {
     fn prepare(seed: u64) -> Checked<Run> {
+        Run::with_target(seed, false)
+    }
+
+    fn with_target(seed: u64, on_same_host: bool) -> Checked<Run> {
+        let mut options = Options::default();
+        options.set("batchSizePerServer", "1").unwrap();
         let scenario = Scenario::formed(seed, None)?;
         let table = TableIncarnation(1 + seed % 3);
-        let mut run = Run { scenario, table, source: NodeId(0), target: NodeId(0), requested: false };
+        let mut run = Run { scenario, table, source: NodeId(0), target: NodeId(0), options, requested: false };
         run.commit(Body::Finalize(Finalize { level: LEVEL_MAX }))?;
         for (key, value) in [("gamay.server.releaseDelay", "2s"), ("controller.repair.delay", "5m")] {
             run.commit(Body::SetConfig(SetConfig { key: key.into(), value: Some(value.into()) }))?;
@@ -118,6 +119,9 @@ impl Run {
         run.source = *run.state().topology().replicas(table, ordinal).last().unwrap();
         let cluster = &mut run.scenario.world.cluster;
         run.target = cluster.add(Roles::SERVER, &cluster.node(run.source).spec.zone.clone());
+        if on_same_host {
+            cluster.node_mut(run.target).spec.host_id = cluster.node(run.source).spec.host_id.clone();
+        }
         run.until("the new server", |run| run.state().topology().node(run.target).is_some())?;
         run.commit(Body::Topology(TopologyChange::SetEnabled { node: run.source, enabled: false }))?;
         Ok(Run { requested: true, ..run })
@@ -165,9 +169,8 @@ impl Run {
     }
 
     fn request(&self, id: &str) -> Body {
-        let (mut options, mut changes) = (Options::default(), Transaction::default());
-        options.set("batchSizePerServer", "1").unwrap();
-        changes.create(TableParams::job(id, self.state().table(self.table).unwrap(), Goal::Balance, &options));
+        let mut changes = Transaction::default();
+        changes.create(TableParams::job(id, self.state().table(self.table).unwrap(), Goal::Balance, &self.options));
         Body::Transaction(changes)
     }
 
@@ -210,6 +213,49 @@ impl Run {
         self.commit(Body::Transaction(changes))
     }
 
+    fn replicas(&self) -> impl Iterator<Item = (SegmentOrdinal, &[NodeId])> {
+        let segments = self.state().table(self.table).unwrap().segments();
+        segments.map(|segment| (segment.ordinal, self.state().topology().replicas(self.table, segment.ordinal)))
+    }
+
+    /// Another server of a segment that leaves the source.
+    fn kept_server(&self) -> NodeId {
+        let (_, servers) = self.replicas().find(|(_, servers)| servers.contains(&self.source)).unwrap();
+        *servers.iter().find(|id| ![self.source, self.target].contains(id)).unwrap()
+    }
+
+    /// The zone of that server, and all servers in it.
+    fn kept_zone(&self) -> (String, Vec<NodeId>) {
+        let cluster = &self.scenario.world.cluster;
+        let zone = &cluster.node(self.kept_server()).spec.zone;
+        (zone.clone(), cluster.select(|node| node.spec.roles == Roles::SERVER && node.spec.zone == *zone))
+    }
+
+    /// Also waits until disabled servers are down, or enabled ones up, and the job has seen that.
+    fn set_enabled(&mut self, servers: &[NodeId], enabled: bool) -> Checked {
+        for &node in servers {
+            self.commit(Body::Topology(TopologyChange::SetEnabled { node, enabled }))?;
+        }
+        for &id in servers {
+            self.until("the liveness to change", |run| run.state().topology().node(id).unwrap().up == enabled)?;
+        }
+        let seen_at = self.now() + 2_000;
+        self.until("the job to react", |run| run.now() >= seen_at)
+    }
+
+    fn lower_replication(&mut self) -> Checked {
+        let old = self.state().table(self.table).unwrap().document();
+        let document = old.replace("\"replication\":3", "\"replication\":2");
+        self.commit(Body::UpdateTable(UpdateTable { table: self.table, document, if_version: None })).map(drop)
+    }
+
+    fn destroy(&mut self, server: NodeId) {
+        let world = &mut self.scenario.world;
+        world.cluster.kill(server, 0);
+        world.cluster.node_mut(server).retired = true;
+        world.files.retain(|(_, node)| *node != server);
+    }
+
     fn push(&mut self) -> Checked {
         let Some((_, Role::Controller(controller, _))) = self.scenario.roles.get_mut(&NodeId(1)) else {
             unreachable!()
@@ -222,8 +268,8 @@ impl Run {
     }
 }
 
-fn cell(seed: u64, (name, reached): Point, disturb: &dyn Fn(&mut Run) -> Checked) -> Checked {
-    let mut run = Run::prepare(seed)?;
+fn cell(run: Checked<Run>, (name, reached): Point, disturb: &dyn Fn(&mut Run) -> Checked) -> Checked {
+    let mut run = run?;
     run.until(name, reached)?;
     let (healed_at, plan) = (run.now() + FAULT_MS, run.progress().plan_id);
     disturb(&mut run)?;
@@ -255,7 +301,7 @@ fn a_rebalance_survives_every_fault_and_event_at_every_point() {
             if cells % stride != 0 {
                 return;
             }
-            let failure = cell(cells, point, disturb).err();
+            let failure = cell(Run::prepare(cells), point, disturb).err();
             failures.extend(failure.map(|failure| format!("cell {cells}, {}, {what}: {failure:?}", point.0)));
         };
         for ((party, node), (fault, inject)) in PARTIES.into_iter().flat_map(|party| FAULTS.map(|fault| (party, fault)))
@@ -270,4 +316,113 @@ fn a_rebalance_survives_every_fault_and_event_at_every_point() {
     }
     println!("{} of {cells} cells", cells / stride);
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+/// The ways in which a dead server is given up.
+const REMEDIES: [Remedy; 3] = [
+    ("removed", |node| Body::Topology(TopologyChange::RemoveNode(node))),
+    ("disabled", |node| Body::Topology(TopologyChange::SetEnabled { node, enabled: false })),
+    ("lost", |_| Body::SetConfig(SetConfig { key: "controller.repair.delay".into(), value: Some("1s".into()) })),
+];
+/// They select the table with three replicas.
+const THREE_REPLICA_SEEDS: [u64; 3] = [1, 4, 7];
+
+/// `destroy` returns the server for which the job must get stuck.
+fn check_remedies(prepare: fn(u64) -> Checked<Run>, destroy: fn(&mut Run) -> Checked<NodeId>) {
+    let mut failures = Vec::new();
+    for (seed, (name, remedy)) in THREE_REPLICA_SEEDS.into_iter().flat_map(|seed| REMEDIES.map(|of| (seed, of))) {
+        let outcome = cell(prepare(seed), POINTS[1], &|run| {
+            let dead = destroy(run)?;
+            run.until("the job to be stuck", |run| run.progress().stuck)?;
+            run.commit(remedy(dead))?;
+            run.until("the job to end", |run| run.status() == Some(JobStatus::Done))?;
+            run.commit(Body::Topology(TopologyChange::RemoveNode(dead))).map(drop)
+        });
+        failures.extend(outcome.err().map(|failure| format!("seed {seed}, {name}: {failure:?}")));
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+/// The plan for a lower replication keeps a replica on a server that has just died, and cannot release the healthy one.
+#[test]
+fn a_rebalance_gives_up_a_dead_server_that_it_meant_to_keep() {
+    check_remedies(Run::prepare, |run| {
+        let dead = run.kept_server();
+        run.destroy(dead);
+        run.lower_replication().map(|()| dead)
+    });
+}
+
+#[test]
+fn a_move_within_a_host_gives_up_a_dead_server_that_it_borrowed() {
+    let prepare = |seed| {
+        let mut run = Run::with_target(seed, true)?;
+        run.options.set("minAvailableReplicas", "3").unwrap();
+        Ok(run)
+    };
+    check_remedies(prepare, |run| {
+        let borrowed = |run: &Run| {
+            let parts = run.job()?.steps("plan/").map(|(_, part)| serde_json::from_str::<Vec<Move>>(part).unwrap());
+            parts.flatten().find_map(|Move { item, from, to }| {
+                let Item::Segment(ordinal, _) = item else { return None };
+                let replicas = run.state().topology().replicas(run.table, ordinal);
+                replicas.iter().copied().find(|id| !from.contains(id) && !to.contains(id))
+            })
+        };
+        run.until("a borrowed server", |run| borrowed(run).is_some())?;
+        let dead = borrowed(run).unwrap();
+        run.destroy(dead);
+        Ok(dead)
+    });
+}
+
+/// Repair does that to a table on all servers, even while a job holds it.
+#[test]
+fn a_rebalance_does_not_add_a_removed_server_back_whose_replicas_were_dropped() {
+    for seed in THREE_REPLICA_SEEDS {
+        let outcome = cell(Run::prepare(seed), POINTS[1], &|run| {
+            let (dead, table) = (run.kept_server(), run.table);
+            run.destroy(dead);
+            run.until("the job to be stuck", |run| run.progress().stuck)?;
+            let without = |(ordinal, servers): (_, &[NodeId])| {
+                (ordinal, Target::Servers(servers.iter().copied().filter(|id| *id != dead).collect()))
+            };
+            let segments = run.replicas().map(without).collect();
+            let if_version = run.state().topology().assignment(table).unwrap().version();
+            let mut changes = Transaction::default();
+            changes.topology(TopologyChange::RemoveNode(dead));
+            changes.topology(TopologyChange::Assign(Assign { table, if_version, slots: Vec::new(), segments }));
+            assert!(run.commit(Body::Transaction(changes))?);
+            Ok(())
+        });
+        outcome.unwrap_or_else(|failure| panic!("seed {seed}: {failure:?}"));
+    }
+}
+
+#[test]
+fn a_rebalance_leaves_out_disabled_servers_once_their_zone_has_a_new_one() {
+    for seed in THREE_REPLICA_SEEDS {
+        let outcome = cell(Run::prepare(seed), POINTS[1], &|run| {
+            let (zone, servers) = run.kept_zone();
+            servers.iter().for_each(|id| run.destroy(*id));
+            run.set_enabled(&servers, false)?;
+            run.scenario.world.cluster.add(Roles::SERVER, &zone);
+            run.until("the job to end", |run| run.status() == Some(JobStatus::Done))?;
+            servers.iter().try_for_each(|id| run.commit(Body::Topology(TopologyChange::RemoveNode(*id))).map(drop))
+        });
+        outcome.unwrap_or_else(|failure| panic!("seed {seed}: {failure:?}"));
+    }
+}
+
+#[test]
+fn a_rebalance_waits_for_disabled_servers_without_which_there_is_no_plan() {
+    for seed in THREE_REPLICA_SEEDS {
+        let outcome = cell(Run::prepare(seed), POINTS[1], &|run| {
+            let (_, servers) = run.kept_zone();
+            servers.iter().for_each(|id| run.scenario.world.cluster.cut_power(*id, 3 * FAULT_MS));
+            run.set_enabled(&servers, false)?;
+            run.set_enabled(&servers, true)
+        });
+        outcome.unwrap_or_else(|failure| panic!("seed {seed}: {failure:?}"));
+    }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cluster_types::{NodeId, NodeRole};
 use serde::{Deserialize, Serialize};
 
-use super::layout::{Layout, Move};
+use super::layout::{Layout, Move, loses_live_replicas};
 use crate::mirrors::successor;
 use crate::picker::Picker;
 use crate::slots::{Slots, mirror_sets};
@@ -27,8 +27,8 @@ impl Evacuation {
             && (replicas.len().min(replication) == 1 || !self.sole_replicas_only)
     }
 
-    pub(super) fn plan(&self, layout: &Layout<'_>, excluded: &BTreeSet<NodeId>) -> Result<Vec<Move>, String> {
-        let excluded = excluded | &self.servers;
+    pub(super) fn plan(&self, layout: &Layout<'_>, lost: &BTreeSet<NodeId>) -> Result<Vec<Move>, String> {
+        let excluded = lost | &self.servers;
         let picker = |tier| {
             let members = layout.candidates(tier, &excluded);
             Picker::new(layout.topology, layout.policy.domains_of(tier), &members, &BTreeSet::new(), layout.seed)
@@ -46,7 +46,7 @@ impl Evacuation {
             let to = match known.filter(|to| to.iter().all(|id| !excluded.contains(id)) && set_picker.all_eligible(to))
             {
                 Some(to) => to.to_vec(),
-                None => self.replace(layout, None, &mut set_picker, from)?,
+                None => self.replace(layout, None, &mut set_picker, from, lost)?,
             };
             slots.extend(ids.iter().map(|slot| (*slot, to.clone())));
         }
@@ -58,7 +58,7 @@ impl Evacuation {
                 moves.extend(match placed.slot {
                     Some(_) if layout.is_stream => None,
                     Some(slot) => placed.move_to(Some(slot), &slots[&slot]),
-                    None => placed.move_to(None, &self.replace(layout, *tier, &mut picker, placed.servers)?),
+                    None => placed.move_to(None, &self.replace(layout, *tier, &mut picker, placed.servers, lost)?),
                 });
             }
         }
@@ -71,11 +71,31 @@ impl Evacuation {
         tier: Option<&str>,
         picker: &mut Picker,
         from: &[NodeId],
+        lost: &BTreeSet<NodeId>,
+    ) -> Result<Vec<NodeId>, String> {
+        let to = self.fill(layout, tier, picker, from)?;
+        if !loses_live_replicas(from, &to, lost) {
+            return Ok(to);
+        }
+        // There were too many replicas, and a lost one would stand in for a live one.
+        let surplus = from.len().saturating_sub(wanted_replicas(layout));
+        let dropped: Vec<NodeId> = to.into_iter().filter(|id| lost.contains(id)).take(surplus).collect();
+        let rest: Vec<NodeId> = from.iter().copied().filter(|id| !dropped.contains(id)).collect();
+        self.fill(layout, tier, picker, &rest)
+    }
+
+    /// Drops the leaving servers, and replaces as many as the replication needs.
+    fn fill(
+        &self,
+        layout: &Layout<'_>,
+        tier: Option<&str>,
+        picker: &mut Picker,
+        from: &[NodeId],
     ) -> Result<Vec<NodeId>, String> {
         let host = |id: NodeId| layout.topology.node(id).map(|node| &node.host_id);
         let mut to: Vec<NodeId> = from.iter().copied().filter(|id| !self.servers.contains(id)).collect();
         for (position, old) in from.iter().enumerate().filter(|(_, id)| self.servers.contains(id)) {
-            if to.len() >= if layout.policy.all_servers { 1 } else { layout.policy.replication } {
+            if to.len() >= wanted_replicas(layout) {
                 break;
             }
             let fits = |new: &NodeId| {
@@ -100,6 +120,10 @@ impl Evacuation {
         }
         Ok(to)
     }
+}
+
+fn wanted_replicas(layout: &Layout<'_>) -> usize {
+    if layout.policy.all_servers { 1 } else { layout.policy.replication }
 }
 
 fn count_load<'a>(picker: &mut Picker, lists: impl Iterator<Item = &'a [NodeId]>) {

@@ -38,6 +38,16 @@ impl Move {
     pub fn removed(&self) -> impl Iterator<Item = NodeId> {
         self.from.iter().copied().filter(|id| !self.to.contains(id))
     }
+
+    /// Whether it keeps a replica on a `lost` server at the expense of a live one, or ends without any live one.
+    pub fn loses_live_replicas(&self, lost: &BTreeSet<NodeId>) -> bool {
+        loses_live_replicas(&self.from, &self.to, lost)
+    }
+}
+
+pub(super) fn loses_live_replicas(from: &[NodeId], to: &[NodeId], lost: &BTreeSet<NodeId>) -> bool {
+    let live = |servers: &[NodeId]| servers.iter().filter(|id| !lost.contains(id)).count();
+    live(to) < live(from).max(1).min(to.len())
 }
 
 pub(super) struct Placed<'a> {

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cluster_catalog::Body;
+use cluster_catalog::command::UpdateTable;
 use cluster_catalog::topology::{Assign, NodeSpec, Target, TopologyChange};
 use cluster_placement::plan_table;
 use cluster_placement::rebalance::{Audit, Evacuation, Goal, Item, Move, Request, audit, plan};
@@ -29,6 +31,9 @@ fn loaded(
 /// Also checks that a second run has nothing to do.
 pub fn rebalance(cluster: &mut Cluster, table: TableIncarnation, request: &Request) -> Result<Vec<Move>, String> {
     let moves = plan(&cluster.0, cluster.0.table(table).unwrap(), request)?;
+    // Otherwise the job would make the same plan again and again.
+    let is_usable = |id: &NodeId| !request.excluded.contains(id) && cluster.0.topology().node(*id).unwrap().enabled;
+    assert!(matches!(request.goal, Goal::Evacuate(_)) || moves.iter().flat_map(|step| &step.to).all(is_usable));
     apply(cluster, table, &moves);
     let table = cluster.0.table(table).unwrap();
     assert_eq!(copies(&plan(&cluster.0, table, request)?), 0);
@@ -182,6 +187,36 @@ fn a_replacement_takes_exactly_the_replicas_of_its_server() {
             Evacuation { servers: [old].into(), replacements: vec![(old, new)], sole_replicas_only: false };
         rebalance(&mut cluster, table, &Request { goal: Goal::Evacuate(evacuation), ..Request::default() }).unwrap();
         assert_eq!(lists(&cluster, table), expected);
+    }
+}
+
+fn lower_replication(cluster: &mut Cluster, table: TableIncarnation, replication: usize) {
+    let document = cluster.0.table(table).unwrap().document();
+    let document = document.replace("\"replication\":3", &format!("\"replication\":{replication}"));
+    cluster.apply(Body::UpdateTable(UpdateTable { table, document, if_version: None }));
+}
+
+#[test]
+fn the_evacuation_of_a_lost_server_needs_no_replacement_for_a_surplus_replica() {
+    let (mut cluster, table) = loaded((0..3).map(|id| server(id, id)), 3, json!({}), 4);
+    lower_replication(&mut cluster, table, 2);
+    let goal = Goal::Evacuate(Evacuation { servers: [NodeId(1)].into(), ..Evacuation::default() });
+    let request = Request { goal, excluded: [NodeId(1), NodeId(2)].into(), ..Request::default() };
+    rebalance(&mut cluster, table, &request).unwrap();
+    assert_eq!(loads(&lists(&cluster, table)), [(NodeId(2), 4), (NodeId(3), 4)].into());
+}
+
+#[test]
+fn an_evacuation_never_keeps_a_lost_replica_in_place_of_a_live_one() {
+    for (config, replication) in strategies().into_iter().flat_map(|config| [1, 2].map(|n| (config.clone(), n))) {
+        let (mut cluster, table) = loaded((0..6).map(|id| server(id, id % 3)), 3, config, 24);
+        lower_replication(&mut cluster, table, replication);
+        let [leaving, lost, _] = lists(&cluster, table)[0][..] else { panic!("three replicas") };
+        let goal = Goal::Evacuate(Evacuation { servers: [leaving].into(), ..Evacuation::default() });
+        let moves = rebalance(&mut cluster, table, &Request { goal, excluded: [lost].into(), ..Request::default() });
+        for step in moves.unwrap() {
+            assert!(step.to.iter().filter(|id| **id != lost).count() >= replication, "{step:?}");
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_catalog::realtime::{ordinal_partition, partition_ordinal, partition_slot};
-use cluster_catalog::topology::{SlotId, Target};
+use cluster_catalog::topology::{SlotId, Target, Topology};
 use cluster_catalog::{Segment, Table};
 use cluster_placement::rebalance::{Item, Move};
 use cluster_routing::observed::Observed;
@@ -102,6 +102,11 @@ pub(crate) fn lost_servers(context: Context<'_>) -> BTreeSet<NodeId> {
     let down = topology.nodes().filter(|node| !node.up && !topology.is_claimed(node.id));
     let lost = down.filter(|node| node.since_ms.saturating_add_unsigned(delay_ms) <= context.now_ms);
     lost.map(|node| node.id).chain(topology.removed()).collect()
+}
+
+/// Whether the server is down without a maintenance claim, and disabled so that jobs go on without it.
+pub(super) fn is_disabled_and_down(topology: &Topology, id: NodeId) -> bool {
+    topology.node(id).is_some_and(|node| !node.enabled && !node.up) && !topology.is_claimed(id)
 }
 
 /// The share of a server's disk that is used once it has `extra` more bytes.

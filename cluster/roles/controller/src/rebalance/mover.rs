@@ -15,7 +15,9 @@ use cluster_placement::rebalance::{Item, Move};
 use cluster_types::{Generation, NodeId, NodeRole, SegmentOrdinal};
 
 use super::Options;
-use super::contents::{Contents, Part, all_parts, disk_share, is_online, server_name, stored_pushes};
+use super::contents::{
+    Contents, Part, all_parts, disk_share, is_disabled_and_down, is_online, server_name, stored_pushes,
+};
 use super::progress::{Cause, Counts, Wait};
 use crate::jobs::Context;
 use crate::settings::Settings;
@@ -36,6 +38,8 @@ pub(super) struct Survey {
     pub backlog: BTreeMap<NodeId, u64>,
     /// The most serious reason why a move waits.
     pub wait: Option<Wait>,
+    /// A lost server that a move would have to add, because repair has dropped its replica since the plan.
+    pub lost_receiver: Option<NodeId>,
     pub force_committed: Vec<u32>,
     /// A release that was not made because it would break I-4.
     pub violation: Option<Violation>,
@@ -241,7 +245,9 @@ impl<'a> Mover<'a> {
         let Move { item, from, to } = moving.plan;
         let serving = self.count_serving(moving, to);
         let as_many = serving >= self.count_serving(moving, from).clamp(1, to.len());
-        for &id in to {
+        // The lost ones come last, because they are excused once the others serve.
+        let (lost, live): (Vec<NodeId>, Vec<NodeId>) = to.iter().partition(|id| self.lost.contains(id));
+        for id in live.into_iter().chain(lost) {
             // A replica that stays and is known to be away need not hold up the others.
             let excused = as_many && from.contains(&id) && (self.lost.contains(&id) || self.topology.is_claimed(id));
             if !excused && let Some(part) = self.unserved(moving, id) {
@@ -282,6 +288,10 @@ impl<'a> Mover<'a> {
 
     /// A partition that is larger than a batch moves alone.
     fn accepts(&mut self, id: NodeId, moving: &Moving<'_, '_>) -> bool {
+        if self.lost.contains(&id) {
+            self.survey.lost_receiver = Some(id);
+            return false;
+        }
         let (segments, bytes) = self.loading.get(&id).copied().unwrap_or_default();
         if segments > 0 && segments + moving.parts.len() as u64 > self.options.batch_size() {
             return false;
@@ -299,12 +309,13 @@ impl<'a> Mover<'a> {
         let direct: Vec<_> = moving.missing().filter(|id| self.on_host_of(*id, current).is_none()).collect();
         let within_host = moving.missing().find_map(|id| Some((self.on_host_of(id, current)?, id)));
         let Some((old, new)) = within_host.filter(|_| direct.is_empty()) else { return [current, &direct].concat() };
-        let mut others = current.iter().filter(|id| **id != old && !self.lost.contains(id));
-        if let Some((id, part)) = others.find_map(|id| Some((*id, self.unserved(moving, *id)?))) {
+        let is_given_up = |id: &NodeId| self.lost.contains(id) || is_disabled_and_down(self.topology, *id);
+        let others: Vec<NodeId> = current.iter().copied().filter(|id| *id != old && !is_given_up(id)).collect();
+        if let Some((id, part)) = others.iter().find_map(|id| Some((*id, self.unserved(moving, *id)?))) {
             self.explain(id, &part);
             return current.to_vec();
         }
-        let has_borrowed = current.iter().any(|id| !plan.from.contains(id) && !plan.to.contains(id));
+        let has_borrowed = others.iter().any(|id| !plan.from.contains(id) && !plan.to.contains(id));
         match (self.spare(moving, old, new).filter(|_| !has_borrowed), self.without(moving, current, old)) {
             (Some(spare), _) => [current, &[spare]].concat(),
             (None, Some(rest)) => [rest, vec![new]].concat(),

@@ -11,9 +11,10 @@ use cluster_types::retry::RetryPolicy;
 use cluster_types::{NodeId, NodeRole, SegmentOrdinal, TableIncarnation};
 use serde::{Deserialize, Serialize};
 
-use super::contents::{lost_servers, server_name};
+use super::contents::{is_disabled_and_down, lost_servers, server_name};
 use super::group::members;
 use super::mover::{Mover, Survey};
+use super::preview::Preview;
 use super::progress::{Cause, Estimator, PROGRESS_KEY, Progress};
 use super::{GROUP_KIND, GroupParams, Options, Previewer};
 use crate::jobs::{Context, Runner, StepResult};
@@ -119,6 +120,8 @@ struct Run {
     left: u64,
     stalled_ms: u64,
     longest_gap_ms: u64,
+    /// The table's usable servers when that was last asked, and whether they suffice for a plan.
+    trial_plan: Option<(BTreeSet<NodeId>, bool)>,
 }
 
 #[derive(Default)]
@@ -205,10 +208,7 @@ impl Step<'_> {
         }
         let preview = previewer.preview(table);
         self.tenants.extend(parent.map(|job| job.id.clone()).zip(previewer.tenant));
-        let mut preview = preview?;
-        // A job that has been accepted waits for servers and disks instead of failing.
-        preview.checks.retain(|name, _| *name == "zoneSpread");
-        preview.check()?;
+        let preview = checked(preview?)?;
         preview.errors().for_each(|error| self.changes.event(&self.job.id, format!("warning: {error}")));
         let (counts, moves, progress) = (preview.counts(), preview.moves().len(), &mut self.progress);
         progress.total =
@@ -263,7 +263,8 @@ impl Step<'_> {
 
     fn advance(&mut self, table: &Table, head: &PlanHead) {
         let lost = lost_servers(self.context);
-        if let Some(reason) = self.why_outdated(table, head, &lost) {
+        let avoided = self.avoided_servers(table, &lost);
+        if let Some(reason) = self.why_outdated(table, head, &lost, &avoided) {
             return self.plan_again(&reason);
         }
         let options = self.params.options.clone();
@@ -275,8 +276,11 @@ impl Step<'_> {
         if let Some(violation) = &survey.violation {
             return self.finish(JobStatus::Failed, violation.to_string());
         }
+        if let Some(id) = survey.lost_receiver {
+            return self.plan_again(&self.unusable(id));
+        }
         if self.run.pending.is_empty() {
-            if !self.is_placed(table, head) {
+            if !self.is_placed(table, head, avoided) {
                 (self.progress.remaining, self.progress.remaining_moves) = (survey.remaining, 0);
                 return;
             }
@@ -299,15 +303,45 @@ impl Step<'_> {
         }
     }
 
+    /// The table's servers that are down and disabled, if a new plan could do without them. Otherwise the job waits.
+    fn avoided_servers(&mut self, table: &Table, lost: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+        // An evacuation leaves the replicas of other disabled servers in place.
+        if matches!(self.params.goal, Goal::Evacuate(_)) {
+            return BTreeSet::new();
+        }
+        let (topology, policy) = (self.context.state.topology(), Policy::of_table(table));
+        let mut servers = policy.members(topology, NodeRole::Server);
+        servers.extend(policy.server_tags().flat_map(|tag| topology.nodes_tagged(tag)));
+        servers.retain(|node| node.roles.contains(NodeRole::Server) && !lost.contains(&node.id));
+        let disabled: BTreeSet<NodeId> =
+            servers.iter().map(|node| node.id).filter(|id| is_disabled_and_down(topology, *id)).collect();
+        if disabled.is_empty() {
+            return disabled;
+        }
+        let usable: BTreeSet<NodeId> = servers.iter().filter(|node| node.enabled).map(|node| node.id).collect();
+        self.run.trial_plan.take_if(|(tried, _)| *tried != usable);
+        let (_, suffice) = self.run.trial_plan.get_or_insert_with(|| {
+            let options = Options { plan_id: String::new(), bootstrap: false, ..self.params.options.clone() };
+            let mut previewer = Previewer::new(self.context, self.params.goal.clone(), &options);
+            (usable, previewer.preview(table).and_then(checked).is_ok())
+        });
+        if *suffice { disabled } else { BTreeSet::new() }
+    }
+
+    fn unusable(&self, id: NodeId) -> String {
+        format!("{} is disabled or lost", server_name(self.context, id))
+    }
+
     fn plan_again(&mut self, reason: &str) {
         self.changes.event(&self.job.id, format!("planning again: {reason}"));
         self.discard_plan();
     }
 
     /// Whether no replica in the job's scope is misplaced or unassigned. Otherwise the job plans again or fails.
-    fn is_placed(&mut self, table: &Table, head: &PlanHead) -> bool {
+    fn is_placed(&mut self, table: &Table, head: &PlanHead, avoided: BTreeSet<NodeId>) -> bool {
         let (state, goal) = (self.context.state, self.params.goal.clone());
-        let request = Previewer::new(self.context, goal, &self.params.options).request;
+        let mut request = Previewer::new(self.context, goal, &self.params.options).request;
+        request.excluded.extend(avoided);
         let request = Request { now_ms: head.planned_ms.unwrap_or(request.now_ms), bootstrap: false, ..request };
         let found = || audit(state, table, &request, head.last_segment);
         let left = match request.goal {
@@ -329,7 +363,13 @@ impl Step<'_> {
         left == 0
     }
 
-    fn why_outdated(&self, table: &Table, head: &PlanHead, lost: &BTreeSet<NodeId>) -> Option<String> {
+    fn why_outdated(
+        &self,
+        table: &Table,
+        head: &PlanHead,
+        lost: &BTreeSet<NodeId>,
+        avoided: &BTreeSet<NodeId>,
+    ) -> Option<String> {
         if table.config_version != head.config_version {
             return Some("the table config has changed".to_owned());
         }
@@ -339,16 +379,19 @@ impl Step<'_> {
         }
         let members: BTreeSet<NodeId> = policy.members(topology, NodeRole::Server).iter().map(|node| node.id).collect();
         let receivers: BTreeSet<NodeId> = self.run.pending.iter().flat_map(Move::added).collect();
-        receivers.into_iter().find_map(|id| {
-            let problem = match topology.node(id).filter(|node| node.enabled && !lost.contains(&id)) {
-                None => "is disabled or lost",
-                Some(node) if members.contains(&id) || policy.server_tags().any(|tag| node.tags.contains(tag)) => {
-                    return None;
-                }
-                Some(_) => "no longer has the table's tag",
-            };
-            Some(format!("{} {problem}", server_name(self.context, id)))
-        })
+        let unusable_receiver = receivers.into_iter().find_map(|id| {
+            match topology.node(id).filter(|node| node.enabled && !lost.contains(&id)) {
+                None => Some(self.unusable(id)),
+                Some(node) if members.contains(&id) || policy.server_tags().any(|tag| node.tags.contains(tag)) => None,
+                Some(_) => Some(format!("{} no longer has the table's tag", server_name(self.context, id))),
+            }
+        });
+        // A move that keeps a replica on such a server would wait in vain. A new plan has no such move.
+        let dead_server = |step: &Move| {
+            let blocks = |id: &NodeId| avoided.contains(id) || (lost.contains(id) && step.loses_live_replicas(lost));
+            step.to.iter().copied().find(blocks)
+        };
+        unusable_receiver.or_else(|| self.run.pending.iter().find_map(dead_server).map(|id| self.unusable(id)))
     }
 
     fn measure(&mut self, survey: Survey) {
@@ -415,6 +458,12 @@ impl Step<'_> {
             changes.set_status(&job.id, status, message);
         }
     }
+}
+
+/// A job that has been accepted waits for servers and disks instead of failing.
+fn checked(mut preview: Preview<'_>) -> Result<Preview<'_>, String> {
+    preview.checks.retain(|name, _| *name == "zoneSpread");
+    preview.check().map(|()| preview)
 }
 
 /// The tables of a finished child are counted as they are.
