@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from harness import request
 from system.streams.kafka_fixture import Kafka
 
-from soak.faults import Faults, copy_running, dropped, fill_disk, isolated
+from soak.faults import DAY, Faults, copy_running, dropped, fill_disk, isolated
 from soak.nodes import PLANES, run
 from soak.scenarios import failure, scenario, soon
 from soak.tables import Flagged, select_ids
@@ -90,6 +90,38 @@ def a_pause_keeps_the_rows_that_a_cut_off_node_has_shown(lab):
             pause.result().checked()
             assert len(shown) > 1
             soon("every row that was shown", lambda: shown <= set(select_ids(other, "s")), 5)
+
+
+@scenario("one-controller")
+def a_replica_that_missed_a_seal_hides_no_late_rows_of_a_hybrid_table(lab):
+    (broker,), call = lab.brokers, lab.table("t").call
+    moved_ms, newer_ms = (int(time.time() - days * DAY) * 1000 for days in (6, 1))
+    with Kafka() as kafka:
+        topic = kafka.create_topic(1)
+        half = {"tableName": "s", "segmentsConfig": {"timeColumnName": "ts", "replication": "2"}}
+        realtime = half | {"tableType": "REALTIME", "tableIndexConfig": {"streamConfigs": kafka.stream_configs(topic)}}
+        schema, offline = call("GET", "/schemas/t") | {"schemaName": "s"}, half | {"tableType": "OFFLINE"}
+        call("POST", "/tableConfigs", {"tableName": "s", "schema": schema, "realtime": realtime, "offline": offline})
+        kafka.produce(topic, [{"id": 0, "ts": moved_ms}, {"id": 1, "ts": newer_ms}])
+        soon("the first rows", lambda: sorted(select_ids(broker, "s")) == [0, 1])
+        lab.await_health()
+        (segment,) = call("GET", "/tables/s/idealstate")["REALTIME"].values()
+        stale, other = (node for node in lab.servers if f"Server_{node.address}_{PLANES['query']}" in segment)
+        with isolated(stale, lab.controllers):
+            soon("the server to be down", lambda: lab.cluster.registration(stale)["state"] in ("sick", "down"))
+            call("POST", "/tables/s/forceCommit")
+            task = {"taskType": "RealtimeToOfflineSegmentsTask", "tableName": "s_REALTIME", "taskConfigs": {}}
+            soon("a move to start", lambda: call("POST", "/tasks/execute", task))
+            soon("the move", lambda: call("GET", "/tables/s/idealstate")["OFFLINE"], 60)
+            # The stale replica adds both to the segment whose old rows were moved.
+            kafka.produce(topic, [{"id": 2, "ts": moved_ms}, {"id": 3, "ts": newer_ms}])
+            time.sleep(2)
+            # No answer has shown the broker the next segment yet.
+            with dropped([broker], [other], PLANES["query"]):
+                for _ in range(3):
+                    with contextlib.suppress(Flagged):
+                        assert sorted(ids := select_ids(broker, "s")) == [0, 1, 2, 3], ids
+        soon("every row", lambda: sorted(select_ids(broker, "s")) == [0, 1, 2, 3])
 
 
 @scenario("one-controller")

@@ -72,6 +72,11 @@ impl Watermark {
         })
     }
 
+    /// The sequence after those of the partition's segments that it lists.
+    pub fn first_unlisted(&self, partition: u32) -> Option<u64> {
+        self.moved.as_ref()?.sequences.get(&partition).copied()
+    }
+
     /// The part of a listed segment's `times` that the task has passed since its deletion, and so will never copy.
     pub fn missed_times(&self, name: &str, deleted_ms: i64, times: Range<i64>) -> Option<Range<i64>> {
         let moved = self.moved.as_ref().filter(|_| self.lists(name))?;

@@ -184,13 +184,13 @@ impl ClusterRunner {
             };
         }
 
+        // The boundary comes first, because it may raise the offsets that the rows must have reached.
+        let boundary = offline.and_then(|of| self.view.boundary(self.local.view.state(), of.table(), &realtime.table));
         let scan = pin_realtime(leaf.clone(), realtime.all_reads())?;
-        if let Some(offline) = offline
-            && let Some(boundary) = self.view.boundary(self.local.view.state(), offline.table(), &realtime.table)
-        {
-            return scan.with_offline(offline, &boundary);
+        match offline.zip(boundary) {
+            Some((offline, boundary)) => scan.with_offline(offline, &boundary),
+            None => Some(scan),
         }
-        Some(scan)
     }
 
     async fn run_local(&self, scan: LocalScan, params: Arc<[Scalar]>) -> Result<LeafAnswer, SqlError> {

@@ -2,6 +2,7 @@
 
 use cluster_catalog::realtime::ReadOffset;
 use cluster_leaf::protocol::{PartitionOffsets, PartitionRead};
+use cluster_routing::hybrid::Hybrid;
 use cluster_types::sync::lock;
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -24,6 +25,17 @@ impl SeenOffsets {
         }
         offsets.sort_unstable_by_key(|(partition, _)| *partition);
         offsets
+    }
+
+    /// Refuses replicas that have missed the end of a segment whose rows were moved to the OFFLINE half. They serve later
+    /// rows under its name, by which the moved ones are hidden.
+    pub fn require_moved_seals(&self, hybrid: &Hybrid<'_>) {
+        let after_moved = hybrid.realtime.stream().partitions().filter_map(|partition| {
+            // The name of an uploaded segment can claim any sequence.
+            let sequence = hybrid.split.watermark.first_unlisted(partition.id)?.min(partition.first_open().sequence);
+            Some((partition.id, ReadOffset::new(sequence, 0, 0, 0)))
+        });
+        self.record(&after_moved.collect::<Vec<_>>());
     }
 
     pub fn record(&self, offsets: &[(u32, ReadOffset)]) {

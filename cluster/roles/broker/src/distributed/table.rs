@@ -11,6 +11,7 @@ use cluster_catalog::topology::Target;
 use cluster_catalog::{Segment, State, Table};
 use cluster_leaf::metadata::ColumnStatistics;
 use cluster_leaf::protocol::{PartitionRead, segments_hash};
+use cluster_routing::hybrid::Hybrid;
 use cluster_routing::observed::{Observed, SegmentSet};
 use cluster_routing::{PlacedSegment, Route, RoutingTable, Selection, Strategy, Tails};
 use cluster_types::sync::lock;
@@ -75,7 +76,13 @@ impl ClusterView {
     }
 
     pub(super) fn boundary(&self, state: &State, offline: &Table, realtime: &Table) -> Option<TimeBoundary> {
-        let compute = || TimeBoundary::of(state, offline, realtime);
+        let compute = || {
+            let hybrid = Hybrid::new(state, offline, realtime);
+            if let Some(routed) = self.tables.get(&realtime.incarnation) {
+                routed.history.offsets.require_moved_seals(&hybrid);
+            }
+            TimeBoundary::of_split(&hybrid, &hybrid.split)
+        };
         lock(&self.boundaries).entry(offline.incarnation).or_insert_with(compute).clone()
     }
 }
