@@ -345,6 +345,7 @@ fuzz:
 	    sh .ci/test-crate cluster-fuzz --lib $(ARGS)
 
 test-crate:
+	@sh .ci/packages build
 	@sh .ci/test-crate "$(CRATE)" "$(TESTS)" $(ARGS)
 
 lint: $(LINT)/ready $(CONSOLE)/dist/index.html.gz
