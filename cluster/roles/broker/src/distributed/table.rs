@@ -75,6 +75,7 @@ impl ClusterView {
         self.tables.get(&table).and_then(|routed| routed.loading_until).is_some_and(|until| Instant::now() < until)
     }
 
+    /// Also raises the offsets that replicas must have reached for this boundary, so call it before reading those.
     pub(super) fn boundary(&self, state: &State, offline: &Table, realtime: &Table) -> Option<TimeBoundary> {
         let compute = || {
             let hybrid = Hybrid::new(state, offline, realtime);
