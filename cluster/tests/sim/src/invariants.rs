@@ -51,7 +51,8 @@ pub fn check_step(world: &mut World, before: &State, after: &State) -> Checked {
         let (old, new) = (registered(after, old), registered(after, new));
         ensure!(hosts(world, &new) == new.len(), ReplicaSpread, "{step}, which share a host");
         ensure!(zones(world, &new) >= zones(world, &old).min(replication(table)), ReplicaSpread, "{step}");
-        ensure!(zones(world, &loaded(&new)) >= zones(world, &loaded(&old)).min(2), SurvivesZoneLoss, "{step}");
+        let zones_needed = zones(world, &loaded(&old)).min(replication(table)).min(2);
+        ensure!(zones(world, &loaded(&new)) >= zones_needed, SurvivesZoneLoss, "{step}");
         if old.iter().any(|node| !new.contains(node)) {
             let needed = loaded(&old).len().min(replication(table) - 1);
             ensure!(loaded(&new).len() >= needed, ReplicaAvailable, "{step}, and only {:?} loaded it", loaded(&new));

@@ -3,10 +3,10 @@
 use cluster_catalog::command::{Finalize, SetConfig, UpdateTable};
 use cluster_catalog::jobs::{Job, JobStatus, Signal, Transaction};
 use cluster_catalog::state::LEVEL_MAX;
-use cluster_catalog::topology::{Assign, Target, TopologyChange};
+use cluster_catalog::topology::{Assign, ClaimChange, Grant, Target, TopologyChange};
 use cluster_catalog::{Body, State};
 use cluster_controller::rebalance::{Options, Progress, TableParams};
-use cluster_placement::rebalance::{Goal, Item, Move};
+use cluster_placement::rebalance::{Evacuation, Goal, Item, Move};
 use cluster_server::replica::plan::ReplicaId;
 use cluster_types::{NodeId, NodeRole, Roles, SegmentOrdinal, TableIncarnation};
 
@@ -424,5 +424,44 @@ fn a_rebalance_waits_for_disabled_servers_without_which_there_is_no_plan() {
             run.set_enabled(&servers, true)
         });
         outcome.unwrap_or_else(|failure| panic!("seed {seed}: {failure:?}"));
+    }
+}
+
+/// The drained server's claim ends only after the job, so the move within the lost server's host must not wait for it.
+#[test]
+fn a_drain_replaces_a_lost_surplus_replica_within_its_host() {
+    let drain = |seed| {
+        let mut run = Run { requested: false, ..Run::with_target(seed, true)? };
+        let (table, lost, drained) = (run.table, run.source, run.kept_server());
+        run.destroy(lost);
+        run.set_enabled(&[lost], false)?;
+
+        // One transaction, or repair would drop the surplus replica first.
+        let (mut changes, stored) = (Transaction::default(), run.state().table(table).unwrap());
+        let document = stored.document().replace("\"replication\":2", "\"replication\":1");
+        changes.command(Body::UpdateTable(UpdateTable { table, document, if_version: None }));
+        changes.command(Body::SetConfig(SetConfig { key: "controller.repair.delay".into(), value: Some("1s".into()) }));
+        let replacements = vec![(drained, run.target)];
+        let goal = Goal::Evacuate(Evacuation { servers: [drained].into(), replacements, sole_replicas_only: true });
+        changes.create(TableParams::job(JOB, stored, goal, &run.options));
+        changes.claim(ClaimChange::Grant(Grant {
+            id: "drain".into(),
+            reason: "reboot".into(),
+            job: Some(JOB.into()),
+            allow_downtime: false,
+            retire: false,
+            nodes: [drained].into(),
+            ttl_ms: None,
+            planned_at: run.state().applied_index(),
+        }));
+        assert!(run.commit(Body::Transaction(changes))?);
+        run.until("the job to end", |run| run.status() == Some(JobStatus::Done))?;
+        assert!(run.replicas().all(|(_, servers)| !servers.contains(&drained)));
+        assert!(run.replicas().any(|(_, servers)| servers == [run.target]));
+        Checked::Ok(())
+    };
+    // They select the table with two replicas.
+    for seed in [3, 6, 9] {
+        drain(seed).unwrap_or_else(|failure| panic!("seed {seed}: {failure:?}"));
     }
 }

@@ -74,7 +74,7 @@ impl Evacuation {
         lost: &BTreeSet<NodeId>,
     ) -> Result<Vec<NodeId>, String> {
         let to = self.fill(layout, tier, picker, from)?;
-        if !loses_live_replicas(from, &to, lost) {
+        if !loses_live_replicas(layout.topology, from, &to, lost) {
             return Ok(to);
         }
         // There were too many replicas, and a lost one would stand in for a live one.

@@ -40,13 +40,21 @@ impl Move {
     }
 
     /// Whether it keeps a replica on a `lost` server at the expense of a live one, or ends without any live one.
-    pub fn loses_live_replicas(&self, lost: &BTreeSet<NodeId>) -> bool {
-        loses_live_replicas(&self.from, &self.to, lost)
+    pub fn loses_live_replicas(&self, topology: &Topology, lost: &BTreeSet<NodeId>) -> bool {
+        loses_live_replicas(topology, &self.from, &self.to, lost)
     }
 }
 
-pub(super) fn loses_live_replicas(from: &[NodeId], to: &[NodeId], lost: &BTreeSet<NodeId>) -> bool {
-    let live = |servers: &[NodeId]| servers.iter().filter(|id| !lost.contains(id)).count();
+pub(super) fn loses_live_replicas(
+    topology: &Topology,
+    from: &[NodeId],
+    to: &[NodeId],
+    lost: &BTreeSet<NodeId>,
+) -> bool {
+    // A server that is down may return to a replica that it keeps, but releasing one from it takes nothing away.
+    let is_live =
+        |id: &NodeId| !lost.contains(id) && (to.contains(id) || topology.node(*id).is_some_and(|node| node.up));
+    let live = |servers: &[NodeId]| servers.iter().filter(|id| is_live(id)).count();
     live(to) < live(from).max(1).min(to.len())
 }
 

@@ -197,13 +197,16 @@ fn lower_replication(cluster: &mut Cluster, table: TableIncarnation, replication
 }
 
 #[test]
-fn the_evacuation_of_a_lost_server_needs_no_replacement_for_a_surplus_replica() {
-    let (mut cluster, table) = loaded((0..3).map(|id| server(id, id)), 3, json!({}), 4);
-    lower_replication(&mut cluster, table, 2);
-    let goal = Goal::Evacuate(Evacuation { servers: [NodeId(1)].into(), ..Evacuation::default() });
-    let request = Request { goal, excluded: [NodeId(1), NodeId(2)].into(), ..Request::default() };
-    rebalance(&mut cluster, table, &request).unwrap();
-    assert_eq!(loads(&lists(&cluster, table)), [(NodeId(2), 4), (NodeId(3), 4)].into());
+fn the_evacuation_of_a_dead_server_needs_no_replacement_for_a_surplus_replica() {
+    let (leaving, lost) = (NodeId(1), NodeId(2));
+    for excluded in [BTreeSet::from([leaving, lost]), BTreeSet::from([lost])] {
+        let (mut cluster, table) = loaded((0..3).map(|id| server(id, id)), 3, json!({}), 4);
+        lower_replication(&mut cluster, table, 2);
+        cluster.change(TopologyChange::SetUp(vec![(leaving, false), (lost, false)]));
+        let goal = Goal::Evacuate(Evacuation { servers: [leaving].into(), ..Evacuation::default() });
+        rebalance(&mut cluster, table, &Request { goal, excluded, ..Request::default() }).unwrap();
+        assert_eq!(loads(&lists(&cluster, table)), [(lost, 4), (NodeId(3), 4)].into());
+    }
 }
 
 #[test]

@@ -14,12 +14,13 @@ mod relocation;
 pub mod status;
 mod summary;
 mod table;
+mod table_params;
 
 pub use group::{GROUP_KIND, GroupParams, Totals, evacuate, preview_evacuation, tenant_tables};
 pub use options::Options;
 pub use preview::{Preview, Previewer};
 pub use progress::Progress;
-pub use table::{RELOCATION_KIND, TABLE_KIND, TableParams, blocking_job, moving_job};
+pub use table_params::{RELOCATION_KIND, TABLE_KIND, TableParams, blocking_job, moving_job};
 
 pub(crate) use contents::{is_online, lost_servers};
 

@@ -309,7 +309,10 @@ impl<'a> Mover<'a> {
         let direct: Vec<_> = moving.missing().filter(|id| self.on_host_of(*id, current).is_none()).collect();
         let within_host = moving.missing().find_map(|id| Some((self.on_host_of(id, current)?, id)));
         let Some((old, new)) = within_host.filter(|_| direct.is_empty()) else { return [current, &direct].concat() };
-        let is_given_up = |id: &NodeId| self.lost.contains(id) || is_disabled_and_down(self.topology, *id);
+        // The claim of a drained server lasts until this move has ended.
+        let is_drained = |id: &NodeId| self.topology.is_claimed(*id) && plan.removed().any(|leaving| leaving == *id);
+        let is_given_up =
+            |id: &NodeId| self.lost.contains(id) || is_disabled_and_down(self.topology, *id) || is_drained(id);
         let others: Vec<NodeId> = current.iter().copied().filter(|id| *id != old && !is_given_up(id)).collect();
         if let Some((id, part)) = others.iter().find_map(|id| Some((*id, self.unserved(moving, *id)?))) {
             self.explain(id, &part);

@@ -55,7 +55,10 @@ impl Wait {
     pub(super) fn new(cause: Cause, server: String, subject: &str) -> Wait {
         let message = match cause {
             Cause::LoadFailed => format!("{server} cannot load {subject}"),
-            Cause::ServerDown => format!("{server} does not respond; start it, or disable it to plan without it"),
+            Cause::ServerDown => format!(
+                "{server} does not respond; start it, or disable it to plan without it. If the job still waits, \
+                 remove the server or wait for `controller.repair.delay`"
+            ),
             Cause::DiskFull => {
                 format!("the disk of {server} is too full; free space, or disable it to plan without it")
             }

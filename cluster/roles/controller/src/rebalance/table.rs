@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_catalog::jobs::{Job, JobSpec, JobStatus, Transaction};
+use cluster_catalog::jobs::{Job, JobStatus, Transaction};
 use cluster_catalog::{State, Table};
 use cluster_placement::Policy;
 use cluster_placement::rebalance::{Goal, Move, Request, TenantLoad, audit, plan};
 use cluster_types::retry::RetryPolicy;
-use cluster_types::{NodeId, NodeRole, SegmentOrdinal, TableIncarnation};
+use cluster_types::{NodeId, NodeRole, SegmentOrdinal};
 use serde::{Deserialize, Serialize};
 
 use super::contents::{is_disabled_and_down, lost_servers, server_name};
@@ -16,12 +16,8 @@ use super::group::members;
 use super::mover::{Mover, Survey};
 use super::preview::Preview;
 use super::progress::{Cause, Estimator, PROGRESS_KEY, Progress};
-use super::{GROUP_KIND, GroupParams, Options, Previewer};
+use super::{GROUP_KIND, GroupParams, Options, Previewer, RELOCATION_KIND, TABLE_KIND, TableParams};
 use crate::jobs::{Context, Runner, StepResult};
-
-pub const TABLE_KIND: &str = "rebalance";
-/// A kind of its own, so that periodic jobs do not push the operators' jobs out of the history.
-pub const RELOCATION_KIND: &str = "relocation";
 
 const PLAN_KEY: &str = "plan";
 const MOVES_PREFIX: &str = "plan/";
@@ -36,58 +32,6 @@ const RETRY_DELAY_MS_MAX: u64 = 3_600_000;
 /// How long without progress a job counts as stuck: after a fault, and at least when servers are merely slow.
 const STUCK_AFTER_FAULT_MS: u64 = 3_000;
 const STUCK_AFTER_MS_MIN: u64 = 60_000;
-
-#[derive(Debug, Clone, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct TableParams {
-    pub table: TableIncarnation,
-    pub table_name: String,
-    pub goal: Goal,
-    pub options: Options,
-}
-
-impl TableParams {
-    pub fn job(id: &str, table: &Table, goal: Goal, options: &Options) -> JobSpec {
-        let (kind, title) = match goal {
-            Goal::Relocate => (RELOCATION_KIND, format!("move segments of {} to their tiers", table.name)),
-            _ => (TABLE_KIND, format!("rebalance {}", table.name)),
-        };
-        let params =
-            TableParams { table: table.incarnation, table_name: table.name.clone(), goal, options: options.clone() };
-        JobSpec::new(id, kind, title, &params).locking(lock(table))
-    }
-
-    /// `None` for a job of another kind.
-    pub fn of(job: &Job) -> Option<TableParams> {
-        [TABLE_KIND, RELOCATION_KIND].contains(&&*job.kind).then(|| job.params().ok()).flatten()
-    }
-}
-
-fn lock(table: &Table) -> String {
-    format!("placement of {}", table.name)
-}
-
-/// The unfinished job that moves the table's replicas.
-pub fn moving_job<'a>(state: &'a State, table: &Table) -> Option<&'a Job> {
-    state.jobs().lock_holder(&lock(table))
-}
-
-/// The job that keeps a change of the table's replication or placement from taking effect, and what to do about it.
-pub fn blocking_job<'a>(state: &'a State, table: &Table) -> Option<(&'a Job, String)> {
-    let job = moving_job(state, table)?;
-    let id = job.parent.as_ref().unwrap_or(&job.id);
-    let remedy = match job.status {
-        // It plans again at once.
-        JobStatus::Running if TableParams::of(job).is_some_and(|params| params.goal == Goal::Balance) => return None,
-        JobStatus::Paused | JobStatus::Halted => format!("run `gamay jobs resume {id}` or `gamay jobs cancel {id}`"),
-        _ => format!("wait for it, or run `gamay jobs cancel {id}`"),
-    };
-    let status = job.status.to_string().to_lowercase();
-    Some((
-        job,
-        format!("changes to the replicas of `{}` wait for job {}, which is {status}; {remedy}", table.name, job.id),
-    ))
-}
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -388,7 +332,8 @@ impl Step<'_> {
         });
         // A move that keeps a replica on such a server would wait in vain. A new plan has no such move.
         let dead_server = |step: &Move| {
-            let blocks = |id: &NodeId| avoided.contains(id) || (lost.contains(id) && step.loses_live_replicas(lost));
+            let blocks =
+                |id: &NodeId| avoided.contains(id) || (lost.contains(id) && step.loses_live_replicas(topology, lost));
             step.to.iter().copied().find(blocks)
         };
         unusable_receiver.or_else(|| self.run.pending.iter().find_map(dead_server).map(|id| self.unusable(id)))
