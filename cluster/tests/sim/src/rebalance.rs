@@ -430,7 +430,7 @@ fn a_rebalance_waits_for_disabled_servers_without_which_there_is_no_plan() {
 /// The drained server's claim ends only after the job, so the move within the lost server's host must not wait for it.
 #[test]
 fn a_drain_replaces_a_lost_surplus_replica_within_its_host() {
-    let drain = |seed| {
+    let drain = |seed, has_spare: bool| {
         let mut run = Run { requested: false, ..Run::with_target(seed, true)? };
         let (table, lost, drained) = (run.table, run.source, run.kept_server());
         run.destroy(lost);
@@ -441,6 +441,11 @@ fn a_drain_replaces_a_lost_surplus_replica_within_its_host() {
         let document = stored.document().replace("\"replication\":2", "\"replication\":1");
         changes.command(Body::UpdateTable(UpdateTable { table, document, if_version: None }));
         changes.command(Body::SetConfig(SetConfig { key: "controller.repair.delay".into(), value: Some("1s".into()) }));
+        let is_spare = |id: &NodeId| ![drained, run.target].contains(id);
+        let spares = run.state().topology().nodes_with(NodeRole::Server).map(|node| node.id).filter(is_spare);
+        for node in spares.filter(|_| !has_spare) {
+            changes.topology(TopologyChange::SetEnabled { node, enabled: false });
+        }
         let replacements = vec![(drained, run.target)];
         let goal = Goal::Evacuate(Evacuation { servers: [drained].into(), replacements, sole_replicas_only: true });
         changes.create(TableParams::job(JOB, stored, goal, &run.options));
@@ -461,7 +466,7 @@ fn a_drain_replaces_a_lost_surplus_replica_within_its_host() {
         Checked::Ok(())
     };
     // They select the table with two replicas.
-    for seed in [3, 6, 9] {
-        drain(seed).unwrap_or_else(|failure| panic!("seed {seed}: {failure:?}"));
+    for (seed, has_spare) in [3, 6, 9].into_iter().flat_map(|seed| [(seed, true), (seed, false)]) {
+        drain(seed, has_spare).unwrap_or_else(|failure| panic!("seed {seed}, spare {has_spare}: {failure:?}"));
     }
 }

@@ -309,10 +309,9 @@ impl<'a> Mover<'a> {
         let direct: Vec<_> = moving.missing().filter(|id| self.on_host_of(*id, current).is_none()).collect();
         let within_host = moving.missing().find_map(|id| Some((self.on_host_of(id, current)?, id)));
         let Some((old, new)) = within_host.filter(|_| direct.is_empty()) else { return [current, &direct].concat() };
-        // The claim of a drained server lasts until this move has ended.
-        let is_drained = |id: &NodeId| self.topology.is_claimed(*id) && plan.removed().any(|leaving| leaving == *id);
-        let is_given_up =
-            |id: &NodeId| self.lost.contains(id) || is_disabled_and_down(self.topology, *id) || is_drained(id);
+        let is_given_up = |id: &NodeId| {
+            self.lost.contains(id) || is_disabled_and_down(self.topology, *id) || self.is_drained(moving, *id)
+        };
         let others: Vec<NodeId> = current.iter().copied().filter(|id| *id != old && !is_given_up(id)).collect();
         if let Some((id, part)) = others.iter().find_map(|id| Some((*id, self.unserved(moving, *id)?))) {
             self.explain(id, &part);
@@ -347,7 +346,22 @@ impl<'a> Mover<'a> {
     /// `None` if dropping `old` would leave fewer than `minAvailableReplicas`.
     fn without(&self, moving: &Moving<'a, '_>, servers: &[NodeId], old: NodeId) -> Option<Vec<NodeId>> {
         let rest: Vec<_> = servers.iter().copied().filter(|id| *id != old).collect();
-        (self.count_serving(moving, &rest) >= self.options.min_available(moving.plan.to.len())).then_some(rest)
+        self.leaves_enough(moving, &rest).then_some(rest)
+    }
+
+    /// Whether `rest` has `minAvailableReplicas`. A drained server counts if only lost ones go, which takes nothing away.
+    fn leaves_enough(&self, moving: &Moving<'a, '_>, rest: &[NodeId]) -> bool {
+        let drops_only_lost = moving.current.iter().all(|id| rest.contains(id) || self.lost.contains(id));
+        let stands_in = |id: NodeId| {
+            drops_only_lost && self.is_drained(moving, id) && moving.parts.iter().all(|part| self.has(id, part))
+        };
+        let available = rest.iter().filter(|id| self.unserved(moving, **id).is_none() || stands_in(**id));
+        available.count() >= self.options.min_available(moving.plan.to.len())
+    }
+
+    /// The claim of a drained server lasts until the move has ended.
+    fn is_drained(&self, moving: &Moving<'_, '_>, id: NodeId) -> bool {
+        self.topology.is_claimed(id) && moving.plan.removed().any(|leaving| leaving == id)
     }
 
     fn has(&self, id: NodeId, part: &Part<'_>) -> bool {
@@ -409,7 +423,7 @@ impl<'a> Mover<'a> {
         let is_replaced = moving.plan.added().all(|id| after.contains(&id) && self.unserved(moving, id).is_none());
         let may_go_first =
             self.options.low_disk_mode || moving.missing().any(|id| self.on_host_of(id, moving.current).is_some());
-        (is_replaced && serving > 0) || (may_go_first && serving >= self.options.min_available(moving.plan.to.len()))
+        (is_replaced && serving > 0) || (may_go_first && self.leaves_enough(moving, after))
     }
 
     fn write(&mut self, item: Item, before: &[NodeId], after: &[NodeId]) -> bool {
