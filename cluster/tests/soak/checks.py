@@ -21,6 +21,7 @@ LOAD_SECONDS = 15
 # Far above a healthy query's time, and below that of one that waits for a server which does not answer.
 SLOW_QUERY_SECONDS = 2
 HEALING_SECONDS = 60
+REMOVAL_SECONDS = 90
 # For each move of a throttled rebalance.
 MOVE_SECONDS = 15
 ATTEMPTS_MIN = 15
@@ -188,7 +189,7 @@ class Checks:
             except AssertionError:
                 if not self.throttled_progress():
                     raise
-                with self.after_throttled_jobs():
+                with self.after_throttled_jobs("add replicas", self.throttled_progress):
                     heal()
         except AssertionError as error:
             self.timeline.violate("not healed", str(error))
@@ -215,18 +216,46 @@ class Checks:
         return {}
 
     @contextlib.contextmanager
-    def after_throttled_jobs(self):
-        """If a writer raises the replication, a job adds the replicas at its own pace. It must keep moving, though."""
-        self.timeline.note("waiting for a throttled rebalance to add replicas")
+    def after_throttled_jobs(self, purpose, progress):
+        """Such a job can hold its table for minutes while writers change the config. It must keep moving, though."""
+        self.timeline.note(f"waiting for a throttled rebalance to {purpose}")
         self.timeline.count("waits for a throttled rebalance")
         self.workload.keeps_placement = True
         try:
-            while before := self.throttled_progress():
+            while before := progress():
                 what = f"a move of {', '.join(before)}"
-                wait_for(what, lambda before=before: self.throttled_progress() != before, MOVE_SECONDS, pause=0.5)
+                wait_for(what, lambda before=before: progress() != before, MOVE_SECONDS, pause=0.5)
             yield
         finally:
             self.workload.keeps_placement = False
+
+    def running_jobs(self):
+        statuses = wait_for("a controller's status", self.statuses, MOVE_SECONDS)
+        return [job for job in next(iter(statuses.values()))["jobs"] if job["status"] == "RUNNING"]
+
+    def throttled_moves(self):
+        """The finished moves of all throttled rebalances that run, by job."""
+        throttled = set().union(*(table.throttled_jobs for table in self.workload.tables))
+        return {job["jobId"]: job["done"] for job in self.running_jobs() if job["jobId"] in throttled}
+
+    def removed(self, node):
+        """A decommission ends in time, unless it says that it waits for a throttled rebalance."""
+
+        def describe():
+            jobs = "; ".join(f"{job['jobId']}: {job['message']}" for job in self.running_jobs())
+            return f"{node} to be removed ({jobs})"
+
+        def wait():
+            wait_for(describe, lambda: not self.cluster.registration(node), REMOVAL_SECONDS, REQUEST_ERRORS, pause=0.5)
+
+        try:
+            wait()
+        except AssertionError as error:
+            if not self.throttled_moves().keys() & set(re.findall(r"waits for job ([\w-]+)", str(error))):
+                raise
+            self.timeline.note(str(error))
+            with self.after_throttled_jobs(f"let {node} leave", self.throttled_moves):
+                wait()
 
     def restart_stopped_nodes(self):
         """As a service manager would."""

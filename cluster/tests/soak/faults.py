@@ -233,7 +233,7 @@ class Faults:
         self.leaving.append(node)
 
     def await_removal(self, node):
-        wait_for(f"{node} to be removed", lambda: not self.cluster.registration(node), 90, REQUEST_ERRORS, pause=0.5)
+        self.checks.removed(node)
         node.kill()
 
     def replace_controller(self):
