@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import fastavro
+from harness import wait_for
 
 from system.streams.kafka_fixture import PASSWORD, USER, Registry, run, shared_kafka
 from system.streams.stream_scenarios import setup
@@ -169,6 +170,16 @@ def test_transforms_filter_and_metadata(args):
     assert status == 400 and "nosuch" in refused["error"], refused
 
 
+def await_pruning(events):
+    """The broker learns of a segment a moment after its commit, and until then asks a consumer for its rows."""
+
+    def prunes(n):
+        return events.node.query(f"SELECT id FROM {events.name} WHERE id = {n}")["numSegmentsPrunedByBroker"] == 2
+
+    # Each of the three segments is pruned for some of these ids.
+    wait_for("the broker to prune the committed segments", lambda: all(map(prunes, range(30))))
+
+
 def test_segments_are_pruned_by_the_producers_partitioner(args):
     kafka = shared_kafka()
     for partitioner, name, settings in ("murmur2", "Murmur", {}), ("fnv1a", "FNV", {"partitionIdNormalizer": "ABS"}):
@@ -183,6 +194,7 @@ def test_segments_are_pruned_by_the_producers_partitioner(args):
         with Table(shared_node(args.gamay), kafka.stream_configs(topic), config=config) as events:
             events.await_ids(range(30))
             events.stream("commit")
+            await_pruning(events)
             for n in range(10, 20):
                 answer = events.node.query(f"SELECT id FROM {events.name} WHERE id = {n}")
                 assert (answer["resultTable"]["rows"], answer["numSegmentsPrunedByBroker"]) == ([[n]], 2), answer
