@@ -17,13 +17,14 @@ static GLOBAL: MemoryPool = MemoryPool::new(u64::MAX, super::usage::estimate);
 pub enum Purpose {
     /// Consuming segments and primary key indexes: up to half.
     Consuming,
-    /// Segment builds: up to a quarter.
+    /// Segment builds of loads and stream commits: up to a quarter.
     Load,
     /// Results that clients have not read yet: up to a quarter.
     Results,
     /// Request bodies: up to an eighth.
     Requests,
-    /// Builds of side indexes: up to a quarter.
+    /// Builds of side indexes, and of segments by tasks and reloads: up to a quarter. They run at the lowest CPU
+    /// priority, so loads and commits must never wait for their memory.
     IndexBuilds,
 }
 
@@ -34,7 +35,7 @@ impl fmt::Display for Purpose {
             Purpose::Load => "loads",
             Purpose::Results => "unsent results",
             Purpose::Requests => "request bodies",
-            Purpose::IndexBuilds => "index builds",
+            Purpose::IndexBuilds => "background builds",
         })
     }
 }

@@ -87,11 +87,11 @@ impl<'a> Attempt<'a> {
         Ok(self.minion.commit(self.claim.completed(result))?)
     }
 
-    /// Two subtasks together leave half of the memory of builds to stream commits.
+    /// Two subtasks together leave half of the share to side indexes and reloads.
     pub fn reserve_memory(&self) -> Result<Reservation> {
         let (pool, started) = (MemoryPool::global(), Instant::now());
         loop {
-            match pool.try_reserve(Purpose::Load, (pool.share(Purpose::Load) / 4).min(MEMORY_BYTES_MAX)) {
+            match pool.try_reserve(Purpose::IndexBuilds, (pool.share(Purpose::IndexBuilds) / 4).min(MEMORY_BYTES_MAX)) {
                 Err(_) if started.elapsed() < MEMORY_WAIT => std::thread::sleep(Duration::from_millis(50)),
                 result => return Ok(result?),
             }

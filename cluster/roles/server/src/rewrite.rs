@@ -145,7 +145,7 @@ impl Replica {
         let (schema, config, derived) = self.definition()?;
         let input = StoredSegment::open(self.handle.path()).map_err(transient)?;
         let largest = input.footer().columns().iter().map(|column| column.raw_bytes().max(8 * column.values())).max();
-        let mut memory = MemoryPool::global().reservation(Purpose::Load);
+        let mut memory = MemoryPool::global().reservation(Purpose::IndexBuilds);
         memory.try_resize(COLUMN_COPIES * largest.unwrap_or(0)).map_err(|error| RpcError::Failed(error.to_string()))?;
         let identity = Identity {
             cluster_id: self.state.cluster().0,
