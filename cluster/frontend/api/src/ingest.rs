@@ -5,17 +5,20 @@ use super::parameters::in_database;
 use super::staging::Staging;
 use super::tables::config_value;
 use super::{ApiError, AppState, receive, uploads};
-use crate::memory::reserve_load;
+use crate::memory::{admit_load, reserve_load};
 use crate::one_node::Controller;
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::http::HeaderMap;
+use cluster_catalog::Table;
 use cluster_controller::ingest::BatchConfig;
 use cluster_controller::push;
 use cluster_controller::unused_settings::UnusedSetting;
 use cluster_ingest::{Cancel, InferOptions};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use std::path::PathBuf;
+use std::sync::Arc;
 use utoipa::IntoParams;
 
 /// Ends a request's work when the request ends, also halfway, when its client goes away: nobody waits for the rows of a file whose
@@ -65,19 +68,10 @@ pub async fn from_file(
         }
     };
     let staging = Staging::create(&app).await?;
-    let work = EndsWithRequest::default();
     let path = staging.path().join("input");
     let pushed = match receive::file(request, &path, &app.limits).await {
         Err(error) => Err(error),
-        Ok(name) => {
-            let cancel = work.0.clone();
-            let memory = reserve_load().await?;
-            let ingest = move |controller: &Controller| {
-                let file = (path.as_path(), name.as_deref());
-                controller.ingest_file_with_notes(&table, file, &config, staging.path(), &cancel, Some(memory.bytes()))
-            };
-            app.control(ingest).await
-        }
+        Ok(name) => load(&app, table, (path, name), config, staging).await,
     };
     answer(&app, pushed, &unused, &format!("file into table: {table_name}"))
 }
@@ -166,16 +160,30 @@ pub async fn from_uri(
     let table = app.controller.table_named(&table_name, None)?;
     let path = app.controller.local_source(&parameters.source_uri_str, app.limits.file)?;
     let staging = Staging::create(&app).await?;
+    let name = path.file_name().map(|name| name.to_string_lossy().into_owned());
+    let pushed = load(&app, table, (path, name), config, staging).await;
+    answer(&app, pushed, &unused, &format!("file: {} into table: {table_name}", parameters.source_uri_str))
+}
+
+async fn load(
+    app: &AppState,
+    table: Arc<Table>,
+    (path, name): (PathBuf, Option<String>),
+    config: BatchConfig,
+    staging: Staging,
+) -> Result<(push::Pushed, Vec<String>), ApiError> {
     let work = EndsWithRequest::default();
     let cancel = work.0.clone();
+    let admission = admit_load(table.incarnation).await;
     let memory = reserve_load().await?;
-    let ingest = move |controller: &Controller| {
-        let name = path.file_name().map(|name| name.to_string_lossy().into_owned());
-        let file = (path.as_path(), name.as_deref());
-        controller.ingest_file_with_notes(&table, file, &config, staging.path(), &cancel, Some(memory.bytes()))
-    };
-    let pushed = app.control(ingest).await;
-    answer(&app, pushed, &unused, &format!("file: {} into table: {table_name}", parameters.source_uri_str))
+    app.control(move |controller: &Controller| {
+        let (_admission, file) = (admission, (path.as_path(), name.as_deref()));
+        let built = controller.build_file(&table, file, &config, staging.path(), &cancel, Some(memory.bytes()))?;
+        // The push may wait for a sick server, which must not delay other tables' loads or stream commits.
+        drop(memory);
+        controller.push_built(built)
+    })
+    .await
 }
 
 fn batch_config(text: Option<&str>) -> Result<BatchConfig, ApiError> {

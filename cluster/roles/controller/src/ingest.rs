@@ -3,7 +3,7 @@
 use super::push::{Pushed, SegmentFile};
 use super::unused_settings::{self, UnusedSetting};
 use super::{Controller, Error, Result};
-use cluster_catalog::{PushMode, Table};
+use cluster_catalog::Table;
 use cluster_ingest::file_push;
 use cluster_ingest::table_settings::BuildSettings;
 use cluster_ingest::table_settings::PushSettings;
@@ -20,6 +20,17 @@ use std::path::{Path, PathBuf};
 /// Pinot's `batchConfigMapStr`: how a file is to be read.
 #[derive(Debug, Clone, Default)]
 pub struct BatchConfig(BTreeMap<String, String>);
+
+/// The segments of an uploaded file, which [`Controller::push_built`] makes visible.
+pub struct BuiltFile<'a> {
+    table: &'a Table,
+    config: &'a BatchConfig,
+    files: Vec<SegmentFile>,
+    /// What their names start with.
+    prefix: String,
+    inputs: Vec<String>,
+    notes: Vec<String>,
+}
 
 /// The keys that are understood. Others are Pinot's for its own readers and file systems; they are reported as unused.
 const FORMAT: &str = "inputFormat";
@@ -207,6 +218,19 @@ impl Controller {
         cancel: &Cancel,
         memory_bytes: Option<u64>,
     ) -> Result<(Pushed, Vec<String>)> {
+        self.push_built(self.build_file(table, (file, name), config, folder, cancel, memory_bytes)?)
+    }
+
+    /// The first step of [`Controller::ingest_file_with_notes`], and the only one that needs `memory_bytes`.
+    pub fn build_file<'a>(
+        &self,
+        table: &'a Table,
+        (file, name): (&Path, Option<&str>),
+        config: &'a BatchConfig,
+        folder: &Path,
+        cancel: &Cancel,
+        memory_bytes: Option<u64>,
+    ) -> Result<BuiltFile<'a>> {
         let schema = self.schema_of(table)?;
         let format = config.format()?;
         if config.get(GENERATOR) == Some("fixed") {
@@ -274,25 +298,39 @@ impl Controller {
             }
             other => other.into(),
         })?;
-        if report.segments.is_empty() {
-            return Ok((Pushed { segments: 0, rows: 0, bytes: 0, replaced: 0 }, notes));
-        }
         let files =
             report.segments.into_iter().map(|built| SegmentFile { name: built.name, path: built.path, checked: false });
-        let mut files: Vec<SegmentFile> = files.collect();
-        if config.get(POSTFIX).is_some() {
-            let state = self.state();
-            let current = state.table(table.incarnation).map_or(table, |current| &**current);
+        let (prefix, inputs) = (job.options.names.prefix, file_push::input_names(&report.contents));
+        Ok(BuiltFile { table, config, files: files.collect(), prefix, inputs, notes })
+    }
+
+    /// Makes the segments visible, which waits for the deep store and the servers. Also returns the notes of the build.
+    pub fn push_built(&self, built: BuiltFile<'_>) -> Result<(Pushed, Vec<String>)> {
+        let BuiltFile { table, config, files, prefix, inputs, notes } = built;
+        let pushed = if files.is_empty() {
+            Pushed { segments: 0, rows: 0, bytes: 0, replaced: 0 }
+        } else if config.get(POSTFIX).is_some() {
             // A REFRESH table is meant to be overwritten.
-            if !config.flag(EXCLUDE_TIME) && !PushSettings::of(&job.table_config).is_refresh() {
-                files.iter_mut().try_for_each(|file| self.separate_time_ranges(current, file))?;
-            }
-            if files.iter().any(|file| current.segment(&file.name).is_some()) {
-                config.check_naming_keys()?;
-            }
-        }
-        let inputs = file_push::input_names(&report.contents);
-        Ok((self.push(table, files, inputs, PushMode::ReplaceByName)?, notes))
+            let by_time = !config.flag(EXCLUDE_TIME) && !PushSettings::of(table.config()?).is_refresh();
+            self.push_with_postfix(table, files, inputs, by_time, || config.check_naming_keys())?
+        } else {
+            self.replace_if(table, files, inputs.clone(), &|latest| check_not_loaded(latest, &prefix, &inputs))?
+        };
+        Ok((pushed, notes))
+    }
+}
+
+/// The build has checked this too, but another load may have added the rows since.
+fn check_not_loaded(table: &Table, prefix: &str, inputs: &[String]) -> Result<()> {
+    let mut others = table.segments().filter(|segment| !segment.name.starts_with(prefix));
+    match others.find(|segment| segment.inputs.iter().any(|input| inputs.contains(input))) {
+        None => Ok(()),
+        Some(segment) => Err(Error::Invalid(format!(
+            "the rows of this file are already in table `{}` (segment {}); with a `{POSTFIX}` in batchConfigMapStr they \
+             are added once more",
+            table.raw_name(),
+            segment.name
+        ))),
     }
 }
 

@@ -21,7 +21,7 @@ use cluster_types::feature_level;
 use cluster_types::{Generation, OperationId, Schema, SegmentOrdinal, did_you_mean};
 use segfmt::stats::RowSet;
 use segfmt::{Segment, Value};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -43,6 +43,9 @@ pub struct Pushed {
     pub bytes: u64,
     pub replaced: u64,
 }
+
+/// Must accept the table as it is at the moment of publishing. Otherwise the push fails with its error.
+pub(crate) type Precondition<'a> = &'a dyn Fn(&Table) -> Result<()>;
 
 /// A segment file whose every byte has been read and fits the table.
 pub(super) struct Verified {
@@ -71,7 +74,7 @@ impl Controller {
     /// Makes finished segment files visible together. Files that were taken are gone from their paths. `inputs`: digests of
     /// the files that the rows come from, where they are known.
     pub fn push(&self, table: &Table, files: Vec<SegmentFile>, inputs: Vec<String>, mode: PushMode) -> Result<Pushed> {
-        self.push_files(table, files, inputs, mode, false)
+        self.push_files(table, files, inputs, mode, None)
     }
 
     /// Appends, unless the table has rows from one of `inputs` at the moment of publishing.
@@ -79,14 +82,46 @@ impl Controller {
         if !self.can_push_new() {
             return Err(Error::Unsupported("checking the inputs of a push needs a cluster at feature level 2".to_owned()));
         }
-        self.push_files(table, files, inputs, PushMode::Append, true)
+        let mut digests: BTreeSet<String> = inputs.iter().cloned().collect();
+        for file in &files {
+            digests.extend(crate::pinot_push::input_digest(&file.path)?);
+        }
+        let precondition = |table: &Table| {
+            match table.segments().find(|segment| segment.inputs.iter().any(|input| digests.contains(input))) {
+                None => Ok(()),
+                Some(segment) => Err(Error::Refused(format!(
+                    "another load has added some of these files to table `{}` (segment {}); nothing was changed, leave \
+                     them out with --skip-loaded",
+                    table.name, segment.name
+                ))),
+            }
+        };
+        self.push_files(table, files, inputs, PushMode::Append, Some(&precondition))
     }
 
     pub fn can_push_new(&self) -> bool {
         self.distribution().is_some() && self.state().feature_level() >= feature_level::JOBS
     }
 
-    fn push_files(&self, table: &Table, files: Vec<SegmentFile>, inputs: Vec<String>, mode: PushMode, only_new: bool) -> Result<Pushed> {
+    /// Replaces by name. Below feature level 2 the catalog has no transactions, so the precondition is not checked.
+    pub(crate) fn replace_if(
+        &self,
+        table: &Table,
+        files: Vec<SegmentFile>,
+        inputs: Vec<String>,
+        precondition: Precondition<'_>,
+    ) -> Result<Pushed> {
+        self.push_files(table, files, inputs, PushMode::ReplaceByName, self.can_push_new().then_some(precondition))
+    }
+
+    fn push_files(
+        &self,
+        table: &Table,
+        files: Vec<SegmentFile>,
+        inputs: Vec<String>,
+        mode: PushMode,
+        precondition: Option<Precondition<'_>>,
+    ) -> Result<Pushed> {
         if files.is_empty() && mode != PushMode::ReplaceAll {
             return Err(Error::Invalid("the push has no segments".to_owned()));
         }
@@ -106,7 +141,7 @@ impl Controller {
             Servers::Cluster(cluster) if is_hidden => {
                 cluster.stage(table.incarnation, &verified, &rows, mode, operation).map(|_| Outcome::Done)
             }
-            Servers::Cluster(cluster) => cluster.publish(table.incarnation, &verified, &rows, mode, operation, only_new),
+            Servers::Cluster(cluster) => cluster.publish(table.incarnation, &verified, &rows, mode, operation, precondition),
         };
         if done.is_ok() {
             crash_point::reached(crash_point::PUSH_COMMITTED);

@@ -7,7 +7,7 @@ use super::Distribution;
 use super::rule::{Readiness, readiness};
 use super::visibility::Readers;
 use crate::assign::assign_table;
-use crate::push::Verified;
+use crate::push::{Precondition, Verified};
 use crate::tables::REPLACE_WINDOW_MS;
 use crate::{Error, Result};
 use cluster_base::blocking::{block_on, block_on_until_shutdown};
@@ -15,8 +15,7 @@ use cluster_base::crash_point;
 use cluster_catalog::command::{AbortPush, PushSegments, ROWS_MAX, UpdateTable};
 use cluster_catalog::jobs::Transaction;
 use cluster_catalog::{Body, Command, NewSegment, Outcome, PushMode, Rejection};
-use cluster_types::{OperationId, TableIncarnation};
-use std::collections::BTreeSet;
+use cluster_types::{OperationId, TableIncarnation, TableVersion};
 use std::time::{Duration, Instant};
 
 /// A push fails once a segment has had too few working servers for this long.
@@ -31,7 +30,6 @@ fn stopping() -> Error {
 }
 
 impl Distribution {
-    /// With `only_new`, fails if the table has rows from one of the files that these were built from.
     pub(crate) fn publish(
         &self,
         table: TableIncarnation,
@@ -39,32 +37,27 @@ impl Distribution {
         rows: &[NewSegment],
         mode: PushMode,
         push: OperationId,
-        only_new: bool,
+        precondition: Option<Precondition<'_>>,
     ) -> Result<Outcome> {
         let (part, window_ms) = (self.stage(table, files, rows, mode, push)?, REPLACE_WINDOW_MS);
         let last = PushSegments { table, push, part, last: true, mode, segments: Vec::new(), window_ms };
-        let outcome = if only_new { self.publish_new(last, rows)? } else { self.propose(Body::PushSegments(last))? };
+        let outcome = match precondition {
+            Some(precondition) => self.publish_if(last, rows, precondition)?,
+            None => self.propose(Body::PushSegments(last))?,
+        };
         self.await_visible(Readers::OfTables(&[table]))?;
         Ok(outcome)
     }
 
-    fn publish_new(&self, last: PushSegments, rows: &[NewSegment]) -> Result<Outcome> {
-        let inputs: BTreeSet<&String> = rows.iter().flat_map(|row| &row.inputs).collect();
+    /// Appends or replaces by name.
+    fn publish_if(&self, last: PushSegments, rows: &[NewSegment], precondition: Precondition<'_>) -> Result<Outcome> {
         for _ in 0..PUBLISH_ATTEMPTS_MAX {
             let state = self.catalog.snapshot();
             let table = state
                 .table(last.table)
                 .ok_or(cluster_catalog::Error::Rejected(Rejection::NoTable { table: last.table }))?;
-            if let Some(segment) =
-                table.segments().find(|segment| segment.inputs.iter().any(|input| inputs.contains(input)))
-            {
-                return Err(Error::Refused(format!(
-                    "another load has added some of these files to table `{}` (segment {}); nothing was changed, leave \
-                     them out with --skip-loaded",
-                    table.name, segment.name
-                )));
-            }
-            // Changes nothing, but rejects the transaction if the table is no longer the one that was searched.
+            precondition(table)?;
+            // Changes nothing, but rejects the transaction if the table is no longer the one that was checked.
             let guard = UpdateTable {
                 table: last.table,
                 document: table.document().to_owned(),
@@ -75,7 +68,13 @@ impl Distribution {
             changes.command(Body::PushSegments(last.clone()));
             match self.propose(Body::Transaction(changes)) {
                 Err(cluster_catalog::Error::Rejected(Rejection::TableVersion { .. })) => {}
-                outcome => return Ok(outcome?),
+                Err(error) => return Err(error.into()),
+                // A transaction has no outcome of its own, but it has applied to this version of the table.
+                Ok(_) => {
+                    let replaced = rows.iter().filter(|row| table.segment(&row.name).is_some()).count() as u64;
+                    let version = TableVersion(table.version.0 + 1);
+                    return Ok(Outcome::Pushed { version, segments: rows.len() as u64, replaced });
+                }
             }
         }
         Err(Error::Busy("the table keeps changing; nothing was changed, push again".to_owned()))
