@@ -92,11 +92,13 @@ pub(crate) struct Listing {
     /// Without one, it gets an id only if it needs listing.
     id: Option<u64>,
     listed: Option<(Guard, Arc<Phases>)>,
+    /// It called more servers than the same query will once the broker has seen it a few times.
+    pub is_warming_up: bool,
 }
 
 impl Listing {
     pub fn with_id(id: u64) -> Listing {
-        Listing { id: Some(id), listed: None }
+        Listing { id: Some(id), listed: None, is_warming_up: false }
     }
 
     /// Fails if the query has been cancelled.

@@ -57,6 +57,7 @@ const TOKEN_BYTES: u64 = 32;
 pub(crate) struct Progress {
     client_id: Option<String>,
     pub plan: Option<Arc<Plan>>,
+    is_warming_up: bool,
 }
 
 /// Logs a query when it is dropped, so also one whose client has gone.
@@ -132,8 +133,10 @@ impl Broker {
         response.client_request_id = entry.progress.client_id.take();
         response.time_used_ms = millis(started.elapsed());
         if answer.error.is_none() {
+            // A new broker's first runs of each query are slower, so they are compared only with other first runs.
+            let kind = u128::from(entry.progress.is_warming_up) << 31;
             cluster_base::vitals::record_request(
-                cluster_base::vitals::request_class(0, response.total_docs, response.num_docs_scanned),
+                cluster_base::vitals::request_class(kind, response.total_docs, response.num_docs_scanned),
                 started,
             );
         }
@@ -255,6 +258,7 @@ impl Broker {
             }
             result => result,
         }?;
+        progress.is_warming_up = listing.is_warming_up;
         if !flagged.is_empty() {
             let deadline = started + self.timeout(&planned)?;
             if let Some(message) = Box::pin(self.confirm_flags(&flagged, deadline)).await {
@@ -309,9 +313,10 @@ impl Broker {
 
         let analyze = planned.explain == Some(Explain::Analyze);
         let (leaves, context, budget) = self.execution(view, deadline, &cancel, analyze || trace);
-        let (runner, realtime) = distributed::runner(leaves.clone(), context.budget.clone(), planned, self.requester());
+        let (runner, stats) = distributed::runner(leaves.clone(), context.budget.clone(), planned, self.requester());
+        let realtime = stats.as_ref().map(|stats| &stats.realtime);
         // What executes looks at the deadline itself; a part that does not answer at all must not hold its client.
-        let running = distributed::execute(planned, runner, &leaves, realtime.as_deref(), self.requester(), &context);
+        let running = distributed::execute(planned, runner, &leaves, realtime, self.requester(), &context);
         let running = tokio::time::timeout_at((deadline + ANSWER_GRACE).into(), running);
         // An operator above the leaves may look at the flag late; dropping the execution ends it at its next step.
         let waited = tokio::select! {
@@ -332,6 +337,7 @@ impl Broker {
         result.stats.thread_mem_allocated_bytes = result.stats.thread_mem_allocated_bytes.max(budget.most());
         let mut answer = complete(planned, result, leaves.take_unavailable(), trace);
         realtime.inspect(|stats| stats.fill(&mut answer.response));
+        listing.is_warming_up = stats.is_some_and(|stats| stats.is_warming_up.load(Ordering::Relaxed));
         if access::is_filtered(view, &planned.plan) {
             access::hide_statistics(&mut answer.response);
         }

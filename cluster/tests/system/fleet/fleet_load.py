@@ -2,7 +2,9 @@
 
 import contextlib
 import http.client
+import itertools
 import json
+import operator
 import shlex
 import subprocess
 import threading
@@ -13,8 +15,20 @@ from harness import Playground, wait_for
 from system.cluster.checked_load import ROWS, CheckedLoad, value
 
 PARTITIONS, KEYS = 3, 20
-DASHBOARD_SUM = sum(row * value(row) for row in range(ROWS))
+DASHBOARD = [("SELECT sum(id * v) FROM fixed", sum(row * value(row) for row in range(ROWS)))]
 QUERIES_PER_OBSERVATION = 200
+RUNS_TO_WARM_UP = 20
+
+
+def small_queries():
+    """Each has a plan of its own, and they scan similar numbers of rows."""
+    terms = {"id": lambda row: row, "v": value, "id + v": lambda row: row + value(row)}
+    terms |= {"id - v": lambda row: row - value(row), "id * v": lambda row: row * value(row)}
+    for function, term, (sign, compare) in itertools.product(
+        (sum, min, max), terms, {"<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge}.items()
+    ):
+        rows = [row for row in range(ROWS) if compare(value(row), 50)]
+        yield f"SELECT {function.__name__}({term}) FROM fixed WHERE v {sign} 50", function(map(terms[term], rows))
 
 
 class Fleet(Playground):
@@ -64,7 +78,8 @@ class FleetLoad(CheckedLoad):
         super().__init__(cluster)
         self.kafka, self.topic, self.producer = kafka, kafka.create_topic(PARTITIONS), kafka.producer()
         self.produced, self.ready = 0, cluster.named("broker")
-        self.repeats_one_query = False
+        # If set, the only queries, each with its result.
+        self.repeated = []
         self.threads += [threading.Thread(target=self.keep_producing), threading.Thread(target=self.watch_brokers)]
 
     def __enter__(self):
@@ -118,8 +133,9 @@ class FleetLoad(CheckedLoad):
         return self.ready if role == "broker" else super().alive(role)
 
     def draw(self, rng):
-        if self.repeats_one_query:
-            return "SELECT sum(id * v) FROM fixed", lambda: [[[DASHBOARD_SUM]]]
+        if repeated := self.repeated:
+            sql, result = rng.choice(repeated)
+            return sql, lambda: [[[result]]]
         if rng.randrange(4):
             return super().draw(rng)
         prefix = Prefix(rng.choice(["events", "latest"]), KEYS)
@@ -128,11 +144,20 @@ class FleetLoad(CheckedLoad):
     @contextlib.contextmanager
     def dashboard(self):
         """Repeats one query, and yields an observation time that gives enough samples on this machine."""
-        self.repeats_one_query, started = True, time.monotonic()
+        self.repeated, started = DASHBOARD, time.monotonic()
         goal = self.queries + 3 * QUERIES_PER_OBSERVATION
         wait_for("enough queries for a baseline", lambda: self.queries >= goal, 300)
         yield f"--observe-seconds={max(2, round((time.monotonic() - started) / 3))}"
-        self.repeats_one_query = False
+        self.repeated = []
+
+    @contextlib.contextmanager
+    def many_plans(self):
+        """Repeats so many different queries that a new broker needs seconds to learn that they are small."""
+        self.repeated = list(small_queries())
+        goal = self.queries + RUNS_TO_WARM_UP * len(self.repeated) * len(self.ready)
+        wait_for("the brokers to warm up", lambda: self.queries >= goal, 300)
+        yield
+        self.repeated = []
 
     def await_rows(self):
         for prefix in [Prefix(table, self.produced) for table in ("events", "latest")]:

@@ -116,6 +116,14 @@ def out_of_place(fleet):
         assert not set(fleet.instances(*old)) & set(fleet.call("/instances")["instances"])
 
 
+def cold_brokers(fleet):
+    """A broker calls every server until it has learnt that a query is small, which is no reason to halt."""
+    restart = fleet.step("restart {instance}")
+    job = fleet.json("migrate", "start", "--mode=in-place", "--roles=broker", "--observe-seconds=1", "--exec", restart)
+    assert [host["phase"] for host in job["hosts"]] == ["done"] * 2, job["hosts"]
+    fleet.manage("status")
+
+
 def slowdown(fleet, observe):
     restart = fleet.step("restart {instance}")
     command = ["migrate", "start", "--mode=in-place", "--roles=server", observe]
@@ -147,7 +155,10 @@ def clean_waves(fleet, observe):
     assert latency["PASSED"] > latency.total() / 2, "most hosts had too little traffic to be judged"
 
 
-STEPS = {step.__name__: step for step in (grow, shrink, replication, in_place, out_of_place, clean_waves, slowdown)}
+STEPS = {
+    step.__name__: step
+    for step in (grow, shrink, replication, in_place, out_of_place, cold_brokers, clean_waves, slowdown)
+}
 
 
 def main():
@@ -164,6 +175,9 @@ def main():
                 if STEPS[name] in (slowdown, clean_waves):
                     with load.dashboard() as observe:
                         STEPS[name](fleet, observe)
+                elif STEPS[name] is cold_brokers:
+                    with load.many_plans():
+                        cold_brokers(fleet)
                 else:
                     STEPS[name](fleet)
                 load.await_rows()

@@ -51,6 +51,11 @@ impl RemotePlan {
         self.credit.load(Relaxed) >= SMALL_RUNS
     }
 
+    /// Whether its last run was small, but was not yet routed as a small one.
+    pub fn is_warming_up(&self) -> bool {
+        (1..=SMALL_RUNS).contains(&self.credit.load(Relaxed))
+    }
+
     /// Takes the statistics and the bytes of each response of a run.
     pub fn record<'a>(&self, mut responses: impl Iterator<Item = (&'a LeafStats, usize)>) {
         let is_small = responses.all(|(stats, bytes)| {

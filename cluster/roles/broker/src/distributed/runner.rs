@@ -23,6 +23,7 @@ use cluster_types::{ErrorCode, SegmentOrdinal, TableIncarnation, TableType};
 use shard_plan::memory::MemoryBudget;
 use shard_plan::{LeafPlan, Scalar};
 use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
@@ -31,15 +32,23 @@ const LIST_BROADCAST_BYTES_MAX: usize = 32 << 20;
 /// The most keys of a runtime filter that is sent with the request for each portion.
 const SENT_FILTER_KEYS_MAX: usize = 1 << 16;
 
+/// What the leaves of one query report besides their rows.
+#[derive(Default)]
+pub(crate) struct RunnerStats {
+    pub realtime: RealtimeStats,
+    /// See [`RemotePlan::is_warming_up`].
+    pub is_warming_up: AtomicBool,
+}
+
 /// The statistics are absent for the view of a legacy server, which has neither routes nor streams.
 pub(crate) fn runner(
     local: Arc<QueryLeaves>,
     budget: Arc<dyn MemoryBudget>,
     planned: &Planned,
     user: Option<&Requester>,
-) -> (Arc<dyn LeafRunner>, Option<Arc<RealtimeStats>>) {
+) -> (Arc<dyn LeafRunner>, Option<Arc<RunnerStats>>) {
     let Some(view) = local.view.cluster().cloned() else { return (local, None) };
-    let realtime = Arc::<RealtimeStats>::default();
+    let stats = Arc::<RunnerStats>::default();
     let runner = ClusterRunner {
         local,
         view,
@@ -49,9 +58,9 @@ pub(crate) fn runner(
         skip_upsert: planned.options.boolean("skipUpsert").unwrap_or(false),
         has_join_fallback: planned.plan.joined.is_some(),
         rotations: Mutex::default(),
-        realtime: realtime.clone(),
+        stats: stats.clone(),
     };
-    (Arc::new(runner), Some(realtime))
+    (Arc::new(runner), Some(stats))
 }
 
 /// The part of a leaf that reads one table; a leaf over a hybrid table has two.
@@ -94,7 +103,7 @@ struct ClusterRunner {
     user: Option<Requester>,
     fixed_replica: Option<bool>,
     skip_upsert: bool,
-    realtime: Arc<RealtimeStats>,
+    stats: Arc<RunnerStats>,
     has_join_fallback: bool,
     /// All leaves over one table share a rotation.
     rotations: Mutex<BTreeMap<TableIncarnation, usize>>,
@@ -200,7 +209,7 @@ impl ClusterRunner {
             if let Some(source) = self.view.cluster.stream_source.get() {
                 source.observe_scan(started.elapsed());
             }
-            self.realtime.record(consuming.min_freshness_ms, answer.stats.thread_cpu_time_ns);
+            self.stats.realtime.record(consuming.min_freshness_ms, answer.stats.thread_cpu_time_ns);
         }
         Ok(answer)
     }
@@ -249,6 +258,7 @@ impl ClusterRunner {
         for ((scan, route), gathered) in scans.iter().zip(&routes).zip(gather::fetch(&halves).await?) {
             routed.merge(&self.account(scan, route, &gathered));
             responses.extend(gathered.responses);
+            self.stats.is_warming_up.fetch_or(RemotePlan::of(scan.plan()).is_warming_up(), Relaxed);
         }
         let mut answer = gather::combine(leaf, responses).await?;
         let stats = &mut answer.stats;
@@ -297,7 +307,7 @@ impl ClusterRunner {
         let skipped: u64 = keys.skipped.iter().map(|set| set.len()).sum();
         stats.num_segments_pruned_by_broker += skipped;
         if table.tails.is_some() {
-            self.realtime.add(&gathered.responses);
+            self.stats.realtime.add(&gathered.responses);
             stats.total_docs += keys.skipped.iter().map(|set| table.routed_reads(set).rows).sum::<u64>();
         } else {
             stats.num_segments_queried -= skipped;
