@@ -271,22 +271,29 @@ fn send(
         bail!("its {TABLE_FILE} and {MANIFEST} disagree about its REALTIME half; run the backup again");
     }
     let (realtime, offline): (Vec<_>, Vec<_>) = segments.iter().cloned().partition(|segment| segment.realtime);
-    let store_configs = |options: &str| -> Result<bool> {
-        let exists = exists(controller, table, "")?;
-        let stored = if exists {
-            controller.put(&format!("{path}{options}"), &documents)?
-        } else {
-            controller.post(&format!("/tableConfigs{options}"), &documents)?
-        };
-        stored.success().map(|_| exists)
+    let store_configs = |exists: bool, options: &str| match exists {
+        true => controller.put(&format!("{path}{options}"), &documents),
+        false => controller.post(&format!("/tableConfigs{options}"), &documents),
     };
     let push_half = |half: &str, segments: &[SavedSegment], replace: bool| {
         push(controller, &format!("{table}_{half}"), folder, segments, replace)
     };
-    let Some(checkpoint) = checkpoint else { return push_half("OFFLINE", &offline, store_configs("")?) };
+    let Some(checkpoint) = checkpoint else {
+        let exists = exists(controller, table, "")?;
+        store_configs(exists, "")?.success()?;
+        return push_half("OFFLINE", &offline, exists);
+    };
+    let create = || -> Result<Value> {
+        let exists = exists(controller, table, "")?;
+        match store_configs(exists, "?disabled=true")? {
+            // Below feature level 5 the table can be disabled only after its creation.
+            refused if refused.status == 400 => store_configs(exists, "?paused=true")?.success(),
+            created => created.success(),
+        }
+    };
     backup_stream::drop_existing(controller, table, &documents)?;
-    store_configs("?paused=true").context("it could not be created; if it existed, see `gamay table deleted`")?;
-    let restored = backup_stream::restore(controller, table, &documents, checkpoint, || {
+    create().context("it could not be created; if it existed, see `gamay table deleted`")?;
+    let restored = backup_stream::restore(controller, table, checkpoint, || {
         push_half("OFFLINE", &offline, false)?;
         push_half("REALTIME", &realtime, false)
     });

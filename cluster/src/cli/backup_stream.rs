@@ -91,6 +91,10 @@ pub(super) fn drop_existing(controller: &Client, table: &str, documents: &Value)
         check_restorable(controller, table, documents)?;
         // The schema is refused if it has gained columns since the backup, and that must happen before the drop.
         controller.post("/schemas?override=true", &documents["schema"])?.success()?;
+        // A half that stays would answer for the whole table.
+        if !suffix.is_empty() && exists(controller, table, "_OFFLINE")? {
+            set_state(controller, table, "OFFLINE", "disable")?;
+        }
         controller.delete(&format!("/tables/{}{suffix}", encode(table)))?.success()?;
     }
     Ok(())
@@ -110,23 +114,19 @@ pub(super) fn exists(controller: &Client, table: &str, suffix: &str) -> Result<b
 pub(super) fn restore(
     controller: &Client,
     table: &str,
-    documents: &Value,
     checkpoint: &Checkpoint,
     push_segments: impl FnOnce() -> Result<()>,
 ) -> Result<()> {
-    let set_state = |state: &str| {
-        // The REALTIME half is enabled last, which starts the comparison of the two.
-        let mut halves =
-            ["OFFLINE", "REALTIME"].into_iter().filter(|half| documents.get(half.to_lowercase()).is_some());
-        halves.try_for_each(|half| {
-            let path = format!("/tables/{}_{half}/state?state={state}", encode(table));
-            controller.put_empty(&path)?.success().map(drop)
-        })
-    };
-    set_state("disable")?;
+    // The REALTIME half is enabled last, which starts the comparison of the two.
+    let halves = if exists(controller, table, "_OFFLINE")? { &["OFFLINE", "REALTIME"][..] } else { &["REALTIME"] };
+    halves.iter().try_for_each(|half| set_state(controller, table, half, "disable"))?;
     push_segments()?;
     controller.put(&path(table), &json!(checkpoint))?.success()?;
-    set_state("enable")
+    halves.iter().try_for_each(|half| set_state(controller, table, half, "enable"))
+}
+
+fn set_state(controller: &Client, table: &str, half: &str, state: &str) -> Result<()> {
+    controller.put_empty(&format!("/tables/{}_{half}/state?state={state}", encode(table)))?.success().map(drop)
 }
 
 fn path(table: &str) -> String {

@@ -27,6 +27,8 @@ pub const DISTRIBUTED_JOINS: u32 = 4;
 pub const ROW_PATTERNS: u32 = 4;
 pub const SCALED_DECIMALS: u32 = 4;
 
+/// Tables that are disabled from their creation on.
+pub const CREATE_DISABLED: u32 = 5;
 /// Segments whose raw strings are compressed with FSST.
 pub const FSST: u32 = 5;
 /// Migration steps that cover several nodes, expect a restart or time out.

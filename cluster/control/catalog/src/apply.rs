@@ -7,7 +7,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cluster_types::{Generation, SegmentOrdinal, TableIncarnation, TableVersion, did_you_mean};
+use cluster_types::{
+    Generation, SegmentOrdinal, TableIncarnation, TableType, TableVersion, did_you_mean, feature_level,
+};
 
 use crate::check::{check_count, check_document, check_names, check_ordinals, check_segment, check_text, invalid};
 use crate::command::{
@@ -15,6 +17,7 @@ use crate::command::{
     Outcome, PurgeTombstones, PushMode, PushSegments, PutSchema, RESERVATION_MS, ROWS_MAX, Rejection, ReserveSegments,
     SetConfig, SetTableState, StateDigest, UpdateTable,
 };
+use crate::realtime::RealtimeChange;
 use crate::state::{
     Document, LEVEL_MAX, OperationRow, Reservation, SchemaRow, Segment, StagedPush, State, Subject, Table, Tombstone,
     TombstoneReason,
@@ -106,6 +109,7 @@ impl State {
             Body::Finalize(body) => self.finalize(body),
             Body::StateDigest(body) => Ok(self.compared(body)),
             Body::ExpireSegments(body) => self.expire(body),
+            Body::CreateDisabled(body) => self.create_disabled(body),
         }
     }
 
@@ -197,6 +201,16 @@ impl State {
         self.table_names.insert(body.name.clone(), incarnation);
         self.tables.insert(incarnation, Arc::new(table));
         Ok(Outcome::Table { table: incarnation, version: TableVersion(1) })
+    }
+
+    fn create_disabled(&mut self, body: &CreateTable) -> Applied {
+        self.require_level(feature_level::CREATE_DISABLED, "creating a disabled table")?;
+        self.create_table(body)?;
+        let table = self.table_names[&body.name];
+        if self.tables[&table].table_type() == TableType::Realtime {
+            self.change_realtime(&RealtimeChange::Pause { table, comment: "created paused".to_owned() })?;
+        }
+        self.set_table_state(&SetTableState { table, enabled: false })
     }
 
     pub(crate) fn require_table(&self, table: TableIncarnation) -> Result<&Table, Rejection> {

@@ -61,7 +61,12 @@ pub enum Body {
     Finalize(Finalize),
     StateDigest(StateDigest),
     ExpireSegments(ExpireSegments),
+    /// Creates a table that refuses queries until it is enabled. A real-time table is paused too.
+    CreateDisabled(CreateTable),
 }
+
+/// `bodies!` finds the type of a body by the name of its variant.
+type CreateDisabled = CreateTable;
 
 /// Makes or replaces a schema.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -432,6 +437,7 @@ bodies! {
     Finalize = "finalize";
     StateDigest = "stateDigest";
     ExpireSegments = "expireSegments";
+    CreateDisabled = "createDisabled";
 }
 
 impl Command {

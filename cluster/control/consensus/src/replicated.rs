@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use cluster_base::rpc::Link;
 use cluster_base::tasks::report_join;
+use cluster_catalog::jobs::Op;
 use cluster_catalog::log::Disk;
 use cluster_catalog::{Applied, Body, CatalogClient, Command, Error, Recovery, Result, State};
 use cluster_types::sync::lock;
@@ -204,8 +205,10 @@ impl ReplicatedCatalog {
     /// A failed write stops the catalog, so a command that would not fit is refused first.
     fn check_space(&self, command: &Command) -> Result<()> {
         let body = if let Body::Fenced(fenced) = &command.body { &fenced.body } else { &command.body };
+        let is_deletion = |op: &Op| matches!(op, Op::Command(body) if matches!(**body, Body::Deletion(_)));
         let kept = match body {
             Body::Deletion(_) | Body::DropTable(_) | Body::DropSchema(_) | Body::DropSegments(_) => RAFT_BYTES,
+            Body::Transaction(changes) if changes.ops.iter().all(is_deletion) => RAFT_BYTES,
             // With login on, a deletion needs its audit record.
             Body::ExpireSegments(_) | Body::PurgeTombstones(_) | Body::AbortPush(_) | Body::PutRecord(_) => RAFT_BYTES,
             _ => RAFT_BYTES + DELETION_BYTES,

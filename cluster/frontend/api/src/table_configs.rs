@@ -82,14 +82,36 @@ fn check(controller: &Controller, body: &str) -> Result<Checked> {
     Ok(Checked { schema, halves, response })
 }
 
+#[derive(Clone, Copy)]
+enum InitialState {
+    Running,
+    Paused,
+    Disabled,
+}
+
+impl InitialState {
+    fn of(request: &Request) -> std::result::Result<InitialState, ApiError> {
+        let query = Query(pairs(request.uri().query()));
+        Ok(match (query.flag("disabled")?, query.flag("paused")?) {
+            (true, _) => InitialState::Disabled,
+            (false, true) => InitialState::Paused,
+            (false, false) => InitialState::Running,
+        })
+    }
+}
+
 impl Checked {
     /// The real-time half comes first, because its stream may turn out to be unreadable.
-    fn store(mut self, controller: &Controller, force: bool, paused: bool, status: String) -> Result<Value> {
+    fn store(mut self, controller: &Controller, force: bool, initial: InitialState, status: String) -> Result<Value> {
         let stored = |half: &&CheckedTable| controller.state().table_by_name(&half.name.to_string()).is_some();
         let (existing, new): (Vec<_>, Vec<_>) = self.halves.iter().rev().partition(stored);
         controller.put_schema(&self.schema, true, force)?;
         for half in new {
-            if paused { controller.create_paused(half)? } else { controller.create_table(half)? }
+            match initial {
+                InitialState::Running => controller.create_table(half)?,
+                InitialState::Paused => controller.create_paused(half)?,
+                InitialState::Disabled => controller.create_disabled(half)?,
+            }
         }
         existing.into_iter().try_for_each(|half| controller.update_table(half))?;
         self.response["status"] = status.into();
@@ -99,10 +121,11 @@ impl Checked {
 
 /// Make a table with its schema
 #[utoipa::path(post, path = "/tableConfigs", tag = "Table", request_body = Value,
-    params(("paused" = Option<bool>, Query, description = "A new REALTIME table consumes nothing until it is resumed")), responses(
+    params(("paused" = Option<bool>, Query, description = "A new REALTIME table consumes nothing until it is resumed"),
+    ("disabled" = Option<bool>, Query, description = "A new table refuses queries until it is enabled; implies `paused`")), responses(
     (status = 200, description = "made"), (status = 400, description = "what is wrong"), (status = 409, description = "the table exists")))]
 pub async fn create(State(app): State<AppState>, request: Request) -> std::result::Result<Json<Value>, ApiError> {
-    let paused = Query(pairs(request.uri().query())).flag("paused")?;
+    let initial = InitialState::of(&request)?;
     let body = crate::database::document(request, app.limits.document).await?;
     let answer = app
         .control(move |controller| {
@@ -111,8 +134,13 @@ pub async fn create(State(app): State<AppState>, request: Request) -> std::resul
             if let Some(name) = names.find(|name| controller.state().table_by_name(name).is_some()) {
                 return Err(Error::Exists { what: "table", name, advice: "; PUT it to change it" });
             }
+            // A disabled half stops the queries of the other, which takes the permission to update.
+            let name = checked.schema.name().to_owned();
+            if matches!(initial, InitialState::Disabled) && controller.state().tables().any(|t| t.raw_name() == name) {
+                return Err(Error::Exists { what: "table", name, advice: "; PUT it to add a disabled half" });
+            }
             let status = format!("TableConfigs {} successfully added", checked.schema.name());
-            checked.store(controller, false, paused, status)
+            checked.store(controller, false, initial, status)
         })
         .await?;
     Ok(Json(answer))
@@ -121,6 +149,7 @@ pub async fn create(State(app): State<AppState>, request: Request) -> std::resul
 /// Change a table and its schema
 #[utoipa::path(put, path = "/tableConfigs/{tableName}", tag = "Table", request_body = Value, params(("tableName" = String, Path),
     ("paused" = Option<bool>, Query, description = "A new REALTIME table consumes nothing until it is resumed"),
+    ("disabled" = Option<bool>, Query, description = "A new table refuses queries until it is enabled; implies `paused`"),
     ("reload" = Option<bool>, Query, description = "Then reload the tables of the schema"),
     ("forceTableSchemaUpdate" = Option<bool>, Query, description = "Accept a schema that removes or changes columns")),
     responses((status = 200, description = "changed"), (status = 404, description = "no such table"),
@@ -131,7 +160,7 @@ pub async fn update(
     headers: HeaderMap,
     request: Request,
 ) -> std::result::Result<Json<Value>, ApiError> {
-    let paused = Query(pairs(request.uri().query())).flag("paused")?;
+    let initial = InitialState::of(&request)?;
     let reload = Query(pairs(request.uri().query())).flag("reload")?;
     let force = Query(pairs(request.uri().query())).flag("forceTableSchemaUpdate")?;
     let body = crate::database::document(request, app.limits.document).await?;
@@ -146,7 +175,7 @@ pub async fn update(
                     checked.schema.name()
                 )));
             }
-            let mut answer = checked.store(controller, force, paused, format!("TableConfigs updated for {name}"))?;
+            let mut answer = checked.store(controller, force, initial, format!("TableConfigs updated for {name}"))?;
             if reload {
                 answer["reloadJobs"] = crate::segment_admin::reload::tables_of_schema(controller, &name)?;
             }
@@ -168,7 +197,7 @@ pub async fn drop(
     let dropped = name.clone();
     app.control(move |controller| {
         let tables = controller.tables_named(&name, None)?;
-        tables.iter().try_for_each(|table| controller.drop_table(table, None))?;
+        controller.drop_halves(&tables, None)?;
         controller.drop_schema(&tables[0].schema)
     })
     .await?;

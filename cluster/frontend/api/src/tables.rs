@@ -117,7 +117,7 @@ pub async fn drop(
     let dropped = app
         .control(move |controller| {
             let tables = controller.tables_named(&name, table_type)?;
-            tables.iter().try_for_each(|table| controller.drop_table(table, parameters.retention.as_deref()))?;
+            controller.drop_halves(&tables, parameters.retention.as_deref())?;
             Ok::<_, cluster_controller::Error>(tables.iter().map(|table| table.name.clone()).collect::<Vec<_>>())
         })
         .await?;

@@ -4,6 +4,7 @@ use super::retention::retention_ms;
 use super::{Controller, Error, Result};
 use cluster_catalog::command::{CreateTable, DropSegments, DropTable, SetTableState, UpdateTable};
 use cluster_catalog::deletion::Deletion;
+use cluster_catalog::jobs::Transaction;
 use cluster_catalog::{Body, Outcome, State, Table};
 use cluster_types::feature_level;
 pub(crate) use cluster_types::period::parse_period;
@@ -141,6 +142,17 @@ impl Controller {
         Ok(())
     }
 
+    /// Like [`Controller::create_paused`], but the table also refuses queries until it is enabled.
+    pub fn create_disabled(&self, table: &CheckedTable) -> Result<()> {
+        let name = table.name.to_string();
+        // Before the proposal, because an older node stops at a command that it does not know.
+        self.state()
+            .require_level(feature_level::CREATE_DISABLED, "creating a disabled table")
+            .map_err(cluster_catalog::Error::from)?;
+        let command = CreateTable { name, schema: table.schema.clone(), document: table.config.to_json() };
+        self.propose(Body::CreateDisabled(command)).map(drop)
+    }
+
     pub fn update_table(&self, table: &CheckedTable) -> Result<()> {
         let existing = self.table_named(&table.name.to_string(), None)?;
         if existing.schema != table.schema {
@@ -156,9 +168,24 @@ impl Controller {
 
     /// Drops a table with its segments. `retention` (`7d`, `0d`) says how long the files are kept.
     pub fn drop_table(&self, table: &Table, retention: Option<&str>) -> Result<()> {
+        self.propose(self.drop_command(table, retention)?).map(drop)
+    }
+
+    /// Drops the halves of a table in one step, so that no query reads only one of them.
+    pub fn drop_halves(&self, halves: &[Arc<Table>], retention: Option<&str>) -> Result<()> {
+        if let [table] = halves {
+            return self.drop_table(table, retention);
+        }
+        let mut changes = Transaction::default();
+        for half in halves {
+            changes.command(self.drop_command(half, retention)?);
+        }
+        self.propose(Body::Transaction(changes)).map(drop)
+    }
+
+    fn drop_command(&self, table: &Table, retention: Option<&str>) -> Result<Body> {
         let window_ms = self.window(table, retention)?;
-        self.propose(Body::Deletion(Deletion::DropTable(DropTable { table: table.incarnation, window_ms })))?;
-        Ok(())
+        Ok(Body::Deletion(Deletion::DropTable(DropTable { table: table.incarnation, window_ms })))
     }
 
     pub fn set_table_state(&self, table: &Table, enabled: bool) -> Result<()> {

@@ -1,7 +1,9 @@
 """A query reads the half that it names, and a restore neither shows nor leaves a part of a table."""
 
 import copy
+import functools
 import json
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -72,6 +74,72 @@ def test_undeleting_a_replaced_hybrid_table_hides_no_moved_rows(site, tmp_path):
         site.call("POST", f"/deleted/tables/{name}/undelete?id={replaced[name]}").ok()
         table.await_rows("id", [[1], [2], [3]], "ORDER BY 1")
     assert site.rows(f"SELECT id FROM {table}_OFFLINE ORDER BY 1") == [[1], [2]]
+
+
+def answers_during(site, sql, change):
+    """The different results of a query that is repeated throughout `change`: rows, or an error code."""
+
+    def repeat():
+        answers = set()
+        while not changed.done():
+            answer = site.answer(sql)
+            errors = answer["exceptions"]
+            answers.add(errors[0]["errorCode"] if errors else str(answer["resultTable"]["rows"]))
+        return answers
+
+    with ThreadPoolExecutor() as pool:
+        changed = pool.submit(change)
+        readers = [pool.submit(repeat) for _ in range(3)]
+    changed.result()
+    return set().union(*(reader.result() for reader in readers))
+
+
+@pytest.mark.parametrize("halves", [("REALTIME",), ("OFFLINE", "REALTIME")], ids=["real-time", "hybrid"])
+def test_a_query_during_a_restore_reads_a_whole_table_or_fails(site, tmp_path, halves):
+    table = backed_up(site, tmp_path, halves)
+    table.await_rows("id", [[1], [2], [3]], "ORDER BY 1")
+
+    def restore():
+        for _ in range(5):
+            site.controller.gamay("restore", tmp_path, "--replace")
+
+    answers = answers_during(site, f"SELECT id FROM {table} ORDER BY 1", restore)
+    assert DISABLED in answers
+    assert {answer for answer in answers if isinstance(answer, str)} <= {"[[1], [2], [3]]", "[[1], [2]]"}
+
+
+def add_offline_half(site, table, options=""):
+    documents = site.get(f"/tableConfigs/{table}")
+    offline = {"tableName": table.name, "tableType": "OFFLINE", "segmentsConfig": {"timeColumnName": "ts"}}
+    return site.call("POST", f"/tableConfigs{options}", {"schema": documents["schema"], "offline": offline})
+
+
+def test_a_half_that_the_backup_lacks_does_not_answer_alone_during_a_restore(site, tmp_path):
+    table = backed_up(site, tmp_path, ("REALTIME",))
+    add_offline_half(site, table).ok()
+    table.await_rows("id", [[1], [2], [3]], "ORDER BY 1")
+    restore = functools.partial(site.controller.gamay, "restore", tmp_path, "--replace")
+    answers = answers_during(site, f"SELECT id FROM {table} ORDER BY 1", restore)
+    assert answers <= {DISABLED, "[[1], [2], [3]]", "[[1], [2]]"}
+    table.expect("id", [[1], [2]], "ORDER BY 1")
+
+
+def test_creating_a_half_cannot_disable_the_other(site):
+    table = Events(site, "REALTIME")
+    assert "PUT it to add a disabled half" in add_offline_half(site, table, "?disabled=true").text
+    table.await_rows("count(*)", [[0]])
+
+
+@pytest.mark.parametrize("route", ["tables", "tableConfigs"])
+def test_the_halves_of_a_table_are_dropped_in_one_step(site, route):
+    table = Events(site, "OFFLINE", "REALTIME")
+    table.append([row(2, day=2), row(3, day=3)])
+    table.push([row(1), row(2, day=2)])
+    table.await_rows("id", [[1], [2], [3]], "ORDER BY 1")
+    answers = answers_during(
+        site, f"SELECT id FROM {table} ORDER BY 1", lambda: site.call("DELETE", f"/{route}/{table}").ok()
+    )
+    assert {answer for answer in answers if isinstance(answer, str)} <= {"[[1], [2], [3]]"}
 
 
 @pytest.mark.parametrize("halves", [("REALTIME",), ("OFFLINE", "REALTIME")], ids=["real-time", "hybrid"])

@@ -97,6 +97,24 @@ def cloud_store_before_finalize(args):
         store.shutdown()
 
 
+def restore_before_finalize(args):
+    """The new CLI replaces a stream table through an old controller, and through a new one at the old feature level."""
+    with Members(args.previous, {"controller-1": "controller", "broker-1": "broker,server"}) as cluster:
+        cluster.create_stream("controller-1", "events")
+        cluster.append("controller-1", "events", range(50))
+        wait_for("the rows", lambda: cluster.has("broker-1", "events", 50))
+        cluster.binary = args.gamay
+        cluster.gamay("backup", "backup", "--broker", cluster.nodes["broker-1"]["url"])
+        for binary in (args.previous, args.gamay):
+            cluster.stop("controller-1")
+            cluster.start("controller-1", binary=binary)
+            wait_for("a healthy cluster", lambda: cluster.request("controller-1", "/cluster/status")["healthy"])
+            cluster.append("controller-1", "events", range(50, 60))
+            wait_for("the later rows", lambda: cluster.has("broker-1", "events", 60))
+            cluster.gamay("restore", "backup", "--replace")
+            wait_for("the restored rows", lambda: cluster.has("broker-1", "events", 50))
+
+
 def recovery_from_s3(args):
     s3 = SeaweedFS(args.weed)
     try:
@@ -131,7 +149,8 @@ def two_survivors(args):
 
 
 if __name__ == "__main__":
-    listed = rolling_upgrade, cloud_store_before_finalize, recovery_from_s3, damaged_archive, two_survivors
+    upgrades = rolling_upgrade, cloud_store_before_finalize, restore_before_finalize
+    listed = *upgrades, recovery_from_s3, damaged_archive, two_survivors
     tests = {test.__name__: test for test in listed}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--gamay", required=True, type=os.path.abspath)
