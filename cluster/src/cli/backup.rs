@@ -9,7 +9,8 @@
 //! A file's name is what it holds, so that a second backup into the same folder copies only what is new.
 
 use super::backup_folder::{self, MANIFEST, Manifest, SavedSegment, TABLE_FILE, read_table, remove_others, write};
-use super::backup_stream::{self, exists};
+use super::backup_stream;
+use super::backup_tables::{INCOMPLETE, check_filled, create_disabled, exists, has_disabled_half, restore_offline};
 use super::client::{self, Client, encode};
 use super::look::{ask, literal};
 use super::sql::counted;
@@ -49,8 +50,8 @@ pub struct BackupArgs {
 
 /// Load the tables of a backup into a running node
 ///
-/// An offline table is restored atomically. An existing table is left unchanged unless --replace is given. The backup
-/// of a real-time or hybrid table first drops the halves that it replaces, and they are disabled until it is restored.
+/// An existing table is left unchanged unless --replace is given. An offline table's rows are then replaced atomically,
+/// and a real-time or hybrid table is dropped and created again. A new table is disabled until it is restored.
 #[derive(Debug, clap::Args)]
 pub struct RestoreArgs {
     /// A directory written by `gamay backup`
@@ -116,6 +117,8 @@ pub fn backup(args: BackupArgs) -> Result<()> {
             fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;
             backup_stream::commit_embedded(&controller, &name, &halves)?;
         }
+        // Also before the listing, because a restore may end right after it.
+        let was_disabled = has_disabled_half(&controller, &name)?;
         let mut attempts = 0;
         let (segments, checkpoint, bytes) = loop {
             attempts += 1;
@@ -128,6 +131,9 @@ pub fn backup(args: BackupArgs) -> Result<()> {
                 Ok(done) => break done,
             }
         };
+        if let Some(saved) = previous.tables.get(&name) {
+            check_filled(&controller, &name, was_disabled, saved, &segments)?;
+        }
         copied += bytes;
         checkpoints.remove(&name);
         checkpoints.extend(checkpoint.map(|checkpoint| (name.clone(), checkpoint)));
@@ -266,38 +272,25 @@ fn send(
     segments: &[SavedSegment],
     checkpoint: Option<&Checkpoint>,
 ) -> Result<()> {
-    let (documents, path) = (read_table(folder)?, format!("/tableConfigs/{}", encode(table)));
+    let documents = read_table(folder)?;
     if documents.get("realtime").is_some() != checkpoint.is_some() {
         bail!("its {TABLE_FILE} and {MANIFEST} disagree about its REALTIME half; run the backup again");
     }
     let (realtime, offline): (Vec<_>, Vec<_>) = segments.iter().cloned().partition(|segment| segment.realtime);
-    let store_configs = |exists: bool, options: &str| match exists {
-        true => controller.put(&format!("{path}{options}"), &documents),
-        false => controller.post(&format!("/tableConfigs{options}"), &documents),
-    };
     let push_half = |half: &str, segments: &[SavedSegment], replace: bool| {
         push(controller, &format!("{table}_{half}"), folder, segments, replace)
     };
     let Some(checkpoint) = checkpoint else {
-        let exists = exists(controller, table, "")?;
-        store_configs(exists, "")?.success()?;
-        return push_half("OFFLINE", &offline, exists);
-    };
-    let create = || -> Result<Value> {
-        let exists = exists(controller, table, "")?;
-        match store_configs(exists, "?disabled=true")? {
-            // Below feature level 5 the table can be disabled only after its creation.
-            refused if refused.status == 400 => store_configs(exists, "?paused=true")?.success(),
-            created => created.success(),
-        }
+        return restore_offline(controller, table, &documents, |replace| push_half("OFFLINE", &offline, replace));
     };
     backup_stream::drop_existing(controller, table, &documents)?;
-    create().context("it could not be created; if it existed, see `gamay table deleted`")?;
+    create_disabled(controller, table, &documents)
+        .context("it could not be created; if it existed, see `gamay table deleted`")?;
     let restored = backup_stream::restore(controller, table, checkpoint, || {
         push_half("OFFLINE", &offline, false)?;
         push_half("REALTIME", &realtime, false)
     });
-    restored.context("it is incomplete; run the restore again with --replace")
+    restored.context(INCOMPLETE)
 }
 
 fn push(controller: &Client, table: &str, folder: &Path, segments: &[SavedSegment], exists: bool) -> Result<()> {

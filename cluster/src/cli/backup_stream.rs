@@ -1,6 +1,7 @@
 //! What a backup of a real-time table has in addition to segments: the offsets that follow them.
 
 use super::backup_folder::SavedSegment;
+use super::backup_tables::{exists, set_state, verify_permission};
 use super::client::{Client, encode};
 use super::cluster::items;
 use anyhow::{Context, Result, ensure};
@@ -77,8 +78,8 @@ pub(super) fn check_restorable(controller: &Client, table: &str, documents: &Val
         controller.post("/tableConfigs/validate?asNew=true", documents)?.success()?;
     }
     for permission in ["CREATE", "UPDATE"].into_iter().chain(is_replaced.then_some("DELETE")) {
-        let path = format!("/auth/verify?accessType={permission}&tableName={}", encode(table));
-        ensure!(controller.get(&path)?.success()? == true, "permission denied: this restore needs {permission} on it");
+        let allowed = verify_permission(controller, table, permission)?.success()?;
+        ensure!(allowed == true, "permission denied: this restore needs {permission} on it");
     }
     Ok(())
 }
@@ -100,16 +101,6 @@ pub(super) fn drop_existing(controller: &Client, table: &str, documents: &Value)
     Ok(())
 }
 
-/// Whether a table, or its half `suffix`, has exactly this name. The controller also finds names that differ by case.
-pub(super) fn exists(controller: &Client, table: &str, suffix: &str) -> Result<bool> {
-    let found = controller.get_latest(&format!("/tableConfigs/{}{suffix}", encode(table)))?;
-    match found.status {
-        404 => Ok(false),
-        400..500 => Ok(true),
-        _ => Ok(found.success()?["tableName"] == table),
-    }
-}
-
 /// Fills a new, paused table. Its queries are refused until it has all segments and the checkpoint.
 pub(super) fn restore(
     controller: &Client,
@@ -123,10 +114,6 @@ pub(super) fn restore(
     push_segments()?;
     controller.put(&path(table), &json!(checkpoint))?.success()?;
     halves.iter().try_for_each(|half| set_state(controller, table, half, "enable"))
-}
-
-fn set_state(controller: &Client, table: &str, half: &str, state: &str) -> Result<()> {
-    controller.put_empty(&format!("/tables/{}_{half}/state?state={state}", encode(table)))?.success().map(drop)
 }
 
 fn path(table: &str) -> String {

@@ -6,6 +6,7 @@ pub mod answer;
 pub mod backup;
 mod backup_folder;
 mod backup_stream;
+mod backup_tables;
 mod certificates;
 pub mod client;
 mod cluster;

@@ -155,13 +155,84 @@ def test_an_unfinished_restore_refuses_queries_until_it_is_repeated(site, tmp_pa
     for name in (table.name, *(f"{table}_{half}" for half in halves)):
         assert error_codes(site, f"SELECT id FROM {name}") == [DISABLED], name
     site.call("POST", "/cluster/configs", {"gamay.routing.connectors": "true"}).ok()
-    route = site.broker.call(site.controller.admin, "GET", f"/debug/routingTable/{table}", port="broker")
-    assert "is disabled" in route.text, route.text
+    assert "is disabled" in connector_route(site, table).text
     assert "--replace" in error, error
 
     manifest.write_text(intact)
     site.controller.gamay("restore", tmp_path, "--replace")
     table.expect("id", [[1], [2]], "ORDER BY 1")
+
+
+def dropped_after_backup(site, folder, half):
+    table = Events(site, half)
+    if half == "OFFLINE":
+        table.push([row(1)])
+    else:
+        table.append([row(1)], commit=True)
+    site.controller.gamay("backup", folder, "--table", table.name)
+    site.call("DELETE", f"/tableConfigs/{table}").ok()
+    return table
+
+
+def connector_route(site, table):
+    return site.broker.call(site.controller.admin, "GET", f"/debug/routingTable/{table}", port="broker")
+
+
+def test_a_new_offline_table_is_not_empty_during_its_restore(site, tmp_path):
+    table = dropped_after_backup(site, tmp_path, "OFFLINE")
+
+    def restore():
+        for _ in range(5):
+            site.controller.gamay("restore", tmp_path)
+            site.call("DELETE", f"/tableConfigs/{table}").ok()
+
+    answers = answers_during(site, f"SELECT id FROM {table}", restore)
+    assert DISABLED in answers
+    assert {answer for answer in answers if isinstance(answer, str)} <= {"[[1]]"}
+
+
+@pytest.mark.parametrize("half", ["OFFLINE", "REALTIME"])
+def test_a_table_whose_segments_were_not_restored_refuses_queries_connectors_and_backups(site, tmp_path, half):
+    table = dropped_after_backup(site, tmp_path, half)
+    manifest = tmp_path / "backup.json"
+    intact = manifest.read_text()
+    damaged = json.loads(intact)
+    damaged["tables"][table.name][0]["name"] = "too long" * 200
+    manifest.write_text(json.dumps(damaged))
+    error = site.controller.gamay("restore", tmp_path, fails=True)
+    assert error_codes(site, f"SELECT id FROM {table}") == [DISABLED]
+    for tickets in ("true", "false"):
+        site.call("POST", "/cluster/configs", {"gamay.routing.connectors": tickets}).ok()
+        assert "is disabled" in connector_route(site, table).text, tickets
+    assert "--replace" in error, error
+
+    manifest.write_text(intact)
+    assert "may be unfinished" in site.controller.gamay("backup", tmp_path, "--table", table.name, fails=True)
+    site.controller.gamay("restore", tmp_path, "--replace")
+    table.expect("id", [[1]])
+
+
+def test_an_offline_table_that_an_operator_disabled_stays_so_after_a_restore(site, tmp_path):
+    table = dropped_after_backup(site, tmp_path, "OFFLINE")
+    site.controller.gamay("restore", tmp_path)
+    site.call("PUT", f"/tables/{table}_OFFLINE/state?state=disable").ok()
+    site.controller.gamay("restore", tmp_path, "--replace")
+    assert error_codes(site, f"SELECT id FROM {table}") == [DISABLED]
+    # Its scans fail, so its route may still be inspected.
+    site.call("POST", "/cluster/configs", {"gamay.routing.connectors": "false"}).ok()
+    assert any(connector_route(site, table).ok()[f"{table}_OFFLINE"].values())
+
+
+def test_an_offline_table_is_restored_without_the_permission_to_update_or_read(site, tmp_path):
+    table = dropped_after_backup(site, tmp_path, "OFFLINE")
+    for user, permissions, flags in (
+        ("creator", ["READ", "CREATE"], ()),
+        ("writer", ["CREATE", "UPDATE", "DELETE"], ("--replace",)),
+    ):
+        site.controller.user(user, tables=[table.name], permissions=permissions)
+        site.controller.gamay("restore", tmp_path, *flags, GAMAY_TOKEN=site.controller.gamay("token", "create", user))
+        table.expect("id", [[1]])
+        table.push([row(2)])
 
 
 @pytest.mark.parametrize("halves", [("REALTIME",), ("OFFLINE", "REALTIME")], ids=["real-time", "hybrid"])

@@ -98,11 +98,13 @@ def cloud_store_before_finalize(args):
 
 
 def restore_before_finalize(args):
-    """The new CLI replaces a stream table through an old controller, and through a new one at the old feature level."""
+    """The new CLI restores tables through an old controller, and through a new one at the old feature level."""
     with Members(args.previous, {"controller-1": "controller", "broker-1": "broker,server"}) as cluster:
         cluster.create_stream("controller-1", "events")
         cluster.append("controller-1", "events", range(50))
         wait_for("the rows", lambda: cluster.has("broker-1", "events", 50))
+        (cluster.folder / "files.csv").write_text("id\n" + "".join(f"{n}\n" for n in range(30)))
+        cluster.gamay("ingest", "files.csv", "--table", "files")
         cluster.binary = args.gamay
         cluster.gamay("backup", "backup", "--broker", cluster.nodes["broker-1"]["url"])
         for binary in (args.previous, args.gamay):
@@ -111,8 +113,10 @@ def restore_before_finalize(args):
             wait_for("a healthy cluster", lambda: cluster.request("controller-1", "/cluster/status")["healthy"])
             cluster.append("controller-1", "events", range(50, 60))
             wait_for("the later rows", lambda: cluster.has("broker-1", "events", 60))
+            cluster.request("controller-1", "/tableConfigs/files", method="DELETE")
             cluster.gamay("restore", "backup", "--replace")
             wait_for("the restored rows", lambda: cluster.has("broker-1", "events", 50))
+            wait_for("the restored files", lambda: cluster.has("broker-1", "files", 30))
 
 
 def recovery_from_s3(args):

@@ -36,7 +36,12 @@ impl Broker {
         let view = self.view();
         if !has_connector_routing(view.state().configs()) {
             for table in view.state().resolve(name) {
-                routes.insert(table.name.clone(), self.route_by_name(&view, table)?);
+                let route = self.route_by_name(&view, table)?;
+                // Without segments there is no scan that could fail.
+                if !table.enabled && route.values().all(Vec::is_empty) {
+                    return Err(disabled(table));
+                }
+                routes.insert(table.name.clone(), route);
             }
             return Ok(routes);
         }
@@ -46,7 +51,7 @@ impl Broker {
         let mut tables = view.state().resolve(name);
         // Without splits there is no scan that could fail.
         if let Some(table) = tables.iter().find(|table| !table.enabled) {
-            return Err(SqlError::new(ErrorCode::TableIsDisabled, format!("table `{}` is disabled", table.name)));
+            return Err(disabled(table));
         }
         let (mut boundary, is_hybrid) = (None, tables.len() == 2);
         if let [offline, realtime] = tables[..] {
@@ -264,6 +269,10 @@ pub(super) fn is_upsert(view: &View, table: &Table) -> bool {
 
 pub(super) fn cluster_of(view: &View) -> Result<&Arc<ClusterView>, SqlError> {
     view.cluster().ok_or_else(|| SqlError::planning("the one-node engine serves no scans"))
+}
+
+fn disabled(table: &Table) -> SqlError {
+    SqlError::new(ErrorCode::TableIsDisabled, format!("table `{}` is disabled", table.name))
 }
 
 pub(super) fn unavailable(message: String) -> SqlError {
