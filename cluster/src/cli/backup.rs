@@ -10,7 +10,7 @@
 
 use super::backup_folder::{self, MANIFEST, Manifest, SavedSegment, TABLE_FILE, read_table, remove_others, write};
 use super::backup_stream;
-use super::backup_tables::{INCOMPLETE, check_filled, create_disabled, exists, has_disabled_half, restore_offline};
+use super::backup_tables::{INCOMPLETE, check_restore_finished, create_disabled, exists, restore_offline};
 use super::client::{self, Client, encode};
 use super::look::{ask, literal};
 use super::sql::counted;
@@ -110,6 +110,8 @@ pub fn backup(args: BackupArgs) -> Result<()> {
         let folder = args.folder.join(&name);
         let documents = || controller.get_with_secrets(&format!("/tableConfigs/{}", encode(&name)))?.success();
         let halves = documents()?;
+        let check = || check_restore_finished(&controller, &name, &halves, previous.checkpoints.contains_key(&name));
+        check()?;
         if !previous.tables.contains_key(&name) {
             backup_folder::check_unclaimed(&folder, &halves)?;
         }
@@ -117,13 +119,11 @@ pub fn backup(args: BackupArgs) -> Result<()> {
             fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;
             backup_stream::commit_embedded(&controller, &name, &halves)?;
         }
-        // Also before the listing, because a restore may end right after it.
-        let was_disabled = has_disabled_half(&controller, &name)?;
         let mut attempts = 0;
         let (segments, checkpoint, bytes) = loop {
             attempts += 1;
             // A push may replace segments while they are copied: then the table is looked at again.
-            match copy(&controller, &name, &halves, &folder, args.dry_run) {
+            match copy(&controller, &name, &halves, &folder, args.dry_run, check) {
                 Err(error) if attempts == 3 => {
                     return Err(error.context(format!("copy table `{name}` (--table selects others)")));
                 }
@@ -131,9 +131,6 @@ pub fn backup(args: BackupArgs) -> Result<()> {
                 Ok(done) => break done,
             }
         };
-        if let Some(saved) = previous.tables.get(&name) {
-            check_filled(&controller, &name, was_disabled, saved, &segments)?;
-        }
         copied += bytes;
         checkpoints.remove(&name);
         checkpoints.extend(checkpoint.map(|checkpoint| (name.clone(), checkpoint)));
@@ -190,7 +187,10 @@ fn copy(
     halves: &Value,
     folder: &Path,
     dry_run: bool,
+    check_restore: impl Fn() -> Result<()>,
 ) -> Result<(Vec<SavedSegment>, Option<Checkpoint>, u64)> {
+    // On both sides of the listing, because a restore may begin or end at any time.
+    check_restore()?;
     let realtime = |_| backup_stream::checkpoint(controller, table, || list(controller, table, TableType::Realtime));
     let (checkpoint, segments) = halves.get("realtime").map(realtime).transpose()?.unzip();
     let mut segments = segments.unwrap_or_default();
@@ -198,6 +198,7 @@ fn copy(
         segments.extend(list(controller, table, TableType::Offline)?);
         checkpoint.iter().try_for_each(|checkpoint| backup_stream::check_watermark(controller, table, checkpoint))?;
     }
+    check_restore()?;
     // The controller refuses to send such a file, but the folder may have it from an earlier backup.
     if let Some(segment) = segments.iter().find(|segment| segment.has_deleted_rows) {
         bail!("`{}` has deleted rows that are not erased yet; see `gamay jobs list`", segment.name);

@@ -1,11 +1,18 @@
 //! Keeps the tables of a restore disabled, so that no query or backup reads one before it has its rows.
 
-use super::backup_folder::SavedSegment;
 use super::client::{Answer, Client, encode};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 pub(super) const INCOMPLETE: &str = "it is incomplete; run the restore again with --replace";
+
+#[derive(PartialEq)]
+enum State {
+    Enabled,
+    Disabled,
+    /// Created disabled, as a restore does.
+    NeverEnabled,
+}
 
 /// Whether a table, or its half `suffix`, has exactly this name. The controller also finds names that differ by case.
 pub(super) fn exists(controller: &Client, table: &str, suffix: &str) -> Result<bool> {
@@ -48,16 +55,15 @@ pub(super) fn restore_offline(
     let how_to_enable = format!("enable it with PUT {}?state=enable", state_path(table, "OFFLINE"));
     if exists(controller, table, "")? {
         controller.put(&format!("/tableConfigs/{}", encode(table)), documents)?.success()?;
-        if !is_disabled(controller, table, "OFFLINE")? {
-            return push_segments(true);
+        match state(controller, table, "OFFLINE")? {
+            State::Enabled => return push_segments(true),
+            State::Disabled => {
+                push_segments(true)?;
+                eprintln!("note: `{table}` is restored and stays disabled; {how_to_enable}");
+                return Ok(());
+            }
+            State::NeverEnabled => push_segments(true).context(INCOMPLETE)?,
         }
-        // A failed push leaves no segments. With segments, an operator may have disabled the table.
-        if has_offline_segments(controller, table)? {
-            push_segments(true)?;
-            eprintln!("note: `{table}` is restored and stays disabled; {how_to_enable}");
-            return Ok(());
-        }
-        push_segments(true).context(INCOMPLETE)?;
     } else if may_disable(controller, table)? {
         create_disabled(controller, table, documents)?;
         set_state(controller, table, "OFFLINE", "disable").and_then(|()| push_segments(false)).context(INCOMPLETE)?;
@@ -70,26 +76,25 @@ pub(super) fn restore_offline(
     set_state(controller, table, "OFFLINE", "enable").with_context(|| format!("it has its rows; {how_to_enable}"))
 }
 
-/// Refuses to replace saved segments with a half that a restore has not filled yet, because they may be the only copy.
-pub(super) fn check_filled(
+/// Refuses to back up a partly restored table, which would replace what may be the only complete copy.
+/// `halves` are its configs, and `saved_realtime` says that the backup has a REALTIME half.
+pub(super) fn check_restore_finished(
     controller: &Client,
     table: &str,
-    was_disabled: bool,
-    saved: &[SavedSegment],
-    found: &[SavedSegment],
+    halves: &Value,
+    saved_realtime: bool,
 ) -> Result<()> {
-    let has_half = |segments: &[SavedSegment], realtime| segments.iter().any(|segment| segment.realtime == realtime);
-    let loses_half = [false, true].into_iter().any(|realtime| has_half(saved, realtime) && !has_half(found, realtime));
-    ensure!(
-        !(loses_half && (was_disabled || has_disabled_half(controller, table)?)),
-        "table `{table}` is disabled and lacks the segments of this backup, so its restore may be unfinished; \
-         finish that, or back up to another folder"
-    );
+    // Between dropping the REALTIME half and creating it, a restore leaves only the disabled OFFLINE half.
+    let lost_realtime = saved_realtime && halves.get("realtime").is_none();
+    for half in ["OFFLINE", "REALTIME"].into_iter().filter(|half| halves.get(half.to_lowercase()).is_some()) {
+        let state = state(controller, table, half)?;
+        ensure!(
+            state == State::Enabled || (state == State::Disabled && !lost_realtime),
+            "table `{table}` is disabled, and its restore may be unfinished; finish that with \
+             `gamay restore --replace`, or enable the table if nobody is restoring it"
+        );
+    }
     Ok(())
-}
-
-pub(super) fn has_disabled_half(controller: &Client, table: &str) -> Result<bool> {
-    Ok(is_disabled(controller, table, "OFFLINE")? || is_disabled(controller, table, "REALTIME")?)
 }
 
 fn may_disable(controller: &Client, table: &str) -> Result<bool> {
@@ -98,15 +103,17 @@ fn may_disable(controller: &Client, table: &str) -> Result<bool> {
     Ok(verified.status != 404 && verified.success()? == true)
 }
 
-/// False also if the half does not exist, or the user may not read it.
-fn is_disabled(controller: &Client, table: &str, half: &str) -> Result<bool> {
+/// `Enabled` also if the half does not exist, or the user may not read it.
+fn state(controller: &Client, table: &str, half: &str) -> Result<State> {
     let found = controller.get_latest(&state_path(table, half))?;
-    Ok(!matches!(found.status, 403 | 404) && found.success()?["state"] == "disabled")
-}
-
-fn has_offline_segments(controller: &Client, table: &str) -> Result<bool> {
-    let listed = controller.get_latest(&format!("/segments/{}?type=OFFLINE", encode(table)))?.success()?;
-    Ok(!listed[0]["OFFLINE"].as_array().context("the controller sent no list of segments")?.is_empty())
+    if matches!(found.status, 403 | 404) {
+        return Ok(State::Enabled);
+    }
+    Ok(match found.success()? {
+        body if body["neverEnabled"] == true => State::NeverEnabled,
+        body if body["state"] == "disabled" => State::Disabled,
+        _ => State::Enabled,
+    })
 }
 
 pub(super) fn set_state(controller: &Client, table: &str, half: &str, state: &str) -> Result<()> {

@@ -60,7 +60,7 @@ codes! {
     TableDoesNotExist = 190, "TABLE_DOES_NOT_EXIST", "TableDoesNotExistError", 404,
         "The table does not exist. `SHOW TABLES` lists the tables, and the message suggests a similar name.";
     TableIsDisabled = 191, "TABLE_IS_DISABLED", "TableIsDisabledError", 404,
-        "The table is disabled. Enable it with `PUT /tables/{name}/state?state=enable`.";
+        "The table is disabled. Unless its restore is unfinished, enable it with `PUT /tables/{name}/state?state=enable`.";
     QueryExecution = 200, "QUERY_EXECUTION", "QueryExecutionError", 500,
         "An expression failed on the data: division by zero, overflow or an invalid cast. The message names the expression.";
     ServerShuttingDown = 210, "SERVER_SHUTTING_DOWN", "ServerShuttingDown", 503,

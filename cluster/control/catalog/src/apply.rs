@@ -188,6 +188,7 @@ impl State {
             config_version: 1,
             enabled: true,
             created_ms: self.log_time_ms,
+            never_enabled: false,
             document: Document::new(body.document.as_str()),
             next_ordinal: 0,
             segments: imbl::OrdMap::new(),
@@ -210,7 +211,8 @@ impl State {
         if self.tables[&table].table_type() == TableType::Realtime {
             self.change_realtime(&RealtimeChange::Pause { table, comment: "created paused".to_owned() })?;
         }
-        self.set_table_state(&SetTableState { table, enabled: false })
+        let (version, ()) = self.change(table, |table| (table.enabled, table.never_enabled) = (false, true));
+        Ok(Outcome::Table { table, version })
     }
 
     pub(crate) fn require_table(&self, table: TableIncarnation) -> Result<&Table, Rejection> {
@@ -258,7 +260,8 @@ impl State {
         if table.enabled == body.enabled {
             return Ok(Outcome::Table { table: body.table, version: table.version });
         }
-        let (version, ()) = self.change(body.table, |table| table.enabled = body.enabled);
+        let (version, ()) =
+            self.change(body.table, |table| (table.enabled, table.never_enabled) = (body.enabled, false));
         Ok(Outcome::Table { table: body.table, version })
     }
 

@@ -125,6 +125,7 @@ pub struct Table {
     pub config_version: u64,
     pub enabled: bool,
     pub created_ms: i64,
+    pub(crate) never_enabled: bool,
     pub(crate) document: Document<TableConfig>,
     pub(crate) next_ordinal: u32,
     pub(crate) segments: OrdMap<SegmentOrdinal, Arc<Segment>>,
@@ -269,6 +270,11 @@ impl Tombstone {
 }
 
 impl Table {
+    /// Whether it was created disabled and has stayed so, like the table of an unfinished restore.
+    pub fn was_never_enabled(&self) -> bool {
+        self.never_enabled
+    }
+
     /// The table config's JSON text as it was sent.
     pub fn document(&self) -> &str {
         self.document.text()

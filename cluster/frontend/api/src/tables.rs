@@ -136,7 +136,8 @@ pub struct StateParameters {
 
 /// Whether queries may use a table
 #[utoipa::path(get, path = "/tables/{tableName}/state", tag = "Table", params(("tableName" = String, Path), TypeParameter),
-    responses((status = 200, description = "`{\"state\": \"enabled\"}`"), (status = 404, description = "no such table")))]
+    responses((status = 200, description = "`{\"state\": \"enabled\"}`; with `neverEnabled` if it has been disabled since its creation"),
+    (status = 404, description = "no such table")))]
 pub async fn state(
     State(app): State<AppState>,
     Path(name): Path<String>,
@@ -144,7 +145,11 @@ pub async fn state(
     headers: HeaderMap,
 ) -> Result<Json<Value>, ApiError> {
     let table = app.controller.table_named(&in_database(&name, &headers)?, parameter.parse()?)?;
-    Ok(Json(json!({"state": if table.enabled { "enabled" } else { "disabled" }})))
+    let mut state = json!({"state": if table.enabled { "enabled" } else { "disabled" }});
+    if table.was_never_enabled() {
+        state["neverEnabled"] = true.into();
+    }
+    Ok(Json(state))
 }
 
 /// Let queries use a table, or keep them out

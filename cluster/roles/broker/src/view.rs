@@ -302,10 +302,8 @@ impl TableCatalog for View {
         let disabled = self.halves(&info.name).any(|served| !served.table().enabled);
         if disabled {
             let code = cluster_types::ErrorCode::TableIsDisabled;
-            return Err(SqlError::new(
-                code,
-                format!("table `{}` is disabled; enable it with PUT /tables/{}/state", info.name, info.name),
-            ));
+            let advice = format!("enable it with PUT /tables/{}/state, unless its restore is unfinished", info.name);
+            return Err(SqlError::new(code, format!("table `{}` is disabled; {advice}", info.name)));
         }
         Ok(Some(info.clone()))
     }

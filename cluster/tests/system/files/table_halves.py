@@ -142,6 +142,15 @@ def test_the_halves_of_a_table_are_dropped_in_one_step(site, route):
     assert {answer for answer in answers if isinstance(answer, str)} <= {"[[1], [2], [3]]"}
 
 
+def assert_backup_is_refused(site, folder, table):
+    def files():
+        return {file: file.read_bytes() for file in folder.rglob("*") if file.is_file()}
+
+    before = files()
+    assert "may be unfinished" in site.controller.gamay("backup", folder, "--table", table.name, fails=True)
+    assert files() == before
+
+
 @pytest.mark.parametrize("halves", [("REALTIME",), ("OFFLINE", "REALTIME")], ids=["real-time", "hybrid"])
 def test_an_unfinished_restore_refuses_queries_until_it_is_repeated(site, tmp_path, halves):
     table = backed_up(site, tmp_path, halves)
@@ -159,8 +168,12 @@ def test_an_unfinished_restore_refuses_queries_until_it_is_repeated(site, tmp_pa
     assert "--replace" in error, error
 
     manifest.write_text(intact)
+    # The table has all its segments, but not their offsets.
+    assert_backup_is_refused(site, tmp_path, table)
+    assert_backup_is_refused(site, tmp_path / "new", table)
     site.controller.gamay("restore", tmp_path, "--replace")
     table.expect("id", [[1], [2]], "ORDER BY 1")
+    site.controller.gamay("backup", tmp_path, "--table", table.name)
 
 
 def dropped_after_backup(site, folder, half):
@@ -207,9 +220,44 @@ def test_a_table_whose_segments_were_not_restored_refuses_queries_connectors_and
     assert "--replace" in error, error
 
     manifest.write_text(intact)
-    assert "may be unfinished" in site.controller.gamay("backup", tmp_path, "--table", table.name, fails=True)
+    assert_backup_is_refused(site, tmp_path, table)
+    if half == "OFFLINE":
+        table.push([row(2)])
+        assert_backup_is_refused(site, tmp_path, table)
+    assert "restore is unfinished" in site.answer(f"SELECT id FROM {table}")["exceptions"][0]["message"]
     site.controller.gamay("restore", tmp_path, "--replace")
     table.expect("id", [[1]])
+
+
+def test_a_table_whose_restore_stopped_after_dropping_its_real_time_half_is_not_backed_up(site, tmp_path):
+    table = backed_up(site, tmp_path, ("REALTIME",))
+    add_offline_half(site, table).ok()
+    site.call("PUT", f"/tables/{table}_OFFLINE/state?state=disable").ok()
+    site.call("DELETE", f"/tables/{table}_REALTIME").ok()
+    assert_backup_is_refused(site, tmp_path, table)
+    site.controller.gamay("restore", tmp_path, "--replace")
+    table.expect("id", [[1], [2]], "ORDER BY 1")
+
+
+def test_the_restore_of_a_table_whose_name_differs_by_case_does_not_stop_a_backup(site, tmp_path):
+    table, other = Events(site, "REALTIME"), Events(site, "OFFLINE")
+    documents = json.dumps(site.get(f"/tableConfigs/{other}")).replace(other.name, table.name.upper())
+    site.call("POST", "/tableConfigs?disabled=true", json.loads(documents)).ok()
+    saved = site.controller.gamay("backup", tmp_path, "--table", table.name, "--json")
+    assert json.loads(saved)["tables"] == [table.name]
+
+
+def test_a_table_that_an_operator_disabled_and_emptied_is_backed_up_and_stays_disabled(site, tmp_path):
+    table = Events(site, "OFFLINE")
+    table.push([row(1)])
+    for folder in ("kept", "updated"):
+        site.controller.gamay("backup", tmp_path / folder, "--table", table.name)
+    site.call("PUT", f"/tables/{table}_OFFLINE/state?state=disable").ok()
+    site.call("DELETE", f"/segments/{table}?type=OFFLINE").ok()
+    updated = site.controller.gamay("backup", tmp_path / "updated", "--table", table.name, "--json")
+    assert json.loads(updated)["rows"] == 0
+    site.controller.gamay("restore", tmp_path / "kept", "--replace")
+    assert site.get(f"/tables/{table}_OFFLINE/state") == {"state": "disabled"}
 
 
 def test_an_offline_table_that_an_operator_disabled_stays_so_after_a_restore(site, tmp_path):
