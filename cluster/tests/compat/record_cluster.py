@@ -11,7 +11,7 @@ from jwt.algorithms import OKPAlgorithm
 
 from compat import archive
 from compat.check import Member
-from compat.recording import Recording, row, streams
+from compat.recording import Recording, definition, row, streams
 
 # Reopened nodes first call the recorded ports, which on 127.0.0.1 could belong to another test by then.
 CONTROLLER, SERVER, BROKER = ADDRESSES = [f"127.0.83.{number}" for number in (1, 2, 3)]
@@ -19,9 +19,10 @@ PASSWORD = "test-only-password"
 
 CATALOG = """rlsFilters maxMemoryMib auth.tokens auth.connections auth.oidc auth.audit tokenId :pool=1
     companions stepTimeoutSeconds began_ms"""
+SNAPSHOT = "stream.followers stream.formerConsumers witnesses never_enabled"
 FILES = {
-    f"{CONTROLLER}/data/catalog/raft-snapshot-*": CATALOG + " stream.followers stream.formerConsumers witnesses",
-    f"{CONTROLLER}/data/catalog/raft-log-*": CATALOG + " setLogFollowers takeOverLog plannedMs",
+    f"{CONTROLLER}/data/catalog/raft-snapshot-*": f"{CATALOG} {SNAPSHOT}",
+    f"{CONTROLLER}/data/catalog/raft-log-*": CATALOG + " setLogFollowers takeOverLog plannedMs createDisabled",
     f"{SERVER}/data/catalog/subscription-1": "replicated_log stream.followers",
     f"{BROKER}/data/catalog/subscription-1": "pooled_log rlsFilters",
     "*/data/catalog/witness-1": "",
@@ -135,6 +136,8 @@ def fill(recording):
     for place in ("snapshot", "log"):
         pooled(recording, f"pooled_{place}")
         replicated(recording, f"replicated_{place}")
+        recording.post("/tableConfigs?disabled=true", definition(f"restoring_{place}", offline={}))
+        recording.expect_body(f"/tables/restoring_{place}_OFFLINE/state", {"state": "disabled", "neverEnabled": True})
         recording.put(f"/connections/{place}", connection)
         provider = set_provider(recording, place)
         job, token = begin_migration_step(recording, migration)
