@@ -30,8 +30,7 @@ def test_an_upgrade_keeps_the_indexes_that_still_hold(args, tmp_path, fixture, r
     assert kinds(stored) == {"h3", "json", "text", "timestamp", "vector"}
     kept = {file: (tmp_path / file).stat().st_mtime for file in stored if not kinds([file]) & rebuilt}
     with Node(args.gamay, "start", data_dir=tmp_path / "data") as node:
-        eventually(lambda: (kinds(stored - files()), len(files())), (rebuilt, len(stored)))
+        eventually(lambda: (stored & files(), len(files())), (set(kept), len(stored)))
         # Only an open index is known not to be waiting for a rebuild.
         eventually(lambda: unopened_bytes(node), 0)
-        assert kinds(stored - files()) == rebuilt
         assert {file: (tmp_path / file).stat().st_mtime for file in kept} == kept
